@@ -186,3 +186,19 @@ func TestExamples(t *testing.T) {
 		t.Errorf("%v\n%s", err, text)
 	}
 }
+
+// TestReleasedGraphs: the golden files of TestFrozenGraphs in package job are what the released code derives.
+func TestReleasedGraphs(t *testing.T) {
+	today, released := source(t)
+	const test, golden = "job/frozen_test.go", "job/testdata/released"
+	text, err := os.ReadFile(filepath.Join(today, test))
+	if err = errors.Join(err, os.WriteFile(filepath.Join(released, test), text, 0o600), os.RemoveAll(filepath.Join(released, golden)),
+		os.CopyFS(filepath.Join(released, golden), os.DirFS(filepath.Join(today, golden)))); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("go", "test", "-trimpath", "-vet=off", "-v", "-run", "TestFrozenGraphs", "./job")
+	cmd.Dir, cmd.Env = released, buildflags.Env(os.Environ())
+	if text, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(text), "--- PASS: TestFrozenGraphs") {
+		t.Errorf("%v\n%s", err, text)
+	}
+}

@@ -10,7 +10,8 @@
 //
 // With a release, commit.txt gets its commit, and the list of accepted changes in compatible_test.go is
 // emptied. If it has brought a new version of a format, data is stored with it: see TestReleasedStored in
-// integration/cluster/stored_test.go. The package is for tests and not for import.
+// integration/cluster/stored_test.go. If its plans have something new, one is frozen: see TestFrozenGraphs in
+// package job. The package is for tests and not for import.
 package released
 
 import (
