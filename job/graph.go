@@ -119,6 +119,9 @@ func (g *Graph) VertexOf(operator int) VertexID {
 // own. An operator joins the vertex of its producer if a forward input from there is its
 // only one, and both have the same parallelism. A forward input between different
 // parallelisms becomes a rebalanced one.
+//
+// The JobManager and the workers each derive the graph, and they may be of different releases. So the graph of a released plan
+// never changes (TestFrozenGraphs): another way to chain needs a new field in the plan that asks for it.
 func NewGraph(plan *metapb.Plan, parallelism int) (*Graph, error) {
 	return newGraph(plan, func(op *metapb.Operator) int {
 		if op.Parallelism > 0 {
@@ -301,7 +304,10 @@ func planBytes(m proto.Message) []byte {
 	return b
 }
 
-// PlanHash returns the SHA-256 of the plan's canonical encoding.
+// PlanBytes returns the encoding of a plan that this program has built. Another release may encode it differently.
+func PlanBytes(plan *metapb.Plan) []byte { return planBytes(plan) }
+
+// PlanHash returns the SHA-256 of PlanBytes.
 func PlanHash(plan *metapb.Plan) [sha256.Size]byte { return sha256.Sum256(planBytes(plan)) }
 
 // PlanDifference describes the first difference between got and want, the plan recorded at

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/job"
@@ -230,24 +228,24 @@ func (a API) TaskManagers(ctx context.Context) ([]api.TaskManager, error) {
 	if err != nil {
 		return nil, err
 	}
-	pids := make([]map[string]int, len(jobs))
+	workers := make([]map[string]api.Worker, len(jobs))
 	for i, j := range jobs {
 		if !api.Terminal(j.State) {
-			pids[i] = history.WorkerPIDs(j)
+			workers[i] = history.Workers(j)
 		}
 	}
 	all := []api.TaskManager{}
 	for _, tm := range d.taskManagers() {
 		h := tm.Hello
 		t := api.TaskManager{
-			ID: h.TaskmanagerId, Host: h.Host, PID: int(h.Pid), Version: h.Version, SlotsTotal: int(h.Slots),
+			ID: h.TaskmanagerId, Host: h.Host, PID: int(h.Pid), Version: h.Version, Protocol: int(h.ProtocolVersion), SlotsTotal: int(h.Slots),
 			SlotsFree: v.freeOn[h.TaskmanagerId], MemoryBytes: int64(h.MemoryBytes), CPUs: int(h.Cpus), HostMemory: int64(h.HostMemoryBytes), RegisteredAt: tm.Since.UTC(),
 			LastHeartbeat: tm.LastHeard().UTC(), RefusedCommands: tm.Refused(), RefusedMessages: tm.RefusedMessages(),
 			RefusedRequests: tm.RefusedRequests(), Workers: []api.Worker{}, Standing: v.stand[h.TaskmanagerId], MetricsAddress: h.MetricsAddress,
 		}
-		for i, j := range jobs {
-			if pid := pids[i][t.ID]; pid != 0 {
-				t.Workers = append(t.Workers, api.Worker{JobID: j.ID, PID: pid})
+		for _, of := range workers {
+			if w, ok := of[t.ID]; ok {
+				t.Workers = append(t.Workers, w)
 			}
 		}
 		all = append(all, t)
@@ -265,15 +263,15 @@ func (a API) Submit(ctx context.Context, s *api.Submission) (api.Submitted, erro
 			fmt.Sprintf("the job binary is built for %s, this cluster runs on %s", s.GOARCH, runtime.GOARCH),
 			"GOARCH="+runtime.GOARCH+" go build, or let `weir run PKG` build it")
 	}
-	plan := new(metapb.Plan)
-	if err := proto.Unmarshal(s.Plan, plan); err != nil {
-		return api.Submitted{}, api.NewError(api.ErrInvalid, "BAD_PLAN", fmt.Sprintf("decode plan of %d bytes: %v", len(s.Plan), err))
+	sub := Submission{ID: job.ID(s.ID), BinarySHA256: s.BinarySHA256[:], Settings: s.Settings, Restore: s.Restore}
+	if err := sub.DecodePlan(s.Plan); err != nil {
+		return api.Submitted{}, err
 	}
 	defer a.m.objects.Hold(s.BinarySHA256[:])()
 	if err := a.m.objects.Put(s.Binary, s.BinarySHA256); err != nil {
 		return api.Submitted{}, err
 	}
-	id, warnings, err := a.m.Submit(ctx, Submission{ID: job.ID(s.ID), Plan: plan, BinarySHA256: s.BinarySHA256[:], Settings: s.Settings, Restore: s.Restore})
+	id, warnings, err := a.m.Submit(ctx, sub)
 	return api.Submitted{JobID: string(id), Warnings: warnings}, apiError(err)
 }
 

@@ -214,6 +214,9 @@ func (d *Dispatcher) startMaster(s *ha.JobState) error {
 	if err != nil && !errors.Is(err, submission.ErrNoObject) {
 		err = fmt.Errorf("%w: %w", jobmaster.ErrStore, err)
 	}
+	if err == nil && s.Result == nil { // the clean-up of a job needs no worker
+		err = weirpb.Serves(d.manager.cfg.Version, plan.WeirVersion)
+	}
 	var m *jobmaster.Master
 	if err == nil {
 		m, err = jobmaster.New(d.common, s, plan, d.seq)
@@ -277,15 +280,14 @@ func (m *JobManager) Submit(ctx context.Context, s Submission) (id job.ID, warni
 	if s.ID == "" {
 		s.ID = job.ID(randomHex(16))
 	} else if f, err := m.find(ctx, s.ID); err == nil { // submitted again
-		hash := job.PlanHash(s.Plan)
-		return s.ID, nil, again(f.accepted(), &metapb.JobRecord{PlanSha256: hash[:], BinarySha256: s.BinarySHA256})
+		return s.ID, nil, again(f.accepted(), &metapb.JobRecord{PlanSha256: s.PlanSHA256(), BinarySha256: s.BinarySHA256})
 	}
 	rec, g, err := m.submissions.Record(ctx, s)
 	if err != nil {
 		return "", nil, err
 	}
 	if warnings, err = m.startFrom(ctx, d, s.Restore, rec, g); err == nil {
-		err = m.submissions.StorePlan(rec)
+		err = m.submissions.StorePlan(s, rec)
 	}
 	if err != nil {
 		d.do(func(d *Dispatcher) { d.unpin(s.ID, rec.RestoreFrom) })
@@ -296,6 +298,9 @@ func (m *JobManager) Submit(ctx context.Context, s Submission) (id job.ID, warni
 	})
 	if errors.Is(err, ErrNotLeader) {
 		return "", nil, err
+	}
+	if older := d.tooOldFor(s.Plan); older != "" {
+		warnings = append(warnings, older)
 	}
 	return s.ID, warnings, err
 }

@@ -313,6 +313,9 @@ func (m *JobManager) campaign(ctx context.Context) (ha.Leadership, error) {
 		var lead ha.Leadership
 		err := m.belongs(ctx)
 		if err == nil {
+			err = m.servesJobs(ctx)
+		}
+		if err == nil {
 			lead, err = m.cfg.HA.Campaign(ctx, proto.Clone(m.cfg.Self).(*metapb.LeaderRecord))
 		}
 		switch final := m.final(err); {

@@ -25,6 +25,9 @@ func (p masterPort) Connected(taskManager string) bool { return p.d.taskManager(
 func (p masterPort) WantSlots(id job.ID, r execgraph.RequestSlots) {
 	p.d.do(func(d *Dispatcher) {
 		d.pool.Request(id, r.Number, r.N, r.Have, r.Wanted)
+		if m := d.masters[id]; m != nil {
+			d.pool.SetJobMinor(id, weirpb.MinorOf(m.WeirVersion()))
+		}
 		d.grant()
 	})
 }

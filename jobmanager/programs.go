@@ -17,15 +17,14 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/submission"
-	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // The JobManager runs no user code. If a client has not sent the plan of a program, a TaskManager starts the program to
 // get it.
 
-// makePlan gets the plan of a program that is an object, from any TaskManager that answers.
-func (m *JobManager) makePlan(ctx context.Context, q *weirpb.MakePlan) (*metapb.Plan, error) {
+// makePlan gets the encoded plan of a program that is an object, from any TaskManager that answers.
+func (m *JobManager) makePlan(ctx context.Context, q *weirpb.MakePlan) ([]byte, error) {
 	d := m.leader()
 	if d == nil {
 		return nil, ErrNotLeader
@@ -54,7 +53,7 @@ func (m *JobManager) makePlan(ctx context.Context, q *weirpb.MakePlan) (*metapb.
 // planned is a plan that was made, with the question for it.
 type planned struct {
 	question *weirpb.MakePlan
-	plan     *metapb.Plan
+	plan     []byte
 	at       time.Time
 }
 
@@ -63,13 +62,13 @@ type planned struct {
 const checkedFor = time.Minute
 
 // planOnce is makePlan, but does not ask for the last plan again.
-func (m *JobManager) planOnce(ctx context.Context, q *weirpb.MakePlan) (*metapb.Plan, error) {
+func (m *JobManager) planOnce(ctx context.Context, q *weirpb.MakePlan) ([]byte, error) {
 	if p := m.planned.Load(); p != nil && time.Since(p.at) < checkedFor && proto.Equal(p.question, q) {
-		return proto.CloneOf(p.plan), nil
+		return p.plan, nil
 	}
 	plan, err := m.makePlan(ctx, q)
 	if err == nil {
-		m.planned.Store(&planned{proto.CloneOf(q), proto.CloneOf(plan), time.Now()})
+		m.planned.Store(&planned{proto.CloneOf(q), plan, time.Now()})
 	}
 	return plan, err
 }
@@ -87,7 +86,7 @@ func readPlan(answer io.ReadCloser) (*weirpb.ProgramPlan, error) {
 	return made, err
 }
 
-func planOf(made *weirpb.ProgramPlan) (*metapb.Plan, error) {
+func planOf(made *weirpb.ProgramPlan) ([]byte, error) {
 	if made.Plan != nil {
 		return made.Plan, nil
 	}
@@ -118,7 +117,11 @@ func (a API) planUpload(ctx context.Context, id string, r api.ProgramRun) (s Sub
 	if release, err = a.m.hold(u.Sha256); err != nil {
 		return s, nil, fmt.Errorf("uploaded binary %s: %w", id, err)
 	}
-	if s.Plan, err = a.m.makePlan(ctx, &weirpb.MakePlan{BinarySha256: u.Sha256, Args: r.Args, Name: u.Name}); err != nil {
+	plan, err := a.m.makePlan(ctx, &weirpb.MakePlan{BinarySha256: u.Sha256, Args: r.Args, Name: u.Name})
+	if err == nil {
+		err = s.DecodePlan(plan)
+	}
+	if err != nil {
 		release()
 		return s, nil, err
 	}

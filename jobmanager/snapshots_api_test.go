@@ -158,7 +158,7 @@ func TestStartAnother(t *testing.T) {
 				plan := testPlan()
 				plan.Args, plan.Operators[1].Uid = q.Args, uid
 				plan.Defaults = []*metapb.Setting{{Key: "execution.checkpointing.min-pause", Value: "7 s"}}
-				return &weirpb.ProgramPlan{Plan: plan}, nil
+				return &weirpb.ProgramPlan{Plan: job.PlanBytes(plan)}, nil
 			}
 		})
 		w.mustSubmit("execution.checkpointing.timeout=77 s")

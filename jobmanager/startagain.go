@@ -70,6 +70,13 @@ func (a API) CheckStart(ctx context.Context, id job.ID, r api.StartRequest) (api
 	if err != nil {
 		return c, apiError(err)
 	}
+	d := a.m.leader()
+	if d == nil {
+		return c, apiError(ErrNotLeader)
+	}
+	if older := d.tooOldFor(s.Plan); older != "" { // an upgrade would stop a job for one that may find no slots
+		return c, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", older, "weir cluster taskmanagers")
+	}
 	src, report, err := a.m.submissions.Compare(ctx, s.Restore, rec, g)
 	if err != nil {
 		return c, apiError(err)
@@ -79,10 +86,6 @@ func (a API) CheckStart(ctx context.Context, id job.ID, r api.StartRequest) (api
 	}
 	c = report.View()
 	c.From = src.Path
-	d := a.m.leader()
-	if d == nil {
-		return c, apiError(ErrNotLeader)
-	}
 	if _, err := d.users.Claim(src, rec); err != nil {
 		c.Possible, c.Problems = false, append(c.Problems, err.Error())
 	}
@@ -123,7 +126,7 @@ func (a API) prepareAgain(ctx context.Context, last *ha.JobState, r api.StartReq
 		}
 	}
 	program.BinarySha256 = s.BinarySHA256
-	if s.Plan, err = a.planAgain(ctx, before, program, r.Upload != "" || r.Args != nil); err != nil {
+	if err = a.planAgain(ctx, &s, before, program, r.Upload != "" || r.Args != nil); err != nil {
 		release()
 		return s, nil, err
 	}
@@ -155,26 +158,29 @@ func restoreAgain(ended *ha.JobState, r api.StartRequest) (api.Restore, error) {
 	return last, nil
 }
 
-// planAgain returns the plan that a job had, or, if its program or its arguments are others now, the plan of program.
-func (a API) planAgain(ctx context.Context, before *metapb.JobRecord, program *weirpb.MakePlan, another bool) (*metapb.Plan, error) {
-	plan, err := a.m.submissions.LoadPlan(before)
-	if err != nil || !another {
-		return plan, err
+// planAgain gives s the plan that a job had, or, if its program or its arguments are others now, the plan of program.
+func (a API) planAgain(ctx context.Context, s *Submission, before *metapb.JobRecord, program *weirpb.MakePlan, another bool) error {
+	if err := a.m.submissions.ReusePlan(s, before); err != nil || !another {
+		return err
 	}
 	if program.BinarySha256 == nil {
-		return nil, api.NewError(api.ErrConflict, "LOCAL_MODE", "a cluster in local mode runs one program only")
+		return api.NewError(api.ErrConflict, "LOCAL_MODE", "a cluster in local mode runs one program only")
 	}
 	if program.Args == nil {
-		program.Args = plan.Args
+		program.Args = s.Plan.Args
 	}
-	program.Params = plan.Params
-	if plan, err = a.m.planOnce(ctx, program); err != nil {
-		return nil, err
+	program.Params = s.Plan.Params
+	plan, err := a.m.planOnce(ctx, program)
+	if err == nil {
+		err = s.DecodePlan(plan)
+	}
+	if err != nil {
+		return err
 	}
 	before.Parallelism = slices.DeleteFunc(before.Parallelism, func(p *metapb.OperatorParallelism) bool { // of operators that it does not have
-		return !slices.ContainsFunc(plan.Operators, func(op *metapb.Operator) bool { return op.Uid == p.Uid && !op.Hidden })
+		return !slices.ContainsFunc(s.Plan.Operators, func(op *metapb.Operator) bool { return op.Uid == p.Uid && !op.Hidden })
 	})
-	return plan, nil
+	return nil
 }
 
 // soFar returns the records of a job that has ended, or what they would be if one that runs had failed now: its newest checkpoint is then

@@ -86,6 +86,7 @@ func (d *Dispatcher) registered(tm *session.TaskManager) {
 	d.log.Info("TaskManager registered", "taskmanager", hello.TaskmanagerId, "host", hello.Host, "slots", hello.Slots, "workers", len(hello.Workers))
 	d.try(tm)
 	d.pool.Add(hello.TaskmanagerId, int(hello.Slots))
+	d.pool.SetMinor(hello.TaskmanagerId, weirpb.MinorOf(hello.Version))
 	d.place(taskmanagers.Registered{TaskManager: hello.TaskmanagerId, Host: hello.Host})
 	for _, w := range hello.Workers {
 		// The worker may go on, under a version that can read the job's record if this one can't: its slots

@@ -47,7 +47,7 @@ func TestUpload(t *testing.T) {
 				asked = q
 				plan := testPlan()
 				plan.Args = q.Args
-				return &weirpb.ProgramPlan{Plan: plan}, nil
+				return &weirpb.ProgramPlan{Plan: job.PlanBytes(plan)}, nil
 			}
 		})
 		r := api.ProgramRun{ID: string(testJob), Args: []string{"a b", `"`}, Settings: map[string]string{"parallelism.default": "1", "kubernetes.cluster-id": "x"}}

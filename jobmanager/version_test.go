@@ -1,22 +1,28 @@
 package jobmanager
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/job"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// TestJobOfAnotherVersion: a job program embeds the runtime. One of another minor
-// version is refused before anything is on record; one that does not say is taken.
+// TestJobOfAnotherVersion: a job program embeds the runtime. One that is not
+// served is refused before anything is on record; one that does not say is taken.
 func TestJobOfAnotherVersion(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.manager.submissions.Version = "0.4.1-dev"
 		for i, c := range []struct {
 			version string
 			refused bool
-		}{{"0.5.0", true}, {"0.3.9", true}, {"1.4.1", true}, {"0.4.0", false}, {"0.4.2-dev", false}, {"", false}} {
+		}{{"0.5.0", true}, {"0.3.9", false}, {"0.2.0", false}, {"0.1.9", true}, {"1.4.1", true}, {"0.4.0", false}, {"0.4.2-dev", false}, {"", false}} {
 			plan := testPlan()
 			plan.WeirVersion = c.version
 			id := job.ID("0123456789abcdef0123456789abcde" + string(rune('0'+i)))
@@ -30,4 +36,73 @@ func TestJobOfAnotherVersion(t *testing.T) {
 			}
 		}
 	})
+}
+
+// become replaces the JobManager by one of a version.
+func (w *world) become(version string) {
+	w.stopManager()
+	w.version = version
+	w.startManager()
+}
+
+// TestJobOfNewerVersion: after a step back, a job that is too new is left as it is until a newer JobManager leads again.
+func TestJobOfNewerVersion(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.become("0.4.0")
+		plan := testPlan()
+		plan.WeirVersion = "0.4.0"
+		if _, _, err := w.manager.Submit(t.Context(), Submission{ID: testJob, Plan: plan}); err != nil {
+			t.Fatal(err)
+		}
+		w.become("0.3.0")
+		if _, err := w.manager.API().Job(t.Context(), testJob); code(err) != "JOB_UNREADABLE" || !strings.Contains(err.Error(), "0.4.0 is too new") {
+			t.Errorf("under the older JobManager: %v", err)
+		}
+		w.become("0.6.0")
+		w.join("tm1")
+		w.checkpoints(1)
+	})
+}
+
+// TestPlanIsHashedAsSubmitted: workers are held to the hash of the bytes that the program wrote, although the JobManager would
+// encode the plan differently: under the next leader too, and when the job is started again.
+func TestPlanIsHashedAsSubmitted(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		size     int
+		uploaded bool
+	}{{"submitted", 1, false}, {"too large for the record", 1 << 20, false}, {"uploaded", 1, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				// The arguments come before fields with lower numbers.
+				written := slices.Concat(job.PlanBytes(&metapb.Plan{Args: []string{strings.Repeat("a", c.size)}}), job.PlanBytes(testPlan()))
+				tm, cluster, program := w.join("tm1"), w.manager.API(), []byte("a program")
+				started := func(n int) {
+					t.Helper()
+					w.until("a worker is started", func() bool { return tm.saw("start") == n })
+					tm.set(func() {
+						if want := sha256.Sum256(written); !bytes.Equal(tm.planSum, want[:]) {
+							t.Errorf("worker %d is to build plan %x, want %x", n, tm.planSum, want)
+						}
+					})
+				}
+				if c.uploaded {
+					tm.set(func() {
+						tm.plans = func(*weirpb.MakePlan) (*weirpb.ProgramPlan, error) { return &weirpb.ProgramPlan{Plan: written}, nil }
+					})
+					u := must(cluster.Upload(t.Context(), "orders", bytes.NewReader(program), anyBinary))(t)
+					must(cluster.RunUpload(t.Context(), u.ID, api.ProgramRun{ID: string(testJob)}))(t)
+				} else {
+					must(cluster.Submit(t.Context(), &api.Submission{ID: string(testJob), Plan: written, Binary: bytes.NewReader(program), BinarySHA256: sha256.Sum256(program)}))(t)
+				}
+				started(1)
+				w.depose()
+				started(2)
+				tm.end()
+				w.wait()
+				must(cluster.StartAgain(t.Context(), testJob, api.StartRequest{}))(t)
+				started(3)
+			})
+		})
+	}
 }

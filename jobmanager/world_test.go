@@ -51,6 +51,7 @@ type world struct {
 	tms      []*scriptedTM
 	retain   time.Duration // how long ended jobs are kept; 0 = the default
 	block    taskmanagers.PlacementConfig
+	version  string            // of the JobManager
 	settings map[string]string // of the cluster
 	binary   []byte            // digest of the jobs' binary; nil: local mode
 	away     atomic.Bool       // the checkpoint store does not answer
@@ -162,7 +163,7 @@ func (w *world) startManager() {
 	if os.Getenv("WEIR_LOG") != "" {
 		to = io.MultiWriter(to, os.Stderr)
 	}
-	m, err := New(Config{HA: w.store, Storage: w.dir, RPC: w.rpc, RetainFor: w.retain, Blocklist: w.block, Settings: w.settings, Log: slog.New(slog.NewTextHandler(to, nil)), Self: &metapb.LeaderRecord{Process: "first"}})
+	m, err := New(Config{HA: w.store, Storage: w.dir, RPC: w.rpc, Version: w.version, RetainFor: w.retain, Blocklist: w.block, Settings: w.settings, Log: slog.New(slog.NewTextHandler(to, nil)), Self: &metapb.LeaderRecord{Process: "first"}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -304,6 +305,7 @@ type scriptedTM struct {
 	mu       sync.Mutex
 	log      []string
 	job      string // of the last worker started
+	planSum  []byte // of that worker
 	workers  map[uint64]bool
 	jobs     map[uint64]string         // job of each
 	deployed map[uint64]*weirpb.Deploy // by incarnation
@@ -473,7 +475,7 @@ func (tm *scriptedTM) handle(m *weirpb.ToTaskManager) {
 		tm.note("registered by epoch %d", m.LeaderEpoch)
 	case *weirpb.ToTaskManager_StartWorker:
 		tm.note("start %d", c.StartWorker.WorkerId)
-		tm.job = c.StartWorker.JobId
+		tm.job, tm.planSum = c.StartWorker.JobId, c.StartWorker.PlanSha256
 		tm.workers[c.StartWorker.WorkerId], tm.jobs[c.StartWorker.WorkerId] = true, c.StartWorker.JobId
 		tm.say(&weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_WorkerStarted{WorkerStarted: &weirpb.WorkerStarted{
 			JobId: c.StartWorker.JobId, WorkerId: c.StartWorker.WorkerId, DataAddress: tm.id + ":1", Pid: 1}}})

@@ -31,6 +31,7 @@ type jobManager struct {
 	weirpb.UnimplementedJobManagerServiceServer
 	lead     atomic.Pointer[leader]
 	refusal  *weirpb.RegistrationRefused
+	forNow   atomic.Pointer[weirpb.RegistrationRefused] // a refusal that the test takes back
 	streams  chan *jobManagerStream
 	objects  chan struct{} // FetchObject waits for it
 	object   []byte        // nil: there is none
@@ -65,8 +66,8 @@ func (j *jobManager) Connect(s grpc.BidiStreamingServer[weirpb.FromTaskManager, 
 		<-s.Context().Done()
 		return nil
 	}
-	if j.refusal != nil {
-		return s.Send(&weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_Refused{Refused: j.refusal}})
+	if r := cmp.Or(j.refusal, j.forNow.Load()); r != nil {
+		return s.Send(&weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_Refused{Refused: r}})
 	}
 	lead := *j.lead.Load()
 	if err := s.Send(&weirpb.ToTaskManager{LeaderEpoch: lead.epoch, Message: &weirpb.ToTaskManager_Registered{
@@ -318,8 +319,8 @@ func (w *world) ready(id uint64) (*proc, attachment) {
 		w.t.Fatalf("attach: %v, %v; want half of the memory", m, err)
 	}
 	a.say(w.t, &weirpb.FromWorker{Message: &weirpb.FromWorker_Attach{Attach: &weirpb.AttachWorker{
-		JobId: jobA, WorkerId: id, PlanSha256: []byte("plan"), DataAddress: "d", Pid: 7, Version: "0.1.0", Answers: w.answers}}})
-	if m := (<-w.stream.from).GetWorkerStarted(); m.GetWorkerId() != id || m.GetDataAddress() != "d" {
+		JobId: jobA, WorkerId: id, PlanSha256: []byte("plan"), DataAddress: "d", Pid: 7, Version: "0.1.0", ProtocolVersion: weirpb.ProtocolVersion, Answers: w.answers}}})
+	if m := (<-w.stream.from).GetWorkerStarted(); m.GetWorkerId() != id || m.GetDataAddress() != "d" || m.GetProtocolVersion() != weirpb.ProtocolVersion {
 		w.t.Fatalf("started: %v", m)
 	}
 	return p, a
@@ -399,9 +400,9 @@ func TestAttachRefused(t *testing.T) {
 		<-p.killed
 		w.ended(p, 1, "", false)
 		p = <-w.launch.procs
-		refused("speaks control protocol 9", &weirpb.AttachWorker{ProtocolVersion: 9, JobId: jobA, WorkerId: 2})
+		refused("control protocol 9 is too new", &weirpb.AttachWorker{ProtocolVersion: 9, JobId: jobA, WorkerId: 2})
 		<-p.killed
-		w.ended(p, 2, "speaks control protocol 9", true)
+		w.ended(p, 2, "control protocol 9 is too new", true)
 	})
 }
 
@@ -422,11 +423,33 @@ func TestRefused(t *testing.T) {
 	}
 }
 
+// TestTooNew: under an older leader the agent keeps its workers, and reports them to the next one.
+func TestTooNew(t *testing.T) {
+	for _, refusal := range []*weirpb.RegistrationRefused{
+		{Reason: "weir 0.3.0 is too new for weir 0.2.0"},
+		{Reason: "the TaskManager (0.3.0) speaks control protocol 3, this JobManager (0.1.0-dev) speaks 2; run matching versions of weir", Final: true},
+	} {
+		inWorld(t, nil, func(w *world) {
+			p, _ := w.ready(1)
+			w.jm.forNow.Store(refusal)
+			close(w.stream.to)
+			<-time.After(10 * time.Second) // of the bubble
+			w.idle(p)
+			w.jm.forNow.Store(nil)
+			w.stream = <-w.jm.streams
+			if all := w.stream.hello.Workers; len(all) != 1 || !all[0].Ready || all[0].ProtocolVersion != weirpb.ProtocolVersion {
+				t.Errorf("after %v it registers with %v", refusal, all)
+			}
+			w.ended(p, 1, "", false)
+		})
+	}
+}
+
 // TestRefusedLater: if a new leader refuses the agent for good, its workers are stopped too.
 func TestRefusedLater(t *testing.T) {
 	inWorld(t, func(w *world) { w.fails = ErrRefused }, func(w *world) {
 		p, _ := w.ready(1)
-		w.jm.refusal = &weirpb.RegistrationRefused{Reason: "run matching versions", Final: true}
+		w.jm.refusal = &weirpb.RegistrationRefused{Reason: "it is too old", Final: true}
 		close(w.stream.to)
 		<-p.terminated
 		<-p.killed

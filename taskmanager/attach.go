@@ -169,10 +169,10 @@ func (t *TaskManager) attached(hello *weirpb.AttachWorker, by uint64, out *loop.
 		return nil, fmt.Errorf("worker %d of job %s has another connection", hello.WorkerId, hello.JobId)
 	case w.phase != workerStarting:
 		return nil, fmt.Errorf("worker %d is %v and cannot attach", hello.WorkerId, w.phase)
-	case !weirpb.Speaks(hello.ProtocolVersion):
+	}
+	if err := weirpb.ServesPeer(t.cfg.Version, hello.Version, hello.ProtocolVersion); err != nil {
 		w.userError = true
-		w.kill(fmt.Sprintf("job binary %s speaks control protocol %d, this TaskManager (%s) speaks %d to %d; build the job with a matching weir",
-			hello.Version, hello.ProtocolVersion, t.cfg.Version, weirpb.OldestProtocol, weirpb.ProtocolVersion))
+		w.kill(fmt.Sprintf("the TaskManager can't run the job's program: %v; build the job with weir %s", err, t.cfg.Version))
 		return nil, errors.New(w.reason)
 	}
 	w.phase, w.out, w.hello = workerBuilding, out, hello
@@ -266,5 +266,6 @@ func (w *worker) built(a *weirpb.AttachWorker) {
 	}
 	w.tm.send(&weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_WorkerStarted{WorkerStarted: &weirpb.WorkerStarted{
 		JobId: w.start.JobId, Pid: a.Pid, DataAddress: a.DataAddress, WorkerId: w.start.WorkerId, UnixAddress: a.UnixAddress,
+		ProtocolVersion: a.ProtocolVersion,
 	}}})
 }

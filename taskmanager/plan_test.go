@@ -59,11 +59,11 @@ func TestPlan(t *testing.T) {
 		return planner(t).plan(t.Context(), &weirpb.MakePlan{Name: "orders", Args: args}, binary, nil)
 	}
 	made, err := plan(os.Args[0], "plan", "a b", `"c"`)
-	if err != nil || made.Plan.GetName() != "h" || strings.Join(made.Plan.Args, "|") != `plan|a b|"c"` {
+	if err != nil || planIn(t, made).GetName() != "h" || strings.Join(planIn(t, made).Args, "|") != `plan|a b|"c"` {
 		t.Errorf("plan %v, %v", made, err)
 	}
 	before := &weirpb.MakePlan{Name: "orders", Args: []string{"plan"}, Params: []*metapb.Setting{{Key: "OF_THE_HOST", Value: "as before"}}}
-	if made, err = planner(t).plan(t.Context(), before, os.Args[0], nil); err != nil || made.Plan.GetName() != "as before" {
+	if made, err = planner(t).plan(t.Context(), before, os.Args[0], nil); err != nil || planIn(t, made).GetName() != "as before" {
 		t.Errorf("a program with variables of an earlier one: plan %v, %v", made, err)
 	}
 	if made, err = plan(os.Args[0], "fail"); err != nil || made.Plan != nil || made.Code == "" || !strings.HasPrefix(made.Problem[0], "orders ") {
@@ -96,7 +96,7 @@ func TestPlanOfAnotherUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	made, err := planner(t).plan(t.Context(), &weirpb.MakePlan{Name: "orders", Args: []string{"plan"}}, filepath.Join(dir, "job"), nobody)
-	if err != nil || made.Plan.GetRateOf() != fmt.Sprint(nobody.UID) {
+	if err != nil || planIn(t, made).GetRateOf() != fmt.Sprint(nobody.UID) {
 		t.Errorf("plan %v, %v; want one made by user %d", made, err, nobody.UID)
 	}
 }
@@ -126,4 +126,13 @@ func TestPlanNotWanted(t *testing.T) {
 	if err := syscall.Kill(pid, 0); !errors.Is(err, syscall.ESRCH) {
 		t.Errorf("the program lives: %v", err)
 	}
+}
+
+func planIn(t *testing.T, made *weirpb.ProgramPlan) *metapb.Plan {
+	t.Helper()
+	plan := new(metapb.Plan)
+	if err := proto.Unmarshal(made.Plan, plan); err != nil {
+		t.Fatal(err)
+	}
+	return plan
 }

@@ -206,7 +206,7 @@ func (t *TaskManager) register(ctx context.Context, stream grpc.BidiStreamingCli
 		return fmt.Errorf("register with JobManager %s: %w", s.address, cmp.Or(context.Cause(ctx), err))
 	}
 	if r := first.GetRefused(); r != nil {
-		if r.Final {
+		if r.Final && !strings.HasSuffix(r.Reason, tooNewForFirstRelease) {
 			return fmt.Errorf("%w %s: %s", ErrRefused, s.address, r.Reason)
 		}
 		return fmt.Errorf("JobManager %s refuses this TaskManager: %s", s.address, r.Reason)
@@ -221,7 +221,11 @@ func (t *TaskManager) register(ctx context.Context, stream grpc.BidiStreamingCli
 	return nil
 }
 
-// ErrRefused: the leading JobManager refuses this TaskManager for good, for example because of its version.
+// tooNewForFirstRelease ends the reason with which a JobManager of the first release refuses a newer protocol. It calls that
+// final, but it passes when the JobManagers are upgraded, so the TaskManager waits and keeps its workers.
+const tooNewForFirstRelease = "; run matching versions of weir"
+
+// ErrRefused: the leading JobManager refuses this TaskManager for good, for example because it is too old.
 var ErrRefused = errors.New("this TaskManager is refused by JobManager")
 
 // Intervals where the JobManager's answer to the registration has none.

@@ -391,6 +391,7 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 		running := &weirpb.RunningWorker{JobId: w.start.JobId, WorkerId: id, Slots: w.start.Slots, Ready: w.phase == workerReady}
 		if w.hello != nil {
 			running.Pid, running.DataAddress, running.UnixAddress = w.hello.Pid, w.hello.DataAddress, w.hello.UnixAddress
+			running.ProtocolVersion = w.hello.ProtocolVersion
 		}
 		running.Subtasks = slices.AppendSeq(running.Subtasks, maps.Values(w.statuses))
 		running.Ended = slices.AppendSeq(running.Ended, maps.Values(w.inputEnded))

@@ -32,6 +32,7 @@ type TaskManager struct {
 	Host          string    `json:"host"`
 	PID           int       `json:"pid"`
 	Version       string    `json:"version"`
+	Protocol      int       `json:"protocol,omitempty"` // version of the control protocol that it speaks
 	SlotsTotal    int       `json:"slots-total"`
 	SlotsFree     int       `json:"slots-free"`
 	MemoryBytes   int64     `json:"memory-bytes"`
@@ -76,8 +77,11 @@ type BlockedHost struct {
 
 // Worker is the process of a job on a TaskManager.
 type Worker struct {
-	JobID string `json:"job-id"`
-	PID   int    `json:"pid"`
+	JobID   string `json:"job-id"`
+	PID     int    `json:"pid"`
+	Version string `json:"version,omitempty"` // of Weir that the job's program was built with
+	// Protocol is the version of the control protocol that it speaks; absent if its TaskManager does not tell.
+	Protocol int `json:"protocol,omitempty"`
 }
 
 // JobManagersHeader is in each answer. It lists the REST addresses of the leader and all standbys, separated by

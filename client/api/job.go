@@ -10,6 +10,8 @@ type Job struct {
 	ID    string `json:"id"`    // job.ID
 	Name  string `json:"name"`  // not unique
 	State string `json:"state"` // StateRunning, …
+	// WeirVersion is the version of Weir that the job's program was built with.
+	WeirVersion string `json:"weir-version,omitempty"`
 
 	SubmittedAt time.Time  `json:"submitted-at"`
 	StartedAt   *time.Time `json:"started-at"` // first deployment; null before it
@@ -116,7 +118,8 @@ type Subtask struct {
 	TaskManagerID  string `json:"taskmanager-id"`
 	TaskManagerPID int    `json:"taskmanager-pid"`
 	WorkerPID      int    `json:"worker-pid"`
-	Address        string `json:"address,omitempty"` // host:port where that process takes records
+	WorkerProtocol int    `json:"worker-protocol,omitempty"` // see Worker.Protocol
+	Address        string `json:"address,omitempty"`         // host:port where that process takes records
 	// Metrics of the attempt; nil before its first report.
 	Metrics       *Metrics `json:"metrics,omitempty"`
 	AttemptNumber int      `json:"attempt-number"` // among the attempts of the subtask, from 0

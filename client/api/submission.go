@@ -11,7 +11,7 @@ type Submission struct {
 	// ID is chosen by the client and becomes the id of the job: 32 lower-case hex digits. Submitting the same
 	// id again returns the job that was accepted the first time.
 	ID string
-	// Plan is the canonical encoding of metapb.Plan, with arguments and parameters of the program.
+	// Plan is a metapb.Plan, with arguments and parameters, in the bytes that the program wrote.
 	Plan []byte
 	// Settings from -D and -p, checked, with current names instead of aliases.
 	Settings map[string]string

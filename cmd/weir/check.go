@@ -68,7 +68,8 @@ func (c *cli) planHere(ctx context.Context, target string, args []string) (*meta
 		return nil, err
 	}
 	defer p.Remove()
-	return p.Plan(ctx, args, c.environ, c.stdout, c.say)
+	plan, _, err := p.Plan(ctx, args, c.environ, c.stdout, c.say)
+	return plan, err
 }
 
 // check compares the snapshot with the program, and prints how the program uses the state.

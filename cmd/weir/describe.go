@@ -166,6 +166,9 @@ func (c *cli) describe(j *api.Job, last *api.Recovery) error {
 		{"job", j.Name}, {"id", j.ID}, {"state", stateWith(j)}, {"submitted", clock(j.SubmittedAt) + " UTC"},
 		{"duration", since(j.DurationMS)}, {"parallelism", strconv.Itoa(j.Parallelism)}, {"restarts", strconv.Itoa(j.Restarts)},
 	}
+	if j.WeirVersion != "" {
+		head = append(head, []string{"built with", "weir " + j.WeirVersion})
+	}
 	if !api.Terminal(j.State) && len(j.Vertices) > 0 {
 		l := j.Flow(time.Now()).Limit
 		head = append(head, []string{"load", strings.TrimSpace(l.Text + " " + l.Detail)})

@@ -34,10 +34,10 @@ func (c *cli) taskManagersCommand() *cobra.Command {
 
 func (c *cli) taskManagers(all []api.TaskManager) error {
 	var names []string
-	rows := [][]string{{"ID", "HOST", "SLOTS", "FREE", "WORKERS", "STANDING"}}
+	rows := [][]string{{"ID", "HOST", "SLOTS", "FREE", "WORKERS", "STANDING", "VERSION"}}
 	for _, t := range all {
 		names = append(names, t.ID)
-		rows = append(rows, []string{t.ID, t.Host, strconv.Itoa(t.SlotsTotal), strconv.Itoa(t.SlotsFree), strconv.Itoa(len(t.Workers)), t.Standing})
+		rows = append(rows, []string{t.ID, t.Host, strconv.Itoa(t.SlotsTotal), strconv.Itoa(t.SlotsFree), strconv.Itoa(len(t.Workers)), t.Standing, orDash(t.Version)})
 	}
 	if done, err := c.structured(all, names); done {
 		return err

@@ -49,7 +49,7 @@ func TestStoppedBeforeThePlan(t *testing.T) {
 	stop()
 	var talk strings.Builder
 	c := &cli{stdout: &strings.Builder{}, stderr: &talk, environ: os.Environ()}
-	_, err = jobbinary.Program{Name: "job", Local: self}.Plan(ctx, nil, os.Environ(), c.stdout, c.say)
+	_, _, err = jobbinary.Program{Name: "job", Local: self}.Plan(ctx, nil, os.Environ(), c.stdout, c.say)
 	if exit := c.report(c.stopped(ctx, err)); exit != exitDetached || talk.String() != "stopped; nothing was submitted\n" {
 		t.Errorf("exit code %d, %q", exit, talk.String())
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client"
@@ -19,6 +18,7 @@ import (
 	"github.com/weirstream/weir/internal/jobbinary"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // runFlags are the flags of `weir run`.
@@ -151,7 +151,7 @@ func (c *cli) runJob(ctx context.Context, f runFlags, target string, args []stri
 		if err != nil {
 			return err
 		}
-		if err := sameVersion(o); err != nil {
+		if err := servedBy(o); err != nil {
 			return err
 		}
 		if o.GOARCH != "" {
@@ -165,7 +165,7 @@ func (c *cli) runJob(ctx context.Context, f runFlags, target string, args []stri
 		return c.stopped(ctx, err)
 	}
 	defer p.Remove()
-	plan, err := p.Plan(ctx, args, c.environ, c.stdout, c.say)
+	plan, encoded, err := p.Plan(ctx, args, c.environ, c.stdout, c.say)
 	if err != nil || plan == nil {
 		return c.stopped(ctx, err)
 	}
@@ -183,7 +183,7 @@ func (c *cli) runJob(ctx context.Context, f runFlags, target string, args []stri
 		return c.dryRun(ctx, plan, restore, typed)
 	}
 	return c.submit(ctx, cl, f, client.Submission{
-		Binary: p.Binary, Settings: typed, Restore: restore, ClientVersion: buildflags.Version(), GOARCH: p.Arch,
+		Binary: p.Binary, Plan: encoded, Settings: typed, Restore: restore, ClientVersion: buildflags.Version(), GOARCH: p.Arch,
 	}, plan)
 }
 
@@ -213,10 +213,6 @@ func (c *cli) dryRun(ctx context.Context, plan *metapb.Plan, r api.Restore, type
 
 // submit submits the job, and follows it unless it is to run detached.
 func (c *cli) submit(ctx context.Context, cl *client.Client, f runFlags, s client.Submission, plan *metapb.Plan) error {
-	var err error
-	if s.Plan, err = (proto.MarshalOptions{Deterministic: true}).Marshal(plan); err != nil {
-		return fmt.Errorf("encode plan of %q: %w", plan.Name, err)
-	}
 	b := c.newBar("sending " + plan.Name)
 	s.Progress = b.bytes
 	submitted, err := cl.Submit(ctx, s)
@@ -277,14 +273,11 @@ func (c *cli) checkPlan(plan *metapb.Plan, typed map[string]string) error {
 	return nil
 }
 
-// sameVersion refuses a cluster with another minor version, because a job binary contains the runtime of this
-// version.
-func sameVersion(o api.Overview) error {
-	own, theirs := buildflags.Version(), o.WeirVersion
-	if buildflags.SameMinor(own, theirs) {
-		return nil
+// servedBy returns an error unless the cluster serves this command's version. The JobManager checks the version of the job.
+func servedBy(o api.Overview) error {
+	if err := weirpb.Serves(o.WeirVersion, buildflags.Version()); err != nil {
+		return failure(exitIncompatible, "VERSION_MISMATCH", fmt.Sprintf("the cluster runs %s, and takes no job from this command: %v", o.WeirVersion, err),
+			"use weir "+o.WeirVersion)
 	}
-	return failure(exitIncompatible, "VERSION_MISMATCH",
-		fmt.Sprintf("this is weir %s, the cluster runs %s: jobs and cluster need the same minor version", own, theirs),
-		"use weir "+theirs+", and build the job with that version of the module")
+	return nil
 }

@@ -92,7 +92,7 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 	}
 	o, err := cl.Overview(ctx)
 	if err == nil {
-		err = sameVersion(o)
+		err = servedBy(o)
 	}
 	if err != nil {
 		return err

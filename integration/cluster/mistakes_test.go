@@ -160,7 +160,7 @@ func TestDaemonMistakes(t *testing.T) {
 	c.must("run", trouble(t), "--", "-n", "2000") // those whose place was wanted are well
 }
 
-// TestOtherVersion: a cluster of another minor version gets no job.
+// TestOtherVersion: a cluster of an older minor version gets no job.
 func TestOtherVersion(t *testing.T) {
 	t.Parallel()
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -174,7 +174,7 @@ func TestOtherVersion(t *testing.T) {
 	complaint(t, s, 5, "the cluster runs 0.0.9")
 }
 
-// TestOtherProtocol: a TaskManager of another version is told so, once and for all.
+// TestOtherProtocol: a TaskManager that is too new is told to wait.
 func TestOtherProtocol(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, layout{})
@@ -200,7 +200,7 @@ func TestOtherProtocol(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := m.GetRefused(); !r.GetFinal() || !strings.Contains(r.GetReason(), "(9.9.0) speaks control protocol 99") {
+	if r := m.GetRefused(); r.GetFinal() || !strings.Contains(r.GetReason(), "weir 9.9.0 is too new") {
 		t.Errorf("it is answered %v", m)
 	}
 }

@@ -93,12 +93,18 @@ func TestReleasedUpgrade(t *testing.T) {
 // upgrade stops a process and starts today's in its place.
 func (c *Cluster) upgrade(p *process) {
 	c.t.Helper()
+	c.terminate(p)
+	p.program = ""
+	p.start(c.t)
+}
+
+// terminate stops a process, which must end well.
+func (c *Cluster) terminate(p *process) {
+	c.t.Helper()
 	p.signal(c.t, syscall.SIGTERM)
 	if code := p.await(c.t); code != 0 {
 		c.t.Errorf("%s ends with exit code %d", p.name, code)
 	}
-	p.program = ""
-	p.start(c.t)
 }
 
 // often are settings of jobs that are disturbed.
@@ -127,7 +133,7 @@ func (c *Cluster) goOn(id string, program ...string) string {
 }
 
 // sameResults compares the lines in dir with those of everyState when nothing has disturbed it.
-func sameResults(t *testing.T, dir string) {
+func sameResults(t testing.TB, dir string) {
 	t.Helper()
 	want, err := os.ReadFile(filepath.Join(root, everyState, "testdata", "results.txt"))
 	if err != nil {
@@ -139,7 +145,7 @@ func sameResults(t *testing.T, dir string) {
 }
 
 // results are the lines of all files in dir, sorted.
-func results(t *testing.T, dir string) string {
+func results(t testing.TB, dir string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "[^.]*"))
 	if err != nil {

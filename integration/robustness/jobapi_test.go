@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
@@ -246,14 +245,11 @@ func TestJobAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plan, err := program.Plan(t.Context(), []string{"--n", "1000000000", "--rate", "100", "--keys", "10"}, cleanEnv(), io.Discard, func(string) {})
+	_, plan, err := program.Plan(t.Context(), []string{"--n", "1000000000", "--rate", "100", "--keys", "10"}, cleanEnv(), io.Discard, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := client.Submission{Binary: program.Binary, GOARCH: program.Arch, Settings: map[string]string{"parallelism.default": "1", "execution.checkpointing.interval": "1s"}}
-	if s.Plan, err = proto.Marshal(plan); err != nil {
-		t.Fatal(err)
-	}
+	s := client.Submission{Binary: program.Binary, Plan: plan, GOARCH: program.Arch, Settings: map[string]string{"parallelism.default": "1", "execution.checkpointing.interval": "1s"}}
 	var ids []string
 	for range jobs {
 		ids = append(ids, client.NewID())

@@ -33,16 +33,6 @@ func parse(text string) map[string]string {
 // Version returns Weir's version, such as "0.1.0-dev". Binaries of the same version use the same protocols.
 func Version() string { return values()["VERSION"] }
 
-// SameMinor reports whether two versions have the same minor version, as 0.1.2 and 0.1.7-dev do. A job binary
-// contains the runtime, so it needs the minor version of the cluster.
-func SameMinor(a, b string) bool { return minor(a) == minor(b) }
-
-// minor returns "0.1" for "0.1.2-dev".
-func minor(version string) string {
-	parts := strings.SplitN(version, ".", 3)
-	return strings.Join(parts[:min(2, len(parts))], ".")
-}
-
 // Commit returns the revision of the source, with a "+" if there were uncommitted changes, or "" if the build
 // did not record it.
 func Commit() string {

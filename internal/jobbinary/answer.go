@@ -14,7 +14,7 @@ import (
 // run. What the program does wrong is in the answer; an error may be this host's fault.
 func Answer(ctx context.Context, q *weirpb.MakePlan, binary string, environ []string, run func(*exec.Cmd) error) (*weirpb.ProgramPlan, error) {
 	var help strings.Builder
-	plan, err := Program{Name: q.Name, Local: binary, Run: run}.Plan(ctx, q.Args, environ, &help, func(string) {})
+	_, plan, err := Program{Name: q.Name, Local: binary, Run: run}.Plan(ctx, q.Args, environ, &help, func(string) {})
 	var why *exit.Error
 	switch {
 	case errors.As(err, &why):

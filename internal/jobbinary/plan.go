@@ -27,11 +27,13 @@ const MostPlan = 16 << 20
 
 // Plan runs the program to get its plan, with the given arguments and environment. If plan and error are nil,
 // the arguments asked for help, which is now on stdout. Plan calls say with the messages of the program.
-func (p Program) Plan(ctx context.Context, args, environ []string, stdout io.Writer, say func(string)) (*metapb.Plan, error) {
+//
+// It also returns the bytes that the program wrote. Submit these: their hash identifies the plan.
+func (p Program) Plan(ctx context.Context, args, environ []string, stdout io.Writer, say func(string)) (*metapb.Plan, []byte, error) {
 	// The program inherits the open file, so it can write the plan also if it runs as a user who may not open files here.
 	out, err := os.CreateTemp("", "weir-plan-")
 	if err != nil {
-		return nil, fmt.Errorf("make file for the plan: %w", err)
+		return nil, nil, fmt.Errorf("make file for the plan: %w", err)
 	}
 	defer removeAll(out.Name())
 	defer out.Close()
@@ -48,28 +50,28 @@ func (p Program) Plan(ctx context.Context, args, environ []string, stdout io.Wri
 		run = (*exec.Cmd).Run
 	}
 	if err := run(cmd); err != nil && !errors.Is(err, exec.ErrWaitDelay) { // that one: it has left a process behind
-		return nil, planFailure(ctx, p, err, talk)
+		return nil, nil, planFailure(ctx, p, err, talk)
 	}
 	encoded, err := io.ReadAll(io.NewSectionReader(out, 0, MostPlan+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read the plan of %s: %w", p.Name, err)
+		return nil, nil, fmt.Errorf("read the plan of %s: %w", p.Name, err)
 	case len(encoded) == 0 && asksForHelp(args):
 		_, err := stdout.Write(help)
-		return nil, err
+		return nil, nil, err
 	case len(encoded) == 0:
-		return nil, badBinary(p.Name, "is not a Weir job: it ended without a plan", "its main must end in weir.Main(build)")
+		return nil, nil, badBinary(p.Name, "is not a Weir job: it ended without a plan", "its main must end in weir.Main(build)")
 	case len(encoded) > MostPlan:
-		return nil, exit.New(exit.CodeFailed, "BAD_PLAN", fmt.Sprintf("%s wrote a plan of more than %d bytes", p.Name, MostPlan))
+		return nil, nil, exit.New(exit.CodeFailed, "BAD_PLAN", fmt.Sprintf("%s wrote a plan of more than %d bytes", p.Name, MostPlan))
 	}
 	plan := new(metapb.Plan)
 	if err := proto.Unmarshal(encoded, plan); err != nil {
-		return nil, exit.New(exit.CodeFailed, "BAD_PLAN", fmt.Sprintf("%s wrote a plan of %d bytes that can't be read: %v", p.Name, len(encoded), err))
+		return nil, nil, exit.New(exit.CodeFailed, "BAD_PLAN", fmt.Sprintf("%s wrote a plan of %d bytes that can't be read: %v", p.Name, len(encoded), err))
 	}
 	if text := strings.TrimRight(string(talk), "\n"); text != "" {
 		say(text)
 	}
-	return plan, nil
+	return plan, encoded, nil
 }
 
 func asksForHelp(args []string) bool {

@@ -51,7 +51,7 @@ func TestPlan(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			said := ""
-			plan, err := jobbinary.Program{Name: "job", Local: c.binary}.Plan(t.Context(), []string{"a b", ""}, append(os.Environ(), envProgram+"="+c.program),
+			plan, _, err := jobbinary.Program{Name: "job", Local: c.binary}.Plan(t.Context(), []string{"a b", ""}, append(os.Environ(), envProgram+"="+c.program),
 				io.Discard, func(line string) { said += line })
 			switch {
 			case c.want != "" && (err == nil || !strings.HasPrefix(err.Error(), c.want)):

@@ -39,6 +39,8 @@ const policy = `
 	internal/footprint < statebackend/table;
 	NONE < stream, codec, proto/metapb, internal/loop, statebackend/objstore;
 	proto/metapb < proto/weirpb;
+	# It has the rule of which releases work together.
+	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 
 	# The plan of a job is persisted and hashed, so package job uses metapb.
 	stream, proto/metapb < job, statebackend;
@@ -130,7 +132,7 @@ const policy = `
 	# The mark in the storage folder shows if etcd has lost changes.
 	proto/metapb, statebackend/objstore < jobmanager/restoreguard < jobmanager;
 	# Checks a submission and writes the record of the job, before the leader starts it.
-	client/api, compat, internal/config, internal/buildflags, job, statebackend/objstore < jobmanager/submission;
+	client/api, compat, internal/config, job, statebackend/objstore < jobmanager/submission;
 	jobmanager/snapshots < jobmanager/submission < jobmanager, jobmanager/session, jobmanager/jobmaster;
 	# The streams of TaskManagers. The leader interprets the messages.
 	proto/weirpb, internal/loop < jobmanager/session < jobmanager;

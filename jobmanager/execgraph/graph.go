@@ -104,10 +104,11 @@ type Execution struct {
 	Worker      uint64
 
 	// Of its worker, which may be gone.
-	Host    string
-	Data    string // its address for records
-	PID     uint32
-	HostPID uint32 // of the TaskManager
+	Host     string
+	Data     string // its address for records
+	PID      uint32
+	HostPID  uint32 // of the TaskManager
+	Protocol uint32 // that the worker speaks; 0: not known
 }
 
 // States are the times when an attempt came to its states; zero: it has not, or nobody knows.
@@ -123,6 +124,7 @@ type Worker struct {
 	Machine     string // tells hosts apart: workers of one meet on unix sockets
 	PID         uint32
 	HostPID     uint32 // of the TaskManager
+	Protocol    uint32 // that the worker speaks; 0: not known
 }
 
 // regionPhase is where a region is.

@@ -531,7 +531,7 @@ func (s *step) rejectReason(taskManager string) string {
 // execution is one that was reported, as the graph has it.
 func (t *takeover) execution(x Status) Execution {
 	w := t.registered[t.home(x.Subtask)].worker
-	return Execution{Execution: x.Execution, State: x.State, TaskManager: w.TaskManager, Worker: w.ID, Host: w.Host, Data: w.Data, PID: w.PID, HostPID: w.HostPID}
+	return Execution{Execution: x.Execution, State: x.State, TaskManager: w.TaskManager, Worker: w.ID, Host: w.Host, Data: w.Data, PID: w.PID, HostPID: w.HostPID, Protocol: w.Protocol}
 }
 
 // takeOver begins the graph with the result. Regions that run are left alone; everything of the others that lives is

@@ -368,7 +368,7 @@ func (s *step) incarnationPersisted(e IncarnationPersisted) {
 			tm := s.slots[x.Subtask.Index].TaskManager
 			w := s.workers[tm]
 			x.Attempt, x.Incarnation, x.TaskManager, x.Worker = d.Attempt, d.Incarnation, tm, w.ID
-			x.Host, x.Data, x.PID, x.HostPID = w.Host, w.Data, w.PID, w.HostPID
+			x.Host, x.Data, x.PID, x.HostPID, x.Protocol = w.Host, w.Data, w.PID, w.HostPID, w.Protocol
 			x.Number, x.States = r.attempts-1, before
 			s.execution(x, Deploying)
 			d.Executions = append(d.Executions, *x)

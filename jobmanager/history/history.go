@@ -65,7 +65,7 @@ func OfRecord(s *ha.JobState, now time.Time) *api.Job {
 	r := s.Record
 	j := &api.Job{
 		ID: r.JobId, Name: r.Name, State: api.StateCreated, SubmittedAt: time.UnixMilli(r.SubmittedAtMs).UTC(),
-		Vertices: []api.Vertex{}, Failures: []api.Failure{}, Settings: map[string]string{},
+		Vertices: []api.Vertex{}, Failures: []api.Failure{}, Settings: map[string]string{}, WeirVersion: r.Plan.GetWeirVersion(),
 	}
 	j.States = []api.StateSince{{State: api.StateCreated, Since: j.SubmittedAt}}
 	j.Checkpoints.History = []api.Checkpoint{}
@@ -136,17 +136,17 @@ func (h *History) Vertices(g *execgraph.Graph, recent *figures.Recent) []api.Ver
 	return all
 }
 
-// WorkerPIDs are the processes of a job's workers by TaskManager.
-func WorkerPIDs(j *api.Job) map[string]int {
-	pids := map[string]int{}
+// Workers are those of a job by TaskManager.
+func Workers(j *api.Job) map[string]api.Worker {
+	all := map[string]api.Worker{}
 	for _, v := range j.Vertices {
 		for _, s := range v.Subtasks {
 			if s.WorkerPID != 0 {
-				pids[s.TaskManagerID] = s.WorkerPID
+				all[s.TaskManagerID] = api.Worker{JobID: j.ID, PID: s.WorkerPID, Version: j.WeirVersion, Protocol: s.WorkerProtocol}
 			}
 		}
 	}
-	return pids
+	return all
 }
 
 // metricsOf are those that the attempt has reported, or nil.

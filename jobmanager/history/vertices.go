@@ -73,7 +73,7 @@ var distributions = map[metapb.Distribution]string{
 func subtask(x execgraph.Execution, recent *figures.Recent) api.Subtask {
 	s := api.Subtask{
 		Index: x.Subtask.Index, State: x.State.String(), Since: x.Since, TaskManagerID: x.TaskManager,
-		Host: x.Host, WorkerPID: int(x.PID), TaskManagerPID: int(x.HostPID), AttemptNumber: x.Number, Address: x.Data,
+		Host: x.Host, WorkerPID: int(x.PID), WorkerProtocol: int(x.Protocol), TaskManagerPID: int(x.HostPID), AttemptNumber: x.Number, Address: x.Data,
 	}
 	if x.Attempt == (job.Attempt{}) {
 		return s

@@ -33,7 +33,7 @@ func (m *Master) doGraph(f execgraph.Effect) { //lint:step
 	case execgraph.StartWorker:
 		m.o.Leader.Command(f.TaskManager, &weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_StartWorker{StartWorker: &weirpb.StartWorker{
 			JobId: string(m.id), WorkerId: f.ID, BinarySha256: m.record.BinarySha256, Args: m.plan.Args, Params: m.plan.Params,
-			Config: append(slices.Clone(m.settings.Effective), m.o.StoreSettings...), Slots: uint32(f.Slots), JobName: m.record.Name, PlanSha256: planSum(m.plan), Plan: m.plan,
+			Config: append(slices.Clone(m.settings.Effective), m.o.StoreSettings...), Slots: uint32(f.Slots), JobName: m.record.Name, PlanSha256: m.record.PlanSha256, Plan: m.plan,
 		}}})
 	case execgraph.StopWorker:
 		m.o.Leader.Command(f.TaskManager, &weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_StopWorker{StopWorker: &weirpb.StopWorker{
@@ -137,11 +137,6 @@ func (m *Master) recordFailures() {
 			}
 		}
 	})
-}
-
-func planSum(p *metapb.Plan) []byte {
-	sum := job.PlanHash(p)
-	return sum[:]
 }
 
 func attemptPB(a job.Attempt) *weirpb.Attempt { return &weirpb.Attempt{Epoch: a.Epoch, N: a.N} }

@@ -214,6 +214,9 @@ func (m *Master) ID() job.ID { return m.id }
 // Accepted is the job's record as it was accepted.
 func (m *Master) Accepted() *metapb.JobRecord { return m.accepted }
 
+// WeirVersion is the version that the job's program was built with; "" if it does not say.
+func (m *Master) WeirVersion() string { return m.plan.WeirVersion }
+
 // Settings are those of the job.
 func (m *Master) Settings() submission.Settings { return m.settings }
 

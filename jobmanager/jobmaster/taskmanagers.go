@@ -68,7 +68,7 @@ func (m *Master) registered(tm *session.TaskManager) {
 	}
 	e.Worker = &execgraph.Worker{
 		TaskManager: tm.ID(), ID: w.WorkerId, Ready: w.Ready, Data: w.DataAddress, Unix: w.UnixAddress,
-		Host: tm.Hello.Host, Machine: tm.Hello.Machine, PID: w.Pid, HostPID: tm.Hello.Pid,
+		Host: tm.Hello.Host, Machine: tm.Hello.Machine, PID: w.Pid, HostPID: tm.Hello.Pid, Protocol: w.ProtocolVersion,
 	}
 	m.try(w.DataAddress)
 	incarnations := map[job.SubtaskID]job.Incarnation{}
@@ -97,7 +97,7 @@ func (m *Master) said(tm *session.TaskManager, msg *weirpb.FromTaskManager) {
 		m.try(w.DataAddress)
 		m.forGraph(execgraph.WorkerStarted{Worker: execgraph.Worker{
 			TaskManager: tm.ID(), ID: w.WorkerId, Data: w.DataAddress, Unix: w.UnixAddress, Host: tm.Hello.Host, Machine: tm.Hello.Machine,
-			PID: w.Pid, HostPID: tm.Hello.Pid,
+			PID: w.Pid, HostPID: tm.Hello.Pid, Protocol: w.ProtocolVersion,
 		}})
 	case *weirpb.FromTaskManager_WorkerExited:
 		m.forGraph(m.exited(tm, x.WorkerExited))

@@ -32,7 +32,7 @@ const inStorage = "storage"
 
 // Refusal is why this JobManager must not lead.
 type Refusal struct {
-	Code   string // stable: STORE_WENT_BACK, OTHER_CLUSTER, OTHER_STORE
+	Code   string // stable: STORE_WENT_BACK, OTHER_CLUSTER, OTHER_STORE, VERSION_MISMATCH
 	Reason string
 	Hints  []string
 }

@@ -174,15 +174,17 @@ func (s *Service) Connect(stream grpc.BidiStreamingServer[weirpb.FromTaskManager
 }
 
 func (s *Service) refusal(l Leader, hello *weirpb.RegisterTaskManager) (reason string, final bool) {
+	mismatch := weirpb.ServesPeer(s.o.Version, hello.Version, hello.ProtocolVersion)
 	switch {
 	case l == nil:
 		return "it does not lead", false
 	case hello.ClusterId != "" && hello.ClusterId != s.o.ClusterID:
 		return fmt.Sprintf("the TaskManager is of cluster %q, this is cluster %q; start it with --cluster-id %s",
 			hello.ClusterId, s.o.ClusterID, s.o.ClusterID), true
-	case !weirpb.Speaks(hello.ProtocolVersion):
-		return fmt.Sprintf("the TaskManager (%s) speaks control protocol %d, this JobManager (%s) speaks %d; run matching versions of weir",
-			hello.Version, hello.ProtocolVersion, s.o.Version, weirpb.ProtocolVersion), true
+	case errors.Is(mismatch, weirpb.ErrTooNew):
+		return fmt.Sprintf("%v; upgrade the JobManagers first: the TaskManager waits, and keeps its workers", mismatch), false
+	case mismatch != nil:
+		return fmt.Sprintf("%v; start the TaskManager with weir %s", mismatch, s.o.Version), true
 	case hello.Slots == 0 || hello.TaskmanagerId == "":
 		return "the registration names no slots or no id", true
 	case !hello.Local && hello.Machine != host.ID() && network.IsLoopback(hello.Host):

@@ -14,7 +14,7 @@ type leading struct{ Leader }
 
 // TestRegistrationRefused: any cluster takes a TaskManager that names none; a refusal that no retry can mend is final.
 func TestRegistrationRefused(t *testing.T) {
-	s := New(Options{ClusterID: "payments"})
+	s := New(Options{ClusterID: "payments", Version: "0.4.0"})
 	for _, c := range []struct {
 		name           string
 		change         func(*weirpb.RegisterTaskManager)
@@ -23,6 +23,10 @@ func TestRegistrationRefused(t *testing.T) {
 		{"no cluster named", func(*weirpb.RegisterTaskManager) {}, false, false},
 		{"the same cluster", func(h *weirpb.RegisterTaskManager) { h.ClusterId = "payments" }, false, false},
 		{"another cluster", func(h *weirpb.RegisterTaskManager) { h.ClusterId = "weir" }, true, true},
+		{"two minors older", func(h *weirpb.RegisterTaskManager) { h.Version = "0.2.7" }, false, false},
+		{"three minors older", func(h *weirpb.RegisterTaskManager) { h.Version = "0.1.0" }, true, true},
+		{"a newer minor", func(h *weirpb.RegisterTaskManager) { h.Version = "0.5.0" }, true, false},
+		{"a newer protocol", func(h *weirpb.RegisterTaskManager) { h.ProtocolVersion++ }, true, false},
 		{"no slots", func(h *weirpb.RegisterTaskManager) { h.Slots = 0 }, true, true},
 		{"no id", func(h *weirpb.RegisterTaskManager) { h.TaskmanagerId = "" }, true, true},
 		{"another host on loopback", func(h *weirpb.RegisterTaskManager) { h.Machine = "elsewhere" }, true, true},

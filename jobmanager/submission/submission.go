@@ -1,32 +1,27 @@
 package submission
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/compat"
-	"github.com/weirstream/weir/internal/buildflags"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // Submission is a job to be run.
 type Submission struct {
-	ID           job.ID // chosen by the client, so that submitting is idempotent; "" = random
-	Plan         *metapb.Plan
+	ID           job.ID       // chosen by the client, so that submitting is idempotent; "" = random
+	Plan         *metapb.Plan // of a program in this process, or set by DecodePlan or ReusePlan
 	Args         []string
 	BinarySHA256 []byte // in the high-availability store; nil in local mode
 	Settings     map[string]string
@@ -35,6 +30,9 @@ type Submission struct {
 	Rescaled *metapb.JobRecord
 	// Changed are the Settings that differ from those of that run on purpose.
 	Changed map[string]string
+
+	planBytes  []byte // as the program wrote them; nil if Plan comes from within a record
+	planSHA256 []byte // of the bytes that the program wrote
 }
 
 // Submissions takes submissions.
@@ -51,19 +49,20 @@ func (k *Submissions) Record(ctx context.Context, s Submission) (*metapb.JobReco
 	if err := s.ID.Validate(); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if v := s.Plan.GetWeirVersion(); v != "" && k.Version != "" && !buildflags.SameMinor(v, k.Version) {
-		return nil, nil, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH",
-			fmt.Sprintf("the job is built with weir %s, the cluster runs %s: both must be of the same minor version", v, k.Version),
-			"build the job with version "+k.Version+" of the module github.com/weirstream/weir")
+	if err := weirpb.Serves(k.Version, s.Plan.GetWeirVersion()); err != nil {
+		hints := []string{"build the job with version " + k.Version + " of the module github.com/weirstream/weir"}
+		if errors.Is(err, weirpb.ErrTooNew) {
+			hints = append(hints, "or upgrade the cluster first")
+		}
+		return nil, nil, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", "the cluster can't run the job's program: "+err.Error(), hints...)
 	}
 	chosen, err := SettingsOf(k.Settings, s.Plan, s.Settings, k.Storage)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	keepOrigins(chosen.Effective, s.Rescaled, s.Changed)
-	hash := job.PlanHash(s.Plan)
 	rec := &metapb.JobRecord{
-		JobId: string(s.ID), Name: s.Plan.Name, PlanSha256: hash[:], Plan: s.Plan, BinarySha256: s.BinarySHA256,
+		JobId: string(s.ID), Name: s.Plan.Name, PlanSha256: s.PlanSHA256(), Plan: s.Plan, BinarySha256: s.BinarySHA256,
 		Config: chosen.Effective, SubmittedAtMs: time.Now().UnixMilli(), Parallelism: s.Rescaled.GetParallelism(), JobParallelism: s.Rescaled.GetJobParallelism(),
 	}
 	g, err := GraphOf(s.Plan, chosen.Parallelism, rec)
@@ -123,49 +122,4 @@ func (k *Submissions) Compare(ctx context.Context, r api.Restore, rec *metapb.Jo
 	}
 	rec.RestoreFrom = src.Path
 	return src, compat.Check(src.Metadata, g.Plan, compat.Options{AllowNonRestored: r.AllowNonRestored, Graph: g}), nil
-}
-
-// maxInlinePlan is the size above which a plan is kept as an object: etcd refuses
-// requests over 1.5 MiB.
-const maxInlinePlan = 1 << 20
-
-// StorePlan moves a large plan out of rec.
-func (k *Submissions) StorePlan(rec *metapb.JobRecord) error {
-	if proto.Size(rec.Plan) <= maxInlinePlan {
-		return nil
-	}
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(rec.Plan)
-	if err != nil {
-		return fmt.Errorf("encode plan of job %s: %w", rec.JobId, err)
-	}
-	sum := sha256.Sum256(b)
-	if err := k.Objects.Put(bytes.NewReader(b), sum); err != nil {
-		return fmt.Errorf("store plan of job %s: %w", rec.JobId, err)
-	}
-	rec.PlanSha256, rec.Plan = sum[:], nil
-	return nil
-}
-
-// LoadPlan is the inverse of StorePlan.
-func (k *Submissions) LoadPlan(rec *metapb.JobRecord) (*metapb.Plan, error) {
-	if rec.Plan != nil {
-		return rec.Plan, nil
-	}
-	f, size, err := k.Objects.Get(rec.PlanSha256)
-	if err != nil {
-		return nil, fmt.Errorf("plan of job %s: %w", rec.JobId, err)
-	}
-	defer f.Close()
-	b := make([]byte, size)
-	if _, err := io.ReadFull(f, b); err != nil {
-		return nil, fmt.Errorf("read plan of job %s: %w", rec.JobId, err)
-	}
-	if sum := sha256.Sum256(b); !bytes.Equal(sum[:], rec.PlanSha256) {
-		return nil, fmt.Errorf("the stored plan of job %s has digest %x, not %x: it was changed", rec.JobId, sum, rec.PlanSha256)
-	}
-	plan := new(metapb.Plan)
-	if err := proto.Unmarshal(b, plan); err != nil {
-		return nil, fmt.Errorf("decode plan of job %s (%d bytes): %w", rec.JobId, size, err)
-	}
-	return plan, nil
 }

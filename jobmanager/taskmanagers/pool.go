@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/job"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // Pool knows the slots of a cluster and which jobs have them.
@@ -18,6 +19,7 @@ type manager struct {
 	slots    int
 	free     int // also those that are not to be given; negative: see Keep
 	standing Standing
+	minor    weirpb.Minor
 }
 
 // Standing is whether a TaskManager gets tasks.
@@ -32,6 +34,7 @@ const (
 
 type request struct {
 	job     job.ID
+	minor   weirpb.Minor // of the job's program
 	number  uint64
 	slots   []string // TaskManager by slot, "" = missing
 	wanted  int      // that the job would use if there were more
@@ -60,6 +63,12 @@ func (p *Pool) Add(name string, slots int) {
 	slices.SortFunc(p.managers, func(a, b *manager) int { return cmp.Compare(a.name, b.name) })
 	p.untell()
 }
+
+// SetMinor tells the version of a TaskManager that was added. It gives slots only to jobs that it serves.
+func (p *Pool) SetMinor(name string, minor weirpb.Minor) { p.find(name).minor = minor }
+
+// SetJobMinor tells the version of the program of a job that has made a Request.
+func (p *Pool) SetJobMinor(id job.ID, minor weirpb.Minor) { p.request(id).minor = minor }
 
 // Remove takes a TaskManager out, with the slots that jobs had on it.
 func (p *Pool) Remove(name string) {
@@ -157,6 +166,7 @@ func (p *Pool) Keep(id job.ID, name string, n, busy int) {
 		r = &request{job: id, granted: true}
 		p.requests = append(p.requests, r)
 	}
+	n = min(n, m.slots) // whatever a registration claims
 	r.slots = append(r.slots, slices.Repeat([]string{name}, n)...)
 	r.runs = append(r.runs, slices.Repeat([]string{name}, busy)...)
 	m.free -= n
@@ -188,19 +198,19 @@ func (p *Pool) Grants() []Grant {
 			continue
 		}
 		switch n := r.missing(); {
-		case n == 0 || n > p.Free():
-		case n <= p.freeOn(Open):
+		case n == 0 || n > p.freeFor(r.minor):
+		case n <= p.freeOn(Open, r.minor):
 			p.fill(r, Open)
 			r.granted = false
 		default:
 			p.fill(r, Open, Avoided)
 			r.granted = false
 		}
-		leave, room := p.leave(r), p.freeOn(Open)
+		leave, room := p.leave(r), p.freeOn(Open, r.minor)
 		if !r.granted || len(leave) > 0 && r.room != room {
 			r.granted, r.room = true, room
 			out = append(out, Grant{
-				Job: r.job, Number: r.number, TaskManagers: slices.Clone(r.slots), Free: len(r.slots) - r.missing() + p.Free(),
+				Job: r.job, Number: r.number, TaskManagers: slices.Clone(r.slots), Free: len(r.slots) - r.missing() + p.freeFor(r.minor),
 				Leave: leave, Room: room,
 			})
 		}
@@ -219,7 +229,7 @@ func (p *Pool) fill(r *request, standings ...Standing) {
 		}
 		for i, tm := range r.slots {
 			if tm == "" {
-				r.take(i, p.emptiest(st), st)
+				r.take(i, p.emptiest(st, r.minor), st)
 			}
 		}
 	}
@@ -235,18 +245,23 @@ func (p *Pool) Spares(n int) (names []string) {
 	return names
 }
 
+// offers reports whether m has this standing, and serves jobs of this version.
+func (m *manager) offers(st Standing, minor weirpb.Minor) bool {
+	return m.standing == st && m.minor.Serves(minor)
+}
+
 // take gives slot i on m, if there is one to be given.
 func (r *request) take(i int, m *manager, st Standing) {
-	if m != nil && m.standing == st && m.free > 0 {
+	if m != nil && m.offers(st, r.minor) && m.free > 0 {
 		r.slots[i] = m.name
 		m.free--
 	}
 }
 
 // emptiest is the TaskManager of a standing with the largest part of its slots free.
-func (p *Pool) emptiest(st Standing) (best *manager) {
+func (p *Pool) emptiest(st Standing, minor weirpb.Minor) (best *manager) {
 	for _, m := range p.managers {
-		if m.standing == st && (best == nil || m.free*best.slots > best.free*m.slots) {
+		if m.offers(st, minor) && (best == nil || m.free*best.slots > best.free*m.slots) {
 			best = m
 		}
 	}
@@ -282,12 +297,16 @@ func (p *Pool) find(name string) *manager {
 }
 
 // Free is the number of slots that are there for jobs.
-func (p *Pool) Free() int { return p.freeOn(Open) + p.freeOn(Avoided) }
+func (p *Pool) Free() int { return p.freeFor(0) }
 
-func (p *Pool) freeOn(st Standing) int {
+func (p *Pool) freeFor(minor weirpb.Minor) int {
+	return p.freeOn(Open, minor) + p.freeOn(Avoided, minor)
+}
+
+func (p *Pool) freeOn(st Standing, minor weirpb.Minor) int {
 	n := 0
 	for _, m := range p.managers {
-		if m.standing == st {
+		if m.offers(st, minor) {
 			n += max(0, m.free)
 		}
 	}

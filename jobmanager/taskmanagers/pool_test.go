@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/weirstream/weir/job"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // TestPool runs the transcripts: add, remove, keep, request, release; each prints the grants that follow. spares prints the TaskManagers that would give slots next.
@@ -18,7 +19,8 @@ func TestPool(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var name string
 			var n int
-			var have string
+			var have, version string
+			d.MaybeScanArgs(t, "version", &version)
 			if d.HasArg("tm") {
 				d.ScanArgs(t, "tm", &name)
 			}
@@ -34,6 +36,7 @@ func TestPool(t *testing.T) {
 			switch d.Cmd {
 			case "add":
 				p.Add(name, n)
+				p.SetMinor(name, weirpb.MinorOf(version))
 			case "remove":
 				p.Remove(name)
 			case "keep":
@@ -49,6 +52,7 @@ func TestPool(t *testing.T) {
 				}
 				number++
 				p.Request(job.ID(name), number, n, slots, 0)
+				p.SetJobMinor(job.ID(name), weirpb.MinorOf(version))
 			case "place":
 				p.Place(name, map[string]Standing{"open": Open, "avoided": Avoided, "closed": Closed}[d.CmdArgs[len(d.CmdArgs)-1].Key])
 			case "release":

@@ -1174,7 +1174,7 @@ func (x *MakePlan) GetParams() []*metapb.Setting {
 // have one.
 type ProgramPlan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Plan          *metapb.Plan           `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan          []byte                 `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`       // a weir.meta.v1.Plan, as the program wrote it
 	Problem       []string               `protobuf:"bytes,2,rep,name=problem,proto3" json:"problem,omitempty"` // lines
 	Code          string                 `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`       // stable, of the problem
 	Hints         []string               `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`
@@ -1212,7 +1212,7 @@ func (*ProgramPlan) Descriptor() ([]byte, []int) {
 	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{16}
 }
 
-func (x *ProgramPlan) GetPlan() *metapb.Plan {
+func (x *ProgramPlan) GetPlan() []byte {
 	if x != nil {
 		return x.Plan
 	}
@@ -1554,19 +1554,20 @@ func (x *RegisterTaskManager) GetHostMemoryBytes() uint64 {
 }
 
 type RunningWorker struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	JobId         string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	Pid           uint32                 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
-	DataAddress   string                 `protobuf:"bytes,3,opt,name=data_address,json=dataAddress,proto3" json:"data_address,omitempty"`
-	Subtasks      []*SubtaskStatus       `protobuf:"bytes,4,rep,name=subtasks,proto3" json:"subtasks,omitempty"` // what each said last
-	WorkerId      uint64                 `protobuf:"varint,5,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
-	UnixAddress   string                 `protobuf:"bytes,6,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"`
-	Ready         bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"` // it has built its program, and is not being stopped
-	Slots         uint32                 `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`
-	Ended         []*InputEnded          `protobuf:"bytes,9,rep,name=ended,proto3" json:"ended,omitempty"`          // subtasks that have come to the end of their input
-	Committed     []*Committed           `protobuf:"bytes,10,rep,name=committed,proto3" json:"committed,omitempty"` // what each has committed last
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	JobId           string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	Pid             uint32                 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
+	DataAddress     string                 `protobuf:"bytes,3,opt,name=data_address,json=dataAddress,proto3" json:"data_address,omitempty"`
+	Subtasks        []*SubtaskStatus       `protobuf:"bytes,4,rep,name=subtasks,proto3" json:"subtasks,omitempty"` // what each said last
+	WorkerId        uint64                 `protobuf:"varint,5,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	UnixAddress     string                 `protobuf:"bytes,6,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"`
+	Ready           bool                   `protobuf:"varint,7,opt,name=ready,proto3" json:"ready,omitempty"` // it has built its program, and is not being stopped
+	Slots           uint32                 `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`
+	Ended           []*InputEnded          `protobuf:"bytes,9,rep,name=ended,proto3" json:"ended,omitempty"`                                              // subtasks that have come to the end of their input
+	Committed       []*Committed           `protobuf:"bytes,10,rep,name=committed,proto3" json:"committed,omitempty"`                                     // what each has committed last
+	ProtocolVersion uint32                 `protobuf:"varint,11,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // as in WorkerStarted
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RunningWorker) Reset() {
@@ -1667,6 +1668,13 @@ func (x *RunningWorker) GetCommitted() []*Committed {
 		return x.Committed
 	}
 	return nil
+}
+
+func (x *RunningWorker) GetProtocolVersion() uint32 {
+	if x != nil {
+		return x.ProtocolVersion
+	}
+	return 0
 }
 
 type Heartbeat struct {
@@ -1937,14 +1945,15 @@ func (x *Process) GetCores() uint32 {
 }
 
 type WorkerStarted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	JobId         string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	Pid           uint32                 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
-	DataAddress   string                 `protobuf:"bytes,3,opt,name=data_address,json=dataAddress,proto3" json:"data_address,omitempty"` // host:port or unix path where this worker takes record connections
-	WorkerId      uint64                 `protobuf:"varint,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`         // StartWorker.worker_id
-	UnixAddress   string                 `protobuf:"bytes,5,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"` // the same on this host, "" if none
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	JobId           string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	Pid             uint32                 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
+	DataAddress     string                 `protobuf:"bytes,3,opt,name=data_address,json=dataAddress,proto3" json:"data_address,omitempty"`              // host:port or unix path where this worker takes record connections
+	WorkerId        uint64                 `protobuf:"varint,4,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`                      // StartWorker.worker_id
+	UnixAddress     string                 `protobuf:"bytes,5,opt,name=unix_address,json=unixAddress,proto3" json:"unix_address,omitempty"`              // the same on this host, "" if none
+	ProtocolVersion uint32                 `protobuf:"varint,6,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // that the worker speaks; 0: its TaskManager is of a release that does not pass it on
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WorkerStarted) Reset() {
@@ -2010,6 +2019,13 @@ func (x *WorkerStarted) GetUnixAddress() string {
 		return x.UnixAddress
 	}
 	return ""
+}
+
+func (x *WorkerStarted) GetProtocolVersion() uint32 {
+	if x != nil {
+		return x.ProtocolVersion
+	}
+	return 0
 }
 
 type WorkerExited struct {
@@ -6262,9 +6278,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\rbinary_sha256\x18\x01 \x01(\fR\fbinarySha256\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12-\n" +
-	"\x06params\x18\x04 \x03(\v2\x15.weir.meta.v1.SettingR\x06params\"y\n" +
-	"\vProgramPlan\x12&\n" +
-	"\x04plan\x18\x01 \x01(\v2\x12.weir.meta.v1.PlanR\x04plan\x12\x18\n" +
+	"\x06params\x18\x04 \x03(\v2\x15.weir.meta.v1.SettingR\x06params\"e\n" +
+	"\vProgramPlan\x12\x12\n" +
+	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x18\n" +
 	"\aproblem\x18\x02 \x03(\tR\aproblem\x12\x12\n" +
 	"\x04code\x18\x03 \x01(\tR\x04code\x12\x14\n" +
 	"\x05hints\x18\x04 \x03(\tR\x05hints\"\xf1\x02\n" +
@@ -6295,7 +6311,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\aanswers\x18\x0f \x01(\bR\aanswers\x12'\n" +
 	"\x0fmetrics_address\x18\x10 \x01(\tR\x0emetricsAddress\x12\x12\n" +
 	"\x04cpus\x18\x11 \x01(\rR\x04cpus\x12*\n" +
-	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\"\xf0\x02\n" +
+	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\"\x9b\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
@@ -6307,7 +6323,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x05slots\x18\b \x01(\rR\x05slots\x121\n" +
 	"\x05ended\x18\t \x03(\v2\x1b.weir.control.v1.InputEndedR\x05ended\x128\n" +
 	"\tcommitted\x18\n" +
-	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\"\xc0\x01\n" +
+	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\x12)\n" +
+	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\"\xc0\x01\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x1a\n" +
 	"\bstopping\x18\x03 \x01(\bR\bstopping\x12\x18\n" +
@@ -6342,13 +6359,14 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"processors\x18\x11 \x01(\x01R\n" +
 	"processors\x12\x16\n" +
 	"\x06paused\x18\x12 \x01(\x01R\x06paused\x12\x14\n" +
-	"\x05cores\x18\x13 \x01(\rR\x05cores\"\x9b\x01\n" +
+	"\x05cores\x18\x13 \x01(\rR\x05cores\"\xc6\x01\n" +
 	"\rWorkerStarted\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
 	"\fdata_address\x18\x03 \x01(\tR\vdataAddress\x12\x1b\n" +
 	"\tworker_id\x18\x04 \x01(\x04R\bworkerId\x12!\n" +
-	"\funix_address\x18\x05 \x01(\tR\vunixAddress\"\xf5\x01\n" +
+	"\funix_address\x18\x05 \x01(\tR\vunixAddress\x12)\n" +
+	"\x10protocol_version\x18\x06 \x01(\rR\x0fprotocolVersion\"\xf5\x01\n" +
 	"\fWorkerExited\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\x04R\bworkerId\x12\x16\n" +
@@ -6838,115 +6856,114 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	15,  // 7: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 8: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
 	72,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
-	73,  // 10: weir.control.v1.ProgramPlan.plan:type_name -> weir.meta.v1.Plan
-	20,  // 11: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
-	22,  // 12: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	24,  // 13: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
-	25,  // 14: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	40,  // 15: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	21,  // 16: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
-	25,  // 17: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	49,  // 18: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	62,  // 19: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	61,  // 20: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
-	23,  // 21: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	41,  // 22: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	27,  // 23: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
-	28,  // 24: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
-	22,  // 25: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	29,  // 26: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
-	32,  // 27: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
-	39,  // 28: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	30,  // 29: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
-	31,  // 30: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
-	4,   // 31: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
-	72,  // 32: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	72,  // 33: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	73,  // 34: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
-	34,  // 35: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	40,  // 36: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	22,  // 37: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	36,  // 38: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
-	39,  // 39: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	38,  // 40: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
-	22,  // 41: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	37,  // 42: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
-	4,   // 43: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
-	29,  // 44: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	43,  // 45: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	50,  // 46: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	51,  // 47: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	52,  // 48: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	53,  // 49: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	55,  // 50: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	54,  // 51: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	65,  // 52: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	67,  // 53: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	49,  // 54: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	57,  // 55: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	60,  // 56: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	61,  // 57: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	62,  // 58: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	63,  // 59: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	58,  // 60: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	56,  // 61: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	68,  // 62: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	42,  // 63: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	74,  // 64: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	44,  // 65: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	48,  // 66: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	75,  // 67: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	72,  // 68: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	41,  // 69: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 70: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	47,  // 71: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	76,  // 72: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	77,  // 73: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	46,  // 74: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	78,  // 75: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	79,  // 76: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	80,  // 77: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	81,  // 78: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	41,  // 79: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 80: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 81: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	41,  // 82: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	42,  // 83: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	41,  // 84: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	41,  // 85: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	41,  // 86: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 87: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	82,  // 88: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	59,  // 89: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	41,  // 90: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	41,  // 91: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 92: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	41,  // 93: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 94: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	41,  // 95: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 96: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	64,  // 97: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	23,  // 98: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	69,  // 99: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	70,  // 100: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	71,  // 101: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	66,  // 102: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	41,  // 103: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	19,  // 104: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 105: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 106: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	33,  // 107: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 108: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	26,  // 109: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 110: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 111: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	35,  // 112: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 113: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	109, // [109:114] is the sub-list for method output_type
-	104, // [104:109] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	20,  // 10: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
+	22,  // 11: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	24,  // 12: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
+	25,  // 13: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
+	40,  // 14: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	21,  // 15: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
+	25,  // 16: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
+	49,  // 17: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	62,  // 18: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	61,  // 19: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	23,  // 20: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
+	41,  // 21: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	27,  // 22: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
+	28,  // 23: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
+	22,  // 24: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	29,  // 25: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
+	32,  // 26: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
+	39,  // 27: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	30,  // 28: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
+	31,  // 29: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
+	4,   // 30: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
+	72,  // 31: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	72,  // 32: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	73,  // 33: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	34,  // 34: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
+	40,  // 35: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	22,  // 36: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	36,  // 37: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
+	39,  // 38: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	38,  // 39: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
+	22,  // 40: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	37,  // 41: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
+	4,   // 42: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
+	29,  // 43: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
+	43,  // 44: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	50,  // 45: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	51,  // 46: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	52,  // 47: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	53,  // 48: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	55,  // 49: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	54,  // 50: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	65,  // 51: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	67,  // 52: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	49,  // 53: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	57,  // 54: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	60,  // 55: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	61,  // 56: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	62,  // 57: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	63,  // 58: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	58,  // 59: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	56,  // 60: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	68,  // 61: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	42,  // 62: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	74,  // 63: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	44,  // 64: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	48,  // 65: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	75,  // 66: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	72,  // 67: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	41,  // 68: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 69: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	47,  // 70: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	76,  // 71: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	77,  // 72: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	46,  // 73: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	78,  // 74: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	79,  // 75: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	80,  // 76: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	81,  // 77: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	41,  // 78: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	42,  // 79: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 80: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	41,  // 81: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	42,  // 82: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	41,  // 83: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	41,  // 84: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	41,  // 85: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	42,  // 86: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	82,  // 87: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	59,  // 88: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	41,  // 89: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	41,  // 90: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	42,  // 91: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	41,  // 92: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	42,  // 93: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	41,  // 94: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	42,  // 95: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	64,  // 96: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	23,  // 97: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	69,  // 98: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	70,  // 99: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	71,  // 100: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	66,  // 101: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	41,  // 102: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	19,  // 103: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 104: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 105: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	33,  // 106: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 107: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	26,  // 108: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 109: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 110: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	35,  // 111: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 112: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	108, // [108:113] is the sub-list for method output_type
+	103, // [103:108] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }

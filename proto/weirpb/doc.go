@@ -1,8 +1,8 @@
 // Package weirpb is the control protocol between JobManagers, TaskManager agents
 // and workers, as protobuf messages and gRPC services. Records never travel here.
 //
-// Generated from control.proto by `make proto`. The protocol is versioned: an
-// agent and a worker negotiate, and two older minor versions are served.
+// Generated from control.proto by `make proto`. version.go has the rule of which
+// releases work together.
 //
 // This package is not for import.
 package weirpb

@@ -364,6 +364,7 @@ export interface Job {
   "submitted-at": string;
   vertices: Vertex[];
   "waiting-for-slots"?: SlotsWanted;
+  "weir-version"?: string;
 }
 
 export interface JobSettings {
@@ -743,6 +744,7 @@ export interface Subtask {
   "taskmanager-id": string;
   "taskmanager-pid": number;
   "worker-pid": number;
+  "worker-protocol"?: number;
 }
 
 export interface SubtaskPast {
@@ -805,4 +807,6 @@ export interface Vertex {
 export interface Worker {
   "job-id": string;
   pid: number;
+  protocol?: number;
+  version?: string;
 }
