@@ -12,3 +12,15 @@ const (
 	// more: slots that come one by one cost one restart.
 	ScaleUpAfter = 30 * time.Second
 )
+
+// Autoscaling has the settings job.autoscaler.* of a job.
+type Autoscaling struct {
+	Acts bool // else it only advises
+	// Utilization is the part of its time that a subtask is busy. A vertex outside of Low to High gets the parallelism for Target.
+	Low, Target, High float64
+	Least, Most       int           // parallelism
+	Cooldown          time.Duration // after a start or rescale, in which nothing is measured
+	Window            time.Duration // over which the load is measured
+	ScaleDownAfter    time.Duration // for which a vertex has had too many subtasks
+	CatchUp           time.Duration // in which the lag of a source is to be read
+}

@@ -109,13 +109,14 @@ type clusterView struct {
 	ended   []*api.Job
 	total   int
 	free    int
+	wanted  int
 	freeOn  map[string]int
 	stand   map[string]string
 	blocked []*metapb.Exclusion
 }
 
 func (d *Dispatcher) view() clusterView {
-	v := clusterView{total: d.pool.Total(), free: d.pool.Free(), freeOn: map[string]int{}, stand: map[string]string{}, blocked: d.excluded.core.Exclusions().Blocked}
+	v := clusterView{total: d.pool.Total(), free: d.pool.Free(), wanted: d.slotsWanted(), freeOn: map[string]int{}, stand: map[string]string{}, blocked: d.excluded.core.Exclusions().Blocked}
 	for _, id := range slices.Sorted(maps.Keys(d.masters)) {
 		v.masters = append(v.masters, d.masters[id])
 	}
@@ -153,7 +154,7 @@ func (a API) Overview(ctx context.Context) (api.Overview, error) {
 		return api.Overview{}, apiError(err)
 	}
 	o := api.Overview{
-		TaskManagers: len(d.taskManagers()), SlotsTotal: v.total, SlotsAvailable: v.free, JobsRunning: len(v.masters),
+		TaskManagers: len(d.taskManagers()), SlotsTotal: v.total, SlotsAvailable: v.free, SlotsWanted: v.wanted, JobsRunning: len(v.masters),
 		FlinkVersion: a.m.cfg.Version, WeirVersion: a.m.cfg.Version, ClusterID: a.m.cfg.ClusterID, GOARCH: runtime.GOARCH,
 		RefusedRequests: a.m.refused.Count(),
 	}

@@ -259,6 +259,17 @@ func (d *Dispatcher) grant() {
 	}
 }
 
+// slotsWanted is how many slots the cluster should have. The workers of a job that can't be taken over run on, so their slots count.
+func (d *Dispatcher) slotsWanted() (n int) {
+	for _, m := range d.masters {
+		n += m.SlotsWanted()
+	}
+	for id := range d.broken {
+		n += d.pool.Held(id)
+	}
+	return n
+}
+
 // spares is how many TaskManagers get the jobs' binaries in advance, because lost subtasks would go there: otherwise a restart waits for tens of
 // megabytes.
 const spares = 2

@@ -74,7 +74,7 @@ func (a API) Metrics(ctx context.Context) (*figures.JobManager, error) {
 		masters []*jobmaster.Master
 	}
 	v, err := ask(ctx, m, func(d *Dispatcher, answer func(view, error)) {
-		v := view{Cluster: &figures.Cluster{TaskManagers: len(d.taskManagers()), Slots: d.pool.Total(), FreeSlots: d.pool.Free()}}
+		v := view{Cluster: &figures.Cluster{TaskManagers: len(d.taskManagers()), Slots: d.pool.Total(), FreeSlots: d.pool.Free(), WantedSlots: d.slotsWanted()}}
 		for _, s := range d.ended {
 			switch s.Result.GetState() {
 			case api.StateFinished:

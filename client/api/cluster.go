@@ -7,6 +7,8 @@ type Overview struct {
 	TaskManagers   int `json:"taskmanagers"`
 	SlotsTotal     int `json:"slots-total"`
 	SlotsAvailable int `json:"slots-available"`
+	// SlotsWanted is how many slots the cluster should have in all: those that jobs use or wait for.
+	SlotsWanted int `json:"slots-wanted"`
 	// TaskManagers that are blocked, and their free slots.
 	TaskManagersBlocked int `json:"taskmanagers-blocked,omitempty"`
 	SlotsBlocked        int `json:"slots-free-and-blocked,omitempty"`

@@ -43,6 +43,7 @@ const (
 	EventCaughtUp            = "CAUGHT_UP"
 	EventOperation           = "OPERATION"
 	EventOperationEnded      = "OPERATION_ENDED"
+	EventAutoscale           = "AUTOSCALE" // why the autoscaler asks for a rescale
 	EventEnded               = "ENDED"
 )
 

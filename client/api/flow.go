@@ -42,8 +42,9 @@ type ClusterSummary struct {
 // Flow is what a job does at present: GET /jobs/{id}/flow.
 type Flow struct {
 	JobSummary
-	Limit     Limit          `json:"limit"`
-	Operators []OperatorLoad `json:"operators"` // in topological order
+	Limit       Limit          `json:"limit"`
+	Autoscaling *Autoscaling   `json:"autoscaling,omitempty"`
+	Operators   []OperatorLoad `json:"operators"` // in topological order
 }
 
 // OperatorLoad is what the subtasks of a vertex do. Parts of their time are 0 to 1.
@@ -87,7 +88,7 @@ func (j *Job) Summary(now time.Time) JobSummary { return j.Flow(now).JobSummary 
 
 // Flow returns what the job does at present.
 func (j *Job) Flow(now time.Time) *Flow {
-	f := &Flow{Operators: []OperatorLoad{}, JobSummary: JobSummary{
+	f := &Flow{Operators: []OperatorLoad{}, Autoscaling: j.Autoscaling, JobSummary: JobSummary{
 		ID: j.ID, Name: j.Name, State: j.State, SubmittedAt: j.SubmittedAt, StartedAt: j.StartedAt, EndedAt: j.EndedAt, DurationMS: j.DurationMS,
 		Parallelism: j.Parallelism, Restarts: j.Restarts, LastFailure: j.LastFailure, LastCheckpoint: j.LastCheckpoint, Slots: j.Slots,
 	}}
@@ -123,8 +124,8 @@ func sum(a *uint64, b uint64) *uint64 {
 	return &b
 }
 
-// pendingCounter is the counter with which sources tell how many records they have not read yet.
-const pendingCounter = "records-lag"
+// PendingCounter is the counter with which sources tell how many records they have not read yet.
+const PendingCounter = "records-lag"
 
 // load adds up what the subtasks do. Subtasks of a job that has ended do nothing any more.
 func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
@@ -171,7 +172,7 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 		}
 		l.StateBytes += m.StateBytes
 		l.ColdReadRate += m.ColdReadRate
-		if n, tells := m.User[pendingCounter]; tells {
+		if n, tells := m.User[PendingCounter]; tells {
 			l.Pending = sum(l.Pending, n)
 		}
 		if m.LatestWatermark != nil && *m.LatestWatermark < math.MaxInt64 {

@@ -25,6 +25,9 @@ type Job struct {
 	// Slots is set while the job waits for slots.
 	Slots *SlotsWanted `json:"waiting-for-slots,omitempty"`
 
+	// Autoscaling is set until the job has ended.
+	Autoscaling *Autoscaling `json:"autoscaling,omitempty"`
+
 	// Vertices in topological order, without hidden ones.
 	Vertices []Vertex `json:"vertices"`
 

@@ -173,6 +173,7 @@ func (c *cli) describe(j *api.Job, last *api.Recovery) error {
 		l := j.Flow(time.Now()).Limit
 		head = append(head, []string{"load", strings.TrimSpace(l.Text + " " + l.Detail)})
 	}
+	head = append(head, adviceRows(j.Autoscaling)...)
 	if cp := j.LastCheckpoint; cp != nil {
 		where := cp.Path
 		if where == "" {
@@ -234,6 +235,26 @@ func (c *cli) describe(j *api.Job, last *api.Recovery) error {
 		c.table(rows)
 	}
 	return nil
+}
+
+// adviceRows returns the lines with the autoscaler's advice, if there is any.
+func adviceRows(s *api.Autoscaling) [][]string {
+	if s == nil {
+		return nil
+	}
+	rows := [][]string{{"autoscaling", s.Text}}
+	for _, a := range s.Operators {
+		switch {
+		case a.Advised != a.Parallelism:
+			rows = append(rows, []string{"", fmt.Sprintf("%s from %d to %d: %s", a.UID, a.Parallelism, a.Advised, a.Reason)})
+		case a.Reason != "":
+			rows = append(rows, []string{"", fmt.Sprintf("%s stays at %d: %s", a.UID, a.Parallelism, a.Reason)})
+		}
+	}
+	if s.Command != "" {
+		rows = append(rows, []string{"", s.Command})
+	}
+	return rows
 }
 
 // stateWith returns the state of the job, and the slots that it waits for.

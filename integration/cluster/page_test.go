@@ -91,6 +91,14 @@ func TestServerPage(t *testing.T) {
 			c.must("cancel", id)
 		})
 	}
+	t.Run("advice", func(t *testing.T) {
+		id := c.submit("-p", "2", "-D", "job.autoscaler.stabilization.interval=0s", "-D", "job.autoscaler.metrics.window=2s",
+			shop(t), "--", "-name", "idle", "-rate", "10", "-begin", now())
+		d.open(t, "/jobs/"+id)
+		d.shows(t, part{"aside[aria-label^=Advice]", 1, []string{"totals from 2 to 1", "weir rescale " + id}})
+		d.well(t)
+		c.must("cancel", id)
+	})
 	id := c.submit("-p", "2", shop(t), "--", "-trouble", "panic", "-rate", "20000", "-begin", now(), "-once", filepath.Join(dir, "once"))
 	t.Run("restart", func(t *testing.T) {
 		d.click(t, "header nav a", "Jobs")

@@ -61,6 +61,29 @@ var (
 	Parallelism = intKey("parallelism.default", "1", 1, 32768, Job,
 		"Number of subtasks for operators that do not set their own (-p).")
 
+	// Autoscaling.
+
+	AutoscalerActs = enumKey("job.autoscaler.scaling.enabled", []string{"false", "true"}, nil, Job,
+		"Whether the job is rescaled as the autoscaler advises; with false the advice is only shown.")
+	AutoscalerTarget = floatKey("job.autoscaler.utilization.target", "0.7", 0.01, Job,
+		"Part of their time that subtasks are to be busy after a rescale.")
+	AutoscalerHigh = floatKey("job.autoscaler.utilization.max", "0.9", 0.01, Job,
+		"Utilization above which an operator needs more subtasks.")
+	AutoscalerLow = floatKey("job.autoscaler.utilization.min", "0.4", 0, Job,
+		"Utilization below which an operator needs fewer subtasks.")
+	AutoscalerLeast = intKey("job.autoscaler.vertex.min-parallelism", "1", 1, 32768, Job,
+		"The autoscaler lowers no parallelism below this.")
+	AutoscalerMost = intKey("job.autoscaler.vertex.max-parallelism", "200", 1, 32768, Job,
+		"The autoscaler raises no parallelism above this.")
+	AutoscalerCooldown = durationKey("job.autoscaler.stabilization.interval", "1 min", Job,
+		"Cooldown: time after a start, restart or rescale in which the autoscaler does not measure.")
+	AutoscalerWindow = durationKey("job.autoscaler.metrics.window", "3 min", Job,
+		"Time over which the autoscaler measures the load; at least 2 s.")
+	AutoscalerScaleDown = durationKey("job.autoscaler.scale-down.interval", "15 min", Job,
+		"How long an operator must have had too many subtasks before the autoscaler takes some away.")
+	AutoscalerCatchUp = durationKey("job.autoscaler.catch-up.duration", "10 min", Job,
+		"Time in which the job is to read the lag of its sources; with 0 only the growth of the lag counts.")
+
 	// Restarts.
 
 	RestartType = enumKey("restart-strategy.type", []string{"exponential-delay", "fixed-delay", "failure-rate", "none"},
@@ -226,6 +249,7 @@ var sections = []struct {
 }{
 	{"Checkpoints", []string{"execution.checkpointing."}},
 	{"State and execution", []string{"state.", "parallelism."}},
+	{"Autoscaling", []string{"job.autoscaler."}},
 	{"Restarts", []string{"restart-strategy."}},
 	{"JobManager", []string{"rest.", "jobmanager.", "high-availability.", "jobstore.", "process.jobmanager."}},
 	{"TaskManager", []string{"taskmanager.", "process.taskmanager."}},

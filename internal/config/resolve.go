@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
@@ -109,7 +110,28 @@ func (e *Effective) check() error {
 	if e.Get(CheckpointTimeout) == 0 {
 		return fmt.Errorf("%s is 0: no checkpoint would ever complete", CheckpointTimeout.Key)
 	}
+	return checkAutoscaling(e.autoscaling())
+}
+
+func checkAutoscaling(a job.Autoscaling) error {
+	switch {
+	case a.Low >= a.Target || a.Target >= a.High || a.High > 1:
+		return fmt.Errorf("%s (%g), %s (%g) and %s (%g) must rise in this order, to at most 1",
+			AutoscalerLow.Key, a.Low, AutoscalerTarget.Key, a.Target, AutoscalerHigh.Key, a.High)
+	case a.Least > a.Most:
+		return fmt.Errorf("%s (%d) is more than %s (%d)", AutoscalerLeast.Key, a.Least, AutoscalerMost.Key, a.Most)
+	case a.Window < 2*time.Second:
+		return fmt.Errorf("%s (%s) must be at least 2 s: subtasks report once a second", AutoscalerWindow.Key, FormatDuration(a.Window))
+	}
 	return nil
+}
+
+func (e *Effective) autoscaling() job.Autoscaling {
+	return job.Autoscaling{
+		Acts: e.Get(AutoscalerActs) == "true", Low: e.Get(AutoscalerLow), Target: e.Get(AutoscalerTarget), High: e.Get(AutoscalerHigh),
+		Least: e.Get(AutoscalerLeast), Most: e.Get(AutoscalerMost), Cooldown: e.Get(AutoscalerCooldown), Window: e.Get(AutoscalerWindow),
+		ScaleDownAfter: e.Get(AutoscalerScaleDown), CatchUp: e.Get(AutoscalerCatchUp),
+	}
 }
 
 // Get returns the value of a setting, or the zero value of its type if it has none.
@@ -206,6 +228,7 @@ func planLayer(origin string, settings []*metapb.Setting) Layer {
 type JobConfig struct {
 	Checkpoints Checkpoints
 	Restart     job.RestartPolicy
+	Autoscaling job.Autoscaling
 	Backend     string // "heap" or "pebble"
 	Parallelism int
 }
@@ -226,7 +249,7 @@ func (e *Effective) Job() JobConfig {
 		policy.Delay, policy.Failures, policy.Interval = e.Get(RestartRateDelay), e.Get(RestartFailures), e.Get(RestartInterval)
 	}
 	return JobConfig{
-		Checkpoints: e.checkpoints(), Restart: policy,
+		Checkpoints: e.checkpoints(), Restart: policy, Autoscaling: e.autoscaling(),
 		Backend: e.Get(Backend), Parallelism: e.Get(Parallelism),
 	}
 }

@@ -68,6 +68,7 @@ type JobManager struct {
 // Cluster is what only the leader knows.
 type Cluster struct {
 	TaskManagers, Slots, FreeSlots int
+	WantedSlots                    int
 	Finished, Canceled, Failed     int // jobs that are kept after their end
 	Jobs                           []Running
 }
@@ -86,6 +87,14 @@ type Running struct {
 	Last         *Checkpoint // that was completed; nil: there is none
 	RestoredAt   time.Time   // when the job was last restored from a snapshot; zero: it was not
 	Recoveries   Recoveries
+	Advice       []Advice // none until the autoscaler has measured the load
+}
+
+// Advice is that of the autoscaler for a vertex.
+type Advice struct {
+	UID                  string
+	Parallelism, Advised int
+	Utilization          float64
 }
 
 // Checkpoint is a completed checkpoint.

@@ -76,6 +76,7 @@ func documentation() string {
 	table(&b, "JobManager", "Of each JobManager, without labels. With several, compare them by Prometheus' `instance`.", append(linesOf(jobManagerRows), etcd...))
 	table(&b, "Cluster", "Of the leader, without labels.", linesOf(clusterRows))
 	table(&b, "Jobs", "Of the leader, for jobs that have not ended. Labels: `job`, the name; `job_id` only if several jobs have that name.", linesOf(jobRows))
+	table(&b, "Autoscaler", "Of the leader, once [the load of a job is measured](autoscaling.md). Labels: those of the job, and `operator`.", linesOf(adviceRows))
 	table(&b, "TaskManagers", "Label: `taskmanager`, its id.", linesOf(taskManagerRows))
 	operators := linesOf(subtaskRows)
 	for _, p := range programRows {

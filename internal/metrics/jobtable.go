@@ -109,3 +109,10 @@ func recoveryRows() (all []row[running]) {
 	}
 	return all
 }
+
+// adviceRows are about a vertex whose load the autoscaler has measured.
+var adviceRows = []row[figures.Advice]{
+	{"autoscaler_parallelism", gauge, "Parallelism with which the operator was measured.", "", 0, 0, func(a figures.Advice) float64 { return float64(a.Parallelism) }},
+	{"autoscaler_advised_parallelism", gauge, "Parallelism that its load calls for.", "", 0, 0, func(a figures.Advice) float64 { return float64(a.Advised) }},
+	{"autoscaler_utilization_ratio", gauge, "Part of their time that its subtasks would be busy if the job kept up; above 1 they can't.", "", 0, 0, func(a figures.Advice) float64 { return a.Utilization }},
+}

@@ -55,7 +55,7 @@ func TestJavaNumber(t *testing.T) {
 }
 
 // units are the ends of names that say what is measured, and what has no unit.
-var units = regexp.MustCompile(`_(seconds|bytes|total|buffers|channels|records|transactions|cores|goroutines|threads|fds|slots|workers|subtasks|connected|running|epoch|progress|free)$|^(leader|jobs|slots|taskmanagers)$`)
+var units = regexp.MustCompile(`_(seconds|bytes|total|buffers|channels|records|transactions|cores|goroutines|threads|fds|slots|workers|subtasks|connected|running|epoch|progress|free|wanted|parallelism|ratio)$|^(leader|jobs|slots|taskmanagers)$`)
 
 func checkRows[T any](t *testing.T, rows []row[T], seen map[string]string) {
 	t.Helper()
@@ -90,6 +90,7 @@ func TestTable(t *testing.T) {
 	checkRows(t, jobManagerRows, seen)
 	checkRows(t, clusterRows, seen)
 	checkRows(t, jobRows, seen)
+	checkRows(t, adviceRows, seen)
 	checkRows(t, subtaskRows, seen)
 	ids := map[string]bool{}
 	for _, r := range subtaskRows {

@@ -166,5 +166,6 @@ var clusterRows = []row[*figures.Cluster]{
 	{`jobs{state="failed"}`, gauge, "", "", 0, 0, func(c *figures.Cluster) float64 { return float64(c.Failed) }},
 	{"taskmanagers", gauge, "Registered TaskManagers.", "numRegisteredTaskManagers", long, 0, func(c *figures.Cluster) float64 { return float64(c.TaskManagers) }},
 	{"slots", gauge, "Slots of all TaskManagers.", "taskSlotsTotal", long, 0, func(c *figures.Cluster) float64 { return float64(c.Slots) }},
+	{"slots_wanted", gauge, "Slots that the cluster should have: those that jobs use or wait for.", "", 0, 0, func(c *figures.Cluster) float64 { return float64(c.WantedSlots) }},
 	{"slots_free", gauge, "Slots that no job has.", "taskSlotsAvailable", long, 0, func(c *figures.Cluster) float64 { return float64(c.FreeSlots) }},
 }

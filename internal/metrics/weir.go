@@ -173,6 +173,9 @@ func OfJobManager(j *figures.JobManager, now time.Time) []*dto.MetricFamily {
 	for i := range j.Cluster.Jobs {
 		r := &j.Cluster.Jobs[i]
 		jobs = append(jobs, thing[running]{labels(jobLabels(&r.Job, names)...), []running{{r, now}}})
+		for _, a := range r.Advice {
+			add(f, adviceRows, one(a, append(jobLabels(&r.Job, names), "operator", a.UID)...))
+		}
 	}
 	add(f, jobRows, jobs)
 	return f.found()

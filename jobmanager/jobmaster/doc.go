@@ -3,6 +3,7 @@
 //	jobmanager/execgraph   how subtasks are deployed, watched and restarted, and which go on under a new leader
 //	coordinator            the life of checkpoints
 //	jobmanager/operations  savepoints, stops and rescales that clients have asked for
+//	autoscaler.go          when the job is rescaled for its load; advice.go: to which parallelism
 //
 // Events for the cores wait in one queue (Master.settle). The JobMaster carries their effects out, messages and writes,
 // and hands the results back as events. It takes no decision about a protocol itself.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -92,6 +93,8 @@ type Master struct {
 	result    *metapb.JobResult // on record; to be read when hasResult is closed
 	hasResult chan struct{}
 
+	slots atomic.Int64 // see SlotsWanted; written by the loop
+
 	// Owned by the loop.
 	state        *ha.JobState      // as read at the start, and as written since
 	record       *metapb.JobRecord // as accepted, and changed since
@@ -119,6 +122,7 @@ type Master struct {
 	recoveries   history.Recoveries
 	replay       history.Replay
 	rescales     int
+	scaler       *autoscaler
 	restoredAt   time.Time // when subtasks were last deployed with a snapshot
 	drift        timeAlignment
 	drifted      *loop.Timer // until the next look at it; nil: no aligned source has reported since the last
@@ -168,7 +172,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		log: o.Log.With("job", string(id), "name", s.Record.Name), secret: rand.Text(),
 		workers: o.Epoch<<40 | seq<<20, passed: map[uint64]string{},
 		ops: operations.New("job "+string(id), keptOperations, s.Operations), copies: map[string]*copying{}, pins: pinRequests{},
-		hasResult: make(chan struct{}), blocked: map[string]bool{},
+		hasResult: make(chan struct{}), blocked: map[string]bool{}, scaler: newAutoscaler(chosen.Autoscaling),
 	}
 	m.history.Load(s)
 	if r := s.Result; r != nil { // an earlier leader left the clean-up undone
@@ -198,6 +202,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 	m.graph = execgraph.New(execgraph.Config{
 		Epoch: o.Epoch, WorkerIDs: m.workers, Restart: chosen.Restart, SlotWait: chosen.SlotWait, ReportWithin: o.AdoptionTimeout,
 	}, start)
+	m.countSlots()
 	m.coord = coordinator.New(chosen.CheckpointOf(plan), coordinator.Identity{
 		ClusterID: o.ClusterID, JobID: id, JobName: s.Record.Name, Epoch: o.Epoch, PlanSHA256: s.Record.PlanSha256,
 	})
@@ -222,6 +227,18 @@ func (m *Master) Settings() submission.Settings { return m.settings }
 
 // CheckpointFolder is where the job's checkpoints are.
 func (m *Master) CheckpointFolder() string { return m.settings.CheckpointFolder(m.id) }
+
+// SlotsWanted is how many slots the job uses or waits for. Any goroutine may call it.
+func (m *Master) SlotsWanted() int { return int(m.slots.Load()) }
+
+// countSlots updates SlotsWanted. A job that is being scaled down needs its slots until it has left them.
+func (m *Master) countSlots() {
+	n := max(m.graph.Wanted().Slots(), m.graph.Job().Slots())
+	if m.state.Result != nil {
+		n = 0
+	}
+	m.slots.Store(int64(n))
+}
 
 // Done is closed when Run has returned.
 func (m *Master) Done() <-chan struct{} { return m.loop.Done() }
@@ -250,6 +267,7 @@ func (m *Master) Open() bool { return m.state.Incarnation != nil && m.state.Resu
 func (m *Master) Run(ctx context.Context) {
 	m.startLoad()
 	m.sample()
+	m.autoscale()
 	m.loop.Run(ctx, func(e event) {
 		e(m)
 		m.settle()
@@ -271,6 +289,7 @@ func (m *Master) settle() {
 			for _, f := range m.graph.Step(now, e.graph, nil) {
 				m.doGraph(f)
 			}
+			m.countSlots()
 		case e.coord != nil:
 			for _, f := range m.coord.Step(now, e.coord, nil) {
 				m.doCoord(f)

@@ -20,6 +20,9 @@ func (m *Master) metrics(subtasks bool) *figures.Running {
 	if wanted, free, ok := m.graph.WantsSlots(); ok {
 		r.MissingSlots = max(0, wanted-free)
 	}
+	for _, a := range m.advice() {
+		r.Advice = append(r.Advice, figures.Advice{UID: a.UID, Parallelism: a.Parallelism, Advised: a.Advised, Utilization: a.Utilization})
+	}
 	m.history.Measure(r, m.state.Pointers)
 	if subtasks {
 		for _, id := range r.Graph.Subtasks() {

@@ -14,7 +14,7 @@ func (m *Master) view() *api.Job {
 	state, _ := m.graph.State()
 	j := history.OfRecord(m.state, now)
 	if m.state.Result == nil {
-		j.State = state.String()
+		j.State, j.Autoscaling = state.String(), m.autoscaling()
 	}
 	if wanted, free, ok := m.graph.WantsSlots(); ok {
 		j.Slots = &api.SlotsWanted{Wanted: wanted, Free: free}

@@ -23,6 +23,7 @@ type Settings struct {
 	CheckpointDir string // execution.checkpointing.dir, absolute
 	SavepointDir  string // execution.checkpointing.savepoint-dir; "" = none
 	Restart       job.RestartPolicy
+	Autoscaling   job.Autoscaling
 	SlotWait      time.Duration
 	// InlineThreshold is the size in bytes up to which a run is kept in _metadata.
 	InlineThreshold int64
@@ -134,6 +135,7 @@ func parse(effective []*metapb.Setting) (Settings, error) {
 	}
 	s := Settings{
 		Effective: effective, Parallelism: cmp.Or(c.Parallelism, 1), CheckpointDir: c.Checkpoints.Dir, InlineThreshold: c.Checkpoints.InlineThreshold, AllInline: c.Checkpoints.AllInline, SavepointDir: c.Checkpoints.SavepointDir, Restart: c.Restart, Fallback: c.Checkpoints.Fallback,
+		Autoscaling: c.Autoscaling,
 		Checkpoint: coordinator.Config{
 			Interval: c.Checkpoints.Interval, Timeout: c.Checkpoints.Timeout, MinPause: c.Checkpoints.MinPause,
 			TolerableFailures: c.Checkpoints.TolerableFailures, Retained: c.Checkpoints.Retained, Concurrent: c.Checkpoints.Concurrent,

@@ -107,6 +107,14 @@ func (p *Pool) On(name string) map[job.ID]int {
 	return on
 }
 
+// Held returns how many slots a job has.
+func (p *Pool) Held(id job.ID) int {
+	if r := p.request(id); r != nil {
+		return len(r.slots) - r.missing()
+	}
+	return 0
+}
+
 // leave lists the TaskManagers that a job is to leave.
 func (p *Pool) leave(r *request) (all []string) {
 	for _, m := range p.managers {

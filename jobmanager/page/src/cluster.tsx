@@ -25,6 +25,7 @@ export function ClusterView() {
               ["epoch", c.leader.epoch],
               ["TaskManagers", c.taskmanagers],
               ["slots", c["slots-total"]],
+              ["slots wanted", c["slots-wanted"]],
               ["machines", c.goarch],
               ["refused requests", c["refused-requests"] || null],
             ]}

@@ -1,7 +1,7 @@
 /** A job: its head with what can be done to it, and the views below it. */
 
 import { JobActions } from "./actions";
-import type { Flow } from "./api";
+import type { Autoscaling, Flow } from "./api";
 import { CheckpointsView } from "./checkpoints";
 import { FailuresView } from "./failures";
 import { bytes, count, span } from "./format";
@@ -59,6 +59,7 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
               ))}
             </nav>
             {tab === "" && <Limit of={f} />}
+            {tab === "" && f.autoscaling && <Advice of={f.autoscaling} />}
             <Tab of={f} tab={tab} />
           </>
         );
@@ -97,6 +98,34 @@ function Limit({ of }: { of: Flow }) {
         <p class="next">
           {v.uid && <a href={to(["jobs", of.id], { operator: v.uid })}>Look at {v.uid}</a>}
           {v.command && <Command text={v.command} />}
+        </p>
+      )}
+    </aside>
+  );
+}
+
+/** Advice is what the autoscaler says of single operators, if anything. */
+function Advice({ of }: { of: Autoscaling }) {
+  const told = of.operators.filter((a) => a.reason);
+  if (told.length === 0) {
+    return null;
+  }
+  return (
+    <aside class="limits" aria-label="Advice of the autoscaler">
+      <p>
+        <b>{of.text}</b>
+      </p>
+      {told.map((a) => {
+        const advised = a["advised-parallelism"];
+        return (
+          <p key={a.uid}>
+            {a.uid} {advised === a.parallelism ? `stays at ${advised}` : `from ${a.parallelism} to ${advised}`}: {a.reason}.
+          </p>
+        );
+      })}
+      {of.command && (
+        <p class="next">
+          <Command text={of.command} />
         </p>
       )}
     </aside>

@@ -24,6 +24,7 @@ func build(env *weir.Env) error {
 	rate := fs.Float64("rate", 20_000, "`records` a second")
 	output := fs.String("output", "", "`folder` that the counts are written to")
 	uid := fs.String("uid", "count", "`uid` of the operator that counts")
+	slow := fs.String("slow", "", "`file` that makes each record take 4 ms while it exists; the output is then made from the counts")
 	secret := fs.String("secret", "", "`name` of a secret that the job needs")
 	if err := env.ParseFlags(fs); err != nil {
 		return err
@@ -47,7 +48,7 @@ func build(env *weir.Env) error {
 		source = source.Map(fmt.Sprintf("step-%d", os.Getpid()), func(v uint64) uint64 { return v })
 	}
 	counts := source.KeyBy(func(v uint64) uint64 { return v % *keys }).
-		Process(*uid, func(s *weir.Setup) *counter { return &counter{s.Value[uint64]("n"), *mode} })
+		Process(*uid, func(s *weir.Setup) *counter { return &counter{s.Value[uint64]("n"), *mode, *slow, *keys} })
 	if *mode == "beat" {
 		counts.To("out", beat{*output})
 		return nil
@@ -64,12 +65,20 @@ func build(env *weir.Env) error {
 type counter struct {
 	n    *weir.Value[uint64]
 	mode string
+	slow string
+	keys uint64
 }
 
 // Process implements weir.KeyedOperator.
 func (c *counter) Process(_ *weir.Ctx[uint64], v uint64, out *weir.Collector[uint64]) error {
 	n, _ := c.n.Get()
 	c.n.Set(n + 1)
+	if c.slow != "" {
+		if _, err := os.Stat(c.slow); err == nil {
+			time.Sleep(4 * time.Millisecond)
+		}
+		v = n*c.keys + v%c.keys // each number once, if the counts are exact
+	}
 	if c.mode == "broken" {
 		return fmt.Errorf("number %d is refused, as all are", v)
 	}

@@ -1,0 +1,112 @@
+package jobmaster
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// autoscale gives the autoscaler a reading. The rescale that it asks for is an operation like that of a client, so it is on record,
+// and the next leader finishes it.
+func (m *Master) autoscale() {
+	m.loop.After(m.scaler.interval(), (*Master).autoscale)
+	g := m.graph.Job()
+	changes := m.scaler.Step(m.loop.Now(), reading{graph: g, wanted: m.graph.Wanted(), subtasks: m.totals(), operating: m.ops.Busy()})
+	if len(changes) == 0 {
+		return
+	}
+	// With Fewer the job goes on wanting the slots that it does not get, and takes them when they come.
+	rec := &metapb.Operation{Kind: metapb.Operation_KIND_RESCALE, TriggerId: rand.Text(), By: "the autoscaler", Fewer: true}
+	var lines []string
+	for _, v := range slices.Sorted(maps.Keys(changes)) {
+		a := changes[v]
+		lines = append(lines, fmt.Sprintf("%s from %d to %d: %s", a.UID, m.graph.Wanted().Vertices[v].Parallelism, a.Advised, cmp.Or(a.Reason, "it does not need the slots that it waits for")))
+		for _, op := range g.Vertices[v].Operators { // an earlier rescale may have named the chain by another operator than its head
+			uid := g.Plan.Operators[op].Uid
+			if uid == a.UID || slices.ContainsFunc(m.record.Parallelism, func(p *metapb.OperatorParallelism) bool { return p.Uid == uid }) {
+				rec.Parallelism = append(rec.Parallelism, &metapb.OperatorParallelism{Uid: uid, Parallelism: uint32(a.Advised)})
+			}
+		}
+	}
+	why := strings.Join(lines, "; ")
+	m.log.Info("the autoscaler asks for a rescale", "cause", why)
+	m.note(api.Event{Type: api.EventAutoscale, Text: why})
+	m.forOperations(operations.Requested{Operation: rec, Request: m.asked.Add(func(err error) {
+		if err != nil {
+			m.log.Warn("the autoscaler's rescale has not begun; it measures again", "cause", err)
+		}
+	})})
+}
+
+// totals returns the counters of all subtasks; nil unless the job runs, and each of them has reported or finished.
+func (m *Master) totals() [][]totals {
+	if state, _ := m.graph.State(); state != execgraph.Running || m.ending != "" || m.cancelled() {
+		return nil
+	}
+	all := make([][]totals, len(m.graph.Job().Vertices))
+	for _, id := range m.graph.Job().Subtasks() {
+		x, _ := m.graph.Execution(id)
+		s, reported := m.recent.Subtask(id, x.Attempt)
+		if x.State != execgraph.TaskFinished && (x.State != execgraph.TaskRunning || !reported) {
+			return nil
+		}
+		c := s.Counters
+		t := totals{
+			attempt: x.Attempt, finished: x.State == execgraph.TaskFinished, in: float64(c.GetRecordsIn()), out: float64(c.GetRecordsOut()),
+			busy: float64(c.GetBusyMs()) / 1000, idle: float64(c.GetIdleMs()) / 1000, backpressured: float64(c.GetBackpressuredMs()) / 1000,
+		}
+		for _, u := range c.GetUser() {
+			if u.Name == api.PendingCounter {
+				t.tellsLag, t.lag = true, float64(u.Value)
+			}
+		}
+		all[id.Vertex] = append(all[id.Vertex], t)
+	}
+	return all
+}
+
+// advice returns the advice for the vertices that users see; none if the job was rescaled since the last reading.
+func (m *Master) advice() []api.Advice {
+	all := []api.Advice{}
+	for i, a := range m.scaler.advice {
+		switch v := m.graph.Job().Vertices[i]; {
+		case v.Parallelism != a.Parallelism:
+			return all[:0]
+		case !v.Hidden:
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// autoscaling is the advice as people see it.
+func (m *Master) autoscaling() *api.Autoscaling {
+	cfg := m.settings.Autoscaling
+	v := &api.Autoscaling{Acts: cfg.Acts, Operators: m.advice()}
+	var changes []string
+	for _, a := range v.Operators {
+		if a.Advised != a.Parallelism {
+			changes = append(changes, fmt.Sprintf("%s=%d", a.UID, a.Advised))
+		}
+	}
+	switch {
+	case len(v.Operators) == 0:
+		v.Text = fmt.Sprintf("The autoscaler has advice when the job has run undisturbed for %v.", cfg.Cooldown+cfg.Window)
+	case len(changes) == 0:
+		v.Text = "The autoscaler advises no other parallelism."
+	case cfg.Acts:
+		v.Text = fmt.Sprintf("The autoscaler will rescale the job: up when there are slots, down when the load has been low for %v.", cfg.ScaleDownAfter)
+	default:
+		v.Text, v.Command = "The autoscaler advises another parallelism.", fmt.Sprintf("weir rescale %s %s", m.id, exit.Quote(changes...))
+	}
+	return v
+}
