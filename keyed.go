@@ -58,7 +58,7 @@ func (k *Keyed[K, T]) Fold[A, U any](uid string, init A, f func(A, T) A, result 
 // inputs returns the inputs of an operator on k. Their edges distribute records by the hash
 // of their key.
 func (k *Keyed[K, T]) inputs(keys codec.Key[K]) []input {
-	hash := hasher(keys, k.key)
+	hash := codec.HashBy(keys, k.key)
 	all := make([]input, len(k.from))
 	for i, u := range k.from {
 		all[i] = input{upstream: u, recordType: reflect.TypeFor[T](), edge: func() (exchange.AnyEdge, []byte, error) {
@@ -77,11 +77,6 @@ func keyCodec[K any](e *Env) codec.Key[K] {
 		return nil
 	}
 	return c
-}
-
-// hasher returns the function with which producers hash the key of a record.
-func hasher[K, T any](keys codec.Key[K], key func(T) K) func(T) uint64 {
-	return func(v T) uint64 { return keys.Hash(key(v)) }
 }
 
 // edgeOf adds the codec of the records to an edge.

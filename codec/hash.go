@@ -29,6 +29,26 @@ func HashWord(w uint64, width int) uint64 {
 	return hash1to3(byte(w>>(8*width-8)), byte(w>>(8*(width-width/2-1))), byte(w), width)
 }
 
+// HashBy returns a function that returns keys.Hash(key(v)). For strings and integers of eight
+// bytes it does not call through the interface.
+func HashBy[K, T any](keys Key[K], key func(T) K) func(T) uint64 {
+	switch c := keys.(type) {
+	case *word8Key[K]:
+		flip := c.flip
+		return func(v T) uint64 {
+			k := key(v)
+			le := bits.ReverseBytes64(*(*uint64)(unsafe.Pointer(&k)) ^ flip)
+			return hash4to8(uint32(le), uint32(le>>32), 8)
+		}
+	case *stringKey[K]:
+		return func(v T) uint64 {
+			k := key(v)
+			return hashString(*(*string)(unsafe.Pointer(&k)))
+		}
+	}
+	return func(v T) uint64 { return keys.Hash(key(v)) }
+}
+
 // hash8 returns the hash of a key of eight bytes. w is the key as a big-endian integer.
 func hash8(w uint64) uint64 {
 	le := bits.ReverseBytes64(w)

@@ -60,6 +60,12 @@ func ForKey[K any]() (Key[K], error) {
 	return &planKey[K]{plan: p, schema: schema}, nil
 }
 
+// AppendKey is keys.Append for a codec that does not keep k, as none of ForKey does. Unlike a
+// call of the interface, it lets a string that the caller has just built stay on the stack.
+func AppendKey[K any](keys Key[K], dst []byte, k K) []byte {
+	return keys.Append(dst, *(*K)(noescape(unsafe.Pointer(&k))))
+}
+
 // wordKey is the codec for integers of up to 8 bytes.
 type wordKey[K any] struct {
 	flip   uint64 // sign bit of signed kinds
@@ -132,7 +138,36 @@ func (c *stringKey[K]) Append(dst []byte, k K) []byte {
 	return appendEscaped(dst, *(*string)(unsafe.Pointer(&k)))
 }
 
+// appendEscaped appends the encoding of s as a key. A short string is copied word by word, with
+// a check for zero bytes on the way: the calls that search and copy take longer.
 func appendEscaped(dst []byte, s string) []byte {
+	n := len(s)
+	if n < 4 || n > scratch || cap(dst)-len(dst) < n+2 {
+		return appendEscapedSlow(dst, s)
+	}
+	p, to := unsafe.Pointer(unsafe.StringData(s)), dst[len(dst):][:n+2]
+	if n < 8 {
+		first, last := load32(p), load32(unsafe.Add(p, n-4))
+		if hasZero(uint64(first) | uint64(last)<<32) {
+			return appendEscapedSlow(dst, s)
+		}
+		binary.LittleEndian.PutUint32(to, first)
+		binary.LittleEndian.PutUint32(to[n-4:], last)
+	} else {
+		for i := 0; i < n; i += 8 {
+			at := min(i, n-8)
+			w := load64(unsafe.Add(p, at))
+			if hasZero(w) {
+				return appendEscapedSlow(dst, s)
+			}
+			binary.LittleEndian.PutUint64(to[at:], w)
+		}
+	}
+	to[n], to[n+1] = 0, 1
+	return dst[:len(dst)+n+2]
+}
+
+func appendEscapedSlow(dst []byte, s string) []byte {
 	for {
 		i := strings.IndexByte(s, 0)
 		if i < 0 {

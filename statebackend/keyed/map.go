@@ -37,7 +37,7 @@ func (m *Map[K, V]) bound() table.Maps {
 // Get returns the value of k in the current key's map.
 func (m *Map[K, V]) Get(k K) (x V, ok bool) {
 	t := m.bound()
-	b, ok := t.Get(m.kc.Append(t.Key(), k))
+	b, ok := t.Get(codec.AppendKey(m.kc, t.Key(), k))
 	if !ok {
 		return x, false
 	}
@@ -48,7 +48,7 @@ func (m *Map[K, V]) Get(k K) (x V, ok bool) {
 func (m *Map[K, V]) Set(k K, x V) {
 	t := m.bound()
 	m.buf = m.vc.Append(m.buf[:0], x)
-	t.Set(m.kc.Append(t.Key(), k), m.buf)
+	t.Set(codec.AppendKey(m.kc, t.Key(), k), m.buf)
 }
 
 // Update sets the value of k in the current key's map to the result of f.
@@ -60,7 +60,7 @@ func (m *Map[K, V]) Update(k K, f func(x V, ok bool) V) {
 // Delete removes k from the current key's map.
 func (m *Map[K, V]) Delete(k K) {
 	t := m.bound()
-	t.Delete(m.kc.Append(t.Key(), k))
+	t.Delete(codec.AppendKey(m.kc, t.Key(), k))
 }
 
 // Clear removes all entries of the current key's map.
