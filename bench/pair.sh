@@ -1,53 +1,108 @@
 #!/usr/bin/env bash
-# Compares Weir with a warm Flink on one machine, in turn, and prints the ratio of their rates for each round.
-#   FLINKCTL=path/of/flinkctl bench/pair.sh [ROUNDS] [WORKLOAD…]
-# flinkctl is the script that comes with the specification of the workloads; run
-# `flinkctl install` first. The engines never run at the same time: Flink's cluster
-# is idle while Weir runs. The first Flink run of each workload is not counted.
+# Compares Weir with another engine on one machine, in turn, and prints the ratio of their rates for each round.
+#   FLINKCTL=path/of/flinkctl TIMELY=path/of/program OLD=path/of/older/bench bench/pair.sh [ROUNDS] [COMPARISON…]
+# The comparisons are listed at the end; each needs at most one of the three variables. The engines never run at the
+# same time: a cluster is idle while the other engine runs. The first Flink run of each workload is not counted.
 set -euo pipefail
 rounds=${1:-3}; shift || true
-workloads=${*:-count-heap count-pebble words latency}
-: "${FLINKCTL:?set it to the path of flinkctl}"
+comparisons=${*:-count-heap count-pebble words latency}
 here=$(cd "$(dirname "$0")/.." && pwd)
-weir=${BENCH:-$here/bin/bench}
-[ -x "$weir" ] || { echo "build it first: make bench, or go build -o bin/bench ./bench" >&2; exit 1; }
+bench=${BENCH:-$here/bin/bench}
+weir=${WEIR:-$here/bin/weir}
+[ -x "$bench" ] || { echo "build it first: make bench, or go build -o bin/bench ./bench" >&2; exit 1; }
 
-flink() { bash "$FLINKCTL" run bench.Anchor "$@" 2>/dev/null | grep '^workload='; }
-rate() { sed -n 's/.*rate=\([0-9.]*\).*/\1/p'; }
-field() { sed -n "s/.*$1=\([^ ]*\).*/\1/p"; }
+# The engines. Each prints the closing line of a workload.
+one_process() { "$bench" --parallelism 2 --workload "$@"; }
+old() { "${OLD:?set it to a build of ./bench}" --parallelism 2 --workload "$@"; }
+cluster() { "$weir" run -m 127.0.0.1:18181 -p 2 "$bench" -- --workload "$@" 2>&1 | grep -o 'workload=.*' | tail -n 1; }
+timely() { "${TIMELY:?set it to the path of count in timely dataflow}" "$@" 2; }
+flink() { flinkctl run bench.Anchor --workload "$@" 2>/dev/null | grep '^workload='; }
+flinkctl() { bash "${FLINKCTL:?set it to the path of flinkctl}" "$@"; }
 
-run_pair() { # name, flink arguments, weir arguments
-  local name=$1 f w ratios=()
-  echo "== $name"
-  f=$(flink $2); echo "warm-up flink $f"
-  for i in $(seq "$rounds"); do
-    f=$(flink $2); echo "flink $f"
-    w=$("$weir" $3); echo "weir  $w"
-    ratios+=("$(awk -v a="$(echo "$w" | rate)" -v b="$(echo "$f" | rate)" 'BEGIN { if (b > 0) printf "%.2f", a / b; else print "-" }')")
+running= daemons=() folder=
+stop_clusters() {
+  [ -z "$running" ] || flinkctl stop
+  [ ${#daemons[@]} = 0 ] || { kill "${daemons[@]}"; wait; rm -rf "$folder"; }
+  running= daemons=()
+}
+trap stop_clusters EXIT
+
+# clusters TASKMANAGERS SLOTS [MEMORY] starts Flink and, with MEMORY, a cluster of Weir, unless they run already.
+clusters() {
+  [ "$running" != "$*" ] || return 0
+  [ -z "$running" ] || { stop_clusters; sleep 5; } # Flink releases its ports
+  running=$*
+  flinkctl start "$1" "$2"
+  [ $# = 3 ] || return 0
+  folder=$(mktemp -d)
+  "$weir" jobmanager --tls none --rest 127.0.0.1:18181 --rpc 127.0.0.1:16181 --data "$folder/jm" 2>"$folder/jm.log" &
+  daemons+=($!)
+  for i in $(seq "$1"); do # each has a host name of its own, so that records go by TCP, not by unix socket
+    unshare --map-root-user --uts sh -c 'hostname "$0" && exec "$@"' "bench-$i" "$weir" taskmanager --tls none --jobmanager 127.0.0.1:16181 \
+      --slots "$2" --data "$folder/tm$i" -D "taskmanager.memory.process.size=$3" 2>"$folder/tm$i.log" &
+    daemons+=($!)
+  done
+  for _ in $(seq 100); do
+    curl -s 127.0.0.1:18181/overview | grep -q "\"slots-total\": *$(($1 * $2))" && return
+    sleep 0.3
+  done
+  echo "the cluster of Weir has not started:" >&2; tail "$folder"/*.log >&2; exit 1
+}
+
+field() { sed -n "s/.* $1=\([0-9a-f.]*\).*/\1/p" <<<"$2"; }
+
+# pair THEIRS OURS runs two commands in turn. With equal numbers of records their checksums must be equal.
+pair() {
+  local theirs ours ratios=()
+  [[ $1 != flink* ]] || echo "warm-up $(${WARM_UP:-$1})"
+  for _ in $(seq "$rounds"); do
+    theirs=$($1); echo "${1%% *} $theirs"
+    ours=$($2); echo "weir $ours"
+    if [ "$(field n "$theirs")" = "$(field n "$ours")" ] && [ "$(field checksum "$theirs")" != "$(field checksum "$ours")" ]; then
+      echo "the checksums differ" >&2; exit 1
+    fi
+    ratios+=("$(awk -v a="$(field rate "$ours")" -v b="$(field rate "$theirs")" 'BEGIN { if (b > 0) printf "%.2f", a / b; else print "-" }')")
   done
   echo "ratios $name: ${ratios[*]}  median $(printf '%s\n' "${ratios[@]}" | sort -n | sed -n "$(((rounds + 1) / 2))p")"
 }
 
-bash "$FLINKCTL" start 1 2
-trap 'bash "$FLINKCTL" stop' EXIT
-for w in $workloads; do
-  case $w in
-    count-heap) run_pair count-heap "--workload count --n 20000000 --keys 1000000 --backend hashmap --checkpoint-ms 1000" \
-      "--workload count --n 100000000 --keys 1000000 --backend heap --checkpoint-ms 1000 --parallelism 2" ;;
-    count-pebble) run_pair count-pebble "--workload count --n 5000000 --keys 1000000 --backend rocksdb --checkpoint-ms 1000" \
-      "--workload count --n 20000000 --keys 1000000 --backend pebble --checkpoint-ms 1000 --parallelism 2" ;;
-    words) run_pair words "--workload words --n 2000000 --keys 10000 --backend hashmap" \
-      "--workload words --n 2000000 --keys 10000 --backend heap --parallelism 2" ;;
-    tumbling) run_pair tumbling "--workload tumbling --n 10000000 --keys 10000 --backend hashmap" \
-      "--workload tumbling --n 50000000 --keys 10000 --backend heap --parallelism 2" ;;
-    sliding) run_pair sliding "--workload sliding --n 5000000 --keys 10000 --backend hashmap" \
-      "--workload sliding --n 30000000 --keys 10000 --backend heap --parallelism 2" ;;
-    session) run_pair session "--workload session --n 1000000 --keys 10000 --backend hashmap" \
-      "--workload session --n 5000000 --keys 10000 --backend heap --parallelism 2" ;;
-    join) run_pair join "--workload join --n 1000000 --keys 10000 --backend hashmap" \
-      "--workload join --n 5000000 --keys 10000 --backend heap --parallelism 2" ;;
-    latency) run_pair latency "--workload latency --n 2500000 --keys 100000 --rate 100000 --backend hashmap --checkpoint-ms 1000" \
-      "--workload latency --n 2500000 --keys 100000 --rate 100000 --backend heap --checkpoint-ms 1000 --parallelism 2" ;;
-    *) echo "unknown workload $w" >&2; exit 2 ;;
+# on_heap WORKLOAD FLINK_RECORDS WEIR_RECORDS ARGS… compares one process of Weir with one TaskManager of Flink.
+on_heap() {
+  clusters 1 2
+  pair "flink $1 --n $2 --backend hashmap ${*:4}" "one_process $1 --n $3 --backend heap ${*:4}"
+}
+
+# over_tcp ARGS… compares two TaskManagers of each.
+over_tcp() {
+  clusters 2 1 2g
+  pair "flink $* --backend hashmap" "cluster $* --backend heap"
+}
+
+count="count --n 50000000 --backend heap --keys"
+for name in $comparisons; do
+  echo "== $name"
+  case $name in
+    count-heap) on_heap count 20000000 100000000 --keys 1000000 --checkpoint-ms 1000 ;;
+    count-pebble) clusters 1 2
+      pair "flink count --n 5000000 --keys 1000000 --backend rocksdb --checkpoint-ms 1000" \
+        "one_process count --n 20000000 --keys 1000000 --backend pebble --checkpoint-ms 1000" ;;
+    words) on_heap words 2000000 2000000 --keys 10000 ;;
+    maps) on_heap maps 5000000 5000000 --keys 100000 ;;
+    tumbling) on_heap tumbling 10000000 50000000 --keys 10000 ;;
+    sliding) on_heap sliding 5000000 30000000 --keys 10000 ;;
+    session | join) on_heap "$name" 1000000 5000000 --keys 10000 ;;
+    latency) on_heap latency 2500000 2500000 --keys 100000 --rate 100000 --checkpoint-ms 1000 ;;
+    count-tcp) over_tcp count --n 20000000 --keys 1000000 ;;
+    words-tcp) over_tcp words --n 2000000 --keys 10000 ;;
+    cold) # RocksDB gets as much memory as the tables and the block cache of Weir
+      FLINK_EXTRA='taskmanager.memory.managed.size: 192m' clusters 1 2 256m
+      cold="--keys 4000000 --pad 100 --backend"
+      WARM_UP="flink count --n 500000 $cold rocksdb" pair "flink count --n ${COLD_RECORDS:=30000000} $cold rocksdb" "cluster count --n ${COLD_RECORDS} $cold pebble" ;;
+    timely) pair "timely 50000000 1000000" "one_process $count 1000000 --checkpoint-ms 1000" ;;
+    timely-10m) pair "timely 50000000 10000000" "one_process $count 10000000" ;;
+    checkpoints) pair "one_process $count 1000000" "one_process $count 1000000 --checkpoint-ms 1000" ;;
+    q[0-9]*) query="nexmark --query $name --n 3000000 --backend heap --checkpoint-ms 1000"
+      pair "old $query" "one_process $query" ;;
+    *) echo "there is no comparison $name; the end of $0 lists them" >&2; exit 2 ;;
   esac
 done
