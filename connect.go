@@ -175,6 +175,9 @@ type paneWarmers[L, R any] interface {
 	PaneWarmers() (operator.PaneWarmer[L], operator.PaneWarmer[R])
 }
 
+// Prefetch is called by the exchange; see operator.KeyCursor.Prefetch.
+func (s *keyedInput[K, T, B]) Prefetch(later, soon []uint64) { s.cursor.Prefetch(later, soon) }
+
 // Warm implements operator.Warmer.
 func (s *keyedInput[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 	warm(s.chained, s.cursor, s.key, hashes, values)

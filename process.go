@@ -167,6 +167,9 @@ type keyedProcessor[K comparable, T, B any] struct {
 	dead   *letters[T]
 }
 
+// Prefetch is called by the exchange; see operator.KeyCursor.Prefetch.
+func (r *keyedProcessor[K, T, B]) Prefetch(later, soon []uint64) { r.cursor.Prefetch(later, soon) }
+
 // Warm implements operator.Warmer.
 func (r *keyedProcessor[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 	warm(r.chained, r.cursor, r.key, hashes, values)
@@ -175,7 +178,7 @@ func (r *keyedProcessor[K, T, B]) Warm(hashes []uint64, times []int64, values []
 	}
 }
 
-// warm prefetches the state of the next records into the processor's cache.
+// warm reads the state of the next records from the cold tier, if it is there.
 func warm[K comparable, T any](r chained, cursor *operator.KeyCursor[K], key func(T) K, hashes []uint64, values []T) {
 	if !cursor.Warm(hashes) {
 		return

@@ -7,6 +7,7 @@ import (
 	"math"
 	"reflect"
 	"time"
+	"unsafe"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/invariants"
@@ -169,11 +170,14 @@ type KeyCursor[K any] struct {
 	store *table.Store
 	codec codec.Key[K]
 	words bool
-	left  int // records until the hash is checked again
-	buf   []byte
-	soon  []byte // scratch memory of Ahead
-	hash  uint64
-	ctx   Ctx[K]
+	// integer: K is an integer, so its word is its bits xor zero, the word of 0. That saves Set a call.
+	integer bool
+	zero    uint64
+	left    int // records until the hash is checked again
+	buf     []byte
+	soon    []byte // scratch memory of Ahead
+	hash    uint64
+	ctx     Ctx[K]
 }
 
 // checkEvery is the number of records between two checks that the producer's hash is that
@@ -187,6 +191,9 @@ func NewKeyCursor[K any](s *Setup, c codec.Key[K], timed bool) *KeyCursor[K] {
 	cur := &KeyCursor[K]{
 		store: s.o.Store, codec: c, words: c.WordWidth() > 0,
 		ctx: Ctx[K]{setup: s, rt: s.o.Runtime},
+	}
+	if k := reflect.Zero(reflect.TypeFor[K]()); c.WordWidth() == 8 && (k.CanInt() || k.CanUint()) {
+		cur.integer, cur.zero = true, c.Word(cur.ctx.key)
 	}
 	if timed {
 		cur.ctx.timers, cur.ctx.events = s.Timers(), s.EventTimers()
@@ -211,12 +218,15 @@ func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 			return false
 		}
 	}
-	if c.words {
+	switch {
+	case unsafe.Sizeof(k) == 8 && c.integer:
+		c.store.SetWord(hash, *(*uint64)(unsafe.Pointer(&k))^c.zero)
+	case c.words:
 		c.store.SetWord(hash, c.codec.Word(k))
-		return true
+	default:
+		c.buf = c.codec.Append(c.buf[:0], k)
+		c.store.SetKey(hash, c.buf)
 	}
-	c.buf = c.codec.Append(c.buf[:0], k)
-	c.store.SetKey(hash, c.buf)
 	return true
 }
 
@@ -235,13 +245,14 @@ func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 	return true
 }
 
-// Warm prefetches the slots of keys with these hashes into the processor's cache. cold
-// reports whether some of the keys may be on disk. In that case call Ahead for each key and
-// then FetchAhead, to bring them into memory.
-func (c *KeyCursor[K]) Warm(hashes []uint64) (cold bool) {
-	c.store.Warm(hashes)
-	return c.store.Spilled()
-}
+// Prefetch begins to load state into the processor's cache: the slots of the keys with the
+// hashes later, and the keys and values outside of their slots for the hashes soon, which an
+// earlier call has passed as later.
+func (c *KeyCursor[K]) Prefetch(later, soon []uint64) { c.store.Prefetch(later, soon) }
+
+// Warm reports whether some of the keys with these hashes may be on disk. In that case call
+// Ahead for each key and then FetchAhead, to bring them into memory.
+func (c *KeyCursor[K]) Warm(hashes []uint64) (cold bool) { return len(hashes) > 0 && c.store.Spilled() }
 
 // Ahead announces the key of a record that will come soon. The current key does not change.
 func (c *KeyCursor[K]) Ahead(hash uint64, k K) {

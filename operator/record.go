@@ -13,8 +13,8 @@ type KeyedReceiver[T any] interface {
 
 // Warmer is implemented by keyed receivers that look keys up in a table. Warm gets the next
 // records, at most MaxWarm at a time, with their hashes and event times (nil if they have
-// none). It prefetches their slots, so that cache misses overlap and state on disk is read
-// together. It must not change any state.
+// none). It prefetches their panes, so that cache misses overlap, and reads their state on
+// disk together. It must not change any state.
 type Warmer[T any] interface {
 	Warm(hashes []uint64, times []int64, values []T)
 }

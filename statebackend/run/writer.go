@@ -80,6 +80,9 @@ const (
 	sizeEvery = 64
 	// yieldEvery is the number of entries between two yields.
 	yieldEvery = 64
+	// yieldPlainEvery is yieldEvery for plain files. Their entries take so little time that much of it
+	// would go to filling the processor's cache again after each yield.
+	yieldPlainEvery = 256
 )
 
 func (o *Options) ensureDefaults() error {
@@ -140,7 +143,7 @@ type Writer struct {
 	last    []byte // last key of the run; nil: none
 	err     error
 	ended   bool
-	entries int // number of calls of Set and Merge, for yield
+	entries int // number of calls of Set and Merge since the last yield
 }
 
 // openFile is the file being written.
@@ -186,7 +189,8 @@ func (w *Writer) Merge(key, value []byte) error {
 // every yieldEvery entries, about 10 µs, has no measurable cost; the p99.9 of latency fell from
 // 2-4 to 1 ms on two processors.
 func (w *Writer) yield() {
-	if w.entries++; w.entries%yieldEvery == 0 {
+	if w.entries++; w.entries >= yieldPlainEvery || w.entries >= yieldEvery && !w.o.Plain {
+		w.entries = 0
 		runtime.Gosched()
 	}
 }

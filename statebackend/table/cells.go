@@ -56,7 +56,7 @@ func (t *tbl[V]) Get() unsafe.Pointer {
 	if hash := s.hash; t.gen != s.gen && t.quick { // locate, written out
 		d := &t.dirs[int(hash>>48>>(s.shift&15))-s.first]
 		if d.segs != nil {
-			g := d.segs[hash>>dirShift&d.mask]
+			g := d.segment(hash)
 			word, slots, mask := s.word, g.slots, g.mask
 			for i := hash & mask; ; i = (i + 1) & mask {
 				sl := &slots[i]

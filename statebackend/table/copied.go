@@ -16,12 +16,7 @@ func (t *tbl[V]) newPart() cutState {
 	if t.hooks.tails != nil {
 		l.Operand = t.hooks.tails.partial
 	}
-	head, encode := statebackend.Envelope{Kind: uint8(t.d.Kind), Schema: t.values.Ordinal, HasTime: t.ttl > 0}, t.hooks.encode
-	l.Encode = func(dst, bytes []byte, v *V, written int64) []byte {
-		head := head
-		head.Time = written
-		return encode(statebackend.AppendEnvelope(dst, head), bytes, v)
-	}
+	l.Envelope, l.Encode = statebackend.Envelope{Kind: uint8(t.d.Kind), Schema: t.values.Ordinal, HasTime: t.ttl > 0}, t.hooks.encode
 	t.part = newCutPart(t.s.bundles, l)
 	return t.part
 }
@@ -30,6 +25,10 @@ func (t *tbl[V]) newPart() cutState {
 func (t *tbl[V]) copyOut(g *segment[V], at int) {
 	clearBit(g.frozen, at)
 	sl := &g.slots[at]
+	if sl.meta&flagHead != 0 {
+		t.hooks.small.copySmall(g, at)
+		return
+	}
 	if sl.meta&(flagGone|flagStored) == flagGone {
 		return // written and cleared between two cuts
 	}
@@ -85,7 +84,7 @@ func (t *tbl[V]) freeze(full bool) cutState {
 func (t *tbl[V]) markAll(g *segment[V]) {
 	any := false
 	for i := range g.slots {
-		if g.slots[i].meta&(flagUsed|flagHead|flagGone) == flagUsed {
+		if sl := &g.slots[i]; sl.meta&(flagUsed|flagHead|flagGone) == flagUsed || t.isSmall(sl) {
 			setBit(g.dirty, i)
 			any = true
 		}
@@ -144,6 +143,9 @@ func (t *tbl[V]) requeue(p cutState) {
 	p.(*cutPart[V]).Each(func(e *copiedSlot[V], key []byte) {
 		g := t.segmentFor(e.Hash)
 		at, ok := t.find(g, e.Hash, e.Key, key, t.timeOf(&e.Val))
+		if !ok && t.hooks.small != nil && t.hooks.small.requeueSmall(g, key, &e.Val) {
+			return
+		}
 		if !ok {
 			// Entries of an open cut are neither evicted nor dropped.
 			panic("weir: BUG: entry of a failed cut is not in the table")

@@ -18,7 +18,8 @@
 // These features make it fast:
 //
 //	feature                 gain                                                  where
-//	Warm                    cache misses of the next records overlap              warm.go
+//	Prefetch                cache misses of the next records overlap              warm.go
+//	small maps              a map is one value, which Prefetch can load           smallmap.go
 //	Ahead, FetchAhead       cold keys of the next records are read together       ahead.go
 //	filters of cold keys    no read of the tier for keys that were never evicted  filter.go, bloom.go
 //	partial lists           an append does not read a list that is not in memory  list.go

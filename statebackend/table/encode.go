@@ -28,7 +28,8 @@ type cutState interface {
 	Operands() int
 	Bytes() int64
 	// sort sorts the entries of bundle b, which has these key groups; nil: there are none.
-	sort(b int, groups stream.KeyGroupRange) groupWriter
+	// The result uses the memory of spots.
+	sort(b int, groups stream.KeyGroupRange, spots *[]spot) groupWriter
 }
 
 // groupWriter writes the sorted entries of one state and bundle, group by group.
@@ -52,10 +53,11 @@ func (c *Cut) Encode(sink Sink) error {
 	}
 	e := &cutEncoder{sink: sink}
 	var live []groupWriter
+	spots := make([][]spot, len(c.parts)) // used again for each bundle, so that they stay in the cache
 	for b := range c.bundles {
 		live = live[:0]
-		for _, s := range c.parts {
-			if em := s.sort(b, c.groups(b)); em != nil {
+		for i, s := range c.parts {
+			if em := s.sort(b, c.groups(b), &spots[i]); em != nil {
 				live = append(live, em)
 			}
 		}
@@ -98,7 +100,7 @@ type sorted[V any] struct {
 }
 
 // sort implements cutState. It sorts by group, then by key.
-func (p *cutPart[V]) sort(b int, groups stream.KeyGroupRange) groupWriter {
+func (p *cutPart[V]) sort(b int, groups stream.KeyGroupRange, spots *[]spot) groupWriter {
 	chunks := p.bundles[b]
 	if len(chunks) == 0 {
 		return nil
@@ -107,7 +109,8 @@ func (p *cutPart[V]) sort(b int, groups stream.KeyGroupRange) groupWriter {
 	for i := range chunks {
 		n += len(chunks[i].entries)
 	}
-	order, room := make([]spot, 0, n), make([]spot, n)
+	*spots = slices.Grow((*spots)[:0], 2*n)
+	order, room := (*spots)[:0:n], (*spots)[n:2*n]
 	counts := make([]uint32, groups.Size()+1) // in the end, counts[i] entries are in the groups before group i
 	for i := range chunks {
 		for j := range chunks[i].entries {
@@ -233,7 +236,8 @@ func (s *sorted[V]) group() (stream.KeyGroup, bool) {
 func (s *sorted[V]) emit(group stream.KeyGroup, e *cutEncoder) error {
 	l := &s.p.layout
 	e.key = appendPrefix(e.key[:0], group, l.ID)
-	head := len(e.key)
+	e.value = statebackend.AppendEnvelope(e.value[:0], l.Envelope)
+	head, envelope := len(e.key), len(e.value)
 	for ; s.next < len(s.order); s.next++ {
 		if s.next+32 > s.fetched && s.fetched < len(s.order) {
 			s.prefetch()
@@ -251,11 +255,12 @@ func (s *sorted[V]) emit(group stream.KeyGroup, e *cutEncoder) error {
 			}
 			continue
 		}
-		var written int64
 		if c.written != nil {
-			written = c.written[a.index]
+			dated := l.Envelope
+			dated.Time = c.written[a.index]
+			e.value = statebackend.AppendEnvelope(e.value[:0], dated)
 		}
-		e.value = l.Encode(e.value[:0], c.bytes, &en.Val, written)
+		e.value = l.Encode(e.value[:envelope], c.bytes, &en.Val)
 		var err error
 		if l.Operand != nil && l.Operand(&en.Val) {
 			err = e.sink.Merge(e.key, e.value)

@@ -103,10 +103,10 @@ func (t *tbl[V]) cutBundle(b int) {
 }
 
 // evictable reports whether the slot may leave memory: it is clean, in no open cut, and not
-// recently used.
+// recently used. Of the heads of maps, only those of small maps have flagStored.
 func (t *tbl[V]) evictable(g *segment[V], at int) bool {
 	m := g.slots[at].meta
-	return m&flagUsed != 0 && m&(flagHead|flagRef) == 0 && m&flagStored != 0 &&
+	return m&flagUsed != 0 && m&flagRef == 0 && m&flagStored != 0 &&
 		!hasBit(g.dirty, at) && !hasBit(g.frozen, at) && !t.s.inFlight(m)
 }
 
@@ -127,7 +127,12 @@ func (t *tbl[V]) dropClean(b int) (dropped int) {
 				if !t.evictable(g, at) {
 					return false
 				}
-				t.noteCold(b, sl.meta)
+				if sl.meta&flagHead != 0 {
+					dropped += int(t.hooks.ref(&sl.val).n) - 1
+					t.hooks.small.evictSmall(g, at)
+				} else {
+					t.noteCold(b, sl.meta)
+				}
 				return true
 			})
 			dropped += n

@@ -16,9 +16,7 @@ func appendPrefix(dst []byte, group stream.KeyGroup, id statebackend.StateID) []
 
 // appendWord appends a key that is a word, as width bytes.
 func appendWord(dst []byte, word uint64, width int) []byte {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], word)
-	return append(dst, b[8-width:]...)
+	return binary.BigEndian.AppendUint64(dst, word<<(64-8*width))[:len(dst)+width]
 }
 
 // appendTime appends at with its sign bit flipped, so that the bytes sort like the times.

@@ -13,6 +13,8 @@ import (
 // prefixLen is the length of group and state id at the beginning of a full key.
 const prefixLen = 6
 
+var errKeyTwice = fmt.Errorf("key occurs twice: %w", statebackend.ErrCorrupt)
+
 // Load puts an entry of a run into the table, as a clean entry. It ignores keys of other subtasks
 // and of states that were not declared. It must be called before the handles are used.
 func (s *Store) Load(key, value []byte) error { return s.load(key, value, false) }
@@ -75,6 +77,11 @@ func (t *tbl[V]) load(group stream.KeyGroup, rest, value []byte, again bool) err
 	}
 	own := mixHash(hash, mix)
 	t.gen = 0 // the empty slot of the current key may be used now
+	if t.hooks.small != nil {
+		if done, err := t.hooks.small.loadSmall(hash, user, key[len(user):], b, again); done || err != nil {
+			return err
+		}
+	}
 	g := t.reserve(own, max(1, t.hooks.slots), len(key))
 	var word uint64
 	if t.words {
@@ -87,7 +94,7 @@ func (t *tbl[V]) load(group stream.KeyGroup, rest, value []byte, again bool) err
 	case ok && again:
 		return nil
 	case ok:
-		return fmt.Errorf("key occurs twice: %w", statebackend.ErrCorrupt)
+		return errKeyTwice
 	}
 	at = t.put(g, own, word, key, 0)
 	if t.hooks.time != nil {

@@ -17,12 +17,13 @@ type entries struct {
 	full []byte // the current key's encoding, followed by that of the map's key
 	key  int    // length of the current key's encoding
 	gen  uint64 // Store.gen at which full was set
+	last int    // offset of the entry that Get found last in the located small map, or 0
 }
 
 // link is the value of a slot of a map: the place of the entry's value, and the next entry of the
 // same key. The entries of a key form a list that begins at its head, a slot with flagHead, whose
 // ref.n is the number of entries that are not deleted. A deleted entry stays in the list until its
-// segment is rebuilt.
+// segment is rebuilt. A small map has no slots but its head; see smallmap.go.
 type link struct {
 	ref  ref
 	next uint32 // slot + 1; 0: end of the list
@@ -53,6 +54,9 @@ func NewMaps(s *Store, d statebackend.Descriptor, from func(writer []byte) (Conv
 		expired: m.unlink,
 		slots:   2,
 	})
+	if m.t.ttl == 0 {
+		m.t.hooks.small = m
+	}
 	return m, s.add(m.t)
 }
 
@@ -124,11 +128,23 @@ func (m *entries) bring(hash uint64, payload []byte) (g *segment[link], at int) 
 
 // insert makes a slot for full, which is not in the table.
 func (m *entries) insert(hash, flags uint64) (g *segment[link], at int) {
-	g = m.t.reserve(hash, 2, len(m.full)+m.key)
-	at = m.t.put(g, hash, 0, m.full, 0)
+	return m.insertKey(hash, flags, m.full, m.key)
+}
+
+// insertKey is insert for any entry. The first user bytes of full are the user's key.
+func (m *entries) insertKey(hash, flags uint64, full []byte, user int) (g *segment[link], at int) {
+	g = m.t.reserve(hash, 2, len(full)+user)
+	at = m.t.put(g, hash, 0, full, 0)
 	g.slots[at].meta |= flags
-	g.slots[at].val.key = uint32(m.key)
+	g.slots[at].val.key = uint32(user)
 	return g, at
+}
+
+// insertTombstone makes a tombstone for full, which has no slot but may be in a run.
+func (m *entries) insertTombstone(hash uint64) {
+	g, at := m.insert(hash, flagStored)
+	m.t.markGone(&g.slots[at])
+	m.t.mark(g, at)
 }
 
 // link counts an entry of the key with that hash, and adds it to the key's list. There must be room
@@ -162,10 +178,10 @@ func (m *entries) relink(g *segment[link]) {
 	for i := range g.slots {
 		if sl := &g.slots[i]; sl.meta != 0 {
 			sl.val.next = 0
-			if sl.meta&flagHead != 0 {
-				sl.val.ref.n = 0
-			} else {
+			if sl.meta&flagHead == 0 {
 				sl.val.key &^= linkedBit
+			} else if !m.t.isSmall(sl) {
+				sl.val.ref.n = 0
 			}
 		}
 	}
@@ -188,6 +204,9 @@ func (m *entries) head(t *tbl[link]) (g *segment[link], head *link) {
 
 func (m *entries) Get(full []byte) (value []byte, ok bool) {
 	m.full = full
+	if b := m.small(); b != nil {
+		return m.getSmall(b)
+	}
 	g, at, _, ok := m.find(m.t, true)
 	if !ok || m.t.ttl > 0 && !m.t.checkTTL(g, at, true) || g.slots[at].meta&flagGone != 0 {
 		return nil, false
@@ -199,9 +218,15 @@ func (m *entries) Damaged(err error) { m.t.s.damaged(&m.t.d, err) }
 
 func (m *entries) Set(full, value []byte) {
 	m.full = full
+	if b := m.small(); b != nil && m.setSmall(b, value) {
+		return
+	}
 	t := m.t
 	g, at, hash, ok := m.find(t, false)
 	if !ok {
+		if m.beginSmall(value) {
+			return
+		}
 		flags := uint64(0)
 		if t.mayBeCold(g, hash) {
 			flags = flagStored
@@ -235,15 +260,16 @@ func (m *entries) Delete(full []byte) {
 
 // remove makes the entry full a tombstone.
 func (m *entries) remove() {
+	if b := m.small(); b != nil {
+		m.removeSmall(b)
+		return
+	}
 	t := m.t
 	g, at, hash, ok := m.find(t, false)
 	if !ok {
-		if !t.mayBeCold(g, hash) {
-			return
+		if t.mayBeCold(g, hash) {
+			m.insertTombstone(hash)
 		}
-		g, at = m.insert(hash, flagStored)
-		t.markGone(&g.slots[at])
-		t.mark(g, at)
 		return
 	}
 	sl := &g.slots[at]
@@ -288,20 +314,27 @@ func (m *entries) Entries() (es []Entry) {
 	g, head := m.head(t)
 	if head != nil {
 		es = make([]Entry, 0, head.ref.n)
+		for e := range smallEntries(g.valueOf(&head.ref)) {
+			es = append(es, newEntry(e.key(), e.value()))
+		}
 		for i := head.next; i != 0; i = g.slots[i-1].val.next {
 			sl := &g.slots[i-1]
 			if sl.meta&flagGone == 0 && (t.ttl == 0 || t.checkTTL(g, int(i-1), true)) {
-				both := slices.Concat(g.keyOf(sl)[m.key:], g.valueOf(&sl.val.ref))
-				n := int(uint32(sl.key)) - m.key
-				es = append(es, Entry{both[:n:n], both[n:]})
+				es = append(es, newEntry(g.keyOf(sl)[m.key:], g.valueOf(&sl.val.ref)))
 			}
 		}
 	}
-	if t.mapMayBeCold(g, t.s.hash) {
+	if t.mapMayBeCold(g, t.s.hash) && m.small() == nil {
 		es = m.coldEntries(t, es)
 	}
 	slices.SortFunc(es, func(a, b Entry) int { return bytes.Compare(a.Key, b.Key) })
 	return es
+}
+
+// newEntry returns an Entry with copies of key and value.
+func newEntry(key, value []byte) Entry {
+	both, n := slices.Concat(key, value), len(key)
+	return Entry{both[:n:n], both[n:]}
 }
 
 // coldEntries adds the entries that only the cold tier has. Entries in the table, including
@@ -325,9 +358,7 @@ func (m *entries) coldEntries(t *tbl[link], es []Entry) []Entry {
 				return true
 			}
 		}
-		both := slices.Concat(key[len(prefix):], payload)
-		n := len(key) - len(prefix)
-		es = append(es, Entry{both[:n:n], both[n:]})
+		es = append(es, newEntry(key[len(prefix):], payload))
 		return true
 	})
 	if err != nil {

@@ -21,9 +21,10 @@ type partLayout[V any] struct {
 	// Time returns the place of the time that belongs to the entry's key; nil: there is none.
 	Time      func(*V) *int64
 	TimeFirst bool // in a full key, the time comes before the key
-	// Encode appends the value of v. bytes are the chunk's bytes, to which v refers. written is the
-	// time in ms at which the entry was written, if the state has a TTL.
-	Encode func(dst, bytes []byte, v *V, written int64) []byte
+	// Envelope is that of all values, but for its time.
+	Envelope statebackend.Envelope
+	// Encode appends the value of v without its envelope. bytes are the chunk's bytes, to which v refers.
+	Encode func(dst, bytes []byte, v *V) []byte
 	// Operand reports whether v is an operand; nil: there are none.
 	Operand func(v *V) bool
 }

@@ -114,7 +114,6 @@ func (t *tbl[V]) split(g *segment[V], zeros, ones int) {
 	d := &t.dirs[g.bundle]
 	if 1<<g.depth > len(d.segs) {
 		d.segs = slices.Concat(d.segs, d.segs)
-		d.mask = uint64(len(d.segs) - 1)
 	}
 	for i := range d.segs {
 		if uint32(i)&(bit<<1-1) == right.bits {
@@ -158,7 +157,7 @@ func (t *tbl[V]) move(old *segment[V], i int, to *segment[V]) (dirty bool) {
 		key := old.keyOf(sl)
 		dst.key = uint64(to.push(key, len(key)))<<32 | uint64(len(key))
 	}
-	if t.hooks.ref != nil && sl.meta&flagHead == 0 {
+	if t.hooks.ref != nil {
 		if r := t.hooks.ref(&dst.val); r.cap > 0 {
 			r.pos = to.push(old.slab[r.pos:r.pos+r.len], int(r.cap))
 		}
@@ -184,7 +183,7 @@ func (t *tbl[V]) compact(g *segment[V]) {
 			pos, n := sl.key>>32, uint64(uint32(sl.key))
 			sl.key = uint64(g.push(old[pos:pos+n], int(n)))<<32 | n
 		}
-		if t.hooks.ref != nil && sl.meta&flagHead == 0 {
+		if t.hooks.ref != nil {
 			if r := t.hooks.ref(&sl.val); r.cap > 0 {
 				r.pos = g.push(old[r.pos:r.pos+r.len], int(r.cap))
 			}

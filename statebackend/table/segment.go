@@ -13,7 +13,7 @@ const (
 	flagUsed   = 1 << 40 // the slot has a key; the meta of an empty slot is 0
 	flagGone   = 1 << 41 // tombstone: the key was cleared
 	flagStored = 1 << 42 // a run or the cold tier may have an older version
-	flagHead   = 1 << 43 // head of a map's list of entries; never written to runs
+	flagHead   = 1 << 43 // head of a map: it has a list of entries, or a small map
 	tagShift   = 44      // 3 bits: tag (1 to 7) of the last cut that copied the slot; 0: none
 	tagMask    = 7 << tagShift
 	flagRef    = 1 << 47 // used since eviction last looked at the slot
@@ -47,8 +47,11 @@ type ref struct {
 
 // segment is one open-addressing table of a bundle. All entries of a key are in the same segment.
 type segment[V any] struct {
-	slots  []slot[V]
-	mask   uint64
+	// The fields that each record needs come first, in one cache line.
+	slots []slot[V]
+	mask  uint64
+	dirty []uint64 // marks the slots changed since the last freeze
+
 	used   int // slots with flagUsed
 	bundle int
 	depth  uint8
@@ -59,9 +62,8 @@ type segment[V any] struct {
 	// slabLimit is the size of the slab at which adding a key rebuilds the segment.
 	slabLimit int
 
-	// dirty marks the slots changed since the last freeze, and frozen the slots of the last freeze
-	// that have not been copied yet. A freeze exchanges them.
-	dirty   []uint64
+	// frozen marks the slots of the last freeze that have not been copied yet. A freeze exchanges it
+	// with dirty.
 	frozen  []uint64
 	listed  bool // in tbl.dirty
 	waiting bool // in tbl.frozen, and not completely copied
@@ -72,9 +74,11 @@ type segment[V any] struct {
 
 // dir is a bundle's directory of segments (extendible hashing).
 type dir[V any] struct {
-	segs []*segment[V]
-	mask uint64
+	segs []*segment[V]  // a power of two of them
+	only [1]*segment[V] // the memory of segs until the first split: it is in the same cache line
 }
+
+func (d *dir[V]) segment(hash uint64) *segment[V] { return d.segs[int(hash>>dirShift)&(len(d.segs)-1)] }
 
 func newSegment[V any](bundle, slots int, depth uint8, bits uint32) *segment[V] {
 	return &segment[V]{

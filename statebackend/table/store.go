@@ -81,7 +81,7 @@ type Store struct {
 
 	memory int64 // bytes of all states, including unused room
 	cold   ColdTraffic
-	lines  lines // of Warm
+	lines  lines // of Prefetch
 	err    error
 	key    []byte // scratch for full keys
 	value  []byte // scratch for cold values
@@ -94,7 +94,7 @@ type state interface {
 	evolving() evolvingState
 	evolved(r valueReader)
 	bytes() int64
-	warm(hashes []uint64, at []int64)
+	prefetch(later, soon []uint64, at []int64)
 	entries() int
 	freeze(full bool) cutState
 	copyFrozen(limit int) (copied int, done bool)
@@ -232,7 +232,7 @@ func (s *Store) budgetError(last state) error {
 }
 
 // bundleOf returns the index of the bundle of a hash.
-func (s *Store) bundleOf(hash uint64) int { return int(hash>>48>>s.shift) - s.first }
+func (s *Store) bundleOf(hash uint64) int { return int(hash>>48>>(s.shift&15)) - s.first }
 
 // bundleOfGroup returns the index of the bundle of a group.
 func (s *Store) bundleOfGroup(g stream.KeyGroup) int { return int(g)>>s.shift - s.first }

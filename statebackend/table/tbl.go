@@ -28,6 +28,8 @@ type tbl[V any] struct {
 	seg *segment[V]
 	at  int // the key's slot, or the empty one where it would be put
 
+	unused int // moving average of how many records do not use the table; see warm.go
+
 	credit int // see ahead.go
 	sample sample
 
@@ -66,11 +68,21 @@ type hooks[V any] struct {
 	pinned bool // never evicted
 	// tails is set if slots may have partial values; see list.go.
 	tails *tails[V]
+	// small is set if heads may have small maps; see smallmap.go.
+	small smallMaps[V]
 	// expired is called for an entry that is being cleared because it has expired.
 	expired func(g *segment[V], at int)
 	// loading is called when some entries of a bundle are still to be loaded, and when all are in
 	// memory.
 	loading func(b int, on bool)
+}
+
+// smallMaps are the hooks for the heads of small maps.
+type smallMaps[V any] interface {
+	copySmall(g *segment[V], head int)
+	requeueSmall(g *segment[V], full []byte, v *V) bool
+	loadSmall(hash uint64, user, key, value []byte, again bool) (done bool, err error)
+	evictSmall(g *segment[V], head int)
 }
 
 // tails are the hooks for partial values: a slot then has only the elements added since the list
@@ -125,7 +137,7 @@ func (t *tbl[V]) segment(hash uint64) *segment[V] {
 		return nil
 	}
 	d := &t.dirs[b]
-	return d.segs[hash>>dirShift&d.mask]
+	return d.segment(hash)
 }
 
 // segmentFor returns the segment for hash, and makes it if needed.
@@ -134,10 +146,10 @@ func (t *tbl[V]) segmentFor(hash uint64) *segment[V] {
 	d := &t.dirs[b]
 	if d.segs == nil {
 		g := t.newSegment(b, minSlots, 0, 0)
-		d.segs = []*segment[V]{g}
+		d.only[0], d.segs = g, d.only[:]
 		t.grew(segmentBytes(g))
 	}
-	return d.segs[hash>>dirShift&d.mask]
+	return d.segment(hash)
 }
 
 // locate finds the current key's slot, and returns whether the key has a value. With read, it
@@ -150,7 +162,7 @@ func (t *tbl[V]) locate(read bool) bool {
 	if hash := s.hash; t.quick {
 		d := &t.dirs[int(hash>>48>>(s.shift&15))-s.first]
 		if d.segs != nil {
-			g := d.segs[hash>>dirShift&d.mask]
+			g := d.segment(hash)
 			word, slots, mask := s.word, g.slots, g.mask
 			for i := hash & mask; ; i = (i + 1) & mask {
 				sl := &slots[i]

@@ -6,28 +6,39 @@ import (
 	"github.com/weirstream/weir/internal/host"
 )
 
-// Warm prefetches the slots of keys with these hashes, and then the keys and values that are not in
-// their slots. The table of a million keys does not fit into the processor's caches. A record that
-// waits for its slot takes ~100 ns, while the loads that Warm begins overlap. Panes, whose slots
-// depend on a time, have a Warm of their own.
-func (s *Store) Warm(hashes []uint64) {
+// Prefetch begins to load state into the processor's cache. The table of a million keys does not fit there. A
+// record that waits for its slot takes 100 ns or more, while the loads that Prefetch begins overlap with each
+// other and with the work on earlier records.
+//
+// For the hashes later it loads the slots. For the hashes soon it reads the slots, which an earlier call should
+// have loaded, and loads the keys and values that they have in the slab. Panes, whose slots depend on a time,
+// have a Warm of their own.
+func (s *Store) Prefetch(later, soon []uint64) {
+	if s.memory < warmFrom {
+		return
+	}
 	for _, t := range s.states {
-		t.warm(hashes, nil)
+		t.prefetch(later, soon, nil)
 	}
 }
 
-func (p *paneCells) Warm(hashes []uint64, at []int64) { p.t.warm(hashes, at) }
+// Warm is Prefetch for keys that are used next, in one step.
+func (s *Store) Warm(hashes []uint64) { s.Prefetch(hashes, hashes) }
 
-func (p *paneBlobs) Warm(hashes []uint64, at []int64) { p.t.warm(hashes, at) }
+func (p *paneCells) Warm(hashes []uint64, at []int64) { p.t.prefetch(hashes, hashes, at) }
+
+func (p *paneBlobs) Warm(hashes []uint64, at []int64) { p.t.prefetch(hashes, hashes, at) }
 
 const (
-	// warmFrom is the size of a table in bytes from which Warm pays. Smaller tables stay in the
+	// warmFrom is the size of a table in bytes from which Prefetch pays. Smaller tables stay in the
 	// second-level cache.
 	warmFrom = 1 << 20
-	// warmBytes is how many bytes of a key or value are prefetched: with 32 values, at most half of
-	// the first-level cache.
+	// warmBytes is how many bytes of a key or value are prefetched.
 	warmBytes = 512
 	cacheLine = 64
+	// neverUsed is the value of tbl.unused if no record uses the table. Prefetching a slot takes a quarter of the time
+	// of waiting for it, so it does not pay for a table that fewer records use.
+	neverUsed = 1 << 12
 )
 
 // lines are the cache lines to prefetch next.
@@ -56,42 +67,67 @@ func (l *lines) prefetch() {
 	l.n = 0
 }
 
-func (t *tbl[V]) warm(hashes []uint64, at []int64) {
+func (t *tbl[V]) prefetch(later, soon []uint64, at []int64) {
 	if t.mem < warmFrom || (t.hooks.time != nil) != (at != nil) {
 		return
 	}
+	if at == nil && t.ttl == 0 { // with a TTL, gen does not tell whether the last record has used the table
+		if t.unused -= t.unused / 16; t.gen != t.s.gen {
+			t.unused += neverUsed / 16
+		}
+		if t.unused > neverUsed*3/4 {
+			return
+		}
+	}
+	t.prefetchSlots(later, at)
+	if !t.words || t.hooks.ref != nil {
+		t.prefetchSlabs(soon, at)
+	}
+}
+
+// prefetchSlots loads, for each hash, the line in which its search begins, the next line, and the dirty bit.
+func (t *tbl[V]) prefetchSlots(hashes []uint64, at []int64) {
+	l, n := &t.s.lines.at, 0
+	dirs, shift, first := t.dirs, 48+t.s.shift&15, t.s.first
+	for i, h := range hashes {
+		b := int(h>>shift) - first
+		if uint(b) >= uint(len(dirs)) || len(dirs[b].segs) == 0 {
+			continue
+		}
+		g := dirs[b].segment(h)
+		if at != nil {
+			h = mixHash(h, mixTime(at[i]))
+		}
+		if n > len(l)-4 {
+			host.Prefetch(l, n)
+			n = 0
+		}
+		i := h & g.mask
+		sl, next := uintptr(unsafe.Pointer(&g.slots[i])), (*[4]uintptr)(l[n:])
+		next[0], next[1], next[2] = sl, sl+cacheLine, uintptr(unsafe.Pointer(&g.dirty[i>>6]))
+		if n += 3; t.ttl > 0 {
+			next[3] = uintptr(unsafe.Pointer(&g.written[i]))
+			n++
+		}
+	}
+	host.Prefetch(l, n)
+}
+
+func (t *tbl[V]) prefetchSlabs(hashes []uint64, at []int64) {
 	l := &t.s.lines
 	for i, h := range hashes {
 		if at != nil {
 			h = mixHash(h, mixTime(at[i]))
 		}
 		if g := t.segment(h); g != nil {
-			i := h & probeMask & g.mask
-			sl := uintptr(unsafe.Pointer(&g.slots[i]))
-			l.add(sl)
-			l.add(sl + unsafe.Sizeof(g.slots[0]) + unsafe.Offsetof(g.slots[0].val) - 1) // key and meta of the next slot
-			if t.ttl > 0 {
-				l.add(uintptr(unsafe.Pointer(&g.written[i])))
-			}
-		}
-	}
-	l.prefetch()
-	if t.words && t.hooks.ref == nil || t.hooks.split != nil { // the slot that the hash of a map's key leads to has no value
-		return
-	}
-	for i, h := range hashes {
-		if at != nil {
-			h = mixHash(h, mixTime(at[i]))
-		}
-		if g := t.segment(h); g != nil {
-			t.warmSlab(g, h)
+			t.addSlab(g, h)
 		}
 	}
 	l.prefetch()
 }
 
-// warmSlab adds what the first slot with that hash has in the slab.
-func (t *tbl[V]) warmSlab(g *segment[V], hash uint64) {
+// addSlab adds what the first slot with that hash has in the slab.
+func (t *tbl[V]) addSlab(g *segment[V], hash uint64) {
 	want := hash&hashMask | flagUsed
 	slab := uintptr(unsafe.Pointer(unsafe.SliceData(g.slab)))
 	for i := hash & probeMask & g.mask; g.slots[i].meta != 0; i = (i + 1) & g.mask {

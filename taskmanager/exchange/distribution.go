@@ -24,7 +24,7 @@ func (o *hashOutput[T]) Receive(v T) {
 	if o.edge.HasTimes {
 		b.Times = append(b.Times, o.rt.Time)
 	}
-	if o.isFull(l) {
+	if len(b.Values) >= o.capacity || o.weights != nil && o.isFull(l) {
 		o.handOver(l)
 	}
 }

@@ -30,7 +30,8 @@ func newTypedConsumer[T any](rt *operator.Runtime, receiver any, keyed bool) (Co
 			return nil, errors.New("the receiver is keyed, the edge is not")
 		}
 		w, _ := receiver.(operator.Warmer[T])
-		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w}, nil
+		p, _ := receiver.(prefetcher)
+		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w, prefetcher: p}, nil
 	case operator.Receiver[T]:
 		return &plainConsumer[T]{rt: rt, receiver: r}, nil
 	}
@@ -73,47 +74,54 @@ func (c *plainConsumer[T]) runTimed(b *stream.Batch[T], from int) int {
 }
 
 type keyedConsumer[T any] struct {
-	rt       *operator.Runtime
-	receiver operator.KeyedReceiver[T]
-	warmer   operator.Warmer[T] // receiver, if it implements Warmer
+	rt         *operator.Runtime
+	receiver   operator.KeyedReceiver[T]
+	warmer     operator.Warmer[T] // receiver, if it implements Warmer
+	prefetcher prefetcher         // receiver, if it implements prefetcher
 }
+
+// prefetcher is a keyed receiver with state; see operator.KeyCursor.Prefetch.
+type prefetcher interface{ Prefetch(later, soon []uint64) }
 
 func (c *keyedConsumer[T]) Len(batch any) int       { return batch.(*stream.Batch[T]).Len() }
 func (c *keyedConsumer[T]) Origin(batch any) string { return batch.(*stream.Batch[T]).Origin }
 
+// prefetchStep is the number of records between two calls of Prefetch; it divides operator.MaxWarm. Slots are
+// prefetched two steps ahead, and values one. With 32, more loads begin at once than a core can have in flight, and
+// it waits.
+const prefetchStep = 8
+
 func (c *keyedConsumer[T]) Run(batch any, from int) int {
 	b := batch.(*stream.Batch[T])
-	rt := c.rt
-	if b.Times != nil {
-		return c.runTimed(b, from)
-	}
+	rt, receiver, n := c.rt, c.receiver, len(b.Values)
 	rt.Time = operator.NoTime
-	values := b.Values[from:]
-	hashes := b.Hashes[from:][:len(values)]
-	for i, v := range values {
-		if c.warmer != nil && i%operator.MaxWarm == 0 {
-			to := min(i+operator.MaxWarm, len(hashes))
-			c.warmer.Warm(hashes[i:to], nil, values[i:to])
+	slots, values := from, from // records before these have been prefetched
+	for at := from; at < n; at += prefetchStep {
+		if c.prefetcher != nil {
+			later, soon := min(at+3*prefetchStep, n), min(at+2*prefetchStep, n)
+			c.prefetcher.Prefetch(b.Hashes[slots:later], b.Hashes[values:soon])
+			slots, values = later, soon
 		}
-		c.receiver.ReceiveKeyed(hashes[i], v)
-		if rt.Attention.Load() {
-			return from + i + 1
+		if c.warmer != nil && (at-from)%operator.MaxWarm == 0 {
+			c.warm(b, at, min(at+operator.MaxWarm, n))
+		}
+		for i, end := at, min(at+prefetchStep, n); i < end; i++ {
+			if b.Times != nil {
+				rt.Time = b.Times[i]
+			}
+			receiver.ReceiveKeyed(b.Hashes[i], b.Values[i])
+			if rt.Attention.Load() {
+				return i + 1
+			}
 		}
 	}
-	return len(b.Values)
+	return n
 }
 
-func (c *keyedConsumer[T]) runTimed(b *stream.Batch[T], from int) int {
-	for i := from; i < len(b.Values); i++ {
-		if c.warmer != nil && (i-from)%operator.MaxWarm == 0 {
-			to := min(i+operator.MaxWarm, len(b.Hashes))
-			c.warmer.Warm(b.Hashes[i:to], b.Times[i:to], b.Values[i:to])
-		}
-		c.rt.Time = b.Times[i]
-		c.receiver.ReceiveKeyed(b.Hashes[i], b.Values[i])
-		if c.rt.Attention.Load() {
-			return i + 1
-		}
+func (c *keyedConsumer[T]) warm(b *stream.Batch[T], from, to int) {
+	var times []int64
+	if b.Times != nil {
+		times = b.Times[from:to]
 	}
-	return len(b.Values)
+	c.warmer.Warm(b.Hashes[from:to], times, b.Values[from:to])
 }

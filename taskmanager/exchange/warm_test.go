@@ -64,3 +64,46 @@ func TestConsumerWarmsAhead(t *testing.T) {
 		}
 	}
 }
+
+// prefetched is a keyed receiver that checks the order of the steps of each record. Its hashes are 0, 1, ….
+type prefetched struct {
+	t                  *testing.T
+	slots, values, got uint64 // next hash of each step
+}
+
+func (p *prefetched) Prefetch(later, soon []uint64) {
+	for _, h := range later {
+		p.next(&p.slots, h, h+1)
+	}
+	for _, h := range soon {
+		p.next(&p.values, h, p.slots)
+	}
+}
+
+func (p *prefetched) ReceiveKeyed(hash, _ uint64) { p.next(&p.got, hash, p.values) }
+
+func (p *prefetched) next(step *uint64, hash, stepBefore uint64) {
+	if hash != *step || hash >= stepBefore {
+		p.t.Fatalf("hash %d is out of order: %+v", hash, *p)
+	}
+	*step++
+}
+
+// TestConsumerPrefetches: each record's slot is prefetched once, then its value, then it is received, wherever the
+// batch begins and ends.
+func TestConsumerPrefetches(t *testing.T) {
+	b := &stream.Batch[uint64]{}
+	for n := range uint64(70) {
+		for from := range n {
+			p := &prefetched{t, from, from, from}
+			consumer, err := newTypedConsumer[uint64](&operator.Runtime{}, p, true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if next := consumer.Run(b, int(from)); next != int(n) || p.got != n {
+				t.Fatalf("records %d to %d: stopped at %d, received up to %d", from, n, next, p.got)
+			}
+		}
+		b.Values, b.Hashes = append(b.Values, n), append(b.Hashes, n)
+	}
+}
