@@ -134,10 +134,12 @@ func (v *Value[V]) encoded() table.Blobs {
 
 // decode decodes a value that t stores encoded.
 func decode[V any](c codec.Codec[V], b []byte, t table.Damager) (x V, ok bool) {
-	x, err := codec.Whole(c, b)
+	x, n, err := c.Decode(b) // not codec.Whole: the conversion of c to its interface is a search in a table
+	if err == nil && n != len(b) {
+		err = fmt.Errorf("%w: the value ends after %d of %d bytes", codec.ErrMalformed, n, len(b))
+	}
 	if err != nil {
 		t.Damaged(err)
-		return x, false
 	}
-	return x, true
+	return x, err == nil
 }
