@@ -154,7 +154,7 @@ func TestOwnModule(t *testing.T) {
 	cmd := exec.Command("bash", "-ec", commands+`
 		printf 'package main\n\nimport "github.com/weirstream/weir"\n\nfunc main() { weir.Main(func(*weir.Env) error { return nil }) }\n' >main.go
 		go mod tidy
-		go build -o job .`)
+		go build -tags=grpcnotrace -o job .`) // with the tag of all other builds, so that gRPC is not compiled again
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out)
