@@ -183,6 +183,7 @@ type world struct {
 	fails  error      // expected result of Run
 
 	isolation time.Duration // Config.Isolation
+	timeout   time.Duration // Config.RegistrationTimeout
 	answers   bool          // its workers answer questions
 	dir       string        // Config.Data
 }
@@ -204,7 +205,7 @@ func inWorld(t *testing.T, setup func(*world), test func(*world)) {
 		weirpb.RegisterJobManagerServiceServer(server, w.jm)
 		go func() { _ = server.Serve(rpc) }()
 		tm, err := New(Config{
-			ID: "tm", JobManagers: []string{"jm"}, Data: dir, Launcher: w.launch, Slots: 2, Memory: 1000, AgentListener: w.agent, Isolation: w.isolation,
+			ID: "tm", JobManagers: []string{"jm"}, Data: dir, Launcher: w.launch, Slots: 2, Memory: 1000, AgentListener: w.agent, Isolation: w.isolation, RegistrationTimeout: w.timeout,
 			Dial: func(ctx context.Context, _ string) (net.Conn, error) { return rpc.DialContext(ctx) },
 		})
 		if err != nil {
@@ -213,7 +214,7 @@ func inWorld(t *testing.T, setup func(*world), test func(*world)) {
 		w.tm = tm
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { w.over <- tm.Run(ctx) }()
-		if w.jm.refusal == nil {
+		if w.jm.refusal == nil && !w.jm.frozen.Load() {
 			w.stream = <-w.jm.streams
 		}
 		test(w)

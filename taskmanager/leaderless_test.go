@@ -103,3 +103,34 @@ func TestIsolated(t *testing.T) {
 		}
 	})
 }
+
+// TestRegistrationTimeout: the time counts from the start, and anew from each loss of the JobManager. Workers end first.
+func TestRegistrationTimeout(t *testing.T) {
+	setup := func(w *world) { w.timeout, w.fails = time.Minute, ErrNoJobManager }
+	inWorld(t, func(w *world) { setup(w); w.jm.frozen.Store(true) }, func(w *world) {
+		began := time.Now()
+		w.over <- <-w.over
+		if d := time.Since(began); d != time.Minute {
+			t.Errorf("a TaskManager that never had a JobManager ended after %v", d)
+		}
+	})
+	inWorld(t, setup, func(w *world) {
+		p, _ := w.ready(1)
+		for range 2 {
+			w.jm.frozen.Store(true)
+			close(w.stream.to)
+			<-time.After(50 * time.Second)
+			w.idle(p)
+			w.jm.frozen.Store(false)
+			w.stream = <-w.jm.streams
+		}
+		w.jm.frozen.Store(true)
+		close(w.stream.to)
+		left := time.Now()
+		<-p.killed
+		if d := time.Since(left); d != time.Minute+stopGrace {
+			t.Errorf("a worker that does not stop was killed after %v", d)
+		}
+		p.ended <- Exit{Reason: "signal: killed"}
+	})
+}

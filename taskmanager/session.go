@@ -294,12 +294,31 @@ func (t *TaskManager) sessionEnded(s *session, silent bool) {
 	for _, w := range t.workers {
 		w.leaderLost()
 	}
-	if left := t.leftAt; t.cfg.Isolation > 0 {
-		t.loop.After(time.Until(left.Add(t.cfg.Isolation)), func(*TaskManager) {
-			if t.session == nil && t.leftAt.Equal(left) {
-				t.isolated()
-			}
-		})
+	t.unlessRegistered(t.leftAt, t.cfg.Isolation, t.isolated)
+	t.unlessRegistered(t.leftAt, t.cfg.RegistrationTimeout, t.giveUp)
+}
+
+// unlessRegistered calls f at from + limit, unless there was a session in between. With limit 0 it never does.
+func (t *TaskManager) unlessRegistered(from time.Time, limit time.Duration, f func()) {
+	if limit == 0 {
+		return
+	}
+	left := t.leftAt
+	t.loop.After(time.Until(from.Add(limit)), func(*TaskManager) {
+		if t.session == nil && t.leftAt.Equal(left) {
+			f()
+		}
+	})
+}
+
+// ErrNoJobManager says that the TaskManager was without a JobManager for Config.RegistrationTimeout.
+var ErrNoJobManager = errors.New("no JobManager has accepted this TaskManager")
+
+// giveUp stops the TaskManager with ErrNoJobManager.
+func (t *TaskManager) giveUp() {
+	if !t.stopping {
+		t.refusal = fmt.Errorf("%w for %v (taskmanager.registration.timeout)", ErrNoJobManager, t.cfg.RegistrationTimeout)
+		t.stop(t.refusal.Error())
 	}
 }
 

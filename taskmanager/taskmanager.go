@@ -39,7 +39,9 @@ type Config struct {
 	MemoryPool string // TaskManagers with the same pool share Memory (see memoryPool); "": Memory is for this one alone
 	// Isolation is how long workers run without a JobManager; 0: without limit.
 	Isolation time.Duration
-	Version   string // of this program
+	// RegistrationTimeout is how long Run goes on without a JobManager; 0: without limit.
+	RegistrationTimeout time.Duration
+	Version             string // of this program
 	// MetricsAddress is host:port at which others reach this TaskManager's /metrics, which the caller serves; "": it has none.
 	MetricsAddress string
 	// Identity has the certificates of the cluster; nil: any JobManager that answers is obeyed.
@@ -103,7 +105,7 @@ type TaskManager struct {
 	epoch           uint64             // highest leader epoch seen (I2)
 	workers         map[uint64]*worker // by id
 	stopping        bool               // Run returns when no worker is left
-	refusal         error              // a JobManager refused this TaskManager for good
+	refusal         error              // result of Run: a JobManager refused this TaskManager for good, or none accepted it in time
 	memory          int64              // bytes for all workers, as of now
 	pool            *memoryPool        // nil: Config.Memory is for this TaskManager alone
 	disk            diskHealth
@@ -151,7 +153,7 @@ func (t *TaskManager) do(f event) { _ = t.loop.Post(f) }
 const stopGrace = 2 * time.Second
 
 // Run serves until ctx is done, then stops the workers and returns nil. It returns ErrRefused if the
-// leading JobManager refuses the TaskManager for good.
+// leading JobManager refuses the TaskManager for good, and ErrNoJobManager after Config.RegistrationTimeout.
 func (t *TaskManager) Run(ctx context.Context) error {
 	if err := t.serveAgent(); err != nil {
 		t.loop.Close()
@@ -161,6 +163,7 @@ func (t *TaskManager) Run(ctx context.Context) error {
 	defer t.pool.leave()
 	t.heartbeat = t.loop.After(t.interval, (*TaskManager).heartbeatDue)
 	t.do((*TaskManager).sweep)
+	t.unlessRegistered(time.Now(), t.cfg.RegistrationTimeout, t.giveUp)
 
 	sessionCtx, endSession := context.WithCancel(ctx)
 	var session sync.WaitGroup

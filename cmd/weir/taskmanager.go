@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,6 +41,8 @@ type taskManagerConfig struct {
 	MetricsHost string                    // its address, as configured
 	Log         *slog.Logger
 	WorkerLogs  taskmanager.WorkerLogs
+
+	RegistrationTimeout time.Duration // 0: none
 }
 
 func (c *cli) taskManagerCommand() *cobra.Command {
@@ -81,6 +84,7 @@ func (c *cli) taskManagerConfig(cmd *cobra.Command, d *daemonFlags) (cfg taskMan
 		JobManagers: e.Get(config.TaskJobManagers), Slots: e.Get(config.TaskSlots), Host: e.Get(config.TaskHost),
 		ClusterID: e.Given()[config.ClusterID.Option.Key], Memory: memory, MemoryPool: pool,
 		MetricsHost: e.Get(config.TaskMetricsAddress), Isolation: e.Get(config.TaskIsolation), Environment: e.Get(config.TaskEnvironment), Secrets: e.Get(config.TaskSecrets),
+		RegistrationTimeout: e.Get(config.TaskRegistration),
 	}
 	if name := e.Get(config.TaskWorkerUser); name != "" {
 		if cfg.WorkerUser, err = taskmanager.LookupWorkerUser(name); err != nil {
@@ -156,7 +160,7 @@ func runTaskManager(ctx context.Context, cfg taskManagerConfig) error {
 	defer launcher.Close()
 	t, err := taskmanager.New(taskmanager.Config{
 		ClusterID: cfg.ClusterID, Host: cfg.Host, Slots: cfg.Slots, JobManagers: cfg.JobManagers, Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
-		Isolation: cfg.Isolation, Identity: cfg.Identity, WorkerUser: cfg.WorkerUser, Limits: cfg.Limits,
+		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity, WorkerUser: cfg.WorkerUser, Limits: cfg.Limits,
 		Version: buildflags.Version(), Launcher: launcher, Log: cfg.Log, MetricsAddress: announced(cfg.Metrics.Addr(), cfg.MetricsHost),
 	})
 	if err != nil {
@@ -175,6 +179,8 @@ func runTaskManager(ctx context.Context, cfg taskManagerConfig) error {
 	switch err := t.Run(ctx); {
 	case errors.Is(err, taskmanager.ErrRefused):
 		return failure(exitConflict, "REGISTRATION_REFUSED", err.Error())
+	case errors.Is(err, taskmanager.ErrNoJobManager):
+		return failure(exitUnavailable, "REGISTRATION_TIMEOUT", err.Error(), "the log above has the cause; check  --jobmanager "+strings.Join(cfg.JobManagers, ","))
 	case err != nil:
 		return err
 	}

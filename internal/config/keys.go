@@ -195,6 +195,8 @@ var (
 		"Folder with a file for each secret that jobs read with Env.Secret; by default $CREDENTIALS_DIRECTORY, or ~/.weir/secrets.")
 	TaskIsolation = durationKey("taskmanager.isolation-timeout", "0 ms", Cluster,
 		"How long subtasks continue on a TaskManager that has lost the JobManager; they may have been restarted elsewhere. 0 = forever.")
+	TaskRegistration = durationKey("taskmanager.registration.timeout", "0 ms", Cluster,
+		"How long a TaskManager may be without a JobManager, from its start or from the loss of one. Then it ends, with its workers and exit code 6. 0 = forever.")
 	TaskManagerData = folderKey("process.taskmanager.working-dir", "", Cluster,
 		"Data folder of the TaskManager (--data); by default ~/.weir/taskmanager.")
 
