@@ -144,6 +144,20 @@ bench:
 	bin/bench --workload words --n 2000000 --keys 10000 --backend heap
 	bin/bench --workload latency --n 2500000 --keys 100000 --rate 100000 --backend heap --checkpoint-ms 1000
 
+# --- what is shipped --------------------------------------------------------
+
+.PHONY: image FORCE
+ARCH ?= $(shell $(GO) env GOARCH)
+DIST ?= bin/dist
+
+$(DIST)/linux-%/weir: FORCE
+	GOOS=linux GOARCH=$* $(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' -o $@ ./cmd/weir
+
+# A container image, also with job programs: make image IMAGE=example.com/shop/orders:7 JOBS=../shop/orders
+IMAGE ?= localhost/weir:$(VERSION)
+image: $(DIST)/linux-$(ARCH)/weir
+	$(GO) -C deploy/image run . -name '$(IMAGE)' -o $(abspath $(DIST))/weir_$(VERSION)_$(ARCH).oci.tar $(abspath $< $(JOBS))
+
 # --- generated code and tools -----------------------------------------------
 
 proto: tools

@@ -140,8 +140,10 @@ func own(imported string) (dir string, ok bool) {
 	return strings.CutPrefix(imported, module+"/")
 }
 
-// inTools reports whether a folder belongs to the module of tools.
-func inTools(dir string) bool { return dir == "tools" || strings.HasPrefix(dir, "tools/") }
+// inTools reports whether a folder belongs to a module of tools.
+func inTools(dir string) bool {
+	return dir == "tools" || strings.HasPrefix(dir, "tools/") || dir == "deploy/image"
+}
 
 // sorted returns all packages of the main module, ordered by folder.
 func (t *tree) sorted() []*pkg {
