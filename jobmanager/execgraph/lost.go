@@ -447,7 +447,8 @@ func (s *step) judge(r Region) (f found, open bool) {
 		if blame.State == TaskFailed {
 			f.failure.Subtask = &blame.Subtask
 		}
-		f.lost = f.failure.Subtask == nil
+		// If the leader's host had a worker, the first report is of a subtask that has lost its connection to it.
+		f.lost = f.failure.Subtask == nil || len(missing) > 0
 	}
 	return f, open
 }
