@@ -287,7 +287,10 @@ func (c *Client) do(ctx context.Context, method, path string, b *body, into any)
 			return err
 		}
 		wait := c.opts.Wait
-		if !answered {
+		c.mu.Lock()
+		untried := try+1 < len(c.bases) // a host that is off uses up firstWait, and the next one may lead
+		c.mu.Unlock()
+		if !answered && !untried {
 			wait = min(wait, firstWait)
 		}
 		if time.Since(start)+pause > wait {

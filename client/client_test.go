@@ -288,3 +288,21 @@ func TestUpload(t *testing.T) {
 		t.Errorf("asked for %s: %v", got, err)
 	}
 }
+
+// TestFirstHostIsOff: the second address is tried, although the first has been silent for longer than firstWait.
+func TestFirstHostIsOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := client(t, Options{Address: "off:1,on:1", HTTP: &http.Client{Transport: transport(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Host == "off:1" {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
+			w := httptest.NewRecorder()
+			answer(w, http.StatusOK, api.Overview{SlotsTotal: 3})
+			return w.Result(), nil
+		})}})
+		if o, err := c.Overview(t.Context()); err != nil || o.SlotsTotal != 3 {
+			t.Errorf("%+v, %v", o, err)
+		}
+	})
+}
