@@ -15,7 +15,7 @@
 //     stays taken.
 //   - A leader whose put has no certain result puts the same entry again until it has one. It never tries another one there (I4).
 //   - A late write may bring an entry back that was deleted, or put one in its place. So what was read counts only when a later
-//     listing has no snapshot above it, and so does a claim.
+//     listing has no snapshot above it, and so does a claim, if it is still there after that listing.
 //   - Each entry names the one before it by a random id. A history that is not the one that this process knows is noticed: the storage
 //     was restored from a backup.
 //

@@ -168,6 +168,7 @@ func (c *candidate) look(ctx context.Context) (*leadership, error) {
 // standBy watches the process of the leader, and has this candidate on record.
 func (c *candidate) standBy(ctx context.Context, leader *metapb.LeaderRecord) error {
 	s := c.store
+	s.noteTrouble(nil) // the leader can write, so what failed here before is over
 	if c.stop != nil && c.epoch == s.tip.Epoch {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -18,7 +19,8 @@ var errInjected = errors.New("injected fault")
 // storetest.Store it goes on with a request whose caller has given up, as a server does.
 type faulty struct {
 	objstore.Store
-	late *sync.WaitGroup // requests that are under way
+	late      *sync.WaitGroup // requests that are under way
+	overtaken atomic.Int64    // claims that have arrived in the place of an entry that was deleted after a snapshot
 
 	mu   sync.Mutex
 	rng  *rand.Rand
@@ -71,21 +73,40 @@ func (f *faulty) Create(ctx context.Context, name string) (objstore.Writer, erro
 	if errors.Is(err, objstore.ErrExists) {
 		return nil, err
 	}
-	return &faultyWriter{w, f, name}, err
+	return &faultyWriter{Writer: w, f: f, name: name}, err
 }
 
 type faultyWriter struct {
 	objstore.Writer
-	f    *faulty
-	name string
+	f     *faulty
+	name  string
+	entry entry
 }
 
 // Abort implements objstore.Writer: what is under way stays so.
 func (w *faultyWriter) Abort() error { return nil }
 
-// Commit implements objstore.Writer.
+// Write implements objstore.Writer.
+func (w *faultyWriter) Write(p []byte) (int, error) {
+	_ = decode(w.name, p, &w.entry) // other objects are no entries
+	return w.Writer.Write(p)
+}
+
+// Commit implements objstore.Writer. Claims are few, so they are slow more often, and long enough for others to write a snapshot.
 func (w *faultyWriter) Commit(ctx context.Context) error {
-	return w.f.request("commit "+w.name, func() error { return w.Writer.Commit(context.WithoutCancel(ctx)) })
+	ctx = context.WithoutCancel(ctx)
+	if fault, d := w.f.draw(1); fault == 0 && w.entry.Kind == claim {
+		<-time.After(time.Minute + d)
+	}
+	return w.f.request("commit "+w.name, func() error {
+		err := w.Writer.Commit(ctx)
+		if err == nil && w.entry.Kind == claim {
+			if l, _ := (&Store{objects: w.f.Store}).list(ctx); w.entry.Number <= l.snapshot {
+				w.f.overtaken.Add(1)
+			}
+		}
+		return err
+	})
 }
 
 // Open implements objstore.Store.
@@ -101,11 +122,13 @@ func (f *faulty) Open(ctx context.Context, name string) (r objstore.Reader, err 
 
 // List implements objstore.Store.
 func (f *faulty) List(ctx context.Context, prefix string) iter.Seq2[objstore.Info, error] {
-	switch fault, d := f.draw(2); fault {
+	switch fault, d := f.draw(3); fault {
 	case 0:
 		return func(yield func(objstore.Info, error) bool) { yield(objstore.Info{}, errInjected) }
 	case 1:
 		<-time.After(d)
+	case 2:
+		return slowListing{f.Store, func() { <-time.After(d) }}.List(context.WithoutCancel(ctx), prefix)
 	}
 	return f.Store.List(context.WithoutCancel(ctx), prefix)
 }
@@ -113,4 +136,27 @@ func (f *faulty) List(ctx context.Context, prefix string) iter.Seq2[objstore.Inf
 // Delete implements objstore.Store.
 func (f *faulty) Delete(ctx context.Context, names ...string) error {
 	return f.request("delete", func() error { return f.Store.Delete(context.WithoutCancel(ctx), names...) })
+}
+
+// slowListing lists as a folder does: it reads the names, and later leaves out those that are gone. So it has neither what
+// was written meanwhile nor what was deleted.
+type slowListing struct {
+	objstore.Store
+	meanwhile func()
+}
+
+// List implements objstore.Store.
+func (s slowListing) List(ctx context.Context, prefix string) iter.Seq2[objstore.Info, error] {
+	return func(yield func(objstore.Info, error) bool) {
+		before := map[string]bool{}
+		for info := range s.Store.List(ctx, prefix) {
+			before[info.Name] = true
+		}
+		s.meanwhile()
+		for info, err := range s.Store.List(ctx, prefix) {
+			if (err != nil || before[info.Name]) && !yield(info, err) {
+				return
+			}
+		}
+	}
 }

@@ -79,5 +79,5 @@ func onlyCluster(ctx context.Context, all objstore.Store, storageDir string) (st
 		return names[0], nil
 	}
 	slices.Sort(names)
-	return "", fmt.Errorf("%s has the records of %d clusters, %s: name one of them", storageDir, len(names), strings.Join(names, ", "))
+	return "", fmt.Errorf("%s has the records of %d clusters, %s: give a TaskManager --cluster-id, and other commands -m HOST:PORT", storageDir, len(names), strings.Join(names, ", "))
 }

@@ -56,18 +56,17 @@ func (l *listing) next(known, trusted uint64) step {
 
 // before returns the names of the objects that nobody needs any more who has the snapshot of entry n: entries before that, but no claims, and
 // snapshots before it. Entry n itself stays, so that the newest entry always tells who leads.
-func (l *listing) before(n uint64, claims []uint64) []string {
-	var names []string
+func (l *listing) before(n uint64, claims []uint64) (entries, snapshots []string) {
 	for e := range l.entries {
 		if _, isClaim := slices.BinarySearch(claims, e); e < n && !isClaim {
-			names = append(names, entryName(e))
+			entries = append(entries, entryName(e))
 		}
 	}
 	for _, s := range l.snapshots {
 		if s < n {
-			names = append(names, snapshotName(s))
+			snapshots = append(snapshots, snapshotName(s))
 		}
 	}
-	slices.Sort(names)
-	return names
+	slices.Sort(entries)
+	return entries, snapshots
 }

@@ -80,6 +80,13 @@ func (s *Store) wrote(ctx context.Context, e entry) error {
 		if l.snapshot >= e.Number {
 			return errTaken
 		}
+		// A listing during which compact runs may miss both the old snapshot and the new one. But then compact has deleted this
+		// claim before the old snapshot.
+		if err := s.compare(ctx, e); errors.Is(err, objstore.ErrNotFound) {
+			return errTaken
+		} else if err != nil {
+			return err
+		}
 	}
 	if err := s.records.apply(e); err != nil {
 		return err
@@ -234,7 +241,7 @@ func (s *Store) incomplete(l *listing) error {
 	if s.trusted > 0 {
 		return s.goneBack(fmt.Sprintf("entry %d is missing, and this process knows entry %d", first, s.trusted))
 	}
-	return fmt.Errorf("the records in %s are not complete, entry %d is missing: it was restored in part: %w", s.at, first, ha.ErrDamaged)
+	return fmt.Errorf("the records in %s are not complete, entry %d is missing: it was restored in part, or under a leader; stop all JobManagers and restore it again: %w", s.at, first, ha.ErrDamaged)
 }
 
 // goneBack remembers for ever that the records are not those any more that this process knows.
@@ -250,6 +257,10 @@ func (s *Store) compact(ctx context.Context) error {
 	if s.pending != nil || n < s.base+s.o.Each {
 		return nil
 	}
+	// A snapshot would hide that entries are missing, because the storage was restored from a backup.
+	if err := s.sync(ctx); err != nil || s.records.number != n {
+		return err
+	}
 	err := objstore.Put(ctx, s.objects, snapshotName(n), bytes.NewReader(encode(&s.records)))
 	if err != nil && !errors.Is(err, objstore.ErrExists) { // that is one of an earlier try
 		return fmt.Errorf("write a snapshot of the records to %s: %w", s.at, err)
@@ -259,5 +270,9 @@ func (s *Store) compact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.objects.Delete(ctx, l.before(n, s.records.claims)...)
+	entries, snapshots := l.before(n, s.records.claims)
+	if err := s.objects.Delete(ctx, entries...); err != nil { // first: see wrote
+		return err
+	}
+	return s.objects.Delete(ctx, snapshots...)
 }

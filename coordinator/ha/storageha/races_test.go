@@ -88,6 +88,39 @@ func TestLateClaim(t *testing.T) {
 	})
 }
 
+// TestClaimRacesSnapshot: the listing that is to show a late claim has no snapshot at all, because the leader replaces it in that
+// moment. The claim does not count.
+func TestClaimRacesSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects := objstore.NewMemory("test")
+		leader, late := openRival(t, objects), openRival(t, objects)
+		l := campaign(t, leader, "a")
+		defer l.stop()
+		check(t, late.sync(t.Context()))
+		goOn(t, leader, l)
+		late.objects = slowListing{objects, func() { goOn(t, leader, l) }}
+		late.pending = &attempt{entry: late.records.nextClaim("x", nil)}
+		if err := late.settle(t.Context()); !errors.Is(err, errTaken) {
+			t.Errorf("the late claim: %v, want %v", err, errTaken)
+		}
+	})
+}
+
+// TestSnapshotHidesNoLoss: an object store loses entries just before a snapshot is due.
+func TestSnapshotHidesNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects := objstore.NewMemory("test")
+		s := openRival(t, objects)
+		l := campaign(t, s, "a")
+		defer l.stop()
+		check(t, put(s, l, "1"), put(s, l, "2"), objects.Delete(t.Context(), entryName(2), entryName(3)))
+		<-time.After(3 * s.o.Beat)
+		if _, err := s.Changed(t.Context()); !errors.Is(err, ha.ErrWentBack) {
+			t.Errorf("the last change: %v, want %v", err, ha.ErrWentBack)
+		}
+	})
+}
+
 // TestClaimsStay: a leader that has heard of nothing is refused, although two others have led since and have deleted what is old; also if its last
 // entry has no certain result.
 func TestClaimsStay(t *testing.T) {

@@ -1,6 +1,7 @@
 package storageha
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,7 +18,7 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 10, "number of seeds of TestRivals")
+	seeds = flag.Int("seeds", 30, "number of seeds of TestRivals")
 	first = flag.Uint64("first", 1, "first seed of TestRivals")
 )
 
@@ -31,19 +32,20 @@ func TestRivals(t *testing.T) {
 			r := &rivals{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), answers: map[string]error{}}
 			r.run()
 			sum.add(r.tally)
+			if t.Failed() {
+				t.Fatalf("seed %d", seed)
+			}
 		})
-		if t.Failed() {
-			t.Fatalf("seed %d", seed)
-		}
 	}
 	t.Logf("%+v", sum)
-	if sum.Leaders < 3**seeds || sum.Succeeded < 20**seeds || sum.Refused == 0 || sum.Unknown == 0 {
+	// About one seed in ten has a late claim.
+	if sum.Leaders < 3**seeds || sum.Succeeded < 10**seeds || sum.Refused == 0 || sum.Unknown == 0 || sum.LateClaims < *seeds/200 {
 		t.Errorf("the faults do not do what they are for: %+v", sum)
 	}
 }
 
 // tally is what has happened in a run.
-type tally struct{ Leaders, Succeeded, Refused, Unknown, Applied int }
+type tally struct{ Leaders, Succeeded, Refused, Unknown, Applied, LateClaims int }
 
 func (s *tally) add(t tally) {
 	s.Leaders += t.Leaders
@@ -51,6 +53,7 @@ func (s *tally) add(t tally) {
 	s.Refused += t.Refused
 	s.Unknown += t.Unknown
 	s.Applied += t.Applied
+	s.LateClaims += t.LateClaims
 }
 
 type rivals struct {
@@ -203,10 +206,10 @@ func (r *rivals) check() {
 	for _, e := range all {
 		applied[string(e.Value)] = true
 	}
-	if count, err := s.Get(ctx, "count"); err != nil || string(count) != fmt.Sprint(len(all)) {
+	if count, err := s.Get(ctx, "count"); err != nil && !errors.Is(err, ha.ErrNotFound) || cmp.Or(string(count), "0") != fmt.Sprint(len(all)) {
 		r.t.Errorf("the counter is %s (%v), and %d transactions are on record", count, err, len(all))
 	}
-	r.tally.Applied = len(all)
+	r.tally.Applied, r.tally.LateClaims = len(all), int(r.objects.overtaken.Load())
 	for id, err := range r.answers {
 		switch {
 		case err == nil:

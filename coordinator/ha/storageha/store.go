@@ -7,7 +7,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -46,15 +48,16 @@ const (
 
 // Store is a KV and an Election in the storage of a cluster.
 type Store struct {
-	o       Options
-	at      string // location of the cluster's records
-	objects objstore.Store
+	o  Options
+	at string // location of the cluster's records
 
 	turn     chan struct{} // holds an item while somebody has the turn
 	revision atomic.Uint64 // highest number that is known
 	trouble  atomic.Pointer[error]
 
 	// Owned by who has the turn.
+	objects  objstore.Store
+	folder   fs.FileInfo // that objects has open; nil: it is not in a file system
 	records  records
 	trusted  uint64   // entries up to this one are true (listing.next)
 	base     uint64   // number of the newest snapshot
@@ -88,8 +91,14 @@ const haFolder = "ha"
 // Open opens the records of a cluster. It does not read them yet.
 func Open(o Options) (*Store, error) {
 	at := Location(o.StorageDir, o.ClusterID)
+	var folder fs.FileInfo
 	if o.Objects == nil {
 		objects, err := objstore.Parse(at)
+		if local, ok := objects.(*objstore.FS); ok && err == nil {
+			if folder, err = os.Stat(local.Path()); err != nil {
+				err = errors.Join(err, local.Close())
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("open the records of cluster %s: %w", o.ClusterID, err)
 		}
@@ -98,7 +107,7 @@ func Open(o Options) (*Store, error) {
 	o.Beat = cmp.Or(o.Beat, beatOf(at))
 	o.Silence = cmp.Or(o.Silence, 5*o.Beat)
 	o.Each = cmp.Or(o.Each, snapshotEach)
-	return &Store{o: o, at: at, objects: o.Objects, turn: make(chan struct{}, 1)}, nil
+	return &Store{o: o, at: at, objects: o.Objects, folder: folder, turn: make(chan struct{}, 1)}, nil
 }
 
 func beatOf(location string) time.Duration {
@@ -108,7 +117,7 @@ func beatOf(location string) time.Duration {
 	return beatObjects
 }
 
-// Probe returns an error if the storage can't keep records. It leaves nothing behind.
+// Probe returns an error if the storage can't keep records. It leaves nothing behind. Call it before any other method.
 func (s *Store) Probe(ctx context.Context) error { return objstore.Probe(ctx, s.objects) }
 
 // Close waits for the request that is under way, and closes the store.
@@ -141,7 +150,10 @@ func own[T any](ctx context.Context, s *Store, f func(context.Context) (T, error
 	done := make(chan result, 1)
 	go func() {
 		defer cancel()
-		v, err := f(ctx)
+		v, err := none, s.checkFolder(ctx)
+		if err == nil {
+			v, err = f(ctx)
+		}
 		<-s.turn
 		done <- result{v, err}
 	}()
@@ -212,7 +224,7 @@ func (s *Store) Commit(ctx context.Context, lead ha.Leadership, t ha.Txn) error 
 	known, err := own(ctx, s, func(ctx context.Context) (bool, error) {
 		return s.commit(ctx, l, func() (entry, error) { return s.records.nextChange(t, rand.Text()) })
 	})
-	if err != nil && !known {
+	if err != nil && !known && !errors.Is(err, ha.ErrWentBack) {
 		return fmt.Errorf("%w: %w", ha.ErrUnknown, err)
 	}
 	return err

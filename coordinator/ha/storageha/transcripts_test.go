@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,7 +65,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	case "before":
 		var claims []uint64
 		d.MaybeScanArgs(t, "claims", &claims)
-		return strings.Join(listed(t, d).before(number(t, d, "n"), claims), "\n") + "\n"
+		return strings.Join(slices.Concat(listed(t, d).before(number(t, d, "n"), claims)), "\n") + "\n"
 	case "see":
 		at, err := time.ParseDuration(arg(d, "at"))
 		if err != nil {
