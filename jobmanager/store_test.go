@@ -48,7 +48,7 @@ func TestHalfWritten(t *testing.T) {
 		w.mustSubmit()
 		w.checkpoints(1)
 		folder := filepath.Join(w.dir, "checkpoints", string(testJob))
-		files := map[string]time.Time{".tmp-OLD": time.Now().Add(-2 * time.Hour), ".tmp-NEW": time.Now()}
+		files := map[string]time.Time{".tmp-OLD": time.Now().Add(-25 * time.Hour), ".tmp-NEW": time.Now().Add(-2 * time.Hour)} // NEW: by a clock that is behind
 		gone := func(name string) bool {
 			_, err := os.Stat(filepath.Join(folder, name))
 			return errors.Is(err, fs.ErrNotExist)

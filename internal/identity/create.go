@@ -24,7 +24,7 @@ const (
 	authorityLife    = 10 * 365 * 24 * time.Hour
 	certificateLife  = 365 * 24 * time.Hour
 	// earlier is how far the clocks of two hosts may differ before a new certificate is refused.
-	earlier = time.Hour
+	earlier = 24 * time.Hour
 )
 
 // Making describes the certificates of a cluster for Make.

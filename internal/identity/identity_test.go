@@ -127,7 +127,7 @@ func TestOpen(t *testing.T) {
 		"missing":       {filepath.Join(ours, "nowhere"), JobManager, "has no file ca.crt; make the certificates with `weir cert`"},
 		"wrong role":    {filepath.Join(ours, "taskmanager"), JobManager, "is a TaskManager's; a JobManager needs jobmanager.weir.weir"},
 		"expired":       {filepath.Join(cluster(t, func(m *Making) { m.Now = now.AddDate(-2, 0, 0) }), "jobmanager"), JobManager, "ended on "},
-		"not yet valid": {filepath.Join(cluster(t, func(m *Making) { m.Now = now.Add(3 * time.Hour) }), "jobmanager"), JobManager, "begins on "},
+		"not yet valid": {filepath.Join(cluster(t, func(m *Making) { m.Now = now.Add(26 * time.Hour) }), "jobmanager"), JobManager, "begins on "},
 		"other key": {func() string {
 			dir := filepath.Join(cluster(t, nil), "jobmanager")
 			copied(filepath.Join(others, "jobmanager", keyFile), filepath.Join(dir, keyFile))
@@ -323,4 +323,12 @@ func FuzzTokens(f *testing.F) {
 			t.Errorf("%v, %v", found, err)
 		}
 	})
+}
+
+// TestClockBehind: hosts accept certificates that were just made on a machine whose clock is hours ahead of theirs.
+func TestClockBehind(t *testing.T) {
+	dir := cluster(t, func(m *Making) { m.Now = now.Add(2 * time.Hour) })
+	if err := errors.Join(meet(t, open(t, dir, JobManager).Server(TaskManager), open(t, dir, TaskManager).Client(JobManager))); err != nil {
+		t.Error(err)
+	}
 }

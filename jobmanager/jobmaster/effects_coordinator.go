@@ -136,8 +136,9 @@ func (m *Master) commitPointer(f coordinator.CommitPointer) {
 	})
 }
 
-// unfinished is the age of a half-written file after which its writer counts as killed.
-const unfinished = time.Hour
+// unfinished is the age of a half-written file after which its writer counts as killed. The file's time is by the clock of
+// another host, which may be hours behind.
+const unfinished = 24 * time.Hour
 
 // happened tells people of a checkpoint.
 func (m *Master) happened(info coordinator.Info) {
