@@ -253,6 +253,9 @@ func (m *JobManager) lookAfterStore(ctx context.Context) {
 	said := ""
 	for ctx.Err() == nil {
 		err := m.cfg.HA.Upkeep(ctx)
+		if err == nil && !m.Leads() {
+			err = m.cfg.Mark.Copy()
+		}
 		m.advice.Store(&err)
 		switch {
 		case err == nil:
@@ -394,3 +397,12 @@ func (m *JobManager) Leader(ctx context.Context) (*metapb.LeaderRecord, ha.Epoch
 
 // Leads reports whether this process leads.
 func (m *JobManager) Leads() bool { return m.leader() != nil }
+
+// Ping returns nil when the dispatcher has answered. A standby has none, and returns nil at once.
+func (m *JobManager) Ping(ctx context.Context) error {
+	_, err := ask(ctx, m, func(_ *Dispatcher, answer func(struct{}, error)) { answer(struct{}{}, nil) })
+	if errors.Is(err, ErrNotLeader) {
+		return nil
+	}
+	return err
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
 	"slices"
 	"time"
 
@@ -78,6 +79,15 @@ func (d *Dispatcher) removeObjects(r *metapb.JobRecord) error {
 // meanwhile could name it.
 func (d *Dispatcher) removeObject(sum []byte) error {
 	if len(sum) == 0 || d.objectInUse(sum) {
+		return nil
+	}
+	other, err := d.manager.cfg.Mark.OtherCluster(context.Background())
+	if err != nil {
+		return err
+	}
+	if other != "" {
+		d.log.Warn("an unused job binary stays, because another cluster in high-availability.storageDir may run it; give each cluster its own folder",
+			"sha256", hex.EncodeToString(sum), "other", other)
 		return nil
 	}
 	return d.manager.objects.Remove(sum)

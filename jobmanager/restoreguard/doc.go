@@ -15,7 +15,7 @@
 //	refused             why no JobManager may lead any more
 //	records             "storage": they are in high-availability.storageDir. Missing: in etcd
 //
-// Records in the storage folder are restored together with that mark. So each JobManager keeps another one in its data folder, of the time when it led last.
+// Records in the storage folder are restored together with that mark. So each JobManager keeps a copy in its data folder, also a standby.
 //
 // Unknown fields of a newer version are dropped; a higher version is refused. The file is replaced as a whole. To go on
 // with the records as they are, an operator renames it to mark-{cluster id}.json.forgotten: the cluster gets a new

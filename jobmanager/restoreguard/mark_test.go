@@ -271,3 +271,46 @@ func TestInStorage(t *testing.T) {
 		t.Errorf("the next leader is refused with %q", got)
 	}
 }
+
+// TestStandbyCopies: a JobManager that has never led refuses a backup, also after it has read the backup's mark.
+func TestStandbyCopies(t *testing.T) {
+	dir := t.TempDir()
+	leader, standby := restoreguard.OpenInStorage(dir, "weir", t.TempDir()), restoreguard.OpenInStorage(dir, "weir", t.TempDir())
+	rec := &metapb.ClusterRecord{Incarnation: "abc", LeaderEpoch: 3}
+	mark := func(changed uint64) {
+		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "mark-weir.json")), leader.Write("abc", 3, changed, changed), standby.Copy()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mark(40)
+	look := standby.Look()
+	mark(90)
+	if err := look.Check(restoreguard.Found{Record: rec, Changed: 40}); err != nil {
+		t.Errorf("records that were read before the mark was copied: %v", err)
+	}
+	mark(40)
+	if got := code(t, check(standby, rec, 50)); got != "STORE_WENT_BACK" {
+		t.Errorf("a backup: refused with %q", got)
+	}
+}
+
+// TestOtherCluster: a cluster's own mark does not count, also not when it is put aside.
+func TestOtherCluster(t *testing.T) {
+	dir := t.TempDir()
+	f := restoreguard.Open(dir, "a b")
+	for _, step := range []struct {
+		do   func() error
+		want string
+	}{
+		{func() error { return f.Write("abc", 1, 1, 1) }, ""},
+		{f.Forget, ""},
+		{func() error { return restoreguard.Open(dir, "a").Write("def", 1, 1, 1) }, "mark-a.json"},
+	} {
+		if err := step.do(); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := f.OtherCluster(t.Context()); got != step.want || err != nil {
+			t.Errorf("found %q, %v; want %q", got, err, step.want)
+		}
+	}
+}

@@ -26,8 +26,10 @@ type place interface {
 	forget() string  // the command that does the same
 }
 
+const markPrefix = "mark-"
+
 func placeOf(dir, clusterID string) place {
-	name := "mark-" + url.PathEscape(clusterID)
+	name := markPrefix + url.PathEscape(clusterID)
 	if objstore.IsLocal(dir) {
 		return file(filepath.Join(dir, name+".json"))
 	}

@@ -2,14 +2,18 @@ package restoreguard
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
+	"strings"
 	"sync"
 
 	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // version of the file's format.
@@ -99,6 +103,7 @@ func readMark(at place) (*Mark, error) {
 type Look struct {
 	f   *File
 	m   *Mark // nil: there was none
+	own *Mark // that of this JobManager alone; nil: there was none
 	err error // it could not be read
 }
 
@@ -107,8 +112,11 @@ func (f *File) Look() *Look {
 	if f == nil {
 		return nil
 	}
-	m, err := f.Read()
-	return &Look{f, m, err}
+	l := &Look{f: f}
+	if l.m, l.err = f.Read(); l.err == nil && f.own != nil {
+		l.own, l.err = readMark(f.own)
+	}
+	return l
 }
 
 // Found are the records that a process has read after it has looked at the mark.
@@ -126,18 +134,17 @@ func (l *Look) Check(found Found) error {
 	if err := l.checkShared(found); err != nil || l.f.own == nil {
 		return err
 	}
-	return l.f.checkOwn(found)
+	return l.f.checkOwn(l.own, found)
 }
 
 // checkOwn compares records in the storage with the mark of this JobManager.
-func (f *File) checkOwn(found Found) error {
-	m, err := readMark(f.own)
+func (f *File) checkOwn(m *Mark, found Found) error {
 	rec := found.Record
 	switch {
-	case err != nil || m == nil || m.Epoch == 0 || f.at.forgotten():
-		return err
+	case m == nil || m.Epoch == 0 || f.at.forgotten():
+		return nil
 	case rec == nil: // nothing is written there: it may only be away
-		r := f.wentBack("there are none, and this JobManager has left some")
+		r := f.wentBack("there are none, and this JobManager has seen some")
 		r.Hints = []string{"mount " + f.dir + ", if it is not", "or, to begin a new cluster:  rm " + exit.Quote(f.own.String())}
 		return r
 	case rec.Incarnation != m.Incarnation:
@@ -318,6 +325,46 @@ func (f *File) Write(incarnation string, epoch, changed, revision uint64) error 
 		return fmt.Errorf("remove the mark that is forgotten: %w", err)
 	}
 	return nil
+}
+
+// Copy brings the mark in the data folder up to the shared one, and never back. Standbys call it: the first JobManager to find a
+// restored or empty folder may be one that has never led.
+func (f *File) Copy() error {
+	if f == nil || f.own == nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	l := f.Look()
+	m, own := l.m, l.own
+	switch {
+	case l.err != nil || m == nil || m.Epoch == 0 || m.Refused != "" || m.Records != f.records:
+		return l.err
+	case own != nil && own.Incarnation == m.Incarnation && m.Changed <= own.Changed:
+		return nil
+	}
+	return putMark(f.own, *m)
+}
+
+// OtherCluster returns the name of another cluster's mark in high-availability.storageDir, or "" if there is none.
+func (f *File) OtherCluster(ctx context.Context) (string, error) {
+	if f == nil {
+		return "", nil
+	}
+	store, err := objstore.OpenExisting(f.dir)
+	if err != nil {
+		return "", fmt.Errorf("look for other clusters in %s: %w", f.dir, err)
+	}
+	defer objstore.Close(store)
+	for info, err := range store.List(ctx, markPrefix) {
+		if err != nil {
+			return "", fmt.Errorf("look for other clusters in %s: %w", f.dir, err)
+		}
+		if name, _, _ := strings.Cut(info.Name, "/"); strings.TrimSuffix(name, forgotten) != path.Base(f.at.String()) {
+			return name, nil
+		}
+	}
+	return "", nil
 }
 
 // Forget puts the mark aside, as an operator does: the next leader goes on with the records that it finds, in a new incarnation of the cluster.
