@@ -146,6 +146,12 @@ func New(cfg Config) (*TaskManager, error) {
 // ID names this TaskManager process.
 func (t *TaskManager) ID() string { return t.cfg.ID }
 
+// Ping returns nil when the loop has answered.
+func (t *TaskManager) Ping(ctx context.Context) error {
+	_, err := loop.Ask(ctx, t.loop, func(_ *TaskManager, answer func(struct{}, error)) { answer(struct{}{}, nil) })
+	return err
+}
+
 // do has the loop call f, and does not wait for it. After the end of the loop it does nothing.
 func (t *TaskManager) do(f event) { _ = t.loop.Post(f) }
 

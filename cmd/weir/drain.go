@@ -59,7 +59,7 @@ slots are missing, it says how many.
 The TaskManager stays drained until its process ends, or until --undo.
 
 TASKMANAGER is an id, the beginning of one, or a host with only one TaskManager.`,
-		Example: "  weir cluster drain tm-5d41 && ssh worker-3 systemctl stop weir\n  weir cluster drain tm-5d41 --undo",
+		Example: "  weir cluster drain tm-5d41 && ssh worker-3 systemctl stop weir-taskmanager\n  weir cluster drain tm-5d41 --undo",
 		Args:    exactArgs("TASKMANAGER"), ValidArgsFunction: c.completeTaskManagers,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limit, err := parseTimeout(timeout)

@@ -95,12 +95,13 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	return serve(ctx, m, server, c.REST)
+	return serve(ctx, m, server, c.REST, c.Log)
 }
 
 // serve runs JobManager and REST server until one of them ends or ctx is done, and then stops the other.
-func serve(ctx context.Context, m *jobmanager.JobManager, server *rest.Server, web net.Listener) error {
+func serve(ctx context.Context, m *jobmanager.JobManager, server *rest.Server, web net.Listener, log *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
+	defer notifySystemd(ctx, log, m.Ping)()
 	defer cancel()
 	ended := make(chan error, 2)
 	go func() { ended <- m.Run(ctx) }()

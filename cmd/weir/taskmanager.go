@@ -167,6 +167,7 @@ func runTaskManager(ctx context.Context, cfg taskManagerConfig) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	defer notifySystemd(ctx, cfg.Log, t.Ping)()
 	served := make(chan struct{})
 	defer func() { cancel(); <-served }()
 	go func() {

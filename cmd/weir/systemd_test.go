@@ -1,0 +1,32 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestReportHealth: the watchdog hears nothing of a daemon whose loop hangs, here after 12 s.
+func TestReportHealth(t *testing.T) {
+	for watchdog, want := range map[time.Duration]string{
+		0:                "0s READY=1, 1m1s STOPPING=1, ",
+		20 * time.Second: "0s READY=1, 5s WATCHDOG=1, 10s WATCHDOG=1, 1m1s STOPPING=1, ",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 61*time.Second)
+			defer cancel()
+			began, got := time.Now(), ""
+			reportHealth(ctx, watchdog, func(ctx context.Context) error {
+				if time.Since(began) > 12*time.Second {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			}, func(state string) { got += fmt.Sprintf("%v %s, ", time.Since(began), state) })
+			if got != want {
+				t.Errorf("with a watchdog of %v: %s\nwant %s", watchdog, got, want)
+			}
+		})
+	}
+}
