@@ -146,12 +146,17 @@ bench:
 
 # --- what is shipped --------------------------------------------------------
 
-.PHONY: image FORCE
+.PHONY: package image FORCE
 ARCH ?= $(shell $(GO) env GOARCH)
 DIST ?= bin/dist
 
 $(DIST)/linux-%/weir: FORCE
 	GOOS=linux GOARCH=$* $(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' -o $@ ./cmd/weir
+
+# A .deb and a tar archive for each architecture. It needs dpkg-deb and GNU tar.
+ARCHS ?= amd64 arm64
+package: $(ARCHS:%=$(DIST)/linux-%/weir)
+	for arch in $(ARCHS); do deploy/package/build.sh $(VERSION) $$arch $(DIST)/linux-$$arch/weir $(DIST) || exit; done
 
 # A container image, also with job programs: make image IMAGE=example.com/shop/orders:7 JOBS=../shop/orders
 IMAGE ?= localhost/weir:$(VERSION)
