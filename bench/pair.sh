@@ -22,12 +22,12 @@ flinkctl() { bash "${FLINKCTL:?set it to the path of flinkctl}" "$@"; }
 running= daemons=() folder=
 stop_clusters() {
   [ -z "$running" ] || flinkctl stop
-  [ ${#daemons[@]} = 0 ] || { kill "${daemons[@]}"; wait; rm -rf "$folder"; }
+  [ ${#daemons[@]} = 0 ] || { kill "${daemons[@]}" || true; wait; rm -rf "$folder"; }
   running= daemons=()
 }
 trap stop_clusters EXIT
 
-# clusters TASKMANAGERS SLOTS [MEMORY] starts Flink and, with MEMORY, a cluster of Weir, unless they run already.
+# clusters 1|2 SLOTS [MEMORY] starts Flink with that many TaskManagers and, with MEMORY, a cluster of Weir, unless they run already.
 clusters() {
   [ "$running" != "$*" ] || return 0
   [ -z "$running" ] || { stop_clusters; sleep 5; } # Flink releases its ports
@@ -37,8 +37,9 @@ clusters() {
   folder=$(mktemp -d)
   "$weir" jobmanager --tls none --rest 127.0.0.1:18181 --rpc 127.0.0.1:16181 --data "$folder/jm" 2>"$folder/jm.log" &
   daemons+=($!)
-  for i in $(seq "$1"); do # each has a host name of its own, so that records go by TCP, not by unix socket
-    unshare --map-root-user --uts sh -c 'hostname "$0" && exec "$@"' "bench-$i" "$weir" taskmanager --tls none --jobmanager 127.0.0.1:16181 \
+  mkdir "$folder"/tm{1,2}
+  for i in $(seq "$1"); do # each can't see the unix sockets in the other's folder, so that records go by TCP
+    unshare --map-root-user --mount sh -c 'mount -t tmpfs none "$0" && exec "$@"' "$folder/tm$((3 - i))" "$weir" taskmanager --tls none --jobmanager 127.0.0.1:16181 \
       --slots "$2" --data "$folder/tm$i" -D "taskmanager.memory.process.size=$3" 2>"$folder/tm$i.log" &
     daemons+=($!)
   done
