@@ -507,8 +507,10 @@ type Plan struct {
 	// Whether a worker of the program inherits its connection to the TaskManager. One of an older
 	// program connects to the path of a socket.
 	InheritsSocket bool `protobuf:"varint,11,opt,name=inherits_socket,json=inheritsSocket,proto3" json:"inherits_socket,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the program can be the old or the new one of a blue/green upgrade, unless an operator has no_switch.
+	BlueGreen     bool `protobuf:"varint,20,opt,name=blue_green,json=blueGreen,proto3" json:"blue_green,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
@@ -618,6 +620,13 @@ func (x *Plan) GetInheritsSocket() bool {
 	return false
 }
 
+func (x *Plan) GetBlueGreen() bool {
+	if x != nil {
+		return x.BlueGreen
+	}
+	return false
+}
+
 type Setting struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -695,6 +704,7 @@ type Operator struct {
 	// What keyed state means beyond its types, in words, where that depends on how the
 	// operator is declared: "windows of 1m0s in slices". Another text is another state.
 	StateShape    string `protobuf:"bytes,11,opt,name=state_shape,json=stateShape,proto3" json:"state_shape,omitempty"`
+	NoSwitch      string `protobuf:"bytes,12,opt,name=no_switch,json=noSwitch,proto3" json:"no_switch,omitempty"` // why it rules out a blue/green upgrade; empty = it does not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +812,13 @@ func (x *Operator) GetCommits() bool {
 func (x *Operator) GetStateShape() string {
 	if x != nil {
 		return x.StateShape
+	}
+	return ""
+}
+
+func (x *Operator) GetNoSwitch() string {
+	if x != nil {
+		return x.NoSwitch
 	}
 	return ""
 }
@@ -2166,6 +2183,7 @@ type JobRecord struct {
 	SourceReleased   bool                   `protobuf:"varint,13,opt,name=source_released,json=sourceReleased,proto3" json:"source_released,omitempty"` // nothing refers to restore_from any more
 	Parallelism      []*OperatorParallelism `protobuf:"bytes,14,rep,name=parallelism,proto3" json:"parallelism,omitempty"`                              // set by rescales, sorted by uid
 	JobParallelism   uint32                 `protobuf:"varint,15,opt,name=job_parallelism,json=jobParallelism,proto3" json:"job_parallelism,omitempty"` // set by a rescale; 0 = that of config
+	Follows          string                 `protobuf:"bytes,20,opt,name=follows,proto3" json:"follows,omitempty"`                                      // id of the old job, if this is the new one of a blue/green upgrade
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2296,6 +2314,13 @@ func (x *JobRecord) GetJobParallelism() uint32 {
 		return x.JobParallelism
 	}
 	return 0
+}
+
+func (x *JobRecord) GetFollows() string {
+	if x != nil {
+		return x.Follows
+	}
+	return ""
 }
 
 // Incarnation is jobs/{id}/incarnation: one deployment of a whole job, written in
@@ -2734,6 +2759,7 @@ type CheckpointPointer struct {
 	Kind          uint32                 `protobuf:"varint,12,opt,name=kind,proto3" json:"kind,omitempty"`                         // stream.BarrierKind
 	NewBytes      uint64                 `protobuf:"varint,13,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"` // written for it
 	Subtasks      uint32                 `protobuf:"varint,14,opt,name=subtasks,proto3" json:"subtasks,omitempty"`                 // that took part
+	Following     bool                   `protobuf:"varint,15,opt,name=following,proto3" json:"following,omitempty"`               // taken before the switch of a blue/green upgrade: the old job has published beyond it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2864,6 +2890,13 @@ func (x *CheckpointPointer) GetSubtasks() uint32 {
 		return x.Subtasks
 	}
 	return 0
+}
+
+func (x *CheckpointPointer) GetFollowing() bool {
+	if x != nil {
+		return x.Following
+	}
+	return false
 }
 
 // CheckpointStatistics is jobs/{id}/statistics: what people are told of checkpoints,
@@ -3648,7 +3681,8 @@ type JobResult struct {
 	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
 	EndedAtMs     int64                  `protobuf:"varint,6,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	Restarts      uint32                 `protobuf:"varint,7,opt,name=restarts,proto3" json:"restarts,omitempty"`
-	Cleaned       bool                   `protobuf:"varint,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"` // clean-up is done
+	Cleaned       bool                   `protobuf:"varint,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`     // clean-up is done
+	Following     bool                   `protobuf:"varint,9,opt,name=following,proto3" json:"following,omitempty"` // it has ended before the switch of a blue/green upgrade, and has published nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3735,6 +3769,13 @@ func (x *JobResult) GetRestarts() uint32 {
 func (x *JobResult) GetCleaned() bool {
 	if x != nil {
 		return x.Cleaned
+	}
+	return false
+}
+
+func (x *JobResult) GetFollowing() bool {
+	if x != nil {
+		return x.Following
 	}
 	return false
 }
@@ -4079,7 +4120,7 @@ var File_proto_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xa4\x03\n" +
+	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xc3\x03\n" +
 	"\x04Plan\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -4092,11 +4133,13 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\bdefaults\x18\t \x03(\v2\x15.weir.meta.v1.SettingR\bdefaults\x12!\n" +
 	"\fweir_version\x18\n" +
 	" \x01(\tR\vweirVersion\x12'\n" +
-	"\x0finherits_socket\x18\v \x01(\bR\x0einheritsSocket\"I\n" +
+	"\x0finherits_socket\x18\v \x01(\bR\x0einheritsSocket\x12\x1d\n" +
+	"\n" +
+	"blue_green\x18\x14 \x01(\bR\tblueGreen\"I\n" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xe9\x02\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\x86\x03\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -4111,7 +4154,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\acommits\x18\n" +
 	" \x01(\bR\acommits\x12\x1f\n" +
 	"\vstate_shape\x18\v \x01(\tR\n" +
-	"stateShape\"\xc9\x01\n" +
+	"stateShape\x12\x1b\n" +
+	"\tno_switch\x18\f \x01(\tR\bnoSwitch\"\xc9\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +
 	"\fdistribution\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.DistributionR\fdistribution\x12\x1f\n" +
@@ -4244,7 +4288,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xda\x04\n" +
+	"\x05value\"\xf4\x04\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -4261,7 +4305,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\auid_map\x18\f \x03(\v2\x18.weir.meta.v1.UIDMappingR\x06uidMap\x12'\n" +
 	"\x0fsource_released\x18\r \x01(\bR\x0esourceReleased\x12C\n" +
 	"\vparallelism\x18\x0e \x03(\v2!.weir.meta.v1.OperatorParallelismR\vparallelism\x12'\n" +
-	"\x0fjob_parallelism\x18\x0f \x01(\rR\x0ejobParallelismJ\x04\b\b\x10\t\"\xb5\x04\n" +
+	"\x0fjob_parallelism\x18\x0f \x01(\rR\x0ejobParallelism\x12\x18\n" +
+	"\afollows\x18\x14 \x01(\tR\afollowsJ\x04\b\b\x10\t\"\xb5\x04\n" +
 	"\vIncarnation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12;\n" +
@@ -4296,7 +4341,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x06others\x18\a \x03(\v2\x1b.weir.meta.v1.FailureRecordR\x06others\"M\n" +
 	"\x11VertexParallelism\x12\x16\n" +
 	"\x06vertex\x18\x01 \x01(\rR\x06vertex\x12 \n" +
-	"\vparallelism\x18\x02 \x01(\rR\vparallelism\"\x9f\x03\n" +
+	"\vparallelism\x18\x02 \x01(\rR\vparallelism\"\xbd\x03\n" +
 	"\x11CheckpointPointer\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -4314,7 +4359,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tsavepoint\x18\v \x01(\bR\tsavepoint\x12\x12\n" +
 	"\x04kind\x18\f \x01(\rR\x04kind\x12\x1b\n" +
 	"\tnew_bytes\x18\r \x01(\x04R\bnewBytes\x12\x1a\n" +
-	"\bsubtasks\x18\x0e \x01(\rR\bsubtasks\"\xd8\x01\n" +
+	"\bsubtasks\x18\x0e \x01(\rR\bsubtasks\x12\x1c\n" +
+	"\tfollowing\x18\x0f \x01(\bR\tfollowing\"\xd8\x01\n" +
 	"\x14CheckpointStatistics\x12\x1c\n" +
 	"\tcompleted\x18\x01 \x01(\x04R\tcompleted\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x04R\x06failed\x12\x1a\n" +
@@ -4408,7 +4454,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vKIND_CANCEL\x10\x01\x12\r\n" +
 	"\tKIND_STOP\x10\x02\x12\x12\n" +
 	"\x0eKIND_SAVEPOINT\x10\x03\x12\x10\n" +
-	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\x85\x02\n" +
+	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\xa3\x02\n" +
 	"\tJobResult\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
@@ -4418,7 +4464,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\afailure\x18\x05 \x01(\tR\afailure\x12\x1e\n" +
 	"\vended_at_ms\x18\x06 \x01(\x03R\tendedAtMs\x12\x1a\n" +
 	"\brestarts\x18\a \x01(\rR\brestarts\x12\x18\n" +
-	"\acleaned\x18\b \x01(\bR\acleaned\"Z\n" +
+	"\acleaned\x18\b \x01(\bR\acleaned\x12\x1c\n" +
+	"\tfollowing\x18\t \x01(\bR\tfollowing\"Z\n" +
 	"\rClusterRecord\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpochJ\x04\b\x02\x10\x03\"r\n" +

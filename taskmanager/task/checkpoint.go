@@ -25,21 +25,40 @@ type snapshot struct {
 	open    int  // number of parts that are still being written: keyed state, records in flight
 }
 
+// startHeld starts the checkpoint of the held barrier, if it may start.
+func (t *Task) startHeld() (started bool, err error) {
+	f := t.held
+	if may, err := t.mayStart(f.Barrier); !may || err != nil {
+		return false, err
+	}
+	t.held, t.atKey = nil, false
+	return true, t.checkpoint(*f)
+}
+
+// mayStart reports whether the subtask has emitted all that comes before the complete barrier b. Only barriers are
+// held that no record follows, unless their checkpoint has failed.
+func (t *Task) mayStart(b stream.Barrier) (bool, error) {
+	switch {
+	case t.follow.stage == following:
+		return t.approach(b.ID)
+	case b.Kind == stream.TerminalBarrier:
+		return t.phase != expiring && t.phase != ending, nil
+	case b.Kind == stream.StopBarrier && t.phase == running: // a following job knows by the watermark which timers have fired
+		return t.finishTimers()
+	}
+	return true, nil
+}
+
 // checkpoint starts a checkpoint whose barrier is complete. It forwards the barrier first, so that the work here does
 // not delay it (B8), and then freezes the state. An error of an operator's Prepare or Snapshot fails the attempt; an
 // error of the backend only declines the checkpoint.
 func (t *Task) checkpoint(f align.Effect) error {
 	begin := t.o.Now()
 	id := f.Barrier.ID
-	if f.Barrier.Kind == stream.TerminalBarrier && (t.phase == expiring || t.phase == ending) {
-		t.terminal = &f // endStep starts it after the last records
-		return nil
-	}
 	if f.Barrier.Kind == stream.TerminalBarrier && t.phase != ended {
 		t.aborted(id, fmt.Sprintf("the barrier is terminal, but the subtask is %v", t.phase))
 		return nil
 	}
-	t.silent = 0 // a barrier after a stop barrier shows that the stop has failed, even if its abort was lost
 	if f.Barrier.Kind == stream.StopBarrier {
 		t.silent = id
 	}
@@ -262,8 +281,8 @@ func (t *Task) leaderLost() error {
 			return err
 		}
 	}
-	if t.terminal != nil {
-		if err := t.cancelBarrier(t.terminal.Barrier.ID, "the leader was lost"); err != nil {
+	if t.held != nil {
+		if err := t.cancelBarrier(t.held.Barrier.ID, "the leader was lost"); err != nil {
 			return err
 		}
 	}
@@ -287,8 +306,8 @@ func (t *Task) cancelOrphan(id stream.CheckpointID) error {
 
 // aborted cancels a checkpoint that has not been started here, also downstream, and declines it.
 func (t *Task) aborted(id stream.CheckpointID, reason string) {
-	if t.terminal != nil && t.terminal.Barrier.ID <= id {
-		t.terminal = nil
+	if t.held != nil && t.held.Barrier.ID <= id {
+		t.held = nil
 	}
 	t.broadcast(stream.Event{Kind: stream.CancelBarrierEvent, Barrier: stream.Barrier{ID: id}})
 	t.decline(id, reason)
@@ -298,8 +317,8 @@ func (t *Task) aborted(id stream.CheckpointID, reason string) {
 // still written: they stay in the run list, and make the next snapshot smaller.
 func (t *Task) dropAcks(first, last stream.CheckpointID) {
 	is := func(id stream.CheckpointID) bool { return first <= id && id <= last }
-	if t.terminal != nil && is(t.terminal.Barrier.ID) {
-		t.terminal = nil
+	if t.held != nil && is(t.held.Barrier.ID) {
+		t.held = nil
 	}
 	for _, s := range slices.Clone(t.snapshots) {
 		if !is(s.id) {

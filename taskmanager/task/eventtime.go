@@ -69,6 +69,7 @@ func (t *Task) resumeTime() {
 		}
 		if in.keeper != nil {
 			in.keeper.Resume(in.reached)
+			in.allowed = in.reached
 			e.keepers = append(e.keepers, in)
 		}
 	}
@@ -152,7 +153,10 @@ func (t *Task) timersLeft() bool {
 // advanceWatermark advances Runtime.Watermark to the merged watermark, if all timers are loaded.
 func (t *Task) advanceWatermark() {
 	e := &t.time
-	if e.merged <= t.rt.Watermark || t.chain[0].keeper != nil || t.backend != nil && !t.backend.Store().TimersLoaded() {
+	if e.merged <= t.rt.Watermark || t.chain[0].keeper != nil || !t.timersLoaded() {
+		return
+	}
+	if t.follow.stage != independent && !e.ended { // see approachTime
 		return
 	}
 	if e.ended && !t.rt.Ending {
@@ -176,7 +180,7 @@ func (t *Task) advanceTime() (progress bool, err error) {
 	if t.silent != 0 { // nothing may be emitted after a stop barrier
 		return t.head.stepEvents()
 	}
-	if t.rt.Ending && t.backend != nil && !t.backend.Store().TimersLoaded() { // restored after the inputs had ended
+	if t.rt.Ending && !t.timersLoaded() { // restored after the inputs had ended
 		return t.head.stepEvents()
 	}
 	for range timerSlice {
@@ -220,6 +224,32 @@ func (t *Task) advanceTime() (progress bool, err error) {
 		t.sendHeadTime()
 	}
 	return true, t.failed()
+}
+
+func (t *Task) timersLoaded() bool { return t.backend == nil || t.backend.Store().TimersLoaded() }
+
+// finishTimers reports whether all timers up to Runtime.Watermark have fired. It fires those that were set or loaded
+// after the watermark had passed them, which would wait for the next one.
+func (t *Task) finishTimers() (done bool, err error) {
+	e := &t.time
+	if t.rt.Watermark > e.passed || !t.timersLoaded() {
+		return false, nil
+	}
+	if e.timers == nil {
+		return true, nil
+	}
+	if next, ok := e.timers.Next(); !ok || next > t.rt.Watermark {
+		return true, nil
+	}
+	if !t.room() {
+		return false, nil
+	}
+	t.wakeUp() // for the next one
+	if d, ok := e.timers.Due(t.rt.Watermark); ok {
+		t.rt.Operator, t.atKey = 0, true
+		err = t.onTimer(d, operator.EventTimeDomain)
+	}
+	return false, err
 }
 
 // sendTime sends a watermark or IdleEvent of operator in. An asynchronous operator delays it until the results of
@@ -352,6 +382,8 @@ func (t *Task) askKeepers(stalled bool) error {
 		t.rt.Operator = in.number
 		k := in.keeper.Tick(t.rt.Turn, e.splits, stalled)
 		switch {
+		case t.follow.stage != independent && t.phase == running:
+			in.limitTick(&k)
 		case isNew:
 			k.Watermark, k.Idle, k.Wait = in.reached, false, max(newSplitDelay-t.rt.Turn.Sub(e.newSplitAt), e.every)
 		case vacant && len(e.splits) == 0:
@@ -464,6 +496,9 @@ func (t *Task) publicTime() publicTime {
 
 // alignTime passes the watermark of the earliest source of each group to the keepers.
 func (t *Task) alignTime(groups map[string]int64) error {
+	if t.follow.stage != independent { // a paused split would not reach its target
+		return nil
+	}
 	for _, in := range t.time.keepers {
 		if a, ok := in.keeper.(operator.TimeAligner); ok {
 			if at, ok := groups[a.TimeGroup()]; ok {

@@ -201,7 +201,7 @@ func TestWatermarksOfChannels(t *testing.T) {
 	})
 }
 
-// After a stop barrier no timers fire.
+// All timers up to the watermark fire before a stop barrier, and none after it.
 func TestStopBetweenTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 4 * timerSlice
@@ -227,8 +227,8 @@ func TestStopBetweenTimers(t *testing.T) {
 		time.Sleep(time.Second)
 		synctest.Wait()
 		fired := len(listOf(t, r.ackOf("alarm", 1), "sink"))
-		if fired == n {
-			t.Fatal("the barrier came behind all timers: nothing is shown")
+		if at := r.ackOf("alarm", 1).Operators[0].Subtasks[0].Watermark; fired != n || at != n {
+			t.Errorf("%d timers have fired before the barrier, at watermark %d; want all %d", fired, at, n)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -242,6 +242,10 @@ func TestStopBetweenTimers(t *testing.T) {
 		if got := listOf(t, r.ackOf("alarm", 2), "sink"); !slices.Equal(got, want) {
 			t.Errorf("%d timers have fired, want %d", len(got), n)
 		}
+		f.put(0, 5) // late: its timer would wait for the next watermark
+		synctest.Wait()
+		r.inject(3, stream.StopBarrier)
+		equal(t, "timers before the second stop", listOf(t, r.ackOf("alarm", 3), "sink")[n:], 5)
 		r.stop()
 	})
 }

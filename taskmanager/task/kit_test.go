@@ -24,10 +24,11 @@ import (
 // rig runs all subtasks of a job in one synctest bubble, with a real program, fabric and heap backend. The test takes
 // the part of the JobManager.
 type rig struct {
-	t      testing.TB
-	plan   *metapb.Plan
-	link   []func(l *Linker) error
-	inputs [][]exchange.AnyEdge
+	following bool
+	t         testing.TB
+	plan      *metapb.Plan
+	link      []func(l *Linker) error
+	inputs    [][]exchange.AnyEdge
 
 	graph    *job.Graph
 	store    objstore.Store
@@ -98,7 +99,7 @@ const (
 )
 
 // source declares a source whose records the test puts in.
-func (r *rig) source(uid string, parallelism int, f *feed) int {
+func (r *rig) source(uid string, parallelism int, f operator.Source[int]) int {
 	op := r.add(uid, sourceKind, parallelism, func(l *Linker) error { return FromReader[int](l, f) })
 	s := operator.PlanSetup(uid, operator.KeyInfo{})
 	s.Splits()
@@ -159,7 +160,7 @@ func (r *rig) start(sub job.SubtaskID, restored stream.CheckpointID, from []*wei
 	task := must[*Task](r.t)(New(Options{
 		Graph: r.graph, Subtask: sub, Program: p, Attempt: job.Attempt{Epoch: 1, N: r.n},
 		Incarnation: job.Incarnation(r.n), Fabric: r.fabric, NewBackend: r.backend, StateIDs: r.stateIDs,
-		RestoredCheckpoint: restored, Restored: from, Reporter: r.reports, Store: r.store, InlineLimit: r.inline, Mode: r.mode, Stopped: r.stopped,
+		Following: r.following, RestoredCheckpoint: restored, Restored: from, Reporter: r.reports, Store: r.store, InlineLimit: r.inline, Mode: r.mode, Stopped: r.stopped,
 		ReportAt: r.reportAt,
 	}))
 	r.tasks[sub] = task

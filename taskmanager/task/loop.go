@@ -27,6 +27,11 @@ const (
 func (t *Task) loop() error {
 	for {
 		progress, wait, err := t.turn()
+		if t.held != nil && err == nil && !t.phase.over() && !t.cancelled() {
+			var started bool
+			started, err = t.startHeld()
+			progress = progress || started
+		}
 		if err != nil || t.phase.over() || t.cancelled() {
 			return err
 		}
@@ -251,6 +256,8 @@ func (t *Task) command(c Command) error {
 		return nil
 	case AlignTime:
 		return t.alignTime(c.Groups)
+	case Follow:
+		return t.setTarget(c.Target)
 	case Query:
 		t.queries = append(t.queries, c)
 		return nil
@@ -264,6 +271,11 @@ func (t *Task) command(c Command) error {
 
 // completed commits, and finishes the attempt if the checkpoint was the last.
 func (t *Task) completed(c Command) error {
+	if t.follow.stage == switching && c.ID >= t.follow.switchID {
+		if err := t.finishSwitch(); err != nil {
+			return err
+		}
+	}
 	if err := t.commit(c.ID); err != nil {
 		return err
 	}
@@ -316,7 +328,9 @@ func (t *Task) align(e align.Event) error {
 			}
 			t.blocked = t.blocked[:0]
 		case align.Start:
-			if err := t.checkpoint(f); err != nil {
+			// A barrier after a stop barrier shows that the stop has failed, even if its abort was lost.
+			t.held, t.silent = new(f), 0
+			if _, err := t.startHeld(); err != nil {
 				return err
 			}
 		case align.Capture:
@@ -361,7 +375,7 @@ func (t *Task) processed() uint64 {
 
 // fire fires due processing-time timers, a slice of them. wait is the time until the next timer; 0: there is none.
 func (t *Task) fire() (fired bool, wait time.Duration, err error) {
-	if t.timers == nil || t.silent != 0 {
+	if t.timers == nil || t.silent != 0 || t.follow.stage != independent {
 		return false, 0, nil
 	}
 	now := t.rt.Turn.UnixMilli()
@@ -435,9 +449,8 @@ func (t *Task) endStep() (progress bool, err error) {
 	t.rt.Attention.Store(true) // barriers may have arrived in phase ending
 	t.reportCounters()
 	t.o.Reporter.InputEnded(&weirpb.InputEnded{Subtask: t.subtask(), Attempt: t.attempt()})
-	if f := t.terminal; f != nil {
-		t.terminal = nil
-		if err := t.checkpoint(*f); err != nil {
+	if t.held != nil {
+		if _, err := t.startHeld(); err != nil {
 			return true, err
 		}
 	}

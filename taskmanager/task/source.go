@@ -28,6 +28,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		t: t, r: r, pauser: pauser, out: Out[T](l), splits: l.Setup(operator.KeyInfo{}).Splits(),
 		b: stream.Batch[T]{Values: make([]T, 0, stream.MaxBatch)}, assigned: len(t.vertex.Inputs) > 0,
 	}
+	h.followed.r, _ = r.(operator.Follower)
 	t.head = h
 	l.checkpoints(r)
 	if h.assigned {
@@ -71,6 +72,8 @@ type readerHead[T any] struct {
 	fresh    bool // see head.vacancy
 	opened   bool
 
+	followed followed
+
 	notified atomic.Bool // set by the reader's own goroutines
 }
 
@@ -100,7 +103,11 @@ func (h *readerHead[T]) step() (bool, time.Duration, error) {
 	if t.phase != running || t.silent != 0 {
 		return false, 0, nil
 	}
-	if h.state == readerAtEnd || t.drained {
+	if t.follow.stage != independent {
+		if may, err := h.followed.mayPoll(t, &h.state); !may || err != nil {
+			return false, 0, err
+		}
+	} else if h.state == readerAtEnd || t.drained {
 		t.phase.to(ending)
 		return true, 0, nil
 	}
@@ -234,6 +241,10 @@ func (h *readerHead[T]) splitName(id int32) string {
 }
 
 func (h *readerHead[T]) snapshot() error {
+	if t := h.t; t.follow.stage != independent {
+		h.splits.Set(splitsOf(t.targetOf(t.chain[0])))
+		return nil
+	}
 	s, err := h.r.Snapshot(nil)
 	if err != nil {
 		return fmt.Errorf("position of the reader: %w", err)

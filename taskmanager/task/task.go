@@ -54,6 +54,7 @@ type Task struct {
 	timers    table.Timers // nil if there is no timer callback
 	onTimer   func(table.Timer, operator.TimeDomain) error
 	time      eventTime
+	follow    follow
 
 	aligner    *align.Aligner
 	alarm      *time.Timer         // raises Attention when a barrier may overtake
@@ -61,7 +62,7 @@ type Task struct {
 	effects    []align.Effect      // scratch
 	blocked    []int               // channels
 	delayed    []Command           // barriers that came in phase ending
-	terminal   *align.Effect       // a terminal barrier that came before EndOfInput was sent
+	held       *align.Effect       // a complete barrier whose checkpoint can't start yet; see mayStart
 	silent     stream.CheckpointID // of a stop barrier: sources emit nothing after it; 0: none
 	leaderless bool                // no command has come since the leader was lost
 	orphaned   stream.CheckpointID // highest checkpoint that was cancelled because there was no leader
@@ -141,6 +142,9 @@ func New(o Options) (*Task, error) {
 		CheckpointWithin: o.CheckpointWithin,
 	}
 	t.rt.Wake = t.wakeUp
+	if o.Following {
+		t.follow.stage = following
+	}
 	t.meter.own.mark, t.meter.own.time.at = t.begun, watermark.Min // not 1970
 	t.meter.reports = o.ReportAt
 	t.meter.shared = t.meter.own
