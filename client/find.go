@@ -11,7 +11,8 @@ import (
 )
 
 // Find returns the job that ref names: by its id, its name, or a beginning of either that only one job has. If
-// several jobs have the same name, it returns the one that has not ended, else the newest.
+// several jobs have the same name, it returns the one that has not ended, else the newest. During a blue/green
+// upgrade that is the old job.
 func (c *Client) Find(ctx context.Context, ref string) (*api.Job, error) {
 	if job.ID(ref).Validate() == nil {
 		return c.Job(ctx, ref)
@@ -50,6 +51,9 @@ func pick(jobs []*api.Job, ref string) (*api.Job, error) {
 		if !api.Terminal(j.State) && !slices.Contains(live, j) {
 			live = append(live, j)
 		}
+	}
+	if own := slices.DeleteFunc(slices.Clone(live), func(j *api.Job) bool { return j.Follows != nil && !j.Follows.Switched }); len(own) > 0 {
+		live = own
 	}
 	switch {
 	case len(named) == 0:

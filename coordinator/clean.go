@@ -159,7 +159,8 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 	if c.sweep == sweepWaiting { // no attempt is left that may still write
 		c.sweep = sweepIdle
 	}
-	if (e.State == "FINISHED" || e.State == "CANCELED" && c.config.Retention == DeleteOnCancellation) && !c.keep {
+	// No job may go on from the checkpoints of one that has only followed.
+	if (e.State == "FINISHED" || c.follower != nil || e.State == "CANCELED" && c.config.Retention == DeleteOnCancellation) && !c.keep {
 		c.cleanup = deleteAll
 	}
 	return effects

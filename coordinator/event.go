@@ -36,6 +36,14 @@ type TookOver struct {
 	Incarnation job.Incarnation
 	// Source is whether the job still needs the snapshot that it was started from.
 	Source SourceState
+	// Following: the job is the new one of a blue/green upgrade, before the switch.
+	Following bool
+}
+
+// Followed: the job that this one follows has completed a checkpoint, which is the next target.
+type Followed struct {
+	Metadata *metapb.CheckpointMetadata // with the uids of this job
+	Last     bool                       // the old job has stopped with it, and has committed it
 }
 
 // Completed is a checkpoint that stands in the store.
@@ -244,3 +252,4 @@ func (PointerCommitted) coordinatorEvent() {}
 func (PointerRead) coordinatorEvent()      {}
 func (PointersDeleted) coordinatorEvent()  {}
 func (ObjectsDeleted) coordinatorEvent()   {}
+func (Followed) coordinatorEvent()         {}

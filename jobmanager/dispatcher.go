@@ -109,7 +109,7 @@ func newDispatcher(ctx context.Context, m *JobManager, lead ha.Leadership) (*Dis
 	d.loop = loop.New(loop.Options[event]{Name: "dispatcher"})
 	d.common = jobmaster.Options{
 		Leader: masterPort{d}, Epoch: d.epoch(), ClusterID: m.cfg.ClusterID, Jobs: d.jobs, Log: d.log, AdoptionTimeout: m.cfg.AdoptionTimeout,
-		Stores: m.stores, StoreSettings: config.StoreSettings(m.cfg.Settings), RegionFailed: m.cfg.RegionFailed,
+		Stores: m.stores, StoreSettings: config.StoreSettings(m.cfg.Settings), RegionFailed: m.cfg.RegionFailed, NextTarget: m.nextTarget,
 		CopySnapshot: func(ctx context.Context, from, to string, t metapb.SnapshotType, see func(done, all uint64)) (uint64, error) {
 			return m.copySnapshot(ctx, from, to, t, see)
 		},
@@ -333,8 +333,9 @@ func (d *Dispatcher) submitted(rec *metapb.JobRecord, answer func(error)) {
 	id := job.ID(rec.JobId)
 	switch {
 	case d.masters[id] != nil || d.ended[id] != nil:
-		answer(again(found{master: d.masters[id], ended: d.ended[id]}.accepted(), rec))
-		d.unpin(id, rec.RestoreFrom)
+		first := found{master: d.masters[id], ended: d.ended[id]}.accepted()
+		answer(again(first, rec))
+		d.unpin(id, first.RestoreFrom) // rec may name a newer checkpoint, and unpin lets go of both
 		return
 	case d.broken[id] != nil:
 		answer(d.whyBroken(id))

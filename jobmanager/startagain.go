@@ -36,11 +36,19 @@ func (a API) BinaryOf(ctx context.Context, id job.ID) ([]byte, error) {
 
 // StartAgain implements rest.Cluster.
 func (a API) StartAgain(ctx context.Context, id job.ID, r api.StartRequest) (api.Submitted, error) {
-	ended, err := a.m.afterItsEnd(ctx, id)
+	var last *ha.JobState
+	var err error
+	unpin := func() {}
+	if r.Follow {
+		last, unpin, err = a.m.soFar(ctx, id)
+	} else if last, err = a.m.afterItsEnd(ctx, id); err == nil && r.Restore.Path == "" && !r.WithoutState {
+		err = a.checkNotReplaced(ctx, last)
+	}
 	if err != nil {
 		return api.Submitted{}, apiError(err)
 	}
-	s, release, err := a.prepareAgain(ctx, ended, r)
+	defer unpin()
+	s, release, err := a.prepareAgain(ctx, last, r)
 	if err != nil {
 		return api.Submitted{}, apiError(err)
 	}
@@ -106,6 +114,9 @@ func (d *Dispatcher) fetchWhere(id job.ID, binary []byte) {
 
 // prepareAgain returns the submission that starts a job again that has left last. Its binary is held until release is called.
 func (a API) prepareAgain(ctx context.Context, last *ha.JobState, r api.StartRequest) (s Submission, release func(), err error) {
+	if err := mayFollow(last, r); err != nil {
+		return s, nil, err
+	}
 	if r.Restore, err = restoreAgain(last, r); err != nil {
 		return s, nil, err
 	}
@@ -126,7 +137,11 @@ func (a API) prepareAgain(ctx context.Context, last *ha.JobState, r api.StartReq
 		}
 	}
 	program.BinarySha256 = s.BinarySHA256
-	if err = a.planAgain(ctx, &s, before, program, r.Upload != "" || r.Args != nil); err != nil {
+	if err = a.planAgain(ctx, &s, before, program, r.Upload != "" || r.Args != nil); err == nil && r.Follow {
+		s.Follows = last.ID
+		err = a.checkSwitch(before, s.Plan)
+	}
+	if err != nil {
 		release()
 		return s, nil, err
 	}
@@ -232,6 +247,10 @@ func (m *JobManager) afterItsEnd(ctx context.Context, id job.ID) (*ha.JobState, 
 // lastState returns the newest state that a job has left. Without a path the job begins anew: its input has ended,
 // or it never had state.
 func lastState(s *ha.JobState) (api.Restore, error) {
+	if s.Following() {
+		return api.Restore{}, api.NewError(api.ErrConflict, "NO_STATE_LEFT",
+			fmt.Sprintf("job %s has only followed job %s in a blue/green upgrade: that one has the state to go on from", s.ID, s.Record.Follows), "weir describe "+s.Record.Follows)
+	}
 	last, path := uint64(0), ""
 	for _, p := range s.Pointers {
 		last, path = p.CheckpointId, p.Path

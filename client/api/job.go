@@ -41,6 +41,9 @@ type Job struct {
 	// StartedFrom is the snapshot that the job was started from, if any.
 	StartedFrom *StartedFrom `json:"started-from,omitempty"`
 
+	// Follows is set if the job is the new one of a blue/green upgrade.
+	Follows *Follows `json:"follows,omitempty"`
+
 	// LastFailure is the failure that ended the job, else the newest one; null if there was none.
 	LastFailure *Failure  `json:"last-failure"`
 	Failures    []Failure `json:"failures"` // newest first, the last 16

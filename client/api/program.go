@@ -50,4 +50,18 @@ type StartRequest struct {
 	Upload string `json:"upload,omitempty"`
 	// Args are the program's arguments; nil: those that the job had.
 	Args []string `json:"args,omitzero"`
+	// Follow starts the new job of a blue/green upgrade, from the newest checkpoint of a job that runs. It publishes
+	// nothing until that job is stopped under a trigger id that begins with UpgradeTrigger.
+	Follow bool `json:"follow,omitempty"`
+}
+
+// UpgradeTrigger returns the beginning of the trigger id of a stop after which the job next takes over.
+func UpgradeTrigger(next string) string { return "upgrade-" + next + "-" }
+
+// Follows is how far the new job of a blue/green upgrade is.
+type Follows struct {
+	Job string `json:"job"` // id of the old job
+	// Checkpoint is the newest one of the old job that it has reached; 0: none under this leader, or it has switched.
+	Checkpoint uint64 `json:"checkpoint"`
+	Switched   bool   `json:"switched"` // it has taken the old job's place; before that it publishes nothing
 }

@@ -370,3 +370,11 @@ func (s *JobState) decode(field string, b []byte) error {
 	}
 	return nil // a newer version's: kept, not understood
 }
+
+// Following reports whether the job is the new one of a blue/green upgrade, and has not come to the switch.
+func (s *JobState) Following() bool {
+	if s.Result != nil { // its pointers may be deleted
+		return s.Result.Following
+	}
+	return s.Record.GetFollows() != "" && (len(s.Pointers) == 0 || s.Pointers[len(s.Pointers)-1].Following)
+}

@@ -46,6 +46,7 @@ func TestServerKafka(t *testing.T) {
 		run  func(*testing.T, *broker)
 	}{
 		{"refusals", kafkaRefusals}, {"odd records", oddRecords}, {"small batches", smallBatches}, {"gaps", gaps}, {"expired login", expiredLogin}, {"timed out", timedOut},
+		{"blue-green", blueGreen},
 		{"exactly once", kafkaOnce},                                         // kills it
 		{"racks", racks}, {"first protocol", firstProtocol}, {"idle", idle}, // change the cluster
 	} {

@@ -69,6 +69,9 @@ func OfRecord(s *ha.JobState, now time.Time) *api.Job {
 	}
 	j.States = []api.StateSince{{State: api.StateCreated, Since: j.SubmittedAt}}
 	j.Checkpoints.History = []api.Checkpoint{}
+	if r.Follows != "" {
+		j.Follows = &api.Follows{Job: r.Follows, Switched: !s.Following()}
+	}
 	if r.RestoreFrom != "" {
 		j.StartedFrom = &api.StartedFrom{
 			Path: r.RestoreFrom, Mode: strings.TrimPrefix(r.RestoreMode.String(), "RESTORE_MODE_"), Released: r.SourceReleased,

@@ -20,7 +20,8 @@ import (
 func (m *Master) autoscale() {
 	m.loop.After(m.scaler.interval(), (*Master).autoscale)
 	g := m.graph.Job()
-	changes := m.scaler.Step(m.loop.Now(), reading{graph: g, wanted: m.graph.Wanted(), subtasks: m.totals(), operating: m.ops.Busy()})
+	upgrading := m.following() || len(m.followers) > 0 // both jobs of a blue/green upgrade must keep their parallelism
+	changes := m.scaler.Step(m.loop.Now(), reading{graph: g, wanted: m.graph.Wanted(), subtasks: m.totals(), operating: m.ops.Busy() || upgrading})
 	if len(changes) == 0 {
 		return
 	}

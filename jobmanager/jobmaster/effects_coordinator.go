@@ -55,6 +55,11 @@ func (m *Master) doCoord(f coordinator.Effect) { //lint:step
 		})
 	case coordinator.Trigger:
 		m.trigger(f)
+	case coordinator.Follow:
+		m.sendTarget(f)
+	case coordinator.Switched:
+		m.note(api.Event{Type: api.EventOperationEnded, Text: "switch from job " + m.record.Follows, Checkpoint: uint64(f.ID)})
+		m.log.Info("switched: the job publishes from now on", "old", m.record.Follows, "checkpoint", uint64(f.ID))
 	case coordinator.Abort:
 		m.abort(f)
 	case coordinator.WriteMetadata:
@@ -280,6 +285,7 @@ func (m *Master) persistResult(r *metapb.JobResult) {
 	r.EndedAtMs = now.UnixMilli()
 	r.DurationMs = r.EndedAtMs - m.record.SubmittedAtMs
 	r.Restarts = uint32(m.graph.Restarts())
+	r.Following = m.following()
 	m.writeResult(r, 0)
 }
 

@@ -311,7 +311,7 @@ func (m *Master) deploy(f execgraph.Deploy) {
 	common := encoded(&weirpb.Deploy{
 		Incarnation: uint64(f.Incarnation), Attempt: attemptPB(f.Attempt), Parallelism: parallelism, Workers: m.locations(),
 		StateIds: m.stateIDs.IDs, Secret: m.secret, ClusterId: m.o.ClusterID, CheckpointDir: m.settings.CheckpointFolder(m.id),
-		RestoredCheckpoint: restoredID, Config: m.settings.Effective,
+		RestoredCheckpoint: restoredID, Config: m.settings.Effective, Following: m.following(),
 		Stopped:     stream.BarrierKind(m.snapshot.Pointer.GetKind()) == stream.StopBarrier && m.snapshot.Pointer.GetTerminal(),
 		InlineLimit: coordinator.InlineLimit(m.settings.InlineThreshold, m.settings.AllInline, len(g.Subtasks())),
 	})

@@ -119,7 +119,7 @@ type checkpoints struct {
 
 func (m *Master) loaded(e *checkpoints) {
 	m.takeover, m.store = takeoverReporting, e.store
-	t := coordinator.TookOver{Reserved: m.state.CheckpointID, Completed: e.completed, Source: sourceState(m.record)}
+	t := coordinator.TookOver{Reserved: m.state.CheckpointID, Completed: e.completed, Source: sourceState(m.record), Following: m.state.Following()}
 	if inc := m.state.Incarnation; inc != nil {
 		t.Incarnation = job.Incarnation(inc.Number)
 	}
@@ -166,6 +166,7 @@ func (m *Master) takenOver(f execgraph.TakenOver) {
 func (m *Master) begin() {
 	m.takeover = takeoverOver
 	m.forOperations(operations.Loaded{Pointers: m.state.Pointers, Result: m.state.Result.GetState()})
+	m.do(func(m *Master) { m.awaitTarget(0, "") }) // when the coordinator has got TookOver
 	if m.cancelled() {
 		m.forGraph(execgraph.CancelJob{})
 	}

@@ -15,6 +15,10 @@ func (m *Master) view() *api.Job {
 	j := history.OfRecord(m.state, now)
 	if m.state.Result == nil {
 		j.State, j.Autoscaling = state.String(), m.autoscaling()
+		if f := j.Follows; f != nil {
+			f.Checkpoint, _ = m.coord.Following()
+			f.Switched = !m.following()
+		}
 	}
 	if wanted, free, ok := m.graph.WantsSlots(); ok {
 		j.Slots = &api.SlotsWanted{Wanted: wanted, Free: free}

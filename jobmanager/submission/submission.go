@@ -30,6 +30,8 @@ type Submission struct {
 	Rescaled *metapb.JobRecord
 	// Changed are the Settings that differ from those of that run on purpose.
 	Changed map[string]string
+	// Follows is the old job of a blue/green upgrade, whose checkpoint Restore names; "": none.
+	Follows job.ID
 
 	planBytes  []byte // as the program wrote them; nil if Plan comes from within a record
 	planSHA256 []byte // of the bytes that the program wrote
@@ -62,7 +64,7 @@ func (k *Submissions) Record(ctx context.Context, s Submission) (*metapb.JobReco
 	}
 	keepOrigins(chosen.Effective, s.Rescaled, s.Changed)
 	rec := &metapb.JobRecord{
-		JobId: string(s.ID), Name: s.Plan.Name, PlanSha256: s.PlanSHA256(), Plan: s.Plan, BinarySha256: s.BinarySHA256,
+		JobId: string(s.ID), Name: s.Plan.Name, PlanSha256: s.PlanSHA256(), Plan: s.Plan, BinarySha256: s.BinarySHA256, Follows: string(s.Follows),
 		Config: chosen.Effective, SubmittedAtMs: time.Now().UnixMilli(), Parallelism: s.Rescaled.GetParallelism(), JobParallelism: s.Rescaled.GetJobParallelism(),
 	}
 	g, err := GraphOf(s.Plan, chosen.Parallelism, rec)
@@ -119,6 +121,11 @@ func (k *Submissions) Compare(ctx context.Context, r api.Restore, rec *metapb.Jo
 	src, err := snapshots.Read(ctx, r.Path, rec.UidMap)
 	if err != nil {
 		return nil, nil, snapshots.Error(err)
+	}
+	if rec.Follows != "" {
+		if err := checkFollow(src.Metadata, g); err != nil {
+			return nil, nil, err
+		}
 	}
 	rec.RestoreFrom = src.Path
 	return src, compat.Check(src.Metadata, g.Plan, compat.Options{AllowNonRestored: r.AllowNonRestored, Graph: g}), nil

@@ -321,6 +321,12 @@ export interface Flow {
   "waiting-for-slots"?: SlotsWanted;
 }
 
+export interface Follows {
+  checkpoint: number;
+  job: string;
+  switched: boolean;
+}
+
 export interface Incident {
   delay?: number;
   failure: Failure;
@@ -366,6 +372,7 @@ export interface Job {
   duration: number;
   "ended-at": string | null;
   failures: Failure[];
+  follows?: Follows;
   id: string;
   incarnation: number;
   "last-completed-checkpoint": Checkpoint | null;
@@ -684,6 +691,7 @@ export interface StartCheck {
 
 export interface StartRequest {
   args?: string[];
+  follow?: boolean;
   id?: string;
   restore?: Restore;
   settings?: Record<string, string>;
