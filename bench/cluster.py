@@ -88,12 +88,12 @@ class Cluster:
         id, _ = self.checkpoint()
         self.until("checkpoint", lambda: self.checkpoint()[0] > id, seconds)
 
-    def logged(self, message, t0=0.0):
-        """Returns (time, subtask) of each log line of a worker with this message since t0."""
+    def logged(self, message, t0=0.0, field="time"):
+        """Returns (time, subtask) of each log line of a worker with this message since t0. field names the time."""
         found = []
         for path in glob.glob(f"{self.folder}/tm*/**/worker-*.log", recursive=True):
             for line in open(path, errors="replace"):
-                if f'msg="{message}"' in line and (t := parse(re.search(r"time=(\S+)", line)[1])) >= t0 - 0.001:
+                if f'msg="{message}"' in line and (t := parse(re.search(field + r"=(\S+)", line)[1])) >= t0 - 0.001:
                     found.append((t, re.search(r"subtask=(\S+)", line)[1]))
         return sorted(found)
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/stream"
 )
 
 // sums is the sink of most workloads. It counts results and adds up their checksums, modulo
@@ -23,11 +24,15 @@ func (s sums[T]) NewWriter(setup *weir.Setup) (weir.Writer[T], error) {
 	return w, nil
 }
 
+// CheckSwitch implements operator.Switchable.
+func (sums[T]) CheckSwitch() error { return nil }
+
 type sumWriter[T any] struct {
 	word              func(T) uint64
 	results, checksum *weir.Sum
 	setup             *weir.Setup
-	begun             bool // this attempt has written a result
+	begun             bool      // this attempt has written a result
+	barrier           time.Time // of the last checkpoint
 
 	each time.Duration // time that a slow sink needs for a result
 	free time.Time     // time at which it can accept the next one
@@ -60,11 +65,18 @@ func (w *sumWriter[T]) Write(v T) error {
 	return nil
 }
 
+// Snapshot implements operator.Snapshotter. No result follows the barrier of a stop, so
+// upgrade.py measures from there.
+func (w *sumWriter[T]) Snapshot(stream.CheckpointID) error {
+	w.barrier = time.Now()
+	return nil
+}
+
 // Close implements operator.Closer. rescale.py measures the time from this log line to the
 // first results of the new subtasks.
 func (w *sumWriter[T]) Close() error {
 	if w.begun {
-		w.setup.Log().Info("last result")
+		w.setup.Log().Info("last result", "barrier", w.barrier)
 	}
 	return nil
 }

@@ -1,25 +1,34 @@
 #!/usr/bin/env python3
-"""Upgrades a running job to the same program with another argument, and prints how long its output pauses: from the last result of the old job until each sink of the
-new one has written a result.
-    bench/upgrade.py [--rounds 3] [--keys 1300000] [--pad 900] [--rate 5000] [--gib 1] [--backend pebble]
-A cluster of its own: one JobManager, one TaskManager of two slots; count with a checkpoint each 5 s. The slots are free for the new job only when the old one has ended."""
+"""Upgrades a running job to the same program with another argument, and prints how long its output pauses: from the last barrier at a sink of the old job until each
+sink of the new one has written a result. commit is the time from the old job's last checkpoint to the first with results of the new one.
+    bench/upgrade.py [--blue-green] [--rounds 3] [--keys 1300000] [--pad 900] [--rate 5000] [--fill-rate 50000] [--gib 1] [--backend pebble]
+A cluster of its own: one JobManager, one TaskManager of two slots, or two such for --blue-green; count with a checkpoint each 5 s."""
 import argparse, time
 import cluster
 
-a = cluster.options(argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter),
-                    rounds=3, keys=1_300_000, pad=900, rate=5000, gib=1.0, backend="pebble")
-with cluster.Cluster(a, taskmanagers=1, slots=2) as c:
-    def program(rate):
+parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+parser.add_argument("--blue-green", action="store_true")
+a = cluster.options(parser, rounds=3, keys=1_300_000, pad=900, rate=5000, fill_rate=50_000, gib=1.0, backend="pebble")
+with cluster.Cluster(a, taskmanagers=2 if a.blue_green else 1, slots=2) as c:
+    def program(rate: int) -> tuple[str, ...]:
         return "--workload", "count", "--n", str(10**11), "--keys", str(a.keys), "--pad", str(a.pad), "--backend", a.backend, "--rate", str(rate), "--checkpoint-ms", "5000"
 
-    c.run(*program(a.rate))
+    def completed(job: str, after: float) -> list[float]:
+        """Returns when the checkpoints of a job have completed that were triggered after a time."""
+        history = c.get(f"/jobs/{job}/describe")["checkpoints"]["history"]
+        return [t + k["duration"] / 1000 for k in history if k["status"] == "COMPLETED" and (t := cluster.parse(k["triggered-at"])) >= after]
+
+    c.run(*program(a.fill_rate))
     c.until("state", lambda: c.checkpoint()[1] >= a.gib * 2**30)
+    c.job = c.weir("upgrade", c.job, a.bench, "--", *program(a.rate)).split()[-1]
     pauses = []
     for n in range(a.rounds):
-        size, t0 = c.checkpoint()[1], time.time()
-        c.job = c.weir("upgrade", c.job, a.bench, "--", *program(a.rate + n + 1)).split()[-1]
-        last = max(t for t, _ in c.logged("last result", t0))
-        first = c.first_results(last, 2)
+        old, size, t0 = c.job, c.checkpoint()[1], time.time()
+        c.job = c.weir("upgrade", *["--blue-green"] * a.blue_green, old, a.bench, "--", *program(a.rate + n + 1)).split()[-1]
+        took = time.time() - t0
+        last = c.until("last results", lambda: len(both := c.logged("last result", t0, "barrier")) == 2 and both[0][0])
+        first = c.until("first results", lambda: c.first_results(last, 2))
+        commit = min(c.until("checkpoint", lambda: completed(c.job, c.logged("first result", last)[0][0]))) - max(completed(old, t0))
         pauses.append(first - last)
-        print(f"round={n + 1} state={size / 2**30:.2f}GiB pause={first - last:.2f}s upgrade={time.time() - t0:.1f}s", flush=True)
-    print(f"upgrade pause-median={sorted(pauses)[len(pauses) // 2]:.2f}s max={max(pauses):.2f}s")
+        print(f"round={n + 1} state={size / 2**30:.2f}GiB pause={first - last:.3f}s commit={commit:.3f}s upgrade={took:.1f}s", flush=True)
+    print(f"upgrade pause-median={sorted(pauses)[len(pauses) // 2]:.3f}s max={max(pauses):.3f}s")

@@ -257,10 +257,13 @@ func adviceRows(s *api.Autoscaling) [][]string {
 	return rows
 }
 
-// stateWith returns the state of the job, and the slots that it waits for.
+// stateWith returns the state of the job, and the slots that it waits for or the job that it follows.
 func stateWith(j *api.Job) string {
 	if w := j.Slots; w != nil {
 		return fmt.Sprintf("%s, %s", j.State, waiting(w))
+	}
+	if f := j.Follows; f != nil && !f.Switched && !api.Terminal(j.State) {
+		return fmt.Sprintf("%s, follows %.8s", j.State, f.Job)
 	}
 	return j.State
 }

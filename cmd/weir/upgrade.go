@@ -22,6 +22,7 @@ import (
 func (c *cli) upgradeCommand() *cobra.Command {
 	var f runFlags
 	var timeout string
+	var blueGreen bool
 	cmd := &cobra.Command{
 		Use: "upgrade JOB PKG|BINARY [-- args]", Short: "Replace the program of a running job",
 		Long: `Replace the program of a running job, which goes on with its state. The new program is sent and compared with
@@ -30,6 +31,11 @@ record is lost or doubled.
 
 If the new program fails before its first checkpoint, or has none within --timeout, the old program is
 started again from the same state, and the exit code is 7.
+
+With --blue-green the output hardly pauses. The new job runs beside the old one, in slots of its own, reads
+the same records and publishes nothing. When it has caught up, the old job stops and the new one publishes
+from there on. The program's state must not depend on the order in which records of different splits
+arrive. Sources, sinks and operators that can't do this are refused by name.
 
 If the command is interrupted, type it again: it goes on where it has stopped. Without -- and args the
 program gets the arguments of the old job.`,
@@ -50,12 +56,13 @@ program gets the arguments of the old job.`,
 			if cmd.ArgsLenAtDash() == 2 {
 				args = append([]string{}, words[2:]...)
 			}
-			return c.upgrade(cmd.Context(), f, words[0], words[1], args, limit)
+			return c.upgrade(cmd.Context(), f, words[0], words[1], args, limit, blueGreen)
 		},
 	}
 	f.addSettings(cmd.Flags())
 	f.restore.addState(cmd.Flags())
-	cmd.Flags().StringVar(&timeout, "timeout", "5m", "longest wait for the first checkpoint of the new program")
+	cmd.Flags().StringVar(&timeout, "timeout", "5m", "longest wait for the first checkpoint of the new program, or for the switch")
+	cmd.Flags().BoolVar(&blueGreen, "blue-green", false, "run the new program beside the old one until it has caught up")
 	return cmd
 }
 
@@ -70,11 +77,12 @@ type upgrade struct {
 	next, again string // ids of the jobs with the new program, and with the old one after that
 	trigger     string // of the stop
 	began       time.Time
+	rounds      upgradeRounds
 	refusal     error // of the cluster, to start the new program
 	seen        upgradeSeen
 }
 
-func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args []string, limit time.Duration) error {
+func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args []string, limit time.Duration, blueGreen bool) error {
 	typed, err := c.typedSettings(f)
 	if err != nil {
 		return err
@@ -115,7 +123,7 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 			c.say("warning: the uploaded program is left on the cluster, as " + id + ": " + oneLine(err.Error()))
 		}
 	}()
-	u := &upgrade{c: c, cl: cl, program: target, limit: limit, request: api.StartRequest{Settings: typed, Restore: restore, Upload: id, Args: args}}
+	u := &upgrade{c: c, cl: cl, program: target, limit: limit, request: api.StartRequest{Settings: typed, Restore: restore, Upload: id, Args: args, Follow: blueGreen}}
 	if err := u.identify(ctx, j); err != nil {
 		return c.stopped(ctx, err)
 	}
@@ -142,13 +150,20 @@ func (u *upgrade) identify(ctx context.Context, j *api.Job) error {
 	if err != nil {
 		return err
 	}
+	if u.request.Follow {
+		return u.identifyTry(ctx, j, jobs, string(key))
+	}
 	old := j
 	if i := slices.IndexFunc(jobs, func(o *api.Job) bool { return upgradeID(o.ID, string(key)) == j.ID }); i >= 0 && (!api.Terminal(j.State) || j.LastCheckpoint == nil) {
 		old = jobs[i]
 	}
-	u.seen.old, u.next = old, upgradeID(old.ID, string(key))
-	u.again = upgradeID(u.next, "again")
+	u.setJobs(old, upgradeID(old.ID, string(key)))
 	return nil
+}
+
+func (u *upgrade) setJobs(old *api.Job, next string) {
+	u.seen, u.began = upgradeSeen{old: old, blueGreen: u.request.Follow}, time.Time{}
+	u.next, u.again = next, upgradeID(next, "again")
 }
 
 // run does one step after the other. What the cluster shows decides on each, so it does not matter who has done those before.
@@ -184,7 +199,7 @@ func (u *upgrade) look(ctx context.Context) (step upgradeStep, err error) {
 	if s.next, err = u.job(ctx, u.next); err == nil && (s.next == nil || api.Terminal(s.next.State)) {
 		s.again, err = u.job(ctx, u.again)
 	}
-	if err == nil && s.next == nil && s.again == nil {
+	if err == nil && (s.next == nil || s.blueGreen && !published(s.next)) && s.again == nil {
 		if s.old, err = u.cl.Job(ctx, s.old.ID); err == nil {
 			err = u.lookAtStop(ctx)
 		}
@@ -208,7 +223,7 @@ func (u *upgrade) job(ctx context.Context, id string) (*api.Job, error) {
 // lookAtStop finds the stop of the old job. Each try has an id of its own, because one that fails leaves the job running.
 func (u *upgrade) lookAtStop(ctx context.Context) error {
 	for n := 1; ; n++ {
-		u.trigger = fmt.Sprintf("upgrade-%s-%d", u.next, n)
+		u.trigger = fmt.Sprint(api.UpgradeTrigger(u.next), n)
 		o, err := u.cl.Look(ctx, client.SavepointOperation(u.seen.old.ID, u.trigger))
 		if errors.Is(err, api.ErrNotFound) {
 			u.seen.stopping, u.seen.stopped = false, false
@@ -231,6 +246,12 @@ func (u *upgrade) do(ctx context.Context, step upgradeStep) error {
 	switch step {
 	case upgradeCheck:
 		return u.check(ctx)
+	case upgradeFollow:
+		r := u.request
+		r.ID = u.next
+		return u.start(whole, old.ID, r, u.program+" beside the old job, and publishes nothing yet")
+	case upgradeCatchUp:
+		return u.catchUp(ctx)
 	case upgradeStop:
 		defer context.AfterFunc(ctx, func() { u.c.say("the command ends when a program runs; Ctrl-C again ends it at once") })()
 		op, err := u.cl.Stop(whole, old.ID, api.StopRequest{TriggerID: u.trigger, FormatType: api.FormatCheckpoint})
@@ -273,11 +294,7 @@ func (u *upgrade) do(ctx context.Context, step upgradeStep) error {
 // little to be written when the job is stopped.
 func (u *upgrade) check(ctx context.Context) error {
 	j := u.seen.old
-	op, err := u.cl.Checkpoint(ctx, j.ID, api.CheckpointRequest{})
-	if err == nil {
-		_, err = u.cl.Watch(ctx, op, nil)
-	}
-	if err != nil {
+	if _, err := u.checkpoint(ctx); err != nil {
 		return err
 	}
 	found, err := u.cl.CheckStart(ctx, j.ID, u.request)
@@ -292,12 +309,30 @@ func (u *upgrade) check(ctx context.Context) error {
 	if err := compat.Refusal(found.Problems); err != nil {
 		return failure(exitIncompatible, "SNAPSHOT_INCOMPATIBLE", fmt.Sprintf("job %q runs on with its old program: %v", j.Name, err), found.Hints...)
 	}
+	if u.seen.blueGreen {
+		if err := u.checkRoom(ctx); err != nil {
+			return err
+		}
+	}
 	for _, w := range found.Warnings {
 		u.c.say("warning: " + w)
 	}
 	u.c.say(fmt.Sprintf("checked: %s can go on from job %q, with %s of state, %s dropped", u.program, j.Name, size(found.Bytes), size(found.Dropped)))
 	u.seen.checked = true
 	return nil
+}
+
+// checkpoint has the old job take a checkpoint, and returns its id.
+func (u *upgrade) checkpoint(ctx context.Context) (uint64, error) {
+	op, err := u.cl.Checkpoint(ctx, u.seen.old.ID, api.CheckpointRequest{})
+	if err != nil {
+		return 0, err
+	}
+	result, err := u.cl.Watch(ctx, op, nil)
+	if err != nil {
+		return 0, err
+	}
+	return result.CheckpointID, nil
 }
 
 // start starts a program from the state that a job has left.
@@ -315,6 +350,13 @@ func (u *upgrade) failed(ctx context.Context, step upgradeStep, err error) error
 		return nil
 	}
 	switch step {
+	case upgradeCatchUp, upgradeStop:
+		if step == upgradeCatchUp && errors.Is(err, api.ErrConflict) { // a checkpoint has failed, or somebody stops the job
+			return nil
+		}
+		if u.seen.blueGreen {
+			u.c.say(fmt.Sprintf("job %s still follows the old one: type the same command again to go on, or cancel it", u.next))
+		}
 	case upgradeStart:
 		u.refusal, u.seen.refused = err, true
 		return nil
@@ -333,6 +375,10 @@ func (u *upgrade) why() string {
 		return u.program + " was refused"
 	case n.LastFailure != nil:
 		return fmt.Sprintf("%s has failed: %s", u.program, failureLine(n.LastFailure))
+	case u.seen.blueGreen && u.seen.late:
+		return fmt.Sprintf("%s has not caught up within %v", u.program, u.limit)
+	case u.seen.blueGreen:
+		return u.program + " was cancelled before the switch"
 	case u.seen.late:
 		return fmt.Sprintf("%s has completed no checkpoint within %v", u.program, u.limit)
 	}
@@ -344,9 +390,12 @@ func (u *upgrade) result(step upgradeStep) error {
 	s := u.seen
 	switch step {
 	case upgradeNoJob:
-		return failure(exitConflict, "JOB_ENDED", fmt.Sprintf("job %q is %s, and only one that runs can be upgraded", s.old.Name, s.old.State), "weir start "+s.old.ID)
+		return failure(exitConflict, "JOB_ENDED", fmt.Sprintf("job %q is %s, and only one that runs can be upgraded", s.old.Name, s.old.State),
+			"weir list shows whether another upgrade has replaced it; if none has:  weir start "+s.old.ID)
 	case upgradeEnded:
 		return verdict(s.next)
+	case upgradeStays:
+		return failure(exitJob, "UPGRADE_FAILED", fmt.Sprintf("%s; job %q runs on with its old program", u.why(), s.old.Name), "weir describe "+u.next)
 	case upgradeBack:
 		return failure(exitJob, "UPGRADE_FAILED", fmt.Sprintf("%s; job %q goes on with the old program, as %s", u.why(), s.again.Name, s.again.ID), "weir describe "+u.next)
 	}
@@ -361,7 +410,9 @@ func (u *upgrade) result(step upgradeStep) error {
 
 // detached ends the command after Ctrl-C.
 func (u *upgrade) detached(step upgradeStep) error {
-	if step == upgradeCheck || step == upgradeStop {
+	if u.seen.blueGreen && u.seen.next != nil {
+		u.c.say(fmt.Sprintf("detached before the switch; job %s follows the old one: type the same command again to go on", u.next))
+	} else if step == upgradeCheck || step == upgradeStop || step == upgradeFollow {
 		u.c.say(fmt.Sprintf("stopped; job %q runs on with its old program", u.seen.old.Name))
 	} else {
 		u.c.say(fmt.Sprintf("detached; job %s runs %s, and has no checkpoint yet. If it fails, nobody goes back to the old program: type the same command again to go on", u.next, u.program))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/client/api"
 )
@@ -17,13 +18,14 @@ type upgradeModel struct {
 }
 
 func newUpgradeModel(program string) *upgradeModel {
-	return &upgradeModel{program: program, shown: upgradeSeen{old: &api.Job{State: api.StateRunning}}}
+	program, blueGreen := strings.CutPrefix(program, beside)
+	return &upgradeModel{program: program, shown: upgradeSeen{blueGreen: blueGreen, old: &api.Job{State: api.StateRunning}}}
 }
 
 // see returns what a client sees that knows own.
 func (m *upgradeModel) see(own upgradeSeen) upgradeSeen {
 	s := m.shown
-	s.checked, s.refused, s.late = own.checked, own.refused, own.late
+	s.checked, s.refused, s.late, s.caughtUp = own.checked, own.refused, own.late, own.caughtUp
 	return s
 }
 
@@ -33,8 +35,20 @@ func (m *upgradeModel) do(step upgradeStep, own upgradeSeen) upgradeSeen {
 	switch {
 	case step == upgradeCheck:
 		own.checked = true
+	case step == upgradeFollow && s.next == nil:
+		s.next = &api.Job{State: api.StateRunning, Follows: &api.Follows{}, LastCheckpoint: &api.Checkpoint{}}
+		m.done = append(m.done, "new program started")
+	case step == upgradeCatchUp && m.program == "fails at once":
+		s.next.LastFailure = &api.Failure{Task: "count[0]"}
+	case step == upgradeCatchUp && m.program == "is too slow":
+		own.late = true
+	case step == upgradeCatchUp:
+		own.caughtUp = true
+	case step == upgradeStop && !s.stopped && !s.stopping:
+		s.old, s.stopping = &api.Job{State: api.StateFinished}, true
+		m.done = append(m.done, "old job finished")
 	case step == upgradeStop && !s.stopped:
-		s.old, s.stopped = &api.Job{State: api.StateFinished}, true
+		s.stopping, s.stopped = false, true
 		m.done = append(m.done, "old program stopped")
 	case step == upgradeStart && m.program == "is refused":
 		own.refused = true
@@ -42,7 +56,7 @@ func (m *upgradeModel) do(step upgradeStep, own upgradeSeen) upgradeSeen {
 		s.next = running()
 		m.done = append(m.done, "new program started")
 	case step == upgradeWatch && m.program == "works":
-		s.next.LastCheckpoint = &api.Checkpoint{}
+		m.publish()
 	case step == upgradeWatch && m.program == "fails":
 		s.next.LastFailure = &api.Failure{Task: "count[0]"}
 	case step == upgradeWatch:
@@ -51,7 +65,7 @@ func (m *upgradeModel) do(step upgradeStep, own upgradeSeen) upgradeSeen {
 		s.next.State = api.StateCanceled
 		m.done = append(m.done, "new program cancelled")
 		if m.program == "has a checkpoint while it is cancelled" {
-			s.next.LastCheckpoint = &api.Checkpoint{}
+			m.publish()
 		}
 	case (step == upgradeGoBack || step == upgradeResume) && s.again == nil:
 		s.again = running()
@@ -60,7 +74,20 @@ func (m *upgradeModel) do(step upgradeStep, own upgradeSeen) upgradeSeen {
 	return own
 }
 
-var upgradePrograms = []string{"works", "fails", "has no checkpoint in time", "has a checkpoint while it is cancelled", "is refused"}
+// publish completes the first checkpoint of the next job, or that of the switch.
+func (m *upgradeModel) publish() {
+	m.shown.next.LastCheckpoint = &api.Checkpoint{}
+	if f := m.shown.next.Follows; f != nil {
+		f.Switched = true
+	}
+}
+
+const beside = "runs beside the old one and "
+
+var upgradePrograms = []string{
+	"works", "fails", "has no checkpoint in time", "has a checkpoint while it is cancelled", "is refused",
+	beside + "works", beside + "fails at once", beside + "is too slow", beside + "fails", beside + "has no checkpoint in time", beside + "has a checkpoint while it is cancelled",
+}
 
 // TestUpgradeSteps is a transcript of what a client does.
 func TestUpgradeSteps(t *testing.T) {
@@ -88,7 +115,7 @@ func TestUpgradeInterrupted(t *testing.T) {
 		for own := (upgradeSeen{}); !alone.see(own).step().last(); {
 			own = alone.do(alone.see(own).step(), own)
 		}
-		for steps := range 8 {
+		for steps := range 10 {
 			for _, both := range []bool{false, true} {
 				m := newUpgradeModel(program)
 				var first, second upgradeSeen
@@ -106,6 +133,20 @@ func TestUpgradeInterrupted(t *testing.T) {
 					t.Errorf("the new program %s, interrupted after %d steps, both %v: %q, want %q", program, steps, both, m.done, alone.done)
 				}
 			}
+		}
+	}
+}
+
+// TestCaughtUp: the round after which the old job is stopped, if the start takes a second and all rounds take the same time.
+func TestCaughtUp(t *testing.T) {
+	const never = 1000
+	for took, want := range map[time.Duration]int{50 * time.Millisecond: 2, 100 * time.Millisecond: 24, 5 * time.Second: 19, time.Minute: never} {
+		round, r := 1, upgradeRounds{}
+		for round < never && !r.caughtUp(time.Second+time.Duration(round)*took, took) {
+			round++
+		}
+		if round != want {
+			t.Errorf("rounds of %v: stopped after %d, want %d", took, round, want)
 		}
 	}
 }
