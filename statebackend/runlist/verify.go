@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// verifyPause follows each verifyPiece that is read: 100 MB a second at most, so that
-// records that wait for the same disk hardly notice.
 const (
 	// verifyPause is the pause after each verifyPiece that is read: at most 100 MB a second, so
 	// that records which wait for the same disk are hardly delayed.
@@ -40,11 +39,23 @@ func (l *List) VerifyInBackground() {
 		}
 		defer func() { <-backgroundReader }()
 		for _, e := range restored {
-			if !l.retry("verify", func() error { return e.run.Verify(l.life, l.paced(l.opener(e))) }) {
+			if !l.retry("verify", func() error { return l.verify(e) }) {
 				return
 			}
 		}
 	})
+}
+
+// verify compares the digests of a run. One that has left the list may have been deleted, which is
+// no damage.
+func (l *List) verify(e *entry) error {
+	err := e.run.Verify(l.life, l.paced(l.opener(e)))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if errors.Is(err, objstore.ErrNotFound) && !slices.Contains(l.mu.entries, e) {
+		return nil
+	}
+	return err
 }
 
 // retryPause is the time until a failed disk or store is tried again.
