@@ -20,7 +20,7 @@ import (
 // Options are used for all file systems of a process.
 type Options struct {
 	// Keytab and Principal are the credentials for Kerberos. Without them the user's ticket cache
-	// is used (KRB5CCNAME).
+	// is used (KRB5CCNAME). With only a Principal, the keytab is KRB5_CLIENT_KTNAME if that is set.
 	Keytab, Principal string
 }
 
@@ -43,9 +43,11 @@ func New(o Options) *Client {
 
 // Open returns the store at a location hdfs://host:port/path. host may also be the name of a
 // cluster with several NameNodes.
-func (c *Client) Open(location string) (objstore.Store, error) {
+func (c *Client) Open(location string) (objstore.Store, error) { return c.store(location), nil }
+
+func (c *Client) store(location string) *Store {
 	host, below, _ := strings.Cut(strings.TrimPrefix(location, "hdfs://"), "/")
-	return &Store{c: c, at: location, host: host, root: path.Clean("/" + below), check: objstore.Begin}, nil
+	return &Store{c: c, at: location, host: host, root: path.Clean("/" + below), check: objstore.Begin}
 }
 
 // insist calls the function insist with the client's patience.
@@ -101,13 +103,13 @@ func (c *Client) reach(ctx context.Context, host string) (files, error) {
 
 // identity returns the user's name, and the login if the file system requires Kerberos.
 func (c *Client) identity(conf settings) (name string, l *login, err error) {
-	if !strings.EqualFold(conf.get("hadoop.security.authentication"), "kerberos") {
+	if !conf.kerberos() {
 		if name, err = plainUser(); err != nil {
 			err = given{err}
 		}
 		return name, nil, err
 	}
-	l = &login{c.o.Keytab, c.o.Principal}
+	l = c.login()
 	k, err := l.ticket()
 	if err != nil {
 		return "", nil, err

@@ -16,6 +16,8 @@ type files interface {
 	list(ctx context.Context, folder string) ([]entry, error)
 	// mkdir creates a folder and its parents.
 	mkdir(ctx context.Context, folder string) error
+	// makePrivate gives a folder the mode 0700.
+	makePrivate(ctx context.Context, folder string) error
 	// create begins a new file in an existing folder.
 	create(ctx context.Context, path string) (upload, error)
 	// open reads n bytes of a file from off, which must be less than its size.

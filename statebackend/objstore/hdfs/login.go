@@ -31,6 +31,14 @@ func plainUser() (string, error) {
 // kinit may have replaced it.
 type login struct{ keytab, principal string }
 
+func (c *Client) login() *login {
+	l := &login{c.o.Keytab, c.o.Principal}
+	if l.keytab == "" && l.principal != "" {
+		l.keytab = strings.TrimPrefix(os.Getenv("KRB5_CLIENT_KTNAME"), "FILE:")
+	}
+	return l
+}
+
 // ticket returns a client that has logged in with the keytab, or with the user's ticket cache. The
 // caller must destroy it.
 func (l *login) ticket() (*krb.Client, error) {

@@ -248,6 +248,10 @@ func (r *rpc) mkdir(ctx context.Context, folder string) error {
 	return r.do(ctx, func(s *session) error { return s.MkdirAll(folder, 0o755) })
 }
 
+func (r *rpc) makePrivate(ctx context.Context, folder string) error {
+	return r.do(ctx, func(s *session) error { return s.Chmod(folder, 0o700) })
+}
+
 func (r *rpc) rename(ctx context.Context, from, to string) error {
 	return r.do(ctx, func(s *session) error { return s.Rename(from, to) })
 }

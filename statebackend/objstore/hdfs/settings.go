@@ -33,6 +33,10 @@ func (s settings) expand(value string, depth int) string {
 	return os.Expand(value, func(name string) string { return s.expand(s[name], depth-1) })
 }
 
+func (s settings) kerberos() bool {
+	return strings.EqualFold(s.get("hadoop.security.authentication"), "kerberos")
+}
+
 func (s settings) list(key string) (all []string) {
 	for v := range strings.SplitSeq(s.get(key), ",") {
 		if v = strings.TrimSpace(v); v != "" {

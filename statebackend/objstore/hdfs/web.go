@@ -258,6 +258,11 @@ func (w *web) mkdir(ctx context.Context, folder string) error {
 	return w.told(ctx, http.MethodPut, "MKDIRS", folder, errors.New("the folder can't be made"), "permission", "755")
 }
 
+func (w *web) makePrivate(ctx context.Context, folder string) error {
+	_, err := w.ask(ctx, http.MethodPut, "SETPERMISSION", folder, nil, "permission", "700")
+	return err
+}
+
 func (w *web) rename(ctx context.Context, from, to string) error {
 	_, err := w.ask(ctx, http.MethodPut, "RENAME", from, nil, "destination", to, "renameoptions", "OVERWRITE")
 	return err
