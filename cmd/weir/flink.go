@@ -58,7 +58,7 @@ var optionalValue = map[string]map[string]string{
 func verbOf(args []string) string {
 	for i := 0; i < len(args); i++ {
 		switch a := args[i]; {
-		case a == "-m" || a == "-o" || a == "--jobmanager" || a == "--output":
+		case a == "-m" || a == "-o" || a == "--jobmanager" || a == "--output" || a == "-yid" || a == "--yarnapplicationId":
 			i++
 		case !strings.HasPrefix(a, "-"):
 			return a

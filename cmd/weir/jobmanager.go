@@ -17,6 +17,7 @@ import (
 	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/yarn"
 	"github.com/weirstream/weir/jobmanager"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -39,10 +40,14 @@ type jobManagerConfig struct {
 	Open      []string           // warnings about addresses that anybody may use
 	Log       *slog.Logger
 	Fatal     func(error) // called when the embedded etcd has failed; ends the process
+
+	YARN    *yarn.Client // brings TaskManagers; nil: nobody does
+	Scaling yarn.Scaling
 }
 
 func (c *cli) jobManagerCommand() *cobra.Command {
 	var d daemonFlags
+	var scaling yarn.Scaling
 	cmd := &cobra.Command{
 		Use: "jobmanager", Short: "Start a JobManager", Args: exactArgs(),
 		Long: `Start a JobManager. It runs an embedded etcd in its data folder, unless others are to take over from it: with
@@ -57,10 +62,17 @@ with --etcd an etcd, too. One of them leads, the others are standbys.`,
 			}
 			defer release()
 			cfg.Fatal = func(err error) { os.Exit(c.report(etcdEnded(cfg.Data, err))) }
+			if cfg.Scaling = scaling; scaling.Name != "" {
+				cfg.Scaling.Slots = cfg.Settings.Get(config.TaskSlots)
+				if cfg.YARN, err = c.openYARN(cfg.Settings); err != nil {
+					return err
+				}
+			}
 			return runJobManager(ctx, cfg)
 		},
 	}
 	d.add(cmd)
+	scalingFlags(cmd, &scaling)
 	d.open(cmd, "insecure-rest", "allow a REST address that other hosts can reach without certificates and tokens")
 	d.open(cmd, "insecure-rpc", "allow an RPC address that other hosts can reach without certificates")
 	d.address(cmd, "rest", config.RESTAddress.Option, config.RESTPort.Option, "address of the REST API, host:port (default 127.0.0.1:8081)")

@@ -23,13 +23,18 @@ func (c *cli) locateREST(folder string) (func(context.Context) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+	return restAddresses(at), nil
+}
+
+// restAddresses is locateREST for an absolute location whose store is registered.
+func restAddresses(at string) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (addresses []string, err error) {
 		all, err := storageha.Find(ctx, at, "")
 		for _, r := range all {
 			addresses = append(addresses, r.RestAddress)
 		}
 		return addresses, err
-	}, nil
+	}
 }
 
 // locateRPC returns a function that finds the RPC address of the leader in a storage folder. cluster may be "" if there is only one.

@@ -33,6 +33,7 @@ type cli struct {
 
 	// Flags of all commands.
 	address string
+	yarnID  string
 	output  string
 	verbose bool
 }

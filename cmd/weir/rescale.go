@@ -18,6 +18,7 @@ import (
 func (c *cli) rescaleCommand() *cobra.Command {
 	var f operationFlags
 	var parallelism string
+	var fewer bool
 	cmd := &cobra.Command{
 		Use: "rescale JOB [-p N] [uid=N…]", Short: "Change the parallelism of a running job",
 		Long: `Change the parallelism of a running job: with -p that of all operators that set none, with uid=N that of
@@ -32,11 +33,13 @@ one operator. The job takes a checkpoint and continues from it.`,
 			if err != nil {
 				return err
 			}
+			r.Fewer = fewer
 			return c.rescale(cmd.Context(), f, args[0], r)
 		},
 	}
 	f.add(cmd)
 	cmd.Flags().StringVarP(&parallelism, "parallelism", "p", "", "parallelism `N` of operators that set none")
+	cmd.Flags().BoolVar(&fewer, "fewer", false, "if slots are missing after 10 s, do not fail: run with fewer subtasks, and grow when they come")
 	return cmd
 }
 
@@ -97,6 +100,9 @@ func (c *cli) rescale(ctx context.Context, f operationFlags, ref string, r api.R
 	}
 	for _, uid := range slices.Sorted(maps.Keys(r.Operators)) {
 		args += fmt.Sprintf(" %s=%d", uid, r.Operators[uid])
+	}
+	if r.Fewer {
+		args += " --fewer"
 	}
 	return c.onJob(ctx, f, ref, verb{
 		name: "rescale", command: "rescale", args: args, changes: true, known: client.RescaleOperation,

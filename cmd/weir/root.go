@@ -33,22 +33,23 @@ func (c *cli) root() *cobra.Command {
 		SilenceErrors: true, SilenceUsage: true,
 		Args: unknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		PersistentPreRunE: func(*cobra.Command, []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if !slices.Contains(outputs, c.output) {
 				return usage(fmt.Sprintf("unknown output format %q", c.output), "one of "+strings.Join(outputs, ", "))
 			}
-			return nil
+			return c.checkYARNID(cmd)
 		},
 	}
 	root.SetFlagErrorFunc(flagError)
 	root.SetVersionTemplate("weir {{.Version}}\n")
 	f := root.PersistentFlags()
 	f.StringVarP(&c.address, "jobmanager", "m", "", "REST address of a JobManager, host:port, or the folder that the JobManagers keep their records in (env "+envAddress+"; default "+client.DefaultAddress+")")
+	f.StringVar(&c.yarnID, "yarnapplicationId", "", "application `id` of a cluster on YARN, also -yid")
 	f.StringVarP(&c.output, "output", "o", "table", "output format: "+strings.Join(outputs, "|"))
 	f.BoolVarP(&c.verbose, "verbose", "v", false, "log debug messages")
 	root.AddCommand(c.runCommand(), c.infoCommand(), c.listCommand(), c.describeCommand(), c.eventsCommand(), c.logsCommand(), c.profileCommand(), c.topCommand(), c.queryCommand(), c.waitCommand(),
 		c.savepointCommand(), c.checkpointCommand(), c.stopCommand(), c.startCommand(), c.upgradeCommand(), c.cancelCommand(), c.rescaleCommand(), c.snapshotCommand(), c.checkCommand(),
-		c.clusterCommand(), c.jobManagerCommand(), c.taskManagerCommand(), c.certCommand(), c.tokenCommand(), c.demoCommand(), c.configCommand(), c.versionCommand())
+		c.clusterCommand(), c.jobManagerCommand(), c.taskManagerCommand(), c.yarnCommand(), c.certCommand(), c.tokenCommand(), c.demoCommand(), c.configCommand(), c.versionCommand())
 	root.SetOut(c.stdout) // before InitDefaultCompletionCmd, which copies it
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
@@ -66,9 +67,9 @@ func (c *cli) root() *cobra.Command {
 	return root
 }
 
-// connect returns a client of the cluster that -m or WEIR_JOBMANAGER names.
+// connect returns a client of the cluster that -m, -yid or WEIR_JOBMANAGER names.
 func (c *cli) connect() (*client.Client, error) {
-	o, err := c.clientOptions()
+	o, err := c.clientOptions(context.Background())
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +77,14 @@ func (c *cli) connect() (*client.Client, error) {
 	return client.New(o)
 }
 
-func (c *cli) clientOptions() (o client.Options, err error) {
+func (c *cli) clientOptions(ctx context.Context) (o client.Options, err error) {
+	if c.yarnID != "" {
+		cluster, err := c.yarnCluster(ctx, nil)
+		if err != nil {
+			return o, err
+		}
+		return c.yarnOptions(cluster), nil
+	}
 	o = client.Options{Address: cmp.Or(c.address, c.getenv(envAddress)), Token: c.token()}
 	if isStorage(o.Address) {
 		o.Locate, err = c.locateREST(o.Address)
@@ -109,7 +117,7 @@ func (c *cli) completeJobs(cmd *cobra.Command, args []string, typed string) ([]c
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
 	defer cancel()
-	o, err := c.clientOptions()
+	o, err := c.clientOptions(ctx)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

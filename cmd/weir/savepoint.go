@@ -53,7 +53,6 @@ With -d PATH, delete the savepoint at PATH.`,
 	f.add(cmd)
 	cmd.Flags().StringVar(&format, "type", "", "canonical (default): merged, without overwritten entries; native: the files of the checkpoint as they are, faster")
 	cmd.Flags().VarP(&dispose, "dispose", "d", "delete the savepoint at `PATH`")
-	cmd.Flags().VarPF(unsupported("Weir does not run on YARN"), "yarnapplicationId", "", "").Hidden = true
 	cmd.Flags().StringP("jarfile", "j", "", "") // Flink needs the classes of the state to delete it
 	cmd.Flags().Lookup("jarfile").Hidden = true
 	return cmd

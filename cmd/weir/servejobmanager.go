@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -81,6 +82,12 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 	})
 	if err != nil {
 		return err
+	}
+	if c.YARN != nil {
+		ctx, cancel := context.WithCancel(ctx)
+		var scaling sync.WaitGroup
+		scaling.Go(func() { c.YARN.Scale(ctx, c.Scaling, m.API(), c.Log) })
+		defer func() { cancel(); scaling.Wait() }()
 	}
 	hosts, binaries := append(hostNames(c.Settings.Get(config.RESTAddress)), c.Settings.Get(config.RESTHosts)...), ""
 	var peers *tls.Config

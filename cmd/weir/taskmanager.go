@@ -23,6 +23,7 @@ import (
 
 // taskManagerConfig is the checked configuration of a TaskManager process, with its locked data folder.
 type taskManagerConfig struct {
+	ID          string                                // "": a random one
 	JobManagers []string                              // RPC addresses, or the storage folder in which the leader is found
 	Locate      func(context.Context) (string, error) // finds the leader there; nil: JobManagers are addresses
 	Slots       int
@@ -47,6 +48,7 @@ type taskManagerConfig struct {
 
 func (c *cli) taskManagerCommand() *cobra.Command {
 	var d daemonFlags
+	var id string
 	cmd := &cobra.Command{
 		Use: "taskmanager", Short: "Start a TaskManager", Args: exactArgs(),
 		Long: `Start a TaskManager. It offers slots to the leading JobManager, and runs a worker process for each job that
@@ -59,10 +61,13 @@ uses some of them. If no JobManager answers, it tries again.`,
 				return err
 			}
 			defer release()
+			cfg.ID = id
 			return runTaskManager(ctx, cfg)
 		},
 	}
 	d.add(cmd)
+	cmd.Flags().StringVar(&id, "id", "", "") // on YARN that of the container; hidden, because no two processes may ever have the same
+	cmd.Flags().Lookup("id").Hidden = true
 	d.open(cmd, "insecure-rpc", "allow a --host that other hosts can reach without certificates")
 	d.setting(cmd, "jobmanager", config.TaskJobManagers.Option, "RPC addresses of the JobManagers, host:port,…, or the folder that they keep their records in (default 127.0.0.1:6123)")
 	d.setting(cmd, "slots", config.TaskSlots.Option, "slots to offer (default 1)")
@@ -159,7 +164,7 @@ func runTaskManager(ctx context.Context, cfg taskManagerConfig) error {
 	launcher := &taskmanager.ProcessLauncher{Environment: cfg.Environment, Secrets: cfg.Secrets, Logs: cfg.WorkerLogs, Planner: jobbinary.Answer}
 	defer launcher.Close()
 	t, err := taskmanager.New(taskmanager.Config{
-		ClusterID: cfg.ClusterID, Host: cfg.Host, Slots: cfg.Slots, JobManagers: cfg.JobManagers, Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
+		ID: cfg.ID, ClusterID: cfg.ClusterID, Host: cfg.Host, Slots: cfg.Slots, JobManagers: cfg.JobManagers, Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
 		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity, WorkerUser: cfg.WorkerUser, Limits: cfg.Limits,
 		Version: buildflags.Version(), Launcher: launcher, Log: cfg.Log, MetricsAddress: announced(cfg.Metrics.Addr(), cfg.MetricsHost),
 	})

@@ -31,7 +31,7 @@ var foreignKeys = map[string]string{
 	"s3.access-key":                       credentials, "s3.access.key": credentials, "s3.secret-key": credentials, "s3.secret.key": credentials, "s3.session-token": credentials,
 	"fs.s3a.":            "the settings of S3 begin with s3.: " + "s3.endpoint, s3.endpoint.region, s3.path.style.access",
 	"s3.":                "of S3 there are s3.endpoint, s3.endpoint.region, s3.path.style.access, s3.entropy.key and s3.entropy.length",
-	"yarn.":              "Weir does not run on YARN yet",
+	"yarn.":              "queue and containers are flags of `weir yarn start`, which also takes -D yarn.service.*; other verbs take -yid",
 	"kubernetes.":        "Weir does not run on Kubernetes by itself yet",
 	"metrics.":           "metrics need no reporter: JobManagers and TaskManagers answer GET /metrics, with ?names=flink by the names of Flink",
 	"web.":               "the REST API is set by rest.address and rest.port",

@@ -64,6 +64,8 @@ const policy = `
 	statebackend/objstore < statebackend/objstore/s3, statebackend/objstore/hdfs;
 	internal/config, statebackend/objstore, statebackend/objstore/s3, statebackend/objstore/hdfs < internal/stores;
 	statebackend/objstore < cmd/weir;
+	# Only the command links the client of YARN.
+	statebackend/objstore/hdfs, internal/exit, client/api < internal/yarn < cmd/weir;
 	internal/stores < taskmanager/worker, internal/minicluster, cmd/weir;
 	statebackend, codec < statebackend/table;
 	statebackend, statebackend/objstore < statebackend/run;

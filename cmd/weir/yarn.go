@@ -1,0 +1,190 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirstream/weir/client"
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/yarn"
+)
+
+const envHadoop = "HADOOP_CONF_DIR"
+
+func (c *cli) yarnCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "yarn", Short: "Start and stop a cluster on Hadoop YARN", Args: unknownCommand,
+		Long: `Run a cluster as a service of Hadoop YARN, which ` + envHadoop + ` describes. Each of your clusters has a NAME; without
+one it is called default. All other verbs reach it with -yid and the id of its application.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	on := func(verb func(context.Context, *yarn.Cluster) error) func(*cobra.Command, []string) error {
+		return func(cmd *cobra.Command, args []string) error {
+			cluster, err := c.yarnCluster(cmd.Context(), args)
+			if err != nil {
+				return err
+			}
+			return verb(cmd.Context(), cluster)
+		}
+	}
+	cmd.AddCommand(c.yarnStartCommand(), &cobra.Command{
+		Use: "status [NAME]", Short: "Show the application id, the leader and the containers", Args: atMostOne, RunE: on(c.yarnStatus),
+	}, &cobra.Command{
+		Use: "stop [NAME]", Short: "Stop a cluster; its jobs continue with the next start", Args: atMostOne, RunE: on(c.yarnStop),
+		Long: `Take a checkpoint of each running job, and give all containers back to YARN. The records stay in HDFS, so the jobs
+continue when a cluster with this NAME is started. For its restart strategy that is a failure: a job that may not restart
+is FAILED then, and weir start JOB continues it.`,
+	})
+	return cmd
+}
+
+// openYARN returns a client of YARN with the login in e.
+func (c *cli) openYARN(e *config.Effective) (*yarn.Client, error) {
+	if err := stores.Use(e.Given()); err != nil {
+		return nil, err
+	}
+	return yarn.New(c.getenv(envHadoop), e.Get(config.KerberosKeytab), e.Get(config.KerberosPrincipal))
+}
+
+// yarnName returns the NAME in the arguments.
+func yarnName(args []string) string {
+	if len(args) == 0 {
+		return "default"
+	}
+	return args[0]
+}
+
+// yarnCluster returns the cluster that -yid or the arguments name.
+func (c *cli) yarnCluster(ctx context.Context, args []string) (*yarn.Cluster, error) {
+	if c.yarnID != "" && len(args) > 0 {
+		return nil, usage("both -yid and NAME name a cluster", "leave one of them out")
+	}
+	if c.yarnID == "" && c.address != "" {
+		return nil, usage("-m does not name a cluster on YARN", "use its NAME, or -yid")
+	}
+	e, err := c.resolve(nil, &daemonFlags{})
+	if err != nil {
+		return nil, err
+	}
+	y, err := c.openYARN(e)
+	if err != nil {
+		return nil, err
+	}
+	if c.yarnID != "" {
+		return y.WithID(ctx, c.yarnID)
+	}
+	return y.Named(ctx, yarnName(args))
+}
+
+// checkYARNID refuses a -yid with which a command might reach another cluster than the user means.
+func (c *cli) checkYARNID(cmd *cobra.Command) error {
+	switch {
+	case !cmd.Flags().Changed("yarnapplicationId"):
+	case c.yarnID == "":
+		return usage("-yid is empty", "weir yarn status")
+	case c.address != "" && c.address != "yarn-cluster": // scripts for Flink have -m yarn-cluster
+		return usage("both -yid and -m name a cluster", "leave one of them out")
+	}
+	return nil
+}
+
+func (c *cli) yarnOptions(cluster *yarn.Cluster) client.Options {
+	return client.Options{Token: c.token(), Locate: restAddresses(cluster.Storage())}
+}
+
+func (c *cli) yarnStatus(ctx context.Context, cluster *yarn.Cluster) (err error) {
+	var s struct {
+		yarn.Status
+		Leader string `json:"leader,omitempty"` // REST address
+	}
+	if s.Status, err = cluster.Status(ctx); err != nil {
+		return err
+	}
+	leader := "none"
+	if all, err := restAddresses(s.Storage)(ctx); err != nil {
+		leader += ": " + err.Error()
+	} else {
+		s.Leader, leader = all[0], "https://"+all[0]
+	}
+	if done, err := c.structured(s, []string{s.ID}); done {
+		return err
+	}
+	rows := [][]string{{"application", s.ID}, {"queue", s.Queue}, {"storage", s.Storage}, {"leader", leader}}
+	if s.Waiting != "" {
+		rows = append(rows, []string{"waiting for", s.Waiting})
+	}
+	c.table(rows)
+	rows = [][]string{{"NAME", "CONTAINER", "HOST"}}
+	for _, one := range s.Containers {
+		rows = append(rows, []string{one.Name, one.ID, one.Host})
+	}
+	fmt.Fprintln(c.stdout)
+	c.table(rows)
+	return nil
+}
+
+func (c *cli) yarnStop(ctx context.Context, cluster *yarn.Cluster) error {
+	if cluster.ID == "" {
+		c.say(fmt.Sprintf("cluster %s does not run", cluster.Name))
+		return cluster.Stop(ctx)
+	}
+	if err := c.lastCheckpoints(ctx, cluster); err != nil {
+		c.say("no checkpoints are taken, so jobs will continue from their last ones: " + oneLine(err.Error()))
+	}
+	if err := cluster.Stop(ctx); err != nil {
+		return err
+	}
+	c.say(fmt.Sprintf("cluster %[1]s is stopped, and its jobs are kept in %[2]s. Continue them:  weir yarn start %[1]s", cluster.Name, cluster.Storage()))
+	return nil
+}
+
+// lastCheckpointTime is how long weir yarn stop waits for checkpoints.
+const lastCheckpointTime = time.Minute
+
+// lastCheckpoints takes a checkpoint of each running job, so that it has little to repeat.
+func (c *cli) lastCheckpoints(ctx context.Context, cluster *yarn.Cluster) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, lastCheckpointTime, fmt.Errorf("%v passed", lastCheckpointTime))
+	defer cancel()
+	cl, err := client.New(c.yarnOptions(cluster))
+	if err != nil {
+		return err
+	}
+	jobs, err := cl.Jobs(ctx)
+	errs := make([]error, len(jobs))
+	var wg sync.WaitGroup
+	for i, j := range jobs {
+		if j.State != api.StateRunning {
+			continue
+		}
+		wg.Go(func() {
+			var o client.Operation
+			if o, errs[i] = cl.Checkpoint(ctx, j.ID, api.CheckpointRequest{CheckpointType: api.CheckpointConfigured}); errs[i] == nil {
+				_, errs[i] = cl.Watch(ctx, o, nil)
+			}
+		})
+	}
+	wg.Wait()
+	for i, err := range errs {
+		if err != nil {
+			c.say(fmt.Sprintf("job %q will continue from an earlier checkpoint: %s", jobs[i].Name, oneLine(err.Error())))
+		}
+	}
+	return err
+}
+
+// scalingFlags defines the flags with which weir yarn start --max-taskmanagers starts JobManagers.
+func scalingFlags(cmd *cobra.Command, s *yarn.Scaling) {
+	fl := cmd.Flags()
+	fl.StringVar(&s.Name, "yarn-name", "", "")
+	fl.IntVar(&s.Min, "yarn-min", 0, "")
+	fl.IntVar(&s.Max, "yarn-max", 0, "")
+	for _, name := range []string{"yarn-name", "yarn-min", "yarn-max"} {
+		fl.Lookup(name).Hidden = true
+	}
+}
