@@ -9,14 +9,18 @@ import (
 )
 
 // jars returns a folder with the jars of Maven artifacts ("group:name:version") and of all
-// that they need.
+// that they need, unless ":alone" follows.
 func jars(t testing.TB, name string, artifacts ...string) string {
 	t.Helper()
 	return installed(t, name, func(dir string) error {
 		var deps strings.Builder
 		for _, a := range artifacts {
 			p := strings.Split(a, ":")
-			fmt.Fprintf(&deps, "<dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version></dependency>", p[0], p[1], p[2])
+			exclusions := ""
+			if strings.HasSuffix(a, ":alone") {
+				exclusions = "<exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>"
+			}
+			fmt.Fprintf(&deps, "<dependency><groupId>%s</groupId><artifactId>%s</artifactId><version>%s</version>%s</dependency>", p[0], p[1], p[2], exclusions)
 		}
 		pom := "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version><dependencies>" +
 			deps.String() + "</dependencies></project>"

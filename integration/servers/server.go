@@ -28,7 +28,7 @@ type process struct {
 // start starts a process whose output goes to a file of the folder dir.
 func start(t testing.TB, dir, name string, environ []string, command string, args ...string) *process {
 	t.Helper()
-	if strings.HasPrefix(t.Name(), "Test") && !strings.HasPrefix(t.Name(), "TestServer") {
+	if strings.HasPrefix(t.Name(), "Test") && !strings.HasPrefix(t.Name(), "TestServer") && !strings.HasPrefix(t.Name(), "TestDeploy") {
 		t.Fatalf("%s starts %s: name it TestServer..., so that make test leaves it out and make test-servers runs it", t.Name(), name)
 	}
 	p := &process{t: t, name: name, log: filepath.Join(dir, name+".log"), over: make(chan struct{})}
