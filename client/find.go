@@ -73,3 +73,27 @@ func ambiguous(ref string, jobs []*api.Job) error {
 	}
 	return api.NewError(api.ErrInvalid, "JOB_AMBIGUOUS", fmt.Sprintf("%q matches %d jobs; give an id", ref, len(jobs)), hints...)
 }
+
+// InstalledAs returns the name under which `weir upgrade --install` has started the job, or one that it goes on from; "" if
+// there is none.
+func InstalledAs(j *api.Job) string { return j.Settings["job.install.name"] }
+
+// Installed returns the job that has the state of those installed under a name: the one that has not ended, else the newest;
+// nil if there is none. During a blue/green upgrade, follower is the job that is to take its place. jobs are those of Client.Jobs.
+func Installed(jobs []*api.Job, name string) (current, follower *api.Job) {
+	for _, j := range jobs {
+		switch {
+		case InstalledAs(j) != name:
+		case j.Follows != nil && !j.Follows.Switched:
+			if !api.Terminal(j.State) {
+				follower = j
+			}
+		case current == nil, api.Terminal(current.State) && !api.Terminal(j.State):
+			current = j
+		}
+	}
+	if follower != nil && (current == nil || api.Terminal(current.State)) { // the cluster completes the switch
+		return follower, nil
+	}
+	return current, follower
+}

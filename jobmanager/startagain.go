@@ -146,6 +146,11 @@ func (a API) prepareAgain(ctx context.Context, last *ha.JobState, r api.StartReq
 		return s, nil, err
 	}
 	s.Settings = submission.SettingsAgain(before, r.Upload != "")
+	if r.Settings[config.InstallRevision.Key] != "" { // a revision names all its settings, so one that it leaves out is reset
+		maps.DeleteFunc(s.Settings, func(key, _ string) bool { return key != config.Parallelism.Key })
+	} else if r.Upload != "" || r.Args != nil || len(r.Settings) > 0 {
+		delete(s.Settings, config.InstallRevision.Key)
+	}
 	maps.Copy(s.Settings, r.Settings)
 	if r.Settings[config.Parallelism.Key] != "" {
 		before.JobParallelism = 0

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,7 +60,8 @@ slots are missing, it says how many.
 
 The TaskManager stays drained until its process ends, or until --undo.
 
-TASKMANAGER is an id, the beginning of one, or a host with only one TaskManager.`,
+TASKMANAGER is an id, the beginning of one, or a host with only one TaskManager: its address, or
+localhost for the host or pod on which the command runs.`,
 		Example: "  weir cluster drain tm-5d41 && ssh worker-3 systemctl stop weir-taskmanager\n  weir cluster drain tm-5d41 --undo",
 		Args:    exactArgs("TASKMANAGER"), ValidArgsFunction: c.completeTaskManagers,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -98,7 +101,7 @@ func findTaskManager(all []api.TaskManager, ref string) (api.TaskManager, error)
 		switch {
 		case t.ID == ref:
 			return t, nil
-		case t.Host == ref || ref != "" && strings.HasPrefix(t.ID, ref):
+		case t.Host == ref || ref == localhost && isOwnAddress(t.Host) || ref != "" && strings.HasPrefix(t.ID, ref):
 			found = append(found, t)
 		}
 	}
@@ -109,6 +112,31 @@ func findTaskManager(all []api.TaskManager, ref string) (api.TaskManager, error)
 		return api.TaskManager{}, failure(exitNotFound, "TASKMANAGER_NOT_FOUND", fmt.Sprintf("no TaskManager %q is registered", ref), "weir cluster taskmanagers")
 	}
 	return api.TaskManager{}, usage(fmt.Sprintf("%q names %d TaskManagers: %s, %s, …", ref, len(found), found[0].ID, found[1].ID), "weir cluster taskmanagers")
+}
+
+// localhost names the TaskManager of the host on which the command runs.
+const localhost = "localhost"
+
+// listWithOwn lists the TaskManagers, and waits a while for a leader that knows the one of this host. When a node is drained the leader may end,
+// too, and the next one knows a TaskManager only after it has registered again.
+func listWithOwn(ctx context.Context, cl *client.Client) ([]api.TaskManager, error) {
+	const patience = 45 * time.Second // in an object store a lost leader is replaced after 15 s
+	for end := time.Now().Add(patience); ; <-time.After(lookFirst) {
+		all, err := cl.TaskManagers(ctx)
+		_, missing := findTaskManager(all, localhost)
+		if missing == nil || err != nil && !errors.Is(err, api.ErrUnavailable) || time.Now().After(end) {
+			return all, err
+		}
+	}
+}
+
+// isOwnAddress reports whether host is the IP address of a network interface of this host.
+func isOwnAddress(host string) bool {
+	all, err := net.InterfaceAddrs()
+	return err == nil && slices.ContainsFunc(all, func(a net.Addr) bool {
+		own, ok := a.(*net.IPNet)
+		return ok && own.IP.Equal(net.ParseIP(host))
+	})
 }
 
 func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach bool, limit time.Duration) error {
@@ -124,7 +152,11 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 		return err
 	}
 	var tm api.TaskManager
-	all, err := cl.TaskManagers(ctx)
+	list := cl.TaskManagers
+	if ref == localhost {
+		list = func(ctx context.Context) ([]api.TaskManager, error) { return listWithOwn(ctx, cl) }
+	}
+	all, err := list(ctx)
 	if err == nil {
 		tm, err = findTaskManager(all, ref)
 	}
@@ -132,7 +164,7 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 		err = cl.Drain(ctx, tm.ID, r)
 	}
 	if err == nil {
-		err = c.watchDrain(ctx, cl, tm.ID, r.Undo || detach)
+		err = c.watchDrain(ctx, list, tm.ID, r.Undo || detach)
 	}
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = cause
@@ -149,10 +181,10 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 }
 
 // watchDrain waits until nothing runs on the TaskManager any more, and prints it. With once it does not wait.
-func (c *cli) watchDrain(ctx context.Context, cl *client.Client, id string, once bool) error {
+func (c *cli) watchDrain(ctx context.Context, list func(context.Context) ([]api.TaskManager, error), id string, once bool) error {
 	said, pause := "", lookFirst
 	for {
-		all, err := cl.TaskManagers(ctx)
+		all, err := list(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)

@@ -26,3 +26,12 @@ func TestDrain(t *testing.T) {
 	}
 	golden(t, "drain.txt", all.String())
 }
+
+// TestDrainLocalhost: the TaskManager of this host does not count as ended while it registers with a new leader.
+func TestDrainLocalhost(t *testing.T) {
+	m := newModel()
+	m.busy, m.local = 2, 1
+	if r := weirCommand(t, m, nil, "cluster", "drain", "localhost"); m.busy > 0 || !strings.Contains(r.stderr, "tm-5d41 is drained") {
+		t.Errorf("%d slots are in use: %s", m.busy, r)
+	}
+}

@@ -47,6 +47,7 @@ type model struct {
 	drained bool // of the first TaskManager
 	busy    int  // slots of it that are in use
 	stuck   bool // these slots stay in use
+	local   int  // if not 0: the first TaskManager is on this host and missing in every other list; counts the lists
 }
 
 func (m *model) Leader(context.Context) (api.Leader, error) {
@@ -65,6 +66,11 @@ func (m *model) TaskManagers(context.Context) ([]api.TaskManager, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	first := api.TaskManager{ID: "tm-5d41", Host: "10.0.0.4", SlotsTotal: 4, SlotsFree: 4 - m.busy, Workers: []api.Worker{}, Standing: api.TaskManagerOpen}
+	if m.local > 0 {
+		if first.Host, m.local = "127.0.0.1", m.local+1; m.local%2 == 0 {
+			return []api.TaskManager{}, nil
+		}
+	}
 	if m.drained {
 		if first.Standing = api.TaskManagerDraining; m.busy == 0 {
 			first.Standing = api.TaskManagerDrained

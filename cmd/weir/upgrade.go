@@ -16,13 +16,21 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/compat"
+	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/jobbinary"
 )
+
+// upgradeFlags are the flags that only `weir upgrade` has.
+type upgradeFlags struct {
+	blueGreen bool
+	install   bool
+	mode      installMode // "" without install
+}
 
 func (c *cli) upgradeCommand() *cobra.Command {
 	var f runFlags
 	var timeout string
-	var blueGreen bool
+	var how upgradeFlags
 	cmd := &cobra.Command{
 		Use: "upgrade JOB PKG|BINARY [-- args]", Short: "Replace the program of a running job",
 		Long: `Replace the program of a running job, which goes on with its state. The new program is sent and compared with
@@ -38,7 +46,11 @@ from there on. The program's state must not depend on the order in which records
 arrive. Sources, sinks and operators that can't do this are refused by name.
 
 If the command is interrupted, type it again: it goes on where it has stopped. Without -- and args the
-program gets the arguments of the old job.`,
+program gets the arguments of the old job.
+
+--install is for deployment tools, which repeat one command. JOB is then a name that you choose. If no job
+was installed under it, the program is submitted. If the job has ended, the program goes on from its last
+state. If only -p differs, the job is rescaled. Arguments and -D of the old job are not kept.`,
 		Example: "  weir upgrade orders ./orders\n  weir upgrade orders ./orders --map-uid dedupe=dedup -- --input /data",
 		Args:    cobra.ArbitraryArgs, ValidArgsFunction: c.completeJobs,
 		RunE: func(cmd *cobra.Command, words []string) error {
@@ -56,13 +68,19 @@ program gets the arguments of the old job.`,
 			if cmd.ArgsLenAtDash() == 2 {
 				args = append([]string{}, words[2:]...)
 			}
-			return c.upgrade(cmd.Context(), f, words[0], words[1], args, limit, blueGreen)
+			if err := how.check(f); err != nil {
+				return err
+			}
+			return c.upgrade(cmd.Context(), f, words[0], words[1], args, limit, how)
 		},
 	}
 	f.addSettings(cmd.Flags())
 	f.restore.addState(cmd.Flags())
 	cmd.Flags().StringVar(&timeout, "timeout", "5m", "longest wait for the first checkpoint of the new program, or for the switch")
-	cmd.Flags().BoolVar(&blueGreen, "blue-green", false, "run the new program beside the old one until it has caught up")
+	cmd.Flags().BoolVar(&how.blueGreen, "blue-green", false, "run the new program beside the old one until it has caught up")
+	cmd.Flags().BoolVar(&how.install, "install", false, "also start the program if no job runs under the name JOB")
+	cmd.Flags().StringVar((*string)(&how.mode), "mode", "", "with --install: savepoint (default) takes one first; last-state also replaces a job that completes no checkpoint; stateless drops the state")
+	cmd.Flags().VarP(&f.restore.path, "fromSavepoint", "s", "with --install: start from the snapshot at `PATH` if the cluster knows no job of this name")
 	return cmd
 }
 
@@ -73,6 +91,7 @@ type upgrade struct {
 	program string           // what the user has called the new program
 	request api.StartRequest // for the new program
 	limit   time.Duration    // for its first checkpoint
+	mode    installMode      // "" without --install
 
 	next, again string // ids of the jobs with the new program, and with the old one after that
 	trigger     string // of the stop
@@ -82,7 +101,7 @@ type upgrade struct {
 	seen        upgradeSeen
 }
 
-func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args []string, limit time.Duration, blueGreen bool) error {
+func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args []string, limit time.Duration, how upgradeFlags) error {
 	typed, err := c.typedSettings(f)
 	if err != nil {
 		return err
@@ -91,10 +110,17 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 	if err := f.restore.state(&restore); err != nil {
 		return err
 	}
+	if target, err = programOfImage(target); err != nil {
+		return err
+	}
 	if err := jobbinary.CheckTarget(target); err != nil {
 		return err
 	}
-	cl, j, err := c.findJob(ctx, ref)
+	var j *api.Job
+	cl, err := c.connect()
+	if err == nil && !how.install {
+		j, err = cl.Find(ctx, ref)
+	}
 	if err != nil {
 		return err
 	}
@@ -112,18 +138,28 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 		return c.stopped(ctx, err)
 	}
 	defer p.Remove()
-	b := c.newBar("sending " + target)
-	id, err := cl.Upload(ctx, p.Binary, filepath.Base(target), b.bytes)
+	u := &upgrade{c: c, cl: cl, program: target, limit: limit, mode: how.mode, request: api.StartRequest{Settings: typed, Restore: restore, Args: args, Follow: how.blueGreen}}
+	if how.install {
+		return u.install(ctx, ref, p, f.restore)
+	}
+	return u.replace(ctx, j, p)
+}
+
+// replace uploads the program, and has it take the place of job j.
+func (u *upgrade) replace(ctx context.Context, j *api.Job, p jobbinary.Program) error {
+	c := u.c
+	b := c.newBar("sending " + u.program)
+	id, err := u.cl.Upload(ctx, p.Binary, filepath.Base(u.program), b.bytes)
 	b.finish()
 	if err != nil {
 		return c.stopped(ctx, err)
 	}
 	defer func() {
-		if err := cl.DeleteUpload(context.WithoutCancel(ctx), id); err != nil {
+		if err := u.cl.DeleteUpload(context.WithoutCancel(ctx), id); err != nil {
 			c.say("warning: the uploaded program is left on the cluster, as " + id + ": " + oneLine(err.Error()))
 		}
 	}()
-	u := &upgrade{c: c, cl: cl, program: target, limit: limit, request: api.StartRequest{Settings: typed, Restore: restore, Upload: id, Args: args, Follow: blueGreen}}
+	u.request.Upload = id
 	if err := u.identify(ctx, j); err != nil {
 		return c.stopped(ctx, err)
 	}
@@ -146,6 +182,9 @@ func (u *upgrade) identify(ctx context.Context, j *api.Job) error {
 	if err != nil {
 		return fmt.Errorf("encode request for %s: %w", u.program, err)
 	}
+	if u.mode != "" {
+		key = []byte(what.Settings[config.InstallRevision.Key])
+	}
 	jobs, err := u.cl.Jobs(ctx)
 	if err != nil {
 		return err
@@ -154,7 +193,7 @@ func (u *upgrade) identify(ctx context.Context, j *api.Job) error {
 		return u.identifyTry(ctx, j, jobs, string(key))
 	}
 	old := j
-	if i := slices.IndexFunc(jobs, func(o *api.Job) bool { return upgradeID(o.ID, string(key)) == j.ID }); i >= 0 && (!api.Terminal(j.State) || j.LastCheckpoint == nil) {
+	if i := slices.IndexFunc(jobs, func(o *api.Job) bool { return upgradeID(o.ID, string(key)) == j.ID }); i >= 0 && (!api.Terminal(j.State) || j.LastCheckpoint == nil && (u.mode == "" || j.State != api.StateFinished)) {
 		old = jobs[i]
 	}
 	u.setJobs(old, upgradeID(old.ID, string(key)))
@@ -162,7 +201,7 @@ func (u *upgrade) identify(ctx context.Context, j *api.Job) error {
 }
 
 func (u *upgrade) setJobs(old *api.Job, next string) {
-	u.seen, u.began = upgradeSeen{old: old, blueGreen: u.request.Follow}, time.Time{}
+	u.seen, u.began = upgradeSeen{old: old, blueGreen: u.request.Follow, install: u.mode != ""}, time.Time{}
 	u.next, u.again = next, upgradeID(next, "again")
 }
 
@@ -199,7 +238,7 @@ func (u *upgrade) look(ctx context.Context) (step upgradeStep, err error) {
 	if s.next, err = u.job(ctx, u.next); err == nil && (s.next == nil || api.Terminal(s.next.State)) {
 		s.again, err = u.job(ctx, u.again)
 	}
-	if err == nil && (s.next == nil || s.blueGreen && !published(s.next)) && s.again == nil {
+	if err == nil && (s.next == nil || s.install && api.Terminal(s.next.State) || s.blueGreen && !published(s.next)) && s.again == nil {
 		if s.old, err = u.cl.Job(ctx, s.old.ID); err == nil {
 			err = u.lookAtStop(ctx)
 		}
@@ -245,6 +284,12 @@ func (u *upgrade) do(ctx context.Context, step upgradeStep) error {
 	old := u.seen.old
 	switch step {
 	case upgradeCheck:
+		if u.seen.install {
+			return u.prepareInstall(ctx)
+		}
+		if _, err := u.checkpoint(ctx); err != nil { // to be compared with; it also leaves little for the stop to write
+			return err
+		}
 		return u.check(ctx)
 	case upgradeFollow:
 		r := u.request
@@ -265,7 +310,9 @@ func (u *upgrade) do(ctx context.Context, step upgradeStep) error {
 		return err
 	case upgradeStart:
 		r := u.request
-		r.ID, r.Restore.Mode = u.next, api.RestoreClaim
+		if r.ID = u.next; !r.WithoutState {
+			r.Restore.Mode = u.seen.restoreMode()
+		}
 		return u.start(whole, old.ID, r, u.program)
 	case upgradeWatch:
 		select {
@@ -274,29 +321,30 @@ func (u *upgrade) do(ctx context.Context, step upgradeStep) error {
 		}
 		return nil
 	case upgradeCancel:
-		err := u.cl.Cancel(whole, u.next)
-		if err == nil {
-			err = u.c.watch(whole, u.cl, u.next, func(j *api.Job) (bool, error) { return api.Terminal(j.State), nil })
-		}
-		if err == nil {
-			u.c.say("cancelled: job " + u.next)
-		}
-		return err
+		return u.cancel(whole, u.next)
 	case upgradeGoBack:
-		return u.start(whole, old.ID, api.StartRequest{ID: u.again, Restore: api.Restore{Mode: api.RestoreClaim}}, "the old program again")
+		return u.start(whole, old.ID, api.StartRequest{ID: u.again, Restore: api.Restore{Mode: u.seen.restoreMode()}}, "the old program again")
 	case upgradeResume:
 		return u.start(whole, u.next, api.StartRequest{ID: u.again}, u.program+" again, which had a checkpoint after all")
 	}
 	panic("weir: BUG: nothing is to be done for step " + string(step) + " of an upgrade")
 }
 
-// check compares the state of the old job with the new program. The checkpoint before it is there to be compared with, and leaves
-// little to be written when the job is stopped.
+// cancel cancels a job, and waits for its end.
+func (u *upgrade) cancel(ctx context.Context, id string) error {
+	err := u.cl.Cancel(ctx, id)
+	if err == nil {
+		err = u.c.watch(ctx, u.cl, id, func(j *api.Job) (bool, error) { return api.Terminal(j.State), nil })
+	}
+	if err == nil {
+		u.c.say("cancelled: job " + id)
+	}
+	return err
+}
+
+// check compares the newest checkpoint of the old job with the new program.
 func (u *upgrade) check(ctx context.Context) error {
 	j := u.seen.old
-	if _, err := u.checkpoint(ctx); err != nil {
-		return err
-	}
 	found, err := u.cl.CheckStart(ctx, j.ID, u.request)
 	if err != nil {
 		return err
@@ -401,6 +449,11 @@ func (u *upgrade) result(step upgradeStep) error {
 	}
 	j := cmp.Or(s.again, s.next)
 	u.c.say(fmt.Sprintf("upgraded: job %q has the program %s, and is %s", j.Name, u.program, stateLine(j)))
+	return u.print(j)
+}
+
+// print writes the job that runs in the end to stdout.
+func (u *upgrade) print(j *api.Job) error {
 	if done, err := u.c.structured(j, []string{j.ID}); done {
 		return err
 	}

@@ -32,6 +32,7 @@ type upgradeSeen struct {
 	again    *api.Job // with the old program; nil: not submitted
 
 	blueGreen bool
+	install   bool // the next job goes on from the old one however that has ended
 	caughtUp  bool // this client has seen the next job close behind the old one
 	checked   bool // this client has compared the state with the new program
 	refused   bool // the cluster does not start the new program, although the check was good
@@ -80,9 +81,9 @@ func (s upgradeSeen) step() upgradeStep {
 		return s.stepBeside()
 	case s.next != nil:
 		return s.stepOfNext()
-	case s.stopped && s.refused:
+	case s.left() && s.refused:
 		return upgradeGoBack
-	case s.stopped:
+	case s.left():
 		return upgradeStart
 	case s.stopping: // the job is FINISHED a moment before its stop has ended
 		return upgradeStop
@@ -94,6 +95,19 @@ func (s upgradeSeen) step() upgradeStep {
 		return upgradeStop
 	}
 	return upgradeCheck
+}
+
+// left reports whether the old job has left the state for the next one.
+func (s upgradeSeen) left() bool {
+	return s.stopped || s.install && !s.blueGreen && !s.stopping && api.Terminal(s.old.State)
+}
+
+// restoreMode returns who owns that state afterwards. Unless this upgrade has stopped the job, it may be a user's savepoint.
+func (s upgradeSeen) restoreMode() string {
+	if s.install && !s.stopped {
+		return ""
+	}
+	return api.RestoreClaim
 }
 
 // stepBeside is step while the next job follows the old one, which is not stopped.

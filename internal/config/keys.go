@@ -61,6 +61,13 @@ var (
 	Parallelism = intKey("parallelism.default", "1", 1, 32768, Job,
 		"Number of subtasks for operators that do not set their own (-p).")
 
+	// Of weir upgrade --install.
+
+	InstallName = stringKey("job.install.name", "", Job,
+		"Name under which weir upgrade --install finds the job, and those that go on from it. That command sets it.")
+	InstallRevision = stringKey("job.install.revision", "", Job,
+		"Digest of the program, arguments and settings that weir upgrade --install was given. That command sets it.")
+
 	// Autoscaling.
 
 	AutoscalerActs = enumKey("job.autoscaler.scaling.enabled", []string{"false", "true"}, nil, Job,
@@ -250,7 +257,7 @@ var sections = []struct {
 	prefixes []string
 }{
 	{"Checkpoints", []string{"execution.checkpointing."}},
-	{"State and execution", []string{"state.", "parallelism."}},
+	{"State and execution", []string{"state.", "parallelism.", "job.install."}},
 	{"Autoscaling", []string{"job.autoscaler."}},
 	{"Restarts", []string{"restart-strategy."}},
 	{"JobManager", []string{"rest.", "jobmanager.", "high-availability.", "jobstore.", "process.jobmanager."}},
