@@ -83,10 +83,11 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// The server of a TaskManager has metrics and nothing else, with the same guards.
+// The server of a TaskManager has metrics and health checks, with the same guards.
 func TestTaskManagerServer(t *testing.T) {
+	connected := true
 	read := func(context.Context) (*figures.TaskManager, error) {
-		return &figures.TaskManager{ID: "tm-1", Process: &weirpb.Process{}, Connected: true}, nil
+		return &figures.TaskManager{ID: "tm-1", Process: &weirpb.Process{}, Connected: connected}, nil
 	}
 	const token = "a token that somebody made"
 	s := NewForTaskManager(Options{Tokens: tokenFile(t, token+"\n")}, read)
@@ -106,6 +107,11 @@ func TestTaskManagerServer(t *testing.T) {
 	}
 	if w := do(s, "GET", "/metrics", func(r *http.Request) { r.Host = "evil.example" }); w.Code != http.StatusMisdirectedRequest {
 		t.Errorf("under another host name: %d", w.Code)
+	}
+	for _, connected = range []bool{true, false} {
+		if live, ready := do(s, "GET", "/livez", nil).Code, do(s, "GET", "/readyz", nil).Code; live != 200 || (ready == 200) != connected {
+			t.Errorf("connected %v: /livez %d, /readyz %d", connected, live, ready)
+		}
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/weirstream/weir/internal/metrics"
 )
 
-// NewForTaskManager returns the server of a TaskManager, which has /metrics and nothing else. It checks requests as the JobManager's does. o needs no
-// Cluster.
+// NewForTaskManager returns the server of a TaskManager, which has /metrics, /livez and /readyz. It checks requests as the JobManager's does.
+// o needs no Cluster.
 func NewForTaskManager(o Options, read func(context.Context) (*figures.TaskManager, error)) *Server {
 	s := newServer(o)
 	s.handle(route{"GET", "/metrics", anyone, identity.Read, noBody, func(s *Server, w http.ResponseWriter, r *http.Request) error {
@@ -22,6 +22,13 @@ func NewForTaskManager(o Options, read func(context.Context) (*figures.TaskManag
 			return api.NewError(api.ErrUnavailable, "STOPPING", "the TaskManager is stopping")
 		}
 		return s.export(w, r, func(subtasks bool) []*dto.MetricFamily { return metrics.OfTaskManager(f, s.now(), subtasks) }, func() []*dto.MetricFamily { return metrics.FlinkOfTaskManager(f, s.now()) })
+	}})
+	s.handle(route{"GET", "/livez", anyone, probe, noBody, (*Server).livez})
+	s.handle(route{"GET", "/readyz", anyone, probe, noBody, func(s *Server, w http.ResponseWriter, r *http.Request) error {
+		if f, err := read(r.Context()); err != nil || !f.Connected {
+			return api.NewError(api.ErrUnavailable, "NOT_REGISTERED", "the TaskManager is not registered with a JobManager")
+		}
+		return s.livez(w, r)
 	}})
 	return s
 }
