@@ -142,7 +142,7 @@ func own(imported string) (dir string, ok bool) {
 
 // inTools reports whether a folder belongs to a module of tools.
 func inTools(dir string) bool {
-	return dir == "tools" || strings.HasPrefix(dir, "tools/") || dir == "deploy/image"
+	return dir == "tools" || strings.HasPrefix(dir, "tools/") || dir == "deploy/image" || dir == "deploy/kubernetes/operator"
 }
 
 // sorted returns all packages of the main module, ordered by folder.

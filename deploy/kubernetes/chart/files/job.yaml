@@ -1,0 +1,38 @@
+# Starts the program of an image, or upgrades the job that runs under the name "orders".
+# The operator makes its Jobs from this file, with the name, image and arguments of a WeirJob.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: orders-upgrade
+spec:
+  backoffLimit: 1000
+  podFailurePolicy:
+    rules:
+      - action: Ignore
+        onPodConditions: [{type: DisruptionTarget, status: "True"}]
+      # Another pod goes on if the cluster was not available (6), or after a signal. Other failures would repeat themselves.
+      - action: FailJob
+        onExitCodes: {containerName: weir, operator: NotIn, values: [6, 130, 137, 143]}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: upgrade}
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: weir
+          image: localhost/orders:1
+          command: [/usr/bin/weir]
+          args: [upgrade, --install, orders, /opt/weir/jobs]
+          env:
+            - {name: WEIR_JOBMANAGER, value: "weir:8081"}
+            - {name: WEIR_TOKEN, valueFrom: {secretKeyRef: {name: weir-tokens, key: submit}}}
+          resources:
+            requests: {cpu: 10m, memory: 128Mi}
+            limits: {memory: 1Gi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts: [{name: tmp, mountPath: /tmp}]
+      volumes: [{name: tmp, emptyDir: {}}]

@@ -1,0 +1,56 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: weir-jobmanager
+  labels: {{ include "weir.labels" "jobmanager" }}
+spec:
+  replicas: {{ .Values.jobManager.replicas }}
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  selector:
+    matchLabels: {{ include "weir.labels" "jobmanager" }}
+  template:
+    metadata:
+      labels: {{ include "weir.labels" "jobmanager" }}
+      annotations: {{ merge (dict "checksum/config" (include "weir.config" . | sha256sum)) .Values.jobManager.podAnnotations | toJson }}
+    spec:
+      {{- include "weir.pod" (list . "jobmanager" .Values.jobManager) | nindent 6 }}
+      serviceAccountName: weir
+      containers:
+        - name: jobmanager
+          image: {{ quote .Values.image }}
+          {{- include "weir.container" . | nindent 10 }}
+          args:
+            - jobmanager
+            - --config=/etc/weir/config.yaml
+            - --define=jobmanager.rpc.address=$(POD_IP)
+            - --define=rest.address=$(POD_IP)
+            - --define=rest.bind-address=0.0.0.0  # kubectl port-forward connects to the loopback
+          env:
+            {{- include "weir.env" . | nindent 12 }}
+          envFrom: {{ toJson .Values.envFrom }}
+          ports:
+            - {name: rest, containerPort: 8081}
+            - {name: rpc, containerPort: 6123}
+          # It waits for a store that is away, and serves nothing until then.
+          startupProbe: {httpGet: {path: /readyz, port: rest, scheme: HTTPS}, periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 600}
+          readinessProbe: {httpGet: {path: /readyz, port: rest, scheme: HTTPS}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 4}
+          livenessProbe: {httpGet: {path: /livez, port: rest, scheme: HTTPS}, timeoutSeconds: 5, failureThreshold: 6}
+          lifecycle:
+            preStop: {sleep: {seconds: 2}}  # until the Service sends nothing here any more
+          resources: {{ toJson .Values.jobManager.resources }}
+          volumeMounts:
+            {{- include "weir.mounts" . | nindent 12 }}
+      volumes:
+        {{- include "weir.volumes" (list . "jobmanager") | nindent 8 }}
+        - {name: data, emptyDir: {}}
+---
+# A standby passes requests on to the leader. TaskManagers find the leader in the storage folder.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weir
+  labels: {{ include "weir.labels" "jobmanager" }}
+spec:
+  selector: {{ include "weir.labels" "jobmanager" }}
+  ports: [{name: rest, port: 8081, targetPort: rest, appProtocol: https}]

@@ -1,0 +1,71 @@
+{{- $own := .Values.taskManager }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: weir-taskmanager
+  labels: {{ include "weir.labels" "taskmanager" }}
+spec:
+  {{- if not .Values.operator.enabled }}
+  replicas: {{ $own.replicas }}
+  {{- end }}
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}  # the slots are there before subtasks have to move
+  selector:
+    matchLabels: {{ include "weir.labels" "taskmanager" }}
+  template:
+    metadata:
+      labels: {{ include "weir.labels" "taskmanager" }}
+      annotations: {{ merge (dict "checksum/config" (include "weir.config" . | sha256sum)) $own.podAnnotations | toJson }}
+    spec:
+      {{- include "weir.pod" (list . "taskmanager" $own) | nindent 6 }}
+      serviceAccountName: weir
+      terminationGracePeriodSeconds: {{ add $own.drainSeconds 10 }}
+      containers:
+        - name: taskmanager
+          image: {{ quote .Values.image }}
+          {{- include "weir.container" . | nindent 10 }}
+          args:
+            - taskmanager
+            - --config=/etc/weir/config.yaml
+            - {{ printf "--jobmanager=%s" (include "weir.storage" .) | quote }}
+            - --slots={{ $own.slots }}
+            - --host=$(POD_IP)
+            - --define=taskmanager.metrics.address=$(POD_IP)
+            {{- if $own.secrets }}
+            - --define=taskmanager.secrets-dir=/secrets
+            {{- end }}
+          env:
+            {{- include "weir.env" . | nindent 12 }}
+            - {name: WEIR_TOKEN, valueFrom: {secretKeyRef: {name: weir-tokens, key: operate}}}
+          envFrom: {{ toJson .Values.envFrom }}
+          ports: [{name: metrics, containerPort: 9249}]
+          readinessProbe: {httpGet: {path: /readyz, port: metrics, scheme: HTTPS}, periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 20}
+          livenessProbe: {httpGet: {path: /livez, port: metrics, scheme: HTTPS}, timeoutSeconds: 5, failureThreshold: 6}
+          lifecycle:
+            preStop:
+              exec:
+                command: [/usr/bin/weir, "--jobmanager=weir:8081", cluster, drain, localhost, --timeout={{ int $own.drainSeconds }}s, --reason=its pod ends]
+          resources: {{ toJson $own.resources }}
+          volumeMounts:
+            {{- include "weir.mounts" . | nindent 12 }}
+            {{- if $own.secrets }}
+            - {name: secrets, mountPath: /secrets}
+            {{- end }}
+      volumes:
+        {{- include "weir.volumes" (list . "taskmanager") | nindent 8 }}
+        - {{ set ($own.dataVolume | default (dict "emptyDir" dict) | deepCopy) "name" "data" | toJson }}
+        {{- with $own.secrets }}
+        - {name: secrets, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+---
+# Lists the TaskManagers, for a Prometheus that finds its targets by DNS or by endpoints.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weir-taskmanager
+  labels: {{ include "weir.labels" "taskmanager" }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "weir.labels" "taskmanager" }}
+  ports: [{name: metrics, port: 9249, targetPort: metrics, appProtocol: https}]

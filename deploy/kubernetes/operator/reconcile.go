@@ -1,0 +1,184 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/events"
+	kube "sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+
+	"github.com/weirstream/weir/client"
+	"github.com/weirstream/weir/client/api"
+)
+
+const (
+	lookEvery = 2 * time.Second // at the Weir cluster, which can't be watched
+	lookLimit = time.Minute
+)
+
+type reconciler struct {
+	namespace string
+	template  batchv1.Job
+	kube      kube.Client // reads from the cache
+	uncached  kube.Reader
+	events    events.EventRecorder
+	weir      *client.Client
+
+	scaler scaler
+	stops  map[string]*stop // by job id
+}
+
+// Reconcile implements reconcile.Reconciler. It returns no error, because the pause after errors would grow to minutes.
+func (r *reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	if err := r.reconcileAll(ctx); err != nil {
+		slog.Warn("trying again", "cause", err)
+	}
+	return reconcile.Result{RequeueAfter: lookEvery}, nil
+}
+
+func (r *reconciler) reconcileAll(ctx context.Context) error {
+	var weirJobs WeirJobList
+	var upgrades batchv1.JobList
+	var pods corev1.PodList
+	if err := errors.Join(r.kube.List(ctx, &weirJobs), r.kube.List(ctx, &upgrades), r.kube.List(ctx, &pods)); err != nil {
+		return err
+	}
+	// The jobs are read last, so they show the effect of each upgrade and stop that was seen to have ended.
+	var jobs []*api.Job
+	overview, away := r.weir.Overview(ctx)
+	if away == nil {
+		r.lookAtStops(ctx)
+		jobs, away = r.weir.Jobs(ctx)
+	}
+	byName := map[string]*WeirJob{}
+	for _, j := range jobs {
+		if name, ok := strings.CutPrefix(client.InstalledAs(j), installPrefix); ok && !api.Terminal(j.State) {
+			byName[name] = nil
+		} else if st := r.stops[j.ID]; st != nil && st.failed != nil {
+			delete(r.stops, j.ID)
+		}
+	}
+	for _, w := range weirJobs.Items {
+		if w.DeletionTimestamp == nil {
+			byName[w.Name] = &w
+		}
+	}
+	var failures error
+	wanted := overview.SlotsWanted
+	for name, w := range byName {
+		s := seen{weirJob: w, away: away}
+		var upgrade *batchv1.Job
+		if i := slices.IndexFunc(upgrades.Items, func(j batchv1.Job) bool { return w != nil && j.Name == upgradeName(w) }); i >= 0 {
+			upgrade = &upgrades.Items[i]
+		}
+		s.upgrade = readUpgrade(w, upgrade, pods.Items)
+		r.lookAtJob(ctx, &s, name, jobs)
+		wanted += s.extraSlots()
+		if err := r.act(ctx, name, s, upgrade); err != nil && !apierrors.IsConflict(err) { // a conflict: the cache was behind
+			failures = errors.Join(failures, fmt.Errorf("%s%s: %w", installPrefix, name, err))
+		}
+	}
+	if away != nil {
+		wanted = unknownSlots
+	}
+	return errors.Join(away, failures, r.scale(ctx, wanted))
+}
+
+// lookAtJob fills in what the Weir cluster knows.
+func (r *reconciler) lookAtJob(ctx context.Context, s *seen, name string, jobs []*api.Job) {
+	j, follower := client.Installed(jobs, installPrefix+name)
+	if j == nil {
+		return
+	}
+	s.job, s.followed = j, follower != nil
+	if st := r.stops[j.ID]; st != nil {
+		s.stopping, s.stopFailed = st.failed == nil, st.failed
+	}
+	if s.live() || s.weirJob == nil {
+		return
+	}
+	if known := s.weirJob.Status; known.JobID == j.ID && known.State == j.State {
+		s.snapshot = known.Snapshot
+		return
+	}
+	left, err := r.weir.CheckStart(ctx, j.ID, api.StartRequest{})
+	if refusal := (*api.Error)(nil); err != nil && (!errors.As(err, &refusal) || refusal.Code != "NO_STATE_LEFT") {
+		s.job = nil
+		if s.weirJob.Status.JobID != "" { // else the job is that of an earlier WeirJob, and the upgrade decides
+			s.away = fmt.Errorf("find the state of job %s: %w", j.ID, err)
+		}
+	}
+	s.snapshot = left.From
+}
+
+// act takes one step for a name, and writes the status.
+func (r *reconciler) act(ctx context.Context, name string, s seen, upgrade *batchv1.Job) (err error) {
+	d, w := s.step(), s.weirJob
+	switch d.action {
+	case createUpgrade:
+		if err := r.kube.Create(ctx, newUpgrade(&r.template, w)); kube.IgnoreAlreadyExists(err) != nil {
+			d.reason, d.message = reasonUpgradeBlocked, err.Error() // such as a quota
+		}
+	case deleteUpgrade: // in the foreground, so that the name is taken until the pods have ended
+		err = kube.IgnoreNotFound(r.kube.Delete(ctx, upgrade, kube.Preconditions{UID: &upgrade.UID}, kube.PropagationPolicy(metav1.DeletePropagationForeground)))
+	case stopJob:
+		err = r.stop(ctx, name, s.job.ID)
+	}
+	if err != nil || w == nil {
+		return err
+	}
+	before := w.Status
+	if w.Status = s.status(time.Now(), d); equality.Semantic.DeepEqual(before, w.Status) {
+		return nil
+	}
+	if err := r.kube.Status().Update(ctx, w); err != nil {
+		return kube.IgnoreNotFound(err)
+	}
+	if c := meta.FindStatusCondition(before.Conditions, ready); c == nil || reason(c.Reason) != d.reason {
+		r.report(w, d.reason, d.message)
+	}
+	return nil
+}
+
+// report writes an event and a line of the log.
+func (r *reconciler) report(w *WeirJob, why reason, message string) {
+	kind := corev1.EventTypeNormal
+	if why.condition() == degraded {
+		kind = corev1.EventTypeWarning
+	}
+	slog.Info(message, "weirjob", w.Name, "reason", why)
+	const longestNote = 1024 // bytes that the API server accepts
+	r.events.Eventf(w, nil, kind, string(why), "Reconcile", "%s", strings.ToValidUTF8(message[:min(len(message), longestNote)], ""))
+}
+
+// scale sets the number of TaskManagers. A pod that ends drains itself.
+func (r *reconciler) scale(ctx context.Context, slotsWanted int) error {
+	deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: "weir-taskmanager"}}
+	var scale autoscalingv1.Scale
+	if err := r.kube.SubResource("scale").Get(ctx, deployment, &scale); err != nil {
+		return fmt.Errorf("count TaskManagers: %w", err)
+	}
+	before := scale.Spec.Replicas
+	if scale.Spec.Replicas = int32(r.scaler.step(time.Now(), int(before), slotsWanted)); scale.Spec.Replicas == before {
+		return nil
+	}
+	slog.Info("scaling TaskManagers", "from", before, "to", scale.Spec.Replicas)
+	scale.ResourceVersion = "" // it changes with each pod that starts
+	return r.kube.SubResource("scale").Update(ctx, deployment, kube.WithSubResourceBody(&scale))
+}

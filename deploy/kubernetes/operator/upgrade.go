@@ -1,0 +1,137 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	// installPrefix and the name of a WeirJob are the name for `weir upgrade --install`. The operator touches no other jobs.
+	installPrefix = "weirjob/"
+	generationKey = "weir.dev/generation"
+)
+
+// upgrade is what the operator sees of the Kubernetes Job of a WeirJob.
+type upgrade struct {
+	phase    phase
+	outdated bool   // it is for an earlier generation, or an earlier WeirJob of this name
+	trouble  string // why its pod does not start, or the error of the last one
+}
+
+type phase string
+
+const (
+	absent    phase = ""
+	waiting   phase = "waiting" // no container runs
+	running   phase = "running"
+	succeeded phase = "succeeded"
+	failed    phase = "failed"
+	deleting  phase = "deleting"
+)
+
+func upgradeName(w *WeirJob) string { return w.Name + "-upgrade" }
+
+// newUpgrade returns the Kubernetes Job for this generation of w.
+func newUpgrade(template *batchv1.Job, w *WeirJob) *batchv1.Job {
+	j := template.DeepCopy()
+	j.ObjectMeta = metav1.ObjectMeta{
+		Name: upgradeName(w), Namespace: w.Namespace, Labels: j.Spec.Template.Labels,
+		Annotations:     map[string]string{generationKey: fmt.Sprint(w.Generation)},
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: groupVersion.String(), Kind: "WeirJob", Name: w.Name, UID: w.UID, Controller: new(true)}},
+	}
+	c := &j.Spec.Template.Spec.Containers[0]
+	c.Image, c.Args = w.Spec.Image, upgradeArgs(w)
+	return j
+}
+
+func upgradeArgs(w *WeirJob) []string {
+	s := w.Spec
+	args := []string{
+		"upgrade", "--install", installPrefix + w.Name, s.Program,
+		"--mode=" + s.Upgrade, fmt.Sprint("--parallelism=", s.Parallelism), fmt.Sprintf("--timeout=%ds", s.UpgradeTimeoutSeconds),
+	}
+	if s.Strategy == blueGreen {
+		args = append(args, "--blue-green")
+	}
+	if s.AllowNonRestoredState {
+		args = append(args, "--allowNonRestoredState")
+	}
+	from := w.Status.Snapshot // the cluster forgets a job some days after its end
+	if w.Status.JobID == "" {
+		from = s.RestoreFrom
+	}
+	if from != "" {
+		args = append(args, "--fromSavepoint="+from)
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.Config)) {
+		args = append(args, "--define="+key+"="+s.Config[key])
+	}
+	for _, uid := range slices.Sorted(maps.Keys(s.MapUIDs)) {
+		args = append(args, "--map-uid="+uid+"="+s.MapUIDs[uid])
+	}
+	args = append(append(args, "--"), s.Args...)
+	for i, a := range args {
+		args[i] = strings.ReplaceAll(a, "$", "$$") // or Kubernetes would put the value of a variable for $(NAME)
+	}
+	return args
+}
+
+// readUpgrade returns how far j is, which may be nil. pods may have those of other Jobs.
+func readUpgrade(w *WeirJob, j *batchv1.Job, pods []corev1.Pod) upgrade {
+	if j == nil {
+		return upgrade{}
+	}
+	u := upgrade{phase: waiting, outdated: !metav1.IsControlledBy(j, w) || j.Annotations[generationKey] != fmt.Sprint(w.Generation)}
+	for _, p := range slices.SortedFunc(slices.Values(pods), func(a, b corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) }) {
+		if metav1.IsControlledBy(&p, j) {
+			u.trouble = cmp.Or(troubleOf(p.Status), u.trouble)
+			if p.Status.Phase == corev1.PodRunning {
+				u.phase = running
+			}
+		}
+	}
+	for _, c := range j.Status.Conditions {
+		switch {
+		case c.Status != corev1.ConditionTrue:
+		case c.Type == batchv1.JobComplete:
+			u.phase = succeeded
+		case c.Type == batchv1.JobFailed:
+			u.phase = failed
+		}
+	}
+	if j.DeletionTimestamp != nil {
+		u.phase = deleting
+	}
+	return u
+}
+
+// troubleOf returns why a pod does not start, or has failed; "" if all is well.
+func troubleOf(s corev1.PodStatus) string {
+	for _, c := range s.ContainerStatuses {
+		switch w, end := c.State.Waiting, c.State.Terminated; {
+		case w != nil && w.Message != "":
+			return w.Reason + ": " + w.Message
+		case end != nil && end.Reason == "StartError":
+			return "weir does not start in this image; build it with  make image JOBS=PROGRAM: " + end.Message
+		case end != nil && end.ExitCode != 0:
+			text := end.Message // the end of the log
+			if _, last, ok := strings.Cut("\n"+text, "\nerror: "); ok {
+				text = last
+			}
+			return cmp.Or(strings.ReplaceAll(strings.TrimSpace(text), "\n  ", "; "), end.Reason)
+		}
+	}
+	for _, c := range s.Conditions {
+		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
+			return c.Message
+		}
+	}
+	return ""
+}

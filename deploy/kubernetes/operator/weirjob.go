@@ -1,0 +1,73 @@
+package main
+
+import (
+	"maps"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+var groupVersion = schema.GroupVersion{Group: "weir.dev", Version: "v1alpha1"}
+
+// WeirJob is the custom resource. crds/weirjob.yaml of the chart describes its fields, and has their defaults and limits.
+type WeirJob struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"`
+
+	Spec   spec   `json:"spec"`
+	Status status `json:"status"`
+}
+
+type spec struct {
+	Image                 string            `json:"image"`
+	Program               string            `json:"program"`
+	Args                  []string          `json:"args,omitempty"`
+	Config                map[string]string `json:"config,omitempty"`
+	Parallelism           int               `json:"parallelism"`
+	Suspended             bool              `json:"suspended,omitempty"`
+	RestoreFrom           string            `json:"restoreFrom,omitempty"`
+	Upgrade               string            `json:"upgrade"`
+	Strategy              string            `json:"strategy"`
+	UpgradeTimeoutSeconds int               `json:"upgradeTimeoutSeconds"`
+	AllowNonRestoredState bool              `json:"allowNonRestoredState,omitempty"`
+	MapUIDs               map[string]string `json:"mapUids,omitempty"`
+}
+
+const blueGreen = "BlueGreen"
+
+type status struct {
+	ObservedGeneration int64              `json:"observedGeneration"`
+	JobID              string             `json:"jobId,omitempty"`
+	State              string             `json:"state,omitempty"`
+	Parallelism        int                `json:"parallelism"`
+	Snapshot           string             `json:"snapshot,omitempty"`
+	Conditions         []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// WeirJobList is the API server's list of WeirJobs.
+type WeirJobList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata"`
+
+	Items []WeirJob `json:"items"`
+}
+
+// DeepCopyObject implements runtime.Object.
+func (w *WeirJob) DeepCopyObject() runtime.Object {
+	c := *w
+	c.ObjectMeta = *w.ObjectMeta.DeepCopy()
+	c.Spec.Args, c.Spec.Config, c.Spec.MapUIDs = slices.Clone(w.Spec.Args), maps.Clone(w.Spec.Config), maps.Clone(w.Spec.MapUIDs)
+	c.Status.Conditions = slices.Clone(w.Status.Conditions)
+	return &c
+}
+
+// DeepCopyObject implements runtime.Object.
+func (l *WeirJobList) DeepCopyObject() runtime.Object {
+	c := &WeirJobList{TypeMeta: l.TypeMeta, ListMeta: *l.ListMeta.DeepCopy()}
+	for _, w := range l.Items {
+		c.Items = append(c.Items, *w.DeepCopyObject().(*WeirJob))
+	}
+	return c
+}
