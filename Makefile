@@ -66,6 +66,7 @@ TEST = GOGC=400 GOMEMLIMIT=$(MEMLIMIT) $(GO) test -vet=off -timeout 15m
 # Tests that need servers of others are found by their names, in all packages; integration/servers
 # installs and starts the servers. make test does not link packages that have no other tests.
 SERVER_TESTS = ^Test(Server|Released)
+DEPLOY_TESTS = ^TestDeploy
 ONLY_SERVERS = ./integration/connectors
 # Minutes of faults in clusters of etcd, and programs of the last release.
 SOAKS = $(addprefix ./,$(wildcard integration/robustness integration/released))
@@ -74,13 +75,13 @@ SOAKS = $(addprefix ./,$(wildcard integration/robustness integration/released))
 but = $$($(GO) list $(PKGS) | grep -v -x -F -e "$$($(GO) list $1)")
 
 unit-test: tools
-	$(TEST) $(TEST_FLAGS) -skip '$(SERVER_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
+	$(TEST) $(TEST_FLAGS) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
 
 # These tests run the shipped program and jobs as processes, and wait for them.
 PROCESS_TEST = $(TEST) -tags='$(BUILD_TAGS)'
 
 process-test:
-	$(PROCESS_TEST) -skip '$(SERVER_TESTS)' ./integration/cluster
+	$(PROCESS_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' ./integration/cluster
 
 # The race detector makes tests five to twelve times as long. It needs a C compiler; without one the
 # tests run all the same, with the invariants that it would have turned on.
@@ -92,7 +93,7 @@ NO_RACE = ./integration/sim ./operator/windowing ./operator/joining ./jobmanager
 	./codec ./docs ./bench/... ./examples/...
 
 test-race:
-	$(RACE_TEST) -skip '$(SERVER_TESTS)' $(call but,./internal/lint $(NO_RACE) ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
+	$(RACE_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint $(NO_RACE) ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
 
 # The first test of a server also installs it: to compile MinIO or Kubernetes takes minutes.
 test-servers: tools
@@ -100,6 +101,13 @@ test-servers: tools
 		xargs -n1 dirname | sort -u | grep -v -x ./integration/cluster)
 	$(PROCESS_TEST) -timeout 45m -run '$(SERVER_TESTS)' ./integration/cluster
 	$(PROCESS_TEST) -timeout 30m $(SOAKS)
+
+# Weir on a real Kubernetes and a real YARN. It needs root, and micromamba to install Kubernetes.
+.PHONY: test-deploy
+test-deploy: tools
+	$(OPERATOR) vet -vettool=$(CURDIR)/bin/tools/vettool $(OPERATOR_FLAGS) .
+	$(OPERATOR) test -vet=off $(OPERATOR_FLAGS) .
+	$(PROCESS_TEST) -count=1 -p 1 -timeout 40m -run '$(DEPLOY_TESTS)' $$(grep -rl --include='*_test.go' 'func $(DEPLOY_TESTS:^%=%)' . | xargs -n1 dirname | sort -u)
 
 # The pictures of docs/page.md, taken anew while a browser uses the page.
 screenshots:
@@ -162,6 +170,15 @@ package: $(ARCHS:%=$(DIST)/linux-%/weir)
 IMAGE ?= localhost/weir:$(VERSION)
 image: $(DIST)/linux-$(ARCH)/weir
 	$(GO) -C deploy/image run . -name '$(IMAGE)' -o $(abspath $(DIST))/weir_$(VERSION)_$(ARCH).oci.tar $(abspath $< $(JOBS))
+
+# The Kubernetes operator, and its image. It mostly waits, so its libraries are compiled quickly rather than well.
+.PHONY: operator-image
+OPERATOR = $(BUILD_ENV) $(GO) -C deploy/kubernetes/operator
+OPERATOR_FLAGS = -tags='$(BUILD_TAGS)' $(foreach p,k8s.io sigs.k8s.io,"-gcflags=$p/...=-l -dwarf=false")
+OPERATOR_IMAGE ?= localhost/weir-operator:$(VERSION)
+operator-image:
+	GOOS=linux GOARCH=$(ARCH) $(OPERATOR) build $(OPERATOR_FLAGS) -ldflags '$(LDFLAGS)' -o $(abspath $(DIST))/linux-$(ARCH)/weir-operator .
+	$(GO) -C deploy/image run . -name '$(OPERATOR_IMAGE)' -o $(abspath $(DIST))/weir-operator_$(VERSION)_$(ARCH).oci.tar $(abspath $(DIST))/linux-$(ARCH)/weir-operator
 
 # --- generated code and tools -----------------------------------------------
 

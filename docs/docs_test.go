@@ -87,8 +87,9 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// serverFlags are flags of etcd, rabbitmqctl, systemd-run and kubectl that pages mention.
-const serverFlags = "--apply-to --auto-compaction-mode --auto-compaction-retention --bump-revision --mark-compacted --quota-backend-bytes --scope --cert --from-file"
+// serverFlags are flags of etcd, rabbitmqctl, systemd-run, helm and kubectl that pages mention.
+const serverFlags = "--apply-to --auto-compaction-mode --auto-compaction-retention --bump-revision --mark-compacted --quota-backend-bytes --scope --cert --from-file" +
+	" --current --namespace --from-literal --set --replicas --ignore-daemonsets --delete-emptydir-data --server-side --force-conflicts --reset-then-reuse-values"
 
 // TestFlags: each flag on a page belongs to a command, a script, an example, or one of serverFlags.
 func TestFlags(t *testing.T) {

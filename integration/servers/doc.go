@@ -7,7 +7,7 @@
 // says what is missing; it is never skipped.
 //
 // Tests that start one have names that begin with TestServer: make test leaves them out, and make
-// test-servers runs them. A server serves all tests of its package.
+// test-servers runs them. The same holds for TestDeploy and make test-deploy. A server serves all tests of its package.
 //
 // Read server.go, then the file of a server.
 //

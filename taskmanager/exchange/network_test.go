@@ -168,8 +168,8 @@ func TestSilentConnection(t *testing.T) {
 	})
 }
 
-// TestDeployedLater: if one worker is deployed later than the other, the producer waits for the consumer.
-func TestDeployedLater(t *testing.T) {
+// TestLaterDeploy: if one worker is deployed later than the other, the producer waits for the consumer.
+func TestLaterDeploy(t *testing.T) {
 	for _, later := range []string{"a", "b"} {
 		synctest.Test(t, func(t *testing.T) {
 			memory := &network.Memory{}

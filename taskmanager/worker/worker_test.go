@@ -252,8 +252,8 @@ func TestAgentLost(t *testing.T) {
 	})
 }
 
-// TestDeployWaits (I2): a new attempt starts only after the goroutines of the old one have returned.
-func TestDeployWaits(t *testing.T) {
+// TestWaitingDeploy (I2): a new attempt starts only after the goroutines of the old one have returned.
+func TestWaitingDeploy(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, a *agent) {
 		all := len(a.graph.Subtasks())
 		a.built()
@@ -326,8 +326,8 @@ func TestCancelledWhileWaiting(t *testing.T) {
 	})
 }
 
-// TestDeployFails: if a deployment fails, all of its subtasks are reported as failed.
-func TestDeployFails(t *testing.T) {
+// TestFailingDeploy: if a deployment fails, all of its subtasks are reported as failed.
+func TestFailingDeploy(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, a *agent) {
 		a.built()
 		a.graph.Vertices = a.graph.Vertices[:0:0]

@@ -1,0 +1,85 @@
+package servers
+
+import (
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+//go:embed testdata/nodes.sh
+var nodesScript string
+
+// Nodes is a Kubernetes cluster that runs pods, on the nodes node1 and node2. It has its own processes, mounts, control groups
+// and network, without a route to anything else. Network policies are stored and not enforced.
+type Nodes struct {
+	t         testing.TB
+	dir, path string
+	pid       string // of its process 1
+}
+
+// StartNodes starts the cluster, with its logs in dir. Before pods can run, it needs an image localhost/pause:1 whose
+// program waits.
+func StartNodes(t testing.TB, dir string) *Nodes {
+	t.Helper()
+	needNamespaces(t)
+	debs := packages(t, "kubernetes-node", func(string) error { return nil }, "containerd", "runc", "containernetworking-plugins", "nftables", "iproute2", "openssl")
+	n := &Nodes{t: t, dir: dir, path: fmt.Sprintf("PATH=%s:%[2]s/usr/bin:%[2]s/usr/sbin:%[2]s/bin:/usr/sbin:/usr/bin:/sbin:/bin", KubernetesPrograms(t), debs)}
+	if err := os.WriteFile(filepath.Join(dir, "nodes.sh"), []byte(nodesScript), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := run(dir, "timeout", "120", "bash", "nodes.sh", "remove_cgroups"); err != nil {
+			t.Error(err)
+		}
+	})
+	p := start(t, dir, "nodes", nil, "env", "-i", n.path, "DEBS="+debs, "HOME="+dir, "bash", "nodes.sh", "isolate")
+	p.await(func() error {
+		_, err := os.Stat(filepath.Join(dir, "started"))
+		return err
+	})
+	n.pid = p.child()
+	ready := n.Shell("kubectl wait --timeout=5s --for=condition=Ready node/node1 node/node2; kubectl get serviceaccount default")
+	p.await(func() error { return run(dir, ready[0], ready[1:]...) })
+	return n
+}
+
+// KubernetesPrograms returns a folder with the programs of Kubernetes, helm, etcd and coredns.
+func KubernetesPrograms(t testing.TB) string {
+	t.Helper()
+	const version = "1.34.3"
+	return filepath.Join(installed(t, "kubernetes-"+version, func(dir string) error {
+		if _, err := exec.LookPath("micromamba"); err != nil {
+			return errors.New("it comes from conda-forge, and there is no micromamba on this machine; install micromamba")
+		}
+		return run(dir, "micromamba", "create", "--yes", "--quiet", "--prefix", filepath.Join(dir, "env"), "--channel", "conda-forge",
+			"kubernetes-server="+version, "kubernetes-node="+version, "kubernetes-client="+version, "kubernetes-helm=4", "etcd", "coredns")
+	}), "env", "bin")
+}
+
+// Shell returns the command line that runs a script in the network of the cluster, as its administrator. Its home and working
+// folder is that of the logs.
+func (n *Nodes) Shell(script string) []string {
+	return []string{"nsenter", "--net", "--mount", "--pid", "--target", n.pid, "env", "-i", n.path, "HOME=" + n.dir, "bash", "-ec", "cd\n" + script}
+}
+
+// Import gives both nodes the images of these archives.
+func (n *Nodes) Import(archives ...string) { n.call("import " + strings.Join(archives, " ")) }
+
+// StopAPIServer kills the API server. Pods run on.
+func (n *Nodes) StopAPIServer() { n.call("stop_apiserver") }
+
+// StartAPIServer ends StopAPIServer.
+func (n *Nodes) StartAPIServer() { n.call("apiserver") }
+
+func (n *Nodes) call(function string) {
+	n.t.Helper()
+	line := n.Shell("bash nodes.sh " + function)
+	if err := run(n.dir, line[0], line[1:]...); err != nil {
+		n.t.Fatal(err)
+	}
+}
