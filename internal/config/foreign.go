@@ -32,7 +32,7 @@ var foreignKeys = map[string]string{
 	"fs.s3a.":            "the settings of S3 begin with s3.: " + "s3.endpoint, s3.endpoint.region, s3.path.style.access",
 	"s3.":                "of S3 there are s3.endpoint, s3.endpoint.region, s3.path.style.access, s3.entropy.key and s3.entropy.length",
 	"yarn.":              "queue and containers are flags of `weir yarn start`, which also takes -D yarn.service.*; other verbs take -yid",
-	"kubernetes.":        "Weir does not run on Kubernetes by itself yet",
+	"kubernetes.":        "pods are set by the values of the Helm chart, and jobs by a WeirJob: see docs/deploy/kubernetes.md",
 	"metrics.":           "metrics need no reporter: JobManagers and TaskManagers answer GET /metrics, with ?names=flink by the names of Flink",
 	"web.":               "the REST API is set by rest.address and rest.port",
 	"security.ssl.":      "use rest.tls.cert-file and rest.tls.key-file",
