@@ -33,7 +33,7 @@ func blueGreen(t *testing.T, k *broker) {
 			kafka.ClientOptions(kgo.MetadataMinAge(100*time.Millisecond)))).
 			KeyBy(weir.Self[string]).
 			Fold("count", 0, func(n int, _ string) int { return n + 1 }, func(key string, n int) string { return fmt.Sprint(key, " ", n) }).
-			To("counts", kafka.Sink(format.Text(), kafka.Brokers(k.Address), kafka.Topics("green"), kafka.ExactlyOnce(), kafka.Key(func(v string) []byte { return []byte(v[:5]) })))
+			To("switched", kafka.Sink(format.Text(), kafka.Brokers(k.Address), kafka.Topics("green"), kafka.ExactlyOnce(), kafka.Key(func(v string) []byte { return []byte(v[:5]) })))
 		return nil
 	})
 	check(err)
