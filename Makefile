@@ -17,6 +17,13 @@ PKGS ?= ./...
 # For each process of the toolchain; a linker under -race is the largest.
 MEMLIMIT ?= 3GiB
 
+# The flags of the compiler, as package buildflags makes them. All commands below begin with them, so that the
+# standard library and other libraries are compiled once.
+WEIR = github.com/weirstream/weir
+not_inlined = $(foreach p,$1,"-gcflags=$p=-l $(GCFLAGS)")
+COMPILER = "-gcflags=all=$(GCFLAGS)" $(call not_inlined,$(NOT_INLINED_LIBRARIES) $(addprefix $(WEIR)/,$(NOT_INLINED_WEIR)))
+BUILD = $(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' $(COMPILER)
+
 .PHONY: demo test test-race test-servers build check vet lint page-check fmt unit-test process-test sim mutants scale chaos screenshots orphans example-orders bench proto page tools clean
 .NOTPARALLEL: # each step uses all cores by itself
 
@@ -26,7 +33,8 @@ demo: build
 # The shipped program: static, reproducible.
 build:
 	@mkdir -p bin
-	$(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' -o bin/ ./cmd/weir
+	@echo 'compiling bin/weir'
+	@$(BUILD) -o bin/ ./cmd/weir
 
 test: check unit-test process-test
 
@@ -34,10 +42,10 @@ test: check unit-test process-test
 
 check: vet lint page-check
 
-# Tests that run jobs contain the runtime's generic code for each of their types. Without inlining and
-# data for debuggers it takes half the time to compile.
-WEIR = github.com/weirstream/weir
-QUICK = $(foreach p,$(WEIR) $(addprefix $(WEIR)/,weirtest connectors/... internal/... cmd/... integration/... examples/... bench/...),"-gcflags=$p=-l -dwarf=false")
+# Tests that run jobs contain the runtime's generic code for each of their types. Without inlining it takes
+# half the time to compile, and so do the libraries that only tests use.
+TEST_LIBRARIES = github.com/chromedp/... github.com/twmb/... github.com/jackc/... github.com/bufbuild/... github.com/rabbitmq/...
+QUICK = $(COMPILER) $(call not_inlined,$(TEST_LIBRARIES) $(WEIR) $(addprefix $(WEIR)/,weirtest connectors/... internal/... integration/... examples/... bench/...))
 # The tag turns on the checks of internal/invariants that cost time for each record.
 TEST_FLAGS = -tags=$(BUILD_TAGS),weirinvariants $(QUICK)
 
@@ -146,7 +154,7 @@ example-orders:
 # The measured workloads; flags as in bench/.
 bench:
 	@mkdir -p bin
-	$(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' -o bin/bench ./bench
+	$(BUILD) -o bin/bench ./bench
 	bin/bench --workload count --n 100000000 --keys 1000000 --backend heap --checkpoint-ms 1000
 	bin/bench --workload count --n 20000000 --keys 1000000 --backend pebble --checkpoint-ms 1000
 	bin/bench --workload words --n 2000000 --keys 10000 --backend heap
@@ -159,7 +167,7 @@ ARCH ?= $(shell $(GO) env GOARCH)
 DIST ?= bin/dist
 
 $(DIST)/linux-%/weir: FORCE
-	GOOS=linux GOARCH=$* $(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' -o $@ ./cmd/weir
+	GOOS=linux GOARCH=$* $(BUILD) -o $@ ./cmd/weir
 
 # A .deb and a tar archive for each architecture. It needs dpkg-deb and GNU tar.
 ARCHS ?= amd64 arm64
@@ -189,11 +197,13 @@ proto: tools
 page: tools
 	bin/tools/pagebuild
 
+TOOL_FLAGS = $(COMPILER) $(call not_inlined,github.com/evanw/... github.com/bufbuild/... honnef.co/...)
+
 # Versions are pinned in tools/go.mod. Built here, so always by this toolchain: a
 # checker must understand the language version it checks.
 tools:
 	@mkdir -p bin/tools
-	@cd tools && GOGC=400 $(GO) build -trimpath -o ../bin/tools/ tool
+	@cd tools && GOGC=400 $(GO) build $(TOOL_FLAGS) -ldflags '$(LDFLAGS)' -o ../bin/tools/ tool
 
 clean:
 	rm -rf bin

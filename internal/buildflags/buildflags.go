@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -59,22 +60,37 @@ func Commit() string {
 
 // Args returns the arguments between `go build` and the package.
 func Args() []string {
-	args := append(strings.Fields(values()["BUILD_FLAGS"]), "-tags="+strings.Join(append(userTags(), values()["BUILD_TAGS"]), ","))
-	if ld := values()["LDFLAGS"]; ld != "" {
-		args = append(args, "-ldflags="+ld)
-	}
-	return args
+	tags, gcflags := userFlags()
+	args := append(strings.Fields(values()["BUILD_FLAGS"]), "-tags="+strings.Join(append(tags, values()["BUILD_TAGS"]), ","))
+	return slices.Concat(args, compilerFlags(), gcflags, []string{"-ldflags=" + values()["LDFLAGS"]})
 }
 
-// userTags are the build tags in the user's GOFLAGS, which a flag of the command would replace.
-func userTags() (tags []string) {
+// compilerFlags returns the -gcflags of a build. The last one whose pattern matches a package counts.
+func compilerFlags() []string {
+	all := values()["GCFLAGS"]
+	flags := []string{"-gcflags=all=" + all}
+	patterns := strings.Fields(values()["NOT_INLINED_LIBRARIES"])
+	for _, p := range strings.Fields(values()["NOT_INLINED_WEIR"]) {
+		patterns = append(patterns, "github.com/weirstream/weir/"+p)
+	}
+	for _, p := range patterns {
+		flags = append(flags, "-gcflags="+p+"=-l "+all)
+	}
+	return flags
+}
+
+// userFlags returns the build tags and the -gcflags in the user's GOFLAGS, which flags of the command would replace.
+func userFlags() (tags, gcflags []string) {
 	flags, _ := exec.Command("go", "env", "GOFLAGS").Output() // without Go there is no build either, which says so
 	for _, f := range strings.Fields(string(flags)) {
-		if all, ok := strings.CutPrefix(strings.TrimLeft(f, "-"), "tags="); ok {
-			tags = []string{all}
+		switch name, value, _ := strings.Cut(strings.TrimLeft(f, "-"), "="); name {
+		case "tags":
+			tags = []string{value}
+		case "gcflags":
+			gcflags = append(gcflags, f)
 		}
 	}
-	return tags
+	return tags, gcflags
 }
 
 // Env returns base with the environment variables of a build.
