@@ -95,7 +95,7 @@ for name in $comparisons; do
     latency) on_heap latency 2500000 2500000 --keys 100000 --rate 100000 --checkpoint-ms 1000 ;;
     count-tcp) over_tcp count --n 20000000 --keys 1000000 ;;
     words-tcp) over_tcp words --n 2000000 --keys 10000 ;;
-    cold) # RocksDB gets as much memory as the tables and the block cache of Weir
+    cold) # RocksDB gets as much memory as the state of Weir
       FLINK_EXTRA='taskmanager.memory.managed.size: 192m' clusters 1 2 256m
       cold="--keys 4000000 --pad 100 --backend"
       WARM_UP="flink count --n 500000 $cold rocksdb" pair "flink count --n ${COLD_RECORDS:=30000000} $cold rocksdb" "cluster count --n ${COLD_RECORDS} $cold pebble" ;;

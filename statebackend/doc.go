@@ -6,7 +6,7 @@
 // I12, I17): a snapshot is an ordered list of runs, entries of newer runs hide older ones, and an ack
 // always contains the whole list.
 //
-// A value names its kind of state and its schema. So package run and Pebble's merger can merge runs and
+// A value names its kind of state and its schema. So package run can merge runs and
 // join lists without codecs. The bytes after the envelope belong to the state's codec.
 //
 // The package does no I/O and starts no goroutine. Package backend implements the contract, with the

@@ -70,10 +70,7 @@ const policy = `
 	statebackend, codec < statebackend/table;
 	statebackend, statebackend/objstore < statebackend/run;
 	statebackend/table, statebackend/run < statebackend/runlist;
-	# backend has one subtask's keyed state; pebble is its optional cold tier. Only workers import
-	# pebble, so that other programs do not link the database.
-	statebackend/runlist < statebackend/backend, statebackend/pebble;
-	statebackend/backend, statebackend/pebble < statebackend/statetest;
+	statebackend/runlist < statebackend/backend < statebackend/statetest;
 	statebackend/objstore/storetest < statebackend/statetest;
 
 	# State handles are small wrappers of those of the table, because generic code is compiled again with
@@ -116,7 +113,7 @@ const policy = `
 	proto/weirpb, job, codec, operator < taskmanager/exchange;
 	operator, taskmanager/align, taskmanager/exchange, internal/loop, internal/event < taskmanager/task;
 	proto/weirpb, statebackend/objstore, statebackend/runlist < taskmanager/task;
-	taskmanager/task, taskmanager/align, statebackend/backend, statebackend/pebble < taskmanager/worker;
+	taskmanager/task, taskmanager/align, statebackend/backend < taskmanager/worker;
 	proto/weirpb, job, statebackend/objstore, internal/loop, internal/event, internal/config < taskmanager;
 	# Sinks get the timeout of checkpoints.
 	internal/config < taskmanager/worker;
@@ -189,7 +186,7 @@ const policy = `
 	jobmanager !< taskmanager;
 	taskmanager !< jobmanager;
 	taskmanager/worker !< coordinator, jobmanager, taskmanager;
-	statebackend/pebble, statebackend/backend !< coordinator, jobmanager, operator;
+	statebackend/backend !< coordinator, jobmanager, operator;
 	taskmanager/task !< taskmanager, jobmanager, coordinator;
 	proto/weirpb !< operator, statebackend, job, coordinator, coordinator/ha;
 `

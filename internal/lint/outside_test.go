@@ -12,12 +12,10 @@ const everyone = "*"
 // counts. Before you use another library, add it here with its reason.
 var outside = map[string][]string{
 	// One package reads and writes runs, so their format has one owner.
-	"github.com/cockroachdb/pebble/v2/sstable": {"statebackend/run"},
-	// Pebble is the cold tier of keyed state. Only one package links it.
-	"github.com/cockroachdb/pebble/v2":             {"statebackend/pebble"},
-	"github.com/cockroachdb/pebble/v2/bloom":       {"statebackend/run", "statebackend/pebble"},
-	"github.com/cockroachdb/pebble/v2/objstorage":  {"statebackend/run", "statebackend/pebble"},
-	"github.com/cockroachdb/pebble/v2/vfs":         {"statebackend/run", "statebackend/pebble", "statebackend/statetest"},
+	"github.com/cockroachdb/pebble/v2/sstable":     {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/bloom":       {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/objstorage":  {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/vfs":         {"statebackend/run", "statebackend/statetest"},
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs": {"statebackend/statetest"},
 	// Only one package uses etcd. Its client returns gRPC codes and logs with zap.
 	"go.etcd.io/etcd":               {"coordinator/ha/etcdha"},
@@ -110,12 +108,11 @@ func TestOutsideWorld(t *testing.T) {
 
 func TestLongestPrefix(t *testing.T) {
 	for path, want := range map[string]string{
-		"github.com/cockroachdb/pebble/v2":                   "statebackend/pebble",
-		"github.com/cockroachdb/pebble/v2/sstable/block":     "statebackend/run",
-		"go.etcd.io/etcd/client/v3/concurrency":              "coordinator/ha/etcdha",
-		"google.golang.org/grpc/credentials/insecure":        "proto/weirpb",
-		"google.golang.org/protobuf/encoding/protojson":      everyone,
-		"github.com/cockroachdb/pebble/v2/sstable2/not/ours": "statebackend/pebble",
+		"github.com/cockroachdb/pebble/v2/sstable/block": "statebackend/run",
+		"go.etcd.io/etcd/client/v3/concurrency":          "coordinator/ha/etcdha",
+		"google.golang.org/grpc/credentials/insecure":    "proto/weirpb",
+		"google.golang.org/protobuf/encoding/protojson":  everyone,
+		"google.golang.org/grpc/codes2/not/ours":         "proto/weirpb",
 	} {
 		if importers := allowed(path); len(importers) == 0 || importers[0] != want {
 			t.Errorf("%s: allowed to %v, want %s first", path, importers, want)

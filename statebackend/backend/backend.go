@@ -2,7 +2,6 @@ package backend
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/weirstream/weir/statebackend"
@@ -17,9 +16,8 @@ type Options struct {
 	Table table.Options
 	// Runs configures the run list. Runs.Range and Runs.Cold are set by New.
 	Runs runlist.Options
-	// Cold is the cold tier; nil: all state must fit into Table.Budget. Its folder must belong to
-	// this subtask attempt alone, and be on the file system of Runs.Dir.
-	Cold ColdTier
+	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into Table.Budget.
+	Cold bool
 	// LoadLimit is the size of runs, in bytes, up to which Restore loads them into memory although
 	// there is a cold tier; 0: 8 MiB.
 	LoadLimit int64
@@ -30,8 +28,7 @@ type Backend struct {
 	store     *table.Store
 	list      *runlist.List
 	cuts      *runlist.Cuts
-	cold      ColdTier // nil: none
-	coldOpen  bool
+	cold      *runlist.Cold // nil: none
 	loadLimit int64
 
 	hand int // next bundle to evict
@@ -46,14 +43,19 @@ type Backend struct {
 
 // New returns an empty backend.
 func New(o Options) (*Backend, error) {
-	o.Runs.Range, o.Runs.Cold = o.Table.Range, o.Cold != nil
+	o.Runs.Range, o.Runs.Cold = o.Table.Range, o.Cold
 	list, err := runlist.New(o.Runs)
 	if err != nil {
 		return nil, fmt.Errorf("state backend: %w", err)
 	}
-	o.Table.Cold = o.Cold
-	store := table.New(o.Table)
-	return &Backend{store: store, list: list, cuts: runlist.NewCuts(store, list), cold: o.Cold, loadLimit: o.LoadLimit}, nil
+	b := &Backend{list: list, loadLimit: o.LoadLimit}
+	if o.Cold {
+		b.cold = list.Cold()
+		o.Table.Cold = b.cold
+	}
+	b.store = table.New(o.Table)
+	b.cuts = runlist.NewCuts(b.store, list)
+	return b, nil
 }
 
 // Store holds the state; handles are declared in it before Restore.
@@ -61,7 +63,7 @@ func (b *Backend) Store() *table.Store { return b.store }
 
 // Restore takes over the entries of this subtask's key groups from the runs of the old subtasks. It
 // lists the runs by reference, and loads their entries into memory or, if they are too large,
-// attaches their files to the cold tier.
+// leaves them to the cold tier.
 func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) error {
 	if err := b.cuts.Evolve(from); err != nil {
 		return err
@@ -74,7 +76,7 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 			return fmt.Errorf("load keyed state: %w", err)
 		}
 	} else {
-		if err := b.openCold(ctx); err != nil {
+		if err := b.cold.Open(ctx); err != nil {
 			return err
 		}
 		b.store.MarkSpilled()
@@ -96,26 +98,20 @@ const sweepSlice = 8192
 // from the cold tier, and clears expired entries. busy reports whether there is more to do at once.
 func (b *Backend) Advance(budget int) (busy bool) {
 	copied := b.store.CopyFrozen(budget)
-	var ingest func(files []string) error
-	if b.coldOpen {
-		ingest = func(files []string) error { return b.cold.Ingest(context.Background(), files) }
-	}
-	err := b.cuts.Resolve(ingest)
-	if err == nil {
-		err = b.list.Damaged()
-	}
+	b.cuts.Resolve()
+	err := b.list.Damaged()
 	loading := false
-	if err == nil && copied && b.coldOpen {
+	if err == nil && copied && b.Spilled() {
 		loading, err = b.store.LoadTimers(loadSlice) // even if memory is over its budget
 	}
 	switch {
 	case err != nil || !copied:
 	case b.overBudget():
 		err = b.evict()
-	case b.coldOpen && !loading:
+	case b.Spilled() && !loading:
 		loading, err = b.load()
 	}
-	if err == nil && copied && !loading && b.coldOpen {
+	if err == nil && copied && !loading && b.Spilled() {
 		err = b.expireCold()
 	}
 	if err != nil {
@@ -132,24 +128,8 @@ func (b *Backend) Failed(s statebackend.Snapshot) {
 }
 
 // Spilled reports whether the cold tier is open.
-func (b *Backend) Spilled() bool { return b.coldOpen }
+func (b *Backend) Spilled() bool { return b.cold != nil && b.cold.IsOpen() }
 
-// Halt ends the background work, so that a later Close does not wait for it. Any goroutine may call
-// it when no other method is running.
-func (b *Backend) Halt() {
-	if b.cold != nil {
-		b.cold.Halt()
-	}
-	b.list.Halt()
-}
-
-// Close closes the cold tier and the run list. Their files stay in their folders, which the caller
-// removes later: removing gigabytes takes longer than a failover may. No Finish may be running.
-func (b *Backend) Close() error {
-	b.Halt() // the list writes into the tier's folder
-	var err error
-	if b.cold != nil {
-		err = b.cold.Close()
-	}
-	return errors.Join(err, b.list.Close())
-}
+// Close closes the run list. Its files stay in their folder, which the caller removes later: removing
+// gigabytes takes longer than a failover may. No Finish may be running.
+func (b *Backend) Close() error { return b.list.Close() }

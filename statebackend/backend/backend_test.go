@@ -47,21 +47,6 @@ func value[V any](t testing.TB, b *backend.Backend) *keyed.Value[V] {
 	return v
 }
 
-func snapshot(t testing.TB, b *backend.Backend, id stream.CheckpointID) statebackend.Result {
-	s, err := b.Freeze(id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for b.Advance(4096) {
-	}
-	res, err := s.Finish(context.Background())
-	if err != nil {
-		t.Fatal(err)
-	}
-	b.Advance(0)
-	return res
-}
-
 // TestSchemaChangeIsRefused: a state whose type has changed is an error, and is not read as the new
 // type.
 func TestSchemaChangeIsRefused(t *testing.T) {

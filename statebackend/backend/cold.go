@@ -3,33 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
-	"fmt"
-
-	"github.com/weirstream/weir/statebackend/runlist"
-	"github.com/weirstream/weir/statebackend/table"
 )
-
-// ColdTier has the entries of one subtask that do not fit into memory. statebackend/pebble
-// implements it. Except for Halt, its methods are called by the mailbox goroutine.
-type ColdTier interface {
-	table.Cold
-	// Dir is the tier's folder.
-	Dir() string
-	// Open creates the tier, empty. It starts no compactions before StartCompactions.
-	Open() error
-	// Attach adds runs, oldest first.
-	Attach(ctx context.Context, runs []runlist.Linked) error
-	// Ingest adds the files of a run that is newer than all others. The tier takes the files over.
-	Ingest(ctx context.Context, files []string) error
-	// StartCompactions allows compactions from now on.
-	StartCompactions()
-	// EndWalk closes the iterator that Walk keeps for the next call: it keeps files on the disk.
-	EndWalk() error
-	// Halt ends the running compaction, and allows no others. Close follows later.
-	Halt()
-	// Close closes the tier, if it is open.
-	Close() error
-}
 
 // defaultLoadLimit bytes of runs have about 0.1 to 0.5 million entries and load in at most 0.3 s
 // (345 to 540 ns an entry). Attaching more takes milliseconds, whatever its size.
@@ -43,19 +17,6 @@ const bytesInMemory = 3
 func (b *Backend) loadsAtOnce(bytes int64) bool {
 	budget := b.store.Budget()
 	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
-}
-
-// openCold opens the cold tier and adds all runs of the list.
-func (b *Backend) openCold(ctx context.Context) error {
-	if err := b.cold.Open(); err != nil {
-		return err
-	}
-	b.coldOpen = true
-	runs, err := b.list.Link(ctx, b.cold.Dir())
-	if err != nil {
-		return fmt.Errorf("add the run list to the cold tier: %w", err)
-	}
-	return b.cold.Attach(ctx, runs)
 }
 
 // overBudget reports whether entries must be evicted.
@@ -88,31 +49,26 @@ func (b *Backend) hasRoom() bool {
 	return b.evictedTo == 0 && (budget == 0 || memory < budget/5*4)
 }
 
-// load loads a slice of the entries that only the cold tier has. Compactions start when nothing more
-// is to be loaded: they would take processor time to sort entries that are about to be in memory.
+// load loads a slice of the entries that only the cold tier has.
 func (b *Backend) load() (more bool, err error) {
-	if b.hasRoom() {
-		if more, err = b.store.LoadSpilled(loadSlice); more || err != nil {
-			return more, err
-		}
+	if !b.hasRoom() {
+		return false, nil
 	}
-	b.cold.StartCompactions()
-	return false, b.cold.EndWalk()
+	return b.store.LoadSpilled(loadSlice)
 }
 
 // evict frees the memory of the next bundles.
 func (b *Backend) evict() error {
 	ctx := context.Background()
-	if !b.coldOpen {
-		if err := b.openCold(ctx); err != nil {
+	if !b.cold.IsOpen() {
+		if err := b.cold.Open(ctx); err != nil {
 			return err
 		}
 	}
-	b.cold.StartCompactions()
 	first, n := b.hand, 1
 	if !b.cuts.Busy() {
 		var err error
-		if n, err = b.writeDirty(ctx, first); err != nil {
+		if n, err = b.cuts.Evict(ctx, first); err != nil {
 			return err
 		}
 	}
@@ -126,24 +82,4 @@ func (b *Backend) evict() error {
 	}
 	b.evictedTo = max(1, b.store.Memory())
 	return nil
-}
-
-// evictEntries is the number of dirty entries in an eviction run, unless a bundle has more: ~5 ms of
-// work, and not a file for each of many small bundles.
-const evictEntries = 16 << 10
-
-// writeDirty writes the dirty entries of bundle first and of some that follow as an eviction run. It
-// returns the number of bundles.
-func (b *Backend) writeDirty(ctx context.Context, first int) (bundles int, err error) {
-	c, bundles := b.store.CutBundles(first, evictEntries)
-	files, err := b.list.Add(ctx, c)
-	if err == nil && files != nil {
-		err = b.cold.Ingest(ctx, files)
-	}
-	if err != nil {
-		b.store.Failed(c)
-		return 0, fmt.Errorf("evict bundles from %d: %w", first, err)
-	}
-	b.store.Durable(c)
-	return bundles, nil
 }

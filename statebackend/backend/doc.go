@@ -6,9 +6,8 @@
 // largest state. Snapshots are incremental in both cases: each adds the run of its cut to the run
 // list.
 //
-// The cold tier is a cache of the run list (A1). It contains every run, in list order, and nothing
-// that it writes itself leaves the host. It is opened by the first eviction, or by Restore if the
-// runs are too large to be loaded at once: Restore then only attaches the runs' files, and a file
+// The cold tier reads the files of the run list (A1). It is opened by the first eviction, or by Restore
+// if the runs are too large to be loaded at once: Restore then only attaches the runs' files, and a file
 // is read when a record needs it. Afterwards Advance loads the timers, then the other entries,
 // bundle by bundle, while memory is below four fifths of the budget.
 //

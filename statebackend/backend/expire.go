@@ -8,8 +8,8 @@ import (
 )
 
 // expiry is the state of the search for expired entries that only the cold tier has. The table turns
-// them into tombstones, which the next run adds to the tier. The tier's own compactions cannot do
-// that, because they do not know the time.
+// them into tombstones, which the next run adds to the tier. A rebase drops expired entries only if
+// it merges the oldest run, which it may not do for a long time.
 type expiry struct {
 	last   int64  // time of the last slice, in ms
 	next   int64  // time at which the next round begins, in ms
@@ -54,7 +54,7 @@ func (b *Backend) expireCold() error {
 		err = s.Expire(key, value)
 		return err == nil
 	})
-	if err = errors.Join(err, walk, b.cold.EndWalk()); err != nil {
+	if err = errors.Join(err, walk); err != nil {
 		return fmt.Errorf("look for expired entries in the cold tier: %w", err)
 	}
 	if !x.active {

@@ -4,7 +4,7 @@
 // files in key order, written by a Writer, with at most one entry for each key. An entry
 // sets a key, deletes it (a tombstone), or appends elements to its list (an operand). A List
 // of runs, oldest first, is a snapshot: an entry of a newer run hides those of older runs, and
-// an operand is appended to them. Files are SSTables (format.go) if a Pebble database may read them, or else
+// an operand is appended to them. Files are SSTables (format.go) if a cold tier may read them, or else
 // plain files (plain.go).
 //
 // Only the key groups in Run.Visible count, which may be fewer than the files hold: a rescaled
@@ -18,7 +18,9 @@
 // (errors.Is ErrCorrupt), and so is a panic of Pebble's table reader. Errors of the store are
 // returned as they are, so that an unreadable disk is not taken for a damaged snapshot.
 //
-// This package alone imports Pebble's sstable package. It uses no block cache, knows no schema
+// Iter reads a run in order. Cursor reads from any key of an SSTable, through its Index (index.go).
+//
+// This package alone imports Pebble, which writes and decodes SSTables. It uses no block cache, knows no schema
 // and no clock, and does not decide which runs to keep. It starts no goroutine; Pebble has one
 // for each SSTable that is being written, which ends with Finish or Abort. A Writer and an Iter
 // belong to one goroutine.

@@ -13,13 +13,13 @@ import (
 
 // The format of a run, version 2. NB: persisted; nothing here may change, only be added under a
 // new version. Version 1 is read too: it has no operands, no lists in pieces, and no count of
-// operands in its property. Version 3, for runs that no Pebble database will read, is in plain.go.
+// operands in its property. Version 3, for runs that no cold tier will read, is in plain.go.
 //
 // A run's files are SSTables of Pebble's table format 7: columnar blocks, block checksums crc32c,
 // a footer checksum, and the comparer "leveldb.BytewiseComparator" (the order of bytes). They
 // have no value blocks, blob references or range keys. They have a Bloom filter of the keys
-// ("rocksdb.BuiltinBloomFilter") or none; this package ignores it. Every sequence number is 0,
-// so that Pebble's Ingest takes the files as they are. They name the merger MergerName. Blocks
+// ("rocksdb.BuiltinBloomFilter") or none, and an index of one level. Every sequence number is 0.
+// They name the merger MergerName. Blocks
 // are compressed with snappy or not at all; the reader accepts each compression of the table
 // format.
 //

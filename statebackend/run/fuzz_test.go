@@ -57,8 +57,16 @@ func FuzzTable(f *testing.F) {
 		defer it.Close()
 		for _, ok := it.Next(); ok; _, ok = it.Next() {
 		}
-		if err := it.Err(); err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrFormat) {
-			t.Fatal(err)
+		x, err := r.ReadIndex(t.Context(), 0, objstore.BytesReader(b), true)
+		if err == nil {
+			var c Cursor
+			c.Seek(x, []byte{0}, nil)
+			err = Each(t.Context(), &c, func(Entry) error { return nil })
+		}
+		for _, err := range []error{it.Err(), err} {
+			if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrFormat) {
+				t.Fatal(err)
+			}
 		}
 	})
 }

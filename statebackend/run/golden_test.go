@@ -11,8 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/weirstream/weir/proto/metapb"
@@ -131,40 +129,22 @@ func goldenList(t *testing.T, dir string) List {
 	return l
 }
 
-// TestVersionsTogether: in a Pebble database with runs of both versions, operands of version 2 are
-// appended to the lists of version 1.
+// TestVersionsTogether: Cursors read runs of both versions, and operands of version 2 are appended to the lists of
+// version 1.
 func TestVersionsTogether(t *testing.T) {
-	fs := vfs.NewMem()
-	old := List{}
+	var files []*Index
 	for version := 1; version <= 2; version++ {
 		dir := filepath.Join("testdata", fmt.Sprint("v", version))
-		to := fmt.Sprintf("/v%d", version)
-		if _, err := vfs.Clone(vfs.Default, fs, dir, to); err != nil {
-			t.Fatal(err)
-		}
-		old = append(old, goldenList(t, dir)...)
-	}
-	db, err := pebble.Open("/db", &pebble.Options{FS: fs, FormatMajorVersion: pebble.FormatNewest, Logger: quiet{}, Merger: merger})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	for i, r := range old {
-		var paths []string
-		for _, f := range r.Files {
-			paths = append(paths, fmt.Sprintf("/v%d/%s", i+1, f.Base()))
-		}
-		if err := db.Ingest(t.Context(), paths); err != nil {
-			t.Fatalf("version %d: %v", i+1, err)
+		for _, r := range goldenList(t, dir) {
+			files = append(files, indexesOf(t, r, LocalOpener(nil, dir))...)
 		}
 	}
-	v, c, err := db.Get([]byte("\x00\x01\x00\x00\x00\x02key-001"))
-	if err != nil || readList(string(v)) != "2c" {
-		t.Fatalf("%q, %v", v, err)
+	got := collect(t, seek(files, "\x00\x01", "\x00\x02"))
+	if list := got["\x00\x01\x00\x00\x00\x02key-001"]; list != "2c" {
+		t.Errorf("the list is %q", list)
 	}
-	c.Close()
-	if _, _, err = db.Get([]byte(key(1, "key-007"))); !errors.Is(err, pebble.ErrNotFound) {
-		t.Fatal(err)
+	if v, ok := got[key(1, "key-007")]; ok {
+		t.Errorf("a deleted key is %q", v)
 	}
 }
 

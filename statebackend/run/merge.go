@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weirstream/weir/statebackend"
 )
@@ -31,7 +32,15 @@ type Merged struct {
 // oldest source must be the oldest run of the list, tombstones are left out and remaining
 // operands become a KindSet.
 func Merge(sources []Source, drop bool) *Merged {
-	return &Merged{sources: sources, drop: drop, heads: make([]Entry, len(sources))}
+	m := &Merged{}
+	m.Reset(sources, drop)
+	return m
+}
+
+// Reset makes m merge other sources, as Merge does, with the buffers that it has. It does not close the old ones.
+func (m *Merged) Reset(sources []Source, drop bool) {
+	m.sources, m.drop, m.begun, m.returned, m.err = sources, drop, false, false, nil
+	m.heads, m.heap = slices.Grow(m.heads[:0], len(sources))[:len(sources)], m.heap[:0]
 }
 
 // before reports whether the head of source a comes before that of source b: by key, and the

@@ -2,18 +2,15 @@ package run
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/weirstream/weir/statebackend"
@@ -237,7 +234,7 @@ func (w *world) model(groups stream.KeyGroupRange) model {
 	return m
 }
 
-// TestModel: reading, clipping, rebasing and ingesting random lists of runs equal an
+// TestModel: reading, clipping, rebasing and seeking in random lists of runs equal an
 // ordered map.
 func TestModel(t *testing.T) {
 	files, inline, rebased, operands := 0, 0, 0, 0
@@ -264,9 +261,7 @@ func TestModel(t *testing.T) {
 			w.rebase(t, r, name("rebase"))
 			operands += w.operands
 		}
-		if seed%10 == 0 {
-			mustEqual(t, name("ingest"), w.ingest(t), want)
-		}
+		w.checkCursors(t, r, name("cursors"), want)
 	}
 	if files < 250 || inline < 25 || rebased < 100 || operands < 100 {
 		t.Fatalf("the test did not take its path: %d files, %d inline, %d rebased, %d operands", files, inline, rebased, operands)
@@ -328,87 +323,75 @@ func (w *world) tables(t *testing.T, plain Run) Run {
 	return r
 }
 
-// ingest puts the runs into a real Pebble in list order and reads it whole.
-func (w *world) ingest(t *testing.T) model {
-	db, err := pebble.Open("/db", &pebble.Options{FS: w.fs, FormatMajorVersion: pebble.FormatNewest, Logger: quiet{}, Merger: merger})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
+// indexes returns the Index of each file of the list, oldest run first.
+func (w *world) indexes(t *testing.T) (all []*Index) {
 	for _, r := range w.list {
 		if r.Plain {
 			r = w.tables(t, r)
 		}
-		var paths []string
-		if r.Inline != nil {
-			r.Files = []File{{Name: r.ID + "-0.sst"}}
-			f, err := w.fs.Create("/runs/"+r.ID+"-0.sst", vfs.WriteCategoryUnspecified)
-			if err != nil {
+		all = append(all, indexesOf(t, r, w.open)...)
+	}
+	return all
+}
+
+func indexesOf(t *testing.T, r Run, open Opener) (all []*Index) {
+	for n := range max(1, len(r.Files)) {
+		var file objstore.Reader
+		var err error
+		if r.Inline == nil {
+			if file, err = open(t.Context(), r.Files[n].Name); err != nil {
 				t.Fatal(err)
 			}
-			f.Write(r.Inline)
-			f.Close()
+			t.Cleanup(func() { file.Close() })
 		}
-		for _, f := range r.Files {
-			paths = append(paths, "/runs/"+f.Base())
-		}
-		if err := db.Ingest(context.Background(), paths); err != nil {
-			t.Fatal(err)
-		}
-	}
-	read := func() model {
-		it, err := db.NewIter(nil)
+		x, err := r.ReadIndex(t.Context(), n, file, true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer it.Close()
-		m := model{}
-		for it.First(); it.Valid(); it.Next() {
-			m[string(it.Key())] = string(it.Value())
-			if k := string(it.Key()); isList(k) {
-				m[k] = readList(m[k])
+		all = append(all, x)
+	}
+	return all
+}
+
+// seek merges the entries of the files in [lo, hi), which it reads by Cursors.
+func seek(files []*Index, lo, hi string) Source {
+	var sources []Source
+	for _, x := range files {
+		c := &Cursor{}
+		c.Seek(x, []byte(lo), []byte(hi))
+		sources = append(sources, c)
+	}
+	return Merge(sources, true)
+}
+
+// checkCursors compares ranges that begin and end at, before and after random keys, and single keys, with want.
+func (w *world) checkCursors(t *testing.T, r *rand.Rand, name string, want model) {
+	files, keys := w.indexes(t), append(slices.Sorted(maps.Keys(want)), "\xff\xff\xff")
+	near := func() string {
+		k := keys[r.IntN(len(keys))]
+		return []string{k, k + "\x00", k[:len(k)-1]}[r.IntN(3)]
+	}
+	for range 10 {
+		lo, hi, part := near(), near(), maps.Clone(want)
+		maps.DeleteFunc(part, func(k, _ string) bool { return k < lo || k >= hi })
+		mustEqual(t, name, collect(t, seek(files, lo, hi)), part)
+	}
+	var c Cursor // one for all, so that it often has the block already
+	for _, x := range files {
+		for range 20 {
+			k, all := near(), Cursor{}
+			all.Seek(x, []byte{0}, nil)
+			first, has := all.Next()
+			for has && string(first.Key) < k {
+				first, has = all.Next()
+			}
+			has = has && string(first.Key) == k
+			if e, ok, err := c.Get(x, []byte(k)); err != nil || ok != has || ok && (e.Kind != first.Kind || !bytes.Equal(e.Value, first.Value)) {
+				t.Fatalf("%s: key %x: %v, %v, %v; want %v, %v", name, k, e, ok, err, first, has)
 			}
 		}
-		if err := it.Error(); err != nil {
-			t.Fatal(err)
-		}
-		return m
 	}
-	before := read()
-	if err := db.Compact(context.Background(), []byte{0}, bytes.Repeat([]byte{0xff}, 8), false); err != nil {
-		t.Fatal(err)
-	}
-	mustEqual(t, "after compaction", read(), before)
-	return before
 }
-
-// merger joins as that of statebackend/pebble does.
-var merger = &pebble.Merger{Name: MergerName, Merge: func(_, value []byte) (pebble.ValueMerger, error) {
-	return &joiner{[][]byte{bytes.Clone(value)}}, nil
-}}
-
-type joiner struct{ values [][]byte } // oldest first
-
-func (j *joiner) MergeNewer(v []byte) error {
-	j.values = append(j.values, bytes.Clone(v))
-	return nil
-}
-
-func (j *joiner) MergeOlder(v []byte) error {
-	j.values = slices.Insert(j.values, 0, bytes.Clone(v))
-	return nil
-}
-
-func (j *joiner) Finish(bool) ([]byte, io.Closer, error) {
-	v, err := statebackend.JoinLists(nil, j.values...)
-	return v, nil, err
-}
-
-type quiet struct{}
-
-func (quiet) Infof(string, ...any)      {}
-func (quiet) Errorf(string, ...any)     {}
-func (quiet) Fatalf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
 // TestSharedRunListedTwice: after a rescale from 1 to 2 and back to 1 subtask, the list has the
 // same run twice, each time for other groups, with newer runs between.

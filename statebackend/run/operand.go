@@ -13,7 +13,6 @@ package run
 //
 // statebackend.JoinLists joins the elements.
 
-// MergerName is the name of the merger in each file. Pebble refuses to open a file that names
-// another merger than the database. It is the name of Pebble's default merger, because files of
-// format version 1 have that, and both versions are read together.
+// MergerName is the name of the merger in each file: that of Pebble's default. Released workers put
+// the files into a Pebble database, which refuses another name.
 const MergerName = "pebble.concatenate"

@@ -13,7 +13,7 @@ import (
 	"github.com/golang/snappy"
 )
 
-// A plain file is a file of format version 3: a run that no Pebble database will read, because its job
+// A plain file is a file of format version 3: a run that no cold tier will read, because its job
 // keeps all state in memory. An entry takes half the time to write of one in an SSTable, and a quarter fewer
 // bytes (BenchmarkWrite). NB: persisted; nothing here may change, only be added under a new version.
 //

@@ -102,7 +102,7 @@ func (r Run) spans() (s []span) {
 	}
 	for _, f := range r.Files {
 		end := append(bytes.Clone(f.Largest), 0) // Largest may be a key of the file
-		v := span{maxKey(f.Smallest, from), minKey(end, to)}
+		v := span{MaxKey(f.Smallest, from), MinKey(end, to)}
 		if bytes.Compare(v.lo, v.hi) >= 0 {
 			continue
 		}
@@ -115,14 +115,16 @@ func (r Run) spans() (s []span) {
 	return s
 }
 
-func minKey(a, b []byte) []byte {
+// MinKey returns the smaller of two keys.
+func MinKey(a, b []byte) []byte {
 	if bytes.Compare(a, b) < 0 {
 		return a
 	}
 	return b
 }
 
-func maxKey(a, b []byte) []byte {
+// MaxKey returns the greater of two keys.
+func MaxKey(a, b []byte) []byte {
 	if bytes.Compare(a, b) < 0 {
 		return b
 	}

@@ -9,7 +9,6 @@ import (
 	"path"
 	"runtime"
 
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -48,8 +47,7 @@ type Options struct {
 	// keys 4 or 8 KiB are better.
 	BlockSize   int
 	Compression Compression
-	// Filter adds a Bloom filter of the keys to each file, for Pebble's reads of single keys. The
-	// readers of this package ignore it.
+	// Filter adds a Bloom filter of the keys to each file, for Cursor.Get.
 	Filter bool
 	// Plain writes plain files (plain.go) instead of SSTables. Filter does not apply to them.
 	Plain bool
@@ -297,7 +295,7 @@ func (w *Writer) open() {
 	}
 	filter := sstable.WriterOptions{}.FilterPolicy // none
 	if w.o.Filter {
-		filter = bloom.FilterPolicy(FilterBits)
+		filter = filterPolicy
 	}
 	w.f = &openFile{sink: s, prop: p, w: tableWriter{sstable.NewWriter(s, sstable.WriterOptions{
 		TableFormat:  sstable.TableFormatPebblev7,

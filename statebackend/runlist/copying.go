@@ -5,21 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"os"
-
-	"github.com/weirstream/weir/statebackend/run"
 )
 
-// copyAttached copies remote files to the tier's folder, slowly, and one list at a time in a
-// process. Damaged reports damaged files. The caller holds mu.
-func (l *List) copyAttached(all map[*entry][]*Attached) {
-	if len(all) == 0 {
+// copyRemote copies the files that the cold tier reads in the checkpoint folder to the list's folder, slowly, and
+// one list at a time in a process. Damaged reports damaged files. The caller holds mu.
+func (l *List) copyRemote(entries []*entry) {
+	if len(entries) == 0 {
 		return
 	}
 	done := make(chan struct{})
 	l.mu.copied = done
-	for e, files := range all {
+	for _, e := range entries {
 		e.pinned = true
-		l.mu.attached = append(l.mu.attached, files...)
 	}
 	l.background.Go(func() {
 		defer close(done)
@@ -27,9 +24,9 @@ func (l *List) copyAttached(all map[*entry][]*Attached) {
 			return
 		}
 		defer func() { <-backgroundReader }()
-		for e, files := range all {
-			for _, a := range files {
-				if !l.retry("copy", func() error { return a.copy(l.life, l.paced(a.open)) }) {
+		for _, e := range entries {
+			for _, f := range e.cold {
+				if f.store != nil && !l.retry("copy", func() error { return l.copy(f) }) { // only this goroutine changes store
 					return
 				}
 			}
@@ -40,18 +37,16 @@ func (l *List) copyAttached(all map[*entry][]*Attached) {
 	})
 }
 
-// copy copies the file and verifies it, if the tier still needs it.
-func (a *Attached) copy(ctx context.Context, open run.Opener) error {
-	if !a.needed() {
-		return nil
+// copy copies a file and verifies it.
+func (l *List) copy(f *coldFile) error {
+	if err := copyFile(l.life, l.paced(f.store), f.run, f.n, f.path); err != nil {
+		return errors.Join(err, os.Remove(f.path)) // the disk may be full
 	}
-	if err := copyFile(ctx, open, a.r, a.n, a.path); err != nil {
-		return errors.Join(err, os.Remove(a.path)) // the disk may be full
-	}
-	return a.arrived()
+	f.arrived()
+	return nil
 }
 
-// waitCopied waits until the attached files have been copied. Then all runs may leave the list.
+// waitCopied waits until the remote files have been copied. Then all runs may leave the list.
 func (l *List) waitCopied(ctx context.Context) error {
 	l.mu.Lock()
 	done := l.mu.copied
@@ -76,22 +71,4 @@ func (l *List) pinned() int {
 		}
 	}
 	return 0
-}
-
-// Halt ends the background goroutines. A cold tier must close its readers before Close.
-func (l *List) Halt() {
-	l.end()
-	l.background.Wait()
-}
-
-// closeAttached closes the files that have been copied.
-func (l *List) closeAttached() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var errs []error
-	for _, a := range l.mu.attached {
-		errs = append(errs, a.close())
-	}
-	l.mu.attached = nil
-	return errors.Join(errs...)
 }

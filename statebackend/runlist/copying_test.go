@@ -33,10 +33,9 @@ func TestCopying(t *testing.T) {
 	if err := n.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	linked, err := n.list.Link(ctx, dir)
-	if err != nil || len(linked) != 3 || !linked[0].Attached[0].remote {
-		t.Fatalf("%+v, %v", linked, err)
+	dir, linked := n.list.o.Dir, n.open()
+	if len(linked) != 3 || linked[0].store == nil {
+		t.Fatalf("%d files, want three in the store", len(linked))
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 		t.Fatalf("%v were brought before it was their turn, %v", files, err)
@@ -49,17 +48,13 @@ func TestCopying(t *testing.T) {
 		}
 		return old
 	}
-	b := linked[0].Attached[0]
-	reader, err := b.Open(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer reader.Close()
-	before := make([]byte, b.Size)
-	if err := objstore.ReadFull(reader, before, 0); err != nil {
+	b := linked[0]
+	before := make([]byte, b.Size())
+	if err := objstore.ReadFull(b, before, 0); err != nil {
 		t.Fatal(err)
 	}
 	var got statebackend.Result
+	var err error
 	for range 40 {
 		if got, err = n.cut(ctx, 50); err != nil {
 			t.Fatal(err)
@@ -84,19 +79,12 @@ func TestCopying(t *testing.T) {
 	if err := n.list.waitCopied(ctx); err != nil {
 		t.Fatal(err)
 	}
-	after := make([]byte, b.Size)
-	if err := store.Delete(ctx, b.r.Files[b.n].Name); err != nil {
+	after := make([]byte, b.Size())
+	if err := store.Delete(ctx, b.run.Files[b.n].Name); err != nil {
 		t.Fatal(err)
 	}
-	if err := objstore.ReadFull(reader, after, 0); err != nil || !bytes.Equal(before, after) {
+	if err := objstore.ReadFull(b, after, 0); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the file reads differently once it was brought: %v", err)
-	}
-	again, err := b.Open(ctx)
-	if err != nil {
-		t.Fatalf("the file was brought, and nobody needs the object: %v", err)
-	}
-	if err := again.Close(); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -113,14 +101,11 @@ func TestCopyingIsRetried(t *testing.T) {
 		if err := n.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 			t.Fatal(err)
 		}
-		linked, err := n.list.Link(context.Background(), t.TempDir()) // the first try
-		if err != nil {
-			t.Fatal(err)
-		}
+		file := n.open()[0] // the first try
 		if err := n.list.waitCopied(context.Background()); err != nil || tries != 5 {
 			t.Fatalf("%d tries, %v", tries, err)
 		}
-		if st, err := os.Stat(linked[0].Attached[0].path); err != nil || st.Size() != linked[0].Attached[0].Size {
+		if st, err := os.Stat(file.path); err != nil || st.Size() != file.Size() {
 			t.Error(err)
 		}
 	})

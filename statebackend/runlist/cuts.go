@@ -1,9 +1,9 @@
 package runlist
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"os"
+	"slices"
 
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
@@ -22,7 +22,7 @@ type Cuts struct {
 
 // NewCuts returns the Cuts of store, which has none yet.
 func NewCuts(store *table.Store, list *List) *Cuts {
-	list.states = store.Descriptors
+	list.states, list.cold.budget = store.Descriptors, store.Budget
 	return &Cuts{store: store, list: list}
 }
 
@@ -45,43 +45,48 @@ func (c *Cuts) Freeze(id stream.CheckpointID) (*Snapshot, error) {
 	return s, nil
 }
 
-// Resolve tells the store which cuts have become durable or failed, oldest first. Before the entries
-// of a durable cut count as clean, ingest adds the files of its run to the cold tier; nil: the tier is
-// not open. Runs that Link has added to the tier are not ingested again, because operands in them
-// would count twice.
-func (c *Cuts) Resolve(ingest func(files []string) error) error {
-	for len(c.flying) > 0 {
-		s := c.flying[0]
-		phase, files := s.Phase()
-		switch phase {
-		case Writing:
-			return nil
-		case Durable:
-			take := ingest
-			if ingest == nil || c.list.linked(s) {
-				take = removeFiles
-			}
-			if len(files) > 0 {
-				if err := take(files); err != nil {
-					return err
-				}
-			}
+// Resolve tells the store which cuts have become durable or failed, oldest first, and makes the cold tier
+// read the list with the runs of exactly these cuts.
+func (c *Cuts) Resolve() {
+	cold := &c.list.cold
+	if !cold.outdated() && (len(c.flying) == 0 || c.flying[0].Phase() == Writing) {
+		return
+	}
+	c.list.mu.Lock()
+	n := 0
+	for n < len(c.flying) && c.flying[n].Phase() != Writing {
+		n++
+	}
+	if cold.outdated() {
+		cold.follow()
+	}
+	c.list.mu.Unlock()
+	for _, s := range c.flying[:n] {
+		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)
-		case Failed:
+		} else {
 			c.store.Failed(s.Cut)
 		}
-		c.flying[0] = nil
-		c.flying = c.flying[1:]
 	}
-	return nil
+	c.flying = slices.Delete(c.flying, 0, n)
 }
 
-func removeFiles(files []string) (err error) {
-	for _, f := range files {
-		err = errors.Join(err, os.Remove(f))
+// Evict writes the dirty entries of bundle first and of some that follow as an eviction run, so that they are
+// clean. It returns the number of bundles. It must not be called while Busy (A2).
+func (c *Cuts) Evict(ctx context.Context, first int) (bundles int, err error) {
+	cut, bundles := c.store.CutBundles(first, evictEntries)
+	if err := c.list.add(ctx, cut); err != nil {
+		c.store.Failed(cut)
+		return 0, fmt.Errorf("evict bundles from %d: %w", first, err)
 	}
-	return err
+	c.Resolve()
+	c.store.Durable(cut)
+	return bundles, nil
 }
+
+// evictEntries is the number of dirty entries in an eviction run, unless a bundle has more: ~5 ms of
+// work, and not a file for each of many small bundles.
+const evictEntries = 16 << 10
 
 // Busy reports whether a cut has not been resolved yet.
 func (c *Cuts) Busy() bool { return len(c.flying) > 0 }

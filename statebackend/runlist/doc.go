@@ -1,5 +1,6 @@
 // Package runlist has the run list of one keyed subtask, of which its snapshots consist. It writes
-// the run of a cut to the local disk, uploads it, and limits how many runs overlap at a key.
+// the run of a cut to the local disk, uploads it, limits how many runs overlap at a key, and reads
+// entries that are not in memory (Cold).
 // Package table makes the cuts, package run the files.
 //
 // The run list is the truth (A1): the oldest run is first, and entries of newer runs hide older
@@ -21,20 +22,20 @@
 // checkpoint, a pack (packing.go decides, packer.go stores). The snapshot has the position of each
 // file in its pack. On local disk each is a file of its own.
 //
-// A cold tier opens restored files when it needs them (attached.go). Files of this job that cannot
-// be linked are read in the checkpoint folder while they are copied in the background, and their
-// runs stay in the list until then (copying.go). Each run is added to the tier once, by Link or
-// when its cut is resolved: operands in it would otherwise count twice.
+// The cold tier reads the same files that snapshots consist of, so rebases are the only merges. It
+// keeps indexes and Bloom filters in memory, and leaves blocks to the operating system's cache. It opens
+// restored files when it needs them (coldfile.go). Files of this job that cannot be linked are read in
+// the checkpoint folder while they are copied in the background, and their runs stay in the list until
+// then (copying.go).
 //
 // After a restore, the digests of the restored runs are compared in the background, slowly
 // (VerifyInBackground).
 //
-// Goroutines: the mailbox goroutine calls Add and makes Snapshots. Snapshot.Finish runs anywhere,
-// one at a time in the order of the cuts. A mutex guards the list. Only Link holds it during I/O,
-// so that no local file is removed meanwhile. Close ends the rebase. A Packer writes each pack in
-// a goroutine of its own.
+// Goroutines: the mailbox goroutine uses Cuts and Cold. Snapshot.Finish runs anywhere, one at a time in
+// the order of the cuts. A mutex guards the list. Only Cold.Open holds it during I/O. Close ends the
+// rebase. A Packer writes each pack in a goroutine of its own.
 //
-// Invariants: A1, A3, A4, I12, I17. Read list.go first, then snapshot.go, rebase.go, link.go and
+// Invariants: A1, A3, A4, I12, I17. Read list.go first, then snapshot.go, rebase.go, cold.go and
 // packer.go.
 //
 // This package is not for import.

@@ -15,9 +15,8 @@ import (
 // folder is the folder of runs in the job's checkpoint folder.
 const folder = "shared"
 
-// coldBlock is the block size of runs for a cold tier, which reads single keys. A third of the time
-// to read a key that is not cached, about 10 µs, depends on the block size. Smaller blocks showed
-// no gain: their index takes room in the cache.
+// coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller blocks
+// showed no gain, and their index takes more memory.
 const coldBlock = 4 << 10
 
 // write writes the run of the entries that encode passes to w: to the local disk or, if it has at
@@ -27,7 +26,7 @@ func (l *List) write(ctx context.Context, id string, inline int64, early func(ru
 	if l.o.Cold {
 		o.BlockSize, o.Filter = coldBlock, l.filters.Load()
 	} else {
-		o.Plain = true // no database will read it
+		o.Plain = true // no cold tier will read it
 	}
 	w, err := run.NewWriter(o)
 	if err != nil {
@@ -114,23 +113,6 @@ func (l *List) foreignStore(base string) (objstore.Store, error) {
 	}
 	l.foreign.stores[base] = s
 	return s, nil
-}
-
-// link makes links in dir to e's files, which are on the local disk, or writes the file of an
-// inline run there.
-func (l *List) link(e *entry, dir string) (files []string, err error) {
-	if e.run.Inline != nil {
-		to := filepath.Join(dir, e.run.ID+"-inline.sst")
-		return []string{to}, os.WriteFile(to, e.run.Inline, 0o644)
-	}
-	for _, f := range e.run.Files {
-		to := filepath.Join(dir, "link-"+f.Base())
-		if err := os.Link(filepath.Join(l.o.Dir, f.Base()), to); err != nil {
-			return nil, err
-		}
-		files = append(files, to)
-	}
-	return files, nil
 }
 
 // store uploads the files of a run, each as an object.

@@ -29,9 +29,7 @@ func (j *job) fullCut(ctx context.Context, keys uint64) statebackend.Result {
 	if err != nil {
 		j.t.Fatal(err)
 	}
-	if err := j.cuts.Resolve(func([]string) error { return nil }); err != nil {
-		j.t.Fatal(err)
-	}
+	j.cuts.Resolve()
 	return res
 }
 

@@ -23,8 +23,8 @@ import (
 type Options struct {
 	// Dir is a folder for local runs that belongs to this subtask attempt alone.
 	Dir string
-	// FS is the file system for runs; nil: the operating system's. Links and copies always use the
-	// operating system's.
+	// FS is the file system for runs; nil: the operating system's. Links, copies and the cold tier
+	// always use the operating system's.
 	FS run.FS
 	// Store is the job's checkpoint folder.
 	Store objstore.Store
@@ -41,8 +41,7 @@ type Options struct {
 	MemoryLimit int64
 	// Packer is the worker's, for small files; nil: each file is an object.
 	Packer *Packer
-	// Cold says that there is a cold tier: links to the files of each cut's run are kept for it
-	// until the cut is resolved.
+	// Cold says that the cold tier may be opened, which reads SSTables. Otherwise runs are plain files.
 	Cold bool
 }
 
@@ -65,7 +64,11 @@ type List struct {
 	damaged    atomic.Pointer[error] // found by VerifyInBackground
 	// mergeLimit is mergeNewestBytes, except in tests.
 	mergeLimit int64
-	filters    atomic.Bool // new runs get Bloom filters; set by the first Link
+	filters    atomic.Bool // new runs get Bloom filters; set by Cold.Open
+
+	cold     Cold
+	version  atomic.Uint64  // counts the changes of mu.entries
+	removing sync.WaitGroup // goroutines that remove files which the cold tier has read
 
 	// foreign has the stores of other jobs' runs, by entry.base. They are opened by the first read
 	// and closed by Close. This mutex is locked last.
@@ -84,15 +87,13 @@ type List struct {
 		// cut is the run of the newest cut, or the run into which that was merged. For an empty cut
 		// it is the newest run before it; nil: there is none. While listing is true, the ack of
 		// that cut is being made, and runs after it are eviction runs with later changes.
-		cut      *entry
-		listing  bool
-		rebase   *rebase       // the last one started
-		merging  *merging      // runs that the rebase is merging; nil: none
-		links    int           // number of calls of Link
-		planned  int           // length of the list when a rebase was planned last
-		merged   int64         // bytes written by rebases since the last ack
-		attached []*Attached   // files that are being copied or were copied
-		copied   chan struct{} // closed when the attached files have been copied; nil: there are none
+		cut     *entry
+		listing bool
+		rebase  *rebase       // the last one started
+		merging *merging      // runs that the rebase is merging; nil: none
+		planned int           // length of the list when a rebase was planned last
+		merged  int64         // bytes written by rebases since the last ack
+		copied  chan struct{} // closed when the remote files have been copied; nil: there are none
 	}
 }
 
@@ -104,9 +105,11 @@ type entry struct {
 	own   bool    // written by this list
 
 	// Guarded by List.mu.
-	pinned   bool   // the cold tier reads the run in the checkpoint folder, so it must stay in the list
-	stored   bool   // in the store, or inline
-	firstAck uint64 // checkpoint whose ack listed the run first; 0: none yet
+	cold     []*coldFile // set once, when the cold tier begins to read the run. It then removes the files
+	left     bool        // the run has left the list
+	pinned   bool        // the cold tier reads the run in the checkpoint folder, so it must stay in the list
+	stored   bool        // in the store, or inline
+	firstAck uint64      // checkpoint whose ack listed the run first; 0: none yet
 
 	// Guarded by List.change.
 	places []place // by file: where upload has stored it; nil: where the run says
@@ -122,6 +125,7 @@ func New(o Options) (*List, error) {
 		return nil, fmt.Errorf("make the folder of local runs: %w", err)
 	}
 	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store), mergeLimit: mergeNewestBytes}
+	l.cold.l = l
 	l.life, l.end = context.WithCancel(context.Background())
 	return l, nil
 }
@@ -188,23 +192,20 @@ func (l *List) name() string {
 	return fmt.Sprintf("%s-%s-%s-%d-%d", l.job, l.o.Attempt, l.o.Operator, l.o.Subtask, l.mu.counter)
 }
 
-// Add writes the cut of an eviction to the local disk and appends its run to the list. It returns
-// links to the files for the cold tier; nil for an empty cut. The next snapshot uploads the run.
-func (l *List) Add(ctx context.Context, c *table.Cut) (files []string, err error) {
+// add writes the cut of an eviction to the local disk and appends its run to the list. The next snapshot uploads
+// the run.
+func (l *List) add(ctx context.Context, c *table.Cut) error {
 	if c.Len() == 0 {
-		return nil, nil
+		return nil
 	}
 	e, err := l.write(ctx, l.name(), 0, nil, func(w *run.Writer) error { return c.Encode(w) })
-	if err == nil {
-		files, err = l.link(e, l.o.Dir)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("write an eviction run: %w", err)
+		return fmt.Errorf("write an eviction run: %w", err)
 	}
 	if l.append(e) >= planEvery {
 		l.startRebase() // there may be no checkpoints that start it
 	}
-	return files, nil
+	return nil
 }
 
 // planEvery is the number of eviction runs after which a rebase is planned.
@@ -215,11 +216,12 @@ func (l *List) append(e *entry) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.entries = append(l.mu.entries, e)
+	l.version.Add(1)
 	return len(l.mu.entries) - l.mu.planned
 }
 
 // place begins the ack of s. It replaces old by e, the run of s, or appends e if old is empty; e
-// may be nil. All happens under one lock, so that it is known whether Link has seen the run.
+// may be nil. s becomes durable under the same lock, so that Cuts.Resolve sees both changes or none.
 func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -228,19 +230,13 @@ func (l *List) place(old []*entry, e *entry, s *Snapshot) {
 		l.replaceLocked(old, e)
 	case e != nil:
 		l.mu.entries = append(l.mu.entries, e)
+		l.version.Add(1)
 	}
 	l.mu.listing, l.mu.cut = true, nil
 	if n := len(l.mu.entries); n > 0 {
 		l.mu.cut = l.mu.entries[n-1]
 	}
-	s.links = l.mu.links
-}
-
-// linked reports whether Link was called after the run of s was added to the list.
-func (l *List) linked(s *Snapshot) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return s.links < l.mu.links
+	s.resolve(Durable)
 }
 
 // endListing ends the ack that place began.
@@ -289,17 +285,21 @@ func (l *List) replaceLocked(old []*entry, fresh *entry) {
 		l.mu.entries = slices.Replace(l.mu.entries, i, i+len(old), fresh)
 	}
 	l.mu.planned = min(l.mu.planned, len(l.mu.entries))
+	for _, e := range old {
+		e.left = true
+	}
+	l.version.Add(1)
 }
 
-// removeLocal removes the local files of runs that have left the list. Files that cannot be removed
-// now are removed with the folder.
+// removeLocal removes the local files of runs that have left the list, unless the cold tier reads them. Files
+// that cannot be removed now are removed with the folder.
 func (l *List) removeLocal(old []*entry) error {
+	l.mu.Lock()
+	old = slices.DeleteFunc(slices.Clone(old), func(e *entry) bool { return !e.local || e.cold != nil })
+	l.mu.Unlock()
 	var errs []error
 	for _, e := range old {
 		for _, f := range e.run.Files {
-			if !e.local {
-				break
-			}
 			if err := os.Remove(filepath.Join(l.o.Dir, f.Base())); err != nil && !errors.Is(err, os.ErrNotExist) {
 				errs = append(errs, err)
 			}
@@ -311,8 +311,10 @@ func (l *List) removeLocal(old []*entry) error {
 // Close ends the background goroutines and closes the stores of other jobs. Options.Dir stays, and
 // the caller removes it.
 func (l *List) Close() error {
-	l.Halt()
-	errs := []error{l.closeAttached()}
+	l.end()
+	l.background.Wait()
+	l.removing.Wait()
+	errs := []error{l.cold.close()}
 	l.foreign.Lock()
 	for _, s := range l.foreign.stores {
 		errs = append(errs, objstore.Close(s))

@@ -108,13 +108,6 @@ func (j *job) freeze(keys uint64) *Snapshot {
 	return s
 }
 
-func (j *job) resolve() {
-	j.t.Helper()
-	if err := j.cuts.Resolve(func([]string) error { return nil }); err != nil {
-		j.t.Fatal(err)
-	}
-}
-
 // together takes a snapshot of all jobs, which have all frozen before one is finished.
 func together(jobs []*job, keys uint64) (results []statebackend.Result, errs []error) {
 	var frozen []*Snapshot
@@ -128,7 +121,7 @@ func together(jobs []*job, keys uint64) (results []statebackend.Result, errs []e
 	}
 	wg.Wait()
 	for _, j := range jobs {
-		j.resolve()
+		j.cuts.Resolve()
 	}
 	return results, errs
 }
@@ -186,13 +179,9 @@ func TestPacks(t *testing.T) {
 				if err := n.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 					t.Fatal(err)
 				}
-				linked, err := n.list.Link(context.Background(), t.TempDir())
-				if err != nil {
-					t.Fatal(err)
-				}
-				for k, r := range linked {
-					if st, err := os.Stat(r.Attached[0].path); err != nil || st.Size() != int64(res.Runs[k].Files[0].Size) || r.Attached[0].remote {
-						t.Fatalf("%+v: %v", r, err)
+				for k, f := range n.open() {
+					if st, err := os.Stat(f.path); err != nil || st.Size() != int64(res.Runs[k].Files[0].Size) || f.store != nil {
+						t.Fatalf("%s: %v", f.path, err)
 					}
 				}
 				// What was restored stays where it is, and is listed as it was.
@@ -240,7 +229,7 @@ func TestPackWait(t *testing.T) {
 			t.Fatalf("a file alone lies in %v, %v", packsOf(res), err)
 		}
 		for _, j := range jobs {
-			j.resolve()
+			j.cuts.Resolve()
 		}
 		begin = time.Now()
 		jobs[3].freeze(50).Fail()
@@ -312,7 +301,7 @@ func TestUnpacked(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			jobs[0].resolve()
+			jobs[0].cuts.Resolve()
 			if packed := len(packsOf(res)) > 0; len(res.Runs) != 1 || res.Runs[0].Id != id || packed != (n+1 < packAcks) {
 				t.Fatalf("after %d more acks: %v", n+1, res.Runs)
 			}

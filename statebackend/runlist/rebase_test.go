@@ -63,9 +63,7 @@ func (j *job) cut(ctx context.Context, keys uint64) (statebackend.Result, error)
 	j.t.Helper()
 	s := j.begin(keys)
 	res, err := s.Finish(ctx)
-	if err := j.cuts.Resolve(func([]string) error { return nil }); err != nil {
-		j.t.Fatal(err)
-	}
+	j.cuts.Resolve()
 	return res, err
 }
 
@@ -412,7 +410,7 @@ func TestEvictionDuringAck(t *testing.T) {
 		res := j.finishWith(s, func() {
 			j.set(50, 999)
 			c, _ := j.s.CutBundles(0, 1000)
-			if _, err := j.list.Add(t.Context(), c); err != nil {
+			if err := j.list.add(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
 			j.s.Durable(c)
@@ -444,9 +442,7 @@ func (j *job) finishWith(s *Snapshot, meanwhile func()) statebackend.Result {
 	if _, err := l.addCut(j.t.Context(), s, nil); err != nil {
 		j.t.Fatal(err)
 	}
-	if err := j.cuts.Resolve(func([]string) error { return nil }); err != nil {
-		j.t.Fatal(err)
-	}
+	j.cuts.Resolve()
 	meanwhile()
 	merge := l.mergeNewest
 	if s.full {
@@ -462,47 +458,13 @@ func (j *job) finishWith(s *Snapshot, meanwhile func()) statebackend.Result {
 	return statebackend.Result{Runs: runs, Schemas: s.schemas}
 }
 
-// TestLinkedRunIsNotIngestedTwice: if a cold tier is opened after a cut's run was added to the list
-// and before the cut is resolved, Link has the run. It must not be ingested again, because it may
-// have operands.
-func TestLinkedRunIsNotIngestedTwice(t *testing.T) {
-	for _, late := range []bool{false, true} {
-		j := newJob(t, objstore.NewMemory("test"), "e1.n1")
-		j.list.o.Cold = true
-		s := j.begin(50)
-		dir, linked := t.TempDir(), []Linked(nil)
-		link := func() {
-			var err error
-			if linked, err = j.list.Link(t.Context(), dir); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if !late {
-			link()
-		}
-		if _, err := s.Finish(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if late {
-			link()
-		}
-		var taken []string
-		if err := j.cuts.Resolve(func(files []string) error { taken = files; return nil }); err != nil {
-			t.Fatal(err)
-		}
-		if len(linked)+len(taken) != 1 || late != (len(taken) == 0) {
-			t.Fatalf("late %v: Link found %d runs, and then %d files were to be taken", late, len(linked), len(taken))
-		}
-	}
-}
-
 // TestEvictionsAloneAreMerged: without checkpoints, rebases still limit the length of the list.
 func TestEvictionsAloneAreMerged(t *testing.T) {
 	j := newJob(t, objstore.NewMemory("test"), "e1.n1")
 	for n := range 20 * planEvery {
 		j.set(10, int64(n))
 		c, _ := j.s.CutBundles(0, 1000)
-		if _, err := j.list.Add(t.Context(), c); err != nil {
+		if err := j.list.add(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 		j.s.Durable(c)

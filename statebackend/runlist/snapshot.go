@@ -36,12 +36,10 @@ type Snapshot struct {
 	schemas []*metapb.Schema
 	full    bool    // MakeFull was called
 	packing *member // the subtask's part in the packs of this checkpoint
-	links   int     // calls of Link before the run was added to the list; guarded by List.mu
 
 	mu struct {
 		sync.Mutex
 		phase Phase
-		files []string // links to the cut's run, for the cold tier
 	}
 	done chan struct{} // closed when the phase is no longer Writing
 }
@@ -56,25 +54,25 @@ func (l *List) Snapshot(id stream.CheckpointID, c *table.Cut, prev *Snapshot, sc
 	return &Snapshot{ID: id, Cut: c, l: l, prev: prev, schemas: schemas, packing: l.o.Packer.join(id), done: make(chan struct{})}
 }
 
-// Phase returns the phase and, for the cold tier, links to the files of the cut's run.
-func (s *Snapshot) Phase() (Phase, []string) {
+// Phase returns the phase. Any goroutine may call it.
+func (s *Snapshot) Phase() Phase {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.phase, s.mu.files
+	return s.mu.phase
 }
 
 // Fail gives up a snapshot whose Finish was not called. It reports whether the cut has failed,
 // which it cannot once its run is durable.
 func (s *Snapshot) Fail() bool {
 	s.packing.leave()
-	return s.resolve(Failed, nil) == Failed
+	return s.resolve(Failed) == Failed
 }
 
-func (s *Snapshot) resolve(p Phase, files []string) Phase {
+func (s *Snapshot) resolve(p Phase) Phase {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.phase == Writing {
-		s.mu.phase, s.mu.files = p, files
+		s.mu.phase = p
 		s.prev = nil
 		close(s.done)
 	}
@@ -94,14 +92,14 @@ func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
 			s.Fail()
 			return statebackend.Result{}, fmt.Errorf("wait for the cut before: %w", context.Cause(ctx))
 		}
-		if p, _ := prev.Phase(); p == Failed && !s.Cut.Full() {
+		if prev.Phase() == Failed && !s.Cut.Full() {
 			s.Fail()
 			return statebackend.Result{}, ErrPrevious
 		}
 	}
 	s.l.finish.Lock()
 	defer s.l.finish.Unlock()
-	if p, _ := s.Phase(); p == Failed {
+	if s.Phase() == Failed {
 		return statebackend.Result{}, fmt.Errorf("the cut of %v was given up", s.ID)
 	}
 	runs, written, err := s.l.listCut(ctx, s)
@@ -169,15 +167,6 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 			e = nil
 		}
 	}
-	var links []string
-	if l.o.Cold && e != nil {
-		// The list may remove the run and its files before the mailbox goroutine ingests them. NB:
-		// these are links to the cut's own run, not to the run that it is merged into below. That
-		// run may lack tombstones which hide entries of the tier.
-		if links, err = l.link(e, l.o.Dir); err != nil {
-			return 0, err
-		}
-	}
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
@@ -199,7 +188,6 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 		old = nil
 	}
 	l.place(old, e, s) // before the mailbox goroutine can evict entries that were changed after the cut
-	s.resolve(Durable, links)
 	err = l.removeLocal(old)
 	if e == nil {
 		return 0, err

@@ -15,7 +15,6 @@ import (
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/statetest"
 	"github.com/weirstream/weir/statebackend/table"
@@ -36,15 +35,13 @@ type expiring struct {
 
 // lab makes backends that share a checkpoint folder.
 type lab struct {
-	t      *testing.T
-	store  objstore.Store
-	shared *pebble.Shared
-	n      int
+	t     *testing.T
+	store objstore.Store
+	n     int
 }
 
 func newLab(t *testing.T) *lab {
-	l := &lab{t: t, store: objstore.NewMemory("expiry"), shared: pebble.NewShared(1 << 20)}
-	t.Cleanup(l.shared.Close)
+	l := &lab{t: t, store: objstore.NewMemory("expiry")}
 	return l
 }
 
@@ -58,10 +55,7 @@ func (l *lab) begin(kind string, ttl statebackend.TTL, now int64, from *statebac
 	r := runlist.Options{Dir: filepath.Join(dir, "runs"), Store: l.store, Attempt: fmt.Sprintf("e1.n%d", l.n), Operator: "op"}
 	e := &expiring{t: l.t, keys: must(codec.ForKey[string]())}
 	o.KeyLen = codec.Length(e.keys)
-	b := backend.Options{Table: o, Runs: r}
-	if kind != "heap" {
-		b.Cold = l.shared.NewTier(filepath.Join(dir, "cold"))
-	}
+	b := backend.Options{Table: o, Runs: r, Cold: kind != "heap"}
 	if kind == "cold" {
 		b.Table.Budget, b.LoadLimit = 1<<20, 1
 	}

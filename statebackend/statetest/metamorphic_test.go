@@ -3,11 +3,9 @@ package statetest_test
 import (
 	"flag"
 	"fmt"
-	"path/filepath"
 	"testing"
 
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/statetest"
 	"github.com/weirstream/weir/statebackend/table"
@@ -18,7 +16,7 @@ var (
 	first = flag.Uint64("seed", 0, "first seed")
 )
 
-func newHeap(o table.Options, r runlist.Options, _ string) (statetest.Backend, error) {
+func newHeap(o table.Options, r runlist.Options) (statetest.Backend, error) {
 	return backend.New(backend.Options{Table: o, Runs: r})
 }
 
@@ -32,13 +30,11 @@ const (
 // TestMetamorphic runs the seeds in turn over a backend without a cold tier, one with room for all
 // state in memory, and one with little room.
 func TestMetamorphic(t *testing.T) {
-	shared := pebble.NewShared(1 << 20)
-	defer shared.Close()
-	newPebble := func(o table.Options, r runlist.Options, dir string) (statetest.Backend, error) {
-		return backend.New(backend.Options{Table: o, Runs: r, Cold: shared.NewTier(filepath.Join(dir, "cold"))})
+	newPebble := func(o table.Options, r runlist.Options) (statetest.Backend, error) {
+		return backend.New(backend.Options{Table: o, Runs: r, Cold: true})
 	}
-	newLazy := func(o table.Options, r runlist.Options, dir string) (statetest.Backend, error) {
-		return backend.New(backend.Options{Table: o, Runs: r, Cold: shared.NewTier(filepath.Join(dir, "cold")), LoadLimit: 1})
+	newLazy := func(o table.Options, r runlist.Options) (statetest.Backend, error) {
+		return backend.New(backend.Options{Table: o, Runs: r, Cold: true, LoadLimit: 1})
 	}
 	spilled := func(b statetest.Backend) bool { return b.(*backend.Backend).Spilled() }
 	var sum [configurations]statetest.Stats
@@ -82,10 +78,8 @@ func TestMetamorphic(t *testing.T) {
 // or damage bytes. A snapshot then fails, or the attempt ends and another starts from the last
 // completed checkpoint. Reads never return wrong values.
 func TestFaults(t *testing.T) {
-	shared := pebble.NewShared(1 << 20)
-	defer shared.Close()
-	newPebble := func(o table.Options, r runlist.Options, dir string) (statetest.Backend, error) {
-		return backend.New(backend.Options{Table: o, Runs: r, Cold: shared.NewTier(filepath.Join(dir, "cold")), LoadLimit: 1})
+	newPebble := func(o table.Options, r runlist.Options) (statetest.Backend, error) {
+		return backend.New(backend.Options{Table: o, Runs: r, Cold: true, LoadLimit: 1})
 	}
 	var sum statetest.Stats
 	for seed := *first; seed < *first+*seeds/5; seed++ {

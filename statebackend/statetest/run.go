@@ -25,8 +25,8 @@ import (
 
 // Config configures the metamorphic test.
 type Config struct {
-	// Make returns an empty backend; dir belongs to it alone.
-	Make func(o table.Options, r runlist.Options, dir string) (Backend, error)
+	// Make returns an empty backend.
+	Make func(o table.Options, r runlist.Options) (Backend, error)
 	// Spilled reports whether b has used its cold tier; nil: it has none.
 	Spilled func(b Backend) bool
 	// Keys is the number of different keys, Steps the number of random steps.
@@ -160,7 +160,7 @@ func (w *world) start(from *checkpoint, parallelism int) {
 			runlist.Options{
 				Dir: filepath.Join(dir, "runs"), FS: w.disk.fs(), Store: w.store, Attempt: fmt.Sprintf("e1.n%d", w.attempt),
 				Operator: "op", Subtask: i, InlineLimit: w.c.InlineLimit, Packer: packer,
-			}, dir)
+			})
 		if err != nil {
 			w.t.Fatal(err)
 		}

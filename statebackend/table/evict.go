@@ -5,7 +5,7 @@ import (
 )
 
 // Eviction moves the entries of a bundle to the cold tier in two steps. CutBundles copies the dirty entries for
-// an eviction run, which is appended to the run list and ingested like the run of any cut. DropClean then frees
+// an eviction run, which is appended to the run list like the run of any cut. DropClean then frees
 // the clean entries.
 //
 // A2: while a cut is being written, only DropClean may be used, so that an older value never hides a newer one.

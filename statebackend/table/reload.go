@@ -13,8 +13,8 @@ import (
 //
 //   - If the table does not know a key, the cold tier has its newest version. So entries in the table,
 //     including tombstones, are kept.
-//   - A tombstone leaves the table only after its cut was ingested, and each Walk sees all that was
-//     ingested. So a key that is deleted while its bundle is being loaded does not come back.
+//   - A tombstone leaves the table only after the cold tier has its cut, and each Walk sees all that the
+//     tier has. So a key that is deleted while its bundle is being loaded does not come back.
 //   - The missing elements of a partial value are in the cold tier. The walk finds them, or
 //     completePartial reads them at the end. So when a bundle is not spilled any more, all its values are
 //     whole.

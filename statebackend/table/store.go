@@ -39,8 +39,8 @@ type Cold interface {
 	// Scan calls f for each key with the prefix that has a value, in order, until f returns false.
 	Scan(prefix []byte, f func(key, value []byte) bool) error
 	// Walk calls f for each key in [from, to) that has a value, in order, until f returns false. A
-	// walk that begins with the key at which the last one ended needs no search. It sees all files
-	// that were ingested before the call.
+	// walk that begins with the key at which the last one ended needs no search. It sees the runs
+	// of all cuts that were durable before the call.
 	Walk(from, to []byte, f func(key, value []byte) bool) error
 }
 

@@ -85,7 +85,7 @@ func TestCloseDoesNotBlockLoop(t *testing.T) {
 		if w.backends, err = newBackends(map[string]string{"state.backend.type": "heap"}, divideMemory(100<<20), dir); err != nil {
 			t.Fatal(err)
 		}
-		d := &deployment{incarnation: 1, fabric: mine, live: 1, over: make(chan struct{}), tables: w.backends.newTables(w.pause)}
+		d := &deployment{incarnation: 1, fabric: mine, live: 1, over: make(chan struct{}), tables: w.backends.newTables()}
 		w.deployments[1] = d
 		deaf.Store(true)
 		began := time.Now() // of the bubble

@@ -24,7 +24,6 @@ type deployment struct {
 	attempt     job.Attempt
 	live        int           // tasks that have not returned
 	over        chan struct{} // closed after all tasks have returned and fabric is closed
-	shared      *shared       // the cache of its cold tiers
 	tables      *tables       // its keyed state in memory
 	keyed       int           // keyed subtasks of all deployments here, which share the memory for tables
 }
@@ -102,7 +101,8 @@ func (w *Worker) startDeployment(d *weirpb.Deploy) {
 		return
 	}
 	w.deployments[dep.incarnation] = dep
-	dep.live, dep.shared = len(dep.tasks), w.backends.acquire(dep.tables, dep.keyed)
+	dep.live = len(dep.tasks)
+	w.backends.acquire(dep.tables, dep.keyed)
 	for _, t := range dep.tasks {
 		go pprof.Do(context.Background(), w.labels(t), func(ctx context.Context) { // with all goroutines that it starts
 			err := t.Run(ctx)
@@ -138,7 +138,7 @@ func (w *Worker) newDeployment(d *weirpb.Deploy) (*deployment, error) {
 	}
 	attempt := job.Attempt{Epoch: d.Attempt.GetEpoch(), N: d.Attempt.GetN()}
 	dep.attempt = attempt
-	dep.tables, dep.keyed = w.backends.newTables(w.pause), w.keyedSubtasks(graph, d)
+	dep.tables, dep.keyed = w.backends.newTables(), w.keyedSubtasks(graph, d)
 	newBackend := w.backends.factory(store, attempt, w.o.WorkerID, dep.tables, int64(d.InlineLimit))
 	for _, s := range d.Subtasks {
 		t, err := w.newTask(d, s, graph, dep.fabric, attempt, newBackend, store)

@@ -13,7 +13,7 @@ const (
 	// and freeing gigabytes keeps the file system's journal busy, which delays every fsync on that disk (etcd
 	// on the same disk: 0.4-0.9 s with 4 GiB).
 	leftoversDelay = 10 * time.Second
-	// leftoversPause is the pause between two files. Most files have 16 MiB, so this frees 0.8 GB a second.
+	// leftoversPause is the pause between two files. Most files have 32 MiB, so this frees 1.6 GB a second.
 	leftoversPause = 20 * time.Millisecond
 )
 
@@ -26,7 +26,7 @@ func (w *Worker) cleanUp(d *deployment, folder string) {
 	if err := d.tables.wait(); err != nil {
 		w.log.Warn("close keyed state", "incarnation", d.incarnation, "error", err)
 	}
-	w.do(func(*Worker) { w.backends.release(d.tables, d.shared) })
+	w.do(func(*Worker) { w.backends.release(d.tables) })
 	w.removeLeftovers(folder)
 }
 

@@ -8,14 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/taskmanager/task"
@@ -25,7 +23,6 @@ import (
 const (
 	exchangeShare = 0.15 // records between subtasks
 	slackShare    = 0.10 // Go and user code
-	cacheShare    = 0.20 // of the remainder: Pebble's block cache
 	// copiesShare is the part of the tables' memory for the copies of the cut that is being written. At worst
 	// every entry has changed and is copied. A little less than half is enough, because a copy has no slack.
 	copiesShare = 0.45
@@ -37,15 +34,12 @@ const defaultMemory = 2 << 30
 // memory is the division of a worker's memory, in bytes.
 type memory struct {
 	exchange int64
-	tables   int64 // keyed state in memory, all subtasks together
-	cache    int64 // of the cold tiers
+	state    int64 // keyed state in memory, all subtasks together
 }
 
 func divideMemory(total int64) memory {
 	total = cmp.Or(total, defaultMemory)
-	state := int64(float64(total) * (1 - exchangeShare - slackShare))
-	cache := int64(float64(state) * cacheShare)
-	return memory{exchange: int64(float64(total) * exchangeShare), tables: state - cache, cache: cache}
+	return memory{exchange: int64(float64(total) * exchangeShare), state: int64(float64(total) * (1 - exchangeShare - slackShare))}
 }
 
 func settingsOf(all []*metapb.Setting) map[string]string {
@@ -61,17 +55,14 @@ type backends struct {
 	kind   string // heap or pebble
 	memory memory
 	dir    string
-	shared *shared   // for new deployments; nil with heap
-	old    []*shared // of another size, still used by deployments
-	keyed  int       // subtasks that share memory.tables, as of the newest deployment
+	keyed  int       // subtasks that share memory.state, as of the newest deployment
 	live   []*tables // of the deployments that run
 }
 
 // tables holds the in-memory tables of one deployment's subtasks.
 type tables struct {
-	growOnly bool                     // the heap backend can't evict, so a budget never shrinks
-	pause    func(time.Duration) bool // Worker.pause
-	closing  sync.WaitGroup           // backends that are being closed in the background
+	growOnly bool           // the heap backend can't evict, so a budget never shrinks
+	closing  sync.WaitGroup // backends that are being closed in the background
 
 	mu sync.Mutex
 	// Guarded by mu: the subtasks' goroutines create and close backends.
@@ -100,13 +91,6 @@ func (t *tables) setBudget(budget int64) {
 	}
 }
 
-// shared is the block cache that the cold tiers of some deployments share.
-type shared struct {
-	*pebble.Shared
-	size  int64 // bytes
-	users int   // deployments
-}
-
 func newBackends(settings map[string]string, m memory, dir string) (*backends, error) {
 	b := &backends{kind: cmp.Or(settings["state.backend.type"], "pebble"), dir: dir}
 	switch b.kind {
@@ -121,32 +105,22 @@ func newBackends(settings map[string]string, m memory, dir string) (*backends, e
 	return b, nil
 }
 
-// resize divides m among the tables of running deployments and of new ones. Running deployments keep their
-// block cache: a slot's part of the worker's memory does not depend on the number of slots.
+// resize divides m among the tables of running deployments and of new ones.
 func (b *backends) resize(m memory) {
-	if b.kind == "heap" {
-		m.tables, m.cache = m.tables+m.cache, 0
-	}
 	b.memory = m
 	b.setBudgets()
-	if b.kind != "pebble" || b.shared != nil && b.shared.size == m.cache {
-		return
-	}
-	if b.shared != nil {
-		b.old = append(b.old, b.shared)
-	}
-	b.shared = &shared{Shared: pebble.NewShared(m.cache), size: m.cache}
-	b.closeUnused()
 }
 
 // newTables returns the tables of one deployment, which are empty until its subtasks open their state.
-func (b *backends) newTables(pause func(time.Duration) bool) *tables {
-	return &tables{growOnly: b.kind == "heap", pause: pause}
-}
+func (b *backends) newTables() *tables { return &tables{growOnly: b.kind == "heap"} }
 
-// budget is one keyed subtask's part of the tables' memory in bytes, without copiesShare.
+// budget is the memory of one keyed subtask's table, in bytes.
 func (b *backends) budget() int64 {
-	return int64(float64(b.memory.tables)*(1-copiesShare)) / int64(max(1, b.keyed))
+	share := 1 - copiesShare
+	if b.kind == "pebble" {
+		share /= 1 + share*runlist.IndexShare
+	}
+	return int64(float64(b.memory.state)*share) / int64(max(1, b.keyed))
 }
 
 // setBudgets gives each table of a running deployment the same part of the present memory.
@@ -157,42 +131,19 @@ func (b *backends) setBudgets() {
 }
 
 // acquire reserves memory for a deployment that starts. From now on keyed subtasks share the tables' memory.
-// release returns what acquire has reserved.
-func (b *backends) acquire(t *tables, keyed int) *shared {
+func (b *backends) acquire(t *tables, keyed int) {
 	b.live, b.keyed = append(b.live, t), keyed
 	b.setBudgets()
-	if b.shared != nil {
-		b.shared.users++
-	}
-	return b.shared
 }
 
-func (b *backends) release(t *tables, s *shared) {
+// release returns the memory that acquire has reserved.
+func (b *backends) release(t *tables) {
 	b.live = slices.DeleteFunc(b.live, func(l *tables) bool { return l == t })
-	if s != nil {
-		s.users--
-		b.closeUnused()
-	}
-}
-
-// closeUnused closes old caches without users.
-func (b *backends) closeUnused() {
-	b.old = slices.DeleteFunc(b.old, func(s *shared) bool {
-		if s.users == 0 {
-			s.Close()
-		}
-		return s.users == 0
-	})
 }
 
 func (b *backends) close() {
 	for _, t := range b.live {
 		t.closing.Wait()
-	}
-	for _, s := range append(b.old, b.shared) {
-		if s != nil {
-			s.Close()
-		}
 	}
 }
 
@@ -212,25 +163,16 @@ func (w *Worker) setMemory(bytes int64) {
 func (b *backends) folder(a job.Attempt) string { return filepath.Join(b.dir, a.String()) }
 
 // backgroundCloser is a backend whose Close returns at once and closes it in the background. The next attempt
-// needs nothing of it, and Pebble's Close waits until a running compaction stops: 0.2-0.8 s with gigabytes.
+// needs nothing of it, and Close waits until a running rebase stops.
 type backgroundCloser struct {
 	task.Backend
 	tables *tables
-	halt   func() // stops compactions; may be nil
 }
-
-// closeDelay is the time between halting and closing a backend. Freeing gigabytes of cache blocks takes 60 ms of
-// processor time, which the next attempt needs to start.
-const closeDelay = 500 * time.Millisecond
 
 // Close implements task.Backend.
 func (b backgroundCloser) Close() error {
 	t := b.tables
 	t.closing.Go(func() {
-		if b.halt != nil {
-			b.halt()
-			t.pause(closeDelay)
-		}
 		if err := b.Backend.Close(); err != nil {
 			t.mu.Lock()
 			t.failures = append(t.failures, err)
@@ -253,7 +195,6 @@ func (t *tables) wait() error {
 // any goroutine.
 func (b *backends) factory(store objstore.Store, attempt job.Attempt, worker uint64, all *tables, inline int64) func(task.BackendConfig) (task.Backend, error) {
 	packer := runlist.NewPacker(store, attempt.String(), worker)
-	cache := b.shared
 	return func(c task.BackendConfig) (task.Backend, error) {
 		store := store
 		dir := filepath.Join(b.folder(attempt), fmt.Sprintf("v%d-%d", int(c.Subtask.Vertex), c.Subtask.Index))
@@ -271,18 +212,11 @@ func (b *backends) factory(store objstore.Store, attempt job.Attempt, worker uin
 		if _, ok := store.(*inlineOnly); ok {
 			list.MemoryLimit, list.Packer = inline, nil
 		}
-		o := backend.Options{Table: c.Table, Runs: list}
-		if cache != nil {
-			o.Cold = cache.NewTier(filepath.Join(dir, "cold"))
-		}
-		state, err := backend.New(o)
+		state, err := backend.New(backend.Options{Table: c.Table, Runs: list, Cold: b.kind == "pebble"})
 		if err != nil {
 			return nil, err
 		}
 		all.add(state.Store())
-		if cache == nil {
-			return backgroundCloser{state, all, nil}, nil
-		}
-		return backgroundCloser{state, all, state.Halt}, nil
+		return backgroundCloser{state, all}, nil
 	}
 }

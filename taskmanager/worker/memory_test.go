@@ -2,58 +2,29 @@ package worker
 
 import (
 	"testing"
-	"time"
 
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
-// TestResize: a deployment gets a cache of the size that belongs to the worker's memory at its start. The cache of
-// another size stays open until the last deployment that uses it has ended.
-func TestResize(t *testing.T) {
-	b, err := newBackends(map[string]string{}, divideMemory(100<<20), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
+// TestBudget: tables, copies and indexes together get the worker's memory for state.
+func TestBudget(t *testing.T) {
+	for kind, indexes := range map[string]float64{"heap": 0, "pebble": runlist.IndexShare} {
+		m := divideMemory(100 << 20)
+		b, err := newBackends(map[string]string{"state.backend.type": kind}, m, t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if all := int64(float64(b.budget()) * (1/(1-copiesShare) + indexes)); all > m.state || all < m.state-4 {
+			t.Errorf("%s takes %d bytes of %d", kind, all, m.state)
+		}
 	}
-	defer b.close()
-	one, two := b.newTables(noPause), b.newTables(noPause)
-	first := b.acquire(one, 1)
-	b.resize(divideMemory(100 << 20)) // no change
-	if b.shared != first || len(b.old) != 0 {
-		t.Error("the cache was replaced although the memory has not changed")
-	}
-	b.resize(divideMemory(200 << 20))
-	second := b.acquire(two, 1)
-	if second == first || second.size != 2*first.size && second.size != 2*first.size+1 || len(b.old) != 1 {
-		t.Errorf("caches of %d and %d bytes, %d are old", first.size, second.size, len(b.old))
-	}
-	b.resize(divideMemory(50 << 20)) // no deployment uses this cache
-	b.resize(divideMemory(100 << 20))
-	if len(b.old) != 2 { // the unused one is closed already
-		t.Errorf("%d old caches, want those of the two deployments", len(b.old))
-	}
-	b.release(one, first)
-	b.release(two, second)
-	if len(b.old) != 0 {
-		t.Errorf("%d old caches are open, and no deployment uses them", len(b.old))
-	}
-	heap, err := newBackends(map[string]string{"state.backend.type": "heap"}, divideMemory(100<<20), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer heap.close()
-	small := heap.memory.tables
-	heap.resize(divideMemory(300 << 20))
-	if got := heap.memory.tables; got < 3*small-3 || got > 3*small+3 {
-		t.Errorf("tables have %d bytes after they had %d with a third of the memory", got, small)
-	}
-	one = heap.newTables(noPause)
-	heap.release(one, heap.acquire(one, 1)) // heap has no cache
 }
 
 // TestKeyedSubtasksOfAllRegions: when one region restarts, the memory for state is divided by the keyed subtasks of
@@ -123,7 +94,7 @@ func TestBudgetsOfLiveTables(t *testing.T) {
 				}
 			}
 		}
-		one, two := b.newTables(noPause), b.newTables(noPause)
+		one, two := b.newTables(), b.newTables()
 		b.acquire(one, 1)
 		first := made(one, 1)
 		alone := b.budget()
@@ -131,7 +102,7 @@ func TestBudgetsOfLiveTables(t *testing.T) {
 		b.resize(divideMemory(200 << 20)) // a slot more, for three keyed subtasks
 		is("with more memory", b.budget(), first...)
 		most := b.budget()
-		shared := b.acquire(two, 4)
+		b.acquire(two, 4)
 		others := made(two, 3)
 		is("with others", b.budget(), others...)
 		if evicts {
@@ -142,7 +113,7 @@ func TestBudgetsOfLiveTables(t *testing.T) {
 		if all := b.budget() * 4; all > most || all < most-4 {
 			t.Errorf("%s: all have %d bytes, there are %d", kind, all, most)
 		}
-		b.release(two, shared)
+		b.release(two)
 		b.resize(divideMemory(800 << 20))
 		is("that has ended", most/4, others...) // its budget does not change any more
 		is("that runs", b.budget(), first...)
@@ -158,9 +129,7 @@ func TestSetMemory(t *testing.T) {
 	var told []int64
 	w := &Worker{o: Options{SetMemory: func(bytes int64) { told = append(told, bytes) }}, backends: b, memory: divideMemory(100 << 20)}
 	w.setMemory(200 << 20)
-	if len(told) != 1 || told[0] != 200<<20 || w.memory.exchange != divideMemory(200<<20).exchange || b.memory.tables != divideMemory(200<<20).tables+divideMemory(200<<20).cache {
+	if len(told) != 1 || told[0] != 200<<20 || w.memory.exchange != divideMemory(200<<20).exchange || b.memory != divideMemory(200<<20) {
 		t.Errorf("told %v, the worker has %+v, its tables %+v", told, w.memory, b.memory)
 	}
 }
-
-func noPause(time.Duration) bool { return false }

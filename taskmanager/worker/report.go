@@ -94,7 +94,7 @@ func (w *Worker) reportCounters() {
 		return
 	}
 	p := w.process.Read()
-	p.StateLimitBytes, p.ExchangeLimitBytes = uint64(w.memory.tables+w.memory.cache), uint64(w.memory.exchange)
+	p.StateLimitBytes, p.ExchangeLimitBytes = uint64(w.memory.state), uint64(w.memory.exchange)
 	left := len(w.deployments)
 	for _, d := range w.deployments {
 		m := &weirpb.Report{Subtasks: make([]*weirpb.Counters, 0, len(d.tasks))}

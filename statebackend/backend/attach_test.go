@@ -1,9 +1,8 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -14,10 +13,10 @@ import (
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/s3"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -60,7 +59,7 @@ func bucketStore(t *testing.T) objstore.Store {
 }
 
 // cutTogether takes a snapshot of all backends; with a packer their runs go into one object.
-func cutTogether(t *testing.T, all []*tiered, id stream.CheckpointID) []statebackend.Result {
+func cutTogether(t *testing.T, all []*backend.Backend, id stream.CheckpointID) []statebackend.Result {
 	t.Helper()
 	results, errs := make([]statebackend.Result, len(all)), make([]error, len(all))
 	var frozen []statebackend.Snapshot
@@ -105,7 +104,7 @@ func (f from) check(t *testing.T, res statebackend.Result) {
 // TestAttach: one subtask writes a run, two others take over half of its keys each and change them,
 // and one takes over both halves. The first run then counts once for each half, and keys that one
 // half has deleted do not come back from the files of the other. The test does this for each way in
-// which runs get into the cold tier, and reads them there, after a compaction, and when they have
+// which runs get into the cold tier, and reads them there, after a merge, and when they have
 // been loaded.
 func TestAttach(t *testing.T) { attach(t, froms...) }
 
@@ -119,19 +118,19 @@ func attach(t *testing.T, ways ...from) {
 		}
 		t.Run(f.name, func(t *testing.T) {
 			store := f.store(t)
-			backends := func(attempt string, budget int64, ranges ...stream.KeyGroupRange) (all []*tiered, values []*keyed.Value[int64]) {
+			backends := func(attempt string, budget int64, ranges ...stream.KeyGroupRange) (all []*backend.Backend, values []*keyed.Value[int64]) {
 				var p *runlist.Packer
 				if f.files == ".pack" {
 					p = runlist.NewPacker(store, attempt, 1)
 					p.Linger = time.Hour // so that it is a pack on a slow machine too
 				}
 				for i, r := range ranges {
-					b, v := newBackendOf(t, store, attempt, table.Options{Range: r, Budget: budget}, 1, i, p)
+					b, v := newColdOf(t, store, attempt, table.Options{Range: r, Budget: budget}, 1, i, p)
 					all, values = append(all, b), append(values, v)
 				}
 				return all, values
 			}
-			restore := func(b *tiered, from ...statebackend.Restored) {
+			restore := func(b *backend.Backend, from ...statebackend.Restored) {
 				t.Helper()
 				if err := b.Restore(context.Background(), from); err != nil {
 					t.Fatal(err)
@@ -176,18 +175,24 @@ func attach(t *testing.T, ways ...from) {
 				}
 				both = append(both, statebackend.Restored{Range: ranges[i], Runs: res.Runs, Schemas: res.Schemas})
 			}
-			for n, then := range []string{"read", "compacted", "loaded"} {
+			for n, then := range []string{"read", "merged", "loaded"} {
 				all, v := backends(fmt.Sprintf("e3.n%d", n), 0, stream.AllKeyGroups)
 				restore(all[0], both...)
 				switch then {
-				case "compacted":
-					if err := pebble.Compact(all[0].tier); err != nil {
+				case "merged":
+					at(all[0], 2)
+					v[0].Set(2)
+					s, err := all[0].Freeze(3)
+					if err != nil {
 						t.Fatal(err)
 					}
-					// They would keep the disk full. Of inline runs there is nothing to compact.
-					for f.files != "" && pebble.AttachedFiles(all[0].tier) > 0 {
-						runtime.Gosched()
+					s.MakeFull()
+					for !all[0].Store().CopyFrozen(4096) {
 					}
+					if res, err := s.Finish(t.Context()); err != nil || len(res.Runs) != 1 {
+						t.Fatalf("a full snapshot has the runs %v, %v", res.Runs, err)
+					}
+					all[0].Advance(0)
 				case "loaded":
 					settle(all[0])
 				}
@@ -203,18 +208,16 @@ func attach(t *testing.T, ways ...from) {
 	}
 }
 
-// newBackendOf is newBackendWith for subtask i of a worker.
-func newBackendOf(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64, i int, p *runlist.Packer) (*tiered, *keyed.Value[int64]) {
-	shared := pebble.NewShared(8 << 20)
-	t.Cleanup(shared.Close)
+// newColdOf is newColdWith for subtask i of a worker.
+func newColdOf(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64, i int, p *runlist.Packer) (*backend.Backend, *keyed.Value[int64]) {
 	dir := t.TempDir()
 	o.KeyWidth, o.Fail = 8, func(err error) { t.Error(err) }
-	b, err := newTiered(options{
+	b, err := backend.New(backend.Options{
 		Table: o,
 		Runs: runlist.Options{
 			Dir: dir + "/runs", Store: store, Attempt: attempt, Operator: "op", Subtask: i, InlineLimit: 4 << 10, Packer: p,
 		},
-		Shared: shared, Dir: dir + "/cold", LoadLimit: eager,
+		Cold: true, LoadLimit: eager,
 	})
 	if err != nil {
 		t.Fatal(err)

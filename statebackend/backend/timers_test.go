@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -7,14 +7,15 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // timed is a backend with timers.
-func timed(t testing.TB, store objstore.Store, attempt string, eager int64, res statebackend.Result) (*tiered, table.Timers) {
-	b, _ := newBackendWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups}, eager)
+func timed(t testing.TB, store objstore.Store, attempt string, eager int64, res statebackend.Result) (*backend.Backend, table.Timers) {
+	b, _ := newColdWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups}, eager)
 	timers, err := table.NewTimers(b.Store(), statebackend.Descriptor{ID: 2, Name: "timers", Kind: metapb.StateKind_STATE_KIND_TIMER})
 	if err != nil {
 		t.Fatal(err)

@@ -12,10 +12,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// TestLinkRestoredRuns: Link makes hard links to files on the same file system, and copies others
+// TestAttachRestoredRuns: Cold.Open makes hard links to files on the same file system, and copies others
 // in the background. A file that differs from the list is refused, when it is opened or when it is
 // copied.
-func TestLinkRestoredRuns(t *testing.T) {
+func TestAttachRestoredRuns(t *testing.T) {
 	folder := t.TempDir()
 	fs, err := objstore.OpenFS(folder)
 	if err != nil {
@@ -27,26 +27,23 @@ func TestLinkRestoredRuns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		link := func() ([]Linked, error) {
+		link := func() (*coldFile, error) {
 			n := newJob(t, store, "e2.n1")
 			if err := n.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 				t.Fatal(err)
 			}
-			runs, err := n.list.Link(context.Background(), t.TempDir())
+			err := n.list.cold.Open(context.Background())
 			if err = errors.Join(err, n.list.waitCopied(context.Background())); err != nil {
 				return nil, err
 			}
-			r, err := runs[0].Attached[0].Open(context.Background())
-			if err == nil {
-				err = r.Close()
-			}
-			return runs, err
+			_, _, err = n.list.cold.Get(nil, fullKey(7))
+			return n.list.cold.entries[0].cold[0], err
 		}
-		runs, err := link()
-		if err != nil || len(runs) != 1 || len(runs[0].Attached) != 1 {
-			t.Fatalf("%+v, %v", runs, err)
+		file, err := link()
+		if err != nil {
+			t.Fatal(err)
 		}
-		path := runs[0].Attached[0].path
+		path := file.path
 		got, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
@@ -68,9 +65,9 @@ func TestLinkRestoredRuns(t *testing.T) {
 	}
 }
 
-// TestLinkClips: if two old subtasks list parts of the same run, only the key groups of each part
+// TestAttachClips: if two old subtasks list parts of the same run, only the key groups of each part
 // count.
-func TestLinkClips(t *testing.T) {
+func TestAttachClips(t *testing.T) {
 	store := objstore.NewMemory("test")
 	res, err := newJob(t, store, "e1.n1").cut(context.Background(), 5000)
 	if err != nil {
@@ -84,11 +81,11 @@ func TestLinkClips(t *testing.T) {
 	if err := n.list.Restore(from); err != nil {
 		t.Fatal(err)
 	}
-	runs, err := n.list.Link(context.Background(), t.TempDir())
-	if err != nil || len(runs) != 2 {
-		t.Fatalf("%+v, %v", runs, err)
+	files := n.open()
+	if len(files) != 2 {
+		t.Fatalf("%d files", len(files))
 	}
-	if a, b := runs[0].Attached[0].To, runs[1].Attached[0].From; string(a) != string(b) {
+	if a, b := files[0].to, files[1].from; string(a) != string(b) {
 		t.Fatalf("the first part ends at %x, the second begins at %x", a, b)
 	}
 }
@@ -123,9 +120,7 @@ func TestForeignRuns(t *testing.T) {
 		if err := b.list.Read(context.Background(), b.s.Load); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.list.Link(context.Background(), t.TempDir()); err != nil {
-			t.Fatal(err)
-		}
+		b.open()
 		if n := len(b.list.foreign.stores); n > 1 {
 			t.Errorf("%d folders are open", n)
 		}
@@ -166,52 +161,4 @@ func newJobIn(t *testing.T, dir, attempt string, inline int64) *job {
 	j := newJob(t, store, attempt)
 	j.list.o.InlineLimit = inline
 	return j
-}
-
-// TestDrop: Drop removes a file from the tier's folder, even if it is still being copied.
-func TestDrop(t *testing.T) {
-	fs, err := objstore.OpenFS(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer fs.Close()
-	for name, c := range map[string]struct {
-		store   objstore.Store
-		brought bool
-	}{"linked": {fs, true}, "brought": {objstore.NewMemory("test"), true}, "not brought": {objstore.NewMemory("test"), false}} {
-		res, err := newJob(t, c.store, "e1.n1").cut(context.Background(), 500)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n := newJob(t, c.store, "e2.n1")
-		if err := n.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
-			t.Fatal(err)
-		}
-		dir := t.TempDir()
-		if !c.brought {
-			backgroundReader <- struct{}{}
-		}
-		linked, err := n.list.Link(context.Background(), dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if c.brought {
-			if err := n.list.waitCopied(context.Background()); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := os.Stat(linked[0].Attached[0].path); err != nil {
-				t.Fatal(err)
-			}
-		}
-		linked[0].Attached[0].Drop()
-		if !c.brought {
-			<-backgroundReader
-		}
-		if err := n.list.waitCopied(context.Background()); err != nil {
-			t.Fatal(err)
-		}
-		if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
-			t.Errorf("%s: %v are left, %v", name, files, err)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -12,22 +12,22 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // padded is a backend with values of bytes, as the count workload has them.
-func padded(b *testing.B, store objstore.Store, shared *pebble.Shared, attempt string, load int64) (*tiered, *keyed.Value[string]) {
+func padded(b *testing.B, store objstore.Store, attempt string, load int64) (*backend.Backend, *keyed.Value[string]) {
 	dir := b.TempDir()
-	be, err := newTiered(options{
-		Table:     table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Fail: func(err error) { b.Error(err) }},
-		Runs:      runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
-		Shared:    shared,
-		Dir:       filepath.Join(dir, "cold"),
+	be, err := backend.New(backend.Options{
+		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Fail: func(err error) { b.Error(err) }},
+		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
+		Cold:  true,
+
 		LoadLimit: load,
 	})
 	if err != nil {
@@ -44,10 +44,10 @@ func padded(b *testing.B, store objstore.Store, shared *pebble.Shared, attempt s
 	return be, v
 }
 
-// BenchmarkRestore is a restore of keys with 100 bytes each from a folder on the same
+// BenchmarkRestoreCold is a restore of keys with 100 bytes each from a folder on the same
 // file system, from the call to the first Get: loaded before it returns, or attached.
 // loaded-ms is until all is in memory, slice-µs the longest that one Advance took.
-func BenchmarkRestore(b *testing.B) {
+func BenchmarkRestoreCold(b *testing.B) {
 	for _, keys := range []uint64{1 << 16, 1 << 20, 4 << 20} {
 		var res statebackend.Result
 		store, err := objstore.OpenFS(b.TempDir())
@@ -55,19 +55,17 @@ func BenchmarkRestore(b *testing.B) {
 			b.Fatal(err)
 		}
 		defer store.Close()
-		shared := pebble.NewShared(64 << 20)
-		defer shared.Close()
 		for _, how := range []struct {
 			name string
 			load int64
 		}{{"load", 1 << 40}, {"attach", 1}} {
 			b.Run(fmt.Sprintf("%s/keys=%d", how.name, keys), func(b *testing.B) {
 				if res.Runs == nil {
-					res = fill(b, store, shared, keys)
+					res = fill(b, store, keys)
 				}
 				b.ResetTimer()
 				for i := range b.N {
-					measureRestore(b, store, shared, how.load, keys, res, i)
+					measureRestore(b, store, how.load, keys, res, i)
 				}
 			})
 		}
@@ -75,8 +73,8 @@ func BenchmarkRestore(b *testing.B) {
 }
 
 // fill makes the list of a job that has changed every fourth key since, in 8 cuts.
-func fill(b *testing.B, store objstore.Store, shared *pebble.Shared, keys uint64) (res statebackend.Result) {
-	be, v := padded(b, store, shared, "e1.n1", 0)
+func fill(b *testing.B, store objstore.Store, keys uint64) (res statebackend.Result) {
+	be, v := padded(b, store, "e1.n1", 0)
 	pad := strings.Repeat("x", 100)
 	for cut := range uint64(7) {
 		for k := range keys {
@@ -102,8 +100,8 @@ func fill(b *testing.B, store objstore.Store, shared *pebble.Shared, keys uint64
 	return res
 }
 
-func measureRestore(b *testing.B, store objstore.Store, shared *pebble.Shared, load int64, keys uint64, res statebackend.Result, n int) {
-	be, v := padded(b, store, shared, fmt.Sprintf("e2.n%d", n), load)
+func measureRestore(b *testing.B, store objstore.Store, load int64, keys uint64, res statebackend.Result, n int) {
+	be, v := padded(b, store, fmt.Sprintf("e2.n%d", n), load)
 	err := be.Restore(context.Background(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}})
 	if err != nil {
 		b.Fatal(err)

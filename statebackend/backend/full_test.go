@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 // disk.
 func TestFullUntilTheCutIsOnDisk(t *testing.T) {
 	const budget = 1 << 20
-	b, v := newBackend(t, objstore.NewMemory("test"), "e1.n1", budget)
+	b, v := newCold(t, objstore.NewMemory("test"), "e1.n1", budget)
 	key := uint64(0)
 	add := func() {
 		b.Store().SetWord(codec.HashWord(key, 8), key)

@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -8,21 +8,22 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
-func newBackend(t testing.TB, store objstore.Store, attempt string, budget int64) (*tiered, *keyed.Value[int64]) {
-	return newBackendWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups, Budget: budget}, 0)
+func newCold(t testing.TB, store objstore.Store, attempt string, budget int64) (*backend.Backend, *keyed.Value[int64]) {
+	return newColdWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups, Budget: budget}, 0)
 }
 
-func newBackendWith(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64) (*tiered, *keyed.Value[int64]) {
-	return newBackendOf(t, store, attempt, o, eager, 0, nil)
+func newColdWith(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64) (*backend.Backend, *keyed.Value[int64]) {
+	return newColdOf(t, store, attempt, o, eager, 0, nil)
 }
 
-func settle(b *tiered) {
+func settle(b *backend.Backend) {
 	for b.Advance(4096) {
 	}
 }
@@ -35,7 +36,7 @@ func TestMoreThanFits(t *testing.T) {
 		keys, budget = keys/5, budget/4
 	}
 	store := objstore.NewMemory("test")
-	b, v := newBackend(t, store, "e1.n1", budget)
+	b, v := newCold(t, store, "e1.n1", budget)
 	for round := range int64(2) {
 		for k := range uint64(keys) {
 			b.Store().SetWord(codec.HashWord(k, 8), k)
@@ -64,7 +65,7 @@ func TestMoreThanFits(t *testing.T) {
 	}
 	settle(b)
 
-	n, w := newBackend(t, store, "e1.n2", budget)
+	n, w := newCold(t, store, "e1.n2", budget)
 	if err := n.Restore(context.Background(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func TestMoreThanFits(t *testing.T) {
 // BenchmarkColdUniform is a read-modify-write of 1 M keys, memory for a quarter.
 func BenchmarkColdUniform(b *testing.B) {
 	const keys = 1 << 20
-	be, v := newBackend(b, objstore.NewMemory("bench"), "e1.n1", keys*48/4)
+	be, v := newCold(b, objstore.NewMemory("bench"), "e1.n1", keys*48/4)
 	for k := range uint64(keys) {
 		be.Store().SetWord(codec.HashWord(k, 8), k)
 		v.Set(1)
@@ -107,9 +108,9 @@ func BenchmarkColdUniform(b *testing.B) {
 }
 
 // TestTombstoneOutlivesMergedRun: a cut that is merged with the oldest run may leave tombstones out
-// of the list, but not out of the files for the cold tier.
+// of the list. The cold tier must then not read the older run any more.
 func TestTombstoneOutlivesMergedRun(t *testing.T) {
-	b, v := newBackend(t, objstore.NewMemory("test"), "e1.n1", 1)
+	b, v := newCold(t, objstore.NewMemory("test"), "e1.n1", 1)
 	snapshot := func(id stream.CheckpointID) statebackend.Result {
 		s, err := b.Freeze(id)
 		if err != nil {
@@ -144,7 +145,7 @@ func TestTombstoneOutlivesMergedRun(t *testing.T) {
 // ahead, as the consumer of a keyed edge does.
 func BenchmarkColdAhead(b *testing.B) {
 	const keys = 1 << 20
-	be, v := newBackend(b, objstore.NewMemory("bench"), "e1.n1", keys*48/4)
+	be, v := newCold(b, objstore.NewMemory("bench"), "e1.n1", keys*48/4)
 	for k := range uint64(keys) {
 		be.Store().SetWord(codec.HashWord(k, 8), k)
 		v.Set(1)

@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -74,7 +74,7 @@ func TestRestoreReadsNoState(t *testing.T) {
 		keys, budget = keys/10, budget/8
 	}
 	store := newScanty()
-	old, v := newBackend(t, store, "e1.n1", 0)
+	old, v := newCold(t, store, "e1.n1", 0)
 	var res statebackend.Result
 	for id := range 4 {
 		for k := range uint64(keys) {
@@ -88,7 +88,7 @@ func TestRestoreReadsNoState(t *testing.T) {
 	for _, r := range res.Runs {
 		bytes += int64(r.Bytes)
 	}
-	b, w := newBackendWith(t, store, "e1.n2", table.Options{Range: stream.AllKeyGroups, Budget: budget}, 1)
+	b, w := newColdWith(t, store, "e1.n2", table.Options{Range: stream.AllKeyGroups, Budget: budget}, 1)
 	t.Cleanup(store.release) // before the backend is closed, whatever happens
 	store.allow(bytes / 4)   // or else this waits for ever
 	if err := b.Restore(context.WithValue(context.Background(), restoring{}, true), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
@@ -126,19 +126,17 @@ func (s cut) Open(ctx context.Context, name string) (objstore.Reader, error) {
 // attempt, and not the checkpoint.
 func TestLostConnectionIsNoDamage(t *testing.T) {
 	store := objstore.NewMemory("test")
-	old, v := newBackend(t, store, "e1.n1", 0)
+	old, v := newCold(t, store, "e1.n1", 0)
 	for k := range uint64(10_000) {
 		at(old, k)
 		v.Set(int64(k))
 	}
 	res := snapshot(t, old, 1)
-	shared := pebble.NewShared(8 << 20)
-	defer shared.Close()
 	var failed error
-	n, err := newTiered(options{
+	n, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: 1 << 20, Fail: func(err error) { failed = err }},
 		Runs:  runlist.Options{Dir: t.TempDir(), Store: cut{store}, Attempt: "e1.n2", Operator: "op"},
-		Dir:   t.TempDir(), Shared: shared, LoadLimit: 1,
+		Cold:  true, LoadLimit: 1,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,23 +1,48 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
+
+// blockReads is a store that counts the reads of the cold tier. Copies in the background never begin.
+type blockReads struct {
+	objstore.Store
+	n atomic.Int64
+}
+
+func (s *blockReads) Open(ctx context.Context, name string) (objstore.Reader, error) {
+	if ctx.Done() != nil {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	r, err := s.Store.Open(ctx, name)
+	return countedReader{r, &s.n}, err
+}
+
+type countedReader struct {
+	objstore.Reader
+	n *atomic.Int64
+}
+
+func (r countedReader) ReadAt(p []byte, off int64) (int, error) {
+	r.n.Add(1)
+	return r.Reader.ReadAt(p, off)
+}
 
 // TestFilters: runs for a cold tier have filters, so that a read loads blocks only of the run that
 // has its key, also after a restore. Subtasks that never had a cold tier write no filters.
 func TestFilters(t *testing.T) {
 	const keys = 4000
 	for _, spilled := range []bool{true, false} {
-		store := objstore.NewMemory("test")
-		seed, v := newBackend(t, store, "e1.n9", 0)
+		store := &blockReads{Store: objstore.NewMemory("test")}
+		seed, v := newCold(t, store, "e1.n9", 0)
 		at(seed, keys)
 		v.Set(0)
 		res := snapshot(t, seed, 1)
@@ -26,20 +51,21 @@ func TestFilters(t *testing.T) {
 			if spilled || n == 1 {
 				eager = 1
 			}
-			b, v := newBackendWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups}, eager)
+			b, v := newColdWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups}, eager)
 			if err := b.Restore(context.Background(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 				t.Fatal(err)
 			}
 			if n == 1 {
+				store.n.Store(0)
 				for k := range uint64(keys) {
 					at(b, k)
 					if x, _ := v.Get(); x != int64(k%5) {
 						t.Fatalf("key %d is %d", k, x)
 					}
 				}
-				// Of a key with k%5 == i the run of cut i is the newest: 4-i have not got it.
-				if got, least := pebble.FilterHits(b.tier), int64(keys*(4+3+2+1)/5*9/10); spilled != (got > 0) || spilled && got < least {
-					t.Errorf("spilled: %v: %d looks were saved, want %d or more", spilled, got, least)
+				// Of a key with k%5 == i the run of cut i is the newest: without filters, 4-i others are read first.
+				if got := store.n.Load(); spilled && got > keys*11/10 || !spilled && got < 2*keys {
+					t.Errorf("spilled: %v: %d blocks were read for %d keys", spilled, got, keys)
 				}
 				break
 			}

@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -11,19 +11,19 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
-func at(b *tiered, k uint64) { b.Store().SetWord(codec.HashWord(k, 8), k) }
+func at(b *backend.Backend, k uint64) { b.Store().SetWord(codec.HashWord(k, 8), k) }
 
 // snapshot takes a snapshot, and calls Advance only as often as copying needs, so that hardly any
 // entries are loaded.
-func snapshot(t *testing.T, b *tiered, id stream.CheckpointID) statebackend.Result {
+func snapshot(t testing.TB, b *backend.Backend, id stream.CheckpointID) statebackend.Result {
 	t.Helper()
 	s, err := b.Freeze(id)
 	if err != nil {
@@ -41,15 +41,15 @@ func snapshot(t *testing.T, b *tiered, id stream.CheckpointID) statebackend.Resu
 
 // attached returns a backend to which a restore has attached entries for that many keys, each with
 // its key as the value.
-func attached(t *testing.T, keys uint64, budget int64) (*tiered, *keyed.Value[int64]) {
+func attached(t *testing.T, keys uint64, budget int64) (*backend.Backend, *keyed.Value[int64]) {
 	store := objstore.NewMemory("test")
-	old, v := newBackend(t, store, "e1.n1", 0)
+	old, v := newCold(t, store, "e1.n1", 0)
 	for k := range keys {
 		at(old, k)
 		v.Set(int64(k))
 	}
 	res := snapshot(t, old, 1)
-	b, w := newBackendWith(t, store, "e1.n2", table.Options{Range: stream.AllKeyGroups, Budget: budget}, 1)
+	b, w := newColdWith(t, store, "e1.n2", table.Options{Range: stream.AllKeyGroups, Budget: budget}, 1)
 	if err := b.Restore(context.Background(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func TestDamageIsFoundInBackground(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	old, v := newBackend(t, store, "e1.n1", 0)
+	old, v := newCold(t, store, "e1.n1", 0)
 	for k := range uint64(50_000) {
 		at(old, k)
 		v.Set(int64(k))
@@ -189,13 +189,11 @@ func TestDamageIsFoundInBackground(t *testing.T) {
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
-	shared := pebble.NewShared(8 << 20)
-	defer shared.Close()
 	failed := make(chan error, 1)
-	n, err := newTiered(options{
+	n, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: 1, Fail: func(err error) { failed <- err }},
 		Runs:  runlist.Options{Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: "e1.n2", Operator: "op"},
-		Dir:   filepath.Join(t.TempDir(), "cold"), Shared: shared, LoadLimit: 1,
+		Cold:  true, LoadLimit: 1,
 	})
 	if err != nil {
 		t.Fatal(err)

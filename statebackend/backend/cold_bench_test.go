@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -13,17 +13,17 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // BenchmarkColdReads does the work of one of two subtasks of the workload count with 4 M keys, pad
-// 100, in a TaskManager of 256 MiB: 2 M keys in 8 runs, six times the memory of the table and
-// twelve times the block cache. Each record reads a count and, in mode change, writes it and 100
+// 100, in a TaskManager of 256 MiB: 2 M keys in 8 runs, six times the memory of the table.
+// Each record reads a count and, in mode change, writes it and 100
 // bytes. Keys are uniform, 32 are read ahead, and there is a checkpoint each 256 Ki records.
 // cpu-ns/op counts all goroutines.
 func BenchmarkColdReads(b *testing.B) {
@@ -99,9 +99,6 @@ func BenchmarkColdReads(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			if b.N > 1 {
-				b.Log(pebble.Metrics(be.tier))
-			}
 			if err := be.Close(); err != nil {
 				b.Fatal(err)
 			}
@@ -126,14 +123,12 @@ func fillPad(pad []byte, s uint64) string {
 	return string(pad)
 }
 
-func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int64) (*tiered, *keyed.Value[int64], *keyed.Value[string]) {
+func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int64) (*backend.Backend, *keyed.Value[int64], *keyed.Value[string]) {
 	dir := b.TempDir()
-	shared := pebble.NewShared(19 << 20)
-	b.Cleanup(shared.Close)
-	be, err := newTiered(options{
-		Table:  table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Error(err) }},
-		Runs:   runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
-		Shared: shared, Dir: filepath.Join(dir, "cold"),
+	be, err := backend.New(backend.Options{
+		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Error(err) }},
+		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
+		Cold:  true,
 	})
 	if err != nil {
 		b.Fatal(err)

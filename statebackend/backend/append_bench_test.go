@@ -1,4 +1,4 @@
-package pebble_test
+package backend_test
 
 import (
 	"context"
@@ -10,27 +10,26 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/pebble"
 	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // listBackend is a backend with a list of strings.
-func listBackend(b *testing.B, shared *pebble.Shared, budget int64) (*tiered, *keyed.List[string]) {
+func listBackend(b *testing.B, budget int64) (*backend.Backend, *keyed.List[string]) {
 	b.Helper()
 	store, err := objstore.OpenFS(b.TempDir())
 	if err != nil {
 		b.Fatal(err)
 	}
 	dir := b.TempDir()
-	be, err := newTiered(options{
-		Table:  table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Fatal(err) }},
-		Runs:   runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: "e1.n1", Operator: "op"},
-		Shared: shared,
-		Dir:    filepath.Join(dir, "cold"),
+	be, err := backend.New(backend.Options{
+		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Fatal(err) }},
+		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: "e1.n1", Operator: "op"},
+		Cold:  true,
 	})
 	if err != nil {
 		b.Fatal(err)
@@ -52,10 +51,10 @@ func listBackend(b *testing.B, shared *pebble.Shared, budget int64) (*tiered, *k
 	return be, l
 }
 
-func setKey(be *tiered, k uint64) { be.Store().SetWord(codec.HashWord(k, 8), k) }
+func setKey(be *backend.Backend, k uint64) { be.Store().SetWord(codec.HashWord(k, 8), k) }
 
 // cutNow takes a snapshot and returns the bytes written for it.
-func cutNow(b *testing.B, be *tiered, id stream.CheckpointID) int64 {
+func cutNow(b *testing.B, be *backend.Backend, id stream.CheckpointID) int64 {
 	b.Helper()
 	s, err := be.Freeze(id)
 	if err != nil {
@@ -76,9 +75,7 @@ func cutNow(b *testing.B, be *tiered, id stream.CheckpointID) int64 {
 // which an eighth fits in memory. An op is an append, evictions included.
 func BenchmarkAppendCold(b *testing.B) {
 	const keys, budget = 1 << 17, 8 << 20
-	shared := pebble.NewShared(8 << 20)
-	defer shared.Close()
-	be, l := listBackend(b, shared, budget)
+	be, l := listBackend(b, budget)
 	for k := range uint64(keys) {
 		setKey(be, k)
 		for i := range 20 {
@@ -105,9 +102,7 @@ func BenchmarkAppendCold(b *testing.B) {
 // BenchmarkGrowingLists is a checkpoint of 1,000 lists of 10 KB in memory, after 200 bytes were
 // appended to each. bytes/cut is the size of the written runs, including rebases.
 func BenchmarkGrowingLists(b *testing.B) {
-	shared := pebble.NewShared(8 << 20)
-	defer shared.Close()
-	be, l := listBackend(b, shared, 0)
+	be, l := listBackend(b, 0)
 	r := rand.New(rand.NewPCG(1, 1))
 	add := func(n int) {
 		for k := range uint64(1000) {
