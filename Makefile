@@ -53,15 +53,16 @@ TEST_FLAGS = -tags=$(BUILD_TAGS),weirinvariants $(QUICK)
 # that all is compiled once. The compiler collects its garbage more seldom, which saves an eighth of its time.
 vet: tools
 	GOGC=400 GOMEMLIMIT=$(MEMLIMIT) $(GO) vet -vettool=bin/tools/vettool $(TEST_FLAGS) $(PKGS)
-	cd tools && $(GO) vet ./...
+	$(GO) -C tools vet $(TOOL_FLAGS) ./...
 
 # gofmt, imports, sizes, names, docs, other systems, and that generated code is current.
 lint: tools
-	$(GO) test -count=1 ./internal/lint
+	$(GO) test -count=1 -vet=off $(TEST_FLAGS) ./internal/lint
+	$(GO) -C tools test -vet=off $(TOOL_FLAGS) ./mutants
 
 # Types and style of the web page's source. It is built without Node, but only Node's tools check it.
 page-check:
-	@if command -v npm >/dev/null; then cd jobmanager/page && npm ci --no-audit --no-fund --loglevel=error && npm run --silent check; \
+	@if command -v npm >/dev/null; then cd jobmanager/rest/page && npm ci --no-audit --no-fund --loglevel=error && npm run --silent check; \
 	else echo "the source of the web page is not checked: that needs npm"; fi
 
 fmt:
@@ -86,7 +87,7 @@ unit-test: tools
 	$(TEST) $(TEST_FLAGS) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
 
 # These tests run the shipped program and jobs as processes, and wait for them.
-PROCESS_TEST = $(TEST) -tags='$(BUILD_TAGS)'
+PROCESS_TEST = $(TEST) -tags='$(BUILD_TAGS)' $(COMPILER) $(call not_inlined,$(TEST_LIBRARIES))
 
 process-test:
 	$(PROCESS_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' ./integration/cluster
@@ -128,28 +129,29 @@ sim:
 
 # Mistakes built in on purpose, one by one: which tests find them? make mutants NAMES="late-acks"
 mutants:
-	$(GO) run ./integration/mutants $(NAMES)
+	$(GO) -C tools build $(TOOL_FLAGS) -o ../bin/tools/ ./mutants
+	GOGC=400 GOFLAGS='$(GOFLAGS) $(TEST_FLAGS)' bin/tools/mutants $(NAMES)
 
 # What one JobManager needs for a thousand TaskManagers, which are played: docs/scale.md.
 scale:
-	$(GO) run ./integration/scale
+	$(GO) run $(BUILD_FLAGS) -tags=$(BUILD_TAGS) $(COMPILER) ./bench/scale
 
 # Faults for a while, with real processes: make chaos MINUTES=60 SEED=1
 MINUTES ?= 10
 SEED ?= 0
 chaos:
-	$(GO) test -tags='$(BUILD_TAGS)' -count=1 -v -timeout $$(($(MINUTES) * 2 + 30))m -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(MINUTES) -chaos-seed $(SEED)
+	$(PROCESS_TEST) -count=1 -v -timeout $$(($(MINUTES) * 2 + 30))m -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(MINUTES) -chaos-seed $(SEED)
 
 # A thousand checkpoints with losses leave nothing in the store that nobody refers to; some
 # minutes. make orphans LOSSES=300
 LOSSES ?= 84
 orphans:
-	WEIR_TEST_LOSSES=$(LOSSES) $(GO) test -count=1 -v -timeout $$(($(LOSSES) * 2 + 10))m -run TestNoOrphans/pebble ./integration/local
+	WEIR_TEST_LOSSES=$(LOSSES) $(TEST) $(TEST_FLAGS) -count=1 -v -timeout $$(($(LOSSES) * 2 + 10))m -run TestNoOrphans/pebble ./integration/local
 
 # Kafka, a cluster with its checkpoints in S3, and MariaDB; each is killed once. The last line is
 # the verdict.
 example-orders:
-	@log=$$(mktemp); $(GO) test -tags='$(BUILD_TAGS)' -count=1 -v -run 'TestServerOrders$$' ./integration/cluster >$$log 2>&1 || { cat $$log; exit 1; }; grep '^orders:' $$log; rm $$log
+	@log=$$(mktemp); $(PROCESS_TEST) -count=1 -v -run 'TestServerOrders$$' ./integration/cluster >$$log 2>&1 || { cat $$log; exit 1; }; grep '^orders:' $$log; rm $$log
 
 # The measured workloads; flags as in bench/.
 bench:
@@ -177,16 +179,16 @@ package: $(ARCHS:%=$(DIST)/linux-%/weir)
 # A container image, also with job programs: make image IMAGE=example.com/shop/orders:7 JOBS=../shop/orders
 IMAGE ?= localhost/weir:$(VERSION)
 image: $(DIST)/linux-$(ARCH)/weir
-	$(GO) -C deploy/image run . -name '$(IMAGE)' -o $(abspath $(DIST))/weir_$(VERSION)_$(ARCH).oci.tar $(abspath $< $(JOBS))
+	$(GO) -C deploy/image run $(COMPILER) . -name '$(IMAGE)' -o $(abspath $(DIST))/weir_$(VERSION)_$(ARCH).oci.tar $(abspath $< $(JOBS))
 
 # The Kubernetes operator, and its image. It mostly waits, so its libraries are compiled quickly rather than well.
 .PHONY: operator-image
 OPERATOR = $(BUILD_ENV) $(GO) -C deploy/kubernetes/operator
-OPERATOR_FLAGS = -tags='$(BUILD_TAGS)' $(foreach p,k8s.io sigs.k8s.io,"-gcflags=$p/...=-l -dwarf=false")
+OPERATOR_FLAGS = -tags='$(BUILD_TAGS)' $(COMPILER) $(call not_inlined,k8s.io/... sigs.k8s.io/...)
 OPERATOR_IMAGE ?= localhost/weir-operator:$(VERSION)
 operator-image:
 	GOOS=linux GOARCH=$(ARCH) $(OPERATOR) build $(OPERATOR_FLAGS) -ldflags '$(LDFLAGS)' -o $(abspath $(DIST))/linux-$(ARCH)/weir-operator .
-	$(GO) -C deploy/image run . -name '$(OPERATOR_IMAGE)' -o $(abspath $(DIST))/weir-operator_$(VERSION)_$(ARCH).oci.tar $(abspath $(DIST))/linux-$(ARCH)/weir-operator
+	$(GO) -C deploy/image run $(COMPILER) . -name '$(OPERATOR_IMAGE)' -o $(abspath $(DIST))/weir-operator_$(VERSION)_$(ARCH).oci.tar $(abspath $(DIST))/linux-$(ARCH)/weir-operator
 
 # --- generated code and tools -----------------------------------------------
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // Types for writing operators, sources and sinks. They are those of packages operator and
@@ -36,9 +36,9 @@ type (
 	Histogram = operator.Histogram
 
 	// Value, List and Map are kinds of keyed state.
-	Value[V any]             = keyed.Value[V]
-	List[V any]              = keyed.List[V]
-	Map[K comparable, V any] = keyed.Map[K, V]
+	Value[V any]             = table.Value[V]
+	List[V any]              = table.List[V]
+	Map[K comparable, V any] = table.Map[K, V]
 	// Reducing and Aggregating are keyed state that combines the values added to it.
 	Reducing[V any]          = operator.Reducing[V]
 	Aggregating[T, A, R any] = operator.Aggregating[T, A, R]

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirstream/weir/internal/buildflags"
 	"github.com/weirstream/weir/internal/config"
 )
 
@@ -155,7 +156,9 @@ func TestOwnModule(t *testing.T) {
 	cmd := exec.Command("bash", "-ec", commands+`
 		printf 'package main\n\nimport "github.com/weirstream/weir"\n\nfunc main() { weir.Main(func(*weir.Env) error { return nil }) }\n' >main.go
 		go mod tidy
-		go build -tags=grpcnotrace -o job .`) // with the tag of all other builds, so that gRPC is not compiled again
+		go build "$@" -o job .`, "bash")
+	cmd.Args = append(cmd.Args, buildflags.Args()...) // so that libraries are not compiled again
+	cmd.Env = buildflags.Env(os.Environ())
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out)

@@ -20,7 +20,6 @@ import (
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/session"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
@@ -47,8 +46,8 @@ type Dispatcher struct {
 	}
 
 	events   *history.Log
-	takeover *takeoverReport // of the jobs that this leader has taken over
-	users    snapshots.Users // snapshots that jobs need, which must not be deleted
+	takeover *takeoverReport          // of the jobs that this leader has taken over
+	users    submission.SnapshotUsers // snapshots that jobs need, which must not be deleted
 	// oneVerifies has an element while a snapshot is read to verify it.
 	oneVerifies chan done
 

@@ -23,13 +23,10 @@ import (
 	"github.com/weirstream/weir/internal/figures"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/refusals"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/jobmanager/session"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
@@ -59,7 +56,7 @@ type Config struct {
 	Identity *identity.Identity
 	Log      *slog.Logger
 	// Mark remembers how far the records had come; nil: they live no longer than this process.
-	Mark *restoreguard.File
+	Mark *ha.MarkFile
 
 	// HeartbeatInterval is the time between heartbeats of a TaskManager; default 1 s.
 	HeartbeatInterval time.Duration
@@ -104,7 +101,7 @@ type JobManager struct {
 	objects     *submission.Objects
 	submissions submission.Submissions
 	stores      func(folder string) (objstore.Store, error) // opens checkpoint folders
-	refused     refusals.Counter                            // at the RPC port
+	refused     weirpb.Refusals                             // at the RPC port
 	requests    *measured                                   // cfg.HA
 	process     figures.Meter
 	memory      int64 // of the cgroup or host, in bytes
@@ -138,7 +135,7 @@ func New(cfg Config) (*JobManager, error) {
 	}
 	requests := &measured{HA: cfg.HA}
 	cfg.HA = requests
-	m := &JobManager{requests: requests, memory: config.SystemMemory(), cfg: cfg, log: cfg.Log, objects: objects, stores: objstore.Parse, copySnapshot: snapshots.Copy}
+	m := &JobManager{requests: requests, memory: config.SystemMemory(), cfg: cfg, log: cfg.Log, objects: objects, stores: objstore.Parse, copySnapshot: submission.CopySnapshot}
 	m.submissions = submission.Submissions{
 		Settings: cfg.Settings, Version: cfg.Version, Storage: cfg.Storage, Objects: objects,
 		Stores: func(folder string) (objstore.Store, error) { return m.stores(folder) },

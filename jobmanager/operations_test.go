@@ -12,7 +12,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/job"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/stream"
@@ -175,7 +175,7 @@ func (w *world) slowCopy(err error) (release func()) {
 		if err != nil {
 			return 0, err
 		}
-		return snapshots.Copy(ctx, from, to, kind, see)
+		return submission.CopySnapshot(ctx, from, to, kind, see)
 	}
 	return func() { close(ready) }
 }

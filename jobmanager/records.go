@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -26,7 +25,7 @@ func (m *JobManager) belongs(ctx context.Context) error {
 }
 
 // found reads how far the records have come.
-func (m *JobManager) found(ctx context.Context, jobs *ha.Jobs) (f restoreguard.Found, err error) {
+func (m *JobManager) found(ctx context.Context, jobs *ha.Jobs) (f ha.FoundRecords, err error) {
 	if f.Record, err = jobs.Cluster(ctx); err != nil && !errors.Is(err, ha.ErrNotFound) {
 		return f, err
 	}
@@ -68,7 +67,7 @@ func (m *JobManager) enter(ctx context.Context, jobs *ha.Jobs) (*metapb.ClusterR
 
 // final is why this process can be of no use any more, or nil.
 func (m *JobManager) final(err error) error {
-	if refused := (*restoreguard.Refusal)(nil); errors.As(err, &refused) {
+	if refused := (*ha.MarkRefusal)(nil); errors.As(err, &refused) {
 		return refused
 	}
 	if errors.Is(err, ha.ErrWentBack) {
@@ -91,7 +90,7 @@ func (d *Dispatcher) mark() {
 	d.loop.Go("mark", func(ctx context.Context) event {
 		err := d.manager.writeMark(ctx, d.cluster)
 		return func(d *Dispatcher) {
-			if errors.Is(err, ha.ErrFenced) || errors.As(err, new(*restoreguard.Refusal)) {
+			if errors.Is(err, ha.ErrFenced) || errors.As(err, new(*ha.MarkRefusal)) {
 				d.leadershipLost()
 			}
 		}
@@ -118,7 +117,7 @@ func (m *JobManager) writeMark(ctx context.Context, rec *metapb.ClusterRecord) e
 		return err
 	}
 	err = m.cfg.Mark.Write(rec.Incarnation, rec.LeaderEpoch, changed, m.cfg.HA.Revision())
-	if errors.As(err, new(*restoreguard.Refusal)) {
+	if errors.As(err, new(*ha.MarkRefusal)) {
 		return err
 	}
 	if err != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
@@ -33,14 +32,14 @@ func (a API) Snapshots(ctx context.Context) (api.Snapshots, error) {
 // ListsSnapshot implements rest.Cluster.
 func (a API) ListsSnapshot(ctx context.Context, path string) (bool, error) {
 	known, folders, err := a.snapshotPlaces(ctx)
-	return err == nil && snapshots.Lists(path, known, folders), apiError(err)
+	return err == nil && submission.Lists(path, known, folders), apiError(err)
 }
 
 // DescribeSnapshot implements rest.Cluster.
 func (a API) DescribeSnapshot(ctx context.Context, path string) (savepoint.Description, error) {
 	d, err := savepoint.Describe(ctx, path)
 	if err != nil {
-		return d, snapshots.Error(err)
+		return d, submission.SnapshotError(err)
 	}
 	return d, nil
 }
@@ -49,7 +48,7 @@ func (a API) DescribeSnapshot(ctx context.Context, path string) (savepoint.Descr
 func (a API) DiffSnapshots(ctx context.Context, from, to string) (savepoint.Difference, error) {
 	d, err := savepoint.Diff(ctx, from, to)
 	if err != nil {
-		return d, snapshots.Error(err)
+		return d, submission.SnapshotError(err)
 	}
 	return d, nil
 }
@@ -76,7 +75,7 @@ func (a API) snapshotPlaces(ctx context.Context) (known, folders []string, err e
 	}
 	slices.SortFunc(all.ended, func(a, b *ha.JobState) int { return cmp.Compare(b.Result.EndedAtMs, a.Result.EndedAtMs) })
 	for _, s := range all.ended {
-		known = append(known, snapshots.OnRecord(s.Record, s.Pointers, s.Operations)...)
+		known = append(known, submission.OnRecord(s.Record, s.Pointers, s.Operations)...)
 	}
 	cluster, err := submission.SettingsOf(a.m.cfg.Settings, &metapb.Plan{}, nil, a.m.cfg.Storage)
 	if err != nil {
@@ -100,7 +99,7 @@ func snapshotsOf(ctx context.Context, m *jobmaster.Master) ([]string, error) {
 		return nil, err
 	}
 	s := m.Last()
-	return snapshots.OnRecord(s.Record, s.Pointers, s.Operations), nil
+	return submission.OnRecord(s.Record, s.Pointers, s.Operations), nil
 }
 
 // JobSettings implements rest.Cluster.

@@ -8,7 +8,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -28,7 +28,7 @@ func (m *JobManager) startFrom(ctx context.Context, d *Dispatcher, r api.Restore
 	claim, err := d.users.Claim(src, rec)
 	if err == nil && claim.Owner != "" {
 		if err = d.pin(ctx, claim.Owner, src.Path, job.ID(rec.JobId)); errors.Is(err, jobmaster.ErrNoCheckpoint) {
-			err = snapshots.NotKept(src, claim.Owner, err)
+			err = submission.NotKept(src, claim.Owner, err)
 		}
 	}
 	return append(warnings, claim.Warnings...), err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/jobmanager/operations"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -27,14 +27,14 @@ func (d *Dispatcher) verify(f operations.Verify) {
 		case <-ctx.Done(): // the next leader begins it again
 		}
 		e := operations.Verified{Trigger: f.Trigger}
-		found, err := snapshots.Verify(ctx, f.Path, func(done, all uint64) {
+		found, err := submission.VerifySnapshot(ctx, f.Path, func(done, all uint64) {
 			v.done.Store(done)
 			v.all.Store(all)
 		})
 		if err != nil {
 			e.Failure = reasonOf(err)
 		} else {
-			e.Location, e.Bytes, e.Result = found.Location, uint64(found.Bytes), snapshots.Found(found, mostFileProblems)
+			e.Location, e.Bytes, e.Result = found.Location, uint64(found.Bytes), submission.FoundSnapshot(found, mostFileProblems)
 		}
 		return func(d *Dispatcher) {
 			delete(d.verified, f.Trigger)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
@@ -21,7 +20,7 @@ func (m *JobManager) servesJobs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	refusal := restoreguard.Refusal{Code: "VERSION_MISMATCH"}
+	refusal := ha.MarkRefusal{Code: "VERSION_MISMATCH"}
 	for _, s := range all {
 		if s.Problem != nil || s.Result != nil {
 			continue

@@ -2,14 +2,14 @@ package operator
 
 import (
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // Reducing is keyed state with one value for each key, the combination of all values that
 // were added. Its methods use the key of the current record; only callbacks of the operator
 // may call them.
 type Reducing[V any] struct {
-	value  *keyed.Value[V]
+	value  *table.Value[V]
 	reduce func(a, b V) V
 }
 
@@ -37,7 +37,7 @@ func (r *Reducing[V]) Clear() { r.value.Clear() }
 // are added to it, and a result of type R is read. Its methods use the key of the current
 // record; only callbacks of the operator may call them.
 type Aggregating[T, A, R any] struct {
-	value  *keyed.Value[A]
+	value  *table.Value[A]
 	init   func() A
 	add    func(A, T) A
 	result func(A) R

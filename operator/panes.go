@@ -10,14 +10,14 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // Names of the states that windows use; see operator/windowing.
 const (
-	// WindowsState lists the windows of a key: keyed.List.
+	// WindowsState lists the windows of a key: table.List.
 	WindowsState = reservedPrefix + "windows"
-	// SessionsState lists the sessions of a key with their contents: keyed.List.
+	// SessionsState lists the sessions of a key with their contents: table.List.
 	SessionsState = reservedPrefix + "sessions"
 	// PanesState has the contents of each window.
 	PanesState = reservedPrefix + "panes"
@@ -65,24 +65,24 @@ func (s *Setup) SetShape(text string) { s.shape = text }
 func (s *Setup) Shape() string { return s.shape }
 
 // Panes declares keyed state with one value for each key and time. It is used for windows.
-func (s *Setup) Panes[V any](name string) *keyed.Panes[V] {
+func (s *Setup) Panes[V any](name string) *table.Panes[V] {
 	c, err := codec.In[V](s.o.Types)
 	d, err := s.panes(name, err)
 	if err == nil {
 		d.ValueSchema = c.Schema()
 	}
 	if s.bind(&d, err) {
-		p, err := keyed.NewPanes(s.o.Store, d, c)
+		p, err := table.NewPanes(s.o.Store, d, c)
 		if err == nil {
 			return p
 		}
 		s.fail(err)
 	}
-	return keyed.UnboundPanes[V](d)
+	return table.UnboundPanes[V](d)
 }
 
 // PaneList declares keyed state with a list for each key and time. It is used for windows.
-func (s *Setup) PaneList[E any](name string) *keyed.PaneList[E] {
+func (s *Setup) PaneList[E any](name string) *table.PaneList[E] {
 	c, err := codec.In[E](s.o.Types)
 	all, errAll := codec.In[[]E](s.o.Types)
 	d, err := s.panes(name, errors.Join(err, errAll))
@@ -90,13 +90,13 @@ func (s *Setup) PaneList[E any](name string) *keyed.PaneList[E] {
 		d.ValueSchema = all.Schema()
 	}
 	if s.bind(&d, err) {
-		p, err := keyed.NewPaneList(s.o.Store, d, c, all)
+		p, err := table.NewPaneList(s.o.Store, d, c, all)
 		if err == nil {
 			return p
 		}
 		s.fail(err)
 	}
-	return keyed.UnboundPaneList[E](d)
+	return table.UnboundPaneList[E](d)
 }
 
 func (s *Setup) panes(name string, err error) (statebackend.Descriptor, error) {
@@ -111,7 +111,7 @@ func (s *Setup) panes(name string, err error) (statebackend.Descriptor, error) {
 // WindowValue is a value in the state of each key and window, for functions of windows. Its
 // methods use the window that is firing. The value is removed with its window.
 type WindowValue[V any] struct {
-	panes *keyed.Panes[V]
+	panes *table.Panes[V]
 	setup *Setup
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 )
 
@@ -151,19 +150,19 @@ func (s *Setup) Parallelism() int { return s.o.Runtime.Parallelism }
 func (s *Setup) Restored() bool { return s.o.Runtime.Restored }
 
 // Value declares keyed state with one value for each key.
-func (s *Setup) Value[V any](name string, opts ...StateOption) *keyed.Value[V] {
+func (s *Setup) Value[V any](name string, opts ...StateOption) *table.Value[V] {
 	return declareValue[V](s, name, metapb.StateKind_STATE_KIND_VALUE, opts)
 }
 
 // declareValue declares a state of the given kind with one V for each key.
-func declareValue[V any](s *Setup, name string, kind metapb.StateKind, opts []StateOption) *keyed.Value[V] {
+func declareValue[V any](s *Setup, name string, kind metapb.StateKind, opts []StateOption) *table.Value[V] {
 	c, err := codec.In[V](s.o.Types)
 	d := statebackend.Descriptor{Name: name, Kind: kind}
 	if err == nil {
 		d.ValueSchema = c.Schema()
 	}
 	if s.bind(&d, err, opts...) {
-		v, err := keyed.NewValue(s.o.Store, d, c)
+		v, err := table.NewValue(s.o.Store, d, c)
 		if err == nil {
 			s.answer(name, func(a *Answer) {
 				if x, ok := v.Get(); ok {
@@ -174,11 +173,11 @@ func declareValue[V any](s *Setup, name string, kind metapb.StateKind, opts []St
 		}
 		s.fail(err)
 	}
-	return keyed.UnboundValue[V](d)
+	return table.UnboundValue[V](d)
 }
 
 // List declares keyed state with a list for each key.
-func (s *Setup) List[E any](name string, opts ...StateOption) *keyed.List[E] {
+func (s *Setup) List[E any](name string, opts ...StateOption) *table.List[E] {
 	c, err := codec.In[E](s.o.Types)
 	if err == nil && expires(opts) {
 		c = codec.Dated(c, func() int64 { return s.o.Store.Time() })
@@ -188,7 +187,7 @@ func (s *Setup) List[E any](name string, opts ...StateOption) *keyed.List[E] {
 		d.ValueSchema = c.Schema()
 	}
 	if s.bind(&d, err, opts...) {
-		l, err := keyed.NewList(s.o.Store, d, c)
+		l, err := table.NewList(s.o.Store, d, c)
 		if err == nil {
 			s.answer(name, func(a *Answer) {
 				if len(l.View()) > a.left {
@@ -205,11 +204,11 @@ func (s *Setup) List[E any](name string, opts ...StateOption) *keyed.List[E] {
 		}
 		s.fail(err)
 	}
-	return keyed.UnboundList[E](d)
+	return table.UnboundList[E](d)
 }
 
 // Map declares keyed state with a map for each key.
-func (s *Setup) Map[K comparable, V any](name string, opts ...StateOption) *keyed.Map[K, V] {
+func (s *Setup) Map[K comparable, V any](name string, opts ...StateOption) *table.Map[K, V] {
 	d := statebackend.Descriptor{Name: name, Kind: metapb.StateKind_STATE_KIND_MAP}
 	kc, kerr := codec.ForKey[K]()
 	vc, verr := codec.In[V](s.o.Types)
@@ -218,7 +217,7 @@ func (s *Setup) Map[K comparable, V any](name string, opts ...StateOption) *keye
 		d.NamespaceSchema, d.ValueSchema = kc.Schema(), vc.Schema()
 	}
 	if s.bind(&d, err, opts...) {
-		m, err := keyed.NewMap(s.o.Store, d, kc, vc)
+		m, err := table.NewMap(s.o.Store, d, kc, vc)
 		if err == nil {
 			s.answer(name, func(a *Answer) {
 				if m.Count() > mostAsked {
@@ -235,7 +234,7 @@ func (s *Setup) Map[K comparable, V any](name string, opts ...StateOption) *keye
 		}
 		s.fail(err)
 	}
-	return keyed.UnboundMap[K, V](d)
+	return table.UnboundMap[K, V](d)
 }
 
 // Timers declares the processing-time timers of an operator with a timer callback. It is

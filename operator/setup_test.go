@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -157,7 +156,7 @@ func TestKeyCursor(t *testing.T) {
 
 func testKeyCursor[K comparable](t *testing.T, key func(int) K) {
 	c := must(codec.ForKey[K]())
-	declare := func(s *Setup) *keyed.Value[int] {
+	declare := func(s *Setup) *table.Value[int] {
 		s.EventTimers()
 		s.Timers()
 		return s.Value[int]("v")

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -37,7 +36,7 @@ func beside(t *testing.T, job string) (path string) {
 	const flight = "chk-2/inflight-e1.n1-v1-0"
 	put(flight, slices.Concat(one, two))
 	put("taskowned/a", owned)
-	m := ok(metadata.Decode(ok(os.ReadFile(filepath.Join(path, metadata.FileName)))))
+	m := ok(metapb.DecodeMetadata(ok(os.ReadFile(filepath.Join(path, metapb.MetadataFile)))))
 	count := m.Operators[0].Subtasks[0]
 	count.ChannelStates = []*metapb.ChannelState{
 		{FromUid: "source", Records: 3, File: flight, Size: uint64(len(one)), Digest: digest(one)},
@@ -48,7 +47,7 @@ func beside(t *testing.T, job string) (path string) {
 		{Name: "taskowned/a", Size: uint64(len(owned)), Digest: digest(owned)},
 		{Name: "taskowned/b", Size: 5, Digest: digest(two)}, // deleted by its operator
 	}
-	if err := os.WriteFile(filepath.Join(path, metadata.FileName), ok(metadata.Encode(m)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(path, metapb.MetadataFile), ok(metapb.EncodeMetadata(m)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -128,7 +127,7 @@ func TestDamageBeside(t *testing.T) {
 			t.Errorf("%s has %d files beside runs", path, looked)
 		}
 	}
-	if left := files(t, dir); left["to/"+metadata.FileName] != nil {
+	if left := files(t, dir); left["to/"+metapb.MetadataFile] != nil {
 		t.Error("a damaged copy is left")
 	}
 }

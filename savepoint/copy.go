@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -350,7 +349,7 @@ func (t *target) note(name string) {
 // holds reports whether the folder contains the finished copy that m describes. It returns
 // an error if there is another snapshot.
 func (t *target) holds(ctx context.Context, m *metapb.CheckpointMetadata) (bool, error) {
-	file, err := objstore.Get(ctx, t.store, metadata.FileName, metadata.MaxSize)
+	file, err := objstore.Get(ctx, t.store, metapb.MetadataFile, metapb.MaxMetadataSize)
 	if errors.Is(err, objstore.ErrNotFound) {
 		return false, nil
 	}
@@ -366,7 +365,7 @@ func (t *target) holds(ctx context.Context, m *metapb.CheckpointMetadata) (bool,
 
 // empty returns an error if the folder contains a snapshot.
 func (t *target) empty(ctx context.Context) error {
-	r, err := t.store.Open(ctx, metadata.FileName)
+	r, err := t.store.Open(ctx, metapb.MetadataFile)
 	if errors.Is(err, objstore.ErrNotFound) {
 		return nil
 	}
@@ -449,13 +448,13 @@ func (t *target) finish(ctx context.Context, m *metapb.CheckpointMetadata) error
 			return err
 		}
 	}
-	file, err := metadata.Encode(m)
+	file, err := metapb.EncodeMetadata(m)
 	if err != nil {
 		return err
 	}
-	err = objstore.Put(ctx, t.store, metadata.FileName, bytes.NewReader(file))
+	err = objstore.Put(ctx, t.store, metapb.MetadataFile, bytes.NewReader(file))
 	if errors.Is(err, objstore.ErrExists) || errors.Is(err, objstore.ErrUnknown) {
-		is, gerr := objstore.Get(ctx, t.store, metadata.FileName, metadata.MaxSize)
+		is, gerr := objstore.Get(ctx, t.store, metapb.MetadataFile, metapb.MaxMetadataSize)
 		switch {
 		case gerr != nil:
 			return errors.Join(err, gerr)
@@ -473,7 +472,7 @@ func (t *target) undo() error {
 	ctx := context.Background()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, err := objstore.Get(ctx, t.store, metadata.FileName, metadata.MaxSize); !errors.Is(err, objstore.ErrNotFound) {
+	if _, err := objstore.Get(ctx, t.store, metapb.MetadataFile, metapb.MaxMetadataSize); !errors.Is(err, objstore.ErrNotFound) {
 		return nil // another copy has finished a snapshot, which may list these files
 	}
 	var names []string

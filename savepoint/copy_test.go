@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -96,13 +95,13 @@ func TestCopyDropsStatesThatAreGone(t *testing.T) {
 	dir := t.TempDir()
 	_, from := small(t, filepath.Join(dir, "j"))
 	whole := ok(Copy(ctx, from, filepath.Join(dir, "whole"), canonical))
-	file := filepath.Join(from, metadata.FileName)
-	m := ok(metadata.Decode(ok(os.ReadFile(file))))
+	file := filepath.Join(from, metapb.MetadataFile)
+	m := ok(metapb.DecodeMetadata(ok(os.ReadFile(file))))
 	m.StateIds = m.StateIds[:3]
 	for _, sub := range m.Operators[0].Subtasks {
 		sub.Schemas = sub.Schemas[:3]
 	}
-	if err := os.WriteFile(file, ok(metadata.Encode(m)), 0o644); err != nil {
+	if err := os.WriteFile(file, ok(metapb.EncodeMetadata(m)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	d := ok(Copy(ctx, from, filepath.Join(dir, "sp"), canonical))

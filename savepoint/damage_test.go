@@ -13,7 +13,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -82,7 +81,7 @@ func TestDamage(t *testing.T) {
 				}
 			}
 			look := func() error { return found(t, path, name) }
-			if name != metadata.FileName && !strings.Contains(name, "/"+metadata.FileName) {
+			if name != metapb.MetadataFile && !strings.Contains(name, "/"+metapb.MetadataFile) {
 				s := ok(Open(ctx, path)) // with the intact _metadata
 				defer s.Close()
 				look = func() error { return foundIn(t, s, name) }
@@ -180,16 +179,16 @@ func TestRefused(t *testing.T) {
 	dir := t.TempDir()
 	job := filepath.Join(dir, "j")
 	_, from := small(t, job)
-	good := ok(os.ReadFile(filepath.Join(from, metadata.FileName)))
+	good := ok(os.ReadFile(filepath.Join(from, metapb.MetadataFile)))
 	put := func(name string, b []byte) string {
 		at := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(at, 0o755), os.WriteFile(filepath.Join(at, metadata.FileName), b, 0o644)); err != nil {
+		if err := errors.Join(os.MkdirAll(at, 0o755), os.WriteFile(filepath.Join(at, metapb.MetadataFile), b, 0o644)); err != nil {
 			t.Fatal(err)
 		}
 		return at
 	}
 	spoiled := func(name string, spoil func(m *metapb.CheckpointMetadata)) string {
-		m := ok(metadata.Decode(good))
+		m := ok(metapb.DecodeMetadata(good))
 		spoil(m)
 		return put(name, frame(m))
 	}
@@ -232,7 +231,7 @@ func TestRefused(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "to")); err == nil {
 		t.Error("a refused copy has created the target folder")
 	}
-	if err := os.Remove(filepath.Join(job, ok(metadata.Decode(good)).Operators[0].Subtasks[1].Runs[0].Files[0].Name)); err != nil {
+	if err := os.Remove(filepath.Join(job, ok(metapb.DecodeMetadata(good)).Operators[0].Subtasks[1].Runs[0].Files[0].Name)); err != nil {
 		t.Fatal(err)
 	}
 	if v := ok(Verify(ctx, from)); len(v.Problems) != 1 || !errors.Is(v.Err(), ErrDamaged) || v.Problems[0].Subtask != 1 {
@@ -280,7 +279,7 @@ func TestCopyGoesOn(t *testing.T) {
 			if err := os.MkdirAll(part, 0o755); err != nil {
 				t.Fatal(err)
 			}
-			if name != metadata.FileName {
+			if name != metapb.MetadataFile {
 				if err := os.WriteFile(filepath.Join(part, name), content, 0o644); err != nil {
 					t.Fatal(err)
 				}

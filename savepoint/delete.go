@@ -9,7 +9,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -144,7 +143,7 @@ func (s *Snapshot) neededByOthers(ctx context.Context) (map[string]bool, error) 
 		if err != nil {
 			return nil, err
 		}
-		name, is := strings.CutSuffix(o.Name, "/"+metadata.FileName)
+		name, is := strings.CutSuffix(o.Name, "/"+metapb.MetadataFile)
 		at := objstore.Join(s.Base(), name)
 		if at == s.folder || !is {
 			continue

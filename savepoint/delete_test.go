@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -42,7 +41,7 @@ func TestDeletionIsCutOff(t *testing.T) {
 				for _, f := range own {
 					want = slices.DeleteFunc(want, func(name string) bool { return name == "j/"+f.Name })
 				}
-				want = slices.DeleteFunc(want, func(name string) bool { return name == "j/chk-3/"+metadata.FileName })
+				want = slices.DeleteFunc(want, func(name string) bool { return name == "j/chk-3/"+metapb.MetadataFile })
 			}
 			over := cutOff(t, path, stop)
 			if _, err := Open(ctx, path); !errors.Is(err, ErrNotFound) || !over && !strings.Contains(err.Error(), "delete it again") {

@@ -2,7 +2,7 @@
 // compares and deletes savepoints and retained checkpoints, and it reads, transforms and
 // writes the state in them.
 //
-// A snapshot is a folder with a _metadata file (package coordinator/metadata). The folder
+// A snapshot is a folder with a _metadata file (package proto/metapb). The folder
 // of a checkpoint is {dir}/{job-id}/chk-N. Its runs are in the job's folder above, shared
 // with other checkpoints. A savepoint is self-contained: _metadata and runs are in one
 // folder, with relative names, and the folder can be moved. Copy makes a savepoint of a

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/coordinator/metadata"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -23,7 +23,7 @@ func folderOf(uri string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("snapshot %s: %w", uri, err)
 	}
-	isMetadata := path.Base(filepath.ToSlash(at)) == metadata.FileName
+	isMetadata := path.Base(filepath.ToSlash(at)) == metapb.MetadataFile
 	if !objstore.IsLocal(at) {
 		if isMetadata {
 			at = objstore.Parent(at)
@@ -46,7 +46,7 @@ func folderOf(uri string) (string, error) {
 	case isMetadata:
 		return filepath.Dir(at), nil
 	}
-	return "", fmt.Errorf("snapshot %s: %w: it is a file, want the folder of a snapshot or its %s", uri, ErrNotFound, metadata.FileName)
+	return "", fmt.Errorf("snapshot %s: %w: it is a file, want the folder of a snapshot or its %s", uri, ErrNotFound, metapb.MetadataFile)
 }
 
 // describeFolder describes a folder without _metadata, for an error message.
@@ -61,7 +61,7 @@ func describeFolder(ctx context.Context, store objstore.Store, folder string) st
 			return "its deletion was interrupted: delete it again"
 		}
 		empty = false
-		if dir, is := strings.CutSuffix(o.Name, "/"+metadata.FileName); is && !strings.Contains(dir, "/") {
+		if dir, is := strings.CutSuffix(o.Name, "/"+metapb.MetadataFile); is && !strings.Contains(dir, "/") {
 			inside = append(inside, dir)
 		}
 	}
@@ -74,7 +74,7 @@ func describeFolder(ctx context.Context, store objstore.Store, folder string) st
 		slices.SortFunc(inside, newerFirst)
 		return fmt.Sprintf("the folder is not a snapshot but contains some: give the path of one, such as %s", objstore.Join(folder, inside[0]))
 	}
-	return fmt.Sprintf("the folder has no %s: it is not a snapshot, or one that was never completed", metadata.FileName)
+	return fmt.Sprintf("the folder has no %s: it is not a snapshot, or one that was never completed", metapb.MetadataFile)
 }
 
 // newerFirst sorts names such as chk-9 and chk-10 by their numbers, the highest first.
@@ -117,7 +117,7 @@ func localFolders(ctx context.Context, root string) (folders []Folder, err error
 		return nil, err
 	}
 	add := func(at string) {
-		st, err := os.Stat(filepath.Join(at, metadata.FileName))
+		st, err := os.Stat(filepath.Join(at, metapb.MetadataFile))
 		switch {
 		case err == nil:
 			folders = append(folders, Folder{at, st.ModTime()})
@@ -158,7 +158,7 @@ func foldersOfStore(ctx context.Context, root string) (folders []Folder, err err
 		if err != nil {
 			return folders, err
 		}
-		if dir, is := strings.CutSuffix("/"+o.Name, "/"+metadata.FileName); is && strings.Count(dir, "/") <= 2 {
+		if dir, is := strings.CutSuffix("/"+o.Name, "/"+metapb.MetadataFile); is && strings.Count(dir, "/") <= 2 {
 			folders = append(folders, Folder{Location: strings.TrimSuffix(objstore.Join(root, strings.TrimPrefix(dir, "/")), "/")})
 		}
 	}
@@ -170,7 +170,7 @@ func foldersOfStore(ctx context.Context, root string) (folders []Folder, err err
 // reason to delete snapshots.
 func beginDeletion(ctx context.Context, store objstore.Store, folder string) error {
 	if !objstore.IsLocal(folder) {
-		file, err := objstore.Get(ctx, store, metadata.FileName, metadata.MaxSize)
+		file, err := objstore.Get(ctx, store, metapb.MetadataFile, metapb.MaxMetadataSize)
 		if errors.Is(err, objstore.ErrNotFound) {
 			return nil
 		}
@@ -180,9 +180,9 @@ func beginDeletion(ctx context.Context, store objstore.Store, folder string) err
 		if err != nil && !errors.Is(err, objstore.ErrExists) {
 			return err
 		}
-		return store.Delete(ctx, metadata.FileName)
+		return store.Delete(ctx, metapb.MetadataFile)
 	}
-	err := os.Rename(filepath.Join(folder, metadata.FileName), filepath.Join(folder, deleting))
+	err := os.Rename(filepath.Join(folder, metapb.MetadataFile), filepath.Join(folder, deleting))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -18,12 +17,12 @@ import (
 // fuzzed as well.
 func FuzzSnapshot(f *testing.F) {
 	ctx := context.Background()
-	seeds, err := filepath.Glob("testdata/v*/*/" + metadata.FileName)
+	seeds, err := filepath.Glob("testdata/v*/*/" + metapb.MetadataFile)
 	if err != nil || len(seeds) == 0 {
 		f.Fatalf("no seeds: %v", err)
 	}
 	for _, at := range seeds {
-		m := ok(metadata.Decode(ok(os.ReadFile(at))))
+		m := ok(metapb.DecodeMetadata(ok(os.ReadFile(at))))
 		for _, op := range m.Operators { // one subtask is enough
 			op.Subtasks, op.Parallelism = op.Subtasks[:1], 1
 		}
@@ -39,7 +38,7 @@ func FuzzSnapshot(f *testing.F) {
 		if err := os.MkdirAll(path, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(path, metadata.FileName), frame(m), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(path, metapb.MetadataFile), frame(m), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		s, err := Open(ctx, path)

@@ -11,13 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -27,9 +24,9 @@ type subtask struct {
 	t      *testing.T
 	b      *backend.Backend
 	groups stream.KeyGroupRange
-	total  *keyed.Value[int64]
-	names  *keyed.Map[string, string]
-	last   *keyed.List[uint32]
+	total  *table.Value[int64]
+	names  *table.Map[string, string]
+	last   *table.List[uint32]
 	timers table.Timers
 	id     stream.CheckpointID
 	res    statebackend.Result
@@ -64,26 +61,26 @@ func newSubtask(t *testing.T, job, attempt string, index, of int, from []stateba
 	return newPacking(t, job, attempt, index, of, from, inline, nil)
 }
 
-func newPacking(t *testing.T, job, attempt string, index, of int, from []statebackend.Restored, inline int64, p *runlist.Packer) *subtask {
+func newPacking(t *testing.T, job, attempt string, index, of int, from []statebackend.Restored, inline int64, p *backend.Packer) *subtask {
 	store := ok(objstore.OpenFS(job))
 	t.Cleanup(func() { store.Close() })
 	k := ok(codec.ForKey[string]())
 	groups := stream.RangeOf(index, of)
 	b := ok(backend.New(backend.Options{
 		Table: table.Options{Range: groups, KeyLen: codec.Length(k), Fail: func(err error) { t.Error(err) }},
-		Runs: runlist.Options{
+		Runs: backend.ListOptions{
 			Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: attempt, Operator: "count", Subtask: index, InlineLimit: inline, Packer: p,
 		},
 	}))
 	t.Cleanup(func() { b.Close() })
 	s := &subtask{t: t, b: b, groups: groups}
 	ic, sc, uc := ok(codec.For[int64]()), ok(codec.For[string]()), ok(codec.For[uint32]())
-	s.total = ok(keyed.NewValue(b.Store(), descriptor(1, metapb.StateKind_STATE_KIND_VALUE, ic.Schema(), nil), ic))
-	s.names = ok(keyed.NewMap(b.Store(), descriptor(2, metapb.StateKind_STATE_KIND_MAP, sc.Schema(), k.Schema()), k, sc))
+	s.total = ok(table.NewValue(b.Store(), descriptor(1, metapb.StateKind_STATE_KIND_VALUE, ic.Schema(), nil), ic))
+	s.names = ok(table.NewMap(b.Store(), descriptor(2, metapb.StateKind_STATE_KIND_MAP, sc.Schema(), k.Schema()), k, sc))
 	if ttl.Millis > 0 {
 		uc = codec.Dated(uc, b.Store().Time)
 	}
-	s.last = ok(keyed.NewList(b.Store(), descriptor(3, metapb.StateKind_STATE_KIND_LIST, uc.Schema(), nil), uc))
+	s.last = ok(table.NewList(b.Store(), descriptor(3, metapb.StateKind_STATE_KIND_LIST, uc.Schema(), nil), uc))
 	s.timers = ok(table.NewTimers(b.Store(), descriptor(4, metapb.StateKind_STATE_KIND_TIMER, nil, nil)))
 	if err := b.Restore(context.Background(), from); err != nil {
 		t.Fatal(err)
@@ -158,7 +155,7 @@ func checkpoint(t *testing.T, job string, id uint64, subtasks ...*subtask) strin
 	folder := filepath.Join(job, fmt.Sprintf("chk-%d", id))
 	store := ok(objstore.OpenFS(folder))
 	defer store.Close()
-	if err := objstore.Put(context.Background(), store, metadata.FileName, bytes.NewReader(ok(metadata.Encode(m)))); err != nil {
+	if err := objstore.Put(context.Background(), store, metapb.MetadataFile, bytes.NewReader(ok(metapb.EncodeMetadata(m)))); err != nil {
 		t.Fatal(err)
 	}
 	return folder

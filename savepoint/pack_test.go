@@ -12,10 +12,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 )
 
 // packed makes a job with two subtasks, keys 0 to n-1 and two checkpoints. All runs are in
@@ -24,7 +23,7 @@ func packed(t *testing.T, job string, n int) (first, second string) {
 	synctest.Test(t, func(t *testing.T) {
 		store := ok(objstore.OpenFS(job))
 		t.Cleanup(func() { store.Close() })
-		p := runlist.NewPacker(store, "e1.n1", 7)
+		p := backend.NewPacker(store, "e1.n1", 7)
 		var all []*subtask
 		for i := range 2 {
 			all = append(all, newPacking(t, job, "e1.n1", i, 2, nil, 0, p))
@@ -99,7 +98,7 @@ func TestPacks(t *testing.T) {
 		d := ok(Copy(ctx, from, to, kind))
 		bytes := int64(0)
 		for name, content := range files(t, to) {
-			if name != metadata.FileName {
+			if name != metapb.MetadataFile {
 				bytes += int64(len(content))
 			}
 			if strings.HasSuffix(name, ".pack") {
@@ -164,8 +163,8 @@ func TestSwappedParts(t *testing.T) {
 	ctx := context.Background()
 	job := filepath.Join(t.TempDir(), "j")
 	_, path := packed(t, job, 60)
-	good := ok(os.ReadFile(filepath.Join(path, metadata.FileName)))
-	m := ok(metadata.Decode(good))
+	good := ok(os.ReadFile(filepath.Join(path, metapb.MetadataFile)))
+	m := ok(metapb.DecodeMetadata(good))
 	a, b := m.Operators[0].Subtasks[0].Runs[0].Files[0], m.Operators[0].Subtasks[1].Runs[0].Files[0]
 	if a.Name != b.Name || a.Offset == b.Offset {
 		t.Fatalf("%v and %v", a, b)
@@ -176,11 +175,11 @@ func TestSwappedParts(t *testing.T) {
 			a.Offset, a.Size, a.TailSize, a.Digest, a.TailDigest = b.Offset, b.Size, b.TailSize, b.Digest, b.TailDigest
 		},
 	} {
-		m = ok(metadata.Decode(good))
+		m = ok(metapb.DecodeMetadata(good))
 		a, b = m.Operators[0].Subtasks[0].Runs[0].Files[0], m.Operators[0].Subtasks[1].Runs[0].Files[0]
 		spoil()
 		m.Operators[0].Subtasks[0].Runs[0].Bytes = a.Size
-		if err := os.WriteFile(filepath.Join(path, metadata.FileName), frame(m), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(path, metapb.MetadataFile), frame(m), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		v, err := Verify(ctx, path) // _metadata is refused if the part would end behind the pack
@@ -188,7 +187,7 @@ func TestSwappedParts(t *testing.T) {
 			t.Errorf("%s swapped: %v", what, v.Err())
 		}
 	}
-	if err := os.WriteFile(filepath.Join(path, metadata.FileName), bytes.Clone(good), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(path, metapb.MetadataFile), bytes.Clone(good), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if err := ok(Verify(ctx, path)).Err(); err != nil {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -85,5 +84,5 @@ func (r countedReader) ReadAt(b []byte, at int64) (int, error) {
 // isSnapshotFile reports whether an object with this name can be part of a self-contained
 // snapshot.
 func isSnapshotFile(name string) bool {
-	return name == metadata.FileName || strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, channelSuffix) || strings.HasSuffix(name, ownedSuffix)
+	return name == metapb.MetadataFile || strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, channelSuffix) || strings.HasSuffix(name, ownedSuffix)
 }

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
@@ -44,7 +43,7 @@ type Snapshot struct {
 // path or a URI. Runs are checked when they are read; Verify reads all of them. Call Close
 // in the end.
 func Open(ctx context.Context, path string) (*Snapshot, error) {
-	return openAs(ctx, path, metadata.FileName)
+	return openAs(ctx, path, metapb.MetadataFile)
 }
 
 // openAs is Open for a _metadata file with another name.
@@ -58,7 +57,7 @@ func openAs(ctx context.Context, path, name string) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot %s: %w", path, err)
 	}
-	file, err := objstore.Get(ctx, store, name, metadata.MaxSize)
+	file, err := objstore.Get(ctx, store, name, metapb.MaxMetadataSize)
 	if err == nil {
 		s.size = int64(len(file))
 		s.meta, err = decode(file)
@@ -71,17 +70,17 @@ func openAs(ctx context.Context, path, name string) (*Snapshot, error) {
 	return s, nil
 }
 
-// decode is metadata.Decode, but returns the errors of this package.
+// decode is metapb.DecodeMetadata, but returns the errors of this package.
 func decode(file []byte) (*metapb.CheckpointMetadata, error) {
-	m, err := metadata.Decode(file)
+	m, err := metapb.DecodeMetadata(file)
 	switch {
 	case err == nil:
 		return m, nil
 	case len(file) >= 4 && string(file[:4]) == flinkMagic:
 		return nil, fmt.Errorf("%w: its _metadata is Flink's", ErrForeign)
-	case errors.Is(err, metadata.ErrVersion):
+	case errors.Is(err, metapb.ErrMetadataVersion):
 		return nil, fmt.Errorf("%w: %w", ErrNewer, err)
-	case errors.Is(err, metadata.ErrInvalid):
+	case errors.Is(err, metapb.ErrMetadataInvalid):
 		return nil, fmt.Errorf("%w: %w", ErrForeign, err)
 	}
 	return nil, fmt.Errorf("%w: %w", ErrDamaged, err)

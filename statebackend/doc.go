@@ -10,7 +10,7 @@
 // join lists without codecs. The bytes after the envelope belong to the state's codec.
 //
 // The package does no I/O and starts no goroutine. Package backend implements the contract, with the
-// table in package table and the runs in packages run and runlist.
+// table in package table and the runs in packages run and backend.
 //
 // Read state.go first, then snapshot.go and envelope.go.
 //

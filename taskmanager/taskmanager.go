@@ -21,7 +21,6 @@ import (
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/internal/network"
-	"github.com/weirstream/weir/internal/refusals"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -112,7 +111,7 @@ type TaskManager struct {
 	path            bool // the agent listens at agentAddress, for older programs
 
 	agent        *grpc.Server          // for the workers
-	agentRefused refusals.Counter      // connections and messages that agent refused
+	agentRefused weirpb.Refusals       // connections and messages that agent refused
 	sockets      *network.SocketFolder // of the agent and the workers; nil in local mode
 	inherited    *inherited            // connections of workers; nil in local mode
 	presence     net.Listener          // see listenForPresence; nil in local mode

@@ -9,7 +9,6 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/generator"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -75,7 +74,7 @@ func writeSnapshot(t *testing.T, build func(*weir.Env) error) string {
 		m.Operators = append(m.Operators, &metapb.OperatorSnapshot{Uid: op.Uid, Parallelism: 1, KeySchema: op.KeySchema, Subtasks: []*metapb.SubtaskSnapshot{sub}})
 	}
 	sortOperators(m)
-	b, err := metadata.Encode(m)
+	b, err := metapb.EncodeMetadata(m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +82,7 @@ func writeSnapshot(t *testing.T, build func(*weir.Env) error) string {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, metadata.FileName), b, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, metapb.MetadataFile), b, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -18,7 +18,6 @@ import (
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/stores"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -86,7 +85,7 @@ func (c *cli) copyRecords(ctx context.Context, e *config.Effective, from, to str
 	if storage == "" {
 		storage = data
 	}
-	if err := restoreguard.Open(storage, e.Get(config.ClusterID)).Forget(); err != nil {
+	if err := ha.OpenMark(storage, e.Get(config.ClusterID)).Forget(); err != nil {
 		return err
 	}
 	c.say(fmt.Sprintf("%d records of cluster %s are copied; start its JobManagers with  -D %s=%s", n, e.Get(config.ClusterID), config.HAType.Key, to))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/coordinator/ha/storageha"
 	"github.com/weirstream/weir/internal/buildflags"
@@ -26,7 +27,6 @@ import (
 	"github.com/weirstream/weir/internal/stores"
 	"github.com/weirstream/weir/jobmanager"
 	"github.com/weirstream/weir/jobmanager/rest"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -37,7 +37,7 @@ func runJobManager(ctx context.Context, c jobManagerConfig) error {
 	c.Log.Info("JobManager starts", "rest", c.REST.Addr().String(), "rpc", c.RPC.Addr().String(), "data", c.Data,
 		"cluster", c.ClusterID, "version", buildflags.Version())
 	err := serveJobManager(ctx, c)
-	if refused := (*restoreguard.Refusal)(nil); errors.As(err, &refused) {
+	if refused := (*ha.MarkRefusal)(nil); errors.As(err, &refused) {
 		c.Log.Error("this JobManager does not lead", "code", refused.Code, "cause", refused.Reason)
 		return failure(exitConflict, refused.Code, refused.Reason, refused.Hints...)
 	}
@@ -61,9 +61,9 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	mark := restoreguard.Open(c.Storage, c.ClusterID)
+	mark := ha.OpenMark(c.Storage, c.ClusterID)
 	if c.Records == inStorage {
-		mark = restoreguard.OpenInStorage(c.Storage, c.ClusterID, c.Data)
+		mark = ha.OpenMarkInStorage(c.Storage, c.ClusterID, c.Data)
 	}
 	var id [8]byte
 	rand.Read(id[:])

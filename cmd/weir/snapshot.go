@@ -17,7 +17,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/stores"
 	"github.com/weirstream/weir/jobmanager/history"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -177,7 +177,7 @@ func (c *cli) snapshotVerify(ctx context.Context, path string) error {
 	if err != nil {
 		return badSnapshot(err)
 	}
-	v := verified{found.Location, history.Verification(snapshots.Found(found, len(found.Problems)), uint64(found.Bytes))}
+	v := verified{found.Location, history.Verification(submission.FoundSnapshot(found, len(found.Problems)), uint64(found.Bytes))}
 	lines := []string{fmt.Sprintf("snapshot %s is damaged: %d of %d files", v.Location, len(v.Problems), v.Files)}
 	for i, p := range v.Problems {
 		switch {

@@ -29,6 +29,8 @@
 //	uploads/{id}               metapb.Upload
 //	upload-sequence            of the last transaction about uploads
 //
+// A file outside the store, the mark, shows if the store was restored from a backup or belongs to another cluster (mark.go).
+//
 // The package holds no bulk data, never decides what to do with a job, and starts no goroutine of its own (implementations do,
 // and say so).
 //

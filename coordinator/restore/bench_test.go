@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -19,7 +18,7 @@ const (
 	mostMetadata   = 20 << 20 // bytes
 )
 
-// largeSnapshot is that of a keyed operator with many subtasks of many runs, as runlist
+// largeSnapshot is that of a keyed operator with many subtasks of many runs, as package backend
 // writes them.
 func largeSnapshot() *metapb.CheckpointMetadata {
 	op := &metapb.OperatorSnapshot{Uid: "op", Parallelism: manySubtasks, KeySchema: []byte("string")}
@@ -57,7 +56,7 @@ func largePlan() *metapb.Plan {
 
 // TestLargeMetadata: the size of a _metadata is bounded by the number of runs (I21).
 func TestLargeMetadata(t *testing.T) {
-	file, err := metadata.Encode(largeSnapshot())
+	file, err := metapb.EncodeMetadata(largeSnapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,13 +68,13 @@ func TestLargeMetadata(t *testing.T) {
 // BenchmarkLarge measures the JobManager's work for a restart of a large job.
 func BenchmarkLarge(b *testing.B) {
 	m := largeSnapshot()
-	file, err := metadata.Encode(m)
+	file, err := metapb.EncodeMetadata(m)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Run("encode", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := metadata.Encode(m); err != nil {
+			if _, err := metapb.EncodeMetadata(m); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -83,7 +82,7 @@ func BenchmarkLarge(b *testing.B) {
 	})
 	b.Run("decode", func(b *testing.B) {
 		for b.Loop() {
-			if _, err := metadata.Decode(file); err != nil {
+			if _, err := metapb.DecodeMetadata(file); err != nil {
 				b.Fatal(err)
 			}
 		}

@@ -1,4 +1,3 @@
-// Package local holds whole-job tests on a cluster in one process.
 package local
 
 import (

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -168,20 +167,8 @@ func TestExamples(t *testing.T) {
 	if err := os.WriteFile(file, overlay, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// It links nothing, and what it needs was compiled with this test's flags for other tests.
-	args, env := []string{"vet", "-overlay", file}, append(os.Environ(), "GOTOOLCHAIN=auto")
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			switch s.Key {
-			case "-race", "-tags", "-trimpath":
-				args = append(args, s.Key+"="+s.Value)
-			case "CGO_ENABLED":
-				env = append(env, s.Key+"="+s.Value)
-			}
-		}
-	}
-	cmd := exec.Command("go", append(args, "./examples/...")...)
-	cmd.Dir, cmd.Env = today, env
+	cmd := exec.Command("go", slices.Concat([]string{"vet", "-overlay", file}, buildflags.Args(), []string{"./examples/..."})...) // it links nothing
+	cmd.Dir, cmd.Env = today, buildflags.Env(os.Environ())
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, text)
 	}
@@ -196,7 +183,7 @@ func TestReleasedGraphs(t *testing.T) {
 		os.CopyFS(filepath.Join(released, golden), os.DirFS(filepath.Join(today, golden)))); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "test", "-trimpath", "-vet=off", "-v", "-run", "TestFrozenGraphs", "./job")
+	cmd := exec.Command("go", slices.Concat([]string{"test"}, buildflags.Args(), []string{"-vet=off", "-v", "-run", "TestFrozenGraphs", "./job"})...)
 	cmd.Dir, cmd.Env = released, buildflags.Env(os.Environ())
 	if text, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(text), "--- PASS: TestFrozenGraphs") {
 		t.Errorf("%v\n%s", err, text)

@@ -17,9 +17,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/jobmanager/restoreguard"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -276,7 +276,7 @@ func (c *cluster) marked() {
 		c.t.Fatal(r, err)
 	}
 	until(c.t, "it is noted how far the records have come", func() bool {
-		m, err := restoreguard.Open(filepath.Join(c.dir, "ha"), "weir").Read()
+		m, err := ha.OpenMark(filepath.Join(c.dir, "ha"), "weir").Read()
 		return err == nil && m != nil && m.Changed >= uint64(r.Kvs[0].ModRevision)
 	})
 }

@@ -79,7 +79,7 @@ func kubernetes(t testing.TB) string {
 	return installed(t, fmt.Sprintf("kubernetes-%.6x", hash.Sum(nil)), func(dir string) error {
 		goCommand := func(args ...string) (string, error) {
 			cmd := exec.Command("nice", append([]string{"-n", "19", "go"}, args...)...) // other tests go on meanwhile
-			cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false", "GOTOOLCHAIN="+runtime.Version(), "GOGC=400")
+			cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false", "GOTOOLCHAIN="+runtime.Version(), "GOGC=400")
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				err = fmt.Errorf("go %s: %w: %s", args[0], err, out[max(0, len(out)-2000):])

@@ -157,7 +157,7 @@ func program(t testing.TB, name, module, version string) string {
 	t.Helper()
 	return filepath.Join(installed(t, name+"-"+version, func(dir string) error {
 		cmd := exec.Command("go", "install", module+"@"+version)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0", "GOFLAGS=-trimpath", "GOTOOLCHAIN="+runtime.Version())
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0", "GOFLAGS=-trimpath -gcflags=all=-dwarf=false", "GOTOOLCHAIN="+runtime.Version())
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("go install %s: %w: %s", module, err, out[max(0, len(out)-2000):])
 		}

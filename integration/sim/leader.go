@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/coordinator"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
@@ -403,7 +402,7 @@ func (l *leader) persistResult(state string) {
 
 func (l *leader) writeMetadata(e coordinator.WriteMetadata) {
 	l.answer(0, "write metadata", func() coordinator.Event {
-		file, err := metadata.Encode(e.Metadata)
+		file, err := metapb.EncodeMetadata(e.Metadata)
 		if err != nil {
 			l.w.fail("BUG", "%v", err)
 		}
@@ -413,7 +412,7 @@ func (l *leader) writeMetadata(e coordinator.WriteMetadata) {
 
 func (l *leader) commitPointer(e coordinator.CommitPointer) {
 	w := l.w
-	m, err := metadata.Decode(w.metadataOf(e.ID))
+	m, err := metapb.DecodeMetadata(w.metadataOf(e.ID))
 	if err != nil && l.epoch == w.store.epoch {
 		w.fail("I3", "pointer %d is to be committed: %v", e.ID, err)
 	}

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/coordinator"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -166,7 +165,7 @@ func (s *store) read() coordinator.TookOver {
 	for _, id := range slices.Sorted(maps.Keys(s.pointers)) {
 		c := coordinator.Completed{Pointer: proto.CloneOf(s.pointers[id])}
 		file, _ := s.objects[id.String()+"/_metadata"].([]byte)
-		m, err := metadata.Decode(file)
+		m, err := metapb.DecodeMetadata(file)
 		if err != nil {
 			s.w.fail("I3", "pointer %d: %v", id, err)
 			c.Problem = err.Error()

@@ -17,7 +17,6 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
@@ -225,7 +224,7 @@ func (in *incarnation) deploy(from *metapb.CheckpointMetadata) error {
 }
 
 func (in *incarnation) backend(c task.BackendConfig) (task.Backend, error) {
-	return backend.New(backend.Options{Table: c.Table, Runs: runlist.Options{
+	return backend.New(backend.Options{Table: c.Table, Runs: backend.ListOptions{
 		Dir: in.t.TempDir(), Store: in.store, Attempt: c.Attempt.String(), Operator: c.UID, Subtask: c.Subtask.Index,
 	}})
 }

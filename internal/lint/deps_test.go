@@ -14,9 +14,8 @@ const policy = `
 	# Packages without imports. Every package may import invariants (see always).
 	# The plan of a program has the version of its runtime, which the JobManager compares.
 	NONE < internal/invariants, internal/buildflags < jobmanager;
-	# Functions of the operating system: the id of the host, huge pages for large tables, and the number
-	# of the goroutine, to find records that are emitted from another one.
-	NONE < internal/host < taskmanager, taskmanager/worker, jobmanager/session, statebackend/table, operator, weirtest;
+	# Functions of the operating system, the processor and the Go runtime.
+	NONE < internal/host < taskmanager, taskmanager/worker, taskmanager/task, taskmanager/exchange, jobmanager/session, jobmanager/history, statebackend/table, operator, weirtest;
 	# Connections that detect lost hosts, folders for unix sockets, free ports, and an in-memory network.
 	NONE < internal/network < connectors, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, coordinator/ha/etcdha;
 	internal/network < internal/minicluster, internal/demo, integration, client, cmd/weir, jobmanager/session;
@@ -30,15 +29,8 @@ const policy = `
 	internal/figures < internal/metrics < jobmanager/rest, jobmanager/rest/flink, cmd/weir;
 	# Log files of limited size: daemons write and read them, and workers log in the same format.
 	NONE < internal/logfile < taskmanager, jobmanager, cmd/weir, weir;
-	# Workers and the JobManager tell users which line of their program has failed.
-	NONE < internal/frames < taskmanager/task, jobmanager/history;
-	# Counts invalid connections and calls at gRPC ports.
-	NONE < internal/refusals < taskmanager, jobmanager;
-	NONE < internal/footprint < taskmanager/exchange;
-	# The table stores values without pointers in a different way.
-	internal/footprint < statebackend/table;
-	NONE < stream, codec, proto/metapb, internal/loop, statebackend/objstore;
-	proto/metapb < proto/weirpb;
+	NONE < stream, codec, internal/loop, statebackend/objstore;
+	stream < proto/metapb < proto/weirpb;
 	# It has the rule of which releases work together.
 	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 
@@ -47,15 +39,13 @@ const policy = `
 	stream < taskmanager/align;
 	# Watermarks of a subtask's channels and of a source's splits.
 	NONE < stream/watermark < taskmanager/task, weir;
-	job < internal/event, jobmanager/execgraph;
+	job < jobmanager/execgraph;
 	job < internal/config;
 	# The types of the REST API. JobManager, server and client share them, so no conversion is needed.
 	NONE < client/api < client, jobmanager/rest, jobmanager;
 	job < jobmanager/rest, client;
 	# The JSON of Flink's API, made of ours.
 	client/api, job < jobmanager/rest/flink < jobmanager/rest;
-	# The files of the web page.
-	client/api < jobmanager/page < jobmanager/rest;
 
 	# State.
 	statebackend/objstore < statebackend/objstore/storetest;
@@ -69,17 +59,12 @@ const policy = `
 	internal/stores < taskmanager/worker, internal/minicluster, cmd/weir;
 	statebackend, codec < statebackend/table;
 	statebackend, statebackend/objstore < statebackend/run;
-	statebackend/table, statebackend/run < statebackend/runlist;
-	statebackend/runlist < statebackend/backend < statebackend/statetest;
-	statebackend/objstore/storetest < statebackend/statetest;
+	statebackend/table, statebackend/run < statebackend/backend;
+	statebackend/table < savepoint;
 
-	# State handles are small wrappers of those of the table, because generic code is compiled again with
-	# each program.
-	statebackend/table, codec, internal/footprint < statebackend/keyed;
-	statebackend/keyed < operator, statebackend/statetest, savepoint;
 	# The contract with user code.
 	statebackend/table, codec, job < operator;
-	operator < connectors, operator/operatortest;
+	operator < connectors;
 	# AsyncMap: the implementation, without the public API.
 	operator < operator/requests < weir;
 	# The kinds of windows are pure; operators run them, and package weir links these.
@@ -91,30 +76,28 @@ const policy = `
 
 	# Checkpoints. restore assigns runs to subtasks, so it needs only the metadata of a snapshot.
 	job, statebackend < coordinator < coordinator/restore;
-	coordinator < coordinator/metadata;
-	coordinator, coordinator/metadata < coordinator/ha;
+	# The mark, which shows if etcd has lost changes, is in the storage folder.
+	coordinator, statebackend/objstore < coordinator/ha;
 	coordinator/ha < coordinator/ha/etcdha, coordinator/ha/hatest;
 	# The records may lie in the storage that the JobManagers share. The command finds the leader there, too.
 	coordinator/ha, statebackend/objstore, internal/network < coordinator/ha/storageha < cmd/weir;
-	statebackend/run, statebackend/objstore, coordinator/metadata, codec < savepoint;
+	statebackend/run, statebackend/objstore, codec < savepoint;
 	# compatibility of a snapshot with a program, for the JobManager and weir check
 	codec, job, coordinator/restore < compat < jobmanager, cmd/weir;
 	# Its report is an answer of the REST API, too.
 	client/api < compat;
 	# So are descriptions of snapshots, whose JSON form is that of weir snapshot.
 	savepoint < client, jobmanager/rest;
-	# the JobManager copies completed checkpoints into savepoints, and starts jobs from snapshots of
-	# other jobs
-	savepoint, coordinator/restore, client/api, job < jobmanager/snapshots < jobmanager;
+	# The JobManager starts jobs from snapshots of other jobs, and copies completed checkpoints into savepoints.
+	savepoint, coordinator/restore < jobmanager/submission;
 
-	# TaskManager. inflight stores encoded records; exchange connects typed edges to the receivers of
-	# operators.
-	statebackend, statebackend/objstore, codec < taskmanager/inflight < taskmanager/exchange;
+	# TaskManager. exchange connects typed edges to the receivers of operators, and stores records in flight.
+	statebackend, statebackend/objstore < taskmanager/exchange;
 	proto/weirpb, job, codec, operator < taskmanager/exchange;
-	operator, taskmanager/align, taskmanager/exchange, internal/loop, internal/event < taskmanager/task;
-	proto/weirpb, statebackend/objstore, statebackend/runlist < taskmanager/task;
+	operator, taskmanager/align, taskmanager/exchange, internal/loop < taskmanager/task;
+	proto/weirpb, statebackend/objstore < taskmanager/task;
 	taskmanager/task, taskmanager/align, statebackend/backend < taskmanager/worker;
-	proto/weirpb, job, statebackend/objstore, internal/loop, internal/event, internal/config < taskmanager;
+	proto/weirpb, job, statebackend/objstore, internal/loop, internal/config < taskmanager;
 	# Sinks get the timeout of checkpoints.
 	internal/config < taskmanager/worker;
 
@@ -128,11 +111,9 @@ const policy = `
 	stream/watermark < jobmanager/jobmaster;
 	# Queries of state go to the running attempt, with the types of the REST API.
 	client/api, codec < jobmanager/jobmaster;
-	# The mark in the storage folder shows if etcd has lost changes.
-	proto/metapb, statebackend/objstore < jobmanager/restoreguard < jobmanager;
 	# Checks a submission and writes the record of the job, before the leader starts it.
 	client/api, compat, internal/config, job, statebackend/objstore < jobmanager/submission;
-	jobmanager/snapshots < jobmanager/submission < jobmanager, jobmanager/session, jobmanager/jobmaster;
+	jobmanager/submission < jobmanager, jobmanager/session, jobmanager/jobmaster;
 	# The streams of TaskManagers. The leader interprets the messages.
 	proto/weirpb, internal/loop < jobmanager/session < jobmanager;
 	# Merges profiles of processes, with a library that job programs must not link: they link the JobManager for local mode.
@@ -140,10 +121,10 @@ const policy = `
 	# The slots of TaskManagers, and which of them get subtasks; pure.
 	proto/metapb, job < jobmanager/taskmanagers < jobmanager;
 	# The JobMaster of one job: its loop runs all pure cores and uses the stores.
-	jobmanager/execgraph, jobmanager/taskmanagers, jobmanager/history, jobmanager/session, jobmanager/snapshots < jobmanager/jobmaster;
-	coordinator/metadata, coordinator/restore, coordinator/ha, statebackend/objstore, internal/loop < jobmanager/jobmaster;
+	jobmanager/execgraph, jobmanager/taskmanagers, jobmanager/history, jobmanager/session < jobmanager/jobmaster;
+	coordinator/restore, coordinator/ha, statebackend/objstore, internal/loop < jobmanager/jobmaster;
 	# The cluster: TaskManagers, and the slots of each job.
-	jobmanager/jobmaster, internal/event, internal/config < jobmanager;
+	jobmanager/jobmaster, internal/config < jobmanager;
 
 	# Local mode runs JobManager and TaskManagers in one process.
 	jobmanager, taskmanager, taskmanager/worker, coordinator/ha < internal/minicluster;
@@ -161,6 +142,8 @@ const policy = `
 	# Removes the state of real sinks from a savepoint that a test starts from.
 	savepoint < weirtest;
 	weir, connectors < examples, bench;
+	# bench/scale measures a JobManager, and plays its TaskManagers.
+	jobmanager, coordinator/ha/etcdha < bench;
 
 	# The demo uses a cluster as a client, and contains its own job.
 	weir, connectors, client, coordinator/ha/etcdha < internal/demo < cmd/weir;
@@ -170,16 +153,15 @@ const policy = `
 	NONE < internal/exit < internal/jobbinary, cmd/weir;
 	internal/jobbinary < jobmanager/rest;
 	# Quotes arguments of commands in error messages.
-	internal/exit < coordinator, compat, jobmanager/restoreguard;
+	internal/exit < coordinator, compat;
 	proto/weirpb, internal/buildflags, proto/metapb < internal/jobbinary < cmd/weir;
 
 	# The only program.
-	jobmanager, jobmanager/rest, web, coordinator/ha/etcdha, taskmanager, client < cmd/weir;
+	jobmanager, jobmanager/rest, coordinator/ha/etcdha, taskmanager, client < cmd/weir;
 	savepoint, weir, examples, internal/buildflags, internal/config < cmd/weir;
-	NONE < web;
 
 	# Tests of several packages may import everything.
-	cmd/weir, bench, weirtest, statebackend/statetest, operator/operatortest < integration;
+	cmd/weir, bench, weirtest < integration;
 	coordinator/ha/hatest, statebackend/objstore/storetest < integration;
 
 	# Both sides share only proto; local mode links them.
@@ -192,7 +174,7 @@ const policy = `
 `
 
 // groups are folders whose packages share their rules: connectors/file is "connectors".
-var groups = []string{"connectors", "examples", "bench", "integration", "cmd/weir", "web", "internal/config"}
+var groups = []string{"connectors", "examples", "bench", "integration", "cmd/weir", "internal/config"}
 
 // outOfPolicy are packages without rules: nothing imports them, and they import no other package of this
 // module.

@@ -53,7 +53,7 @@ func TestPageIsCurrent(t *testing.T) {
 	if text, err := exec.Command(builder, "-root", r.root, "-out", out).CombinedOutput(); err != nil {
 		t.Fatalf("pagebuild: %v\n%s", err, text)
 	}
-	const page = "jobmanager/page"
+	const page = "jobmanager/rest/page"
 	files := []string{"src/api.ts"}
 	for _, dir := range []string{r.root, out} {
 		built, err := filepath.Glob(filepath.Join(dir, page, "dist", "*"))

@@ -12,18 +12,17 @@ const everyone = "*"
 // counts. Before you use another library, add it here with its reason.
 var outside = map[string][]string{
 	// One package reads and writes runs, so their format has one owner.
-	"github.com/cockroachdb/pebble/v2/sstable":     {"statebackend/run"},
-	"github.com/cockroachdb/pebble/v2/bloom":       {"statebackend/run"},
-	"github.com/cockroachdb/pebble/v2/objstorage":  {"statebackend/run"},
-	"github.com/cockroachdb/pebble/v2/vfs":         {"statebackend/run", "statebackend/statetest"},
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs": {"statebackend/statetest"},
+	"github.com/cockroachdb/pebble/v2/sstable":    {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/bloom":      {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/objstorage": {"statebackend/run"},
+	"github.com/cockroachdb/pebble/v2/vfs":        {"statebackend/run"},
 	// Only one package uses etcd. Its client returns gRPC codes and logs with zap.
 	"go.etcd.io/etcd":               {"coordinator/ha/etcdha"},
 	"go.uber.org/zap":               {"coordinator/ha/etcdha"},
-	"google.golang.org/grpc/codes":  {"internal/refusals", "internal/ask", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
-	"google.golang.org/grpc/status": {"internal/refusals", "internal/ask", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
+	"google.golang.org/grpc/codes":  {"internal/ask", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
+	"google.golang.org/grpc/status": {"internal/ask", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
 	// gRPC is for control messages, never for records.
-	"google.golang.org/grpc": {"proto/weirpb", "internal/refusals", "internal/ask", "jobmanager", "jobmanager/session", "taskmanager", "taskmanager/worker", "internal/minicluster", "cmd/weir", "weir", "integration"},
+	"google.golang.org/grpc": {"proto/weirpb", "internal/ask", "jobmanager", "jobmanager/session", "taskmanager", "taskmanager/worker", "internal/minicluster", "cmd/weir", "weir", "integration", "bench"},
 
 	// External systems: each library is used by its connector.
 	"github.com/twmb/franz-go":         {"connectors", "integration"},
@@ -47,7 +46,7 @@ var outside = map[string][]string{
 	"github.com/golang/snappy": {"statebackend/run"}, // which Pebble uses too
 
 	"google.golang.org/protobuf": {everyone},
-	"github.com/zeebo/xxh3":      {"codec", "statebackend/table", "statebackend/run", "statebackend/runlist", "stream"}, // the hash of keys, and digests
+	"github.com/zeebo/xxh3":      {"codec", "statebackend/table", "statebackend/run", "statebackend/backend", "stream"}, // the hash of keys, and digests
 	"golang.org/x/sys":           {everyone},                                                                            // locks, process groups, fsync
 
 	"github.com/google/pprof": {"jobmanager/profiles", "jobmanager/rest", "cmd/weir"}, // profiles in the format of Go's tools
@@ -63,9 +62,9 @@ var outside = map[string][]string{
 	"github.com/twmb/murmur3":             {"internal/metrics"}, // ids of operators in Flink
 
 	// Packages that only tests import.
-	"github.com/cockroachdb/datadriven": {"coordinator/ha/hatest", "statebackend/statetest", "operator/operatortest", "integration", "weirtest"},
-	"github.com/google/go-cmp":          {"coordinator/ha/hatest", "statebackend/statetest", "operator/operatortest", "integration", "weirtest"},
-	"pgregory.net/rapid":                {"statebackend/statetest", "operator/operatortest", "integration"},
+	"github.com/cockroachdb/datadriven": {"coordinator/ha/hatest", "integration", "weirtest"},
+	"github.com/google/go-cmp":          {"coordinator/ha/hatest", "integration", "weirtest"},
+	"pgregory.net/rapid":                {"integration"},
 	"go.uber.org/goleak":                {"integration"},
 	"github.com/anishathalye/porcupine": {"integration"}, // checks linearizability
 	"github.com/chromedp":               {"integration"}, // drives the browser that shows a dashboard

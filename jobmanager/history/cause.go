@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weirstream/weir/internal/frames"
+	"github.com/weirstream/weir/internal/host"
 )
 
 // The text of a subtask's failure (task.Failure) names the circumstances before the cause, and the place of a panic behind it.
@@ -48,7 +48,7 @@ func userFrame(cause string) string {
 			function = function[:strings.LastIndexByte(function, '(')]
 		}
 		file, _, _ = strings.Cut(file, " +0x")
-		if frames.OfUser(function, file[:max(0, strings.LastIndexByte(file, ':'))]) {
+		if host.IsUserFunction(function, file[:max(0, strings.LastIndexByte(file, ':'))]) {
 			return fmt.Sprintf("%s (%s)", path.Base(function), path.Join(path.Base(path.Dir(file)), path.Base(file)))
 		}
 	}

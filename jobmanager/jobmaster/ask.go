@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/operations"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -163,7 +162,7 @@ func (m *Master) Details(ctx context.Context, checkpoint uint64) (*api.Checkpoin
 // Snapshots are the folders of those that the job's records name.
 func (m *Master) Snapshots(ctx context.Context) ([]string, error) {
 	return ask(ctx, m, ErrOver, func(m *Master, answer func([]string, error)) {
-		answer(snapshots.OnRecord(m.record, m.state.Pointers, m.ops.Records()), nil)
+		answer(submission.OnRecord(m.record, m.state.Pointers, m.ops.Records()), nil)
 	})
 }
 

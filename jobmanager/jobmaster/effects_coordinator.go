@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/coordinator/metadata"
 	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
@@ -226,7 +225,7 @@ func (m *Master) notify(f coordinator.NotifyCompleted) {
 // is never used again, so an object that is there is the one of an earlier try.
 func (m *Master) writeMetadata(ctx context.Context, f coordinator.WriteMetadata) event {
 	answer := coordinator.MetadataWritten{ID: f.ID, Outcome: coordinator.OK}
-	file, err := metadata.Encode(f.Metadata)
+	file, err := metapb.EncodeMetadata(f.Metadata)
 	if err != nil {
 		answer.Outcome, answer.Problem = coordinator.Failed, err.Error()
 		return toCoord(answer)

@@ -13,7 +13,7 @@ import (
 	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
@@ -97,10 +97,10 @@ func (m *Master) awaitTarget(after uint64, logged string) {
 	}
 	old, uids := job.ID(m.record.Follows), m.record.UidMap
 	m.loop.Go("await target", func(ctx context.Context) event {
-		var s *snapshots.Source
+		var s *submission.SnapshotSource
 		t, err := m.o.NextTarget(ctx, old, m.id, after)
 		if err == nil {
-			s, err = snapshots.Read(ctx, t.Path, uids)
+			s, err = submission.ReadSnapshot(ctx, t.Path, uids)
 		}
 		switch {
 		case errors.Is(err, ErrNotStopped):

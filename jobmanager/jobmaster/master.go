@@ -20,7 +20,6 @@ import (
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/session"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -134,8 +133,8 @@ type Master struct {
 	copies       map[string]*copying // of savepoints under way, by trigger id
 	pins         pinRequests
 	followers    []targetRequest
-	source       *snapshots.Source // snapshot that the job was started from; nil = none, or not needed
-	releasing    bool              // that snapshot is being deleted, which is not on record yet
+	source       *submission.SnapshotSource // snapshot that the job was started from; nil = none, or not needed
+	releasing    bool                       // that snapshot is being deleted, which is not on record yet
 	// Its checkpoints are cleaned up; the end waits for operations. nil: not yet.
 	cleanedUp *coordinator.CleanedUp
 }

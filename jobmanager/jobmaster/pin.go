@@ -11,7 +11,7 @@ import (
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/job"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -36,7 +36,7 @@ func (r pinRequests) answer(pin string, err error) {
 // on record.
 func (m *Master) Pin(ctx context.Context, path string, by job.ID) error {
 	_, err := ask(ctx, m, ErrNotLeader, func(m *Master, answer func(done, error)) {
-		i := snapshots.At(m.state.Pointers, path)
+		i := submission.SnapshotAt(m.state.Pointers, path)
 		switch {
 		case m.takeover == takeoverReading:
 			answer(done{}, fmt.Errorf("%w: it is being taken over; try again", ErrNoCheckpoint))
@@ -68,7 +68,7 @@ func (m *Master) PinNewest(ctx context.Context, by job.ID) (*ha.JobState, error)
 
 // pin puts it on record that the job by needs a checkpoint, and then calls answer.
 func (m *Master) pin(p *metapb.CheckpointPointer, by job.ID, answer func(error)) {
-	pin := snapshots.PinOf(by)
+	pin := submission.PinOf(by)
 	m.pins[pin] = append(m.pins[pin], answer)
 	m.ops.Retain(pin)
 	m.forCoord(coordinator.PinWanted{ID: streamID(p.CheckpointId), Pin: pin})
@@ -109,7 +109,7 @@ func (m *Master) unpin(by job.ID) {
 	if m.takeover == takeoverReading {
 		return // looked at when it is
 	}
-	pin := snapshots.PinOf(by)
+	pin := submission.PinOf(by)
 	for _, p := range m.state.Pointers {
 		if !slices.Contains(p.Pins, pin) {
 			continue
@@ -133,7 +133,7 @@ func (m *Master) unpin(by job.ID) {
 
 // lookAtPins has the pins looked over that an earlier leader has left.
 func (m *Master) lookAtPins() {
-	found := snapshots.Pinned(m.state.Pointers)
+	found := submission.Pinned(m.state.Pointers)
 	if len(found) > 0 {
 		m.o.Leader.Pinned(m, found)
 	}

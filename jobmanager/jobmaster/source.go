@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -45,8 +45,8 @@ func (m *Master) deleteSource() {
 
 // deleteClaimed deletes the snapshot that the job was started from, if it belongs to the job.
 func (m *Master) deleteClaimed(ctx context.Context, rec *metapb.JobRecord) error {
-	err := snapshots.DeleteClaimed(ctx, rec)
-	if errors.Is(err, snapshots.ErrUndeletable) {
+	err := submission.DeleteClaimed(ctx, rec)
+	if errors.Is(err, submission.ErrUndeletable) {
 		m.log.Error("the job has claimed a snapshot that can't be deleted; delete its folder yourself", "path", rec.RestoreFrom, "cause", err)
 		return nil
 	}

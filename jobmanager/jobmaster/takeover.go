@@ -11,7 +11,7 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
-	"github.com/weirstream/weir/jobmanager/snapshots"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -50,7 +50,7 @@ func (m *Master) load(ctx context.Context, pointers []*metapb.CheckpointPointer,
 		}
 	}
 	if err == nil && rec.RestoreFrom != "" && len(l.completed) == 0 && !anyway {
-		if l.source, err = snapshots.Read(ctx, rec.RestoreFrom, rec.UidMap); err != nil {
+		if l.source, err = submission.ReadSnapshot(ctx, rec.RestoreFrom, rec.UidMap); err != nil {
 			err = fmt.Errorf("read the snapshot to start from: %w", err)
 		}
 	}
@@ -66,7 +66,7 @@ func (l *checkpoints) read(ctx context.Context, pointers []*metapb.CheckpointPoi
 	l.completed, gone = nil, len(pointers) > 0
 	for _, p := range pointers {
 		c := coordinator.Completed{Pointer: p}
-		meta, damaged, err := snapshots.ReadCheckpoint(ctx, l.store, p)
+		meta, damaged, err := submission.ReadCheckpoint(ctx, l.store, p)
 		if err != nil && !damaged && !anyway {
 			return false, fmt.Errorf("read checkpoint %d: %w", p.CheckpointId, err)
 		}
@@ -114,7 +114,7 @@ func (m *Master) notLoaded(err error) {
 type checkpoints struct {
 	store     objstore.Store // the job's checkpoint folder
 	completed []coordinator.Completed
-	source    *snapshots.Source // that the job starts from, if it has no checkpoint of its own
+	source    *submission.SnapshotSource // that the job starts from, if it has no checkpoint of its own
 }
 
 func (m *Master) loaded(e *checkpoints) {

@@ -2,8 +2,6 @@ package rest
 
 import (
 	"net/http"
-
-	"github.com/weirstream/weir/jobmanager/page"
 )
 
 // page answers with the web page. What it shows comes from the other routes.
@@ -12,10 +10,10 @@ func (s *Server) page(w http.ResponseWriter, r *http.Request) error {
 	for _, at := range s.opts.Cluster.JobManagers() {
 		others = append(others, s.scheme()+at)
 	}
-	return page.ServeIndex(w, others)
+	return servePageIndex(w, others)
 }
 
 // pageFile answers with a file that the page loads.
 func (s *Server) pageFile(w http.ResponseWriter, r *http.Request) error {
-	return page.Serve(w, r, r.PathValue("asset"))
+	return servePageFile(w, r, r.PathValue("asset"))
 }

@@ -6,7 +6,14 @@
 //	objects.go     Objects keeps job binaries and large plans under their SHA-256, in a folder that all JobManagers
 //	               share; an object is durable before its name is on record
 //
-// It knows no other jobs and puts nothing on record. No goroutines; any goroutine may call a Submissions or an Objects.
+// It also handles the snapshots that are not a job's own checkpoints, through package savepoint. A job is started from
+// one (SnapshotSource), and a savepoint is copied from a checkpoint (CopySnapshot). SnapshotUsers knows which jobs need
+// which files, so that a client can list snapshots and have one deleted. It never decides when a checkpoint is no longer
+// needed: the job's coordinator does.
+//
+// The package puts nothing on record. Only SnapshotUsers.List starts goroutines; any goroutine may call any method.
+//
+// Invariants: I14 (files of another job are not deleted; a claimed snapshot has one owner).
 //
 // This package is not for import.
 package submission

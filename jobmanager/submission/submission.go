@@ -12,7 +12,6 @@ import (
 	"github.com/weirstream/weir/compat"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/job"
-	"github.com/weirstream/weir/jobmanager/snapshots"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -91,7 +90,7 @@ func (k *Submissions) tryFolder(ctx context.Context, folder string) error {
 
 // Restore looks at the snapshot that a submission names and notes it in the job's record: it
 // is there, it can be read, and the program takes its state. Without a path there is none.
-func (k *Submissions) Restore(ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph) (_ *snapshots.Source, warnings []string, _ error) {
+func (k *Submissions) Restore(ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph) (_ *SnapshotSource, warnings []string, _ error) {
 	src, report, err := k.Compare(ctx, r, rec, g)
 	if err != nil || src == nil {
 		return nil, nil, err
@@ -103,7 +102,7 @@ func (k *Submissions) Restore(ctx context.Context, r api.Restore, rec *metapb.Jo
 }
 
 // Compare is Restore, but reports a program that does not take the state instead of refusing it.
-func (k *Submissions) Compare(ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph) (*snapshots.Source, *compat.Report, error) {
+func (k *Submissions) Compare(ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph) (*SnapshotSource, *compat.Report, error) {
 	if r.Path == "" {
 		if r.AllowNonRestored || len(r.MapUIDs) > 0 || r.Mode != "" {
 			return nil, nil, api.NewError(api.ErrInvalid, "NO_SNAPSHOT", "a restore mode, --allowNonRestoredState and --map-uid need a snapshot to start from", "weir run -s PATH …")
@@ -111,16 +110,16 @@ func (k *Submissions) Compare(ctx context.Context, r api.Restore, rec *metapb.Jo
 		return nil, nil, nil
 	}
 	var err error
-	if rec.RestoreMode, err = snapshots.Mode(r.Mode); err != nil {
+	if rec.RestoreMode, err = RestoreMode(r.Mode); err != nil {
 		return nil, nil, err
 	}
 	rec.AllowNonRestored = r.AllowNonRestored
 	for _, from := range slices.Sorted(maps.Keys(r.MapUIDs)) {
 		rec.UidMap = append(rec.UidMap, &metapb.UIDMapping{From: from, To: r.MapUIDs[from]})
 	}
-	src, err := snapshots.Read(ctx, r.Path, rec.UidMap)
+	src, err := ReadSnapshot(ctx, r.Path, rec.UidMap)
 	if err != nil {
-		return nil, nil, snapshots.Error(err)
+		return nil, nil, SnapshotError(err)
 	}
 	if rec.Follows != "" {
 		if err := checkFollow(src.Metadata, g); err != nil {

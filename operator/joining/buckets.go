@@ -7,7 +7,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // Kept is a record in state that waits for records of the other stream.
@@ -21,7 +21,7 @@ type Kept[T any] struct {
 type buckets[T any] struct {
 	rt     *operator.Runtime
 	width  int64 // of a bucket, ms
-	panes  *keyed.PaneList[Kept[T]]
+	panes  *table.PaneList[Kept[T]]
 	c      codec.Codec[Kept[T]]
 	fixed  int // bytes of an encoded Kept, 0 if lengths vary: then whole buckets must be decoded
 	found  []Kept[T]

@@ -2,7 +2,7 @@ package joining
 
 import (
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // Version is the value of a key from the time At on.
@@ -21,9 +21,9 @@ type Temporal[K comparable, L, R, U any] struct {
 	late    func(L)
 	dropped *operator.Counter
 
-	pending  *keyed.PaneList[L]
-	versions *keyed.Panes[R]
-	current  *keyed.Value[Version[R]]
+	pending  *table.PaneList[L]
+	versions *table.Panes[R]
+	current  *table.Value[Version[R]]
 	scratch  []L
 }
 

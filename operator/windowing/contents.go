@@ -6,7 +6,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
 )
 
@@ -106,7 +106,7 @@ func (g *inEntry[K, T, A, U]) fire(c *operator.Ctx[K], x *index, i int, e *Entry
 type inPanes[K comparable, T, A, U any] struct {
 	emitter[K, A, U]
 	agg   Aggregate[T, A]
-	panes *keyed.Panes[A]
+	panes *table.Panes[A]
 	list  index
 }
 
@@ -155,7 +155,7 @@ type collected[K comparable, T, U any] struct {
 	setup   *operator.Setup
 	evictor window.Evictor
 	f       Function[K, T, U]
-	panes   *keyed.PaneList[window.Element[T]]
+	panes   *table.PaneList[window.Element[T]]
 	list    index
 	scratch []window.Element[T]
 }

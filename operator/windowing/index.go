@@ -30,7 +30,7 @@ func (e *Entry) span() window.Span { return window.Span{Start: e.Start, End: e.E
 
 // index is the list of the current key's windows, sorted by start.
 type index struct {
-	list interface { // implemented by keyed.List
+	list interface { // implemented by table.List
 		View() []byte
 		Resize(n, width int) []byte
 	}

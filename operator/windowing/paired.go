@@ -2,7 +2,7 @@ package windowing
 
 import (
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
 )
 
@@ -16,8 +16,8 @@ type paired[K comparable, L, R, U any] struct {
 	rt     *operator.Runtime
 	setup  *operator.Setup
 	f      PairFunction[K, L, R, U]
-	left   *keyed.PaneList[L]
-	right  *keyed.PaneList[R]
+	left   *table.PaneList[L]
+	right  *table.PaneList[R]
 	list   index
 	lefts  []L // scratch
 	rights []R

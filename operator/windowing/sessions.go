@@ -8,7 +8,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
 )
 
@@ -30,7 +30,7 @@ type Sessions[K comparable, T, A, U any] struct {
 	plan  Plan
 	gap   int64
 	gapOf func(T) time.Duration
-	list  *keyed.List[Session[A]]
+	list  *table.List[Session[A]]
 	c     codec.Codec[A]
 	size  int // bytes of a Session
 	late  lateness[T]

@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
 )
 
@@ -16,8 +16,8 @@ type sliced[K comparable, A, U any] struct {
 	shared   bool // windows overlap, so the slices of each key are listed
 	lateness int64
 	merge    func(a, b A) A
-	panes    *keyed.Panes[A]    // by the end of the slice
-	ends     *keyed.List[int64] // of the key's slices, ascending; nil unless shared
+	panes    *table.Panes[A]    // by the end of the slice
+	ends     *table.List[int64] // of the key's slices, ascending; nil unless shared
 
 	// The slice of the last record. The next record is mostly in the same one.
 	slice  window.Span

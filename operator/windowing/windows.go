@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
 )
 
@@ -20,7 +20,7 @@ type Windows[K comparable, T, U any] struct {
 	processing bool // windows are in processing time
 	trigger    window.Trigger
 	rule       window.Rule[T]             // of window.By, or nil
-	states     *keyed.Panes[window.State] // nil if the trigger has none
+	states     *table.Panes[window.State] // nil if the trigger has none
 	index      index
 	contents   Contents[K, T, U]
 	late       lateness[T]

@@ -11,15 +11,13 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // listBackend is a backend with a list of strings.
-func listBackend(b *testing.B, budget int64) (*backend.Backend, *keyed.List[string]) {
+func listBackend(b *testing.B, budget int64) (*backend.Backend, *table.List[string]) {
 	b.Helper()
 	store, err := objstore.OpenFS(b.TempDir())
 	if err != nil {
@@ -28,7 +26,7 @@ func listBackend(b *testing.B, budget int64) (*backend.Backend, *keyed.List[stri
 	dir := b.TempDir()
 	be, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Fatal(err) }},
-		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: "e1.n1", Operator: "op"},
+		Runs:  backend.ListOptions{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: "e1.n1", Operator: "op"},
 		Cold:  true,
 	})
 	if err != nil {
@@ -38,7 +36,7 @@ func listBackend(b *testing.B, budget int64) (*backend.Backend, *keyed.List[stri
 	if err != nil {
 		b.Fatal(err)
 	}
-	l, err := keyed.NewList(be.Store(), statebackend.Descriptor{ID: 1, Name: "list", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
+	l, err := table.NewList(be.Store(), statebackend.Descriptor{ID: 1, Name: "list", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		b.Fatal(err)
 	}

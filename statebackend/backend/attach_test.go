@@ -14,10 +14,8 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/s3"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -118,10 +116,10 @@ func attach(t *testing.T, ways ...from) {
 		}
 		t.Run(f.name, func(t *testing.T) {
 			store := f.store(t)
-			backends := func(attempt string, budget int64, ranges ...stream.KeyGroupRange) (all []*backend.Backend, values []*keyed.Value[int64]) {
-				var p *runlist.Packer
+			backends := func(attempt string, budget int64, ranges ...stream.KeyGroupRange) (all []*backend.Backend, values []*table.Value[int64]) {
+				var p *backend.Packer
 				if f.files == ".pack" {
-					p = runlist.NewPacker(store, attempt, 1)
+					p = backend.NewPacker(store, attempt, 1)
 					p.Linger = time.Hour // so that it is a pack on a slow machine too
 				}
 				for i, r := range ranges {
@@ -209,12 +207,12 @@ func attach(t *testing.T, ways ...from) {
 }
 
 // newColdOf is newColdWith for subtask i of a worker.
-func newColdOf(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64, i int, p *runlist.Packer) (*backend.Backend, *keyed.Value[int64]) {
+func newColdOf(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64, i int, p *backend.Packer) (*backend.Backend, *table.Value[int64]) {
 	dir := t.TempDir()
 	o.KeyWidth, o.Fail = 8, func(err error) { t.Error(err) }
 	b, err := backend.New(backend.Options{
 		Table: o,
-		Runs: runlist.Options{
+		Runs: backend.ListOptions{
 			Dir: dir + "/runs", Store: store, Attempt: attempt, Operator: "op", Subtask: i, InlineLimit: 4 << 10, Packer: p,
 		},
 		Cold: true, LoadLimit: eager,
@@ -231,7 +229,7 @@ func newColdOf(t testing.TB, store objstore.Store, attempt string, o table.Optio
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := keyed.NewValue(b.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
+	v, err := table.NewValue(b.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		t.Fatal(err)
 	}

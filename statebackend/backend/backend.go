@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -15,7 +14,7 @@ type Options struct {
 	// Table configures the table. Table.Cold is set by New.
 	Table table.Options
 	// Runs configures the run list. Runs.Range and Runs.Cold are set by New.
-	Runs runlist.Options
+	Runs ListOptions
 	// Cold allows entries to leave memory for the cold tier. Otherwise all state must fit into Table.Budget.
 	Cold bool
 	// LoadLimit is the size of runs, in bytes, up to which Restore loads them into memory although
@@ -26,9 +25,9 @@ type Options struct {
 // Backend is the keyed state of one subtask.
 type Backend struct {
 	store     *table.Store
-	list      *runlist.List
-	cuts      *runlist.Cuts
-	cold      *runlist.Cold // nil: none
+	list      *List
+	cuts      *Cuts
+	cold      *Cold // nil: none
 	loadLimit int64
 
 	hand int // next bundle to evict
@@ -44,7 +43,7 @@ type Backend struct {
 // New returns an empty backend.
 func New(o Options) (*Backend, error) {
 	o.Runs.Range, o.Runs.Cold = o.Table.Range, o.Cold
-	list, err := runlist.New(o.Runs)
+	list, err := newList(o.Runs)
 	if err != nil {
 		return nil, fmt.Errorf("state backend: %w", err)
 	}
@@ -54,7 +53,7 @@ func New(o Options) (*Backend, error) {
 		o.Table.Cold = b.cold
 	}
 	b.store = table.New(o.Table)
-	b.cuts = runlist.NewCuts(b.store, list)
+	b.cuts = newCuts(b.store, list)
 	return b, nil
 }
 
@@ -123,7 +122,7 @@ func (b *Backend) Advance(budget int) (busy bool) {
 
 // Failed gives a snapshot up. Unless its run is durable already, the keys of its cut are dirty again.
 func (b *Backend) Failed(s statebackend.Snapshot) {
-	s.(*runlist.Snapshot).Fail()
+	s.(*Snapshot).Fail()
 	b.Advance(0)
 }
 

@@ -12,9 +12,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -22,7 +20,7 @@ import (
 func newBackend(t testing.TB, store objstore.Store, attempt string) *backend.Backend {
 	b, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Fail: func(err error) { t.Error(err) }},
-		Runs:  runlist.Options{Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: attempt, Operator: "op"},
+		Runs:  backend.ListOptions{Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: attempt, Operator: "op"},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -35,12 +33,12 @@ func newBackend(t testing.TB, store objstore.Store, attempt string) *backend.Bac
 	return b
 }
 
-func value[V any](t testing.TB, b *backend.Backend) *keyed.Value[V] {
+func value[V any](t testing.TB, b *backend.Backend) *table.Value[V] {
 	c, err := codec.For[V]()
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := keyed.NewValue(b.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
+	v, err := table.NewValue(b.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,85 +1,300 @@
 package backend
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/stream"
 )
 
-// defaultLoadLimit bytes of runs have about 0.1 to 0.5 million entries and load in at most 0.3 s
-// (345 to 540 ns an entry). Attaching more takes milliseconds, whatever its size.
-const defaultLoadLimit = 8 << 20
+// Cold is the cold tier: it reads single keys and ranges from the files of the list. It implements table.Cold,
+// and belongs to the mailbox goroutine.
+//
+// It reads the list as it was at the last Cuts.Resolve. So it has the runs of the resolved cuts and of no later
+// one, which partial lists in the table rely on. The files of a run that leaves the list stay on the local disk
+// until then.
+type Cold struct {
+	l       *List
+	budget  func() int64 // of the table, in bytes; 0: no limit
+	open    bool
+	version uint64   // of the list that is read
+	entries []*entry // that list
 
-// bytesInMemory is the memory of an entry in the table divided by its bytes in a run: 16 bytes there
-// (prefixes are compressed) are about 48 here.
-const bytesInMemory = 3
+	// buckets divide the subtask's key groups evenly. Each has the files with keys in it, oldest run first.
+	buckets [256][]*coldFile
+	shift   int // a bucket is 1<<shift key groups
 
-// loadsAtOnce reports whether Restore loads that many bytes of runs into memory.
-func (b *Backend) loadsAtOnce(bytes int64) bool {
-	budget := b.store.Budget()
-	return b.cold == nil || bytes <= cmp.Or(b.loadLimit, defaultLoadLimit) && (budget == 0 || bytes*bytesInMemory <= budget)
+	indexBytes atomic.Int64 // memory of all indexes
+	hand       int          // bucket whose indexes are dropped next
+
+	readers    [readers]keyReader
+	found      []found // of GetMany
+	slow       bool    // the reads of the last GetMany have waited for a disk or a store
+	scan, walk rangeReader
 }
 
-// overBudget reports whether entries must be evicted.
-func (b *Backend) overBudget() bool {
-	budget := b.store.Budget()
-	return b.cold != nil && budget > 0 && b.store.Memory()+max(0, b.store.Copies()-budget) > budget
-}
+// Cold returns the list's cold tier.
+func (l *List) Cold() *Cold { return &l.cold }
 
-// Full reports whether records must wait until the oldest cut's run is on local disk. While cuts are
-// being written, dirty entries cannot be evicted. Full is true when the table and the copies of the
-// cuts together take more than 2.25 times the budget.
-func (b *Backend) Full() bool {
-	budget := b.store.Budget()
-	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > budget*2+budget/4
-}
+// IsOpen reports whether Open was called. Until then the tier has no entries.
+func (c *Cold) IsOpen() bool { return c.open }
 
-// loadSlice entries of 100 bytes take ~90 µs: ~250 ns to read one from the cold tier and ~300 ns to
-// put it into the table.
-const loadSlice = 160
-
-// hasRoom reports whether memory is far enough below the budget to load entries that no record has
-// asked for, so that eviction, which starts at the budget, does not have to undo it. After an
-// eviction, memory must first shrink by half: an eviction frees up to a bundle, which would
-// otherwise be loaded and evicted again.
-func (b *Backend) hasRoom() bool {
-	memory, budget := b.store.Memory(), b.store.Budget()
-	if memory < b.evictedTo/2 {
-		b.evictedTo = 0
+// Open makes the files of all runs available on the local disk (attach.go). No file is read before a key is.
+func (c *Cold) Open(ctx context.Context) error {
+	l := c.l
+	l.filters.Store(true)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.attachRestored(ctx); err != nil {
+		return fmt.Errorf("open the cold tier: %w", err)
 	}
-	return b.evictedTo == 0 && (budget == 0 || memory < budget/5*4)
-}
-
-// load loads a slice of the entries that only the cold tier has.
-func (b *Backend) load() (more bool, err error) {
-	if !b.hasRoom() {
-		return false, nil
+	for (l.o.Range.Size()-1)>>c.shift >= len(c.buckets) {
+		c.shift++
 	}
-	return b.store.LoadSpilled(loadSlice)
-}
-
-// evict frees the memory of the next bundles.
-func (b *Backend) evict() error {
-	ctx := context.Background()
-	if !b.cold.IsOpen() {
-		if err := b.cold.Open(ctx); err != nil {
-			return err
-		}
-	}
-	first, n := b.hand, 1
-	if !b.cuts.Busy() {
-		var err error
-		if n, err = b.cuts.Evict(ctx, first); err != nil {
-			return err
-		}
-	}
-	b.hand = (first + n) % b.store.Bundles()
-	for i := range n {
-		if b.store.DropClean((first+i)%b.store.Bundles()) > 0 {
-			b.freedNothing = 0
-		} else {
-			b.freedNothing++
-		}
-	}
-	b.evictedTo = max(1, b.store.Memory())
+	c.open = true
+	c.follow()
 	return nil
+}
+
+// outdated reports whether the list has changed since follow.
+func (c *Cold) outdated() bool { return c.open && c.version != c.l.version.Load() }
+
+// follow makes the tier read the list as it is now, and removes the files of runs that have left it. The caller
+// holds List.mu.
+func (c *Cold) follow() {
+	l := c.l
+	var left []*coldFile
+	for _, e := range c.entries {
+		if !e.left {
+			continue
+		}
+		for _, f := range e.cold {
+			c.dropIndex(f)
+		}
+		left = append(left, e.cold...)
+	}
+	if len(left) > 0 {
+		l.removing.Go(func() { // it takes milliseconds for a large file
+			for _, f := range left {
+				f.remove()
+			}
+		})
+	}
+	c.version, c.entries = l.version.Load(), append(c.entries[:0], l.mu.entries...)
+	for b := range c.buckets {
+		c.buckets[b] = c.buckets[b][:0]
+	}
+	for _, e := range c.entries {
+		if e.cold == nil && e.own {
+			e.cold = l.localFiles(e.run)
+		}
+		for _, f := range e.cold {
+			for b := c.bucketOf(f.groups.First); b <= c.bucketOf(f.groups.Last); b++ {
+				c.buckets[b] = append(c.buckets[b], f)
+			}
+		}
+	}
+	c.chooseFilters()
+	c.walk.next = c.walk.next[:0]
+}
+
+func (c *Cold) bucketOf(g stream.KeyGroup) int { return int(g-c.l.o.Range.First) >> c.shift }
+
+// filesAt returns the files of the bucket of key, oldest run first.
+func (c *Cold) filesAt(key []byte) []*coldFile {
+	if g := run.Group(key); c.l.o.Range.Contains(g) {
+		return c.buckets[c.bucketOf(g)]
+	}
+	return nil
+}
+
+const (
+	// IndexShare is the memory for the indexes and filters of a cold tier, as a part of its table's budget. An
+	// index has a hundredth of the bytes of its file.
+	IndexShare = 0.2
+	// leastIndexBytes hold the indexes of all files at a key, however small the budget is.
+	leastIndexBytes = 8 << 20
+)
+
+// indexBudget returns the memory for indexes and filters, in bytes.
+func (c *Cold) indexBudget() int64 {
+	return max(leastIndexBytes, int64(IndexShare*float64(cmp.Or(c.budget(), 1<<50))))
+}
+
+// chooseFilters gives half of the memory for indexes to the filters of the newest runs. These are the smallest,
+// and a filter saves one read of a block, whatever its size.
+func (c *Cold) chooseFilters() {
+	room := c.indexBudget() / 2
+	for _, e := range slices.Backward(c.entries) {
+		room -= int64(e.run.Entries) * run.FilterBits / 8
+		for _, f := range e.cold {
+			if f.filtered != (room >= 0) {
+				f.filtered = room >= 0
+				c.dropIndex(f)
+			}
+		}
+	}
+}
+
+// index returns the index of f, and reads it if needed. The goroutines of GetMany call it, too.
+func (c *Cold) index(f *coldFile) (*run.Index, error) {
+	if x := f.index.Load(); x != nil {
+		return x, nil
+	}
+	x, err := f.run.ReadIndex(context.Background(), f.n, f, f.filtered)
+	if err == nil && f.index.CompareAndSwap(nil, x) {
+		c.indexBytes.Add(x.Bytes())
+	}
+	return x, err
+}
+
+func (c *Cold) dropIndex(f *coldFile) {
+	if x := f.index.Swap(nil); x != nil {
+		c.indexBytes.Add(-x.Bytes())
+	}
+}
+
+// trim drops indexes, bucket by bucket, while they take more memory than they may.
+func (c *Cold) trim() {
+	for n := 0; n < len(c.buckets) && c.indexBytes.Load() > leastIndexBytes && c.indexBytes.Load() > c.indexBudget(); n++ {
+		c.hand = (c.hand + 1) % len(c.buckets)
+		for _, f := range c.buckets[c.hand] {
+			if c.bucketOf(f.groups.First) == c.hand { // so that a file is dropped once in a round
+				c.dropIndex(f)
+			}
+		}
+	}
+}
+
+// keyReader has the buffers of a goroutine that reads single keys.
+type keyReader struct {
+	cursor   run.Cursor
+	operands [][]byte
+	values   []byte // of GetMany
+}
+
+// Get implements table.Cold.
+func (c *Cold) Get(dst, key []byte) (value []byte, ok bool, err error) {
+	c.trim()
+	return c.get(&c.readers[0], dst, key)
+}
+
+// get looks for key from the newest run to the oldest, and joins operands as run.Merge does.
+func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err error) {
+	group := run.Group(key)
+	r.operands = r.operands[:0]
+	for _, f := range slices.Backward(c.filesAt(key)) {
+		if !f.covers(group, key) {
+			continue
+		}
+		x, err := c.index(f)
+		if err != nil {
+			return dst, false, err
+		}
+		e, ok, err := r.cursor.Get(x, key)
+		if err != nil {
+			return dst, false, err
+		}
+		if !ok {
+			continue
+		}
+		if e.Kind == run.KindSet && len(r.operands) == 0 {
+			return append(dst, e.Value...), true, nil
+		}
+		if e.Kind != run.KindDelete {
+			r.operands = append(r.operands, bytes.Clone(e.Value))
+		}
+		if e.Kind != run.KindMerge {
+			break
+		}
+	}
+	if len(r.operands) == 0 {
+		return dst, false, nil
+	}
+	slices.Reverse(r.operands)
+	dst, err = statebackend.JoinLists(dst, r.operands...)
+	clear(r.operands)
+	return dst, err == nil, err
+}
+
+const (
+	// readers is the number of goroutines that read the keys of a GetMany while reads are slow. There are more
+	// of them than processors, because they wait.
+	readers = 4
+	// minShare is the least number of keys that a goroutine reads: for fewer, starting one does not pay.
+	minShare = 4
+	// slowRead is the time for a key from which reads count as slow. It is between that of a block in the
+	// operating system's cache, 2 to 5 µs, and that of a fast disk.
+	slowRead = 40 * time.Microsecond
+)
+
+// found is the result for one key of GetMany.
+type found struct {
+	value []byte
+	ok    bool
+}
+
+// GetMany implements table.Cold.
+func (c *Cold) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) error) error {
+	c.trim()
+	c.found = slices.Grow(c.found[:0], len(keys))[:len(keys)]
+	share, begin := len(keys), time.Now()
+	if c.slow {
+		share = max(minShare, (len(keys)+readers-1)/readers)
+	}
+	var err error
+	if share >= len(keys) {
+		err = c.getAll(&c.readers[0], keys, c.found)
+	} else {
+		err = c.getInParallel(keys, share)
+	}
+	c.slow = time.Since(begin) > time.Duration(share)*slowRead
+	for i := 0; i < len(keys) && err == nil; i++ {
+		err = f(i, c.found[i].value, c.found[i].ok)
+	}
+	return err
+}
+
+// getInParallel reads keys into c.found, share of them in each goroutine.
+func (c *Cold) getInParallel(keys [][]byte, share int) error {
+	var errs [readers]error
+	var wg sync.WaitGroup
+	for i := 0; i*share < len(keys); i++ {
+		from, to := i*share, min((i+1)*share, len(keys))
+		wg.Go(func() { errs[i] = c.getAll(&c.readers[i], keys[from:to], c.found[from:to]) })
+	}
+	wg.Wait()
+	return errors.Join(errs[:]...)
+}
+
+func (c *Cold) getAll(r *keyReader, keys [][]byte, to []found) (err error) {
+	r.values = r.values[:0]
+	for i, key := range keys {
+		from := len(r.values)
+		if r.values, to[i].ok, err = c.get(r, r.values, key); err != nil {
+			return err
+		}
+		to[i].value = r.values[from:]
+	}
+	return nil
+}
+
+// close closes the files. They stay in the list's folder.
+func (c *Cold) close() error {
+	var errs []error
+	for _, e := range c.entries {
+		for _, f := range e.cold {
+			errs = append(errs, f.Close())
+		}
+	}
+	return errors.Join(errs...)
 }

@@ -14,9 +14,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -123,11 +121,11 @@ func fillPad(pad []byte, s uint64) string {
 	return string(pad)
 }
 
-func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int64) (*backend.Backend, *keyed.Value[int64], *keyed.Value[string]) {
+func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int64) (*backend.Backend, *table.Value[int64], *table.Value[string]) {
 	dir := b.TempDir()
 	be, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Error(err) }},
-		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
+		Runs:  backend.ListOptions{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
 		Cold:  true,
 	})
 	if err != nil {
@@ -137,7 +135,7 @@ func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int6
 	if err != nil {
 		b.Fatal(err)
 	}
-	v, err := keyed.NewValue(be.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
+	v, err := table.NewValue(be.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -145,7 +143,7 @@ func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int6
 	if err != nil {
 		b.Fatal(err)
 	}
-	w, err := keyed.NewValue(be.Store(), statebackend.Descriptor{ID: 2, Name: "pad", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: d.Schema()}, d)
+	w, err := table.NewValue(be.Store(), statebackend.Descriptor{ID: 2, Name: "pad", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: d.Schema()}, d)
 	if err != nil {
 		b.Fatal(err)
 	}

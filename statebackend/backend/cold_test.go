@@ -9,17 +9,16 @@ import (
 	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
-func newCold(t testing.TB, store objstore.Store, attempt string, budget int64) (*backend.Backend, *keyed.Value[int64]) {
+func newCold(t testing.TB, store objstore.Store, attempt string, budget int64) (*backend.Backend, *table.Value[int64]) {
 	return newColdWith(t, store, attempt, table.Options{Range: stream.AllKeyGroups, Budget: budget}, 0)
 }
 
-func newColdWith(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64) (*backend.Backend, *keyed.Value[int64]) {
+func newColdWith(t testing.TB, store objstore.Store, attempt string, o table.Options, eager int64) (*backend.Backend, *table.Value[int64]) {
 	return newColdOf(t, store, attempt, o, eager, 0, nil)
 }
 

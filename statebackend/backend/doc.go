@@ -16,10 +16,46 @@
 // entries may leave memory (A2), so memory can exceed the budget by the entries that are changed
 // meanwhile; Full then makes records wait.
 //
-// Goroutines: the subtask's mailbox goroutine calls all methods; Snapshot.Finish runs anywhere.
+// # The run list
 //
-// Invariants: A1, A2, A3 (nothing depends on which checkpoints completed), I17 (restore ∘ snapshot
-// = identity). Read backend.go first, then cold.go.
+// A List writes the run of a cut to the local disk, uploads it, and limits how many runs overlap at a key.
+// Package table makes the cuts, package run the files.
+//
+// The run list is the truth (A1): the oldest run is first, and entries of newer runs hide older
+// ones. Each ack contains the whole list, and nothing in it depends on which checkpoints completed
+// (A3): an aborted checkpoint changes nothing here. A run that has left the list is never listed
+// again. The names of runs are <job>-<attempt>-<operator hash>-<subtask>-<counter>, unique for
+// ever, and never derived from content (A4). <job> is a hash of the location of the checkpoint
+// folder.
+//
+// A rebase merges adjacent runs in the background, one rebase at a time in a process, and replaces
+// them between two acks. An ack lists at most maxOverlap runs at a key: if the rebase is late,
+// Finish merges the newest runs, which are small, after the cut is durable (mergeNewest). Only
+// while a cold tier reads restored files in the checkpoint folder may an ack list more.
+//
+// Eviction runs that the mailbox goroutine adds while an ack is being made are in the list after
+// its cut. The ack does not list them, and Finish does not merge them.
+//
+// The small files of all subtasks in a worker are stored together in one object for each
+// checkpoint, a pack (packing.go decides, packer.go stores). The snapshot has the position of each
+// file in its pack. On local disk each is a file of its own.
+//
+// The cold tier reads the same files that snapshots consist of, so rebases are the only merges. It
+// keeps indexes and Bloom filters in memory, and leaves blocks to the operating system's cache. It opens
+// restored files when it needs them (coldfile.go). Files of this job that cannot be linked are read in
+// the checkpoint folder while they are copied in the background, and their runs stay in the list until
+// then (copying.go).
+//
+// After a restore, the digests of the restored runs are compared in the background, slowly
+// (VerifyInBackground).
+//
+// # Goroutines
+//
+// The subtask's mailbox goroutine uses Backend, Cuts and Cold. Snapshot.Finish runs anywhere, one at a time
+// in the order of the cuts. A mutex guards the list. Only Cold.Open holds it during I/O. Close ends the
+// rebase. A Packer writes each pack in a goroutine of its own.
+//
+// Invariants: A1 to A4, I12, I17. Read backend.go first, then list.go, snapshot.go, rebase.go, evict.go and cold.go.
 //
 // This package is not for import.
 package backend

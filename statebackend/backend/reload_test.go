@@ -12,9 +12,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -41,7 +39,7 @@ func snapshot(t testing.TB, b *backend.Backend, id stream.CheckpointID) statebac
 
 // attached returns a backend to which a restore has attached entries for that many keys, each with
 // its key as the value.
-func attached(t *testing.T, keys uint64, budget int64) (*backend.Backend, *keyed.Value[int64]) {
+func attached(t *testing.T, keys uint64, budget int64) (*backend.Backend, *table.Value[int64]) {
 	store := objstore.NewMemory("test")
 	old, v := newCold(t, store, "e1.n1", 0)
 	for k := range keys {
@@ -192,7 +190,7 @@ func TestDamageIsFoundInBackground(t *testing.T) {
 	failed := make(chan error, 1)
 	n, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: 1, Fail: func(err error) { failed <- err }},
-		Runs:  runlist.Options{Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: "e1.n2", Operator: "op"},
+		Runs:  backend.ListOptions{Dir: filepath.Join(t.TempDir(), "runs"), Store: store, Attempt: "e1.n2", Operator: "op"},
 		Cold:  true, LoadLimit: 1,
 	})
 	if err != nil {

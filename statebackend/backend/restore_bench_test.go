@@ -13,19 +13,17 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
 // padded is a backend with values of bytes, as the count workload has them.
-func padded(b *testing.B, store objstore.Store, attempt string, load int64) (*backend.Backend, *keyed.Value[string]) {
+func padded(b *testing.B, store objstore.Store, attempt string, load int64) (*backend.Backend, *table.Value[string]) {
 	dir := b.TempDir()
 	be, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Fail: func(err error) { b.Error(err) }},
-		Runs:  runlist.Options{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
+		Runs:  backend.ListOptions{Dir: filepath.Join(dir, "runs"), Store: store, Attempt: attempt, Operator: "op"},
 		Cold:  true,
 
 		LoadLimit: load,
@@ -37,7 +35,7 @@ func padded(b *testing.B, store objstore.Store, attempt string, load int64) (*ba
 	if err != nil {
 		b.Fatal(err)
 	}
-	v, err := keyed.NewValue(be.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
+	v, err := table.NewValue(be.Store(), statebackend.Descriptor{ID: 1, Name: "total", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		b.Fatal(err)
 	}

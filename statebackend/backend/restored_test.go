@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -135,7 +134,7 @@ func TestLostConnectionIsNoDamage(t *testing.T) {
 	var failed error
 	n, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: 1 << 20, Fail: func(err error) { failed = err }},
-		Runs:  runlist.Options{Dir: t.TempDir(), Store: cut{store}, Attempt: "e1.n2", Operator: "op"},
+		Runs:  backend.ListOptions{Dir: t.TempDir(), Store: cut{store}, Attempt: "e1.n2", Operator: "op"},
 		Cold:  true, LoadLimit: 1,
 	})
 	if err != nil {

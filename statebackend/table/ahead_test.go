@@ -3,7 +3,6 @@ package table_test
 import (
 	"testing"
 
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -26,14 +25,14 @@ func (c *counting) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) e
 
 // coldStore returns a store with even keys in the cold tier, each with its key as the value, and an
 // empty memory. It has a second state that no record uses.
-func coldStore(t *testing.T, keys int) (*table.Store, *counting, *keyed.Value[int64]) {
+func coldStore(t *testing.T, keys int) (*table.Store, *counting, *table.Value[int64]) {
 	c := &counting{disk: &disk{m: map[string][]byte{}}}
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Cold: c, Fail: func(err error) { t.Fatal(err) }})
-	v, err := keyed.NewValue(s, desc(1, "num", 1), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "num", 1), int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := keyed.NewValue(s, desc(2, "idle", 1), int64Codec{}); err != nil {
+	if _, err := table.NewValue(s, desc(2, "idle", 1), int64Codec{}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range keys {

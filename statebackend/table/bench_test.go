@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -63,7 +62,7 @@ func BenchmarkBaseline(b *testing.B) {
 
 func BenchmarkValueWord(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -85,7 +84,7 @@ func BenchmarkValueWord(b *testing.B) {
 
 func BenchmarkValueString(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -127,7 +126,7 @@ func (s *nullSink) Delete(k []byte) error { s.n++; return nil }
 // BenchmarkCut measures the two halves of a cut of 1 M entries, without the run.
 func BenchmarkCut(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -161,7 +160,7 @@ func BenchmarkCut(b *testing.B) {
 // BenchmarkCopy is the mailbox's half of BenchmarkCut.
 func BenchmarkCopy(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -187,7 +186,7 @@ func BenchmarkCopy(b *testing.B) {
 // a batch.
 func BenchmarkValueWarm(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -214,7 +213,7 @@ func BenchmarkValueTTL(b *testing.B) {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
 	d := desc(1, "n", metapb.StateKind_STATE_KIND_VALUE)
 	d.TTL.Millis = 3_600_000
-	v, err := keyed.NewValue(s, d, int64Codec{})
+	v, err := table.NewValue(s, d, int64Codec{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -242,7 +241,7 @@ func BenchmarkSweep(b *testing.B) {
 				s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
 				d := desc(1, "n", metapb.StateKind_STATE_KIND_VALUE)
 				d.TTL.Millis = 1000
-				v, err := keyed.NewValue(s, d, int64Codec{})
+				v, err := table.NewValue(s, d, int64Codec{})
 				if err != nil {
 					b.Fatal(err)
 				}

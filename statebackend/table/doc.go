@@ -31,8 +31,8 @@
 // of only the slots of the next 32, makes count 1.15 times as fast with 1,000,000 keys and 1.6 times
 // with 10,000,000. Small maps make maps 1.6 times as fast, in 0.6 of the memory.
 //
-// Goroutines: only the subtask's mailbox goroutine uses a Store and its handles (Cells, Blobs, Lists,
-// Maps, PaneCells, PaneBlobs, Timers). Cut.Encode works on a copy and runs anywhere, so codecs must be
+// Goroutines: only the subtask's mailbox goroutine uses a Store and its handles (Value, List, Map,
+// Panes, PaneList, Timers; see handle.go). Cut.Encode works on a copy and runs anywhere, so codecs must be
 // safe for concurrent use. The package does no I/O of its own, has no clock and starts no goroutine.
 //
 // Handles do not return errors. The Store keeps the first error (Store.Err) and passes it to

@@ -10,7 +10,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -25,7 +24,7 @@ func declareAs[V any](t *testing.T, ids ...int) *table.Store {
 	}
 	for _, id := range ids {
 		d := statebackend.Descriptor{ID: statebackend.StateID(id), Name: fmt.Sprint("s", id), Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}
-		if _, err := keyed.NewValue(s, d, c); err != nil {
+		if _, err := table.NewValue(s, d, c); err != nil {
 			t.Fatal(err)
 		}
 	}

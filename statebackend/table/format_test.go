@@ -9,7 +9,6 @@ import (
 
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -137,16 +136,16 @@ func (s seed) Delete([]byte) error     { return nil }
 func TestUnboundHandlesPanic(t *testing.T) {
 	d := desc(1, "total", metapb.StateKind_STATE_KIND_VALUE)
 	for name, use := range map[string]func(){
-		"Value.Get":      func() { keyed.UnboundValue[int64](d).Get() },
-		"Value.Set":      func() { keyed.UnboundValue[int64](d).Set(1) },
-		"Value.Clear":    func() { keyed.UnboundValue[int64](d).Clear() },
-		"List.Append":    func() { keyed.UnboundList[int64](d).Append(1) },
-		"List.Len":       func() { keyed.UnboundList[int64](d).Len() },
-		"Map.Len":        func() { keyed.UnboundMap[string, int64](d).Len() },
-		"Map.Clear":      func() { keyed.UnboundMap[string, int64](d).Clear() },
+		"Value.Get":      func() { table.UnboundValue[int64](d).Get() },
+		"Value.Set":      func() { table.UnboundValue[int64](d).Set(1) },
+		"Value.Clear":    func() { table.UnboundValue[int64](d).Clear() },
+		"List.Append":    func() { table.UnboundList[int64](d).Append(1) },
+		"List.Len":       func() { table.UnboundList[int64](d).Len() },
+		"Map.Len":        func() { table.UnboundMap[string, int64](d).Len() },
+		"Map.Clear":      func() { table.UnboundMap[string, int64](d).Clear() },
 		"Timers":         func() { table.UnboundTimers(d).Register(1) },
 		"Timers.Due":     func() { table.UnboundTimers(d).Due(1) },
-		"Value.Get zero": func() { new(keyed.Value[int64]).Get() },
+		"Value.Get zero": func() { new(table.Value[int64]).Get() },
 	} {
 		func() {
 			defer func() {
@@ -164,11 +163,11 @@ func TestUnboundHandlesPanic(t *testing.T) {
 func TestOverBudget(t *testing.T) {
 	var errs []error
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: 100 << 10, Fail: func(err error) { errs = append(errs, err) }})
-	small, err := keyed.NewValue(s, desc(1, "small", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	small, err := table.NewValue(s, desc(1, "small", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	large, err := keyed.NewValue(s, desc(2, "large", metapb.StateKind_STATE_KIND_VALUE), stringCodec{})
+	large, err := table.NewValue(s, desc(2, "large", metapb.StateKind_STATE_KIND_VALUE), stringCodec{})
 	if err != nil {
 		t.Fatal(err)
 	}

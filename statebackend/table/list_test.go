@@ -9,7 +9,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -19,20 +18,20 @@ type lists struct {
 	t    *testing.T
 	s    *table.Store
 	d    *disk
-	list *keyed.List[string]
+	list *table.List[string]
 }
 
 func newLists(t *testing.T) *lists {
 	l := &lists{t: t, d: &disk{m: map[string][]byte{}}}
 	l.s = table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Cold: l.d, Fail: func(err error) { t.Fatal(err) }})
 	var err error
-	if l.list, err = keyed.NewList(l.s, desc(3, "list", metapb.StateKind_STATE_KIND_LIST), stringCodec{}); err != nil {
+	if l.list, err = table.NewList(l.s, desc(3, "list", metapb.StateKind_STATE_KIND_LIST), stringCodec{}); err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-func (l *lists) at(k int) *keyed.List[string] {
+func (l *lists) at(k int) *table.List[string] {
 	l.s.SetWord(wordKey(uint64(k)))
 	return l.list
 }
@@ -403,13 +402,13 @@ func TestPieces(t *testing.T) {
 	}
 }
 
-func listOf[E any](t *testing.T, s *table.Store) *keyed.List[E] {
+func listOf[E any](t *testing.T, s *table.Store) *table.List[E] {
 	t.Helper()
 	c, err := codec.For[E]()
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := keyed.NewList(s, statebackend.Descriptor{ID: 3, Name: "list", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
+	l, err := table.NewList(s, statebackend.Descriptor{ID: 3, Name: "list", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		t.Fatal(err)
 	}

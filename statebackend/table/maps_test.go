@@ -7,7 +7,6 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -20,7 +19,7 @@ func TestMapRemembersItsLastEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyLen: codec.Length(keys), Fail: func(err error) { t.Fatal(err) }})
-	m, err := keyed.NewMap(s, desc(1, "m", metapb.StateKind_STATE_KIND_MAP), keys, int64Codec{})
+	m, err := table.NewMap(s, desc(1, "m", metapb.StateKind_STATE_KIND_MAP), keys, int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -18,9 +17,9 @@ import (
 // panesUnderTest is a store with one of each.
 type panesUnderTest struct {
 	s      *table.Store
-	inline *keyed.Panes[int64]
-	coded  *keyed.Panes[string]
-	lists  *keyed.PaneList[string]
+	inline *table.Panes[int64]
+	coded  *table.Panes[string]
+	lists  *table.PaneList[string]
 }
 
 func newPanesUnderTest(t *testing.T, width int, cold table.Cold) *panesUnderTest {
@@ -35,13 +34,13 @@ func newPanesUnderTest(t *testing.T, width int, cold table.Cold) *panesUnderTest
 	texts, _ := codec.For[string]()
 	many, _ := codec.For[[]string]()
 	var err error
-	if p.inline, err = keyed.NewPanes(p.s, d(1, numbers.Schema()), numbers); err != nil {
+	if p.inline, err = table.NewPanes(p.s, d(1, numbers.Schema()), numbers); err != nil {
 		t.Fatal(err)
 	}
-	if p.coded, err = keyed.NewPanes(p.s, d(2, texts.Schema()), texts); err != nil {
+	if p.coded, err = table.NewPanes(p.s, d(2, texts.Schema()), texts); err != nil {
 		t.Fatal(err)
 	}
-	if p.lists, err = keyed.NewPaneList(p.s, d(3, many.Schema()), texts, many); err != nil {
+	if p.lists, err = table.NewPaneList(p.s, d(3, many.Schema()), texts, many); err != nil {
 		t.Fatal(err)
 	}
 	return p
@@ -164,7 +163,7 @@ func testPanes(t *testing.T, width int, evicts bool) {
 func TestListInPlace(t *testing.T) {
 	c, _ := codec.For[int64]()
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
-	l, err := keyed.NewList(s, statebackend.Descriptor{ID: 1, Name: "l", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
+	l, err := table.NewList(s, statebackend.Descriptor{ID: 1, Name: "l", Kind: metapb.StateKind_STATE_KIND_LIST, ValueSchema: c.Schema()}, c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -17,13 +16,13 @@ import (
 // mapStore is a store with one map state. Its keys are 0, 1, ….
 type mapStore struct {
 	*table.Store
-	m *keyed.Map[string, string]
+	m *table.Map[string, string]
 }
 
 // restoreMaps returns a store with the entries of d, which is its cold tier.
 func restoreMaps(t *testing.T, d *disk) mapStore {
 	s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Cold: d, Fail: func(err error) { t.Fatal(err) }})
-	m, err := keyed.NewMap(s, desc(1, "m", metapb.StateKind_STATE_KIND_MAP), stringKey{}, stringCodec{})
+	m, err := table.NewMap(s, desc(1, "m", metapb.StateKind_STATE_KIND_MAP), stringKey{}, stringCodec{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -151,10 +150,10 @@ func (o *ordered) Delete(k []byte) error { o.check(k); return o.disk.Delete(k) }
 type world struct {
 	t     *testing.T
 	s     *table.Store
-	num   *keyed.Value[int64]
-	text  *keyed.Value[string]
-	list  *keyed.List[string]
-	dict  *keyed.Map[string, int64]
+	num   *table.Value[int64]
+	text  *table.Value[string]
+	list  *table.List[string]
+	dict  *table.Map[string, int64]
 	timer table.Timers
 	words bool
 	m     model
@@ -179,10 +178,10 @@ func newWorld(t *testing.T, words bool, cold table.Cold) *world {
 	}
 	w := &world{t: t, s: table.New(o), words: words, m: newModel()}
 	var errs [5]error
-	w.num, errs[0] = keyed.NewValue(w.s, desc(5, "num", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
-	w.text, errs[1] = keyed.NewValue(w.s, desc(1, "text", metapb.StateKind_STATE_KIND_VALUE), stringCodec{})
-	w.list, errs[2] = keyed.NewList(w.s, desc(3, "list", metapb.StateKind_STATE_KIND_LIST), stringCodec{})
-	w.dict, errs[3] = keyed.NewMap(w.s, desc(2, "dict", metapb.StateKind_STATE_KIND_MAP), stringKey{}, int64Codec{})
+	w.num, errs[0] = table.NewValue(w.s, desc(5, "num", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	w.text, errs[1] = table.NewValue(w.s, desc(1, "text", metapb.StateKind_STATE_KIND_VALUE), stringCodec{})
+	w.list, errs[2] = table.NewList(w.s, desc(3, "list", metapb.StateKind_STATE_KIND_LIST), stringCodec{})
+	w.dict, errs[3] = table.NewMap(w.s, desc(2, "dict", metapb.StateKind_STATE_KIND_MAP), stringKey{}, int64Codec{})
 	w.timer, errs[4] = table.NewTimers(w.s, desc(4, "timer", metapb.StateKind_STATE_KIND_TIMER))
 	for _, err := range errs {
 		if err != nil {
@@ -448,7 +447,7 @@ func (w *world) restored(d *disk, tier table.Cold) *world {
 // TestManyKeys makes segments grow and split.
 func TestManyKeys(t *testing.T) {
 	s := table.New(table.Options{Range: stream.RangeOf(0, 512), KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -506,12 +505,12 @@ func TestManyKeys(t *testing.T) {
 
 type reader struct {
 	s *table.Store
-	v *keyed.Value[int64]
+	v *table.Value[int64]
 }
 
 func newReader(t *testing.T, like *table.Store) reader {
 	s := table.New(table.Options{Range: like.Range(), KeyWidth: 8})
-	v, err := keyed.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "n", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 // An expired entry is cleared as if the operator had cleared it. Its tombstone removes it from runs and the
 // cold tier, and it stays deleted if the clock or the TTL changes later. It is found by the next access, by
 // the load that reads it, by the cut that would write it, by Sweep, or by Expire. Merging runs leaves expired
-// entries out, too (runlist/expired.go).
+// entries out, too (backend/expired.go).
 
 // SetTime sets the current time in ms since 1970. It must be called before Restore and before each
 // batch of records.

@@ -3,7 +3,6 @@ package table_test
 import (
 	"testing"
 
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -12,7 +11,7 @@ import (
 // every key afterwards.
 func TestWarmChangesNothing(t *testing.T) {
 	s := table.New(table.Options{Range: stream.RangeOf(1, 3), KeyWidth: 8, Fail: func(err error) { t.Fatal(err) }})
-	v, err := keyed.NewValue(s, desc(1, "num", 1), int64Codec{})
+	v, err := table.NewValue(s, desc(1, "num", 1), int64Codec{})
 	if err != nil {
 		t.Fatal(err)
 	}

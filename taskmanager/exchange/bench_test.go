@@ -38,7 +38,7 @@ func BenchmarkShuffle(b *testing.B) {
 }
 
 func benchShuffle[T any](b *testing.B, p placement, w wire, e *Edge[T], record func(n, from int) T) {
-	s := fabrics(b, graphOf(len(p.from), len(p.to), hash), p, w)
+	s := fabrics(b, graphOf(len(p.from), len(p.to), hashed), p, w)
 	var all sync.WaitGroup
 	start := make(chan struct{})
 	for i, name := range p.from {
@@ -99,7 +99,7 @@ func BenchmarkFlush(b *testing.B) {
 		{"tls", apart, wire{tcp: true, tls: true}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			s := fabrics(b, graphOf(1, 1, hash), c.p, c.w)
+			s := fabrics(b, graphOf(1, 1, hashed), c.p, c.w)
 			e := pairEdge(b)
 			out := newProducer(b, s[c.p.from[0]].Fabric, 0, e)
 			answer := make(chan struct{}, 1)

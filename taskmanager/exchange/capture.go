@@ -9,7 +9,6 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // overtakes reports whether a barrier may overtake the records of an edge. It may not where a restore could not
@@ -86,13 +85,13 @@ type Captured struct {
 
 // unread is the part of a restored source that the task has not consumed.
 type unread struct {
-	source inflight.Source
-	from   int64                                // bytes consumed
-	keep   func(inflight.Piece) ([]byte, error) // selects this subtask's records; nil: all
+	source PieceSource
+	from   int64                       // bytes consumed
+	keep   func(Piece) ([]byte, error) // selects this subtask's records; nil: all
 }
 
 // Write writes the records to w and releases them. It may be called from any goroutine.
-func (c *Captured) Write(ctx context.Context, w *inflight.Writer) error {
+func (c *Captured) Write(ctx context.Context, w *PieceWriter) error {
 	if c.tooLarge != nil {
 		return c.tooLarge
 	}
@@ -104,7 +103,7 @@ func (c *Captured) Write(ctx context.Context, w *inflight.Writer) error {
 		if err := context.Cause(ctx); err != nil {
 			return fmt.Errorf("write records in flight: %w", err)
 		}
-		buf = f.appendPiece(buf[:0])
+		buf = f.AppendPiece(buf[:0])
 		if err := w.Write(buf); err != nil {
 			return err
 		}
@@ -152,7 +151,7 @@ func (k *capture) add(to *Captured, e AnyEdge, batch any, from int) {
 
 // addFrame captures a frame. If the frame is also in a channel's queue, the caller has called retain.
 func (k *capture) addFrame(to *Captured, f *frame) {
-	bytes := inflight.HeaderBytes + len(f.payload())
+	bytes := pieceHeaderBytes + len(f.payload())
 	to.frames = append(to.frames, f)
 	to.Size += bytes
 	k.bytes += bytes

@@ -11,7 +11,7 @@ func BenchmarkCapture(b *testing.B) {
 	type rec struct{ Key, Value uint64 }
 	for name, p := range map[string]placement{"local": alone(1, 1), "remote": apart} {
 		b.Run(name, func(b *testing.B) {
-			s := fabrics(b, graphOf(1, 1, hash), p, wire{memory: &network.Memory{}})
+			s := fabrics(b, graphOf(1, 1, hashed), p, wire{memory: &network.Memory{}})
 			e := &Edge[rec]{Codec: codecOf[rec](b), Hash: func(r rec) uint64 { return r.Key }}
 			c := newConsumer(b, s[p.to[0]].Fabric, 0, e, func(rec) {})
 			out := newProducer(b, s[p.from[0]].Fabric, 0, e)

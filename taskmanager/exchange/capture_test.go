@@ -16,7 +16,6 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // overtaking returns a barrier that may overtake after timeout.
@@ -48,7 +47,7 @@ func decoded(t *testing.T, e *Edge[int], all []Captured) map[int][]int {
 // written writes c and returns its state in the checkpoint, with inline pieces.
 func written(t *testing.T, c Captured) *metapb.ChannelState {
 	t.Helper()
-	w, err := inflight.Create(t.Context(), nil, "")
+	w, err := NewPieceWriter(t.Context(), nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +63,7 @@ func written(t *testing.T, c Captured) *metapb.ChannelState {
 func recordsOf[T any](t *testing.T, e *Edge[T], pieces []byte) (all []T) {
 	t.Helper()
 	for len(pieces) > 0 {
-		p, rest, err := inflight.Cut(pieces)
+		p, rest, err := cutPiece(pieces)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +82,7 @@ func recordsOf[T any](t *testing.T, e *Edge[T], pieces []byte) (all []T) {
 // stored returns a channel whose pieces are inline in the checkpoint.
 func stored(pieces, schema []byte, groups stream.KeyGroupRange) StoredChannel {
 	sum := sha256.Sum256(pieces)
-	return StoredChannel{Groups: groups, Source: inflight.Source{State: &metapb.ChannelState{
+	return StoredChannel{Groups: groups, Source: PieceSource{State: &metapb.ChannelState{
 		FromUid: "from", Pieces: pieces, RecordSchema: schema, Size: uint64(len(pieces)), Digest: sum[:],
 	}}}
 }
@@ -91,7 +90,7 @@ func stored(pieces, schema []byte, groups stream.KeyGroupRange) StoredChannel {
 // piecesOf encodes the records of batch.
 func piecesOf(t testing.TB, e AnyEdge, batch any) []byte {
 	t.Helper()
-	pieces, err := appendPieces(nil, e, batch)
+	pieces, err := AppendPieces(nil, e, batch)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +101,7 @@ func piecesOf(t testing.TB, e AnyEdge, batch any) []byte {
 // piece, the checkpoint fails with an error, and the record is delivered.
 func TestCaptureTooLarge(t *testing.T) {
 	e := stringEdge(t)
-	f := fabrics(t, graphOf(1, 1, hash), alone(1, 1), wire{})["a"].Fabric
+	f := fabrics(t, graphOf(1, 1, hashed), alone(1, 1), wire{})["a"].Fabric
 	size := 0
 	out, in := newProducer(t, f, 0, e), newConsumer(t, f, 0, e, func(v string) { size = len(v) })
 	out.Receive(strings.Repeat("x", maxRecordBytes+1))
@@ -115,7 +114,7 @@ func TestCaptureTooLarge(t *testing.T) {
 	if len(all) != 1 {
 		t.Fatalf("captured %d inputs, want 1", len(all))
 	}
-	w, err := inflight.Create(t.Context(), nil, "")
+	w, err := NewPieceWriter(t.Context(), nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +151,7 @@ func TestOvertake(t *testing.T) {
 	for name, p := range places(1) {
 		for _, timeout := range []time.Duration{0, time.Second} {
 			t.Run(fmt.Sprint(name, timeout), func(t *testing.T) {
-				bubble(t, graphOf(2, 1, hash), p, 1, func(t *testing.T, s map[string]*site) {
+				bubble(t, graphOf(2, 1, hashed), p, 1, func(t *testing.T, s map[string]*site) {
 					overtake(t, p, s, timeout)
 				})
 			})
@@ -250,7 +249,7 @@ func overtake(t *testing.T, p placement, s map[string]*site, timeout time.Durati
 // TestNotOvertaken: barriers are not announced on edges whose records must not be overtaken: broadcast, forward and
 // direct edges, and those of unknown distributions.
 func TestNotOvertaken(t *testing.T) {
-	may := map[metapb.Distribution]bool{hash: true, rebalance: true}
+	may := map[metapb.Distribution]bool{hashed: true, rebalance: true}
 	for d := range metapb.Distribution_name {
 		if d := metapb.Distribution(d); overtakes(job.Edge{Distribution: d}) != may[d] {
 			t.Errorf("barriers overtake on %v edges: %v, want %v", d, !may[d], may[d])
@@ -302,7 +301,7 @@ func TestNotOvertaken(t *testing.T) {
 // record has changed, the restore fails.
 func TestRestoreKeepsOwnKeys(t *testing.T) {
 	p := alone(1, 2)
-	bubble(t, graphOf(1, 2, hash), p, 0, func(t *testing.T, s map[string]*site) {
+	bubble(t, graphOf(1, 2, hashed), p, 0, func(t *testing.T, s map[string]*site) {
 		e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 48 }}
 		b := e.newBatch(4)
 		for v := range 1500 {
@@ -329,7 +328,7 @@ func TestRestoreKeepsOwnKeys(t *testing.T) {
 		incarnation := job.Incarnation(1)
 		restoreOf := func(e *Edge[int], h StoredChannel) error {
 			incarnation++
-			f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: incarnation, Graph: graphOf(1, 2, hash), Worker: "a", Locations: s["a"].locations})
+			f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: incarnation, Graph: graphOf(1, 2, hashed), Worker: "a", Locations: s["a"].locations})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -344,7 +343,7 @@ func TestRestoreKeepsOwnKeys(t *testing.T) {
 		if err := restoreOf(changed, stored(pieces, nil, stream.AllKeyGroups)); !operator.IsFatal(err) || !strings.Contains(err.Error(), "another key now") {
 			t.Errorf("changed key: %v", err)
 		}
-		for at := range inflight.HeaderBytes + 3 {
+		for at := range pieceHeaderBytes + 3 {
 			bad := slices.Clone(pieces)
 			bad[at] ^= 1
 			if err := restoreOf(e, stored(bad, nil, stream.AllKeyGroups)); !errors.Is(err, statebackend.ErrCorrupt) {
@@ -365,7 +364,7 @@ func TestRestoreBringsRecordsUpToDate(t *testing.T) {
 		N    int64
 	}
 	p := alone(1, 1)
-	bubble(t, graphOf(1, 1, hash), p, 0, func(t *testing.T, s map[string]*site) {
+	bubble(t, graphOf(1, 1, hashed), p, 0, func(t *testing.T, s map[string]*site) {
 		from := &Edge[old]{Codec: codecOf[old](t), Hash: func(v old) uint64 { return uint64(v.N) }}
 		b := &stream.Batch[old]{Values: []old{{-1}, {2}}, Hashes: []uint64{from.Hash(old{-1}), 2}}
 		pieces := piecesOf(t, from, b)
@@ -374,7 +373,7 @@ func TestRestoreBringsRecordsUpToDate(t *testing.T) {
 		incarnation := job.Incarnation(1)
 		restoreOf := func(h StoredChannel) error {
 			incarnation++
-			f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: incarnation, Graph: graphOf(1, 1, hash), Worker: "a", Locations: s["a"].locations})
+			f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: incarnation, Graph: graphOf(1, 1, hashed), Worker: "a", Locations: s["a"].locations})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -394,8 +393,8 @@ func TestRestoreBringsRecordsUpToDate(t *testing.T) {
 		if err := restoreOf(stored(pieces, codecOf[string](t).Schema(), stream.AllKeyGroups)); !errors.Is(err, statebackend.ErrSchema) {
 			t.Errorf("another type: %v", err)
 		}
-		for cut := range len(pieces) - inflight.HeaderBytes { // a payload that is too short for its records
-			bad := inflight.Append(nil, pieces[5], 2, pieces[inflight.HeaderBytes:inflight.HeaderBytes+cut])
+		for cut := range len(pieces) - pieceHeaderBytes { // a payload that is too short for its records
+			bad := AppendPiece(nil, pieces[5], 2, pieces[pieceHeaderBytes:pieceHeaderBytes+cut])
 			if err := restoreOf(stored(bad, from.Codec.Schema(), stream.AllKeyGroups)); !errors.Is(err, statebackend.ErrCorrupt) {
 				t.Errorf("%d bytes: %v", cut, err)
 			}
@@ -408,7 +407,7 @@ func TestRestoreBringsRecordsUpToDate(t *testing.T) {
 // shared with other subtasks it copies only its own records.
 func TestCaptureOfRestored(t *testing.T) {
 	p := alone(1, 2)
-	bubble(t, graphOf(1, 2, hash), p, 0, func(t *testing.T, s map[string]*site) {
+	bubble(t, graphOf(1, 2, hashed), p, 0, func(t *testing.T, s map[string]*site) {
 		e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 48 }}
 		const batches = 400 // several blocks of the reader
 		groups := stream.RangeOf(1, 2)
@@ -489,8 +488,8 @@ func TestCaptureOfRestored(t *testing.T) {
 // TestCaptureOfInputs: records in flight are captured by input, because the inputs of a join have different record
 // types.
 func TestCaptureOfInputs(t *testing.T) {
-	g, p := graphOf(1, 1, hash), alone(1, 1)
-	g.Edges = append(g.Edges, job.Edge{From: 0, To: 1, ToOperator: 1, Input: 1, Distribution: hash})
+	g, p := graphOf(1, 1, hashed), alone(1, 1)
+	g.Edges = append(g.Edges, job.Edge{From: 0, To: 1, ToOperator: 1, Input: 1, Distribution: hashed})
 	g.Vertices[0].Outputs, g.Vertices[1].Inputs = []int{0, 1}, []int{0, 1}
 	bubble(t, g, p, 0, func(t *testing.T, s map[string]*site) {
 		f := s[p.to[0]].Fabric
@@ -538,7 +537,7 @@ func TestCaptureOfInputs(t *testing.T) {
 // subtask that made it, so each record comes once.
 func TestCopyWithoutHashes(t *testing.T) {
 	p := alone(1, 2)
-	bubble(t, graphOf(1, 2, hash), p, 0, func(t *testing.T, s map[string]*site) {
+	bubble(t, graphOf(1, 2, hashed), p, 0, func(t *testing.T, s map[string]*site) {
 		plain := &Edge[int]{Codec: codecOf[int](t)}
 		e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 48 }}
 		b := plain.newBatch(4)
@@ -559,7 +558,7 @@ func TestCopyWithoutHashes(t *testing.T) {
 			}
 			copies = append(copies, written(t, all[0]))
 		}
-		f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: 2, Graph: graphOf(1, 2, hash), Worker: "a", Locations: s["a"].locations})
+		f, err := s["a"].network.NewFabric(FabricOptions{Incarnation: 2, Graph: graphOf(1, 2, hashed), Worker: "a", Locations: s["a"].locations})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -589,10 +588,10 @@ func FuzzPieces(f *testing.F) {
 	b := &stream.Batch[mixed]{Values: []mixed{{1, "a"}, {2, "bc"}}, Hashes: []uint64{1, 2}, Times: []int64{3, 4}}
 	good := piecesOf(f, e, b)
 	f.Add(good)
-	f.Add(inflight.Append(good, 0, 1, []byte{1, 2, 3}))
+	f.Add(AppendPiece(good, 0, 1, []byte{1, 2, 3}))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		for len(in) > 0 {
-			p, rest, err := inflight.Cut(in)
+			p, rest, err := cutPiece(in)
 			if err != nil {
 				return
 			}
@@ -607,7 +606,7 @@ func FuzzPieces(f *testing.F) {
 // TestOtherRegions: subtasks that exchange no records with this worker need no location.
 func TestOtherRegions(t *testing.T) {
 	n, l := newNetwork(t, "a", wire{memory: &network.Memory{}})
-	g := graphOf(1, 1, hash)
+	g := graphOf(1, 1, hashed)
 	g.Vertices = append(g.Vertices, job.Vertex{ID: 2, Operators: []int{0}, Parallelism: 1})
 	o := FabricOptions{Incarnation: 1, Graph: g, Worker: "a", Locations: map[job.SubtaskID]Location{{Vertex: 0}: l, {Vertex: 1}: l}}
 	f, err := n.NewFabric(o)

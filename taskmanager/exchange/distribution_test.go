@@ -43,7 +43,7 @@ func TestDistributions(t *testing.T) {
 		want string
 	}{
 		{forward, 4, "[] [0 1 2 3] []"},
-		{hash, 16, "[0 1 2 3 4 5] [6 7 8 9 10] [11 12 13 14 15]"},
+		{hashed, 16, "[0 1 2 3 4 5] [6 7 8 9 10] [11 12 13 14 15]"},
 		{rebalance, 6, "[2 5] [0 3] [1 4]"}, // flushed after each record
 		{broadcast, 2, "[0 1] [0 1] [0 1]"},
 		{direct, 7, "[0 3 6] [1 4] [2 5]"},
@@ -160,7 +160,7 @@ func TestFlushInterval(t *testing.T) {
 
 // TestFlushDue: records wait one interval from the first look, for each channel.
 func TestFlushDue(t *testing.T) {
-	for _, d := range []distribution{hash, rebalance, broadcast, forward} {
+	for _, d := range []distribution{hashed, rebalance, broadcast, forward} {
 		t.Run(d.String(), func(t *testing.T) {
 			e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 63 }}
 			s := fabrics(t, graphOf(2, 2, d), alone(2, 2), wire{})

@@ -52,7 +52,7 @@
 // (Output.Expedite), up to maxOverdraft.
 //
 // After a restore, Gate.Restore delivers captured records before everything else. They are read while they are
-// consumed (taskmanager/inflight).
+// consumed (piecereader.go). A checkpoint has them as pieces (pieceformat.go).
 //
 // # Goroutines
 //

@@ -6,11 +6,10 @@ import (
 	"reflect"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/footprint"
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // Edge describes the records of one input of an operator, and their distribution. The program is built again for
@@ -26,7 +25,7 @@ type Edge[T any] struct {
 	// HasTimes: the records have event times.
 	HasTimes bool
 
-	pointers footprint.Pointers // whether T contains pointers
+	pointers host.Pointers // whether T contains pointers
 }
 
 // AnyEdge is an *Edge[T] of some T.
@@ -55,7 +54,7 @@ type AnyEdge interface {
 	keepOnly(batch any, groups stream.KeyGroupRange) (left int, err error)
 	// clipped returns pieces with those records of p that belong to groups, or p itself if the key groups are not
 	// known. It may be called from any goroutine.
-	clipped(p inflight.Piece, groups stream.KeyGroupRange) ([]byte, error)
+	clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error)
 }
 
 func (e *Edge[T]) recordType() reflect.Type { return reflect.TypeFor[T]() }

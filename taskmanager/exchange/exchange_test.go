@@ -51,7 +51,7 @@ type (
 
 const (
 	forward   = metapb.Distribution_DISTRIBUTION_FORWARD
-	hash      = metapb.Distribution_DISTRIBUTION_HASH
+	hashed    = metapb.Distribution_DISTRIBUTION_HASH
 	rebalance = metapb.Distribution_DISTRIBUTION_REBALANCE
 	broadcast = metapb.Distribution_DISTRIBUTION_BROADCAST
 	direct    = metapb.Distribution_DISTRIBUTION_DIRECT

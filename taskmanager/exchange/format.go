@@ -1,7 +1,5 @@
 package exchange
 
-import "github.com/weirstream/weir/taskmanager/inflight"
-
 // The wire format of the data path, version 2. All integers are little endian. Both ends of a connection run the
 // same binary, because the handshake compares its hash. So the version only makes the error clear when another
 // program connects.
@@ -62,7 +60,7 @@ const (
 	maxIDBytes    = 256
 	// maxRecordBytes is the largest encoded record that can be sent to another worker or stored in flight.
 	// Source lines of 1.4 MB occur in practice; a record of 64 MiB is a mistake.
-	maxRecordBytes = inflight.MaxPayload
+	maxRecordBytes = maxPiecePayload
 )
 
 // frameKind is the kind of a frame.
@@ -79,8 +77,8 @@ const (
 
 // Flags of a data frame: those of a piece, and flagOrigin. NB: on the wire; never renumber.
 const (
-	flagHashes = inflight.FlagHashes // 1
-	flagTimes  = inflight.FlagTimes  // 2
+	flagHashes = PieceHashes // 1
+	flagTimes  = PieceTimes  // 2
 	flagOrigin = 128
 
 	maxOrigin = 500 // bytes

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
@@ -63,7 +62,7 @@ func TestGolden(t *testing.T) {
 	seal("bye", p.newFrame(byeFrame, 0, 0, 0))
 
 	show("pieces: records 1 and 2 of 3, keyed, timed, then the third", slices.Concat(
-		inflight.Append(nil, flagHashes|flagTimes, 2, data.payload()), inflight.Append(nil, 0, 1, []byte{1, 2, 3})))
+		AppendPiece(nil, flagHashes|flagTimes, 2, data.payload()), AppendPiece(nil, 0, 1, []byte{1, 2, 3})))
 
 	h := goodHello()
 	h.nonce, h.binary = nonce{1, 2, 3}, [32]byte{4, 5, 6}
@@ -108,7 +107,7 @@ func TestFrameRoundTrip(t *testing.T) {
 	f := newFrame()
 	e.encode(f, b, 0, 512)
 	f.seal()
-	if p := inflight.Piece(f.appendPiece(nil)); p.Flags() != e.pieceFlags() || len(p.Payload()) != len(f.payload())-len(b.Origin)-2 {
+	if p := Piece(f.AppendPiece(nil)); p.Flags() != e.pieceFlags() || len(p.Payload()) != len(f.payload())-len(b.Origin)-2 {
 		t.Errorf("the origin is in the piece, too: flags %d, %d bytes", p.Flags(), len(p.Payload()))
 	}
 	got, h, err := readFrame(bytes.NewReader(f.buf))

@@ -9,7 +9,6 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // Item is a batch or an event that Gate.Poll returns.
@@ -70,7 +69,7 @@ type Gate struct {
 	queued, room int
 	news         []Announcement // since the last call of News
 	// reader prefetches restored records. It is kept until Close, which must close it.
-	reader *inflight.Reader
+	reader *pieceReader
 	attend func() // called without lock when there is an Announcement
 }
 

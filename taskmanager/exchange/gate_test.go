@@ -321,7 +321,7 @@ func TestWakes(t *testing.T) {
 // TestWakesOfManyLanes: the producer of a hash edge is woken when all lanes have room, that of a rebalanced edge when
 // one has.
 func TestWakesOfManyLanes(t *testing.T) {
-	for d, want := range map[distribution][]bool{hash: {false, true}, rebalance: {true, false}} {
+	for d, want := range map[distribution][]bool{hashed: {false, true}, rebalance: {true, false}} {
 		t.Run(d.String(), func(t *testing.T) {
 			e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 63 }}
 			f := fabrics(t, graphOf(1, 2, d), alone(1, 2), wire{})["a"].Fabric
@@ -468,7 +468,7 @@ func (f receiverFunc[T]) Receive(v T) { f(v) }
 // contains garbage after the release (D3).
 func TestRecycling(t *testing.T) {
 	e := pairEdge(t)
-	f := fabrics(t, graphOf(1, 1, hash), alone(1, 1), wire{})["a"].Fabric
+	f := fabrics(t, graphOf(1, 1, hashed), alone(1, 1), wire{})["a"].Fabric
 	out := newProducer(t, f, 0, e)
 	c := newConsumer(t, f, 0, e, nil)
 	out.Receive(pair{1, 2})
@@ -504,7 +504,7 @@ func TestNoAllocation(t *testing.T) {
 		t.Skip("the race detector allocates")
 	}
 	e := pairEdge(t)
-	f := fabrics(t, graphOf(1, 2, hash), alone(1, 2), wire{})["a"].Fabric
+	f := fabrics(t, graphOf(1, 2, hashed), alone(1, 2), wire{})["a"].Fabric
 	out := newProducer(t, f, 0, e)
 	consumers := []*consumer[pair]{
 		newConsumer(t, f, 0, e, func(pair) {}), newConsumer(t, f, 1, e, func(pair) {}),

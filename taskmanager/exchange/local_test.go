@@ -41,7 +41,7 @@ func TestShuffle(t *testing.T) {
 }
 
 func shuffle(t *testing.T, p placement, w wire, records int) {
-	s := fabrics(t, graphOf(len(p.from), len(p.to), hash), p, w)
+	s := fabrics(t, graphOf(len(p.from), len(p.to), hashed), p, w)
 	e := pairEdge(t)
 	var all sync.WaitGroup
 	for i, name := range p.from {

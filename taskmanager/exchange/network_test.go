@@ -214,7 +214,7 @@ func TestLaterDeploy(t *testing.T) {
 // TestLost: if a connection breaks, both fabrics report the other worker and the subtasks that exchange records with
 // it.
 func TestLost(t *testing.T) {
-	bubble(t, graphOf(2, 2, hash), placement{[]string{"a", "b"}, []string{"b", "a"}}, 0, func(t *testing.T, s map[string]*site) {
+	bubble(t, graphOf(2, 2, hashed), placement{[]string{"a", "b"}, []string{"b", "a"}}, 0, func(t *testing.T, s map[string]*site) {
 		e := pairEdge(t)
 		for i, name := range []string{"a", "b"} {
 			newProducer(t, s[name].Fabric, i, e)
@@ -421,8 +421,8 @@ func TestEarlyEvents(t *testing.T) {
 // TestMisuse: a fabric refuses gates and outputs that do not match the graph.
 func TestMisuse(t *testing.T) {
 	e := pairEdge(t)
-	f := fabrics(t, graphOf(1, 1, hash), apart, wire{memory: &network.Memory{}})["a"].Fabric
-	g := fabrics(t, graphOf(1, 1, hash), alone(1, 1), wire{})["a"].Fabric
+	f := fabrics(t, graphOf(1, 1, hashed), apart, wire{memory: &network.Memory{}})["a"].Fabric
+	g := fabrics(t, graphOf(1, 1, hashed), alone(1, 1), wire{})["a"].Fabric
 	sub := func(v, i int) job.SubtaskID { return job.SubtaskID{Vertex: job.VertexID(v), Index: i} }
 	output := func(f *Fabric, s job.SubtaskID, edge int, e AnyEdge) error {
 		_, err := f.Output(s, edge, e, &operator.Runtime{}, nil)

@@ -8,7 +8,6 @@ import (
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // pieceFlags implements AnyEdge.
@@ -54,22 +53,22 @@ func (e *Edge[T]) sizeOf(batch any, scratch []byte) (bytes int, used []byte) {
 	return 8*len(b.Hashes) + 8*len(b.Times) + len(used)*n/max(1, k), used
 }
 
-// appendPieces appends the records of batch to dst.
-func appendPieces(dst []byte, e AnyEdge, batch any) ([]byte, error) {
+// AppendPieces appends the records of batch to dst.
+func AppendPieces(dst []byte, e AnyEdge, batch any) ([]byte, error) {
 	err := e.frames(batch, 0, func(f *frame) {
-		dst = f.appendPiece(dst)
+		dst = f.AppendPiece(dst)
 		f.release()
 	})
 	return dst, err
 }
 
-// appendPiece appends the records of a data frame to dst, as a piece.
-func (f *frame) appendPiece(dst []byte) []byte {
+// AppendPiece appends the records of a data frame to dst, as a piece.
+func (f *frame) AppendPiece(dst []byte) []byte {
 	flags, in, _, err := f.records()
 	if err != nil { // the peer has sent a wrong frame; Gate.decode finds that too and fails the peer
 		return dst
 	}
-	return inflight.Append(dst, flags, int(f.header().count), in)
+	return AppendPiece(dst, flags, int(f.header().count), in)
 }
 
 // decodePiece implements AnyEdge.
@@ -161,7 +160,7 @@ func (e *Edge[T]) truncate(b *stream.Batch[T], n int) {
 
 // clipped implements AnyEdge. The only user code it calls is the codec, which any goroutine may call. It does not call
 // Hash: without hashes in the piece it returns p.
-func (e *Edge[T]) clipped(p inflight.Piece, groups stream.KeyGroupRange) ([]byte, error) {
+func (e *Edge[T]) clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error) {
 	if !e.keyed() || p.Flags() != e.pieceFlags() {
 		return p, nil
 	}
@@ -182,11 +181,11 @@ func (e *Edge[T]) clipped(p inflight.Piece, groups stream.KeyGroupRange) ([]byte
 		return p, nil
 	}
 	e.truncate(b, at)
-	return appendPieces(nil, e, b)
+	return AppendPieces(nil, e, b)
 }
 
 // frameOfPiece returns a data frame with the records of a piece.
-func frameOfPiece(p inflight.Piece) *frame {
+func frameOfPiece(p Piece) *frame {
 	f := newFrame()
 	header{kind: dataFrame, flags: p.Flags(), count: uint16(p.Records())}.put(f.buf)
 	f.buf = append(f.buf, p.Payload()...)

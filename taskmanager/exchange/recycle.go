@@ -3,15 +3,15 @@ package exchange
 import (
 	"reflect"
 
-	"github.com/weirstream/weir/internal/footprint"
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/stream"
 )
 
 // reset empties b for its next records. It clears records that hold pointers, for the garbage collector.
 func (e *Edge[T]) reset(b *stream.Batch[T]) {
-	footprint.Mangle(b.Values)
-	footprint.Mangle(b.Hashes)
-	footprint.Mangle(b.Times)
+	host.Mangle(b.Values)
+	host.Mangle(b.Hashes)
+	host.Mangle(b.Times)
 	if e.pointers.In(reflect.TypeFor[T]()) {
 		clear(b.Values)
 	}

@@ -9,13 +9,12 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // StoredChannel holds records of a checkpoint that were in flight to one input of an old subtask.
 type StoredChannel struct {
 	Input  int // of the vertex
-	Source inflight.Source
+	Source PieceSource
 	// Groups, on a hash edge, are the key groups of this subtask. Records of other key groups are skipped: other
 	// subtasks read the same source.
 	Groups stream.KeyGroupRange
@@ -28,7 +27,7 @@ type StoredChannel struct {
 type restored struct {
 	channels []StoredChannel
 	movers   []codec.Mover // by channel: converts records to the edge's schema; nil: not needed
-	reader   *inflight.Reader
+	reader   *pieceReader
 	spare    []any // by input: a used batch
 }
 
@@ -37,7 +36,7 @@ type restored struct {
 func (g *Gate) Restore(ctx context.Context, channels []StoredChannel) error {
 	g.owner.Touch()
 	r := &restored{channels: channels, spare: make([]any, len(g.edges))}
-	sources := make([]inflight.Source, len(channels))
+	sources := make([]PieceSource, len(channels))
 	for i, c := range channels {
 		move, err := g.edges[c.Input].from(c.Source.State.RecordSchema)
 		if err != nil {
@@ -47,7 +46,7 @@ func (g *Gate) Restore(ctx context.Context, channels []StoredChannel) error {
 		sources[i] = c.Source
 	}
 	if len(channels) > 0 {
-		r.reader = inflight.NewReader(ctx, sources, g.wake)
+		r.reader = newPieceReader(ctx, sources, g.wake)
 		g.restored = r
 		g.mu.Lock()
 		g.reader = r.reader
@@ -88,10 +87,10 @@ func (g *Gate) restoreError(c StoredChannel, err error) error {
 }
 
 // restoredBatch decodes a piece of channel i. left is the number of its records that belong to this subtask.
-func (g *Gate) restoredBatch(i int, p inflight.Piece) (batch any, left int, err error) {
+func (g *Gate) restoredBatch(i int, p Piece) (batch any, left int, err error) {
 	r, c := g.restored, g.restored.channels[i]
 	if move := r.movers[i]; move != nil {
-		if p, err = inflight.Move(p, move); err != nil {
+		if p, err = movePiece(p, move); err != nil {
 			return nil, 0, undecodable(err)
 		}
 	}
@@ -110,7 +109,7 @@ func (g *Gate) restoredBatch(i int, p inflight.Piece) (batch any, left int, err 
 // object may belong to another job, which its digest would show only at the end.
 func undecodable(err error) error {
 	if errors.Is(err, errFrame) || errors.Is(err, codec.ErrShort) || errors.Is(err, codec.ErrMalformed) {
-		return fmt.Errorf("%w: %w", inflight.ErrPiece, err)
+		return fmt.Errorf("%w: %w", ErrPiece, err)
 	}
 	return err
 }
@@ -150,7 +149,7 @@ func (g *Gate) unreadRestored() (all []Captured) {
 		}
 		rest := &unread{source: c.Source, from: taken[i]}
 		if e := g.edges[c.Input]; !c.All && g.restored.movers[i] == nil {
-			rest.keep = func(p inflight.Piece) ([]byte, error) { return e.clipped(p, c.Groups) }
+			rest.keep = func(p Piece) ([]byte, error) { return e.clipped(p, c.Groups) }
 		}
 		all = append(all, Captured{Input: c.Input, Schema: c.Source.State.RecordSchema, Size: int(left), unread: rest})
 	}

@@ -78,7 +78,7 @@ const canary = "card 4111 1111 1111 1111"
 func TestSecure(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		r := &relay{}
-		s := fabrics(t, graphOf(1, 1, hash), apart, wire{tcp: true, tls: secure, via: r.via})
+		s := fabrics(t, graphOf(1, 1, hashed), apart, wire{tcp: true, tls: secure, via: r.via})
 		e := stringEdge(t)
 		out, n := newProducer(t, s["a"].Fabric, 0, e), 0
 		c := newConsumer(t, s["b"].Fabric, 0, e, func(v string) {
@@ -105,7 +105,7 @@ func TestSecure(t *testing.T) {
 // TestManInTheMiddle: a relay that ends TLS on both sides is refused, because it does not know the job's secret.
 func TestManInTheMiddle(t *testing.T) {
 	r := &relay{wrap: true}
-	s := fabrics(t, graphOf(1, 1, hash), apart, wire{tcp: true, tls: true, via: r.via})
+	s := fabrics(t, graphOf(1, 1, hashed), apart, wire{tcp: true, tls: true, via: r.via})
 	e := stringEdge(t)
 	newProducer(t, s["a"].Fabric, 0, e).Receive(canary)
 	newConsumer(t, s["b"].Fabric, 0, e, func(string) { t.Error("a record came through") })

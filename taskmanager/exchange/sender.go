@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weirstream/weir/internal/footprint"
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -17,7 +17,7 @@ type sender[T any] struct {
 	edge     *Edge[T]
 	lanes    []lane[T]
 	capacity int // records of a batch
-	weights  []footprint.Weight
+	weights  []host.Weight
 	interval time.Duration
 	width    int // average size of a record in the last frame, in bytes
 }
@@ -61,10 +61,10 @@ func (e *Edge[T]) newOutput(c outputConfig) (Output, error) {
 
 func (s *sender[T]) init(e *Edge[T], c outputConfig) {
 	s.rt, s.wake, s.edge, s.channels = c.rt, c.wake, e, len(c.lanes)
-	width := footprint.Width[T]()
+	width := host.RecordWidth[T]()
 	s.capacity = s.capacityFor(c.budget)
 	s.width = width
-	s.weights = footprint.WeightsOf[T]()
+	s.weights = host.WeightsOf[T]()
 	s.interval = flushInterval(len(c.lanes))
 	batches := max(minBatches, int(c.budget)/(s.capacity*width))
 	s.lanes = make([]lane[T], len(c.lanes))
@@ -82,7 +82,7 @@ func (s *sender[T]) init(e *Edge[T], c outputConfig) {
 // capacityFor returns the number of records in a full batch, on a channel of budget bytes.
 func (*sender[T]) capacityFor(budget int64) int {
 	bytes := min(frameBytes, max(1, budget/minBatches))
-	return min(stream.MaxBatch, max(minBatch, int(bytes)/footprint.Width[T]()))
+	return min(stream.MaxBatch, max(minBatch, int(bytes)/host.RecordWidth[T]()))
 }
 
 // put adds a record to the lane's batch, and hands the batch over if it is full.
@@ -96,7 +96,7 @@ func (s *sender[T]) put(l *lane[T], v T) {
 func (s *sender[T]) isFull(l *lane[T]) bool {
 	n := len(l.batch.Values)
 	if s.weights != nil {
-		l.bytes += footprint.Weigh(s.weights, &l.batch.Values[n-1])
+		l.bytes += host.Weigh(s.weights, &l.batch.Values[n-1])
 		return n >= s.capacity || l.bytes >= frameBytes
 	}
 	return n >= s.capacity

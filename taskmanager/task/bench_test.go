@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/weirpb"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
@@ -163,7 +163,7 @@ func BenchmarkShuffle(b *testing.B) {
 }
 
 type sharedCounter struct {
-	count *keyed.Value[int]
+	count *table.Value[int]
 	cur   *operator.KeyCursor[int]
 	rt    *operator.Runtime
 	key   func(int) int

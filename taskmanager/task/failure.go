@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/weirstream/weir/internal/frames"
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend"
@@ -147,7 +147,7 @@ func panicStack() (where, stack string) {
 	}
 	first := -1
 	for i, f := range all {
-		if frames.OfUser(f.Function, f.File) {
+		if host.IsUserFunction(f.Function, f.File) {
 			first = i
 			break
 		}

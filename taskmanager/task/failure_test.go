@@ -12,7 +12,6 @@ import (
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/backend"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -36,7 +35,7 @@ func TestBudgetIsFatal(t *testing.T) {
 		r, _ := countRig(t, func(r *rig) int { return r.source("src", 1, f) }, 1, manyKeys, 0)
 		r.make = func(c BackendConfig) (Backend, error) {
 			c.Table.Budget = 64 << 10
-			return backend.New(backend.Options{Table: c.Table, Runs: runlist.Options{
+			return backend.New(backend.Options{Table: c.Table, Runs: backend.ListOptions{
 				Dir: t.TempDir(), Store: r.store, Attempt: c.Attempt.String(), Operator: c.UID,
 			}})
 		}

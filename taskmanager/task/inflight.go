@@ -15,7 +15,6 @@ import (
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
 	"github.com/weirstream/weir/taskmanager/exchange"
-	"github.com/weirstream/weir/taskmanager/inflight"
 )
 
 // waitingBarrier is a barrier that this subtask has sent, and that waits for credit in an output.
@@ -185,7 +184,7 @@ func (f *channelFile) write(ctx context.Context) error {
 			f.all[i].Release()
 		}
 	}()
-	w, err := inflight.Create(ctx, f.store, f.object)
+	w, err := exchange.NewPieceWriter(ctx, f.store, f.object)
 	if err != nil {
 		return err
 	}
@@ -253,8 +252,8 @@ func (t *Task) restoreChannels() error {
 }
 
 // sourceOf returns the source of a restored channel's records.
-func (t *Task) sourceOf(c *weirpb.RestoredChannel) (inflight.Source, error) {
-	s := inflight.Source{State: c.State}
+func (t *Task) sourceOf(c *weirpb.RestoredChannel) (exchange.PieceSource, error) {
+	s := exchange.PieceSource{State: c.State}
 	if c.State.File == "" {
 		return s, nil
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -22,7 +21,7 @@ import (
 // counter counts records by key. It emits each key's count at the end of the input, or when the timer fires that the
 // key's first record has set.
 type counter struct {
-	count *keyed.Value[int]
+	count *table.Value[int]
 	cur   *operator.KeyCursor[int]
 	rt    *operator.Runtime
 	out   *operator.Collector[int]

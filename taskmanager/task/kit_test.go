@@ -15,7 +15,6 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -176,7 +175,7 @@ func (r *rig) backend(c BackendConfig) (Backend, error) {
 	if r.make != nil {
 		return r.make(c)
 	}
-	return backend.New(backend.Options{Table: c.Table, Runs: runlist.Options{
+	return backend.New(backend.Options{Table: c.Table, Runs: backend.ListOptions{
 		Dir: r.t.TempDir(), Store: r.store, Attempt: c.Attempt.String(), Operator: c.UID, Subtask: c.Subtask.Index,
 	}})
 }

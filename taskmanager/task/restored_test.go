@@ -19,7 +19,7 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/storetest"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/inflight"
+	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
 // counting is a store that counts the bytes read.
@@ -61,7 +61,7 @@ func floods(u *joinRig, n, now int) map[job.SubtaskID][]*weirpb.RestoredOperator
 	}
 	all := map[job.SubtaskID][]*weirpb.RestoredOperator{}
 	for i, vs := range values {
-		w := must[*inflight.Writer](u.t)(inflight.Create(u.t.Context(), u.store, fmt.Sprintf("old/inflight-%d", i)))
+		w := must[*exchange.PieceWriter](u.t)(exchange.NewPieceWriter(u.t.Context(), u.store, fmt.Sprintf("old/inflight-%d", i)))
 		state := &metapb.ChannelState{FromUid: "a", Distribution: hash}
 		if _, err := w.Part(state, func() error {
 			for len(vs) > 0 {
@@ -70,7 +70,7 @@ func floods(u *joinRig, n, now int) map[job.SubtaskID][]*weirpb.RestoredOperator
 				for _, v := range vs[:k] {
 					payload = binary.LittleEndian.AppendUint64(payload, e.Hash(v))
 				}
-				if err := w.Write(inflight.Append(nil, inflight.FlagHashes, k, e.Codec.AppendBatch(payload, vs[:k]))); err != nil {
+				if err := w.Write(exchange.AppendPiece(nil, exchange.PieceHashes, k, e.Codec.AppendBatch(payload, vs[:k]))); err != nil {
 					return err
 				}
 				vs = vs[k:]
@@ -113,7 +113,7 @@ func TestSourceNames(t *testing.T) {
 	for base, want := range map[string]string{
 		"": "chk-1/f", mine: "chk-1/f", "file://" + mine: "chk-1/f", theirs + "/": theirs + "/chk-1/f", "file://" + theirs: "file://" + theirs + "/chk-1/f",
 	} {
-		s := must[inflight.Source](t)(task.sourceOf(&weirpb.RestoredChannel{State: &metapb.ChannelState{File: "chk-1/f"}, BasePath: base}))
+		s := must[exchange.PieceSource](t)(task.sourceOf(&weirpb.RestoredChannel{State: &metapb.ChannelState{File: "chk-1/f"}, BasePath: base}))
 		if s.Name != want || (s.Store == task.o.Store) != (want == "chk-1/f") {
 			t.Errorf("%q: %q", base, s.Name)
 		}

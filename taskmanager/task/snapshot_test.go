@@ -10,8 +10,8 @@ import (
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/weirpb"
-	"github.com/weirstream/weir/statebackend/keyed"
 	"github.com/weirstream/weir/statebackend/objstore/storetest"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
@@ -273,7 +273,7 @@ func (f *failing) EndOfInput() error {
 
 // slowCounter counts by key. It blocks once until the test continues it, and needs some time for each later record.
 type slowCounter struct {
-	n    *keyed.Value[int]
+	n    *table.Value[int]
 	cur  *operator.KeyCursor[int]
 	gate chan struct{}
 	slow bool

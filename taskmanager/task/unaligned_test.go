@@ -13,14 +13,14 @@ import (
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
-	"github.com/weirstream/weir/statebackend/keyed"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
 )
 
 // echo emits for each record its key, and the number of records of that key so far.
 type echo struct {
-	n   *keyed.Value[int]
+	n   *table.Value[int]
 	cur *operator.KeyCursor[int]
 	rt  *operator.Runtime
 	out *operator.Collector[int]

@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/taskmanager/task"
 )
@@ -118,7 +117,7 @@ func (b *backends) newTables() *tables { return &tables{growOnly: b.kind == "hea
 func (b *backends) budget() int64 {
 	share := 1 - copiesShare
 	if b.kind == "pebble" {
-		share /= 1 + share*runlist.IndexShare
+		share /= 1 + share*backend.IndexShare
 	}
 	return int64(float64(b.memory.state)*share) / int64(max(1, b.keyed))
 }
@@ -194,7 +193,7 @@ func (t *tables) wait() error {
 // run of up to inline bytes is sent in an ack instead of being written to store. The function may be called from
 // any goroutine.
 func (b *backends) factory(store objstore.Store, attempt job.Attempt, worker uint64, all *tables, inline int64) func(task.BackendConfig) (task.Backend, error) {
-	packer := runlist.NewPacker(store, attempt.String(), worker)
+	packer := backend.NewPacker(store, attempt.String(), worker)
 	return func(c task.BackendConfig) (task.Backend, error) {
 		store := store
 		dir := filepath.Join(b.folder(attempt), fmt.Sprintf("v%d-%d", int(c.Subtask.Vertex), c.Subtask.Index))
@@ -205,7 +204,7 @@ func (b *backends) factory(store objstore.Store, attempt job.Attempt, worker uin
 		if s, ok := store.(*inlineOnly); ok {
 			store = s.of(c.UID, c.Subtask.Index)
 		}
-		list := runlist.Options{
+		list := backend.ListOptions{
 			Dir: runs, Store: store, Attempt: attempt.String(), Operator: fmt.Sprintf("%08x", uint32(codec.HashBytes([]byte(c.UID)))), Subtask: c.Subtask.Index,
 			InlineLimit: inline, Packer: packer,
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
-	"github.com/weirstream/weir/statebackend/runlist"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
@@ -15,7 +15,7 @@ import (
 
 // TestBudget: tables, copies and indexes together get the worker's memory for state.
 func TestBudget(t *testing.T) {
-	for kind, indexes := range map[string]float64{"heap": 0, "pebble": runlist.IndexShare} {
+	for kind, indexes := range map[string]float64{"heap": 0, "pebble": backend.IndexShare} {
 		m := divideMemory(100 << 20)
 		b, err := newBackends(map[string]string{"state.backend.type": kind}, m, t.TempDir())
 		if err != nil {

@@ -1,4 +1,4 @@
-// Command pagebuild builds the web page of the JobManager from jobmanager/page: it writes the types of the REST API for
+// Command pagebuild builds the web page of the JobManager from jobmanager/rest/page: it writes the types of the REST API for
 // TypeScript (src/api.ts, from jobmanager/rest/openapi.json), and bundles and compresses the page (dist/). It needs no Node.
 //
 // Paths are below -root; output goes below -out (default: -root).
@@ -17,7 +17,7 @@ import (
 	"github.com/evanw/esbuild/pkg/api"
 )
 
-const page = "jobmanager/page"
+const page = "jobmanager/rest/page"
 
 func main() {
 	root := flag.String("root", ".", "folder that holds "+page)

@@ -1,0 +1,201 @@
+package submission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/savepoint"
+)
+
+const (
+	// mostListed limits a list: each snapshot in it is opened.
+	mostListed = 1000
+	// listTime is how long folders are searched, and then how long snapshots are read. A store that is away must not
+	// hold the answer up.
+	listTime = 5 * time.Second
+	// listReaders is how many snapshots are read at the same time: most of the time is spent waiting for the store.
+	listReaders = 16
+)
+
+// OnRecord returns the folders of snapshots that the records of a job name: its checkpoints, its savepoints, and the
+// one that it was started from.
+func OnRecord(r *metapb.JobRecord, pointers []*metapb.CheckpointPointer, operations []*metapb.Operation) (paths []string) {
+	for _, p := range pointers {
+		paths = append(paths, p.Path)
+	}
+	for _, o := range operations {
+		if o.State == metapb.Operation_STATE_COMPLETED && o.Location != "" {
+			paths = append(paths, o.Location)
+		}
+	}
+	if r.RestoreFrom != "" {
+		paths = append(paths, r.RestoreFrom)
+	}
+	return paths
+}
+
+// List describes the snapshots at the paths known, and those below folders. Those that do not exist any more are left out.
+func (u *SnapshotUsers) List(ctx context.Context, known, folders []string) api.Snapshots {
+	found, list := search(ctx, folders)
+	written := map[string]time.Time{}
+	for _, f := range found {
+		written[f.Location] = f.Written
+	}
+	var all []savepoint.Folder
+	seen := map[string]bool{}
+	add := func(at string) {
+		if !seen[at] {
+			seen[at] = true
+			all = append(all, savepoint.Folder{Location: at, Written: written[at]})
+		}
+	}
+	for _, path := range known {
+		add(LocateSnapshot(path))
+	}
+	for _, f := range found {
+		add(f.Location)
+	}
+	if len(all) > mostListed {
+		all, list.More = all[:mostListed], true
+	}
+	described, complete := u.describe(ctx, all)
+	list.More = list.More || !complete
+	for _, s := range described {
+		list.Snapshots = append(list.Snapshots, u.withUsers(s))
+	}
+	slices.SortFunc(list.Snapshots, func(a, b api.Snapshot) int {
+		return cmp.Or(b.TakenAt.Compare(a.TakenAt), strings.Compare(a.Path, b.Path))
+	})
+	return list
+}
+
+// search finds the snapshots below folders, the newest first. A folder that can't be searched is in the list, with the reason.
+func search(ctx context.Context, folders []string) (found []savepoint.Folder, list api.Snapshots) {
+	type result struct {
+		folder string
+		found  []savepoint.Folder
+		err    error
+	}
+	results, complete := collect(ctx, len(folders), func(ctx context.Context, i int) (r result) {
+		r.folder = folders[i]
+		r.found, r.err = savepoint.Folders(ctx, r.folder)
+		return r
+	})
+	list = api.Snapshots{Snapshots: []api.Snapshot{}, Folders: folders, More: !complete}
+	for _, r := range results {
+		found = append(found, r.found...)
+		if r.err != nil && !errors.Is(r.err, fs.ErrNotExist) && !errors.Is(r.err, context.DeadlineExceeded) { // else nothing was written there yet
+			list.Snapshots = append(list.Snapshots, api.Snapshot{Path: r.folder, Owner: api.SnapshotOfUser, NeededBy: []string{}, Problem: oneLine(r.err)})
+		}
+	}
+	slices.SortStableFunc(found, func(a, b savepoint.Folder) int { return b.Written.Compare(a.Written) })
+	return found, list
+}
+
+// describe opens the snapshots that the last list did not have, and leaves out those that do not exist any more. It reports whether the
+// time was enough.
+func (u *SnapshotUsers) describe(ctx context.Context, all []savepoint.Folder) (described []api.Snapshot, complete bool) {
+	type result struct {
+		at savepoint.Folder
+		s  *api.Snapshot
+	}
+	u.mu.Lock()
+	before, now := u.mu.listed, map[savepoint.Folder]*api.Snapshot{}
+	u.mu.Unlock()
+	results, complete := collect(ctx, len(all), func(ctx context.Context, i int) result {
+		if s := before[all[i]]; s != nil {
+			return result{all[i], s}
+		}
+		return result{all[i], describe(ctx, all[i])}
+	})
+	for _, r := range results {
+		if r.s == nil {
+			continue
+		}
+		described = append(described, *r.s)
+		if r.s.Problem == "" && !r.at.Written.IsZero() { // else it may have been deleted or mended since
+			now[r.at] = r.s
+		}
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.mu.listed = now
+	return described, complete
+}
+
+// describe returns nil if the snapshot does not exist any more, or if the time is over.
+func describe(ctx context.Context, f savepoint.Folder) *api.Snapshot {
+	d, err := savepoint.Describe(ctx, f.Location)
+	if errors.Is(err, savepoint.ErrNotFound) || ctx.Err() != nil {
+		return nil
+	}
+	if err != nil {
+		return &api.Snapshot{Path: f.Location, TakenAt: f.Written.UTC().Truncate(time.Millisecond), Problem: oneLine(err)}
+	}
+	return &api.Snapshot{
+		Path: f.Location, Type: d.Type, JobID: d.JobID, Job: d.JobName, Checkpoint: d.CheckpointID, TakenAt: d.TriggeredAt, Bytes: d.Bytes, Operators: len(d.Operators),
+	}
+}
+
+// withUsers returns s with the jobs that need it now.
+func (u *SnapshotUsers) withUsers(s api.Snapshot) api.Snapshot {
+	s.Owner, s.NeededBy = api.SnapshotOfUser, []string{}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for id, n := range u.mu.byID {
+		own := n.owns(s.Path)
+		if own && !strings.HasPrefix(s.Type, "savepoint") || n.claimed && n.source == s.Path { // a savepoint belongs to no job
+			s.Owner = api.SnapshotOfJob
+		}
+		if own || n.source == s.Path {
+			s.NeededBy = append(s.NeededBy, string(id))
+		}
+	}
+	slices.Sort(s.NeededBy)
+	return s
+}
+
+// collect calls f for 0 … n−1 from several goroutines. It returns the results that come within listTime, and whether these
+// are all: a call that hangs, such as one for a file system that is away, keeps only its goroutine.
+func collect[T any](ctx context.Context, n int, f func(ctx context.Context, i int) T) (all []T, complete bool) {
+	ctx, cancel := context.WithTimeout(ctx, listTime)
+	defer cancel()
+	results := make(chan T, n)
+	var next atomic.Int64
+	for range min(n, listReaders) {
+		go func() {
+			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				results <- f(ctx, i)
+			}
+		}()
+	}
+	for range n {
+		select {
+		case v := <-results:
+			all = append(all, v)
+		case <-ctx.Done():
+			return all, false
+		}
+	}
+	return all, ctx.Err() == nil
+}
+
+// oneLine returns the text of an error for a table.
+func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
+
+// Lists reports whether List would find a snapshot at path, without looking there: it is one of known, or lies below one of folders.
+func Lists(path string, known, folders []string) bool {
+	path = strings.TrimSuffix(LocateSnapshot(path), "/_metadata")
+	return slices.ContainsFunc(known, func(k string) bool { return LocateSnapshot(k) == path }) ||
+		slices.ContainsFunc(folders, func(f string) bool {
+			return strings.HasPrefix(path+"/", strings.TrimSuffix(LocateSnapshot(f), "/")+"/")
+		})
+}

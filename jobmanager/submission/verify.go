@@ -1,0 +1,36 @@
+package submission
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/savepoint"
+)
+
+// VerifySnapshot reads every byte of the snapshot at path, at low priority. see gets the progress.
+func VerifySnapshot(ctx context.Context, path string, see func(done, all uint64)) (savepoint.Verified, *api.Error) {
+	v, err := savepoint.VerifyBeside(ctx, path, see)
+	if err == nil && len(v.Problems) > 0 { // files that were deleted meanwhile with the snapshot are no damage
+		_, err = savepoint.Describe(ctx, path)
+	}
+	if err != nil {
+		return v, SnapshotError(err)
+	}
+	return v, nil
+}
+
+// FoundSnapshot returns the result of a verification for its record, with at most so many problems.
+func FoundSnapshot(v savepoint.Verified, most int) *metapb.Verification {
+	out := &metapb.Verification{Files: uint64(v.Files), More: uint64(max(0, len(v.Problems)-most))}
+	for _, p := range v.Problems[:min(most, len(v.Problems))] {
+		out.Problems = append(out.Problems, &metapb.FileProblem{
+			Operator: p.Operator, Subtask: uint32(p.Subtask), Run: p.Run, File: p.File,
+			// Run and file are separate fields, so cut them off the text.
+			Error: strings.TrimPrefix(p.Err.Error(), fmt.Sprintf("verify run %s, file %s: ", p.Run, p.File)),
+		})
+	}
+	return out
+}

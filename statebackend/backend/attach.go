@@ -1,0 +1,113 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+// attachRestored gives the restored runs their coldFiles. Files on the same file system are hard-linked into the
+// list's folder. Others of this job are checked (size and digest of the tail), and read in the checkpoint folder
+// until they have been copied in the background. Files of another job, and files in packs, which are small, are
+// copied at once. Runs of plain files are rewritten as SSTables.
+//
+// The caller holds mu, so that the list does not change meanwhile.
+func (l *List) attachRestored(ctx context.Context) (err error) {
+	var remote []*entry
+	for i, e := range l.mu.entries {
+		switch name := fmt.Sprint("restored-", i); {
+		case e.own:
+		case e.run.Plain:
+			e.cold, err = l.rewrite(ctx, e, name)
+		default:
+			e.cold = l.coldFiles(e.run, func(n int) string { return filepath.Join(l.o.Dir, run.FileName(name, n)) })
+			if e.run.Inline != nil {
+				err = e.run.Verify(ctx, nil)
+			} else {
+				err = l.attachAll(ctx, e)
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("run %s: %w", e.run.ID, err)
+		}
+		if slices.ContainsFunc(e.cold, func(f *coldFile) bool { return f.store != nil }) {
+			remote = append(remote, e)
+		}
+	}
+	l.copyRemote(remote)
+	return nil
+}
+
+// rewrite writes the entries of a plain run to SSTables in the list's folder: the job had no cold tier when it
+// wrote the run.
+func (l *List) rewrite(ctx context.Context, e *entry, id string) ([]*coldFile, error) {
+	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true})
+	if err != nil {
+		return nil, err
+	}
+	it := run.NewIter(ctx, e.run, l.opener(e), l.o.Range)
+	if err := errors.Join(run.Copy(ctx, w, it), it.Close()); err != nil {
+		return nil, errors.Join(err, w.Abort())
+	}
+	r, err := w.Finish()
+	return l.localFiles(r), err
+}
+
+// parallelChecks is the number of files checked at the same time: each costs a round trip to a
+// remote store.
+const parallelChecks = 16
+
+// attachAll calls attach for the files of a run, several at a time.
+func (l *List) attachAll(ctx context.Context, e *entry) error {
+	files := e.cold
+	errs := make([]error, len(files))
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range min(parallelChecks, len(files)) {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(files)); i = next.Add(1) - 1 {
+				if err := l.attach(ctx, e, files[i]); err != nil {
+					errs[i] = fmt.Errorf("attach file %s: %w", e.run.Files[files[i].n].Name, err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// attach links or copies a file of a restored run to its path, or checks that the file can be read
+// in the checkpoint folder.
+func (l *List) attach(ctx context.Context, e *entry, c *coldFile) error {
+	f := e.run.Files[c.n]
+	packed := f.PackSize > 0 // and has no name of its own
+	if folder, err := objstore.LocalPath(cmp.Or(e.base, l.o.Store.URL())); err == nil && !packed && objstore.ValidName(f.Name) == nil {
+		if os.Link(filepath.Join(folder, filepath.FromSlash(f.Name)), c.path) == nil {
+			return nil
+		}
+	}
+	if !packed && e.base == "" {
+		c.store = l.opener(e)
+		return e.run.CheckTail(ctx, c.n, c.store)
+	}
+	return copyFile(ctx, l.opener(e), e.run, c.n, c.path)
+}
+
+// copyFile copies file n of a run to path.
+func copyFile(ctx context.Context, open run.Opener, r run.Run, n int, path string) (err error) {
+	w, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, w.Close()) }()
+	return r.CopyFile(ctx, n, open, w)
+}

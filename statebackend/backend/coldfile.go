@@ -1,0 +1,147 @@
+package backend
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/stream"
+)
+
+// coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. It is opened by the first
+// read, so a restore takes the same time for any size.
+//
+// The file is in the list's folder or, until it has been copied, in the job's checkpoint folder (copying.go).
+// Until then its run stays in the list, because files of runs that are not listed are deleted. Files of another
+// job's snapshot are copied by Cold.Open instead: a full checkpoint, which lists none of them, allows that
+// snapshot to be deleted.
+type coldFile struct {
+	groups   stream.KeyGroupRange // of the keys that count
+	index    atomic.Pointer[run.Index]
+	from, to []byte // the keys that count: [from, to)
+	filtered bool   // index has the file's filter; see Cold.chooseFilters
+
+	run   run.Run
+	n     int                     // the file's number in run
+	path  string                  // where the file is or will be; "": the run is inline
+	local atomic.Pointer[os.File] // open at path; nil: not yet, or too many files are open
+
+	mu     sync.Mutex
+	store  run.Opener      // guarded by mu: opens the file while it is not at path; otherwise nil
+	remote objstore.Reader // guarded by mu: opened by store
+}
+
+// coldFiles returns the files of r that have keys of the subtask, with the path that path returns for each.
+func (l *List) coldFiles(r run.Run, path func(n int) string) (files []*coldFile) {
+	visible, ok := r.Visible.Intersect(l.o.Range)
+	if !ok {
+		return nil
+	}
+	from, to := statebackend.GroupStart(visible.First), statebackend.GroupEnd(visible.Last)
+	if r.Inline != nil {
+		return []*coldFile{{groups: visible, from: from, to: to, run: r}}
+	}
+	for n, f := range r.Files {
+		end := append(bytes.Clone(f.Largest), 0) // Largest may be a key of the file
+		c := &coldFile{from: run.MaxKey(from, f.Smallest), to: run.MinKey(to, end), run: r, n: n, path: path(n)}
+		if bytes.Compare(c.from, c.to) < 0 {
+			c.groups, _ = visible.Intersect(stream.KeyGroupRange{First: run.Group(f.Smallest), Last: run.Group(f.Largest)})
+			files = append(files, c)
+		}
+	}
+	return files
+}
+
+// localFiles is coldFiles for a run that the list has written.
+func (l *List) localFiles(r run.Run) []*coldFile {
+	return l.coldFiles(r, func(n int) string { return filepath.Join(l.o.Dir, r.Files[n].Base()) })
+}
+
+// covers reports whether key, which is of that group, counts if the file has it.
+func (f *coldFile) covers(group stream.KeyGroup, key []byte) bool {
+	return f.groups.Contains(group) && (group > f.groups.First || bytes.Compare(key, f.from) >= 0) &&
+		(group < f.groups.Last || bytes.Compare(key, f.to) < 0)
+}
+
+// maxOpenFiles is the number of files that all cold tiers of a process keep open. Others are opened for each read,
+// which takes as long as the read.
+const maxOpenFiles = 1024
+
+var openFiles atomic.Int32
+
+// ReadAt implements io.ReaderAt.
+func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
+	if file := f.local.Load(); file != nil {
+		return file.ReadAt(p, off)
+	}
+	remote, err := f.openRemote()
+	if err != nil {
+		return 0, objstore.Unread(err)
+	}
+	if remote != nil {
+		return remote.ReadAt(p, off)
+	}
+	file, err := os.Open(f.path)
+	if err != nil {
+		return 0, err
+	}
+	if openFiles.Add(1) > maxOpenFiles || !f.local.CompareAndSwap(nil, file) {
+		openFiles.Add(-1)
+		defer file.Close()
+	}
+	return file.ReadAt(p, off)
+}
+
+// openRemote returns the file in the checkpoint folder; nil: it is at path.
+func (f *coldFile) openRemote() (r objstore.Reader, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case f.store == nil:
+		return nil, nil
+	case f.remote != nil:
+		return f.remote, nil
+	}
+	if r, err = f.store(context.Background(), f.run.Files[f.n].Name); err == nil {
+		f.remote = r
+	}
+	return r, err
+}
+
+// arrived notes that the file has been copied to path.
+func (f *coldFile) arrived() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.store = nil
+}
+
+// Size implements objstore.Reader. If the file is shorter, reading its tail fails.
+func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
+
+// Close implements io.Closer. Only the tier calls it, when no read is running.
+func (f *coldFile) Close() (err error) {
+	if file := f.local.Swap(nil); file != nil {
+		openFiles.Add(-1)
+		err = file.Close()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.remote != nil {
+		err, f.remote = errors.Join(err, f.remote.Close()), nil
+	}
+	return err
+}
+
+// remove closes the file and removes it. A file that cannot be removed is removed with the list's folder.
+func (f *coldFile) remove() {
+	if _ = f.Close(); f.path != "" {
+		_ = os.Remove(f.path)
+	}
+}

@@ -1,0 +1,107 @@
+package backend
+
+import (
+	"bytes"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/stream"
+)
+
+// rangeReader reads ranges of the cold tier, one bucket at a time, by merging a cursor for each file.
+type rangeReader struct {
+	cursors []*run.Cursor
+	sources []run.Source
+	merged  run.Merged
+
+	from, to []byte // of the range; the cursors refer to them
+	limit    []byte // end of the range in the bucket that is being read
+	// next is the key at which the last call was told to stop, and value its value; empty: none.
+	next, value []byte
+}
+
+// Scan implements table.Cold. f must not use the tier.
+func (c *Cold) Scan(prefix []byte, f func(key, value []byte) bool) error {
+	r := &c.scan
+	r.from, r.to = append(r.from[:0], prefix...), appendSuccessor(r.to[:0], prefix)
+	if err := c.seek(r); err != nil {
+		return err
+	}
+	return c.each(r, f)
+}
+
+// appendSuccessor appends the smallest key that is greater than all keys with the prefix.
+func appendSuccessor(dst, prefix []byte) []byte {
+	n := len(prefix)
+	for prefix[n-1] == 0xff { // a state id has another byte
+		n--
+	}
+	return append(append(dst, prefix[:n-1]...), prefix[n-1]+1)
+}
+
+// Walk implements table.Cold. f must not use the tier.
+func (c *Cold) Walk(from, to []byte, f func(key, value []byte) bool) error {
+	r := &c.walk
+	if bytes.Equal(from, r.next) && bytes.Equal(to, r.to) {
+		if !f(r.next, r.value) {
+			return nil
+		}
+		return c.each(r, f)
+	}
+	r.from, r.to = append(r.from[:0], from...), append(r.to[:0], to...)
+	if err := c.seek(r); err != nil {
+		return err
+	}
+	return c.each(r, f)
+}
+
+// seek makes r.merged read from r.from to the end of the range or of its bucket, whichever is first.
+func (c *Cold) seek(r *rangeReader) error {
+	c.trim()
+	r.next, r.sources, r.limit = r.next[:0], r.sources[:0], r.to
+	files, groups := c.filesAt(r.from), c.l.o.Range
+	if g := run.Group(r.from); groups.Contains(g) {
+		last := min(int(groups.Last), int(groups.First)+(c.bucketOf(g)+1)<<c.shift-1)
+		if int(run.Group(r.to)) > last {
+			r.limit = run.MinKey(r.to, statebackend.GroupEnd(stream.KeyGroup(last)))
+		}
+	}
+	for _, f := range files {
+		lo, hi := run.MaxKey(r.from, f.from), run.MinKey(r.limit, f.to)
+		if bytes.Compare(lo, hi) >= 0 {
+			continue
+		}
+		x, err := c.index(f)
+		if err != nil {
+			return err
+		}
+		if len(r.sources) == len(r.cursors) {
+			r.cursors = append(r.cursors, &run.Cursor{})
+		}
+		cursor := r.cursors[len(r.sources)]
+		cursor.Seek(x, lo, hi)
+		r.sources = append(r.sources, cursor)
+	}
+	r.merged.Reset(r.sources, true)
+	return nil
+}
+
+// each calls f with the remaining entries of the range until it returns false.
+func (c *Cold) each(r *rangeReader, f func(key, value []byte) bool) error {
+	r.next = r.next[:0]
+	for {
+		for e, ok := r.merged.Next(); ok; e, ok = r.merged.Next() {
+			if !f(e.Key, e.Value) {
+				r.next, r.value = append(r.next, e.Key...), e.Value
+				return nil
+			}
+		}
+		if err := r.merged.Err(); err != nil || bytes.Equal(r.limit, r.to) {
+			return err
+		}
+		r.from = append(r.from[:0], r.limit...)
+		if err := c.seek(r); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,40 @@
+package backend
+
+import (
+	"encoding/binary"
+
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+// expired returns a function that reports whether an entry has expired at the time of the last cut,
+// and can be left out; nil: no entry has.
+//
+// Lists are kept: newer runs may have operands for them, written by a program in which the list had
+// no TTL. Expired lists are removed by tombstones.
+func (l *List) expired(oldest bool) func(e run.Entry) bool {
+	if !oldest || l.states == nil {
+		return nil
+	}
+	var until map[statebackend.StateID]int64 // entries written until this time have expired
+	for _, d := range l.states() {
+		if d.TTL.Millis > 0 && d.Kind != metapb.StateKind_STATE_KIND_LIST {
+			if until == nil {
+				until = map[statebackend.StateID]int64{}
+			}
+			until[d.ID] = l.now.Load() - d.TTL.Millis
+		}
+	}
+	if until == nil {
+		return nil
+	}
+	return func(e run.Entry) bool {
+		last, ok := until[statebackend.StateID(binary.BigEndian.Uint32(e.Key[2:]))]
+		if !ok {
+			return false
+		}
+		head, _, err := statebackend.DecodeEnvelope(e.Value)
+		return err == nil && head.HasTime && head.Time <= last
+	}
+}

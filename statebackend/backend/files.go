@@ -1,0 +1,157 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+// folder is the folder of runs in the job's checkpoint folder.
+const folder = "shared"
+
+// coldBlock is the block size of runs for a cold tier, which reads a block for each key. Smaller blocks
+// showed no gain, and their index takes more memory.
+const coldBlock = 4 << 10
+
+// write writes the run of the entries that encode passes to w: to the local disk or, if it has at
+// most inline bytes, to memory. early is that of run.Options.
+func (l *List) write(ctx context.Context, id string, inline int64, early func(run.File), encode func(w *run.Writer) error) (*entry, error) {
+	o := run.Options{ID: id, Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store), Early: early}
+	if l.o.Cold {
+		o.BlockSize, o.Filter = coldBlock, l.filters.Load()
+	} else {
+		o.Plain = true // no cold tier will read it
+	}
+	w, err := run.NewWriter(o)
+	if err != nil {
+		return nil, err
+	}
+	if err = encode(w); err == nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, w.Abort())
+	}
+	r, err := w.Finish()
+	if err != nil {
+		return nil, err
+	}
+	return &entry{run: r, local: r.Inline == nil, own: true, stored: r.Inline != nil}, nil
+}
+
+// merge writes adjacent runs as one new run; nil if no entry is left. With oldest, which says that old
+// begins with the oldest run of the list, tombstones and expired entries are left out.
+func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
+	expired := l.expired(oldest)
+	e, err := l.write(ctx, l.name(), inline, nil, func(w *run.Writer) error {
+		return l.each(ctx, old, oldest, func(e run.Entry) error {
+			if expired != nil && e.Kind == run.KindSet && expired(e) {
+				return nil
+			}
+			return w.Add(e)
+		})
+	})
+	if err != nil || e.run.Empty() {
+		return nil, err
+	}
+	return e, nil
+}
+
+// Read calls f for each key that has a value, in order.
+func (l *List) Read(ctx context.Context, f func(key, value []byte) error) error {
+	return l.each(ctx, l.copyEntries(), true, func(e run.Entry) error { return f(e.Key, e.Value) })
+}
+
+// each merges the runs, oldest first, and calls f for each entry in the subtask's key groups. drop is
+// that of run.Merge.
+func (l *List) each(ctx context.Context, entries []*entry, drop bool, f func(e run.Entry) error) error {
+	sources := make([]run.Source, len(entries))
+	for i, e := range entries {
+		sources[i] = run.NewIter(ctx, e.run, l.opener(e), l.o.Range)
+	}
+	m := run.Merge(sources, drop)
+	return errors.Join(run.Each(ctx, m, f), m.Close())
+}
+
+// opener returns the Opener for e's files: on the local disk, in the job's checkpoint folder, or in
+// the folder of the snapshot that the job was started from.
+func (l *List) opener(e *entry) run.Opener {
+	switch {
+	case e.local:
+		return run.LocalOpener(l.o.FS, l.o.Dir)
+	case e.base == "":
+		return l.o.Store.Open
+	}
+	return func(ctx context.Context, name string) (objstore.Reader, error) {
+		s, err := l.foreignStore(e.base)
+		if err != nil {
+			return nil, fmt.Errorf("open the snapshot restored from: %w", err)
+		}
+		return s.Open(ctx, name)
+	}
+}
+
+// foreignStore returns the store at base, which has runs of another job.
+func (l *List) foreignStore(base string) (objstore.Store, error) {
+	l.foreign.Lock()
+	defer l.foreign.Unlock()
+	if s := l.foreign.stores[base]; s != nil {
+		return s, nil
+	}
+	s, err := objstore.OpenShared(base)
+	if err != nil {
+		return nil, err
+	}
+	if l.foreign.stores == nil {
+		l.foreign.stores = map[string]objstore.Store{}
+	}
+	l.foreign.stores[base] = s
+	return s, nil
+}
+
+// store uploads the files of a run, each as an object.
+func (l *List) store(ctx context.Context, e *entry) error {
+	for _, f := range e.run.Files {
+		if err := l.storeFile(ctx, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *List) localFile(f run.File) objstore.LocalFile {
+	return objstore.LocalFile{Path: filepath.Join(l.o.Dir, f.Base()), Sum: f.Sum}
+}
+
+// storeFile uploads one file. No other attempt uses its name, so an existing object was written by
+// an earlier upload whose result was unknown (I4).
+func (l *List) storeFile(ctx context.Context, f run.File) error {
+	err := objstore.Import(ctx, l.o.Store, l.localFile(f), f.Name)
+	if errors.Is(err, objstore.ErrUnknown) || errors.Is(err, objstore.ErrExists) {
+		err = readBack(ctx, l.o.Store, f.Name, f.Size, err)
+	}
+	return err
+}
+
+// writeInline writes an inline run to a file, because a newer run follows it and only the newest
+// may be inline.
+func (l *List) writeInline(e *entry) (*entry, error) {
+	r := e.run
+	f := run.File{
+		Name: folder + "/" + r.ID + "-0.sst", Size: r.Bytes, TailSize: r.Bytes, TailDigest: r.Digest, Digest: r.Digest,
+		Smallest: statebackend.GroupStart(r.Visible.First), Largest: statebackend.GroupEnd(r.Visible.Last),
+	}
+	if err := os.WriteFile(filepath.Join(l.o.Dir, f.Base()), r.Inline, 0o644); err != nil {
+		return nil, err
+	}
+	r.Inline, r.Digest, r.Files = nil, nil, []run.File{f}
+	out := &entry{run: r, local: true, own: true, firstAck: e.firstAck}
+	l.replace([]*entry{e}, out)
+	return out, nil
+}

@@ -1,0 +1,325 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
+)
+
+// ListOptions configures a List. Dir, Store, Attempt, Operator and Range must be set.
+type ListOptions struct {
+	// Dir is a folder for local runs that belongs to this subtask attempt alone.
+	Dir string
+	// FS is the file system for runs; nil: the operating system's. Links, copies and the cold tier
+	// always use the operating system's.
+	FS run.FS
+	// Store is the job's checkpoint folder.
+	Store objstore.Store
+	// Attempt is "e<epoch>.n<number>". Together with the checkpoint folder, Operator (a hash of the
+	// uid) and Subtask, it makes run names unique for ever.
+	Attempt  string
+	Operator string
+	Subtask  int
+	Range    stream.KeyGroupRange
+	// InlineLimit is the size in bytes up to which a run is a part of the ack; 0: never.
+	InlineLimit int64
+	// MemoryLimit makes the whole list one inline run in the ack, in which each state may have this
+	// many bytes (ErrTooLarge). Store is then only read. 0: runs are objects.
+	MemoryLimit int64
+	// Packer is the worker's, for small files; nil: each file is an object.
+	Packer *Packer
+	// Cold says that the cold tier may be opened, which reads SSTables. Otherwise runs are plain files.
+	Cold bool
+}
+
+// List is the run list of one subtask.
+type List struct {
+	o       ListOptions
+	schemas []run.Schema // table of the runs written; immutable after Cuts.Evolve
+	// job is a part of the names of runs. Attempts of different jobs may have the same numbers, and
+	// a job that was started from another job's snapshot lists runs of both.
+	job string
+
+	// states returns the program's states; set by newCuts.
+	states func() []statebackend.Descriptor
+	now    atomic.Int64 // processing time of the last cut, in ms
+
+	// The background goroutines end with life, which Close cancels.
+	life       context.Context
+	end        context.CancelFunc
+	background sync.WaitGroup
+	damaged    atomic.Pointer[error] // found by VerifyInBackground
+	// mergeLimit is mergeNewestBytes, except in tests.
+	mergeLimit int64
+	filters    atomic.Bool // new runs get Bloom filters; set by Cold.Open
+
+	cold     Cold
+	version  atomic.Uint64  // counts the changes of mu.entries
+	removing sync.WaitGroup // goroutines that remove files which the cold tier has read
+
+	// foreign has the stores of other jobs' runs, by entry.base. They are opened by the first read
+	// and closed by Close. This mutex is locked last.
+	foreign struct {
+		sync.Mutex
+		stores map[string]objstore.Store
+	}
+
+	// Locked in this order.
+	finish sync.Mutex // held by the running Finish
+	change sync.Mutex // held while runs are removed from the list, and while an ack is made
+	mu     struct {
+		sync.Mutex
+		entries []*entry // oldest first
+		counter int      // number of names given so far
+		// cut is the run of the newest cut, or the run into which that was merged. For an empty cut
+		// it is the newest run before it; nil: there is none. While listing is true, the ack of
+		// that cut is being made, and runs after it are eviction runs with later changes.
+		cut     *entry
+		listing bool
+		rebase  *rebase       // the last one started
+		merging *merging      // runs that the rebase is merging; nil: none
+		planned int           // length of the list when a rebase was planned last
+		merged  int64         // bytes written by rebases since the last ack
+		copied  chan struct{} // closed when the remote files have been copied; nil: there are none
+	}
+}
+
+// entry is a run of the list.
+type entry struct {
+	run   run.Run // immutable; FirstAck is not used
+	base  string  // location of the store, if the run is of another job; "": Options.Store
+	local bool    // the files are in Options.Dir
+	own   bool    // written by this list
+
+	// Guarded by List.mu.
+	cold     []*coldFile // set once, when the cold tier begins to read the run. It then removes the files
+	left     bool        // the run has left the list
+	pinned   bool        // the cold tier reads the run in the checkpoint folder, so it must stay in the list
+	stored   bool        // in the store, or inline
+	firstAck uint64      // checkpoint whose ack listed the run first; 0: none yet
+
+	// Guarded by List.change.
+	places []place // by file: where upload has stored it; nil: where the run says
+	acks   int     // number of acks that listed the run
+}
+
+// newList returns an empty list, and clears its folder.
+func newList(o ListOptions) (*List, error) {
+	if err := os.RemoveAll(o.Dir); err != nil {
+		return nil, fmt.Errorf("clear the folder of local runs: %w", err)
+	}
+	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
+		return nil, fmt.Errorf("make the folder of local runs: %w", err)
+	}
+	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store), mergeLimit: mergeNewestBytes}
+	l.cold.l = l
+	l.life, l.end = context.WithCancel(context.Background())
+	return l, nil
+}
+
+// jobOf returns a hash of the store's location, by which the names of jobs' runs differ.
+func jobOf(s objstore.Store) string {
+	sum := xxh3.HashString128(s.URL()).Bytes()
+	return fmt.Sprintf("%x", sum[:6])
+}
+
+// Restore sets the list to the runs of the old subtasks, by reference, each with the key groups
+// that this subtask takes over.
+//
+// Old lists have no keys in common, so their runs may be mixed in any order. The newest runs of all
+// lists come last: only adjacent runs can be merged, and the runs that are merged with the next cut
+// should be small.
+func (l *List) Restore(from []statebackend.Restored) error {
+	var parts [][]*entry
+	longest := 0
+	for _, old := range from {
+		list, err := run.FromProto(old.Runs)
+		if err != nil {
+			return fmt.Errorf("restore a run list: %w", err)
+		}
+		shared, ok := old.Range.Intersect(l.o.Range)
+		if !ok {
+			continue
+		}
+		var part []*entry
+		for i, r := range list {
+			if r, ok := r.Clip(shared); ok {
+				part = append(part, &entry{run: r, base: old.Runs[i].BasePath, stored: true, firstAck: r.FirstAck})
+			}
+		}
+		parts = append(parts, part)
+		longest = max(longest, len(part))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for age := longest; age > 0; age-- {
+		for _, part := range parts {
+			if age <= len(part) {
+				l.mu.entries = append(l.mu.entries, part[len(part)-age])
+			}
+		}
+	}
+	return nil
+}
+
+// Bytes returns the size of all runs.
+func (l *List) Bytes() (n int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.mu.entries {
+		n += e.run.Bytes
+	}
+	return n
+}
+
+func (l *List) name() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.counter++
+	return fmt.Sprintf("%s-%s-%s-%d-%d", l.job, l.o.Attempt, l.o.Operator, l.o.Subtask, l.mu.counter)
+}
+
+// add writes the cut of an eviction to the local disk and appends its run to the list. The next snapshot uploads
+// the run.
+func (l *List) add(ctx context.Context, c *table.Cut) error {
+	if c.Len() == 0 {
+		return nil
+	}
+	e, err := l.write(ctx, l.name(), 0, nil, func(w *run.Writer) error { return c.Encode(w) })
+	if err != nil {
+		return fmt.Errorf("write an eviction run: %w", err)
+	}
+	if l.append(e) >= planEvery {
+		l.startRebase() // there may be no checkpoints that start it
+	}
+	return nil
+}
+
+// planEvery is the number of eviction runs after which a rebase is planned.
+const planEvery = 16
+
+// append adds e to the list, and returns the number of runs added since a rebase was planned.
+func (l *List) append(e *entry) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.entries = append(l.mu.entries, e)
+	l.version.Add(1)
+	return len(l.mu.entries) - l.mu.planned
+}
+
+// place begins the ack of s. It replaces old by e, the run of s, or appends e if old is empty; e
+// may be nil. s becomes durable under the same lock, so that Cuts.Resolve sees both changes or none.
+func (l *List) place(old []*entry, e *entry, s *Snapshot) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case len(old) > 0:
+		l.replaceLocked(old, e)
+	case e != nil:
+		l.mu.entries = append(l.mu.entries, e)
+		l.version.Add(1)
+	}
+	l.mu.listing, l.mu.cut = true, nil
+	if n := len(l.mu.entries); n > 0 {
+		l.mu.cut = l.mu.entries[n-1]
+	}
+	s.resolve(Durable)
+}
+
+// endListing ends the ack that place began.
+func (l *List) endListing() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.listing = false
+}
+
+// listed returns the runs for the current ack. Later eviction runs are left out, because they have
+// changes made after the cut.
+func (l *List) listed() []*entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.mu.entries[:slices.Index(l.mu.entries, l.mu.cut)+1])
+}
+
+// copyEntries returns a copy of the list.
+func (l *List) copyEntries() []*entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.mu.entries)
+}
+
+// replace replaces old, which are adjacent in the list, by fresh, or removes them if fresh is nil.
+func (l *List) replace(old []*entry, fresh *entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.replaceLocked(old, fresh)
+}
+
+// replaceLocked is replace for callers that have locked mu.
+func (l *List) replaceLocked(old []*entry, fresh *entry) {
+	i := slices.Index(l.mu.entries, old[0])
+	if i < 0 || !slices.Equal(l.mu.entries[i:i+len(old)], old) {
+		panic("weir: BUG: runs to be replaced are not adjacent in the list")
+	}
+	if slices.Contains(old, l.mu.cut) {
+		if l.mu.cut = fresh; fresh == nil && i > 0 {
+			l.mu.cut = l.mu.entries[i-1]
+		}
+	}
+	if fresh == nil {
+		l.mu.entries = slices.Delete(l.mu.entries, i, i+len(old))
+	} else {
+		l.mu.entries = slices.Replace(l.mu.entries, i, i+len(old), fresh)
+	}
+	l.mu.planned = min(l.mu.planned, len(l.mu.entries))
+	for _, e := range old {
+		e.left = true
+	}
+	l.version.Add(1)
+}
+
+// removeLocal removes the local files of runs that have left the list, unless the cold tier reads them. Files
+// that cannot be removed now are removed with the folder.
+func (l *List) removeLocal(old []*entry) error {
+	l.mu.Lock()
+	old = slices.DeleteFunc(slices.Clone(old), func(e *entry) bool { return !e.local || e.cold != nil })
+	l.mu.Unlock()
+	var errs []error
+	for _, e := range old {
+		for _, f := range e.run.Files {
+			if err := os.Remove(filepath.Join(l.o.Dir, f.Base())); err != nil && !errors.Is(err, os.ErrNotExist) {
+				errs = append(errs, err)
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Close ends the background goroutines and closes the stores of other jobs. Options.Dir stays, and
+// the caller removes it.
+func (l *List) Close() error {
+	l.end()
+	l.background.Wait()
+	l.removing.Wait()
+	errs := []error{l.cold.close()}
+	l.foreign.Lock()
+	for _, s := range l.foreign.stores {
+		errs = append(errs, objstore.Close(s))
+	}
+	l.foreign.stores = nil
+	l.foreign.Unlock()
+	return errors.Join(errs...)
+}

@@ -1,0 +1,55 @@
+package backend
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+// intoMemory merges the list into one inline run, which is a part of the ack, and of _metadata in
+// the JobManager. The caller holds change.
+func (l *List) intoMemory(ctx context.Context) (written int64, err error) {
+	old := l.listed()
+	if len(old) == 0 || len(old) == 1 && old[0].run.Inline != nil {
+		return 0, nil
+	}
+	if err := l.waitCopied(ctx); err != nil {
+		return 0, err
+	}
+	sizes := map[statebackend.StateID]int64{}
+	e, err := l.write(ctx, l.name(), math.MaxInt32, nil, func(w *run.Writer) error {
+		return l.each(ctx, old, true, func(e run.Entry) error {
+			id := statebackend.StateID(binary.BigEndian.Uint32(e.Key[2:]))
+			sizes[id] += int64(len(e.Key) + len(e.Value))
+			if sizes[id] > l.o.MemoryLimit {
+				return l.tooLarge(id)
+			}
+			return w.Set(e.Key, e.Value)
+		})
+	})
+	if err != nil {
+		return 0, err
+	}
+	if e.run.Empty() {
+		e = nil
+	} else {
+		written = e.run.Bytes
+	}
+	l.replace(old, e)
+	return written, l.removeLocal(old)
+}
+
+func (l *List) tooLarge(id statebackend.StateID) error {
+	name := fmt.Sprintf("number %d", id)
+	for _, d := range l.states() {
+		if d.ID == id {
+			name = fmt.Sprintf("%q", d.Name)
+		}
+	}
+	return fmt.Errorf("state %s has more than %d bytes in one subtask, the limit for checkpoints in the JobManager's memory: %w (use execution.checkpointing.storage: filesystem, or raise execution.checkpointing.jobmanager-storage.max-state-size)",
+		name, l.o.MemoryLimit, statebackend.ErrTooLarge)
+}

@@ -1,0 +1,325 @@
+package backend
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/stream"
+)
+
+// Packer puts the small files that the subtasks of one attempt in one worker write for a checkpoint
+// into one object, a pack: the files, one after the other. The runs in the ack have the position
+// and the digests of each file. All lists of a worker share a Packer.
+//
+// If a pack cannot be stored, the snapshots of all subtasks with a part in it fail. They hand the
+// files over again with the next checkpoint. An object that such a failure leaves in the store is
+// deleted with the other orphans of the attempt.
+type Packer struct {
+	// Linger is how long a file waits for others: 5 ms. It must be set before the first use.
+	Linger time.Duration
+
+	store objstore.Store
+	name  string // of the packs, without their number
+
+	mu      sync.Mutex
+	packing packing // guarded by mu
+	counter int     // guarded by mu: packs named so far
+}
+
+// NewPacker returns the packer of an attempt. No other worker of the attempt may have the same
+// number.
+func NewPacker(store objstore.Store, attempt string, worker uint64) *Packer {
+	return &Packer{Linger: packLinger, store: store, name: fmt.Sprintf("%s/%s-%s-w%d", folder, jobOf(store), attempt, worker)}
+}
+
+// handover has the files that one subtask puts into a pack.
+type handover struct {
+	files [][]byte
+	size  int64
+
+	done chan struct{} // closed when the pack has been stored, or has failed
+	// Valid when done is closed. If both are empty, no other subtask had files for the pack, and a
+	// single file is stored as an object instead.
+	places []place
+	err    error
+
+	// Guarded by Packer.mu.
+	gone bool      // nobody waits for it any more
+	pack *fullPack // set when the pack is closed
+}
+
+// place is the position of a file in the store.
+type place struct {
+	object       string // "": not stored
+	offset, pack int64  // position in the pack, and its size; pack 0: the object is the file
+}
+
+// fullPack is a pack that is being written.
+type fullPack struct {
+	name    string
+	parts   []*handover
+	waiting int // guarded by Packer.mu: number of parts whose subtask waits
+	cancel  context.CancelFunc
+}
+
+// member is one subtask's part in the packs of a checkpoint. A nil member packs nothing.
+type member struct {
+	p    *Packer
+	id   stream.CheckpointID
+	over bool // guarded by p.mu: it has handed over its files, or left
+}
+
+// join adds a subtask to checkpoint id.
+func (p *Packer) join(id stream.CheckpointID) *member {
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.packing.join(id)
+	return &member{p: p, id: id}
+}
+
+// leave says that other subtasks need not wait for this one.
+func (m *member) leave() {
+	if m == nil {
+		return
+	}
+	m.p.mu.Lock()
+	defer m.p.mu.Unlock()
+	if m.over {
+		return
+	}
+	m.over = true
+	m.p.write(m.p.packing.leave(m.id))
+}
+
+// handOver reads the files, which must be small, and puts them into the checkpoint's pack.
+func (m *member) handOver(files []objstore.LocalFile) (*handover, error) {
+	h := &handover{done: make(chan struct{})}
+	for _, f := range files {
+		in, err := f.Open()
+		if err != nil {
+			return nil, err
+		}
+		b, err := io.ReadAll(in)
+		if err = errors.Join(err, in.Close()); err != nil {
+			return nil, err
+		}
+		h.files = append(h.files, b)
+		h.size += int64(len(b))
+	}
+	p := m.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.over { // the snapshot has failed meanwhile
+		close(h.done)
+		return h, nil
+	}
+	m.over = true
+	for _, closed := range p.packing.hand(m.id, h, time.Now().Add(p.Linger)) {
+		p.write(closed)
+	}
+	if h.pack == nil {
+		time.AfterFunc(p.Linger, p.expire)
+	}
+	return h, nil
+}
+
+func (p *Packer) expire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, closed := range p.packing.expire(time.Now()) {
+		p.write(closed)
+	}
+}
+
+// wait waits until the files are stored, and returns their places.
+func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
+	select {
+	case <-h.done:
+		return h.places, h.err
+	case <-ctx.Done():
+		p.abandon(h)
+		return nil, fmt.Errorf("wait for a pack: %w", context.Cause(ctx))
+	}
+}
+
+// abandon notes that nobody waits for h any more. If that is true for all parts of a pack, its
+// upload ends.
+func (p *Packer) abandon(h *handover) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if h.gone {
+		return
+	}
+	h.gone = true
+	if f := h.pack; f != nil {
+		if f.waiting--; f.waiting == 0 {
+			f.cancel()
+		}
+	}
+}
+
+// write writes a pack of the parts in a goroutine of its own, so that a subtask that stops waiting
+// does not end the upload for the others. The caller holds mu.
+func (p *Packer) write(parts []*handover) {
+	f := &fullPack{}
+	files := 0
+	for _, h := range parts {
+		h.pack = f
+		if !h.gone {
+			f.parts = append(f.parts, h)
+			files += len(h.files)
+		}
+	}
+	if files < 2 {
+		for _, h := range f.parts {
+			close(h.done)
+		}
+		return
+	}
+	p.counter++
+	f.name = fmt.Sprintf("%s-%d.pack", p.name, p.counter)
+	f.waiting = len(f.parts)
+	ctx, cancel := context.WithCancel(context.Background())
+	f.cancel = cancel
+	go func() {
+		defer cancel()
+		f.write(ctx, p.store)
+	}()
+}
+
+// write stores the pack, and closes the parts' done channels.
+func (f *fullPack) write(ctx context.Context, store objstore.Store) {
+	var all []io.Reader
+	size := int64(0)
+	for _, h := range f.parts {
+		for _, b := range h.files {
+			h.places = append(h.places, place{object: f.name, offset: size})
+			all = append(all, bytes.NewReader(b))
+			size += int64(len(b))
+		}
+	}
+	err := objstore.Put(ctx, store, f.name, io.MultiReader(all...))
+	if errors.Is(err, objstore.ErrUnknown) {
+		err = readBack(ctx, store, f.name, size, err)
+	}
+	for _, h := range f.parts {
+		for i := range h.places {
+			h.places[i].pack = size
+		}
+		if err != nil {
+			h.places, h.err = nil, fmt.Errorf("store pack %s of %d subtasks: %w", f.name, len(f.parts), err)
+		}
+		h.files = nil
+		close(h.done)
+	}
+}
+
+// readBack checks an object for which the store could not say whether it was written (I4).
+func readBack(ctx context.Context, store objstore.Store, name string, size int64, cause error) error {
+	r, err := store.Open(ctx, name)
+	if err != nil {
+		return errors.Join(cause, err)
+	}
+	if r.Size() != size {
+		cause = fmt.Errorf("object %s has %d bytes, %d were written: %w", name, r.Size(), size, statebackend.ErrCorrupt)
+	} else {
+		cause = nil
+	}
+	return errors.Join(cause, r.Close())
+}
+
+// smallFile is a file that is put into a pack: file n of e.
+type smallFile struct {
+	e *entry
+	n int
+}
+
+// small chooses the files for a pack among those that the store does not have.
+func small(entries []*entry) (files []smallFile) {
+	size := int64(0)
+	for _, e := range entries {
+		for n, f := range e.run.Files {
+			if e.stored || e.places[n].object != "" || f.Size > packedSize || size+f.Size > handoverSize {
+				continue
+			}
+			size += f.Size
+			files = append(files, smallFile{e, n})
+		}
+	}
+	return files
+}
+
+// storeAll uploads the files that the store does not have: small files in a pack with those of the
+// worker's other subtasks, others as objects. The caller holds change.
+func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *storing) error {
+	for _, e := range entries {
+		if e.places == nil {
+			e.places = make([]place, len(e.run.Files))
+		}
+	}
+	var packed []smallFile
+	if m != nil {
+		packed = small(entries)
+	}
+	if len(packed) == 0 {
+		m.leave()
+		return st.each(entries, nil)
+	}
+	files := make([]objstore.LocalFile, len(packed))
+	inPack := map[smallFile]bool{}
+	for i, s := range packed {
+		files[i] = l.localFile(s.e.run.Files[s.n])
+		inPack[s] = true
+	}
+	h, err := m.handOver(files)
+	if err != nil {
+		return err
+	}
+	defer m.p.abandon(h)
+	if err := st.each(entries, inPack); err != nil {
+		return err
+	}
+	places, err := h.wait(ctx, m.p)
+	if err != nil {
+		return fmt.Errorf("run %s: %w", packed[0].e.run.ID, err)
+	}
+	for i, at := range places {
+		packed[i].e.places[packed[i].n] = at
+	}
+	return st.each(entries, nil) // uploads a single file that needs no pack
+}
+
+// packAcks is the number of acks that may list a file in a pack. A run that has been listed for so
+// long may stay for ever, in a subtask whose keys do not change, and with it the parts of all other
+// subtasks in the pack. With this limit a worker has the packs of at most so many checkpoints, and
+// those taken over by a restore until their runs are merged.
+const packAcks = 16
+
+// unpack uploads files as objects that have been in a pack for too long. The caller holds change.
+func (l *List) unpack(ctx context.Context, entries []*entry) error {
+	for _, e := range entries {
+		if e.acks < packAcks || !e.local {
+			continue
+		}
+		for n, f := range e.run.Files {
+			if e.places == nil || e.places[n].pack == 0 {
+				continue
+			}
+			if err := l.storeFile(ctx, f); err != nil {
+				return fmt.Errorf("run %s: %w", e.run.ID, err)
+			}
+			e.places[n] = place{object: f.Name}
+		}
+	}
+	return nil
+}

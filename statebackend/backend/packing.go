@@ -1,0 +1,122 @@
+package backend
+
+import (
+	"time"
+
+	"github.com/weirstream/weir/stream"
+)
+
+const (
+	// packedSize is the size up to which a file is put into a pack. Storing an object has a fixed
+	// cost, an fsync of a folder or a request to an object store, 1 to 30 ms. Writing 256 KiB at
+	// 100 MB/s takes 2.5 ms. For larger files the bytes matter more, and a file of its own is
+	// linked instead of copied.
+	packedSize = 256 << 10
+	// packSize closes a pack. It limits the bytes in memory, and those that stay in the store
+	// because one part of the pack is still listed.
+	packSize = 8 << 20
+	// handoverSize limits the bytes that one subtask puts into packs at once. Other files are
+	// stored as objects.
+	handoverSize = packSize / 2
+	// packLinger is how long a pack waits for subtasks that are still writing: as long as an fsync
+	// takes, which it may save, so that it delays no ack.
+	packLinger = 5 * time.Millisecond
+)
+
+// packing decides which files are stored together in a pack. It is pure: events in, packs to be
+// written out. Packer is its shell.
+//
+// A subtask joins a checkpoint when it freezes its state. Later it hands over its small files, or
+// leaves. A pack is closed when no subtask is missing, when its first part has waited long enough,
+// or when it is full.
+//
+// Each pack belongs to one checkpoint. So it is in the ack of every later checkpoint, for each
+// subtask with a part in it, until that subtask's list has dropped the part for ever. The
+// coordinator's rule for deleting single files therefore works for packs, too.
+type packing struct {
+	open map[stream.CheckpointID]*openPack // by checkpoint
+}
+
+type openPack struct {
+	absent int         // subtasks that have joined, and neither handed over files nor left
+	parts  []*handover // in the order in which they came
+	size   int64
+	due    time.Time // latest time to close the pack; only if it has parts
+}
+
+// lostAfter is the number of checkpoints after which a subtask that has joined counts as lost.
+const lostAfter = 64
+
+func (p *packing) of(id stream.CheckpointID) *openPack {
+	if p.open == nil {
+		p.open = map[stream.CheckpointID]*openPack{}
+	}
+	o := p.open[id]
+	if o == nil {
+		o = &openPack{}
+		p.open[id] = o
+	}
+	return o
+}
+
+// join adds a subtask to checkpoint id.
+func (p *packing) join(id stream.CheckpointID) {
+	for old, o := range p.open { // the order does not matter
+		if old+lostAfter < id && len(o.parts) == 0 {
+			delete(p.open, old)
+		}
+	}
+	p.of(id).absent++
+}
+
+// leave removes a subtask that has joined and has no files. It returns the pack that this closes,
+// if any.
+func (p *packing) leave(id stream.CheckpointID) (closed []*handover) {
+	o := p.of(id)
+	o.absent = max(0, o.absent-1)
+	return p.closeIf(id, o.absent == 0)
+}
+
+// hand adds h, the files of a subtask that has joined, to a pack, which waits for others until due.
+// It returns the packs that this closes.
+func (p *packing) hand(id stream.CheckpointID, h *handover, due time.Time) (closed [][]*handover) {
+	o := p.of(id)
+	o.absent = max(0, o.absent-1)
+	if len(o.parts) > 0 && o.size+h.size > packSize {
+		closed = append(closed, o.parts)
+		o.parts, o.size = nil, 0
+	}
+	if len(o.parts) == 0 {
+		o.due = due
+	}
+	o.parts = append(o.parts, h)
+	o.size += h.size
+	if done := p.closeIf(id, o.absent == 0); done != nil {
+		closed = append(closed, done)
+	}
+	return closed
+}
+
+// expire returns the packs that have waited long enough.
+func (p *packing) expire(now time.Time) (closed [][]*handover) {
+	for id, o := range p.open { // the order does not matter
+		if len(o.parts) > 0 && !now.Before(o.due) {
+			closed = append(closed, p.closeIf(id, true))
+		}
+	}
+	return closed
+}
+
+// closeIf closes the pack of checkpoint id, if yes is true.
+func (p *packing) closeIf(id stream.CheckpointID, yes bool) (closed []*handover) {
+	o := p.open[id]
+	if !yes {
+		return nil
+	}
+	closed = o.parts
+	o.parts, o.size = nil, 0
+	if o.absent == 0 {
+		delete(p.open, id)
+	}
+	return closed
+}

@@ -1,0 +1,241 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
+)
+
+// Phase is the phase of a snapshot.
+//
+//	writing ──► durable   the run is on the local disk and in the list
+//	    └─────► failed    it never will be: the cut's keys are dirty again
+type Phase uint8
+
+// Phases of a snapshot.
+const (
+	Writing Phase = iota
+	Durable
+	Failed
+)
+
+// Snapshot is a cut that is being written to the list. It implements statebackend.Snapshot.
+type Snapshot struct {
+	// Immutable after List.Snapshot.
+	ID      stream.CheckpointID
+	Cut     *table.Cut
+	l       *List
+	prev    *Snapshot // the cut before, if it was still being written
+	schemas []*metapb.Schema
+	full    bool    // MakeFull was called
+	packing *member // the subtask's part in the packs of this checkpoint
+
+	mu struct {
+		sync.Mutex
+		phase Phase
+	}
+	done chan struct{} // closed when the phase is no longer Writing
+}
+
+// ErrPrevious: the cut before failed, and this one has only the changes since. The next cut has the
+// changes of both.
+var ErrPrevious = errors.New("the cut before this one has failed, and this one has only the changes since")
+
+// Snapshot returns the snapshot of a cut. prev is the last one, if it was not resolved at the
+// freeze. It is called by the mailbox goroutine.
+func (l *List) Snapshot(id stream.CheckpointID, c *table.Cut, prev *Snapshot, schemas []*metapb.Schema) *Snapshot {
+	return &Snapshot{ID: id, Cut: c, l: l, prev: prev, schemas: schemas, packing: l.o.Packer.join(id), done: make(chan struct{})}
+}
+
+// Phase returns the phase. Any goroutine may call it.
+func (s *Snapshot) Phase() Phase {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.phase
+}
+
+// Fail gives up a snapshot whose Finish was not called. It reports whether the cut has failed,
+// which it cannot once its run is durable.
+func (s *Snapshot) Fail() bool {
+	s.packing.leave()
+	return s.resolve(Failed) == Failed
+}
+
+func (s *Snapshot) resolve(p Phase) Phase {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.phase == Writing {
+		s.mu.phase = p
+		s.prev = nil
+		close(s.done)
+	}
+	return s.mu.phase
+}
+
+// MakeFull implements statebackend.Snapshot.
+func (s *Snapshot) MakeFull() { s.full = true }
+
+// Finish implements statebackend.Snapshot.
+func (s *Snapshot) Finish(ctx context.Context) (statebackend.Result, error) {
+	defer s.packing.leave()
+	if prev := s.prev; prev != nil {
+		select {
+		case <-prev.done:
+		case <-ctx.Done():
+			s.Fail()
+			return statebackend.Result{}, fmt.Errorf("wait for the cut before: %w", context.Cause(ctx))
+		}
+		if prev.Phase() == Failed && !s.Cut.Full() {
+			s.Fail()
+			return statebackend.Result{}, ErrPrevious
+		}
+	}
+	s.l.finish.Lock()
+	defer s.l.finish.Unlock()
+	if s.Phase() == Failed {
+		return statebackend.Result{}, fmt.Errorf("the cut of %v was given up", s.ID)
+	}
+	runs, written, err := s.l.listCut(ctx, s)
+	s.l.startRebase() // tries an earlier rebase again, whether or not this cut has failed
+	if err != nil {
+		return statebackend.Result{}, err
+	}
+	return statebackend.Result{Runs: runs, Schemas: s.schemas, NewBytes: written}, nil
+}
+
+// listCut writes the cut's run, and uploads all runs of the list that the store does not have.
+// written also counts the bytes that rebases have written since the last ack.
+func (l *List) listCut(ctx context.Context, s *Snapshot) (runs []*metapb.Run, written int64, err error) {
+	l.change.Lock()
+	defer l.change.Unlock()
+	defer l.endListing()
+	st := l.newStoring(ctx)
+	defer st.close()
+	if written, err = l.addCut(ctx, s, st.early(s)); err != nil {
+		s.Fail()
+		return nil, 0, fmt.Errorf("write the run of %v: %w", s.ID, err)
+	}
+	switch {
+	case s.full:
+		n, err := l.mergeAll(ctx)
+		if err != nil {
+			return nil, 0, fmt.Errorf("merge all runs for %v: %w", s.ID, err)
+		}
+		written += n
+	case l.o.MemoryLimit == 0:
+		n, err := l.mergeNewest(ctx)
+		if err != nil {
+			return nil, 0, fmt.Errorf("merge runs for %v: %w", s.ID, err)
+		}
+		written += n
+	}
+	if l.o.MemoryLimit > 0 {
+		n, err := l.intoMemory(ctx)
+		if err != nil {
+			return nil, 0, fmt.Errorf("put all runs for %v into one: %w", s.ID, err)
+		}
+		written += n
+	}
+	if runs, err = l.upload(ctx, s.ID, s.packing, st); err != nil {
+		return nil, 0, fmt.Errorf("upload the runs of %v: %w", s.ID, err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	written += l.mu.merged
+	l.mu.merged = 0
+	return runs, written, nil
+}
+
+// addCut writes the cut's run and adds it to the list: from then on the snapshot is durable. A cut
+// that has every entry replaces the whole list, and one that follows an inline run is merged with
+// it. early is that of run.Options.
+func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (written int64, err error) {
+	old := l.copyEntries()
+	var e *entry
+	if s.Cut.Len() > 0 {
+		if e, err = l.write(ctx, l.name(), l.o.InlineLimit, early, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
+			return 0, err
+		}
+		if e.run.Empty() {
+			e = nil
+		}
+	}
+	l.mu.Lock()
+	pinned := l.pinned() > 0
+	l.mu.Unlock()
+	switch {
+	case s.Cut.Full() && len(old) > 0 && !pinned:
+	case l.o.MemoryLimit > 0: // intoMemory merges all runs
+		old = nil
+	case e != nil && len(old) > 0 && old[len(old)-1].run.Inline != nil:
+		oldest := len(old) == 1
+		old = append(old[len(old)-1:], e)
+		if e, err = l.merge(ctx, old, oldest, l.o.InlineLimit); err != nil {
+			return 0, err
+		}
+		if err = l.removeLocal(old[1:]); err != nil {
+			return 0, err
+		}
+		old = old[:1]
+	default:
+		old = nil
+	}
+	l.place(old, e, s) // before the mailbox goroutine can evict entries that were changed after the cut
+	err = l.removeLocal(old)
+	if e == nil {
+		return 0, err
+	}
+	return e.run.Bytes, err
+}
+
+// upload uploads the files that the store does not have, and returns the list for the ack. The
+// caller holds change.
+func (l *List) upload(ctx context.Context, id stream.CheckpointID, m *member, st *storing) ([]*metapb.Run, error) {
+	entries := l.listed()
+	for i, e := range entries {
+		if e.run.Inline != nil && i < len(entries)-1 && e.own {
+			var err error
+			if entries[i], err = l.writeInline(e); err != nil {
+				return nil, fmt.Errorf("run %s: %w", e.run.ID, err)
+			}
+		}
+	}
+	if err := l.storeAll(ctx, entries, m, st); err != nil {
+		return nil, err
+	}
+	if err := l.unpack(ctx, entries); err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	runs := make([]*metapb.Run, len(entries))
+	for i, e := range entries {
+		e.stored = true
+		if e.firstAck == 0 {
+			e.firstAck = uint64(id)
+		}
+		e.acks++
+		runs[i] = e.proto()
+	}
+	return runs, nil
+}
+
+// proto returns the entry as it is in an ack. The caller holds change and mu.
+func (e *entry) proto() *metapb.Run {
+	p := e.run.Proto()
+	p.BasePath, p.FirstAck = e.base, e.firstAck
+	for n, at := range e.places {
+		if at.pack > 0 {
+			f := p.Files[n]
+			f.Name, f.Offset, f.PackSize = at.object, uint64(at.offset), uint64(at.pack)
+		}
+	}
+	return p
+}

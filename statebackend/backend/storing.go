@@ -1,0 +1,97 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+// storers is the number of files that a list uploads at the same time: several are faster than one
+// if the store is remote.
+const storers = 4
+
+// storing uploads files for one ack. The first error ends all uploads.
+type storing struct {
+	l    *List
+	ctx  context.Context
+	end  context.CancelCauseFunc
+	wg   sync.WaitGroup
+	turn chan struct{}
+
+	mu    sync.Mutex
+	files map[string]bool // guarded by mu: by name, whether a file that was begun is stored
+}
+
+func (l *List) newStoring(ctx context.Context) *storing {
+	s := &storing{l: l, turn: make(chan struct{}, storers), files: map[string]bool{}}
+	s.ctx, s.end = context.WithCancelCause(ctx)
+	return s
+}
+
+// close ends the remaining uploads.
+func (s *storing) close() {
+	s.end(nil)
+	s.wg.Wait()
+}
+
+// begin uploads a file in the background, unless it has been begun before.
+func (s *storing) begin(f run.File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, begun := s.files[f.Name]; begun {
+		return
+	}
+	s.files[f.Name] = false
+	s.wg.Go(func() {
+		s.turn <- struct{}{}
+		defer func() { <-s.turn }()
+		if err := s.l.storeFile(s.ctx, f); err != nil {
+			s.end(fmt.Errorf("file %s: %w", f.Name, err))
+			return
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.files[f.Name] = true
+	})
+}
+
+// each uploads the files of entries that have no place yet, except those in except.
+func (s *storing) each(entries []*entry, except map[smallFile]bool) error {
+	var begun []smallFile
+	for _, e := range entries {
+		if e.stored {
+			continue
+		}
+		for n, f := range e.run.Files {
+			if e.places[n].object == "" && !except[smallFile{e, n}] {
+				s.begin(f)
+				begun = append(begun, smallFile{e, n})
+			}
+		}
+	}
+	s.wg.Wait()
+	for _, b := range begun {
+		if f := b.e.run.Files[b.n]; s.files[f.Name] {
+			b.e.places[b.n] = place{object: f.Name}
+		}
+	}
+	return context.Cause(s.ctx)
+}
+
+// early returns begin if the run of sn, which is being written, will be listed without being
+// merged: its first files are then uploaded while the others are written. Otherwise it returns nil.
+// The caller holds change, so the list does not change meanwhile.
+func (s *storing) early(sn *Snapshot) func(run.File) {
+	entries := s.l.copyEntries()
+	n := len(entries)
+	switch {
+	case !objstore.Away(s.l.o.Store), s.l.o.MemoryLimit > 0, n > 0 && sn.full: // no gain, or the run will be merged with all others
+		return nil
+	case n > 0 && entries[n-1].run.Inline != nil, runsOf(entries).Overlap() >= maxOverlap, n >= maxAckRuns: // the run will be merged with others
+		return nil
+	}
+	return s.begin
+}

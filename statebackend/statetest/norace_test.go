@@ -1,5 +1,0 @@
-//go:build !race
-
-package statetest_test
-
-const eachSeeds = enoughSeeds

@@ -1,7 +1,0 @@
-//go:build race
-
-package statetest_test
-
-// eachSeeds have the race detector see every part. It makes them ten times as long, and few of their
-// steps are taken by more than one goroutine.
-const eachSeeds = 1
