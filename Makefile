@@ -80,8 +80,8 @@ ONLY_SERVERS = ./integration/connectors
 # Minutes of faults in clusters of etcd, and programs of the last release.
 SOAKS = $(addprefix ./,$(wildcard integration/robustness integration/released))
 
-# The packages of the module without those named in $1.
-but = $$($(GO) list $(PKGS) | grep -v -x -F -e "$$($(GO) list $1)")
+# The packages of the module that have tests, without those named in $1. go test would compile the others, too.
+but = $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS) | grep -v -x -F -e "$$($(GO) list $1)")
 
 unit-test: tools
 	$(TEST) $(TEST_FLAGS) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))

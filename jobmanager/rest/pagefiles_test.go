@@ -9,7 +9,7 @@ import (
 const budget = 120_000 // bytes
 
 func TestBudget(t *testing.T) {
-	files, err := fs.ReadDir(pageFiles, "dist")
+	files, err := fs.ReadDir(pageFiles, "page/dist")
 	if err != nil {
 		t.Fatal(err)
 	}

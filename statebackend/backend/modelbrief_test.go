@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"testing"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
@@ -52,16 +51,15 @@ func lives(at, now int64, ttl statebackend.TTL) bool { return at > now-ttl.Milli
 
 // brief has the handles of a subtask's states with a TTL.
 type brief struct {
-	t    *testing.T
-	num  *table.Value[int64]
-	lax  *table.Value[int64]
-	list *table.List[string]
-	dict *table.Map[string, int64]
+	wrong func(format string, args ...any) // subtask.wrong
+	num   *table.Value[int64]
+	lax   *table.Value[int64]
+	list  *table.List[string]
+	dict  *table.Map[string, int64]
 }
 
-func newBriefStates(t *testing.T, st *table.Store, as layouts) *brief {
-	t.Helper()
-	b := &brief{t: t}
+func newBriefStates(wrong func(string, ...any), st *table.Store, as layouts) *brief {
+	b := &brief{wrong: wrong}
 	errs := make([]error, 4)
 	declare := func(id statebackend.StateID, name string, k metapb.StateKind, schema []byte, ttl statebackend.TTL) statebackend.Descriptor {
 		d := desc(id, name, k, schema)
@@ -77,7 +75,7 @@ func newBriefStates(t *testing.T, st *table.Store, as layouts) *brief {
 	b.dict, errs[3] = table.NewMap(st, dict, keyCodec, as.num)
 	for _, err := range errs {
 		if err != nil {
-			t.Fatal(err)
+			wrong("%v", err)
 		}
 	}
 	return b
@@ -114,7 +112,7 @@ func (b *brief) op(r *rand.Rand, k string, now int64, m *Brief) {
 		got, ok := b.dict.Get(sub)
 		want := inner(m.Dict, k)[sub]
 		if lives(want.At, now, dictTTL) != ok || ok && got != want.V {
-			b.t.Fatalf("brief dict of %q has %q = %d, %v at %d; want %+v", k, sub, got, ok, now, want)
+			b.wrong("brief dict of %q has %q = %d, %v at %d; want %+v", k, sub, got, ok, now, want)
 		}
 		if ok {
 			m.Dict[k][sub] = Dated[int64]{want.V, now}
@@ -125,14 +123,13 @@ func (b *brief) op(r *rand.Rand, k string, now int64, m *Brief) {
 // check compares the states of the current key k with the model: exactly the entries that have not
 // expired are visible.
 func (b *brief) check(k string, now int64, m *Brief) {
-	b.t.Helper()
 	got, ok := b.num.Get()
 	if want := m.Num[k]; lives(want.At, now, numTTL) != ok || ok && got != want.V {
-		b.t.Fatalf("brief num of %q = %d, %v at %d; want %+v", k, got, ok, now, want)
+		b.wrong("brief num of %q = %d, %v at %d; want %+v", k, got, ok, now, want)
 	}
 	got, ok = b.lax.Get()
 	if want, had := m.Lax[k]; ok && (!had || got != want.V) || !ok && lives(want.At, now, laxTTL) {
-		b.t.Fatalf("brief lax of %q = %d, %v at %d; want %+v", k, got, ok, now, want)
+		b.wrong("brief lax of %q = %d, %v at %d; want %+v", k, got, ok, now, want)
 	}
 	var want []string
 	for _, e := range m.List[k] {
@@ -141,7 +138,7 @@ func (b *brief) check(k string, now int64, m *Brief) {
 		}
 	}
 	if got := slices.Collect(b.list.All()); !slices.Equal(got, want) || b.list.Len() != len(want) {
-		b.t.Fatalf("brief list of %q = %q at %d; want %q of %+v", k, got, now, want, m.List[k])
+		b.wrong("brief list of %q = %q at %d; want %q of %+v", k, got, now, want, m.List[k])
 	}
 	dict := map[string]int64{}
 	for sub, v := range m.Dict[k] {
@@ -151,6 +148,6 @@ func (b *brief) check(k string, now int64, m *Brief) {
 		}
 	}
 	if got := maps.Collect(b.dict.All()); !maps.Equal(got, dict) || b.dict.Len() != len(dict) {
-		b.t.Fatalf("brief dict of %q = %v (Len %d) at %d; want %v", k, got, b.dict.Len(), now, dict)
+		b.wrong("brief dict of %q = %v (Len %d) at %d; want %v", k, got, b.dict.Len(), now, dict)
 	}
 }

@@ -60,7 +60,7 @@ func newSubtask(t *testing.T, b Backend, as layouts) *subtask {
 			t.Fatal(err)
 		}
 	}
-	s.brief = newBriefStates(t, st, as)
+	s.brief = newBriefStates(s.wrong, st, as)
 	return s
 }
 

@@ -136,6 +136,8 @@ type Cursor struct {
 	blocks  colblk.IndexIter
 	loaded  uint64 // offset of the block of x that entries reads, or noBlock
 	buffer  blockBuffer
+	ahead   []byte // bytes of the file from aheadAt on
+	aheadAt uint64
 	decoder colblk.DataBlockDecoder
 	entries colblk.DataBlockIter
 }
@@ -156,7 +158,7 @@ func (c *Cursor) Get(x *Index, key []byte) (e Entry, ok bool, err error) {
 // change while the cursor is used.
 func (c *Cursor) Seek(x *Index, lo, hi []byte) {
 	if x != c.x {
-		c.x, c.loaded = x, noBlock
+		c.x, c.loaded, c.ahead = x, noBlock, c.ahead[:0]
 		c.blocks.InitWithDecoder(sstable.DefaultComparer, &x.blocks, sstable.NoTransforms)
 	}
 	c.lo, c.hi, c.err = lo, hi, nil
@@ -227,7 +229,7 @@ func (c *Cursor) load() error {
 
 func (c *Cursor) read(h block.Handle) error {
 	x := c.x
-	switch err := objstore.ReadFull(x.r, c.buffer.room(h), int64(h.Offset)); {
+	switch err := c.readAt(c.buffer.room(h), h.Offset); {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return c.corrupt(errors.New("the file ends within a block"))
 	case err != nil:
@@ -240,6 +242,30 @@ func (c *Cursor) read(h block.Handle) error {
 	c.decoder.Init(&keySchema, data)
 	c.entries.InitOnce(&keySchema, sstable.DefaultComparer, nil) // runs have no values outside of data blocks
 	return c.entries.Init(&c.decoder, sstable.NoTransforms)
+}
+
+// maxAhead is the most that a Cursor reads at once, unless a block is larger.
+const maxAhead = 256 << 10
+
+// readAt fills p from the file. While a range is read and each read begins near the end of the last one, reads
+// double in size: the file may be in a remote store, where a read takes milliseconds.
+func (c *Cursor) readAt(p []byte, off uint64) error {
+	if c.hi == nil || len(p) >= maxAhead {
+		return objstore.ReadFull(c.x.r, p, int64(off))
+	}
+	last, size := uint64(len(c.ahead)), uint64(len(p))
+	if off < c.aheadAt || off+size > c.aheadAt+last {
+		if off >= c.aheadAt && off <= c.aheadAt+4*last {
+			size = max(size, min(2*last, maxAhead, uint64(c.x.r.Size())-off))
+		}
+		c.ahead, c.aheadAt = slices.Grow(c.ahead[:0], int(size))[:size], off
+		if err := objstore.ReadFull(c.x.r, c.ahead, int64(off)); err != nil {
+			c.ahead = c.ahead[:0]
+			return err
+		}
+	}
+	copy(p, c.ahead[off-c.aheadAt:])
+	return nil
 }
 
 func (c *Cursor) corrupt(err error) error {
