@@ -50,7 +50,7 @@ func (l *List) attachRestored(ctx context.Context) (err error) {
 // rewrite writes the entries of a plain run to SSTables in the list's folder: the job had no cold tier when it
 // wrote the run.
 func (l *List) rewrite(ctx context.Context, e *entry, id string) ([]*coldFile, error) {
-	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true})
+	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true})
 	if err != nil {
 		return nil, err
 	}

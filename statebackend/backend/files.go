@@ -19,15 +19,20 @@ const folder = "shared"
 // showed no gain, and their index takes more memory.
 const coldBlock = 4 << 10
 
-// write writes the run of the entries that encode passes to w: to the local disk or, if it has at
-// most inline bytes, to memory. early is that of run.Options.
-func (l *List) write(ctx context.Context, id string, inline int64, early func(run.File), encode func(w *run.Writer) error) (*entry, error) {
-	o := run.Options{ID: id, Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store), Early: early}
+// nextRun returns the options of a new run. It is written to the local disk or, if it has at most inline bytes,
+// to memory.
+func (l *List) nextRun(inline int64) run.Options {
+	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
 	if l.o.Cold {
 		o.BlockSize, o.Filter = coldBlock, l.filters.Load()
 	} else {
 		o.Plain = true // no cold tier will read it
 	}
+	return o
+}
+
+// write writes the run of the entries that encode passes to w.
+func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error) (*entry, error) {
 	w, err := run.NewWriter(o)
 	if err != nil {
 		return nil, err
@@ -49,7 +54,7 @@ func (l *List) write(ctx context.Context, id string, inline int64, early func(ru
 // begins with the oldest run of the list, tombstones and expired entries are left out.
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
-	e, err := l.write(ctx, l.name(), inline, nil, func(w *run.Writer) error {
+	e, err := write(ctx, l.nextRun(inline), func(w *run.Writer) error {
 		return l.each(ctx, old, oldest, func(e run.Entry) error {
 			if expired != nil && e.Kind == run.KindSet && expired(e) {
 				return nil

@@ -198,7 +198,9 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 	if c.Len() == 0 {
 		return nil
 	}
-	e, err := l.write(ctx, l.name(), 0, nil, func(w *run.Writer) error { return c.Encode(w) })
+	o := l.nextRun(0)
+	o.Unsynced = true // records would wait for the disk, and most of these runs are merged before a snapshot lists them
+	e, err := write(ctx, o, func(w *run.Writer) error { return c.Encode(w) })
 	if err != nil {
 		return fmt.Errorf("write an eviction run: %w", err)
 	}

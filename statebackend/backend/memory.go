@@ -21,7 +21,7 @@ func (l *List) intoMemory(ctx context.Context) (written int64, err error) {
 		return 0, err
 	}
 	sizes := map[statebackend.StateID]int64{}
-	e, err := l.write(ctx, l.name(), math.MaxInt32, nil, func(w *run.Writer) error {
+	e, err := write(ctx, l.nextRun(math.MaxInt32), func(w *run.Writer) error {
 		return l.each(ctx, old, true, func(e run.Entry) error {
 			id := statebackend.StateID(binary.BigEndian.Uint32(e.Key[2:]))
 			sizes[id] += int64(len(e.Key) + len(e.Value))

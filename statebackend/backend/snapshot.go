@@ -160,7 +160,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	old := l.copyEntries()
 	var e *entry
 	if s.Cut.Len() > 0 {
-		if e, err = l.write(ctx, l.name(), l.o.InlineLimit, early, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
+		o := l.nextRun(l.o.InlineLimit)
+		o.Early = early
+		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
 		}
 		if e.run.Empty() {

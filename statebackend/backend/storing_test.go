@@ -28,7 +28,9 @@ func TestEarly(t *testing.T) {
 	}
 	st := l.newStoring(t.Context())
 	defer st.close()
-	e, err := l.write(t.Context(), l.name(), 0, st.early(&Snapshot{}), func(w *run.Writer) error {
+	o := l.nextRun(0)
+	o.Early = st.early(&Snapshot{})
+	e, err := write(t.Context(), o, func(w *run.Writer) error {
 		random, value := rand.NewChaCha8([32]byte{}), make([]byte, 100<<10)
 		for key := range uint64(500) { // 50 MB
 			_, _ = random.Read(value) // it does not fail
@@ -100,7 +102,7 @@ func TestNotEarly(t *testing.T) {
 // not find the damage.
 func TestDamaged(t *testing.T) {
 	l := newJob(t, objstore.NewMemory("test"), "e1.n1").list
-	e, err := l.write(t.Context(), l.name(), 0, nil, func(w *run.Writer) error {
+	e, err := write(t.Context(), l.nextRun(0), func(w *run.Writer) error {
 		return w.Set([]byte{0, 1, 0, 0, 0, 1, 1}, []byte("value"))
 	})
 	if err != nil {

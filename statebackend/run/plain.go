@@ -38,7 +38,8 @@ const (
 
 // fileWriter writes the entries of one file, in order.
 type fileWriter interface {
-	add(kind Kind, key, value []byte) error
+	// add adds an entry whose key has common bytes in common with the key before it.
+	add(kind Kind, key, value []byte, common int) error
 	// size estimates the size of the file if it ended now.
 	size() uint64
 	// close ends the file. data is the number of bytes before its tail.
@@ -54,7 +55,6 @@ type plainWriter struct {
 
 	block   []byte
 	first   []byte // first key of the block
-	last    []byte // last key of the block
 	index   []byte
 	written int64
 	blocks  int
@@ -65,24 +65,22 @@ type plainWriter struct {
 // sampleEvery: once compression has not paid, only one block in so many tries it.
 const sampleEvery = 16
 
-func (w *plainWriter) add(kind Kind, key, value []byte) error {
+func (w *plainWriter) add(kind Kind, key, value []byte, common int) error {
 	if len(w.block) >= w.target {
 		if err := w.flush(); err != nil {
 			return err
 		}
 	}
-	common := 0
 	if len(w.block) == 0 {
-		w.first = append(w.first[:0], key...)
-	} else {
-		common = commonPrefix(w.last, key)
+		w.first, common = append(w.first[:0], key...), 0
 	}
-	b := binary.AppendUvarint(w.block, uint64(len(value))<<2|uint64(kind))
-	b = binary.AppendUvarint(b, uint64(common))
-	b = binary.AppendUvarint(b, uint64(len(key)-common))
-	b = append(b, key[common:]...)
-	w.block = append(b, value...)
-	w.last = append(w.last[:common], key[common:]...)
+	b, size, other := w.block, uint64(len(value))<<2|uint64(kind), len(key)-common
+	if size < 0x80 && len(key) < 0x80 { // as nearly always
+		b = append(b, byte(size), byte(common), byte(other))
+	} else {
+		b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, size), uint64(common)), uint64(other))
+	}
+	w.block = append(append(b, key[common:]...), value...)
 	return nil
 }
 

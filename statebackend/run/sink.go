@@ -12,14 +12,14 @@ import (
 // to a local file, and computes their digest. Pebble calls Write from one goroutine at a time.
 type sink struct {
 	create func() (vfs.File, error)
-	limit  int  // bytes that stay in memory before the file is created
-	away   bool // Options.Away
+	limit  int // bytes that stay in memory before the file is created
+	o      *Options
 
 	buf  []byte
 	file vfs.File // nil: all is in buf
 	size int64
 	hash xxh3.Hasher128
-	sum  uint32 // CRC32C, if away
+	sum  uint32 // CRC32C, with Options.Away
 	err  error  // first error of the file; nothing is written after it
 	done bool   // the file is closed
 }
@@ -29,8 +29,8 @@ const writeSize = 256 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func newSink(limit int, away bool, create func() (vfs.File, error)) *sink {
-	return &sink{create: create, limit: limit, away: away, hash: *xxh3.New128()}
+func newSink(limit int, o *Options, create func() (vfs.File, error)) *sink {
+	return &sink{create: create, limit: limit, o: o, hash: *xxh3.New128()}
 }
 
 // Write implements objstorage.Writable.
@@ -39,7 +39,7 @@ func (s *sink) Write(p []byte) error {
 		return s.err
 	}
 	s.hash.Write(p)
-	if s.away {
+	if s.o.Away {
 		s.sum = crc32.Update(s.sum, castagnoli, p)
 	}
 	s.size += int64(len(p))
@@ -66,7 +66,7 @@ func (s *sink) flush() error {
 	return s.err
 }
 
-// Finish implements objstorage.Writable. It syncs the file, unless away is set, but not its folder.
+// Finish implements objstorage.Writable. It syncs the file, unless Options.Unsynced is set, but not its folder.
 func (s *sink) Finish() error {
 	if s.err != nil || s.file == nil {
 		return s.err
@@ -74,9 +74,9 @@ func (s *sink) Finish() error {
 	return s.spill()
 }
 
-// spill writes the bytes in memory to the file, and syncs it unless away is set.
+// spill writes the bytes in memory to the file, and syncs it unless Options.Unsynced is set.
 func (s *sink) spill() error {
-	if err := s.flush(); err != nil || s.away {
+	if err := s.flush(); err != nil || s.o.Unsynced {
 		return err
 	}
 	s.err = s.file.Sync()

@@ -55,8 +55,10 @@ type Options struct {
 	// becoming a file.
 	InlineLimit int
 
-	// Away says that the files will be uploaded to a remote store, which makes them durable. They
-	// are not synced locally, and get a Sum, with which the store checks the upload.
+	// Unsynced leaves it to the store that imports the files to make them durable.
+	Unsynced bool
+	// Away says that the files will be uploaded to a remote store. They are Unsynced, and get a Sum,
+	// with which the store checks the upload.
 	Away bool
 	// Early, if not nil, is called with each file but the last as soon as the file is complete.
 	Early func(File)
@@ -87,6 +89,7 @@ func (o *Options) ensureDefaults() error {
 	if err := validID(o.ID); err != nil {
 		return err
 	}
+	o.Unsynced = o.Unsynced || o.Away
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
@@ -111,7 +114,7 @@ func (o *Options) leastSaving() int {
 	case o.Away:
 		return 25
 	}
-	return 50
+	return 75
 }
 
 // property is the block property collector that writes the table property "weir.run". It
@@ -139,6 +142,7 @@ type Writer struct {
 	bounded bool      // r.Visible is set
 
 	last    []byte // last key of the run; nil: none
+	common  int    // number of bytes that last has in common with the key before it
 	err     error
 	ended   bool
 	entries int // number of calls of Set and Merge since the last yield
@@ -168,7 +172,7 @@ func (w *Writer) Set(key, value []byte) error {
 		return err
 	}
 	w.yield()
-	return w.keep(w.f.w.add(KindSet, key, value))
+	return w.keep(w.f.w.add(KindSet, key, value, w.common))
 }
 
 // Merge writes value, a list with its envelope, as an operand for key: readers append its
@@ -179,7 +183,7 @@ func (w *Writer) Merge(key, value []byte) error {
 	}
 	w.yield()
 	w.f.prop.Operands++
-	return w.keep(w.f.w.add(KindMerge, key, value))
+	return w.keep(w.f.w.add(KindMerge, key, value, w.common))
 }
 
 // yield lets other goroutines run, mailbox loops above all. A run is written in the background,
@@ -198,7 +202,7 @@ func (w *Writer) Delete(key []byte) error {
 	if err := w.prepare(key); err != nil {
 		return err
 	}
-	return w.keep(w.f.w.add(KindDelete, key, nil))
+	return w.keep(w.f.w.add(KindDelete, key, nil, w.common))
 }
 
 // prepare checks key, ends and opens files as needed, and counts the entry.
@@ -212,10 +216,12 @@ func (w *Writer) prepare(key []byte) error {
 		return w.bug("key %x is shorter than key group and state id", key)
 	case key[0] == 0xff && bytes.Compare(key, statebackend.GroupEnd(stream.AllKeyGroups.Last)) >= 0:
 		return w.bug("key %x is of state id 2³²-1", key)
-	case w.last != nil && bytes.Compare(key, w.last) <= 0:
+	}
+	n := commonPrefix(w.last, key)
+	if n == len(key) || n < len(w.last) && key[n] < w.last[n] {
 		return w.bug("key %x after %x", key, w.last)
 	}
-	newGroup := w.last == nil || Group(key) != Group(w.last)
+	newGroup := n < 2
 	if w.f != nil && (newGroup || w.f.entries >= sizeEvery) {
 		if err := w.roll(key); err != nil {
 			return err
@@ -233,7 +239,7 @@ func (w *Writer) prepare(key []byte) error {
 	if newGroup || !f.bounded {
 		w.bound(Group(key))
 	}
-	w.last = append(w.last[:0], key...)
+	w.last, w.common = append(w.last[:0], key...), n
 	return nil
 }
 
@@ -281,7 +287,7 @@ func (w *Writer) open() {
 	if number == 0 {
 		limit = w.o.InlineLimit
 	}
-	s := newSink(limit, w.o.Away, func() (vfs.File, error) {
+	s := newSink(limit, &w.o, func() (vfs.File, error) {
 		return w.o.FS.Create(w.local(number), vfs.WriteCategoryUnspecified)
 	})
 	p := &property{properties{ID: w.o.ID, Number: number, Schemas: w.o.Schemas}}
@@ -313,7 +319,7 @@ func (w *Writer) open() {
 // tableWriter writes an SSTable.
 type tableWriter struct{ w *sstable.Writer }
 
-func (t tableWriter) add(kind Kind, key, value []byte) error {
+func (t tableWriter) add(kind Kind, key, value []byte, _ int) error {
 	switch kind {
 	case KindMerge:
 		return t.w.Merge(key, value)
@@ -384,7 +390,7 @@ func (w *Writer) finishFile(f *openFile, file *File, data int64, alone bool) err
 	return nil
 }
 
-// Finish ends the run and syncs its files and their folder, unless Options.Away is set. A run
+// Finish ends the run and syncs its files and their folder, unless Options.Unsynced is set. A run
 // without entries has no file (Run.Empty).
 func (w *Writer) Finish() (Run, error) {
 	if w.ended {
@@ -393,7 +399,7 @@ func (w *Writer) Finish() (Run, error) {
 	if w.err == nil {
 		w.closeFile(nil)
 	}
-	if w.err == nil && len(w.r.Files) > 0 && !w.o.Away {
+	if w.err == nil && len(w.r.Files) > 0 && !w.o.Unsynced {
 		w.keep(w.syncDir())
 	}
 	if w.err != nil {

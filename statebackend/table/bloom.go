@@ -15,7 +15,7 @@ type filterLayer struct {
 }
 
 const (
-	filterProbes = 6
+	filterProbes = 6 // written out in Has
 	// blockRoom is the number of hashes for a block of 512 bits: 10 bits each.
 	blockRoom = 51
 	// firstBlocks is the size of the first layer: 1 KiB.
@@ -44,20 +44,16 @@ func (f *keyFilter) Add(h uint64) (grew int64) {
 	return grew
 }
 
-// Has reports whether h may be in the set.
+// Has reports whether h may be in the set. It has no branch that depends on a block, so that the cache misses
+// of all layers overlap.
 func (f *keyFilter) Has(h uint64) bool {
+	found := uint64(0)
 	for i := range f.layers {
 		b := f.layers[i].block(h)
-		hit := true
-		for i := range filterProbes {
-			bit := h >> (9 * i) & 511
-			hit = hit && b[bit>>6]&(1<<(bit&63)) != 0
-		}
-		if hit {
-			return true
-		}
+		bit := func(probe int) uint64 { at := h >> (9 * probe); return b[at>>6&7] >> (at & 63) }
+		found |= bit(0) & bit(1) & bit(2) & bit(3) & bit(4) & bit(5)
 	}
-	return false
+	return found&1 != 0
 }
 
 // block chooses the block with other bits than those that choose the bits in it.
