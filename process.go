@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -121,7 +122,7 @@ func linkKeyed[K comparable, T, B any](l *task.Linker, setup *Setup, keys codec.
 	r.cursor = operator.NewKeyCursor(setup, keys, timed)
 	r.ctx = r.cursor.Ctx()
 	r.panes, _ = r.p.(operator.PaneWarmer[T])
-	task.InKeyed(l, r)
+	task.InSome(l, r)
 	if timed {
 		onTimer(l, r.cursor, r.chained, hook, r.out)
 	}
@@ -190,19 +191,26 @@ func warm[K comparable, T any](r chained, cursor *operator.KeyCursor[K], key fun
 	cursor.FetchAhead()
 }
 
-// ReceiveKeyed implements operator.KeyedReceiver.
-func (r *keyedProcessor[K, T, B]) ReceiveKeyed(hash uint64, v T) {
-	r.enter()
-	if !r.cursor.Set(hash, r.key(v)) {
-		return
+// ReceiveSome implements exchange.SomeReceiver.
+func (r *keyedProcessor[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) int {
+	for i := from; i < to; i++ {
+		if r.enter(); b.Times != nil {
+			r.rt.Time = b.Times[i]
+		}
+		switch v := &b.Values[i]; {
+		case !r.cursor.Set(b.Hashes[i], r.key(*v)):
+		case r.dead != nil:
+			r.dead.handle(r.rt, *v, r.safely(*v))
+		default:
+			if err := r.p.Process(r.ctx, *v, r.out); err != nil {
+				r.rt.Fail(err)
+			}
+		}
+		if r.rt.Attention.Load() {
+			return i + 1
+		}
 	}
-	if r.dead != nil {
-		r.dead.handle(r.rt, v, r.safely(v))
-		return
-	}
-	if err := r.p.Process(r.ctx, v, r.out); err != nil {
-		r.rt.Fail(err)
-	}
+	return to
 }
 
 func (r *keyedProcessor[K, T, B]) safely(v T) (err error) {

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"debug/elf"
+	"debug/gosym"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,15 +35,42 @@ func sources(t *testing.T) string {
 	return filepath.Join(src, "cmd", "compile")
 }
 
-// TestProgramSize: a program has 29 MiB, and 35 MiB if the linker has to keep methods that are not called.
+// TestProgramSize: a job with the source and the sink for files, and so with Parquet, has 28 MB. It has a fifth more
+// if the linker has to keep methods that are not called.
 func TestProgramSize(t *testing.T) {
-	const most = 32 << 20
+	const most = 30e6
 	info, err := os.Stat(wordcount(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if info.Size() > most {
-		t.Errorf("examples/wordcount has %d bytes, and may have %d", info.Size(), most)
+		t.Errorf("examples/wordcount has %d bytes, and may have %.0f", info.Size(), most)
+	}
+}
+
+// TestInlined: the small functions that each record needs are inlined into a job's generic code; see inlined.go.
+// The linker then drops them, and leaves only their names, for the stacks of their callers.
+func TestInlined(t *testing.T) {
+	program, err := elf.Open(bench(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	lines, err := program.Section(".gopclntab").Data()
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := gosym.NewTable(nil, gosym.NewLineTable(lines, program.Section(".text").Addr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, called := range map[string]bool{
+		"statebackend/table.(*Store).Freeze":  true,
+		"statebackend/table.(*Store).SetWord": false, "statebackend/table.(*Store).Owns": false, "operator.(*Sum).Add": false,
+	} {
+		if (table.LookupFunc("github.com/weirstream/weir/"+name) != nil) != called {
+			t.Errorf("the program has the function %s: %v", name, !called)
+		}
 	}
 }
 

@@ -64,7 +64,7 @@ func operatorOf(all []*weirpb.ProfiledOperator, stack []string) string {
 // isReceiver reports whether f is the method that gets an operator's records.
 func isReceiver(o *weirpb.ProfiledOperator, f string) bool {
 	method, ok := strings.CutPrefix(f, o.Receiver)
-	return ok && o.Receiver != "" && (method == "Receive" || method == "ReceiveKeyed")
+	return ok && o.Receiver != "" && (method == "Receive" || method == "ReceiveKeyed" || method == "ReceiveSome")
 }
 
 // narrowed returns those of the operators at that call f. If none or all do, f tells nothing.

@@ -50,39 +50,87 @@ func cellsOf[W any](s *Store, d statebackend.Descriptor, f *Inline) (Cells, erro
 	return t, s.add(t)
 }
 
-// Get implements Cells.
-func (t *tbl[V]) Get() unsafe.Pointer {
-	s := t.s
-	if hash := s.hash; t.gen != s.gen && t.quick { // locate, written out
-		d := &t.dirs[int(hash>>48>>(s.shift&15))-s.first]
-		if d.segs != nil {
-			g := d.segment(hash)
-			word, slots, mask := s.word, g.slots, g.mask
-			for i := hash & mask; ; i = (i + 1) & mask {
-				sl := &slots[i]
-				if sl.key == word && sl.meta != 0 {
-					t.gen, t.seg, t.at = s.gen, g, int(i)
-					if s.evicts {
-						sl.meta |= flagRef
-					}
-					if sl.meta&flagGone != 0 {
-						return nil
-					}
-					return unsafe.Pointer(&sl.val)
-				}
-				if sl.meta == 0 {
-					break
-				}
-			}
-		}
+// Access implements Cells.
+func (t *tbl[V]) Access() (get func() unsafe.Pointer, w *writable) {
+	t.writable.store = t.s
+	switch {
+	case t.ttl > 0:
+		return t.get, &t.writable
+	case t.words:
+		return t.wordGetter(), &t.writable
 	}
-	if t.gen != s.gen {
+	return t.bytesGetter(), &t.writable
+}
+
+func (t *tbl[V]) get() unsafe.Pointer {
+	if t.gen != t.s.gen {
 		t.locateSlow(true)
 	}
 	if sl := &t.seg.slots[t.at]; sl.meta&(flagUsed|flagGone) == flagUsed {
 		return unsafe.Pointer(&sl.val)
 	}
 	return nil
+}
+
+// wordGetter returns get with a fast path for a word that has a value in the table.
+// It is not inlined, because the compiler would inline nothing into its closure then.
+//
+//go:noinline
+func (t *tbl[V]) wordGetter() func() unsafe.Pointer {
+	s := t.s
+	return func() unsafe.Pointer {
+		hash, word := s.hash, s.word
+		if segs := t.dirs[s.bundleOf(hash)].segs; len(segs) > 0 {
+			g := segs[int(hash>>dirShift)&(len(segs)-1)]
+			for i := hash & g.mask; g.slots[i].meta != 0; i = (i + 1) & g.mask {
+				if sl := &g.slots[i]; sl.key == word {
+					if sl.meta&flagGone != 0 {
+						break
+					}
+					return t.found(g, int(i), sl)
+				}
+			}
+		}
+		return t.get()
+	}
+}
+
+// bytesGetter is wordGetter for keys of bytes.
+//
+//go:noinline
+func (t *tbl[V]) bytesGetter() func() unsafe.Pointer {
+	s := t.s
+	return func() unsafe.Pointer {
+		hash := s.hash
+		if segs := t.dirs[s.bundleOf(hash)].segs; len(segs) > 0 {
+			g, want := segs[int(hash>>dirShift)&(len(segs)-1)], hash&hashMask|flagUsed
+			for i := hash & g.mask; g.slots[i].meta != 0; i = (i + 1) & g.mask {
+				if sl := &g.slots[i]; sl.meta&(hashMask|flagUsed|flagGone) == want && string(g.keyOf(sl)) == string(s.enc) {
+					return t.found(g, int(i), sl)
+				}
+			}
+		}
+		return t.get()
+	}
+}
+
+// found makes slot at of g, which has a value, the located one.
+func (t *tbl[V]) found(g *segment[V], at int, sl *slot[V]) unsafe.Pointer {
+	t.gen, t.seg, t.at = t.s.gen, g, at
+	if t.s.evicts {
+		sl.meta |= flagRef
+	}
+	if hasBit(g.dirty, at) {
+		t.writable.gen, t.writable.value = t.gen, unsafe.Pointer(&sl.val)
+	}
+	return unsafe.Pointer(&sl.val)
+}
+
+// writable is the value that was read last, if its slot is dirty: Value.Set then only has to store it.
+type writable struct {
+	store *Store
+	gen   uint64 // value is valid while it equals that of store
+	value unsafe.Pointer
 }
 
 // Set implements Cells.

@@ -2,7 +2,7 @@ package table
 
 import "unsafe"
 
-// The typed handles of package keyed, which programs declare, are thin covers of the interfaces below.
+// The typed handles (handle.go), which programs declare, are thin covers of the interfaces below.
 // These have no type parameters, because the compiler compiles all code that depends on a program's
 // type anew in each program. NB: they are interfaces, because with a struct the compiler would do that
 // for every table that the struct refers to. Only the operator that declared a state may use it, in its
@@ -12,8 +12,9 @@ import "unsafe"
 // Cells is a state with one value for each key, stored in the key's slot. A pointer that it returns
 // is valid until the state, or a timer, is used again.
 type Cells interface {
-	// Get returns the current key's value, or nil.
-	Get() unsafe.Pointer
+	// Access returns a function that returns the current key's value, or nil: a method of a generic type
+	// would take two calls. w is where that function notes a value that may be written without Set.
+	Access() (get func() unsafe.Pointer, w *writable)
 	// Set returns the place of the current key's value. The caller must write the value at once.
 	Set() unsafe.Pointer
 	// Clear removes the current key's value.

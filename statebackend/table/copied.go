@@ -9,6 +9,7 @@ import (
 
 // newPart begins the table's part of the next cut.
 func (t *tbl[V]) newPart() cutState {
+	t.writable.gen = 0 // its slot is about to become clean
 	l := partLayout[V]{ID: t.d.ID, Time: t.hooks.time, TimeFirst: t.hooks.timeFirst}
 	if t.words {
 		l.Width = t.s.opt.KeyWidth

@@ -24,6 +24,7 @@
 //	filters of cold keys    no read of the tier for keys that were never evicted  filter.go, bloom.go
 //	partial lists           an append does not read a list that is not in memory  list.go
 //	a table for each size   small values are in their slots, without encoding     cells.go
+//	getters, writable       Get and Set of a value in a slot take three calls, not six  cells.go
 //	panes                   one cache miss finds a key with its window            timed.go, panes.go
 //	timer queues            16 bytes for a timer, and no pointers                 timerheap.go
 //

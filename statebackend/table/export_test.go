@@ -25,3 +25,9 @@ func (s *Store) Credit(state int) *int { return &s.states[state].(*tbl[[1]uint64
 
 // Ordinal returns the ordinal of the schema with which a state of Blobs writes its values.
 func (s *Store) Ordinal(state int) uint64 { return s.states[state].(*tbl[ref]).values.Ordinal }
+
+// Rebuild moves the slots of the current key's segment.
+func Rebuild(v *Value[int64]) {
+	t := v.cells.(*tbl[[1]uint64])
+	t.rebuild(t.seg, 0)
+}

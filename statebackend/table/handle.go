@@ -24,11 +24,13 @@ import (
 // Values without pointers up to 64 bytes are stored as they are. Others are encoded by Set and
 // decoded by Get, so the result of Get may be changed freely, and must be passed to Set to be kept.
 type Value[V any] struct {
-	name  string
-	cells Cells // if values are in their slots
-	blobs Blobs // if values are encoded
-	c     codec.Codec[V]
-	buf   []byte
+	name     string
+	get      func() unsafe.Pointer // of cells
+	writable *writable             // of cells
+	cells    Cells                 // if values are in their slots
+	blobs    Blobs                 // if values are encoded
+	c        codec.Codec[V]
+	buf      []byte
 }
 
 // NewValue declares a value state in s.
@@ -36,6 +38,7 @@ func NewValue[V any](s *Store, d statebackend.Descriptor, c codec.Codec[V]) (v *
 	v = &Value[V]{name: d.Name, c: c}
 	if f := inline(c); f != nil {
 		v.cells, err = NewCells(s, d, f)
+		v.get, v.writable = v.cells.Access()
 	} else {
 		v.blobs, err = NewBlobs(s, d, ConvertValue(c))
 	}
@@ -74,7 +77,7 @@ func (v *Value[V]) Get() (x V, ok bool) {
 		}
 		return decode(v.c, b, v.blobs)
 	}
-	if p := v.cells.Get(); p != nil {
+	if p := v.get(); p != nil {
 		return *(*V)(p), true
 	}
 	return x, false
@@ -82,6 +85,10 @@ func (v *Value[V]) Get() (x V, ok bool) {
 
 // Set sets the current key's value to x.
 func (v *Value[V]) Set(x V) {
+	if w := v.writable; w != nil && w.gen == w.store.gen {
+		*(*V)(w.value) = x
+		return
+	}
 	if v.cells == nil {
 		t := v.encoded()
 		v.buf = v.c.Append(v.buf[:0], x)

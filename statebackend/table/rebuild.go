@@ -14,7 +14,7 @@ func (t *tbl[V]) rebuild(g *segment[V], extra int) { t.rebuildDropping(g, extra,
 // rebuildDropping is rebuild that also leaves out the slots for which drop returns true.
 func (t *tbl[V]) rebuildDropping(g *segment[V], extra int, drop func(at int, sl *slot[V]) bool) {
 	t.finishCopy(g)
-	t.gen = 0
+	t.gen, t.writable.gen = 0, 0
 	keep, bytes := 0, extra
 	var ones int // number of kept entries whose next directory bit is set
 	next := uint64(1) << (dirShift + g.depth)

@@ -16,7 +16,7 @@ type tbl[V any] struct {
 	d     statebackend.Descriptor
 	words bool  // the keys of slots are words; otherwise bytes in the slab
 	ttl   int64 // ms after which an entry expires; 0: never. See ttl.go
-	quick bool  // words without ttl: locate and Get have a fast path for them
+	quick bool  // words without ttl: locate has a fast path for them
 	hooks hooks[V]
 
 	dirs []dir[V] // by bundle
@@ -27,6 +27,8 @@ type tbl[V any] struct {
 	gen uint64
 	seg *segment[V]
 	at  int // the key's slot, or the empty one where it would be put
+
+	writable writable // of Cells
 
 	unused int // moving average of how many records do not use the table; see warm.go
 
@@ -282,6 +284,7 @@ func (t *tbl[V]) touchSlow() *slot[V] {
 
 // clear makes the current key's slot a tombstone.
 func (t *tbl[V]) clear() {
+	t.writable.gen = 0
 	g := t.seg
 	sl := &g.slots[t.at]
 	if sl.meta == 0 {

@@ -50,7 +50,7 @@ func (t *tbl[V]) findTimed(g *segment[V], hash, word uint64, enc []byte, at int6
 		switch {
 		case sl.meta == 0:
 			return int(i), false
-		case sl.meta&(hashMask|flagUsed) != want || *t.hooks.time(&sl.val) != at:
+		case sl.meta&(hashMask|flagUsed) != want || *timeIn(&sl.val) != at:
 		case t.words && sl.key == word, !t.words && bytes.Equal(g.keyOf(sl), enc):
 			return int(i), true
 		}

@@ -29,6 +29,27 @@ func (o *hashOutput[T]) Receive(v T) {
 	}
 }
 
+// ReceiveAll is Receive for the records of a source that has no other receiver. It stops when a hand-over
+// raises Attention, and returns the number of records taken.
+func (o *hashOutput[T]) ReceiveAll(values []T) int {
+	for i := range values {
+		hash := o.hash(values[i])
+		l := &o.lanes[stream.SubtaskOf(stream.GroupOf(hash), len(o.lanes))]
+		b := l.batch
+		b.Values = append(b.Values, values[i])
+		b.Hashes = append(b.Hashes, hash)
+		if o.edge.HasTimes {
+			b.Times = append(b.Times, o.rt.Time)
+		}
+		if len(b.Values) >= o.capacity || o.weights != nil && o.isFull(l) {
+			if o.handOver(l); o.rt.Attention.Load() {
+				return i + 1
+			}
+		}
+	}
+	return len(values)
+}
+
 // forwardOutput sends all records to its only consumer.
 type forwardOutput[T any] struct{ sender[T] }
 

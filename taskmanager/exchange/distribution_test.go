@@ -158,6 +158,28 @@ func TestFlushInterval(t *testing.T) {
 	}
 }
 
+// TestReceiveAll: ReceiveAll distributes records as Receive does, and stops after the one that fills a channel.
+func TestReceiveAll(t *testing.T) {
+	e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 63 }}
+	f := fabrics(t, graphOf(1, 2, hashed), alone(1, 2), wire{})["a"].Fabric
+	out := newProducer(t, f, 0, e)
+	values := make([]int, 3*maxBatches*stream.MaxBatch)
+	for i := range values {
+		values[i] = i
+	}
+	taken := out.Output.(*hashOutput[int]).ReceiveAll(values)
+	if stats := out.Stats(); out.Room() || stats.Full != 1 || stats.Overdrawn != 0 {
+		t.Fatalf("after %d records: %+v", taken, stats)
+	}
+	out.Flush()
+	for i := range 2 {
+		want := slices.DeleteFunc(slices.Clone(values[:taken]), func(v int) bool { return v%2 != i })
+		if got, _ := newConsumer(t, f, i, e, nil).drain(); !slices.Equal(got, want) {
+			t.Errorf("consumer %d got %d records, want %d", i, len(got), len(want))
+		}
+	}
+}
+
 // TestFlushDue: records wait one interval from the first look, for each channel.
 func TestFlushDue(t *testing.T) {
 	for _, d := range []distribution{hashed, rebalance, broadcast, forward} {

@@ -89,8 +89,8 @@ func (e *Edge[T]) newConsumer(rt *operator.Runtime, receiver any) (Consumer, err
 	return newTypedConsumer[T](rt, receiver, e.keyed())
 }
 
-// NewConsumer returns a Consumer that passes the records of e to receiver, an operator.KeyedReceiver[T] (e must be a
-// hash edge) or an operator.Receiver[T].
+// NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T] or an
+// operator.KeyedReceiver[T] (e must be a hash edge), or an operator.Receiver[T].
 func NewConsumer(e AnyEdge, rt *operator.Runtime, receiver any) (Consumer, error) {
 	c, err := e.newConsumer(rt, receiver)
 	if err != nil {

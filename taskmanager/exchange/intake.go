@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"unsafe"
 
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -21,16 +23,19 @@ type Consumer interface {
 	Origin(batch any) string
 }
 
-// newTypedConsumer returns a Consumer for batches of T. receiver is an operator.KeyedReceiver[T] (the batches must
-// have hashes) or an operator.Receiver[T].
+// newTypedConsumer returns a Consumer for batches of T. receiver is a SomeReceiver[T] or an
+// operator.KeyedReceiver[T] (the batches must have hashes), or an operator.Receiver[T].
 func newTypedConsumer[T any](rt *operator.Runtime, receiver any, keyed bool) (Consumer, error) {
+	w, _ := receiver.(operator.Warmer[T])
+	p, _ := receiver.(prefetcher)
+	if r, ok := receiver.(operator.KeyedReceiver[T]); ok {
+		receiver = oneByOne[T]{rt, r}
+	}
 	switch r := receiver.(type) {
-	case operator.KeyedReceiver[T]:
+	case SomeReceiver[T]:
 		if !keyed {
 			return nil, errors.New("the receiver is keyed, the edge is not")
 		}
-		w, _ := receiver.(operator.Warmer[T])
-		p, _ := receiver.(prefetcher)
 		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w, prefetcher: p}, nil
 	case operator.Receiver[T]:
 		return &plainConsumer[T]{rt: rt, receiver: r}, nil
@@ -75,9 +80,36 @@ func (c *plainConsumer[T]) runTimed(b *stream.Batch[T], from int) int {
 
 type keyedConsumer[T any] struct {
 	rt         *operator.Runtime
-	receiver   operator.KeyedReceiver[T]
+	receiver   SomeReceiver[T]
+	lines      [64]uintptr        // for host.Prefetch
 	warmer     operator.Warmer[T] // receiver, if it implements Warmer
 	prefetcher prefetcher         // receiver, if it implements prefetcher
+}
+
+// SomeReceiver is a keyed receiver with a loop of its own, which saves two calls for each record.
+type SomeReceiver[T any] interface {
+	// ReceiveSome receives the records of b from index from on and before to. It sets Runtime.Time if they
+	// have times, and stops as Consumer.Run does.
+	ReceiveSome(b *stream.Batch[T], from, to int) (next int)
+}
+
+// oneByOne implements SomeReceiver for any keyed receiver.
+type oneByOne[T any] struct {
+	rt       *operator.Runtime
+	receiver operator.KeyedReceiver[T]
+}
+
+func (o oneByOne[T]) ReceiveSome(b *stream.Batch[T], from, to int) int {
+	for i := from; i < to; i++ {
+		if b.Times != nil {
+			o.rt.Time = b.Times[i]
+		}
+		o.receiver.ReceiveKeyed(b.Hashes[i], b.Values[i])
+		if o.rt.Attention.Load() {
+			return i + 1
+		}
+	}
+	return to
 }
 
 // prefetcher is a keyed receiver with state; see operator.KeyCursor.Prefetch.
@@ -105,17 +137,27 @@ func (c *keyedConsumer[T]) Run(batch any, from int) int {
 		if c.warmer != nil && (at-from)%operator.MaxWarm == 0 {
 			c.warm(b, at, min(at+operator.MaxWarm, n))
 		}
-		for i, end := at, min(at+prefetchStep, n); i < end; i++ {
-			if b.Times != nil {
-				rt.Time = b.Times[i]
-			}
-			receiver.ReceiveKeyed(b.Hashes[i], b.Values[i])
-			if rt.Attention.Load() {
-				return i + 1
-			}
+		if ahead := at + 4*prefetchStep; ahead < n {
+			c.prefetchRecords(b, ahead)
+		}
+		if next := receiver.ReceiveSome(b, at, min(at+prefetchStep, n)); rt.Attention.Load() {
+			return next
 		}
 	}
 	return n
+}
+
+// prefetchRecords prefetches a step of records from index at on. Another core has written them, or this one long ago.
+// The processor would do so by itself, but the prefetches of state keep it from it.
+func (c *keyedConsumer[T]) prefetchRecords(b *stream.Batch[T], at int) {
+	const line = 64
+	c.lines[0] = uintptr(unsafe.Pointer(&b.Hashes[at])) + line
+	n, first := 1, uintptr(unsafe.Pointer(&b.Values[at]))
+	for p := first; p < first+prefetchStep*unsafe.Sizeof(b.Values[0]) && n < len(c.lines); p += line {
+		c.lines[n] = p
+		n++
+	}
+	host.Prefetch(&c.lines, n)
 }
 
 func (c *keyedConsumer[T]) warm(b *stream.Batch[T], from, to int) {

@@ -29,7 +29,7 @@ type instance struct {
 	plan     *metapb.Operator
 	restored *weirpb.RestoredOperator // empty if there is none
 	setup    *operator.Setup
-	receiver any            // Receiver[T] or KeyedReceiver[T]; nil for sources
+	receiver any            // Receiver[T], KeyedReceiver[T] or SomeReceiver[T]; nil for sources
 	ports    map[uint32]any // receivers of the inputs on ports other than 0
 	ended    bool           // its end-of-input hooks have run
 
@@ -141,6 +141,11 @@ func (t *Task) linkFailed(err error) {
 // Out returns the Collector for the operator's results. It leads to chained operators and to other subtasks. Out must
 // be called once.
 func Out[T any](l *Linker) *operator.Collector[T] {
+	return operator.NewCollector(l.t.rt, l.in.number, receiverOf[T](l))
+}
+
+// receiverOf returns the receiver of the operator's results.
+func receiverOf[T any](l *Linker) operator.Receiver[T] {
 	t := l.t
 	var next operator.FanOut[T]
 	receivers, uids := l.receivers("")
@@ -151,7 +156,7 @@ func Out[T any](l *Linker) *operator.Collector[T] {
 		}
 		t.linkFailed(operator.Fatal(fmt.Errorf("operator %q emits %v, but %q receives %T", l.UID(), reflect.TypeFor[T](), uids[i], r)))
 	}
-	return operator.NewCollector(t.rt, l.in.number, next.Whole())
+	return next.Whole()
 }
 
 // receivers returns the receivers of the operator's main output (side is "") or of a side output, and the uids of their
@@ -207,6 +212,9 @@ func In[T any](l *Linker, r operator.Receiver[T]) { l.in.receiver = r }
 
 // InKeyed sets the receiver of the operator's records and the hashes of their keys.
 func InKeyed[T any](l *Linker, r operator.KeyedReceiver[T]) { l.in.receiver = r }
+
+// InSome is InKeyed for a receiver with a loop of its own.
+func InSome[T any](l *Linker, r exchange.SomeReceiver[T]) { l.in.receiver = r }
 
 // InPort is In or InKeyed for inputs on a port other than 0. r is an operator.Receiver or KeyedReceiver.
 func InPort(l *Linker, port uint32, r any) {

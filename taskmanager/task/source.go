@@ -24,10 +24,12 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		return fmt.Errorf("make reader: %w", err)
 	}
 	pauser, _ := r.(operator.SplitPauser)
+	next := receiverOf[T](l)
 	h := &readerHead[T]{
-		t: t, r: r, pauser: pauser, out: Out[T](l), splits: l.Setup(operator.KeyInfo{}).Splits(),
+		t: t, r: r, pauser: pauser, out: operator.NewCollector(t.rt, 0, next), splits: l.Setup(operator.KeyInfo{}).Splits(),
 		b: stream.Batch[T]{Values: make([]T, 0, stream.MaxBatch)}, assigned: len(t.vertex.Inputs) > 0,
 	}
+	h.all, _ = next.(allReceiver[T])
 	h.followed.r, _ = r.(operator.Follower)
 	t.head = h
 	l.checkpoints(r)
@@ -36,6 +38,9 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	}
 	return nil
 }
+
+// allReceiver takes many records with one call.
+type allReceiver[T any] interface{ ReceiveAll(values []T) (taken int) }
 
 // readerState is the phase of a source reader.
 //
@@ -58,6 +63,7 @@ type readerHead[T any] struct {
 	r      operator.Reader[T]
 	pauser operator.SplitPauser // r, if it implements SplitPauser
 	out    *operator.Collector[T]
+	all    allReceiver[T] // the receiver of out, if it is one
 	splits *operator.OperatorList[[]byte]
 
 	b     stream.Batch[T]
@@ -186,6 +192,10 @@ func (h *readerHead[T]) push(all bool) {
 	rt := h.t.rt
 	timed := len(h.b.Times) == len(h.b.Values) && len(h.b.Times) > 0
 	rt.Operator, rt.Time = 0, operator.NoTime
+	if h.all != nil && !timed && !all {
+		h.at += h.all.ReceiveAll(h.b.Values[h.at:])
+		return
+	}
 	for h.at < len(h.b.Values) {
 		if timed {
 			rt.Time = h.b.Times[h.at]
