@@ -1,7 +1,7 @@
 // Package local tests whole jobs on a cluster in one process.
 //
-// TestBubble is the second tier of proof (T2): a whole cluster of real code — JobManager,
-// TaskManagers, workers, exchange, state backends, checkpoints — in one synctest bubble, for
+// TestBubble is the second tier of proof (T2): a whole cluster of real code (JobManager,
+// TaskManagers, workers, exchange, state backends, checkpoints) in one synctest bubble, for
 // 30 minutes of its clock, with gRPC and records over connections in memory and the records
 // of the cluster in memory. Processes are ended and replaced, connections break or go
 // silent, transactions fail or apply without an answer. Each result of the job must then

@@ -54,7 +54,9 @@ func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error)
 // begins with the oldest run of the list, tombstones and expired entries are left out.
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
-	e, err := write(ctx, l.nextRun(inline), func(w *run.Writer) error {
+	o := l.nextRun(inline)
+	o.Hurry = &l.behind
+	e, err := write(ctx, o, func(w *run.Writer) error {
 		return l.each(ctx, old, oldest, func(e run.Entry) error {
 			if expired != nil && e.Kind == run.KindSet && expired(e) {
 				return nil

@@ -65,6 +65,7 @@ type List struct {
 	// mergeLimit is mergeNewestBytes, except in tests.
 	mergeLimit int64
 	filters    atomic.Bool // new runs get Bloom filters; set by Cold.Open
+	behind     atomic.Bool // see noteBehind
 
 	cold     Cold
 	version  atomic.Uint64  // counts the changes of mu.entries

@@ -110,6 +110,7 @@ func (l *List) startRebase() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.planned = len(l.mu.entries)
+	l.noteBehind()
 	if r := l.mu.rebase; r != nil && !r.over() {
 		return
 	}
@@ -130,6 +131,16 @@ func (l *List) startRebase() {
 		}
 	})
 }
+
+// noteBehind decides whether merges yield to other goroutines. Usually they do, so that they delay no record. On a
+// host without spare processor time they would then hardly advance, while evictions add runs, each of which slows
+// down every read of the cold tier. The caller holds mu.
+func (l *List) noteBehind() {
+	l.behind.Store(len(l.mu.entries) > hurryOverlap && runsOf(l.mu.entries).Overlap() > hurryOverlap)
+}
+
+// hurryOverlap runs at a key add about 2 µs to a read of the cold tier, for their filters.
+const hurryOverlap = 2 * maxOverlap
 
 // rebaseable returns the runs that a rebase may merge: those before the newest, so that a cut finds
 // a small run to merge with, and before an inline run, which a later cut writes to a file or
@@ -175,6 +186,7 @@ func (l *List) beginMerging() (m *merging, oldest bool) {
 	defer l.change.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.noteBehind()
 	entries, below := l.rebaseable(), l.pinned()
 	from, to := plan(entries)
 	if from == to {

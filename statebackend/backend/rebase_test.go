@@ -474,6 +474,28 @@ func TestEvictionsAloneAreMerged(t *testing.T) {
 	}
 }
 
+// TestRebaseHurries: merges stop yielding when they are far behind the evictions, until they have caught up.
+func TestRebaseHurries(t *testing.T) {
+	j := newJob(t, objstore.NewMemory("test"), "e1.n1")
+	release := hold(t)
+	for n := range hurryOverlap + planEvery {
+		if n <= hurryOverlap && j.list.behind.Load() {
+			t.Fatalf("behind with %d runs", n)
+		}
+		j.set(10, int64(n))
+		if _, err := j.cuts.Evict(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !j.list.behind.Load() {
+		t.Errorf("not behind with %d runs", len(j.list.copyEntries()))
+	}
+	release()
+	if j.settle(); j.list.behind.Load() {
+		t.Errorf("still behind with %d runs", len(j.list.copyEntries()))
+	}
+}
+
 // TestRebaseIsRetried: a failed rebase delays nothing, and the next cut starts another.
 func TestRebaseIsRetried(t *testing.T) {
 	j := newJob(t, objstore.NewMemory("test"), "e1.n1")

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -60,6 +61,8 @@ type Options struct {
 	// Away says that the files will be uploaded to a remote store. They are Unsynced, and get a Sum,
 	// with which the store checks the upload.
 	Away bool
+	// Hurry, if not nil, tells the writer not to yield to other goroutines while it is true.
+	Hurry *atomic.Bool
 	// Early, if not nil, is called with each file but the last as soon as the file is complete.
 	Early func(File)
 
@@ -193,7 +196,9 @@ func (w *Writer) Merge(key, value []byte) error {
 func (w *Writer) yield() {
 	if w.entries++; w.entries >= yieldPlainEvery || w.entries >= yieldEvery && !w.o.Plain {
 		w.entries = 0
-		runtime.Gosched()
+		if w.o.Hurry == nil || !w.o.Hurry.Load() {
+			runtime.Gosched()
+		}
 	}
 }
 

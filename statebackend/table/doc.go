@@ -17,20 +17,21 @@
 //
 // These features make it fast:
 //
-//	feature                 gain                                                  where
+//	feature                 what it is for                                        where
 //	Prefetch                cache misses of the next records overlap              warm.go
 //	small maps              a map is one value, which Prefetch can load           smallmap.go
 //	Ahead, FetchAhead       cold keys of the next records are read together       ahead.go
 //	filters of cold keys    no read of the tier for keys that were never evicted  filter.go, bloom.go
 //	partial lists           an append does not read a list that is not in memory  list.go
 //	a table for each size   small values are in their slots, without encoding     cells.go
-//	getters, writable       Get and Set of a value in a slot take three calls, not six  cells.go
+//	getters, writable       Get and Set of such a value take three calls, not six cells.go
 //	panes                   one cache miss finds a key with its window            timed.go, panes.go
 //	timer queues            16 bytes for a timer, and no pointers                 timerheap.go
 //
 // Measured with the workloads of bench: prefetching 16 records ahead and with the dirty bits, instead
 // of only the slots of the next 32, makes count 1.15 times as fast with 1,000,000 keys and 1.6 times
-// with 10,000,000. Small maps make maps 1.6 times as fast, in 0.6 of the memory.
+// with 10,000,000. Small maps make maps 1.6 times as fast, in 0.6 of the memory. The getters, together with
+// the loops that save calls in package exchange, save 19 % of the instructions of count and 13 % of words.
 //
 // Goroutines: only the subtask's mailbox goroutine uses a Store and its handles (Value, List, Map,
 // Panes, PaneList, Timers; see handle.go). Cut.Encode works on a copy and runs anywhere, so codecs must be

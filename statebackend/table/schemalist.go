@@ -23,7 +23,7 @@ import (
 //
 // All subtasks of an operator give the same ordinals, because they start with the list of the same
 // snapshot. So the schema table of a run is the beginning of the table of each later run, and runs
-// can be merged, and read through Pebble, without looking at their values.
+// can be merged without looking at their values.
 type schemaList struct {
 	schemas []*metapb.Schema // sorted by state id and ordinal
 	begun   bool
