@@ -88,13 +88,20 @@ func (l *List) retry(verb string, f func() error) bool {
 // backgroundReader is held by the list that is verifying or copying its runs.
 var backgroundReader = make(chan struct{}, 1)
 
-// acquireReader waits for backgroundReader; it returns false if the list is being closed.
+// acquireReader waits for backgroundReader; it returns false if the list is being closed. It polls: in a synctest
+// bubble, waiting for a channel of the process would stop the clock, and the list that has the turn pauses.
 func (l *List) acquireReader() bool {
-	select {
-	case backgroundReader <- struct{}{}:
-		return true
-	case <-l.life.Done():
-		return false
+	for {
+		select {
+		case backgroundReader <- struct{}{}:
+			return true
+		default:
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-l.life.Done():
+			return false
+		}
 	}
 }
 

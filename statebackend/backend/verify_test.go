@@ -3,7 +3,9 @@ package backend
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
 	"github.com/weirstream/weir/stream"
@@ -38,4 +40,29 @@ func TestVerifyOfDeletedRun(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// TestVerifyInBubble: lists take turns although time is virtual, as in tests of jobs with synctest.
+func TestVerifyInBubble(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := objstore.NewMemory("test")
+		res, err := newJob(t, store, "e1.n1").cut(t.Context(), 40_000)
+		if err != nil || res.NewBytes < verifyPiece {
+			t.Fatalf("%d bytes are read without a pause, %v", res.NewBytes, err)
+		}
+		var lists []*List
+		for _, attempt := range []string{"e2.n1", "e2.n2"} {
+			l := newJob(t, store, attempt).list
+			if err := l.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
+				t.Fatal(err)
+			}
+			l.VerifyInBackground()
+			lists = append(lists, l)
+		}
+		for _, l := range lists {
+			if l.background.Wait(); l.Damaged() != nil {
+				t.Error(l.Damaged())
+			}
+		}
+	})
 }
