@@ -117,7 +117,7 @@ func (o *Options) leastSaving() int {
 	case o.Away:
 		return 25
 	}
-	return 75
+	return 50
 }
 
 // property is the block property collector that writes the table property "weir.run". It
