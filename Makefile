@@ -25,6 +25,7 @@ COMPILER = "-gcflags=all=$(GCFLAGS)" $(call not_inlined,$(NOT_INLINED_LIBRARIES)
 BUILD = $(BUILD_ENV) $(GO) build $(BUILD_FLAGS) -tags '$(BUILD_TAGS)' -ldflags '$(LDFLAGS)' $(COMPILER)
 
 .PHONY: demo test test-race test-servers build check vet lint page-check fmt unit-test process-test sim mutants scale chaos screenshots orphans example-orders bench proto page tools clean
+.SILENT: vet lint unit-test process-test test-race test-servers test-deploy sim mutants scale chaos orphans screenshots # their flags fill a screen
 .NOTPARALLEL: # each step uses all cores by itself
 
 demo: build

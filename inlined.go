@@ -6,9 +6,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Generic code of the runtime is compiled with the program that uses it. There the compiler can inline a function
-// only if a package that the program imports has declared or inlined it. Every program imports this package, so
-// inlined calls the small functions that each record needs. Nothing calls inlined; TestInlined of
+// inlined is never called. It makes the compiler inline the small functions that each record needs into the
+// runtime's generic code, which is compiled with each program. The compiler can only do so if a package that the
+// program imports has declared or inlined them, and every program imports this one. TestInlined of
 // integration/cluster checks the effect.
 //
 //lint:ignore U1000 it is only compiled

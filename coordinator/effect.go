@@ -46,7 +46,7 @@ type Abort struct {
 	Reason      string
 }
 
-// WriteMetadata encodes Metadata (proto/metapb) and makes it durable as
+// WriteMetadata encodes Metadata (metapb.EncodeMetadata) and makes it durable as
 // Object, below the job's checkpoint folder. Answered by MetadataWritten.
 type WriteMetadata struct {
 	ID       stream.CheckpointID

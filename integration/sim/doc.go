@@ -1,5 +1,5 @@
 // Command sim plays many seeds of the simulator (make sim SEEDS=N): the pure cores (coordinator,
-// coordinator/restore, proto/metapb, taskmanager/align, and of jobmanager execgraph,
+// coordinator/restore, taskmanager/align, and of jobmanager execgraph,
 // operations and taskmanagers) with a model of their surroundings in one seeded event loop.
 //
 // The last line on stdout has the figures. The command exits with 1 if a seed broke an invariant, and

@@ -69,7 +69,7 @@ func EncodeMetadata(m *CheckpointMetadata) ([]byte, error) {
 	return append(file, sum[:]...), nil
 }
 
-// DecodeMetadata is the inverse of Encode. Its errors are marked ErrMetadataCorrupt, ErrMetadataVersion or
+// DecodeMetadata is the inverse of EncodeMetadata. Its errors are marked ErrMetadataCorrupt, ErrMetadataVersion or
 // ErrMetadataInvalid.
 func DecodeMetadata(file []byte) (*CheckpointMetadata, error) {
 	if len(file) < headerSize+sha256.Size {

@@ -1008,7 +1008,7 @@ func (x *State) GetQueryable() bool {
 }
 
 // CheckpointMetadata is the content of a checkpoint's or savepoint's _metadata
-// (framed and digested by package proto/metapb).
+// (framed and digested as format.go says).
 type CheckpointMetadata struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FormatVersion uint32                 `protobuf:"varint,1,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // 1
@@ -1948,7 +1948,7 @@ func (x *OperatorState) GetSchema() []byte {
 
 // ChannelState holds records that were in flight to the operator's subtask on one of
 // its inputs when the barrier of an unaligned checkpoint overtook them. They lie in
-// pieces (taskmanager/exchange/piecepiece.go), those of one producer in order, inline or in
+// pieces (taskmanager/exchange/pieceformat.go), those of one producer in order, inline or in
 // a part of an object. On a hash edge those count whose keys are of the subtask's key
 // groups: others may lie among them, which are their own subtasks' too.
 type ChannelState struct {

@@ -40,7 +40,7 @@
 // checkpoint, a pack (packing.go decides, packer.go stores). The snapshot has the position of each
 // file in its pack. On local disk each is a file of its own.
 //
-// The cold tier reads the same files that snapshots consist of, so rebases are the only merges. It
+// The cold tier merges nothing itself: rebases keep the number of runs that it has to read low. It
 // keeps indexes and Bloom filters in memory, and leaves blocks to the operating system's cache. It opens
 // restored files when it needs them (coldfile.go). Files of this job that cannot be linked are read in
 // the checkpoint folder while they are copied in the background, and their runs stay in the list until

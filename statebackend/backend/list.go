@@ -101,8 +101,8 @@ type List struct {
 // entry is a run of the list.
 type entry struct {
 	run   run.Run // immutable; FirstAck is not used
-	base  string  // location of the store, if the run is of another job; "": Options.Store
-	local bool    // the files are in Options.Dir
+	base  string  // location of the store, if the run is of another job; "": ListOptions.Store
+	local bool    // the files are in ListOptions.Dir
 	own   bool    // written by this list
 
 	// Guarded by List.mu.
@@ -311,7 +311,7 @@ func (l *List) removeLocal(old []*entry) error {
 	return errors.Join(errs...)
 }
 
-// Close ends the background goroutines and closes the stores of other jobs. Options.Dir stays, and
+// Close ends the background goroutines and closes the stores of other jobs. ListOptions.Dir stays, and
 // the caller removes it.
 func (l *List) Close() error {
 	l.end()

@@ -150,7 +150,7 @@ func objects(t *testing.T, store objstore.Store) (names []string) {
 }
 
 // TestPacks: subtasks that finish together store one object for each checkpoint. A restore reads
-// it, into memory and by Link, from the same file system and from another.
+// it, into memory and by the cold tier, from the same file system and from another.
 func TestPacks(t *testing.T) {
 	fs, err := objstore.OpenFS(t.TempDir())
 	if err != nil {

@@ -1,6 +1,6 @@
 package table
 
-// What the tests, which use the typed handles of package keyed, see of a Store from inside.
+// Internals for the tests of package table_test.
 
 const (
 	CreditMost = creditMost
