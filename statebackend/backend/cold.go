@@ -40,6 +40,7 @@ type Cold struct {
 	found      []found // of GetMany
 	slow       bool    // the reads of the last GetMany have waited for a disk or a store
 	scan, walk rangeReader
+	blocks     run.BlockCache // of scan; it gets the memory that indexes do not need
 }
 
 // Cold returns the list's cold tier.
@@ -118,7 +119,7 @@ func (c *Cold) filesAt(key []byte) []*coldFile {
 }
 
 const (
-	// IndexShare is the memory for the indexes and filters of a cold tier, as a part of its table's budget. An
+	// IndexShare is the memory for the indexes, filters and cached blocks of a cold tier, as a part of its table's budget. An
 	// index has a hundredth of the bytes of its file.
 	IndexShare = 0.2
 	// leastIndexBytes hold the indexes of all files at a key, however small the budget is.

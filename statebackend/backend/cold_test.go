@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/invariants"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -167,6 +168,34 @@ func BenchmarkColdAhead(b *testing.B) {
 		be.Store().SetWord(codec.HashWord(k, 8), k)
 		x, _ := v.Get()
 		v.Set(x + 1)
+		if i%512 == 0 {
+			settle(be)
+		}
+	}
+}
+
+// BenchmarkColdMaps reads all entries of a map of five that is not in memory, among 100,000 maps in several runs.
+func BenchmarkColdMaps(b *testing.B) {
+	const keys = 100_000
+	be, _ := newCold(b, objstore.NewMemory("bench"), "e1.n1", 4<<20)
+	kc, _ := codec.ForKey[int64]()
+	vc, _ := codec.For[int64]()
+	m, err := table.NewMap(be.Store(), statebackend.Descriptor{ID: 2, Name: "map", Kind: metapb.StateKind_STATE_KIND_MAP, ValueSchema: vc.Schema(), NamespaceSchema: kc.Schema()}, kc, vc)
+	if err != nil {
+		b.Fatal(err)
+	}
+	for i := range int64(5 * keys) {
+		at(be, uint64(i%keys))
+		if m.Set(i/keys, i); i%512 == 0 {
+			settle(be)
+		}
+	}
+	r := rand.New(rand.NewPCG(1, 1))
+	for i := 0; b.Loop(); i++ {
+		at(be, r.Uint64N(keys))
+		if n := m.Len(); n != 5 {
+			b.Fatalf("a map has %d entries", n)
+		}
 		if i%512 == 0 {
 			settle(be)
 		}

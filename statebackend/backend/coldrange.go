@@ -10,6 +10,7 @@ import (
 
 // rangeReader reads ranges of the cold tier, one bucket at a time, by merging a cursor for each file.
 type rangeReader struct {
+	cache   *run.BlockCache // nil for walks, which read each block once
 	cursors []*run.Cursor
 	sources []run.Source
 	merged  run.Merged
@@ -23,6 +24,7 @@ type rangeReader struct {
 // Scan implements table.Cold. f must not use the tier.
 func (c *Cold) Scan(prefix []byte, f func(key, value []byte) bool) error {
 	r := &c.scan
+	r.cache, c.blocks.Limit = &c.blocks, c.indexBudget()-c.indexBytes.Load()
 	r.from, r.to = append(r.from[:0], prefix...), appendSuccessor(r.to[:0], prefix)
 	if err := c.seek(r); err != nil {
 		return err
@@ -76,7 +78,7 @@ func (c *Cold) seek(r *rangeReader) error {
 			return err
 		}
 		if len(r.sources) == len(r.cursors) {
-			r.cursors = append(r.cursors, &run.Cursor{})
+			r.cursors = append(r.cursors, &run.Cursor{Cache: r.cache})
 		}
 		cursor := r.cursors[len(r.sources)]
 		cursor.Seek(x, lo, hi)

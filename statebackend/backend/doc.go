@@ -41,7 +41,7 @@
 // file in its pack. On local disk each is a file of its own.
 //
 // The cold tier merges nothing itself: rebases keep the number of runs that it has to read low. It
-// keeps indexes and Bloom filters in memory, and leaves blocks to the operating system's cache. It opens
+// keeps indexes, Bloom filters and the blocks of scans in memory. Others are left to the operating system's cache. It opens
 // restored files when it needs them (coldfile.go). Files of this job that cannot be linked are read in
 // the checkpoint folder while they are copied in the background, and their runs stay in the list until
 // then (copying.go).

@@ -20,7 +20,7 @@
 //
 // Iter reads a run in order. Cursor reads from any key of an SSTable, through its Index (index.go).
 //
-// This package alone imports Pebble, which writes and decodes SSTables. It uses no block cache, knows no schema
+// This package alone imports Pebble, which writes and decodes SSTables. It knows no schema
 // and no clock, and does not decide which runs to keep. It starts no goroutine; Pebble has one
 // for each SSTable that is being written, which ends with Finish or Abort. A Writer and an Iter
 // belong to one goroutine.

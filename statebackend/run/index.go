@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -20,6 +21,7 @@ import (
 // Index has the index block and the Bloom filter of an SSTable in memory, so that a Cursor finds a key with one
 // read of the file. It is immutable: several goroutines may use it, each with its own Cursor.
 type Index struct {
+	id        uint64 // unique in the process
 	run, file string // for errors
 	r         objstore.Reader
 	checksum  block.ChecksumType
@@ -27,6 +29,9 @@ type Index struct {
 	filter    []byte // nil: none
 	bytes     int64
 }
+
+// indexes counts the indexes that were read.
+var indexes atomic.Uint64
 
 // keySchema is the layout of keys in data blocks: Pebble's default.
 var keySchema = colblk.DefaultKeySchema(sstable.DefaultComparer, 16)
@@ -45,7 +50,7 @@ func (run Run) ReadIndex(ctx context.Context, n int, r objstore.Reader, filter b
 	if err != nil {
 		return nil, err
 	}
-	x := &Index{run: run.ID, file: f.Name, r: r}
+	x := &Index{id: indexes.Add(1), run: run.ID, file: f.Name, r: r}
 	if err := errors.Join(t.guard("read the index", func() error { return x.read(t, filter) }), t.Close()); err != nil {
 		return nil, err
 	}
@@ -129,6 +134,9 @@ func (b *blockBuffer) open(checksum block.ChecksumType, h block.Handle) ([]byte,
 // Cursor reads entries from any key on, through an Index. It keeps the last block that it has read, so near
 // keys of the same file need no read. The zero value is ready. After Seek it is a Source.
 type Cursor struct {
+	// Cache has blocks that cursors have read before; nil: none are kept.
+	Cache *BlockCache
+
 	x      *Index
 	lo, hi []byte // of Seek; lo is nil once the cursor is positioned
 	err    error
@@ -227,21 +235,38 @@ func (c *Cursor) load() error {
 	return err
 }
 
-func (c *Cursor) read(h block.Handle) error {
-	x := c.x
-	switch err := c.readAt(c.buffer.room(h), h.Offset); {
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return c.corrupt(errors.New("the file ends within a block"))
-	case err != nil:
-		return fmt.Errorf("read run %s, file %s: read %d bytes at offset %d: %w", x.run, x.file, h.Length, h.Offset, err)
+func (c *Cursor) read(h block.Handle) (err error) {
+	var data []byte
+	id := blockID{c.x.id, h.Offset}
+	if c.Cache != nil {
+		data = c.Cache.blocks[id]
 	}
-	data, err := c.buffer.open(x.checksum, h)
-	if err != nil {
-		return c.corrupt(err)
+	if data == nil {
+		if data, err = c.readBlock(h); err != nil {
+			return err
+		}
+		if c.Cache != nil {
+			c.Cache.put(id, data)
+		}
 	}
 	c.decoder.Init(&keySchema, data)
 	c.entries.InitOnce(&keySchema, sstable.DefaultComparer, nil) // runs have no values outside of data blocks
 	return c.entries.Init(&c.decoder, sstable.NoTransforms)
+}
+
+// readBlock returns the content of a data block, which is valid until the next call.
+func (c *Cursor) readBlock(h block.Handle) ([]byte, error) {
+	switch err := c.readAt(c.buffer.room(h), h.Offset); {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return nil, c.corrupt(errors.New("the file ends within a block"))
+	case err != nil:
+		return nil, fmt.Errorf("read run %s, file %s: read %d bytes at offset %d: %w", c.x.run, c.x.file, h.Length, h.Offset, err)
+	}
+	data, err := c.buffer.open(c.x.checksum, h)
+	if err != nil {
+		return nil, c.corrupt(err)
+	}
+	return data, nil
 }
 
 // maxAhead is the most that a Cursor reads at once, unless a block is larger.

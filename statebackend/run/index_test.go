@@ -21,7 +21,8 @@ func (r *countedReads) ReadAt(p []byte, off int64) (int, error) {
 	return r.Reader.ReadAt(p, off)
 }
 
-// TestCursorReads: a key takes one read, a key that the filter excludes none, and a range of many blocks few.
+// TestCursorReads: a key takes one read, a key that the filter excludes none, and a range of many blocks few,
+// or none if they are in the cache.
 func TestCursorReads(t *testing.T) {
 	const keys = 5000
 	var ops []op
@@ -53,5 +54,16 @@ func TestCursorReads(t *testing.T) {
 	file.n = 0
 	if got := collect(t, seek([]*Index{x}, "\x00", "\xff")); len(got) != keys || file.n > 10 {
 		t.Errorf("%d entries in %d reads", len(got), file.n)
+	}
+	for _, limit := range []int64{1 << 20, 20 << 10, 0} { // room for all blocks, for some, for none
+		cache := &BlockCache{Limit: limit}
+		for round := range 2 {
+			c := &Cursor{Cache: cache}
+			c.Seek(x, []byte{0}, []byte{0xff})
+			file.n = 0
+			if got := collect(t, c); len(got) != keys || cache.bytes > limit || (file.n == 0) != (round == 1 && limit == 1<<20) {
+				t.Errorf("limit %d, round %d: %d entries in %d reads, %d bytes are kept", limit, round, len(got), file.n, cache.bytes)
+			}
+		}
 	}
 }
