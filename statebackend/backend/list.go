@@ -200,7 +200,8 @@ func (l *List) add(ctx context.Context, c *table.Cut) error {
 		return nil
 	}
 	o := l.nextRun(0)
-	o.Unsynced = true // records would wait for the disk, and most of these runs are merged before a snapshot lists them
+	// Records wait while the run is written, and mostly it is merged before a snapshot lists it.
+	o.Unsynced, o.Compression = true, run.NoCompression
 	e, err := write(ctx, o, func(w *run.Writer) error { return c.Encode(w) })
 	if err != nil {
 		return fmt.Errorf("write an eviction run: %w", err)
