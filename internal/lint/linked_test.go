@@ -14,7 +14,7 @@ import (
 var jobLinks = map[string][]string{
 	"control, and what is persisted": {"google.golang.org/", "golang.org/x/"},
 	"keys and digests":               {"github.com/zeebo/xxh3", "github.com/klauspost/cpuid"},
-	"runs and the cold tier": {"github.com/cockroachdb/", "github.com/RaduBerinde/", "github.com/beorn7/perks", "github.com/cespare/xxhash",
+	"runs and the cold tier": {"github.com/cockroachdb/", "github.com/beorn7/perks", "github.com/cespare/xxhash",
 		"github.com/getsentry/sentry-go", "github.com/gogo/protobuf", "github.com/golang/snappy", "github.com/klauspost/compress", "github.com/kr/",
 		"github.com/minio/minlz", "github.com/munnerz/goautoneg", "github.com/pkg/errors", "github.com/prometheus/", "github.com/rogpeppe/go-internal",
 		"go.yaml.in/yaml/v2"},
