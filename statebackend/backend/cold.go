@@ -126,7 +126,7 @@ const (
 	leastIndexBytes = 8 << 20
 )
 
-// indexBudget returns the memory for indexes and filters, in bytes.
+// indexBudget returns the memory for indexes, filters and cached blocks, in bytes.
 func (c *Cold) indexBudget() int64 {
 	return max(leastIndexBytes, int64(IndexShare*float64(cmp.Or(c.budget(), 1<<50))))
 }
