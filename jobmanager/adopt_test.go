@@ -2,9 +2,11 @@ package jobmanager
 
 import (
 	"errors"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -146,6 +148,39 @@ func TestTaskManagerGoneWithTheLeader(t *testing.T) {
 		late.set(func() { late.workers[1], late.jobs[1] = true, string(testJob) })
 		late.reconnect()
 		w.until("the late worker is stopped", func() bool { return late.saw("stop") == 1 })
+		other.end()
+		w.finished()
+	})
+}
+
+// TestMoveUnderWay: a node with the leader and a TaskManager is drained. The leader is lost after it has cancelled the subtasks and
+// before their next deployment is on record. The TaskManager is stopped as soon as it is called drained. None of it is a failure.
+func TestMoveUnderWay(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		tm := w.reporting("tm1")
+		w.mustSubmit()
+		w.checkpoints(2)
+		other := w.reporting("tm2")
+		hits := w.fault("incarnation", math.MaxInt, false, ha.ErrUnknown)
+		if err := w.manager.API().Drain(t.Context(), "tm1", api.DrainRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		drained := func() bool {
+			all, _ := w.manager.API().TaskManagers(t.Context())
+			return slices.ContainsFunc(all, func(x api.TaskManager) bool { return x.Standing == api.TaskManagerDrained })
+		}
+		w.until("the next deployment waits for its record", func() bool { return hits.Load() > 0 })
+		if drained() {
+			t.Error("the TaskManager is called drained while the record has subtasks on it")
+			tm.leave()
+		}
+		w.store.Depose()
+		w.store.SetFault(nil)
+		w.until("the next leader has drained the TaskManager", drained)
+		w.running()
+		if j := w.view(); j.Restarts != 0 || j.Vertices[0].Subtasks[0].TaskManagerID != "tm2" {
+			t.Errorf("after the move: %+v", j)
+		}
 		other.end()
 		w.finished()
 	})

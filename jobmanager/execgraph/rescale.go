@@ -44,6 +44,7 @@ type rescaling struct {
 	fewer  bool       // it makes do with the slots that it gets
 	since  time.Time  // of preparing
 	spare  []Slot     // beyond those that the job has
+	held   bool       // the slots and workers of the replaced graph are not released yet
 }
 
 // rescale begins a change that a client has asked for. One of the job's own gives way.
@@ -214,14 +215,25 @@ func (s *step) replace() {
 	}
 	c := s.change
 	all := s.stay(append(slices.Clone(s.slots), c.spare...), c.target.Slots())
-	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own}
+	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own, held: true}
 	s.slots = all
 	s.setGraph(c.target) // cuts the slots to its number
 	if s.slotsSince = (time.Time{}); s.missingSlots() {
 		s.slotsSince = s.now
 	}
-	s.requestSlots() // slots that are too many go back
-	s.releaseWorkers()
+	if s.missingSlots() || s.presumed { // it can't be deployed without a new request
+		s.releaseHeld()
+	}
+}
+
+// releaseHeld gives back the slots and workers that only the replaced graph used. That waits until the new deployment is on record: a
+// drained TaskManager is stopped once it has no slots, and a new leader that finds it in the record would count a failure.
+func (s *step) releaseHeld() {
+	if s.change.held {
+		s.change.held = false
+		s.requestSlots()
+		s.releaseWorkers()
+	}
 }
 
 // down reports whether no region lives.

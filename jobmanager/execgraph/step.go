@@ -375,6 +375,7 @@ func (s *step) incarnationPersisted(e IncarnationPersisted) {
 		}
 	}
 	s.do(d)
+	s.releaseHeld()
 }
 
 func (s *step) execution(x *Execution, to ExecutionState) {
