@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/job"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -269,7 +270,10 @@ func (a API) Submit(ctx context.Context, s *api.Submission) (api.Submitted, erro
 		return api.Submitted{}, err
 	}
 	defer a.m.objects.Hold(s.BinarySHA256[:])()
-	if err := a.m.objects.Put(s.Binary, s.BinarySHA256); err != nil {
+	switch err := a.m.objects.Put(s.Binary, s.BinarySHA256); {
+	case errors.Is(err, submission.ErrDigest):
+		return api.Submitted{}, api.NewError(api.ErrInvalid, "BAD_SUBMISSION", "submission: the binary has another SHA-256 than announced: it was damaged on its way")
+	case err != nil:
 		return api.Submitted{}, err
 	}
 	id, warnings, err := a.m.Submit(ctx, sub)

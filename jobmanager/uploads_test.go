@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/job"
@@ -249,4 +251,25 @@ func TestLastState(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %q", name, from, err, c.want)
 		}
 	}
+}
+
+// TestSubmitComparesTheDigest: the list of allowed binaries is asked for the announced digest, so no other binary may run or stay.
+func TestSubmitComparesTheDigest(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		submit := func(binary string) error {
+			_, err := w.manager.API().Submit(t.Context(), &api.Submission{
+				ID: string(testJob), Plan: must(proto.Marshal(testPlan()))(t), Binary: strings.NewReader(binary), BinarySHA256: sha256.Sum256([]byte("allowed")),
+			})
+			return err
+		}
+		if err := submit("another"); !errors.Is(err, api.ErrInvalid) || !strings.Contains(err.Error(), "another SHA-256") {
+			t.Errorf("another binary: %v", err)
+		}
+		if left := must(os.ReadDir(filepath.Join(w.dir, "objects")))(t); len(left) > 0 {
+			t.Errorf("the store has %v", left)
+		}
+		if err := submit("allowed"); err != nil {
+			t.Error(err)
+		}
+	})
 }

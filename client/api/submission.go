@@ -22,8 +22,8 @@ type Submission struct {
 	// GOARCH of the binary.
 	GOARCH string
 
-	// Binary returns the job binary. If size or digest are wrong, its last Read returns ErrInvalid, and the
-	// reader must not keep the data.
+	// Binary returns the job binary. If its size is wrong, the last Read returns ErrInvalid. The Cluster compares
+	// the digest, and keeps nothing of a binary with a wrong size or digest.
 	Binary       io.Reader
 	BinarySize   int64
 	BinarySHA256 [32]byte

@@ -65,7 +65,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, rt route, leade
 		r.Body = struct {
 			io.Reader
 			io.Closer
-		}{&patientReader{r.Body, http.NewResponseController(w)}, r.Body}
+		}{&patientReader{r: r.Body, c: http.NewResponseController(w)}, r.Body}
 	}
 	peers.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), leaderKey{}, leader)))
 }

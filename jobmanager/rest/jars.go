@@ -45,7 +45,7 @@ func badUpload(format string, args ...any) error {
 
 // upload is POST /jars/upload. The file may have any field name, as in Flink.
 func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
-	parts, err := r.MultipartReader()
+	parts, err := formParts(r)
 	if err != nil {
 		return badUpload("the body is no multipart/form-data: %v", err)
 	}
@@ -56,7 +56,7 @@ func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
 	if file == nil {
 		return badUpload("the request has no file")
 	}
-	up, err := s.opts.Cluster.Upload(r.Context(), file.FileName(), &uploadReader{r: &patientReader{file, http.NewResponseController(w)}}, func(content io.ReaderAt, sum []byte) (string, error) {
+	up, err := s.opts.Cluster.Upload(r.Context(), file.FileName(), &uploadReader{r: &patientReader{r: file, c: http.NewResponseController(w)}}, func(content io.ReaderAt, sum []byte) (string, error) {
 		takeTime(w)
 		switch another, err := nextFile(parts); {
 		case err != nil:

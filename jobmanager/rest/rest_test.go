@@ -475,7 +475,6 @@ func TestSubmit(t *testing.T) {
 		text   string
 	}{
 		"good":            {want: 202},
-		"damaged":         {binary: append([]byte("y"), good[1:]...), want: 400, text: "another SHA-256"},
 		"short":           {binary: good[:899], want: 400, text: "1 bytes of the binary are missing"},
 		"long":            {binary: append([]byte("x"), good...), want: 400, text: "more bytes than announced"},
 		"announced large": {head: func(h *api.SubmissionHead) { h.BinarySize = 1001 }, want: 413, text: "at most 1000 are allowed"},

@@ -1,12 +1,12 @@
 package rest
 
 import (
+	"bufio"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"mime/multipart"
 	"net/http"
@@ -24,7 +24,7 @@ const (
 // submit is POST /jobs: the binary streams through to the cluster, never held in
 // memory or in a file of ours.
 func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
-	parts, err := r.MultipartReader()
+	parts, err := formParts(r)
 	if err != nil {
 		return badSubmission("the body is no multipart/form-data: %v", err)
 	}
@@ -42,15 +42,22 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	sub.Binary = &checkedReader{
-		r: &patientReader{body, http.NewResponseController(w)}, want: sub.BinarySHA256, left: sub.BinarySize, sum: sha256.New(),
-	}
+	sub.Binary = &sizedReader{r: &patientReader{r: body, c: http.NewResponseController(w)}, left: sub.BinarySize}
 	answer, err := s.opts.Cluster.Submit(r.Context(), sub)
 	if err != nil {
 		return err
 	}
 	s.write(w, r, http.StatusAccepted, answer)
 	return nil
+}
+
+// formParts is r.MultipartReader with a larger buffer. Without it each 4 KiB of a binary take a system call.
+func formParts(r *http.Request) (*multipart.Reader, error) {
+	r.Body = struct {
+		io.Reader
+		io.Closer
+	}{bufio.NewReaderSize(r.Body, 256<<10), r.Body}
+	return r.MultipartReader()
 }
 
 // readHead reads and checks the first part.
@@ -115,31 +122,25 @@ func readPart(parts *multipart.Reader, name string, most int64) ([]byte, error) 
 	return b, nil
 }
 
-// checkedReader yields a binary, and fails with its last byte if the digest is not the announced one, so that a reader which stops after BinarySize bytes
-// learns it too.
-type checkedReader struct {
+// sizedReader yields a binary, and fails if its size is not the announced one.
+type sizedReader struct {
 	r    io.Reader
-	want [sha256.Size]byte
 	left int64
-	sum  hash.Hash
 	err  error
 }
 
 // Read implements io.Reader.
-func (c *checkedReader) Read(p []byte) (int, error) {
+func (c *sizedReader) Read(p []byte) (int, error) {
 	if c.err != nil {
 		return 0, c.err
 	}
 	n, err := c.r.Read(p)
-	c.sum.Write(p[:n])
 	c.left -= int64(n)
 	switch {
 	case c.left < 0:
 		err = badSubmission("the binary has more bytes than announced")
 	case c.left > 0 && err == io.EOF:
 		err = badSubmission("%d bytes of the binary are missing", c.left)
-	case c.left == 0 && [sha256.Size]byte(c.sum.Sum(nil)) != c.want:
-		err = badSubmission("the binary has another SHA-256 than announced: it was damaged on its way")
 	}
 	c.err = err
 	return n, err
@@ -148,14 +149,17 @@ func (c *checkedReader) Read(p []byte) (int, error) {
 // patientReader gives each read of an upload its own time: it may take long, but it
 // must not stand still.
 type patientReader struct {
-	r io.Reader
-	c *http.ResponseController
+	r        io.Reader
+	c        *http.ResponseController
+	extended time.Time // when the deadlines were last set; to set them for each read would cost as much as the read
 }
 
 // Read implements io.Reader.
 func (p *patientReader) Read(b []byte) (int, error) {
-	deadline := time.Now().Add(answerTimeout)
-	p.c.SetReadDeadline(deadline)
-	p.c.SetWriteDeadline(deadline.Add(answerTimeout)) // the answer comes after the last read
+	if now := time.Now(); now.Sub(p.extended) > answerTimeout/100 {
+		p.extended = now
+		p.c.SetReadDeadline(now.Add(answerTimeout))
+		p.c.SetWriteDeadline(now.Add(2 * answerTimeout)) // the answer comes after the last read
+	}
 	return p.r.Read(b)
 }

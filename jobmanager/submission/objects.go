@@ -1,6 +1,7 @@
 package submission
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -30,6 +31,9 @@ type Objects struct {
 
 // ErrNoObject says that the store has no object of that digest.
 var ErrNoObject = errors.New("no such object in the high-availability store")
+
+// ErrDigest says that an object has another digest than the one that came with it.
+var ErrDigest = errors.New("its content has another digest")
 
 // OpenObjects opens the store below dir, a location, which is made.
 func OpenObjects(dir string) (*Objects, error) {
@@ -92,7 +96,7 @@ func (s *Objects) Put(r io.Reader, sum [sha256.Size]byte) error {
 		return err
 	}
 	if o.SHA256 != sum {
-		return errors.Join(fmt.Errorf("store object %x: its content has the digest %x", sum, o.SHA256), o.Close())
+		return errors.Join(fmt.Errorf("store object %x: %w, %x", sum, ErrDigest, o.SHA256), o.Close())
 	}
 	return errors.Join(o.Keep(), o.Close())
 }
@@ -113,7 +117,11 @@ func (s *Objects) Receive(r io.Reader) (*Received, error) {
 		return nil, fmt.Errorf("store object: %w", err)
 	}
 	o, hash := &Received{file: f, to: s}, sha256.New()
-	if o.Size, err = io.Copy(io.MultiWriter(f, hash), r); err != nil {
+	w := bufio.NewWriterSize(io.MultiWriter(f, hash), 256<<10) // the part of a form yields 4 KiB at a time
+	if o.Size, err = io.Copy(w, r); err == nil {
+		err = w.Flush()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("store object: %w", errors.Join(err, o.Close()))
 	}
 	hash.Sum(o.SHA256[:0])
