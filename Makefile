@@ -45,7 +45,8 @@ check: vet lint page-check
 
 # Tests that run jobs contain the runtime's generic code for each of their types. Without inlining it takes
 # half the time to compile, and so do the libraries that only tests use.
-TEST_LIBRARIES = github.com/chromedp/... github.com/twmb/... github.com/jackc/... github.com/bufbuild/... github.com/rabbitmq/...
+TEST_LIBRARIES = github.com/chromedp/... github.com/twmb/... github.com/jackc/... github.com/bufbuild/... github.com/rabbitmq/... \
+	github.com/parquet-go/... github.com/andybalholm/... github.com/getkin/...
 QUICK = $(COMPILER) $(call not_inlined,$(TEST_LIBRARIES) $(WEIR) $(addprefix $(WEIR)/,weirtest connectors/... internal/... integration/... examples/... bench/...))
 # The tag turns on the checks of internal/invariants that cost time for each record.
 TEST_FLAGS = -tags=$(BUILD_TAGS),weirinvariants $(QUICK)
@@ -54,7 +55,7 @@ TEST_FLAGS = -tags=$(BUILD_TAGS),weirinvariants $(QUICK)
 # that all is compiled once. The compiler collects its garbage more seldom, which saves an eighth of its time.
 vet: tools
 	GOGC=400 GOMEMLIMIT=$(MEMLIMIT) $(GO) vet -vettool=bin/tools/vettool $(TEST_FLAGS) $(PKGS)
-	$(GO) -C tools vet $(TOOL_FLAGS) ./...
+	GOGC=400 $(GO) -C tools vet -vettool=$(CURDIR)/bin/tools/vettool $(TOOL_FLAGS) ./...
 
 # gofmt, imports, sizes, names, docs, other systems, and that generated code is current.
 lint: tools
@@ -74,8 +75,9 @@ fmt:
 TEST = GOGC=400 GOMEMLIMIT=$(MEMLIMIT) $(GO) test -vet=off -timeout 15m
 
 # Tests that need servers of others are found by their names, in all packages; integration/servers
-# installs and starts the servers. make test does not link packages that have no other tests.
-SERVER_TESTS = ^Test(Server|Released)
+# installs and starts the servers. make test does not link packages that have no other tests. With them run
+# the tests that compile Weir once more: as it was released, or with the flags of the shipped program.
+SERVER_TESTS = ^Test(Server|Released|Shipped)
 DEPLOY_TESTS = ^TestDeploy
 ONLY_SERVERS = ./integration/connectors
 # Minutes of faults in clusters of etcd, and programs of the last release.
@@ -84,14 +86,17 @@ SOAKS = $(addprefix ./,$(wildcard integration/robustness integration/released))
 # The packages of the module that have tests, without those named in $1. go test would compile the others, too.
 but = $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS) | grep -v -x -F -e "$$($(GO) list $1)")
 
-unit-test: tools
-	$(TEST) $(TEST_FLAGS) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
+# Through GOFLAGS the flags also reach the programs that tests build, so that Weir is compiled only once.
+QUICK_TEST = GOFLAGS='$(GOFLAGS) $(TEST_FLAGS)' $(TEST)
 
-# These tests run the shipped program and jobs as processes, and wait for them.
-PROCESS_TEST = $(TEST) -tags='$(BUILD_TAGS)' $(COMPILER) $(call not_inlined,$(TEST_LIBRARIES))
+unit-test: tools
+	$(QUICK_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' $(call but,./internal/lint ./integration/cluster $(ONLY_SERVERS) $(SOAKS))
 
 process-test:
-	$(PROCESS_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' ./integration/cluster
+	$(QUICK_TEST) -skip '$(SERVER_TESTS)|$(DEPLOY_TESTS)' ./integration/cluster
+
+# For tests that run weir and jobs as processes, with the flags of the shipped program.
+PROCESS_TEST = $(TEST) -tags='$(BUILD_TAGS)' $(COMPILER) $(call not_inlined,$(TEST_LIBRARIES))
 
 # The race detector makes tests five to twelve times as long. It needs a C compiler; without one the
 # tests run all the same, with the invariants that it would have turned on.

@@ -35,9 +35,9 @@ func sources(t *testing.T) string {
 	return filepath.Join(src, "cmd", "compile")
 }
 
-// TestProgramSize: a job with the source and the sink for files, and so with Parquet, has 28 MB. It has a fifth more
+// TestShippedSize: a job with the source and the sink for files, and so with Parquet, has 28 MB. It has a fifth more
 // if the linker has to keep methods that are not called.
-func TestProgramSize(t *testing.T) {
+func TestShippedSize(t *testing.T) {
 	const most = 30e6
 	info, err := os.Stat(wordcount(t))
 	if err != nil {
@@ -48,9 +48,9 @@ func TestProgramSize(t *testing.T) {
 	}
 }
 
-// TestInlined: the small functions that each record needs are inlined into a job's generic code; see inlined.go.
+// TestShippedInlining: the small functions that each record needs are inlined into a job's generic code; see inlined.go.
 // The linker then drops them, and leaves only their names, for the stacks of their callers.
-func TestInlined(t *testing.T) {
+func TestShippedInlining(t *testing.T) {
 	program, err := elf.Open(bench(t))
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	_ "embed"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -81,8 +82,11 @@ func compilerFlags() []string {
 
 // userFlags returns the build tags and the -gcflags in the user's GOFLAGS, which flags of the command would replace.
 func userFlags() (tags, gcflags []string) {
-	flags, _ := exec.Command("go", "env", "GOFLAGS").Output() // without Go there is no build either, which says so
-	for _, f := range strings.Fields(string(flags)) {
+	flags, _ := exec.Command("go", "env", "GOFLAGS").Output()                                      // without Go there is no build either, which says so
+	for _, f := range regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`).FindAllString(string(flags), -1) { // a flag with spaces is in quotes
+		if f[0] == '"' || f[0] == '\'' {
+			f = strings.Trim(f, f[:1])
+		}
 		switch name, value, _ := strings.Cut(strings.TrimLeft(f, "-"), "="); name {
 		case "tags":
 			tags = []string{value}

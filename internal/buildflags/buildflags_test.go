@@ -21,10 +21,10 @@ func TestNames(t *testing.T) {
 }
 
 func TestCommand(t *testing.T) {
-	t.Setenv("GOFLAGS", "-mod=mod -tags=mine,too -gcflags=all=-N")
+	t.Setenv("GOFLAGS", `-mod=mod -tags=mine,too -gcflags=all=-N "-gcflags=fmt=-N -l" '-gcflags=io=-N -l'`)
 	cmd := Command("./cmd/weir", "bin/weir")
 	if got, want := strings.Join(cmd.Args, "|"), "go|build|-trimpath|-tags=mine,too,grpcnotrace|"+strings.Join(compilerFlags(), "|")+
-		"|-gcflags=all=-N|-ldflags=-s -w|-o|bin/weir|./cmd/weir"; got != want {
+		"|-gcflags=all=-N|-gcflags=fmt=-N -l|-gcflags=io=-N -l|-ldflags=-s -w|-o|bin/weir|./cmd/weir"; got != want {
 		t.Errorf("args\n got %s\nwant %s", got, want)
 	}
 	if !slices.Contains(cmd.Env, "CGO_ENABLED=0") || !slices.Contains(cmd.Env, "GOTOOLCHAIN=auto") {
