@@ -63,7 +63,8 @@ func Commit() string {
 func Args() []string {
 	tags, gcflags := userFlags()
 	args := append(strings.Fields(values()["BUILD_FLAGS"]), "-tags="+strings.Join(append(tags, values()["BUILD_TAGS"]), ","))
-	return slices.Concat(args, compilerFlags(), gcflags, []string{"-ldflags=" + values()["LDFLAGS"]})
+	ours := slices.DeleteFunc(compilerFlags(), func(f string) bool { return slices.Contains(gcflags, f) }) // each pattern costs time
+	return slices.Concat(args, ours, gcflags, []string{"-ldflags=" + values()["LDFLAGS"]})
 }
 
 // compilerFlags returns the -gcflags of a build. The last one whose pattern matches a package counts.
