@@ -132,11 +132,11 @@ func TestVerbs(t *testing.T) {
 	}
 }
 
-// TestOwnModule: the commands in first-job.md create a module in which a job builds, with the toolchain of this
+// TestShippedModule: the commands in first-job.md create a module in which a job builds, with the toolchain of this
 // module.
-func TestOwnModule(t *testing.T) {
+func TestShippedModule(t *testing.T) {
 	page := read(t, "first-job.md")
-	_, after, _ := strings.Cut(page, "<!-- commands of TestOwnModule -->\n```sh\n")
+	_, after, _ := strings.Cut(page, "<!-- commands of TestShippedModule -->\n```sh\n")
 	commands, _, found := strings.Cut(after, "```")
 	if !found {
 		t.Fatal("first-job.md does not contain the commands")
