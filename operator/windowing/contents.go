@@ -54,8 +54,10 @@ type inEntry[K comparable, T, A, U any] struct {
 
 func (g *inEntry[K, T, A, U]) windows() index { return g.list }
 
-func (g *inEntry[K, T, A, U]) get(x *index, i int) (a A, ok bool) {
-	t := x.tail(i)
+func (g *inEntry[K, T, A, U]) get(x *index, i int) (a A, ok bool) { return g.decode(x.tail(i)) }
+
+// decode returns the accumulator in the tail of an entry.
+func (g *inEntry[K, T, A, U]) decode(t []byte) (a A, ok bool) {
 	if t[0] == 0 {
 		return a, false
 	}
@@ -66,19 +68,19 @@ func (g *inEntry[K, T, A, U]) get(x *index, i int) (a A, ok bool) {
 	return a, err == nil
 }
 
-func (g *inEntry[K, T, A, U]) set(x *index, i int, a A) {
+func (g *inEntry[K, T, A, U]) encode(t []byte, a A) {
 	g.buf = g.c.Append(g.buf[:0], a)
-	t := x.edit(i)[entrySize:]
 	t[0] = 1
 	copy(t[1:], g.buf)
 }
 
 func (g *inEntry[K, T, A, U]) add(x *index, i int, _ *Entry, _ int64, v T) {
-	if a, ok := g.get(x, i); ok {
-		g.set(x, i, g.agg.Add(a, v))
+	t := x.edit(i)[entrySize:]
+	if a, ok := g.decode(t); ok {
+		g.encode(t, g.agg.Add(a, v))
 		return
 	}
-	g.set(x, i, g.agg.First(v))
+	g.encode(t, g.agg.First(v))
 }
 
 func (g *inEntry[K, T, A, U]) merge(x *index, to, from int) {
@@ -89,7 +91,7 @@ func (g *inEntry[K, T, A, U]) merge(x *index, to, from int) {
 	if a, ok := g.get(x, to); ok {
 		b = g.agg.Merge(a, b)
 	}
-	g.set(x, to, b)
+	g.encode(x.edit(to)[entrySize:], b)
 }
 
 func (g *inEntry[K, T, A, U]) clear(x *index, i int, _ *Entry) { clear(x.edit(i)[entrySize:]) }

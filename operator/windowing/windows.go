@@ -29,6 +29,7 @@ type Windows[K comparable, T, U any] struct {
 	spans  []window.Span
 	others []window.State
 	state  window.State
+	stored window.State // state as enter has read it
 	ctx    window.Context
 	entry  Entry
 	other  Entry
@@ -219,13 +220,14 @@ func (o *Windows[K, T, U]) enter(e *Entry, at int64) {
 	}
 	if o.states != nil {
 		o.state, _ = o.states.Get(e.ID)
+		o.stored = o.state
 	}
 }
 
 // leave stores the changes that the trigger has made to the context of the window at index
 // i.
 func (o *Windows[K, T, U]) leave(c *operator.Ctx[K], i int, e *Entry) {
-	if o.states != nil {
+	if o.states != nil && o.state != o.stored { // a rule that keeps no state gets no pane
 		o.states.Set(e.ID, o.state)
 	}
 	event, process := e.Event, e.Process
