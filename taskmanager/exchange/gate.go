@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -93,6 +94,9 @@ type channel struct {
 	producer *outputCore // in this worker, once it is deployed
 	hinted   bool        // a hint came before the producer was deployed
 	hint     int         // the latest hint, if hinted
+	// For yieldsLocked.
+	watermark int64 // the last one that Poll has delivered
+	yielded   int   // turns left to others since its last one
 	// Of a channel inside this worker.
 	capacity int  // batches, without the reserve of one; see adapt and setCapacity
 	most     int  // to which capacity may grow
@@ -125,7 +129,7 @@ func newGate(f *Fabric, sub job.SubtaskID) *Gate {
 			s := job.SubtaskID{Vertex: e.From, Index: from}
 			c := &channel{
 				gate: g, number: len(g.channels), input: input, edge: edge, from: s,
-				most: startBatches, window: f.window,
+				most: startBatches, window: f.window, watermark: math.MinInt64,
 			}
 			c.setCapacity(startBatches)
 			if overtakes(e) {
@@ -177,8 +181,8 @@ func (g *Gate) ChannelInput(ch int) (input int, from job.SubtaskID) {
 	return c.input, c.from
 }
 
-// Poll returns the next batch or event of a channel that is not blocked. Channels take turns. ok is false if there is
-// none; wake is then called once, as soon as there is one.
+// Poll returns the next batch or event of a channel that is not blocked. Channels take turns, and those that are behind in
+// event time get more. ok is false if there is none; wake is then called once, as soon as there is one.
 func (g *Gate) Poll() (it Item, ok bool) {
 	g.owner.Touch()
 	if g.restored != nil {
@@ -199,7 +203,15 @@ func (g *Gate) Poll() (it Item, ok bool) {
 			g.mu.Unlock()
 			continue
 		}
+		if g.yieldsLocked(c) {
+			g.enqueueLocked(c)
+			g.mu.Unlock()
+			continue
+		}
 		e := c.queue.Pop()
+		if e.event.Kind == stream.WatermarkEvent {
+			c.watermark = e.event.Time
+		}
 		captured := c.captured > 0
 		if captured {
 			c.captured--
@@ -236,6 +248,20 @@ func (g *Gate) Poll() (it Item, ok bool) {
 		}
 		return it, true
 	}
+}
+
+// mostYields is how many turns in a row a channel leaves to others.
+const mostYields = 7
+
+// yieldsLocked reports whether c leaves its turn to the next channel, because that one is behind in event time. Back pressure then
+// slows the producer that is ahead, whose records would only wait in windows and joins until the other has caught up.
+func (g *Gate) yieldsLocked(c *channel) bool {
+	if c.yielded < mostYields && g.ready.Len() > 0 && (*g.ready.Peek()).watermark < c.watermark {
+		c.yielded++
+		return true
+	}
+	c.yielded = 0
+	return false
 }
 
 // GateStats are counters of a gate. A buffer is a batch from a subtask of this worker, or a frame from another one.

@@ -94,6 +94,44 @@ func TestBarriersInOrder(t *testing.T) {
 // forwardless is the distribution for tests that do not depend on it.
 const forwardless = rebalance
 
+// TestTurns: a channel that is behind in event time gets more turns, but the other one is not starved.
+func TestTurns(t *testing.T) {
+	for name, p := range places(1) {
+		for _, c := range []struct {
+			watermarks [2]int64
+			want       string
+		}{
+			{[2]int64{-5, -5}, "0101010101010101"},
+			{[2]int64{9, -5}, "11111110111111110"},
+			{[2]int64{-5, 9}, "000000001000000001"},
+		} {
+			t.Run(name, func(t *testing.T) {
+				bubble(t, graphOf(2, 1, forwardless), p, 0, func(t *testing.T, s map[string]*site) {
+					e := &Edge[int]{Codec: codecOf[int](t)}
+					gate := newConsumer(t, s[p.to[0]].Fabric, 0, e, nil)
+					for i, at := range c.watermarks {
+						from := newProducer(t, s[p.from[i]].Fabric, i, e)
+						synctest.Wait()
+						for range 20 {
+							from.Broadcast(stream.Event{Kind: stream.WatermarkEvent, Time: at})
+						}
+						synctest.Wait()
+					}
+					gate.next()
+					gate.next() // now the gate knows both watermarks
+					var got []byte
+					for range c.want {
+						got = append(got, '0'+byte(gate.next().Channel))
+					}
+					if string(got) != c.want {
+						t.Errorf("watermarks %v: channels %s, want %s", c.watermarks, got, c.want)
+					}
+				})
+			})
+		}
+	}
+}
+
 // TestBlockedChannelStarvesNobody is B1: after the barrier of the first producer, its channel is blocked and filled.
 // The records and the barrier of the second producer must still be delivered, also with the smallest budget.
 func TestBlockedChannelStarvesNobody(t *testing.T) {
