@@ -15,6 +15,7 @@ import (
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/objstore/storetest"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
@@ -185,4 +186,37 @@ func fillCold(b *testing.B, store objstore.Store, keys uint64) (res statebackend
 		b.Fatal(err)
 	}
 	return res
+}
+
+// BenchmarkColdInSlowStore reads keys just after a restore, while their runs are still in a store that takes 2 ms for each read.
+func BenchmarkColdInSlowStore(b *testing.B) {
+	const keys = 1 << 19
+	store := objstore.NewMemory("bench")
+	res := fillCold(b, store, keys)
+	slow := storetest.New(store, storetest.Fault{Op: storetest.Read, Kind: storetest.Slow, Delay: 2 * time.Millisecond})
+	for _, ahead := range []bool{false, true} {
+		b.Run(fmt.Sprint("ahead=", ahead), func(b *testing.B) {
+			be, v, _ := coldBackend(b, slow, fmt.Sprintf("e2.n%d", time.Now().UnixNano()), 8<<20)
+			defer be.Close()
+			if err := be.Restore(b.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
+				b.Fatal(err)
+			}
+			r := rand.New(rand.NewPCG(1, 1))
+			var next [32]uint64
+			for b.Loop() {
+				for i := range next {
+					if next[i] = r.Uint64N(keys); ahead {
+						be.Store().Ahead(codec.HashWord(next[i], 8), next[i], nil)
+					}
+				}
+				be.Store().FetchAhead()
+				for _, k := range next {
+					at(be, k)
+					if _, ok := v.Get(); !ok {
+						b.Fatalf("key %d is not there", k)
+					}
+				}
+			}
+		})
+	}
 }

@@ -15,23 +15,21 @@
 // If there is a cold tier, entries leave memory by eviction (evict.go), and come back when a record
 // needs them or by LoadSpilled (reload.go).
 //
-// These features make it fast:
+// These mechanisms make it fast. The gain is the rate with the mechanism divided by that without, in pairs of
+// runs, for a workload of bench or a benchmark of package backend:
 //
-//	feature                 what it is for                                        where
-//	Prefetch                cache misses of the next records overlap              warm.go
-//	small maps              a map is one value, which Prefetch can load           smallmap.go
-//	Ahead, FetchAhead       cold keys of the next records are read together       ahead.go
-//	filters of cold keys    no read of the tier for keys that were never evicted  filter.go, bloom.go
-//	partial lists           an append does not read a list that is not in memory  list.go
-//	a table for each size   small values are in their slots, without encoding     cells.go
-//	getters, writable       Get and Set of such a value take three calls, not six cells.go
-//	panes                   one cache miss finds a key with its window            timed.go, panes.go
-//	timer queues            16 bytes for a timer, and no pointers                 timerheap.go
+//	mechanism             what it is for                               gain                             where
+//	Prefetch              cache misses of the next records overlap     count: 1.27                      warm.go
+//	values in slots       small values need no encoding                count: 1.7                       cells.go
+//	getters, writable     Get and Set take three calls, not six        count: 1.1; words: none          cells.go
+//	small maps            a map is one value, which Prefetch can load  maps: 1.6, in 0.6 of the memory  smallmap.go
+//	Ahead, FetchAhead     slow reads of cold keys overlap              ColdInSlowStore: 2.3; none if    ahead.go
+//	                                                                   the files are in the OS's cache
+//	filters of cold keys  no read for keys that were never evicted     count, spilled: 1.1              filter.go, bloom.go
+//	partial lists         an append neither reads nor rewrites a list  GrowingLists: 7                  list.go
 //
-// Measured with the workloads of bench: prefetching 16 records ahead and with the dirty bits, instead
-// of only the slots of the next 32, makes count 1.15 times as fast with 1,000,000 keys and 1.6 times
-// with 10,000,000. Small maps make maps 1.6 times as fast, in 0.6 of the memory. The getters, together with
-// the loops that save calls in package exchange, save 19 % of the instructions of count and 13 % of words.
+// Panes (timed.go, panes.go) and timer queues (timerheap.go) are the only form in which windows and timers are stored: one
+// cache miss finds a key with its window, and a timer takes 16 bytes without pointers.
 //
 // Goroutines: only the subtask's mailbox goroutine uses a Store and its handles (Value, List, Map,
 // Panes, PaneList, Timers; see handle.go). Cut.Encode works on a copy and runs anywhere, so codecs must be
