@@ -157,14 +157,7 @@ func standbyTakesOver(t *testing.T, l layout) {
 // standsBy waits until a JobManager names another one as the leader.
 func (c *Cluster) standsBy(standby, leader int) {
 	c.t.Helper()
-	cl, err := client.New(client.Options{Address: c.rest[standby]})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	until(c.t, "JobManager "+c.rest[standby]+" stands by", func() bool {
-		l, err := cl.Leader(c.t.Context())
-		return err == nil && !l.Self && l.RESTAddress == c.rest[leader]
-	})
+	until(c.t, "JobManager "+c.rest[standby]+" stands by", func() bool { return servers.LeaderNamedBy(c.rest[standby]) == c.rest[leader] })
 }
 
 // leads is the number of the JobManager that leads.

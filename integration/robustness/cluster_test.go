@@ -314,9 +314,5 @@ func (c *cluster) tookOverBy(old int, epoch uint64) (next uint64) {
 // standsBy waits until a JobManager says that another one leads.
 func (c *cluster) standsBy(manager int) {
 	c.t.Helper()
-	cl := c.clientOf(c.rest[manager])
-	until(c.t, fmt.Sprintf("JobManager %d stands by", manager), func() bool {
-		l, err := cl.Leader(context.Background())
-		return err == nil && !l.Self && l.RESTAddress != "" && l.RESTAddress != c.rest[manager]
-	})
+	until(c.t, fmt.Sprintf("JobManager %d stands by", manager), func() bool { return servers.LeaderNamedBy(c.rest[manager]) != "" })
 }
