@@ -83,11 +83,8 @@ func compilerFlags() []string {
 
 // userFlags returns the build tags and the -gcflags in the user's GOFLAGS, which flags of the command would replace.
 func userFlags() (tags, gcflags []string) {
-	flags, _ := exec.Command("go", "env", "GOFLAGS").Output()                                      // without Go there is no build either, which says so
-	for _, f := range regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`).FindAllString(string(flags), -1) { // a flag with spaces is in quotes
-		if f[0] == '"' || f[0] == '\'' {
-			f = strings.Trim(f, f[:1])
-		}
+	flags, _ := exec.Command("go", "env", "GOFLAGS").Output() // without Go the build fails, too, and says so
+	for _, f := range splitFlags(string(flags)) {
 		switch name, value, _ := strings.Cut(strings.TrimLeft(f, "-"), "="); name {
 		case "tags":
 			tags = []string{value}
@@ -96,6 +93,17 @@ func userFlags() (tags, gcflags []string) {
 		}
 	}
 	return tags, gcflags
+}
+
+// splitFlags splits the value of GOFLAGS as the go command does: a flag with spaces is in quotes.
+func splitFlags(text string) []string {
+	flags := regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`).FindAllString(text, -1)
+	for i, f := range flags {
+		if f[0] == '"' || f[0] == '\'' {
+			flags[i] = strings.Trim(f, f[:1])
+		}
+	}
+	return flags
 }
 
 // Env returns base with the environment variables of a build.

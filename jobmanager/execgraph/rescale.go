@@ -221,13 +221,13 @@ func (s *step) replace() {
 	if s.slotsSince = (time.Time{}); s.missingSlots() {
 		s.slotsSince = s.now
 	}
-	if s.missingSlots() || s.presumed { // it can't be deployed without a new request
+	if s.missingSlots() || s.presumed { // the target can't be deployed until slots are requested again
 		s.releaseHeld()
 	}
 }
 
-// releaseHeld gives back the slots and workers that only the replaced graph used. That waits until the new deployment is on record: a
-// drained TaskManager is stopped once it has no slots, and a new leader that finds it in the record would count a failure.
+// releaseHeld gives back the slots and workers that only the replaced graph used. It is called after the Deploy of the new graph. A drained
+// TaskManager is stopped as soon as it has no slots; if the job's record still named it then, a new leader would count a failure.
 func (s *step) releaseHeld() {
 	if s.change.held {
 		s.change.held = false

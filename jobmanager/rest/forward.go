@@ -3,7 +3,6 @@ package rest
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -62,10 +61,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, rt route, leade
 		peers = s.patientPeers
 	}
 	if rt.body == binary {
-		r.Body = struct {
-			io.Reader
-			io.Closer
-		}{&patientReader{r: r.Body, c: http.NewResponseController(w)}, r.Body}
+		r.Body = wrappedBody{&patientReader{r: r.Body, c: http.NewResponseController(w)}, r.Body}
 	}
 	peers.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), leaderKey{}, leader)))
 }

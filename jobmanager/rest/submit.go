@@ -51,12 +51,15 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+// wrappedBody is the body of a request, read through another reader.
+type wrappedBody struct {
+	io.Reader
+	io.Closer
+}
+
 // formParts is r.MultipartReader with a larger buffer. Without it each 4 KiB of a binary take a system call.
 func formParts(r *http.Request) (*multipart.Reader, error) {
-	r.Body = struct {
-		io.Reader
-		io.Closer
-	}{bufio.NewReaderSize(r.Body, 256<<10), r.Body}
+	r.Body = wrappedBody{bufio.NewReaderSize(r.Body, 256<<10), r.Body}
 	return r.MultipartReader()
 }
 
