@@ -169,11 +169,10 @@ func (t *tbl[V]) move(old *segment[V], i int, to *segment[V]) (dirty bool) {
 	return false
 }
 
-// compact copies the used bytes of g's slab into a new one. The slots do not move.
-func (t *tbl[V]) compact(g *segment[V]) {
+// compact copies the used bytes of g's slab into a new one, which has room for extra bytes more. The slots do not move.
+func (t *tbl[V]) compact(g *segment[V], extra int) {
 	old, was := g.slab, int64(cap(g.slab))
-	live := len(old) - g.dead
-	g.slab, g.dead = host.HugePages(make([]byte, 0, live+live/4+64)), 0
+	g.slab, g.dead = newSlab(len(old)-g.dead+extra), 0
 	for i := range g.slots {
 		sl := &g.slots[i]
 		if sl.meta == 0 {

@@ -152,11 +152,26 @@ func (g *segment[V]) valueOf(r *ref) []byte {
 func (g *segment[V]) push(b []byte, room int) (pos uint32) {
 	pos = uint32(len(g.slab))
 	if len(g.slab)+room > cap(g.slab) {
-		g.slab = host.HugePages(slices.Grow(g.slab, room))
+		g.slab = append(newSlab(len(g.slab)+room), g.slab...)
 	}
 	g.slab = g.slab[:len(g.slab)+room]
 	copy(g.slab[pos:], b)
 	return pos
+}
+
+// newSlab returns an empty slab with room for size bytes and some more. A small slab gets twice the size, or values that
+// come and go would have it copied again and again.
+func newSlab(size int) []byte {
+	return host.HugePages(slices.Grow([]byte(nil), size+max(size/4, min(size, 32<<10))))
+}
+
+// wasteful reports whether the slab should be compacted before size bytes are added: half of it is unused, or a quarter
+// if it has to be copied anyway.
+func (g *segment[V]) wasteful(size int) bool {
+	if len(g.slab)+size > cap(g.slab) {
+		return g.dead > len(g.slab)/4 && g.dead > len(g.slots) // compact reads all slots
+	}
+	return g.dead > len(g.slab)/2 && g.dead > 64<<10
 }
 
 func hasBit(m []uint64, i int) bool { return m[i>>6]&(1<<(i&63)) != 0 }

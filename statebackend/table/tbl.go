@@ -409,8 +409,8 @@ func (t *tbl[V]) room(g *segment[V], old *ref, need, size int) ref {
 		t.s.fail(fmt.Errorf("state %q: a value of %d bytes beside %d bytes of its segment: values of one segment must stay below 4 GiB: %w", t.d.Name, need, len(g.slab), statebackend.ErrBudget))
 		return ref{}
 	}
-	if g.dead > 4096 && g.dead > len(g.slab)/2 {
-		t.compact(g)
+	if g.wasteful(size) {
+		t.compact(g, size)
 	}
 	g.dead += int(old.cap)
 	was := cap(g.slab)
@@ -424,7 +424,12 @@ func (t *tbl[V]) room(g *segment[V], old *ref, need, size int) ref {
 // enlarge moves the value at r to a place with room for need bytes and half as many more. An error fails the
 // store.
 func (t *tbl[V]) enlarge(g *segment[V], r *ref, need int) {
-	grown := t.room(g, r, need, (need+need/2+7)&^7)
+	size := (need + need/2 + 7) &^ 7
+	if end := int(r.pos) + size; r.cap > 0 && int(r.pos+r.cap) == len(g.slab) && end <= cap(g.slab) && end < 1<<32 {
+		g.slab, r.cap = g.slab[:end], uint32(size) // it is the last in the slab, and grows in place
+		return
+	}
+	grown := t.room(g, r, need, size)
 	if t.s.err != nil {
 		return
 	}
