@@ -421,12 +421,13 @@ func (t *tbl[V]) room(g *segment[V], old *ref, need, size int) ref {
 	return ref{pos: pos, cap: uint32(size)}
 }
 
-// enlarge moves the value at r to a place with room for need bytes and half as many more. An error fails the
-// store.
+// enlarge gives the value at r room for need bytes and half as many more. The value moves, unless it is the last in
+// the slab. An error fails the store.
 func (t *tbl[V]) enlarge(g *segment[V], r *ref, need int) {
 	size := (need + need/2 + 7) &^ 7
-	if end := int(r.pos) + size; r.cap > 0 && int(r.pos+r.cap) == len(g.slab) && end <= cap(g.slab) && end < 1<<32 {
-		g.slab, r.cap = g.slab[:end], uint32(size) // it is the last in the slab, and grows in place
+	last := r.cap > 0 && int(r.pos+r.cap) == len(g.slab)
+	if end := int(r.pos) + size; last && end <= cap(g.slab) && uint64(end) < 1<<32 {
+		g.slab, r.cap = g.slab[:end], uint32(size)
 		return
 	}
 	grown := t.room(g, r, need, size)
