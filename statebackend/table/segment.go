@@ -159,10 +159,10 @@ func (g *segment[V]) push(b []byte, room int) (pos uint32) {
 	return pos
 }
 
-// newSlab returns an empty slab with room for size bytes and some more. A small slab gets twice the size, or values that
+// newSlab returns an empty slab with room for size bytes and some more. Up to 4 KiB it gets twice the size, or values that
 // come and go would have it copied again and again.
 func newSlab(size int) []byte {
-	return host.HugePages(slices.Grow([]byte(nil), size+max(size/4, min(size, 32<<10))))
+	return host.HugePages(slices.Grow([]byte(nil), size+max(size/4, min(size, 4<<10))))
 }
 
 // wasteful reports whether the slab should be compacted before size bytes are added: half of it is unused, or a quarter
