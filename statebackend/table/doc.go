@@ -16,7 +16,7 @@
 // needs them or by LoadSpilled (reload.go).
 //
 // These mechanisms make it fast. The gain is the rate with the mechanism divided by that without, in pairs of
-// runs, for a workload of bench or a benchmark of package backend:
+// runs, for a workload of bench or a benchmark of this package or of package backend:
 //
 //	mechanism             what it is for                               gain                             where
 //	Prefetch              cache misses of the next records overlap     count: 1.27                      warm.go

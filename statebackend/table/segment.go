@@ -159,17 +159,17 @@ func (g *segment[V]) push(b []byte, room int) (pos uint32) {
 	return pos
 }
 
-// newSlab returns an empty slab with room for size bytes and some more. Up to 4 KiB it gets twice the size, or values that
-// come and go would have it copied again and again.
+// newSlab returns an empty slab with room for size bytes and a quarter more. A small one gets twice the size, but at most 4 KiB more:
+// short-lived values would otherwise make push copy it again and again.
 func newSlab(size int) []byte {
 	return host.HugePages(slices.Grow([]byte(nil), size+max(size/4, min(size, 4<<10))))
 }
 
 // wasteful reports whether the slab should be compacted before size bytes are added: half of it is unused, or a quarter
-// if it has to be copied anyway.
+// if it is full and has to be copied anyway. A few unused bytes are not worth it, because compact reads all slots.
 func (g *segment[V]) wasteful(size int) bool {
 	if len(g.slab)+size > cap(g.slab) {
-		return g.dead > len(g.slab)/4 && g.dead > len(g.slots) // compact reads all slots
+		return g.dead > len(g.slab)/4 && g.dead > len(g.slots)
 	}
 	return g.dead > len(g.slab)/2 && g.dead > 64<<10
 }
