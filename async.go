@@ -41,8 +41,9 @@ func Capacity(n int) Option {
 }
 
 // Timeout limits the time of each request of an AsyncMap or AsyncFlatMap, including its
-// retries. A request that takes longer has failed at that moment, even if its function ignores the
-// context; a later response is discarded. The default is a minute; 0 means no limit.
+// retries. Then the context of the function is done. What the function returns within a further
+// second still counts, so it can return a fallback value. A function that takes longer is
+// abandoned, and the request has failed. The default is a minute; 0 means no limit.
 func Timeout(limit time.Duration) Option {
 	return optionFunc{optTimeout, func(o *options) {
 		if limit < 0 {

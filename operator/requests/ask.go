@@ -1,7 +1,6 @@
 package requests
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,8 +43,12 @@ func (r *Requests[T, B]) ask(it *item[T, B]) {
 	}
 }
 
-// once makes a single call, and waits for it until ctx is done. The function runs in a goroutine
-// of its own, so that one that ignores ctx is timed out too. Its late response is discarded.
+// gracePeriod is how long a function may take to return after its context is done. It lets the
+// function respond to a timeout with a fallback value.
+const gracePeriod = time.Second
+
+// once makes a single call, and waits for it until gracePeriod after ctx is done. The function
+// runs in a goroutine of its own, so that one that ignores ctx can be abandoned.
 func (r *Requests[T, B]) once(ctx context.Context, it *item[T, B]) error {
 	var (
 		v    = it.v // the item may be reused before the call returns
@@ -67,13 +70,18 @@ func (r *Requests[T, B]) once(ctx context.Context, it *item[T, B]) error {
 			many, err = r.o.Many(ctx, v)
 		}
 	})
+	var err error
 	select {
+	case err = <-done:
 	case <-ctx.Done():
-		return ctx.Err()
-	case err := <-done:
-		if err = cmp.Or(ctx.Err(), err); err != nil {
-			return err
+		select {
+		case err = <-done:
+		case <-time.After(gracePeriod):
+			err = ctx.Err()
 		}
+	}
+	if err != nil {
+		return err
 	}
 	if r.o.One != nil {
 		it.results = append(it.results[:0], one)

@@ -10,7 +10,7 @@
 // Each request has a goroutine of its own, and there are at most Capacity of them. They
 // pass results to the loop under a mutex and wake it. Everything else belongs to the
 // goroutine of the subtask. The user's function runs in a further goroutine, which the request
-// abandons at its timeout.
+// abandons a second after its timeout.
 //
 // The state at a checkpoint is the records in the queue (a split list). After a restore
 // their requests are made again, so requests must be safe to repeat. The watermark of the

@@ -251,14 +251,52 @@ func TestTimeoutAndPanic(t *testing.T) {
 	})
 }
 
-// TestTimeoutOfDeafCall: a call that ignores its context fails at the timeout and frees its slot.
+// TestFallback checks that a value counts if the function returns it within the grace period.
+func TestFallback(t *testing.T) {
+	for delay, want := range map[time.Duration]string{
+		0:               "fallback@1",
+		gracePeriod - 1: "fallback@1",
+		gracePeriod + 1: "1 failed: the request took longer than 1m0s: context deadline exceeded",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDesk(t, operator.Asking{Capacity: 1, Attempts: 2, Timeout: time.Minute})
+			d.o.One = func(ctx context.Context, _ int) (string, error) {
+				<-ctx.Done()
+				<-time.After(delay)
+				return "fallback", nil
+			}
+			d.do(t, "1")
+			d.asking.Wait()
+			d.look()
+			if got := strings.Join(d.out, " "); got != want {
+				t.Errorf("%v after the timeout: got %q, want %q", delay, got, want)
+			}
+		})
+	}
+}
+
+// TestNoFallbackAtClose checks that a call which the end of the attempt cuts off has no result,
+// because the next attempt repeats it.
+func TestNoFallbackAtClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDesk(t, operator.Asking{Capacity: 1, Attempts: 1})
+		d.o.One = func(ctx context.Context, _ int) (string, error) { <-ctx.Done(); return "fallback", nil }
+		d.do(t, "1")
+		err := d.Close()
+		if d.look(); err != nil || len(d.out) > 0 {
+			t.Errorf("results %q, error %v", d.out, err)
+		}
+	})
+}
+
+// TestTimeoutOfDeafCall: a call that ignores its context is abandoned and frees its slot.
 // Its late response changes nothing, and Close does not wait for it for ever.
 func TestTimeoutOfDeafCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDesk(t, operator.Asking{Capacity: 1, Attempts: 2, Ordered: true, Timeout: time.Second})
 		d.o.One = func(_ context.Context, v int) (string, error) { return fmt.Sprint("r", v), <-d.response(v) }
 		d.do(t, "1")
-		<-time.After(time.Second)
+		<-time.After(time.Second + gracePeriod)
 		d.look()
 		want := "1 failed: the request took longer than 1s: context deadline exceeded"
 		if got := strings.Join(d.out, " "); got != want || !d.Room() {
