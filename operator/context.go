@@ -241,6 +241,9 @@ func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 		c.left = 0 // the next key is noted too, without a branch in Set
 		t.Key(c.text())
 	}
+	if c.ctx.rt.inHarness() {
+		c.left = 0
+	}
 	if own := c.codec.Hash(k); own != hash {
 		c.ctx.rt.Fail(fmt.Errorf("operator %q: %w: it gave key %v to a record that was sent here by another key (of key group %d, now %d)",
 			uid, ErrKey, k, stream.GroupOf(hash), stream.GroupOf(own)))

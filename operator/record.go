@@ -43,6 +43,9 @@ type Collector[T any] struct {
 // NewCollector returns a collector that passes records to next. op is the operator's number
 // in its chain.
 func NewCollector[T any](rt *Runtime, op int32, next Receiver[T]) *Collector[T] {
+	if rt.inHarness() {
+		next = &ownerOnly[T]{next, rt, op}
+	}
 	return &Collector[T]{next: next, rt: rt, op: op}
 }
 

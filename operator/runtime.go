@@ -83,7 +83,7 @@ type Runtime struct {
 	Wake func()
 	// Enters reports whether the calling goroutine, which is not the one of Own, takes over
 	// running the operators. nil: never. It is used by weirtest, where a test may change
-	// goroutines.
+	// goroutines. If it is set before the operators are linked, each emission and key is checked.
 	Enters func() bool
 
 	err      error

@@ -57,6 +57,25 @@ func (r *Runtime) Strays(op int32) bool {
 	return true
 }
 
+// inHarness reports whether a harness of weirtest runs the operators. Checks that production makes
+// for some records, or not at all, are then made for each.
+func (r *Runtime) inHarness() bool { return r != nil && r.Enters != nil }
+
+// ownerOnly is a Receiver that refuses records from other goroutines than the subtask's. It is
+// linked only in a harness, so production does not pay for it.
+type ownerOnly[T any] struct {
+	next Receiver[T]
+	rt   *Runtime
+	op   int32
+}
+
+// Receive implements Receiver.
+func (o *ownerOnly[T]) Receive(v T) {
+	if !o.rt.Strays(o.op) {
+		o.next.Receive(v)
+	}
+}
+
 // Strayed reports whether Operator has changed while it should have been NoOperator: then
 // another goroutine has emitted a record. In that case it fails the attempt.
 func (r *Runtime) Strayed() bool {

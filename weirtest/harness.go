@@ -406,9 +406,8 @@ func (h *Harness[T, B]) collectSide(rt *operator.Runtime, side operator.Side) {
 		h.sides[side.Name] = nil
 	}
 	side.Collect(rt, func(v any) {
-		if h.emits(rt) {
-			h.sides[side.Name] = append(h.sides[side.Name], v)
-		}
+		h.fillSlot(rt)
+		h.sides[side.Name] = append(h.sides[side.Name], v)
 	})
 }
 

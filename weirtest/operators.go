@@ -197,7 +197,6 @@ type collect[T, B any] struct{ s *subtask[T, B] }
 
 // Receive implements operator.Receiver.
 func (c collect[T, B]) Receive(v B) {
-	if h := c.s.h; h.emits(c.s.rt) {
-		h.emit(c.s.rt, v)
-	}
+	c.s.h.fillSlot(c.s.rt)
+	c.s.h.emit(c.s.rt, v)
 }

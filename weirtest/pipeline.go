@@ -168,9 +168,8 @@ func (s outputSink[T, B]) NewWriter(setup *operator.Setup) (operator.Writer[B], 
 
 // Write implements operator.Writer.
 func (s outputSink[T, B]) Write(v B) error {
-	if s.h.emits(s.rt) {
-		s.h.emit(s.rt, v)
-	}
+	s.h.fillSlot(s.rt)
+	s.h.emit(s.rt, v)
 	return nil
 }
 

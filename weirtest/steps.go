@@ -111,15 +111,11 @@ func (h *Harness[T, B]) stepped() {
 	h.RestoreAt(n, snapshot)
 }
 
-// emits reports whether a record of the subtask with the runtime rt may be added to the output.
-func (h *Harness[T, B]) emits(rt *operator.Runtime) bool {
-	if rt.Strays(0) {
-		return false
-	}
+// fillSlot is called for each record that the subtask with the runtime rt emits.
+func (h *Harness[T, B]) fillSlot(rt *operator.Runtime) {
 	if h.options.slot {
 		rt.Attention.Store(true)
 	}
-	return true
 }
 
 // sameBroadcast fails the test if broadcast state differs between subtasks.

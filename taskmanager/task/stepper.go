@@ -19,6 +19,7 @@ func NewStepper(o Options, wake chan struct{}) (*Stepper, error) {
 		return nil, err
 	}
 	t.wake = wake
+	t.rt.Enters = func() bool { return false } // only call changes the goroutine
 	s := &Stepper{t}
 	if err := s.call(t.link); err != nil {
 		s.Close()
