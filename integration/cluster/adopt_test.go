@@ -107,7 +107,7 @@ func TestAdoptRescale(t *testing.T) {
 // the whole region.
 func TestAdoptNothing(t *testing.T) {
 	t.Parallel()
-	c := newHACluster(t, 3)
+	c := newHACluster(t, 3, harness.ShortTimeouts...)
 	id := c.SubmitCount(50_000)
 	j := c.AwaitJob(id, "has checkpoints", harness.HasCheckpoint(1))
 	victim := c.TaskManagerOf(j)

@@ -30,9 +30,7 @@ func TestKillsAtAnyTime(t *testing.T) {
 		}
 	}
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 3})
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(harness.Seed(t), 0))
 	disturbed := 0
 	// By chance, no kill may restart a job. In that case, run additional rounds.
 	for i := 0; i < kills || disturbed == 0 && i < 5*kills; i++ {

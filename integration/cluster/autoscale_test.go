@@ -22,7 +22,7 @@ import (
 func TestAutoscale(t *testing.T) {
 	t.Parallel()
 	const records = 200_000
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Late: true, Settings: harness.LongTimeouts})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Late: true})
 	c.JobManagers[0].Start(t)
 	c.TaskManagers[0].Start(t)
 	c.AwaitSlots(1)

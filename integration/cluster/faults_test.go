@@ -261,8 +261,8 @@ func TestDrainTaskManager(t *testing.T) {
 // Then the job moves without a restart. A second signal ends a drain.
 func TestDrainOnSignal(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Late: true, Settings: append([]string{
-		"execution.checkpointing.interval=200ms", "taskmanager.drain-timeout=1h"}, harness.LongTimeouts...)})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Late: true, Settings: []string{
+		"execution.checkpointing.interval=200ms", "taskmanager.drain-timeout=1h"}})
 	first, second := c.TaskManagers[0], c.TaskManagers[1]
 	c.JobManagers[0].Start(t)
 	first.Start(t)

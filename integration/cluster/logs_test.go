@@ -15,8 +15,7 @@ import (
 // and still show the output from the other TaskManager.
 func TestLogsAndProfiles(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Settings: []string{"log.format=json",
-		"heartbeat.timeout=1 min"}})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Settings: []string{"log.format=json"}})
 	quiet := []string{"--", "--clicks", "-1", "--rate", "20000"}
 	id := strings.TrimSpace(c.Must(append([]string{"run", "-d", "-p", "4", harness.Binary(t, "./examples/quiet")},
 		quiet...)...).Stdout)

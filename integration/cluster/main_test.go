@@ -8,4 +8,4 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, 6) }
+func TestMain(m *testing.M) { harness.Main(m, 3) }

@@ -36,7 +36,7 @@ func TestOrders(t *testing.T) {
 		{"store", func() { o.store.Kill(); o.store.Start() }},
 		{"way-to-store", func() { o.proxy.Interrupt(t, 3*time.Second) }},
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := harness.Seed(t)
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(kills), func(i, j int) { kills[i], kills[j] = kills[j], kills[i] })
 	var names []string
 	for _, k := range kills {

@@ -20,7 +20,7 @@ import (
 // upgrade command or leader that is killed, and two concurrent upgrade commands.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Settings: harness.LongTimeouts})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
 	job, program := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 300_000}, harness.Trouble(t)
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{program}, job.Args(500))...)
 	c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
@@ -96,7 +96,7 @@ func TestUpgrade(t *testing.T) {
 // job.
 func TestUpgradeBlueGreen(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 8, Settings: harness.LongTimeouts})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 8})
 	job, program, rate := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 300_000}, harness.Trouble(t), 500
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "2", "-D", "state.backend.type=pebble",
 		program}, job.Args(rate))...)

@@ -1,4 +1,4 @@
-//go:build cluster && servers
+//go:build cluster && deploy
 
 package deploy
 

@@ -15,7 +15,7 @@ import (
 	"github.com/weirstream/weir/integration/servers"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, 2) }
+func TestMain(m *testing.M) { harness.Main(m, 1) }
 
 // kinds has the first words of the jobs' lines: two for the keyed function and its timers, and one
 // each for tumbling, session and sliding windows.
@@ -65,7 +65,7 @@ func TestMoveFromFlink(t *testing.T) {
 			for _, kind := range kinds {
 				p.written.await(t, kind)
 			}
-			c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2, Settings: harness.LongTimeouts})
+			c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 2})
 			mv := move{cluster: c, flink: client, job: id, format: m.format, topics: p,
 				program: []string{program, "--", "--kafka", kafka.Address, "--topics", p.name}}
 			byFlink := mv.followPage(t)

@@ -32,9 +32,12 @@ type Layout struct {
 	Late         bool     // if set, NewCluster leaves it to the test to start the processes
 }
 
-// LongTimeouts is a value for Layout.Settings. The timeouts are so long that an overloaded machine
-// does not cause a job to restart.
+// LongTimeouts are the default settings of a Cluster. The timeouts are so long that an overloaded
+// machine does not cause a job to restart.
 var LongTimeouts = []string{"heartbeat.timeout=1min", "high-availability.adoption-timeout=2min"}
+
+// ShortTimeouts is a value for Layout.Settings, for a test that waits until a timeout has expired.
+var ShortTimeouts = []string{"heartbeat.timeout=5s", "high-availability.adoption-timeout=6s"}
 
 // Cluster is a set of daemons that belongs to one test.
 type Cluster struct {
@@ -80,7 +83,11 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 		leader = cmp.Or(l.Storage, c.Storage())
 		ha = []string{"-D", "high-availability.type=storage", "-D", "high-availability.storageDir=" + leader}
 	}
-	for _, s := range l.Settings {
+	defaults := slices.DeleteFunc(slices.Clone(LongTimeouts), func(d string) bool {
+		key, _, _ := strings.Cut(d, "=")
+		return slices.ContainsFunc(l.Settings, func(s string) bool { return strings.HasPrefix(s, key+"=") })
+	})
+	for _, s := range append(defaults, l.Settings...) {
 		settings = append(settings, "-D", s)
 	}
 	for i := range n {

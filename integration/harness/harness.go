@@ -1,10 +1,13 @@
 package harness
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -30,11 +33,22 @@ var (
 	Scratch string
 )
 
-// Main runs the tests of a package and exits. The package must be directly below integration/. The
-// argument parallel is the default for the -parallel flag. It may exceed the number of CPUs,
-// because the tests mostly wait for processes.
-func Main(m *testing.M, parallel int) {
-	flag.Set("test.parallel", strconv.Itoa(parallel))
+var seed = flag.Uint64("seed", 1, "seed of the tests that inject faults at random; 0 takes a new one")
+
+// Seed returns the seed for the random choices of a test, and logs it. It is fixed unless the flag
+// -seed says otherwise, so that the gate tests the same for each commit.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	s := cmp.Or(*seed, rand.Uint64())
+	t.Logf("-seed %d", s)
+	return s
+}
+
+// Main runs the tests of a package and exits. The package must be directly below integration/.
+// Unless the flag -parallel is given, perCPU tests run at a time for each CPU, up to four CPUs. That
+// may be more than one, because the tests mostly wait for processes.
+func Main(m *testing.M, perCPU int) {
+	flag.Set("test.parallel", strconv.Itoa(perCPU*min(runtime.GOMAXPROCS(0), 4)))
 	flag.Parse()
 	var err error
 	if Root, err = filepath.Abs("../.."); err == nil {

@@ -19,12 +19,12 @@ import (
 )
 
 // TestReleasedLogInBucket passes the leadership back and forth between a released and a current
-// JobManager whose HA metadata is in S3, where only the current one keeps an index of the log. Each
+// JobManager whose HA metadata is in S3, where one of 0.1 keeps no index of the log. Each
 // leader compacts the log while the other stands by. A released TaskManager, and the commands of
 // both versions, find each leader through the bucket.
 func TestReleasedLogInBucket(t *testing.T) {
 	t.Parallel()
-	if strings.HasPrefix(*release, "65fb166") {
+	if releaseIs(first01) {
 		t.Skip("this release keeps its HA metadata only in etcd")
 	}
 	const at = "s3://weir/storage"
@@ -35,15 +35,14 @@ func TestReleasedLogInBucket(t *testing.T) {
 			"AWS_ACCESS_KEY_ID=" + servers.S3Access, "AWS_SECRET_ACCESS_KEY=" + servers.S3Secret,
 			"AWS_EC2_METADATA_DISABLED=true", "WEIR_S3_ENDPOINT=" + server.Endpoint,
 		},
-		Settings: append([]string{"high-availability.type=storage", "high-availability.storageDir=" + at},
-			harness.LongTimeouts...)})
+		Settings: []string{"high-availability.type=storage", "high-availability.storageDir=" + at}})
 	args := c.TaskManagers[0].Args
 	args[slices.Index(args, "--jobmanager")+1] = at
 	fillLog(t, storage, 900) // so that the second leader enters the next block
-	startReleased(c)
+	startReleased(c, *release)
 	c.AwaitSlots(2)
 	out := filepath.Join(c.Dir, "results")
-	program := []string{releasedBinary(t, everyState), "--", "--out", out, "--rate"}
+	program := []string{releasedBinary(t, *release, everyState), "--", "--out", out, "--rate"}
 	id := c.Submit(slices.Concat([]string{"-p", "2", "-D", "execution.checkpointing.interval=50ms"}, program,
 		[]string{"1"})...)
 	for round := range 3 {

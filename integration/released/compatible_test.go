@@ -3,8 +3,6 @@
 package released
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"os"
 	"os/exec"
@@ -65,6 +63,7 @@ func sourceDirs(t *testing.T, commit string) (today, released string) {
 
 // TestAPI checks that the public packages are backward compatible with every release.
 func TestAPI(t *testing.T) {
+	t.Parallel()
 	commits := Commits()
 	for i, commit := range commits {
 		t.Run(commit[:7], func(t *testing.T) {
@@ -77,7 +76,7 @@ func TestAPI(t *testing.T) {
 				_, err := os.Stat(filepath.Join(released, strings.TrimSuffix(pattern, "/...")))
 				return err != nil
 			})
-			changes := compareAPIs(t, released, today, packages...)
+			changes := apicheck(t, released, today, packages...)
 			for _, c := range changes {
 				if !slices.ContainsFunc(commits[i:], func(since string) bool { return accepted[since[:7]][c] != "" }) {
 					t.Errorf("incompatible change that can break users' programs: %s", c)
@@ -92,9 +91,9 @@ func TestAPI(t *testing.T) {
 	}
 }
 
-// compareAPIs runs the apicheck tool on two versions of a module, and returns the incompatible
-// changes in the given packages.
-func compareAPIs(t *testing.T, from, to string, packages ...string) (changes []string) {
+// apicheck runs the tool of that name, and returns the lines that it prints. For two versions of a
+// module, these are the incompatible changes in the given packages.
+func apicheck(t *testing.T, from, to string, packages ...string) (changes []string) {
 	t.Helper()
 	tool, err := filepath.Abs("../../bin/tools/apicheck")
 	if err != nil {
@@ -118,6 +117,7 @@ func compareAPIs(t *testing.T, from, to string, packages ...string) (changes []s
 // non-public packages that the public API exposes. Moving a type from one non-public package to
 // another must not be reported.
 func TestChanges(t *testing.T) {
+	t.Parallel()
 	module := func(files map[string]string) string {
 		dir := t.TempDir()
 		files["go.mod"] = "module example.com/m\n\ngo 1.27\n"
@@ -161,54 +161,11 @@ func TestChanges(t *testing.T) {
 		".: Options.Size: changed from int to int64",
 		"parts: Part.Goes: removed",
 	}
-	if got := compareAPIs(t, before, after, "."); !slices.Equal(got, want) {
+	if got := apicheck(t, before, after, "."); !slices.Equal(got, want) {
 		t.Errorf("changes:\n%s", strings.Join(got, "\n"))
 	}
-	if got := compareAPIs(t, before, before, "."); len(got) > 0 {
+	if got := apicheck(t, before, before, "."); len(got) > 0 {
 		t.Errorf("comparing a module with itself reports %q", got)
-	}
-}
-
-// TestExamples checks that the examples of each release, and their tests, compile against the
-// current packages.
-func TestExamples(t *testing.T) {
-	for _, commit := range Commits() {
-		t.Run(commit[:7], func(t *testing.T) { vetExamples(t, commit) })
-	}
-}
-
-// vetExamples runs go vet in the current module, with an overlay that replaces the examples with
-// those of a released commit.
-func vetExamples(t *testing.T, commit string) {
-	t.Helper()
-	today, released := sourceDirs(t, commit)
-	replace := map[string]string{} // the overlay hides a file that maps to ""
-	for _, from := range []string{today, released} {
-		found, err := filepath.Glob(filepath.Join(from, "examples", "*", "*"))
-		if err != nil || len(found) == 0 {
-			t.Fatalf("no examples in %s, %v", from, err)
-		}
-		for _, path := range found {
-			at := filepath.Join(today, strings.TrimPrefix(path, from))
-			if replace[at] = ""; from == released {
-				replace[at] = path
-			}
-		}
-	}
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "overlay.json")
-	if err := os.WriteFile(file, overlay, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	// Unlike go build, go vet type-checks the examples without linking them.
-	cmd := exec.Command("go", slices.Concat([]string{"vet", "-overlay", file}, buildflags.Args(),
-		[]string{"./examples/..."})...)
-	cmd.Dir, cmd.Env = today, buildflags.Env(os.Environ())
-	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, text)
 	}
 }
 
@@ -216,18 +173,17 @@ func vetExamples(t *testing.T, commit string) {
 // graphs that the newest release derives. It copies that test and its golden files into the
 // release's source, and runs the test there.
 func TestReleasedGraphs(t *testing.T) {
+	t.Parallel()
 	today, released := sourceDirs(t, Newest())
-	const test, golden = "job/frozen_test.go", "job/testdata/released"
-	today = filepath.Join(today, "internal") // package job was not under internal/ in the releases
+	const test, golden = "internal/job/frozen_test.go", "internal/job/testdata/released"
 	text, err := os.ReadFile(filepath.Join(today, test))
-	text = bytes.ReplaceAll(text, []byte("weir/internal/job"), []byte("weir/job"))
 	if err = errors.Join(err, os.WriteFile(filepath.Join(released, test), text, 0o600),
 		os.RemoveAll(filepath.Join(released, golden)),
 		os.CopyFS(filepath.Join(released, golden), os.DirFS(filepath.Join(today, golden)))); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("go", slices.Concat([]string{"test"}, buildflags.Args(),
-		[]string{"-vet=off", "-v", "-run", "TestFrozenGraphs", "./job"})...)
+		[]string{"-vet=off", "-v", "-run", "TestFrozenGraphs", "./internal/job"})...)
 	cmd.Dir, cmd.Env = released, buildflags.Env(os.Environ())
 	if text, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(text), "--- PASS: TestFrozenGraphs") {
 		t.Errorf("%v\n%s", err, text)

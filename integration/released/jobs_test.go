@@ -3,12 +3,12 @@
 package released
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -21,53 +21,44 @@ import (
 // its input ends.
 const everyState = "./integration/released/everystate"
 
-// release is the released commit that these tests build. CI builds only the newest release. To test
-// the programs and daemons of an earlier one, run:
-//
-//	go test -tags cluster -run 'TestReleased(Jobs|Upgrade|Mixed)' ./integration/released -release 65fb166
+// release is the released commit whose programs and daemons these tests run. The gate tests the
+// newest one, and `make test-releases` the earlier ones.
 var release = flag.String("release", Newest(), "the released `commit` whose programs are run")
 
-// releasedSource unpacks the source of the release once, copies the current everystate program into
-// it, and returns the folder.
-var releasedSource = sync.OnceValues(func() (string, error) {
-	dir := filepath.Join(harness.Scratch, "bin", "released", "source")
-	if err := Unpack(*release, dir); err != nil {
-		return "", err
-	}
-	program := filepath.Join(dir, everyState)
-	if err := os.RemoveAll(program); err != nil {
-		return "", err
-	}
-	return dir, os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, everyState)))
-})
+// The releases of 0.1.
+const first01, last01 = "65fb166", "9f1c307"
 
-// releasedBinary builds a main package from the source of the release, once for all tests, and
-// returns the path of the binary.
-func releasedBinary(t testing.TB, pkg string) string {
+// releaseIs reports whether the release under test is one of these.
+func releaseIs(commits ...string) bool { return slices.Contains(commits, (*release)[:7]) }
+
+// releasedBinary builds a main package from the source of a release, once for all tests, and
+// returns the path of the binary. The source of everystate is always the current one.
+func releasedBinary(t testing.TB, commit, pkg string) string {
 	t.Helper()
-	requireCommit(t, *release)
-	return harness.BuildOnce(t, filepath.Join("released", filepath.Base(pkg)), func(out string) error {
-		source, err := releasedSource()
-		if err != nil {
-			return err
-		}
+	requireCommit(t, commit)
+	source := harness.BuildOnce(t, filepath.Join(commit[:7], "source"), func(dir string) error {
+		program := filepath.Join(dir, everyState)
+		return errors.Join(Unpack(commit, dir), os.RemoveAll(program),
+			os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, everyState))))
+	})
+	return harness.BuildOnce(t, filepath.Join(commit[:7], filepath.Base(pkg)), func(out string) error {
 		return Build(source, pkg, out)
 	})
 }
 
 // TestReleasedJobs checks that a current cluster can checkpoint, restart, rescale, stop and resume
-// jobs whose programs were built with the release. Only a skip needs a new build.
+// jobs whose programs were built with the release. A skip needs a program of 0.2 or later.
 func TestReleasedJobs(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 2, Slots: 3})
 	t.Run("quiet", func(t *testing.T) {
-		program := []string{releasedBinary(t, "./examples/quiet"), "--", "--clicks", "-1"}
+		program := []string{releasedBinary(t, *release, "./examples/quiet"), "--", "--clicks", "-1"}
 		id := c.Resume(exerciseJob(c, program...), program...)
 		c.AwaitJob(id, "has a checkpoint after resuming", harness.HasCheckpoint(1))
 		harness.Until(t, "output in the log", func() bool {
 			return strings.Contains(c.Must("logs", id).Stdout, "went quiet after")
 		})
-		if s := c.Run("profile", id, "--goroutines"); strings.HasPrefix(*release, "65fb166") {
+		if s := c.Run("profile", id, "--goroutines"); releaseIs(first01) {
 			harness.CheckError(t, s, 4, "build it again")
 		} else if !strings.Contains(s.Stdout, "=== quiet[1] on ") {
 			t.Errorf("no stacks of the last subtask: %.500v", s)
@@ -76,12 +67,12 @@ func TestReleasedJobs(t *testing.T) {
 	})
 	t.Run("every state", func(t *testing.T) {
 		out := filepath.Join(c.Dir, "results")
-		program := []string{releasedBinary(t, everyState), "--", "--out", out, "--rate"}
+		program := []string{releasedBinary(t, *release, everyState), "--", "--out", out, "--rate"}
 		c.AwaitFinished(c.Resume(exerciseJob(c, append(program, "5")...), append(program, "5000")...))
 		checkResults(t, out)
 	})
 	t.Run("skip", func(t *testing.T) {
-		id := c.Submit(slices.Concat(harness.FastRecovery, []string{releasedTrouble(t), "--", "--mode", "panic"})...)
+		id := c.Submit(slices.Concat(harness.FastRecovery, []string{releasedBinary(t, last01, trouble), "--", "--mode", "panic"})...)
 		c.AwaitJob(id, "fails again and again", func(j *api.Job) bool { return j.Restarts > 3 })
 		harness.CheckError(t, c.Run("skip", id), 4, "build the program again")
 		c.Must("cancel", id)
@@ -94,10 +85,10 @@ func TestReleasedJobs(t *testing.T) {
 func TestReleasedUpgrade(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Late: true})
-	startReleased(c)
+	startReleased(c, *release)
 	c.AwaitSlots(2)
 	out := filepath.Join(c.Dir, "results")
-	program := []string{releasedBinary(t, everyState), "--", "--out", out, "--rate"}
+	program := []string{releasedBinary(t, *release, everyState), "--", "--out", out, "--rate"}
 	id := c.Submit(slices.Concat(harness.FastRecovery, program, []string{"5"})...)
 	before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
 	replaceDaemon(c, c.JobManagers[0])
@@ -112,9 +103,9 @@ func TestReleasedUpgrade(t *testing.T) {
 // startReleased starts the first JobManager and all TaskManagers with the released weir binary. The
 // cluster must have been created with Layout.Late. Commands also use the released binary until the
 // caller resets c.CLI, because a released cluster refuses jobs from the current command.
-func startReleased(c *harness.Cluster) {
+func startReleased(c *harness.Cluster, commit string) {
 	c.T.Helper()
-	c.CLI = releasedBinary(c.T, "./cmd/weir")
+	c.CLI = releasedBinary(c.T, commit, "./cmd/weir")
 	for _, p := range append([]*harness.Process{c.JobManagers[0]}, c.TaskManagers...) {
 		p.Program = c.CLI
 		p.Start(c.T)

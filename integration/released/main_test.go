@@ -9,7 +9,7 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, 6) }
+func TestMain(m *testing.M) { harness.Main(m, 3) }
 
 // requireCommit skips the test if the checkout lacks a released commit, as a shallow clone may.
 func requireCommit(t testing.TB, commit string) {

@@ -1,10 +1,11 @@
 // Package released gives tests the source of Weir's releases. commits.txt lists the releases,
 // oldest first, and docs/compatibility.md describes the compatibility that their users can rely on.
 //
-// The tests check the API and the examples of every release against the current packages, which
-// does not require building the release. Only the newest release is built and run, because each
-// build takes minutes. The package reads the history of this repository with git and never fetches
-// anything. It has no state and no goroutines, and the caller owns all folders.
+// The tests compare the API of every release with the current one, and run its examples and tests
+// against the current packages, which does not require building the release. Programs and daemons
+// are built from the release that the flag -release names, and from 9f1c307 for what is specific to
+// 0.1. The package reads the history of this repository with git and never fetches anything. It has
+// no state and no goroutines, and the caller owns all folders.
 //
 // The folder everystate holds a job that keeps every kind of state. The tests build that job with a
 // release and run it on a current cluster. They also open data that clusters of all releases have

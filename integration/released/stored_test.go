@@ -35,8 +35,8 @@ const storedDir = "/tmp/weir-stored"
 var store = flag.Bool("store", false, "write data of the release to released/testdata/COMMIT-KIND, which must not exist")
 
 // storedKinds maps each archived high-availability.type to the state backend that its jobs use. The
-// heap backend writes its state files in the plain format (format 3), and pebble wrote SSTables in
-// all releases so far.
+// heap backend writes its state files in the plain format (format 3), and so does pebble since 0.2
+// while the state fits into memory. Savepoints have SSTables.
 var storedKinds = map[string]string{"embedded": "pebble", "storage": "heap"}
 
 // TestReleasedStored checks that a current JobManager can start on the data folder of each release.
@@ -62,7 +62,7 @@ func TestReleasedStored(t *testing.T) {
 	}
 	for _, archive := range archives {
 		name := filepath.Base(filepath.Dir(archive))
-		_, kind, _ := strings.Cut(name, "-")
+		commit, kind, _ := strings.Cut(name, "-")
 		t.Run(name, func(t *testing.T) {
 			lockStoredDir(t)
 			unpackStored(t, archive)
@@ -87,7 +87,7 @@ func TestReleasedStored(t *testing.T) {
 			var inFlight uint64
 			snapshots := storedSnapshots(t)
 			for _, path := range snapshots {
-				inFlight += inspectSnapshot(t, path, storedKinds[kind] == "heap")
+				inFlight += inspectSnapshot(t, path, storedKinds[kind] == "heap" || commit != first01 && commit != last01)
 				c.Must("snapshot", "verify", path)
 				out := filepath.Join(c.Dir, "results of "+filepath.Base(filepath.Dir(path))+" "+filepath.Base(path))
 				c.Must("run", "-p", "2", "-s", path, harness.Binary(t, everyState), "--", "--out", out)
@@ -193,7 +193,8 @@ func lockStoredDir(t *testing.T) {
 // The kind is a key of storedKinds. No process is started.
 func storedCluster(t *testing.T, program, kind string) *harness.Cluster {
 	t.Helper()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Late: true})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Late: true,
+		Settings: []string{"jobstore.expiration-time=36500 d"}}) // the archives get older
 	for _, p := range []*harness.Process{c.JobManagers[0], c.TaskManagers[0]} {
 		p.Program = program
 		p.Args = append(p.Args, "--cluster-id", "stored", "--data", filepath.Join(storedDir, p.Name))
@@ -213,11 +214,11 @@ func writeStored(t *testing.T, dir, kind string) {
 		t.Fatalf("%s already exists, and the data of a release must not be overwritten", dir)
 	}
 	lockStoredDir(t)
-	c := storedCluster(t, releasedBinary(t, "./cmd/weir"), kind)
+	c := storedCluster(t, releasedBinary(t, *release, "./cmd/weir"), kind)
 	c.JobManagers[0].Start(t)
 	c.TaskManagers[0].Start(t)
 	c.AwaitSlots(2)
-	program := releasedBinary(t, everyState)
+	program := releasedBinary(t, *release, everyState)
 	out := filepath.Join(storedDir, "results")
 	c.Must("run", program, "--", "--out", out)
 	checkResults(t, out)

@@ -15,24 +15,24 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-// releasedTrouble returns the test program "trouble", built with the release. It skips the test if
-// the release has no `weir upgrade` command.
-func releasedTrouble(t *testing.T) string {
-	t.Helper()
-	if strings.HasPrefix(*release, "65fb166") {
-		t.Skip("this release has no weir upgrade")
-	}
-	return releasedBinary(t, "./integration/cluster/jobs/trouble")
-}
+// trouble is the package of a job that misbehaves in the way that its flags select.
+const trouble = "./integration/cluster/jobs/trouble"
 
-// TestReleasedUpgradeCommand checks that the released `weir upgrade` command works against a
-// current cluster. That command performs each step of an upgrade itself, instead of leaving the
-// steps to the JobManager.
+// TestReleasedUpgradeCommand checks that the released `weir upgrade` commands work against a current
+// cluster. That of 0.1 performs each step of an upgrade itself, instead of leaving the steps to the
+// JobManager.
 func TestReleasedUpgradeCommand(t *testing.T) {
 	t.Parallel()
-	program := releasedTrouble(t)
+	for _, commit := range []string{last01, Newest()[:7]} {
+		t.Run(commit, func(t *testing.T) { testUpgradeCommand(t, commit) })
+	}
+}
+
+func testUpgradeCommand(t *testing.T, commit string) {
+	t.Parallel()
+	program := releasedBinary(t, commit, trouble)
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 4})
-	c.CLI = releasedBinary(t, "./cmd/weir")
+	c.CLI = releasedBinary(t, commit, "./cmd/weir")
 	job := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 100_000}
 	install := func(rate int, flags ...string) string {
 		t.Helper()
@@ -59,7 +59,7 @@ func TestReleasedUpgradeCommand(t *testing.T) {
 	}
 	upgraded(upgrade(job.Args(201)))
 	harness.CheckError(t, upgrade(job.Args(200, "--mode", "broken")), 7, "is refused, as all are",
-		"on with the old program")
+		"with the old program")
 	old := c.AwaitJob(c.RunningJob(t), "has a checkpoint", harness.HasCheckpoint(1))
 	if j := upgraded(upgrade(job.Args(202), "--blue-green")); j.Follows == nil || j.Follows.Job != old.ID ||
 		!j.Follows.Switched {
@@ -77,18 +77,18 @@ func TestReleasedUpgradeCommand(t *testing.T) {
 
 // TestReleasedBlueGreen runs a blue/green upgrade of everystate from the released program to the
 // current one and back, changing the parallelism each time. The job has session windows, timers and
-// every other kind of state. The released program cannot preload state while the old job runs, so
+// every other kind of state. A program of 0.1 cannot preload state while the old job runs, so
 // it restores its state only when it takes over.
 func TestReleasedBlueGreen(t *testing.T) {
 	t.Parallel()
-	old, today := releasedBinary(t, everyState), harness.Binary(t, everyState)
+	old, today := releasedBinary(t, *release, everyState), harness.Binary(t, everyState)
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 6})
 	out := filepath.Join(c.Dir, "results")
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "1", old, "--", "--out", out, "--rate", "2"})...)
 	c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
 	for _, x := range []struct{ program, parallelism, rate string }{{today, "3", "2"}, {old, "2", "5000"}} {
 		s := c.Must("upgrade", "--blue-green", id, x.program, "-p", x.parallelism, "--", "--out", out, "--rate", x.rate)
-		if cold := strings.Contains(s.Stderr, "notice: the new program is built with Weir 0.1"); cold != (x.program == old) || cold == strings.Contains(s.Stderr, "caught up") {
+		if cold := strings.Contains(s.Stderr, "notice: the new program is built with Weir 0.1"); cold != (x.program == old && releaseIs(first01, last01)) || cold == strings.Contains(s.Stderr, "caught up") {
 			t.Errorf("to %s: %v", x.program, s)
 		}
 		id = s.LastLine()
@@ -105,15 +105,14 @@ type takeover struct {
 }
 
 // TestReleasedTakeover checks that a current JobManager can continue from the states that a
-// released JobManager and its commands leave behind, including half-finished upgrades. Each case
+// JobManager of 0.1 and its commands leave behind, including half-finished upgrades. Each case
 // sets up its own job under the released JobManager and returns a check function. That function
 // runs after the JobManager is replaced, and returns the id of the case's newest job.
 func TestReleasedTakeover(t *testing.T) {
 	t.Parallel()
-	program := releasedTrouble(t)
-	c := takeover{harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 9, Memory: "2g", Late: true,
-		Settings: harness.LongTimeouts}), program}
-	startReleased(c.Cluster)
+	program := releasedBinary(t, last01, trouble)
+	c := takeover{harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 9, Memory: "2g", Late: true}), program}
+	startReleased(c.Cluster, last01)
 	c.AwaitSlots(9)
 	cases := []struct {
 		name    string

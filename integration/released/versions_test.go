@@ -24,11 +24,14 @@ import (
 // savepoint. Its results must equal those of an undisturbed job.
 func TestReleasedMixed(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true,
-		Settings: harness.LongTimeouts})
-	startReleased(c)
+	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true})
+	startReleased(c, *release)
 	id, finish := submitOldJob(c)
-	harness.CheckError(t, harness.Begin(t, "-m", c.REST[0], "run", harness.Trouble(t)).Await(), 5, "the cluster runs 0.1")
+	refusal := "is too new"
+	if releaseIs(first01, last01) {
+		refusal = "the cluster runs 0.1"
+	}
+	harness.CheckError(t, harness.Begin(t, "-m", c.REST[0], "run", harness.Trouble(t)).Await(), 5, refusal)
 	for round := range 2 {
 		leader, standby := round, 1-round
 		before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
@@ -72,16 +75,18 @@ func TestReleasedMixed(t *testing.T) {
 // both in the supported order and in unsupported ones.
 func TestReleasedMinors(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true,
-		Settings: harness.LongTimeouts})
+	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true})
 	first, second := c.JobManagers[0], c.JobManagers[1]
-	c.TaskManagers[0].Program = releasedBinary(t, "./cmd/weir")
+	c.CLI = releasedBinary(t, *release, "./cmd/weir")
+	c.TaskManagers[0].Program = c.CLI
+	ofJob := weirpb.MinorOf(strings.Fields(c.Must("version").Stdout)[1])
+	c.CLI = asVersion(c, harness.Weir(t), ofJob+1)
+	first.Program, c.TaskManagers[1].Program = c.CLI, c.CLI
 	for _, p := range append([]*harness.Process{first}, c.TaskManagers...) {
 		p.Start(t)
 	}
 	id, finish := submitOldJob(c)
 	before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
-	ofJob := weirpb.MinorOf(before.WeirVersion)
 	later, newJob := asVersion(c, harness.Weir(t), ofJob+2), asVersion(c, harness.Trouble(t), ofJob+2)
 
 	// A JobManager that is three minor versions newer than the job must refuse to start.
@@ -130,7 +135,7 @@ func TestReleasedMinors(t *testing.T) {
 func submitOldJob(c *harness.Cluster) (id string, finish func()) {
 	c.T.Helper()
 	out := filepath.Join(c.Dir, "results")
-	program := []string{releasedBinary(c.T, everyState), "--", "--out", out, "--rate"}
+	program := []string{releasedBinary(c.T, *release, everyState), "--", "--out", out, "--rate"}
 	c.AwaitSlots(2)
 	id = c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "2"}, program, []string{"2"})...)
 	return id, func() {

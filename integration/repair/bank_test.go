@@ -18,7 +18,7 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, 6) }
+func TestMain(m *testing.M) { harness.Main(m, 3) }
 
 // payment is a record of the program bank.
 type payment struct {
@@ -72,7 +72,7 @@ type bank struct {
 
 // newCluster starts a cluster on which a job with parallelism 2 needs both TaskManagers.
 func newCluster(t *testing.T, settings ...string) *harness.Cluster {
-	return harness.NewCluster(t, harness.Layout{TaskManagers: 2, Settings: append(settings, harness.LongTimeouts...)})
+	return harness.NewCluster(t, harness.Layout{TaskManagers: 2, Settings: settings})
 }
 
 // newBank prepares the folders of a job that runs on c, which may belong to a parent of t.

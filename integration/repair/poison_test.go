@@ -202,8 +202,7 @@ func (b *bank) checkAudited(id string) {
 // source drops twice is stored once, for longer than the checkpoints.
 func TestSkipLasts(t *testing.T) {
 	t.Parallel()
-	b := newBank(t, harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true,
-		Settings: harness.LongTimeouts}))
+	b := newBank(t, harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true}))
 	failover := func() {
 		leader, _ := b.Leader()
 		b.KillLeader()

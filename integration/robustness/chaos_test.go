@@ -19,10 +19,7 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-var (
-	chaosMinutes = flag.Int("chaos-minutes", 0, "how long TestChaos makes trouble; 0 = one fault of most kinds")
-	chaosSeed    = flag.Uint64("chaos-seed", 0, "of TestChaos; 0 = by the clock")
-)
+var chaosMinutes = flag.Int("chaos-minutes", 0, "how long TestChaos makes trouble; 0 = one fault of most kinds")
 
 // ledgerRate is the number of records per second that the ledger job generates.
 const ledgerRate = 5000
@@ -33,15 +30,12 @@ const ledgerRate = 5000
 //	make chaos MINUTES=60
 func TestChaos(t *testing.T) {
 	t.Parallel()
-	seed := *chaosSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
+	seed := harness.Seed(t)
 	seconds := 60 * *chaosMinutes
 	n := (seconds + 600) * ledgerRate // enough input to keep the job busy during all faults
 	// The cluster has two spare slots. It tolerates failed checkpoints, because some faults break
 	// the checkpoint store.
-	c := newCluster(t, layout{members: 3, taskManagers: 3, slots: 2, disk: 512, separateHosts: true, settings: []string{
+	c := newCluster(t, layout{members: 3, taskManagers: 3, slots: 2, disk: 512, separateHosts: true, shortTimeouts: true, settings: []string{
 		"execution.checkpointing.tolerable-failed-checkpoints=100", "restart-strategy.exponential-delay.initial-backoff=100ms",
 		"restart-strategy.exponential-delay.max-backoff=2s"}})
 	h := &chaosRun{cluster: c, t: t, rng: rand.New(rand.NewPCG(seed, 6)), injected: map[string]int{},

@@ -28,6 +28,7 @@ type layout struct {
 	disk                             int  // if not 0, high-availability.storageDir gets a file system of this many MiB
 	local                            int  // if not 0, each TaskManager's data folder gets a file system of this many MiB
 	separateHosts                    bool // each TaskManager runs in its own network namespace
+	shortTimeouts                    bool // the test waits until a heartbeat or an adoption times out
 	// ha is the value of high-availability.type. If it is empty, the test starts an etcd cluster
 	// and the JobManagers use that.
 	ha string
@@ -52,6 +53,9 @@ type cluster struct {
 // describes. It starts the cluster unless l.late is set.
 func newCluster(t testing.TB, l layout) *cluster {
 	t.Helper()
+	if l.shortTimeouts {
+		l.settings = slices.Concat(harness.ShortTimeouts, l.settings)
+	}
 	c := &cluster{journal: &journal{}, Cluster: harness.NewCluster(t, harness.Layout{
 		JobManagers: cmp.Or(l.jobManagers, 3), TaskManagers: cmp.Or(l.taskManagers, 2), Slots: l.slots,
 		Settings: l.settings, Env: l.env, Late: true,

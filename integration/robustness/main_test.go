@@ -15,5 +15,5 @@ func TestMain(m *testing.M) {
 		return
 	}
 	errUnshare = harness.OnForkThread(unshareMounts)
-	harness.Main(m, 4)
+	harness.Main(m, 2)
 }

@@ -54,7 +54,7 @@ func (c *cluster) heldTraffic(manager int) (n int64) {
 // restarts.
 func TestPartitions(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{})
+	c := newCluster(t, layout{shortTimeouts: true})
 	rng := rand.New(rand.NewPCG(uint64(*rounds), 6))
 	id := ""
 	for i := range *rounds {
@@ -96,7 +96,7 @@ func TestPartitions(t *testing.T) {
 // TestPartitionExact checks that a job's result is exact after the leader was cut off from etcd.
 func TestPartitionExact(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{})
+	c := newCluster(t, layout{shortTimeouts: true})
 	id := c.SubmitCount(50_000)
 	c.AwaitJob(id, "has checkpoints", harness.HasCheckpoint(2))
 	old, epoch := c.Leader()

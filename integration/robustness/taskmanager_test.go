@@ -25,7 +25,7 @@ const frozenFor = time.Minute
 func TestTaskManagers(t *testing.T) {
 	t.Parallel()
 	const n, rate = 170_000, 2000
-	c := newCluster(t, layout{jobManagers: 1, taskManagers: 5, local: 256, settings: []string{
+	c := newCluster(t, layout{jobManagers: 1, taskManagers: 5, local: 256, shortTimeouts: true, settings: []string{
 		"restart-strategy.exponential-delay.initial-backoff=100ms", "restart-strategy.exponential-delay.max-backoff=1s"}})
 	out := filepath.Join(c.Dir, "out")
 	id := c.Must("run", "-d", "-p", "2", "-D", "execution.checkpointing.interval=500ms",

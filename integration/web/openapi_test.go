@@ -22,8 +22,12 @@ const excludedChecks = "positive_data_acceptance,unsupported_method,allow_header
 // OpenAPI description.
 func TestOpenAPI(t *testing.T) {
 	t.Parallel()
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Settings: harness.ShortTimeouts})
 	c.StartCount(1000)
+	harness.Until(t, "an unknown TaskManager is a 404, not a 503", func() bool {
+		l, err := c.Client.Leader(t.Context())
+		return err == nil && !l.AwaitsTaskManagers
+	})
 	// Use one worker. With several, the order of requests varies, and the parser of Python 3.11 can
 	// fail.
 	s := harness.BeginProgram(t, c.Dir, servers.Schemathesis(t, "run", "http://"+c.REST[0]+"/openapi.json", "--exclude-checks", excludedChecks,

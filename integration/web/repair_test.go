@@ -57,10 +57,10 @@ func TestPageRepair(t *testing.T) {
 	write("tokens", readerLine+adminLine)
 	c := harness.NewCluster(t, harness.Layout{
 		TaskManagers: 1, Late: true, Env: []string{"WEIR_TOKEN=" + admin},
-		Settings: slices.Concat(harness.LongTimeouts, []string{
+		Settings: []string{
 			"rest.token-file=" + filepath.Join(dir, "tokens"),
 			"execution.checkpointing.savepoint-dir=" + filepath.Join(dir, "savepoints"),
-		}),
+		},
 	})
 	var err error
 	if c.Client, err = client.New(client.Options{Address: c.REST[0], Token: admin, Wait: harness.Patience}); err != nil {

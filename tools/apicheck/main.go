@@ -8,6 +8,11 @@
 // other packages of the module that these packages expose are compared as well. It is no change
 // when a type has moved between packages as long as programs needn't name the one that it was in.
 //
+//	apicheck -tests NEW,OLD,OLDER PACKAGES
+//
+// With -tests it reduces the folders of the old versions to the Go code that a user could have
+// written: the examples, and the tests that use only names of PACKAGES. See tests.go.
+//
 // It reads source only and compiles nothing.
 package main
 
@@ -26,10 +31,16 @@ import (
 
 func main() {
 	if len(os.Args) < 4 {
-		fmt.Fprintln(os.Stderr, "usage: apicheck OLD NEW PACKAGES")
+		fmt.Fprintln(os.Stderr, "usage: apicheck OLD NEW PACKAGES\n       apicheck -tests NEW,OLD,OLDER PACKAGES")
 		os.Exit(2)
 	}
-	changes, err := compare(os.Args[1], os.Args[2], os.Args[3:])
+	var changes []string
+	var err error
+	if os.Args[1] == "-tests" {
+		err = extractTests(strings.Split(os.Args[2], ","), os.Args[3:])
+	} else {
+		changes, err = compare(os.Args[1], os.Args[2], os.Args[3:])
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "apicheck:", err)
 		os.Exit(2)

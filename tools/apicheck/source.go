@@ -26,12 +26,17 @@ type source struct {
 	others map[string]*types.Package
 }
 
-// load reads the packages in dir that fit patterns, and all that they import.
-func load(dir string, patterns []string, other *source) (*source, error) {
-	roots, err := packages.Load(&packages.Config{
-		Dir: dir, Env: append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off"),
+// list finds the packages in dir that fit patterns, and all that they import.
+func list(dir string, patterns []string, tests bool) ([]*packages.Package, error) {
+	return packages.Load(&packages.Config{
+		Dir: dir, Tests: tests, Env: append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off"),
 		Mode: packages.NeedName | packages.NeedFiles | packages.NeedImports | packages.NeedDeps | packages.NeedModule,
 	}, patterns...)
+}
+
+// load reads the packages in dir that fit patterns, and all that they import.
+func load(dir string, patterns []string, other *source) (*source, error) {
+	roots, err := list(dir, patterns, false)
 	if err != nil {
 		return nil, fmt.Errorf("load %s: %w", dir, err)
 	}
