@@ -16,9 +16,15 @@ TAGS = $(BUILD_TAGS),weirinvariants
 GO = GOFLAGS="$$GOFLAGS -tags=$(TAGS)" go
 TEST = $(GO) test -vet=off -timeout 45m -tags=$(TAGS)
 
+# The go command as a user types it.
+PLAIN = GOFLAGS= CGO_ENABLED= go
+# Property tests take the same seed in each run. With RAPID_SEED=0 they take new ones.
+export RAPID_SEED ?= 1
+
 .NOTPARALLEL:
-.PHONY: demo build test test-all lint test-race test-cluster test-deploy sim mutants chaos operations \
-	orphans example-orders bench scale tools proto page screenshots fmt clean
+.PHONY: demo build test test-all lint test-build test-plain test-race test-servers test-cluster test-deploy \
+	test-releases fuzz sim mutants chaos operations orphans example-orders bench scale tools proto page \
+	screenshots fmt clean
 
 demo: build
 	@if [ -t 0 ] && [ -t 1 ]; then bin/weir demo $(DEMO_FLAGS); else bin/weir demo --ci $(DEMO_FLAGS); fi
@@ -32,30 +38,71 @@ test:
 	$(TEST) ./...
 	$(TEST),cluster ./integration/smoke
 
-test-all: lint test test-race test-cluster test-deploy
+test-all: lint test test-plain test-race test-servers test-cluster test-deploy test-releases
 
 # go vet and staticcheck for all modules and tags, the rules of internal/lint, and the web page.
 VET = vet -vettool=$(CURDIR)/bin/tools/vettool
 lint: tools
 	$(GO) $(VET) -tags=$(TAGS),cluster,servers,deploy,lint ./...
-	for m in tools deploy/image deploy/kubernetes/operator; do go -C $$m $(VET) -tags=cluster ./... && go -C $$m test -count=1 -vet=off ./... || exit; done
+	for m in tools deploy/image deploy/kubernetes/operator; do go -C $$m $(VET) -tags=cluster ./... || exit; done
+	for m in tools deploy/image; do go -C $$m test -count=1 -vet=off ./... || exit; done
 	$(TEST),lint -count=1 ./internal/lint
 	cd jobmanager/rest/page && npm ci --no-audit --no-fund --loglevel=error && npm run --silent check
 
-# The race detector finds nothing new in the packages that are left out: they have no goroutines, or only run jobs.
-NO_RACE = /(sim|lineages|windowing|joining|execgraph|run|table|codec|lint|docs|bench.*|examples.*)$$
-test-race:
-	CGO_ENABLED=1 $(TEST),servers -race $$(go list -tags=servers ./... | grep -Ev '$(NO_RACE)')
+# The packages that users import, from the table of docs/compatibility.md.
+PUBLIC = $(shell sed -n 's,^| `weir\(/[a-z/.]*\)\{0\,1\}` |.*,.\1,p' docs/compatibility.md)
+test-plain:
+	$(PLAIN) test $(PUBLIC)
 
-# One package at a time: each already runs as many clusters as two cores can serve.
+# RACE lists the packages whose goroutines share memory. The race detector also checks pointers;
+# UNSAFE lists the other packages that need that. internal/lint checks that the lists are complete.
+RACE = . ./client ./cmd/weir ./connectors/file ./connectors/http ./connectors/kafka ./connectors/rabbitmq \
+	./connectors/socket ./connectors/sqltable ./coordinator/ha/... ./integration/local ./internal/daemon ./internal/demo \
+	./internal/inspect ./internal/loop ./internal/minicluster ./jobmanager ./jobmanager/history ./jobmanager/jobmaster \
+	./jobmanager/profiles ./jobmanager/rest ./jobmanager/session ./jobmanager/submission ./operator ./operator/requests \
+	./savepoint ./statebackend/backend ./statebackend/objstore/... ./stores/azure ./taskmanager ./taskmanager/exchange \
+	./taskmanager/task ./taskmanager/worker ./weirtest
+UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/host ./internal/poison \
+	./statebackend/run ./statebackend/table
+CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
+test-race:
+	CGO_ENABLED=1 $(TEST) -race -short $(RACE)
+	$(TEST) $(CHECKPTR) $(UNSAFE)
+
+# Compiles for test-plain and test-race, so that the gate can do that while other tests wait.
+test-build:
+	$(PLAIN) list -export -test -deps $(PUBLIC) >/dev/null
+	CGO_ENABLED=1 $(GO) list -race -export -test -deps $(RACE) >/dev/null
+
+# Only the tests that the tag adds: `make test` runs the others of their packages.
+SERVER_FILES = $(shell grep -rlx --include='*_test.go' '//go:build servers' .)
+SERVER_TESTS = -run '^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(SERVER_FILES) | paste -sd'|' -))$$' \
+	$(sort $(dir $(SERVER_FILES)))
+test-servers:
+	@$(TEST),servers $(SERVER_TESTS)
+
+# One package at a time: each already runs as many clusters as the cores can serve.
 test-cluster: tools
-	$(TEST),cluster,servers -p 1 ./docs $(addprefix ./integration/,cluster web flink robustness repair released)
-	go -C deploy/kubernetes/operator test -count=1 -vet=off -tags=cluster -run TestRebuild .
+	$(TEST),cluster,servers -p 1 ./docs $(addprefix ./integration/,cluster web robustness repair deploy released)
 
 test-deploy:
-	$(TEST),cluster,servers,deploy -count=1 ./integration/deploy
+	$(TEST),cluster,servers,deploy -count=1 -p 1 -skip '^Test(Hosts|Image)$$' ./integration/deploy ./integration/flink
+	go -C deploy/kubernetes/operator test -count=1 -vet=off -tags=cluster ./...
+
+# test-cluster runs the programs and daemons of the newest release; these are the others.
+test-releases:
+	for commit in $$(sed '$$d' integration/released/commits.txt); do \
+		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket)$$' \
+			./integration/released -release $$commit || exit; done
 
 # Longer runs of tests that test-all runs with small counts
+
+# Go fuzzes one function at a time. NAMES is a regular expression.
+fuzz:
+	@all=$$(grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's/:func /:/' | grep -E '$(NAMES)') || \
+		{ echo "no fuzz function or file matches NAMES=$(NAMES)"; exit 1; }; \
+	for f in $$all; do echo "$$f"; \
+		$(TEST) -run '^$$' -fuzz "^$${f#*:}$$" -fuzztime $(or $(FUZZTIME),10s) $${f%/*} || exit; done
 
 sim:
 	GOGC=2000 GOMEMLIMIT=3GiB $(GO) run ./integration/sim -seeds $(or $(SEEDS),10000)
@@ -65,7 +112,7 @@ mutants: tools
 
 SOAK = $(TEST),cluster,servers -count=1 -v -timeout 0
 chaos:
-	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -chaos-seed $(or $(SEED),0)
+	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -seed $(or $(SEED),0)
 
 operations:
 	$(SOAK) -run 'TestOperations$$' ./integration/robustness -operations-seeds $(or $(SEEDS),20) -operations-seed $(or $(SEED),0)
@@ -74,7 +121,7 @@ orphans:
 	WEIR_TEST_LOSSES=$(or $(LOSSES),84) $(SOAK) -run TestNoOrphans/pebble ./integration/local
 
 example-orders:
-	$(SOAK) -run 'TestOrders$$' ./integration/cluster
+	$(SOAK) -run 'TestOrders$$' ./integration/cluster -seed $(or $(SEED),0)
 
 # Benchmarks
 
