@@ -112,6 +112,9 @@ func async[T, U any](s *Stream[T], uid, verb string, given bool, opts []Option, 
 				dead.handle(rt, v, err)
 			}
 			ask.Pass, ask.Wake = l.Asynchronous()
+			if ask.Ordered {
+				ask.Affinity = l.Affinity()
+			}
 			r := requests.New(ask)
 			task.In(l, r)
 			l.Lifecycle(r)

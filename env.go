@@ -256,12 +256,13 @@ type declaration struct {
 	opts   options
 	inputs []input
 	planned
-	key     []byte // codec.Schema of the key
-	timed   bool   // it sets the event time of records
-	bounded bool   // it is a source that ends
-	async   bool   // it emits results after the call that gave it the record
-	chained bool   // it always runs in the subtask of its producer
-	link    func(l *task.Linker) error
+	key      []byte    // codec.Schema of the key
+	timed    bool      // it sets the event time of records
+	bounded  bool      // it is a source that ends
+	async    bool      // it emits results after the call that gave it the record
+	combines bool      // it pre-aggregates records, always in the subtask of its producer
+	probe    probeLink // nil if it must not see a record twice
+	link     func(l *task.Linker) error
 }
 
 // identity holds the names of an operator.
@@ -301,7 +302,9 @@ func (e *Env) declare(d declaration) int {
 	}
 	bounded := d.bounded || d.kind != metapb.OperatorKind_OPERATOR_KIND_SOURCE &&
 		!slices.ContainsFunc(d.inputs, func(in input) bool { return !e.operators[in.from].Bounded })
-	e.operators = append(e.operators, task.Operator{Link: d.link, Bounded: bounded, Inputs: make([]exchange.AnyEdge, len(d.inputs))})
+	e.operators = append(e.operators, task.Operator{
+		Link: d.link, Bounded: bounded, Combines: d.combines, Inputs: make([]exchange.AnyEdge, len(d.inputs)),
+	})
 	e.plan.Operators = append(e.plan.Operators, op)
 	e.places = append(e.places, place())
 	e.declared = append(e.declared, d)

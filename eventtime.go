@@ -1,6 +1,7 @@
 package weir
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -110,16 +111,33 @@ const (
 	defaultMaxAhead = 24 * time.Hour
 )
 
-// Idleness sets how long a split of a source may have nothing to read before event time
-// stops waiting for it. The default is a minute; 0 means that event time always waits. A
-// split is never idle while it has a next record, is paused or paced, or has not been
-// started.
+// Idleness sets how long a split, or a source that waits for its next split, may have nothing
+// to read before event time stops waiting for it. Its next records may then be late. The default
+// is a minute; 0 means that event time always waits. A split is never idle while it has a next
+// record, is paused or paced, or has not been started.
 func Idleness(after time.Duration) Option {
 	return optionFunc{optIdleness, func(o *options) {
 		if after < 0 {
 			o.err = fmt.Errorf("idleness after %v is not possible; 0 turns it off", after)
 		}
 		o.idleness = &after
+	}}
+}
+
+// FollowClock makes event time follow the wall clock, distance behind it, while every split of
+// the source is known to be read to its end. Windows and joins then emit the last records before
+// a pause without waiting for the next one. A record that reaches the source system more than
+// distance after its event time may be late.
+//
+// Event time never follows the clock in a backlog, under back pressure, or while the source system
+// does not respond. Kafka, watched files and weirtest.Feed know when they are read to their end;
+// for other sources see operator.ActiveSplit.
+func FollowClock(distance time.Duration) Option {
+	return optionFunc{optFollowClock, func(o *options) {
+		if distance < 0 {
+			o.err = fmt.Errorf("event time can't follow the clock at a distance of %v; the least is 0", distance)
+		}
+		o.clockDistance = &distance
 	}}
 }
 
@@ -157,8 +175,9 @@ func AlignTime(group string, limit time.Duration) Option {
 //
 // It runs in the subtask that has read the record, whatever the parallelism of the job, and so do
 // the operators between the source and it that have no Parallelism of their own. The option
-// Parallelism has no effect on it there.
-// Options: Named, Idleness, MaxAhead, AlignTime.
+// Parallelism has no effect on it there. A source of several files also passes the first records of
+// each through these operators in advance, and discards the results, to read the earliest file first.
+// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime.
 func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ...Option) *Stream[T] {
 	return declareTime(s, "", timeOf[T]{instant: at}, OutOfOrder[T](bound), opts)
 }
@@ -166,7 +185,7 @@ func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ..
 // Watermarks sets the event time of each record to at(record), in ms since 1970, and takes
 // watermarks from w. If at is nil, records keep the time that their source gave them.
 // It runs where EventTime does.
-// Options: Named, Idleness, MaxAhead, AlignTime.
+// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime.
 func (s *Stream[T]) Watermarks(uid string, at func(T) int64, w Watermarks[T], opts ...Option) *Stream[T] {
 	return declareTime(s, uid, timeOf[T]{millis: at}, w, opts)
 }
@@ -181,7 +200,7 @@ type timeOf[T any] struct {
 // declareTime declares the operator of EventTime and Watermarks.
 func declareTime[T any](s *Stream[T], uid string, at timeOf[T], w Watermarks[T], opts []Option) *Stream[T] {
 	id := s.env.identify(uid, "time", s.from)
-	o := s.env.options(id, opts, optIdleness, optMaxAhead, optAlignTime)
+	o := s.env.options(id, opts, optIdleness, optFollowClock, optMaxAhead, optAlignTime)
 	switch b, bounded := w.(outOfOrder[T]); {
 	case w == nil:
 		s.env.fail(fmt.Errorf("%v: its watermarks are nil", id))
@@ -191,6 +210,7 @@ func declareTime[T any](s *Stream[T], uid string, at timeOf[T], w Watermarks[T],
 	}
 	d := declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), timed: true,
+		probe: probeTime(at, w, *cmp.Or(o.maxAhead, new(defaultMaxAhead))),
 		link: func(l *task.Linker) error {
 			k := newTimeKeeper(l, at, w, o)
 			task.Next(l, func(next operator.Receiver[T]) {
@@ -240,279 +260,4 @@ func (e *Env) noteTime(s *Setup, streams ...[]upstream) {
 	if !slices.ContainsFunc(slices.Concat(streams...), func(u upstream) bool { return e.timed[u.from] }) {
 		s.Timeless()
 	}
-}
-
-// timeKeeper runs Stream.Watermarks in a subtask.
-type timeKeeper[T any] struct {
-	chained
-	out        *operator.Collector[T]
-	byRef      refReceiver[T] // the receiver of out, if it is one
-	at         timeOf[T]
-	watermarks Watermarks[T]
-	bound      int64 // of an outOfOrder, which is computed here without its generator; -1: use generators
-	idleness   time.Duration
-	maxAhead   time.Duration
-	group      string
-	maxDrift   int64             // in ms, of group
-	earliest   int64             // event time of the group's earliest subtask
-	ahead      *operator.Counter // records too far ahead to advance event time
-	generated  *operator.Counter // watermarks of generators that were too far ahead, counted at ticks
-
-	farthest int64 // the latest time that may advance event time, as of the last tick
-	merged   *watermark.Merger
-	ended    int64          // the latest watermark of a split that has been read to its end
-	splits   []splitTime[T] // by ActiveSplit.ID
-	empty    time.Time      // since when there has been no split; zero: there is one
-}
-
-// refReceiver takes a record by its address, and does not keep that. A call of a generic Receive
-// copies the record up to three times, which for a hundred bytes takes longer than most operators.
-type refReceiver[T any] interface{ ReceiveRef(v *T) }
-
-// splitTime is the event time of a split.
-type splitTime[T any] struct {
-	input     int // of merged, from 1; 0: the split is not being read
-	latest    int64
-	records   uint64
-	generator WatermarkGenerator[T] // nil if timeKeeper.bound is used
-
-	// As of the last tick:
-	at      int64 // the split's watermark
-	seen    uint64
-	waiting time.Time // since when it has had nothing to read; zero: it has something, or may have
-	active  bool
-}
-
-func newTimeKeeper[T any](l *task.Linker, at timeOf[T], w Watermarks[T], o options) *timeKeeper[T] {
-	k := &timeKeeper[T]{
-		chained: chainedIn(l), at: at, watermarks: w, bound: -1, idleness: defaultIdleness, maxAhead: defaultMaxAhead,
-	}
-	setup := l.Setup(operator.KeyInfo{})
-	k.ahead, k.generated = setup.Counter("weir.records-ahead"), setup.Counter("weir.watermarks-ahead")
-	k.configure(o)
-	return k
-}
-
-func (k *timeKeeper[T]) configure(o options) {
-	if b, ok := k.watermarks.(outOfOrder[T]); ok {
-		k.bound = b.bound.Milliseconds()
-	}
-	if o.idleness != nil {
-		k.idleness = *o.idleness
-	}
-	if o.maxAhead != nil {
-		k.maxAhead = *o.maxAhead
-	}
-	k.group, k.maxDrift, k.earliest = o.timeGroup, o.maxDrift.Milliseconds(), watermark.Max
-}
-
-// TimeGroup implements operator.TimeAligner.
-func (k *timeKeeper[T]) TimeGroup() string { return k.group }
-
-// AlignTo implements operator.TimeAligner.
-func (k *timeKeeper[T]) AlignTo(at int64) { k.earliest = at }
-
-// Ahead implements operator.TimeAligner.
-func (k *timeKeeper[T]) Ahead(dst []int32) (splits []int32, all bool) {
-	if k.group == "" {
-		return dst, false
-	}
-	for id := range k.splits {
-		if s := &k.splits[id]; s.input > 0 && k.aheadAt(s.at) {
-			dst = append(dst, int32(id))
-		}
-	}
-	return dst, k.aheadAt(k.merged.At())
-}
-
-// aheadAt reports whether the watermark at is too far ahead of the group's earliest
-// subtask.
-func (k *timeKeeper[T]) aheadAt(at int64) bool {
-	return at > watermark.Min && behind(at, k.maxDrift) > k.earliest
-}
-
-// Resume implements operator.TimeKeeper.
-func (k *timeKeeper[T]) Resume(at int64) {
-	k.merged, k.ended = watermark.Dynamic(at), at
-	k.readClock(k.rt.Turn)
-}
-
-// readClock updates farthest from the wall clock.
-func (k *timeKeeper[T]) readClock(now time.Time) {
-	if k.farthest = watermark.Max; k.maxAhead > 0 {
-		k.farthest = operator.EventMillis(now.Add(k.maxAhead))
-	}
-}
-
-// Receive implements operator.Receiver.
-func (k *timeKeeper[T]) Receive(v T) {
-	given := k.rt.Time
-	k.stamp(&v)
-	k.out.Emit(v)
-	k.rt.Time = given // other consumers may get the same record, and the operator before may emit more
-}
-
-// ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
-// after a record that has raised Runtime.Attention, and returns how many it has taken.
-func (k *timeKeeper[T]) ReceiveAll(values []T) (taken int) {
-	rt := k.rt
-	given, caller := rt.Time, rt.Operator
-	for i := range values {
-		if k.stamp(&values[i]); k.byRef != nil {
-			k.byRef.ReceiveRef(&values[i])
-		} else {
-			k.out.Emit(values[i])
-		}
-		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
-			return i + 1
-		}
-	}
-	return len(values)
-}
-
-// stamp sets Runtime.Time to the time of v, and notes that for the watermark of the split.
-func (k *timeKeeper[T]) stamp(v *T) {
-	k.enter()
-	at := k.rt.Time
-	switch {
-	case k.at.instant != nil:
-		at = operator.EventMillis(k.at.instant(*v))
-	case k.at.millis != nil:
-		at = max(k.at.millis(*v), operator.NoTime+1)
-	}
-	k.rt.Time = at
-	if int(k.rt.Split) >= len(k.splits) {
-		k.grow(k.rt.Split)
-	}
-	s := &k.splits[k.rt.Split]
-	s.records++
-	switch {
-	case at > k.farthest:
-		k.ahead.Add(1)
-	case k.bound >= 0:
-		if at > s.latest {
-			s.latest = at
-		}
-	default:
-		s.generator.OnRecord(*v, at)
-	}
-}
-
-// grow makes room for the split numbered id.
-func (k *timeKeeper[T]) grow(id int32) {
-	for int(id) >= len(k.splits) {
-		k.splits = append(k.splits, k.newSplit())
-	}
-}
-
-func (k *timeKeeper[T]) newSplit() splitTime[T] {
-	s := splitTime[T]{latest: watermark.Min, at: watermark.Min}
-	if k.bound < 0 {
-		s.generator = k.watermarks.NewGenerator()
-	}
-	return s
-}
-
-// Tick implements operator.TimeKeeper.
-func (k *timeKeeper[T]) Tick(now time.Time, active []operator.ActiveSplit, stalled bool) (t operator.Tick) {
-	k.enter()
-	k.readClock(now)
-	for i := range k.splits {
-		k.splits[i].active = false
-	}
-	for _, a := range active { // first, so that merged has the inputs that event time waits for
-		k.grow(a.ID)
-		s := &k.splits[a.ID]
-		if s.active = true; s.input == 0 {
-			s.input = k.merged.Add() + 1
-		}
-	}
-	for i := range k.splits {
-		if s := &k.splits[i]; (s.input > 0 || s.records > 0) && !s.active { // the split has been read to its end
-			k.updateAt(s) // includes the records since the last tick, perhaps all of the split
-			k.ended = max(k.ended, s.at)
-			if s.input > 0 {
-				k.merged.Advance(s.input-1, s.at)
-				k.merged.End(s.input - 1)
-			}
-			k.splits[i] = k.newSplit()
-		}
-	}
-	for _, a := range active {
-		t.Wait = sooner(t.Wait, k.updateSplit(&k.splits[a.ID], now, a.Waiting && !stalled))
-	}
-	t.Watermark, t.Idle, t.Holder, t.Latest = k.merged.At(), k.merged.Idle(), k.holder(), k.merged.Latest()
-	if len(active) > 0 || stalled {
-		k.empty = time.Time{}
-	} else {
-		left := k.idleFor(&k.empty, now)
-		t.Idle, t.Wait = left < 0, sooner(t.Wait, left)
-		t.Watermark = max(t.Watermark, k.ended) // no earlier record can follow
-	}
-	return t
-}
-
-// holder returns the split with the lowest watermark, which holds event time back; -1 if
-// there is none.
-func (k *timeKeeper[T]) holder() int32 {
-	if input, ok := k.merged.Holder(); ok {
-		for id := range k.splits {
-			if k.splits[id].input == input+1 {
-				return int32(id)
-			}
-		}
-	}
-	return -1
-}
-
-// updateSplit updates the merged watermark with the one of a split. wait is the time until the
-// split would be idle.
-func (k *timeKeeper[T]) updateSplit(s *splitTime[T], now time.Time, waiting bool) (wait time.Duration) {
-	if s.records != s.seen || !waiting {
-		s.seen, s.waiting = s.records, time.Time{}
-	}
-	if waiting {
-		if wait = k.idleFor(&s.waiting, now); wait < 0 {
-			k.merged.Pause(s.input - 1)
-			return 0
-		}
-	}
-	k.updateAt(s)
-	k.merged.Advance(s.input-1, s.at)
-	return wait
-}
-
-// updateAt updates the watermark of a split.
-func (k *timeKeeper[T]) updateAt(s *splitTime[T]) {
-	at := behind(s.latest, k.bound+1)
-	if s.generator != nil {
-		if at = s.generator.Watermark(); at > k.farthest {
-			k.generated.Add(1)
-			at = s.at // one wrong watermark must not close all windows
-		}
-	}
-	s.at = max(s.at, at)
-}
-
-// idleFor returns how long it takes until a split that has had nothing to read since a time
-// is idle. A negative result means that it is idle, 0 that it never will be.
-func (k *timeKeeper[T]) idleFor(since *time.Time, now time.Time) time.Duration {
-	if since.IsZero() {
-		*since = now
-	}
-	if k.idleness == 0 {
-		return 0
-	}
-	if left := k.idleness - now.Sub(*since); left > 0 {
-		return left
-	}
-	return -1
-}
-
-// sooner returns the shorter of two waits. A wait that is not positive does not count.
-func sooner(a, b time.Duration) time.Duration {
-	if a <= 0 || b > 0 && b < a {
-		return max(b, 0)
-	}
-	return a
 }

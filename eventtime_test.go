@@ -19,7 +19,7 @@ func keeper(w Watermarks[int64], o options) *timeKeeper[int64] {
 	k := &timeKeeper[int64]{
 		chained: chained{rt: rt}, at: timeOf[int64]{millis: func(v int64) int64 { return v }}, watermarks: w, bound: -1,
 		idleness: defaultIdleness, maxAhead: defaultMaxAhead, ahead: &operator.Counter{}, generated: &operator.Counter{},
-		out: operator.NewCollector[int64](rt, 0, operator.Discard[int64]{}),
+		out: operator.NewCollector[int64](rt, 0, operator.Discard[int64]{}), resumed: func(int64, time.Time) {},
 	}
 	k.configure(o)
 	k.Resume(math.MinInt64)

@@ -60,9 +60,6 @@ func runLocal(ctx context.Context, plan *metapb.Plan, newProgram func() (*task.P
 		}
 		o.Log = slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l}))
 	}
-	o.OnLateRecords = func(uid string, n uint64) {
-		fmt.Fprintf(w, "warning: %q has dropped %d late records; allow more delay in EventTime, or keep them with LateTo\n", uid, n)
-	}
 	r, err := minicluster.Run(ctx, o, plan, settings)
 	if err != nil {
 		return "", fmt.Errorf("run job %q: %w%s", config.JobName(plan, settings), err, localHint(err))

@@ -17,23 +17,24 @@ type Option interface {
 
 // options is the combination of the options of one operator, or of those of Main.
 type options struct {
-	name        string
-	parallelism int
-	atEnd       bool
-	idleness    *time.Duration
-	maxAhead    *time.Duration
-	timeGroup   string
-	maxDrift    time.Duration
-	asking      operator.Asking
-	timeout     *time.Duration
-	dead        any  // Tag[DeadLetter[T]] of the operator's records
-	merge       any  // func(a, b A) A
-	direct      bool // send every record through the shuffle, without pre-aggregation
-	joins       bool // the operator is a join; see task.Linker.Joins
-	settings    []setting
-	replaced    *minicluster.Replacements
-	used        []string // names of the given options, which collect checks
-	err         error
+	name          string
+	parallelism   int
+	atEnd         bool
+	idleness      *time.Duration
+	maxAhead      *time.Duration
+	clockDistance *time.Duration
+	timeGroup     string
+	maxDrift      time.Duration
+	asking        operator.Asking
+	timeout       *time.Duration
+	dead          any  // Tag[DeadLetter[T]] of the operator's records
+	merge         any  // func(a, b A) A
+	direct        bool // send every record through the shuffle, without pre-aggregation
+	joins         bool // the operator is a join; see task.Linker.Joins
+	settings      []setting
+	replaced      *minicluster.Replacements
+	used          []string // names of the given options, which collect checks
+	err           error
 }
 
 type setting struct{ key, value string }
@@ -98,6 +99,7 @@ const (
 	optParallelism = "Parallelism"
 	optAtEnd       = "AtEnd"
 	optIdleness    = "Idleness"
+	optFollowClock = "FollowClock"
 	optMaxAhead    = "MaxAhead"
 	optAlignTime   = "AlignTime"
 	optDeadLetters = "DeadLetters"

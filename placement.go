@@ -37,7 +37,7 @@ func (e *Env) placeOperators() error {
 			continue
 		}
 		producer := ops[from]
-		if d.chained || !behindAsync[from] && (d.timed || beforeTime[i] && op.Parallelism == 0) {
+		if d.combines || !behindAsync[from] && (d.timed || beforeTime[i] && op.Parallelism == 0) {
 			op.Parallelism = producer.Parallelism
 		}
 		if op.Parallelism != producer.Parallelism {
@@ -51,7 +51,29 @@ func (e *Env) placeOperators() error {
 		}
 		behindAsync[i] = d.async || behindAsync[from] && op.Parallelism == producer.Parallelism
 	}
+	return e.checkFollowClock()
+}
+
+// checkFollowClock refuses that option for an operator that does not run in the subtask of a source.
+func (e *Env) checkFollowClock() error {
+	for i, op := range e.plan.Operators {
+		if d := &e.declared[i]; d.opts.clockDistance != nil && headOf(e.plan, op).Kind != metapb.OperatorKind_OPERATOR_KIND_SOURCE {
+			return fmt.Errorf("%v: FollowClock can't tell here whether the source is read to its end; "+
+				"assign event time directly after the source (%s)", d.identity, e.places[i])
+		}
+	}
 	return nil
+}
+
+// headOf returns the first operator of the chain of op.
+func headOf(plan *metapb.Plan, op *metapb.Operator) *metapb.Operator {
+	for {
+		from, ok := forwardedFrom(op)
+		if !ok || plan.Operators[from].Parallelism != op.Parallelism {
+			return op
+		}
+		op = plan.Operators[from]
+	}
 }
 
 // beforeEventTime reports for each operator whether its records are forwarded to one that assigns
@@ -130,13 +152,7 @@ func mixedBefore(plan *metapb.Plan, op *metapb.Operator) *metapb.Operator {
 	if len(op.KeySchema) > 0 || !op.GetEventTime() {
 		return nil
 	}
-	for {
-		from, ok := forwardedFrom(op)
-		if !ok || plan.Operators[from].Parallelism != op.Parallelism {
-			break
-		}
-		op = plan.Operators[from]
-	}
+	op = headOf(plan, op)
 	if op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE || len(op.KeySchema) > 0 {
 		return nil
 	}

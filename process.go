@@ -52,16 +52,23 @@ func notNil(p any) error {
 func declareProcess[T, B any](s *Stream[T], id identity, o options, factory func(*Setup) StreamProcessor[T, B]) *Stream[B] {
 	e := s.env
 	tag, hasLetters := deadLetters[T](e, id, o)
+	probe := probeOperator(hasLetters, func(c chained, out *Collector[B], dead *letters[T]) operator.Receiver[T] {
+		return &processor[T, B]{chained: c, p: factory(operator.PlanSetupIn(id.uid, operator.KeyInfo{}, &e.types)), out: out, dead: dead}
+	})
 	planned := planStates(e, id, operator.KeyInfo{},
 		func(s *Setup) (StreamProcessor[T, B], error) { return factory(s), nil },
 		func(s *Setup, p StreamProcessor[T, B]) error {
 			if hasLetters {
 				s.Side(tag)
 			}
+			if !mayProbe[B](s, p) {
+				probe = nil
+			}
 			return checkHooks[string, B](p, false)
 		})
 	return e.streamOf[B](e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), planned: planned,
+		probe: probe,
 		link: func(l *task.Linker) error {
 			setup := l.Setup(operator.KeyInfo{})
 			p := factory(setup)

@@ -27,15 +27,15 @@ type Stream[T any] struct {
 
 // Map emits f(record) for each record.
 func (s *Stream[T]) Map[U any](uid string, f func(T) U, opts ...Option) *Stream[U] {
-	return transform[T, U](s, uid, "map", f != nil, opts, func(l *task.Linker, out *operator.Collector[U]) operator.Receiver[T] {
-		return &mapper[T, U]{chained: chainedIn(l), f: f, out: out}
+	return transform[T, U](s, uid, "map", f != nil, opts, func(c chained, out *operator.Collector[U]) operator.Receiver[T] {
+		return &mapper[T, U]{chained: c, f: f, out: out}
 	})
 }
 
 // Filter keeps the records for which keep returns true.
 func (s *Stream[T]) Filter(uid string, keep func(T) bool, opts ...Option) *Stream[T] {
-	return transform[T, T](s, uid, "filter", keep != nil, opts, func(l *task.Linker, out *operator.Collector[T]) operator.Receiver[T] {
-		return &filter[T]{chained: chainedIn(l), keep: keep, out: out}
+	return transform[T, T](s, uid, "filter", keep != nil, opts, func(c chained, out *operator.Collector[T]) operator.Receiver[T] {
+		return &filter[T]{chained: c, keep: keep, out: out}
 	})
 }
 
@@ -54,6 +54,9 @@ func (s *Stream[T]) FlatMap[U any](uid string, f func(T, *Collector[U]) error, o
 	}
 	return e.streamOf[U](e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), planned: planned{sides: setup.Sides()},
+		probe: probeOperator(hasLetters, func(c chained, out *Collector[U], dead *letters[T]) operator.Receiver[T] {
+			return &flatMapper[T, U]{chained: c, f: f, out: out, dead: dead}
+		}),
 		link: func(l *task.Linker) error {
 			m := &flatMapper[T, U]{chained: chainedIn(l), f: f, out: task.Out[U](l)}
 			if hasLetters {
@@ -179,15 +182,16 @@ func (s *Stream[T]) inputs() []input {
 
 // transform declares an operator without state.
 func transform[T, U any](s *Stream[T], uid, verb string, given bool, opts []Option,
-	receiver func(*task.Linker, *operator.Collector[U]) operator.Receiver[T],
+	receiver func(chained, *operator.Collector[U]) operator.Receiver[T],
 ) *Stream[U] {
 	id := s.env.identify(uid, verb, s.from)
 	s.env.given(id, given)
 	index := s.env.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
 		opts: s.env.options(id, opts), inputs: s.inputs(),
+		probe: probeOperator(false, func(c chained, out *Collector[U], _ *letters[T]) operator.Receiver[T] { return receiver(c, out) }),
 		link: func(l *task.Linker) error {
-			task.In(l, receiver(l, task.Out[U](l)))
+			task.In(l, receiver(chainedIn(l), task.Out[U](l)))
 			return nil
 		},
 	})

@@ -382,6 +382,7 @@ func (r windowResults[K, A, U]) of[T any](run func(*Setup, windowing.Emitter[K, 
 type windowOperator[K comparable, T, U any] interface {
 	Processor[K, T, U]
 	timerHook[K, U]
+	HasEventTimeSessions() bool
 }
 
 // aggregateFunction runs Windowed.AggregateProcess in a subtask.
@@ -414,7 +415,7 @@ func declarePartials[K comparable, T, A any](k *Keyed[K, T], keys codec.Key[K], 
 		u.dist = metapb.Distribution_DISTRIBUTION_FORWARD
 		index := e.declare(declaration{
 			identity: identity{uid, id.auto, "partials"}, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
-			opts: options{name: "partials of " + id.uid}, chained: true,
+			opts: options{name: "partials of " + id.uid}, combines: true,
 			inputs: (&Stream[T]{env: e, from: []upstream{u}}).inputs(),
 			link: func(l *task.Linker) error {
 				out := task.Out[windowing.Partial[K, A]](l)

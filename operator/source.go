@@ -106,15 +106,17 @@ type Reader[T any] interface {
 // Enumerator finds splits and assigns them to readers. It runs in a hidden subtask of the
 // source, with parallelism 1. Assignments travel through the channels between the subtasks,
 // as records do, so no snapshot contains a split twice.
+//
+// Event time must wait for splits that are found and not assigned yet. An enumerator tells whether
+// it has any with a method Unassigned() bool. Without that method, event time waits until Next
+// returns none if the source is Bounded, and otherwise only for the splits that Next has returned.
 type Enumerator interface {
 	// Start passes the state that Snapshot returned, nil if the job starts without a
 	// snapshot.
 	Start(state [][]byte, notify func()) error
 	// Next returns at most want splits for a reader that asked for more. reader is its
 	// number, of readers in all. none means that there will never be another split for any
-	// reader. If the result is empty without none, Next is called again after notify. An
-	// empty result after the first call of notify means that there is no split for the
-	// reader at present.
+	// reader. If the result is empty without none, Next is called again after notify.
 	Next(reader, readers, want int) (splits [][]byte, none bool, err error)
 	// Snapshot appends the enumerator's state, with the unassigned splits, to dst.
 	Snapshot(dst [][]byte) ([][]byte, error)
@@ -122,8 +124,7 @@ type Enumerator interface {
 }
 
 // Assignment is a message from an enumerator to one reader. It travels on a direct edge to
-// the subtask Reader. Without splits and NoMore it means that there is no split for the
-// reader at present; event time then does not wait for the reader until it gets one.
+// the subtask Reader.
 type Assignment struct {
 	Reader int // subtask index
 	Splits [][]byte

@@ -32,13 +32,16 @@ type ActiveSplit struct {
 	// not set while the next record is known, while the split is paused or paced, or before
 	// it has been started.
 	Waiting bool
+	// EmptyAt is the last wall clock time at which the source system is known to have had no more
+	// data for a waiting split. While it is zero, weir.FollowClock has no effect.
+	EmptyAt time.Time
 }
 
 // SplitReader is implemented by readers that tell their splits apart. Event time is then
 // tracked for each split, and the lowest one counts. All records of a Poll belong to the
 // split Polled.Split.
 type SplitReader interface {
-	// ActiveSplits appends the reader's splits to dst.
+	// ActiveSplits appends the reader's splits to dst, in the order of Reader.Snapshot.
 	ActiveSplits(dst []ActiveSplit) []ActiveSplit
 }
 

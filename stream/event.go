@@ -74,14 +74,24 @@ const (
 	EndOfInputEvent EventKind = 3
 	// WatermarkEvent: no record follows whose time is Event.Time or earlier.
 	WatermarkEvent EventKind = 4
-	// IdleEvent excludes the channel from the minimum of watermarks until its next WatermarkEvent. That one comes
-	// before the next record, and may have the same time as the last one.
+	// IdleEvent excludes the channel from the minimum of watermarks until its next WatermarkEvent or ResumeEvent.
 	IdleEvent EventKind = 5
+	// ResumeEvent: a source or split, which was idle at the watermark Event.Time, is active again.
+	ResumeEvent EventKind = 6
 )
 
 // Event is sent between batches, in order with them.
 type Event struct {
 	Kind    EventKind
 	Barrier Barrier // of barrier events
-	Time    int64   // of a WatermarkEvent: event time in ms since 1970
+	Time    int64   // of a WatermarkEvent or ResumeEvent: event time in ms since 1970
+	Origin  Origin  // of a ResumeEvent
+}
+
+// Origin identifies a ResumeEvent on all its paths through a job. Only the runtime uses it.
+type Origin struct {
+	Operator  int32  // index in the plan of the operator that assigns event time
+	Subtask   int32  // of that operator; -1 if all its subtasks send the event
+	Number    uint64 // counts the events with this Operator and Subtask, from 1
+	IdleSince int64  // wall clock time from which there was nothing to read, in ms since 1970
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -133,6 +134,13 @@ func (r *feedReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 		return operator.Polled{Status: operator.PollEnd}, nil
 	}
 	return operator.Polled{Status: operator.PollWait}, nil
+}
+
+// ActiveSplits implements operator.SplitReader.
+func (r *feedReader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
+	r.feed.mu.Lock()
+	defer r.feed.mu.Unlock()
+	return append(dst, operator.ActiveSplit{Waiting: r.reads && r.next == len(r.feed.records), EmptyAt: time.Now()})
 }
 
 // Snapshot implements operator.Reader.

@@ -94,6 +94,7 @@ type OperatorLoad struct {
 	ColdReadRate float64 `json:"cold-reads-per-second,omitempty"`
 	// LateRecords is the number of records that were dropped because they were late; see Vertex.
 	LateRecords uint64 `json:"late-records,omitempty"`
+	Losses      []Loss `json:"losses,omitempty"` // as in Vertex
 
 	// maxBackpressured is the highest backpressured ratio among the subtasks.
 	maxBackpressured float64
@@ -184,6 +185,7 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 		Wanted:      v.Wanted,
 		Operators:   v.Operators,
 		Inputs:      v.Inputs,
+		Losses:      v.Losses,
 		Kind:        KindTransform,
 	}
 	if l.Operators == nil {

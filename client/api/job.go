@@ -124,6 +124,21 @@ type Vertex struct {
 	// late, in all attempts that this leader has seen. A record that is read again after a restart
 	// may be counted again.
 	LateRecords uint64 `json:"late-records,omitempty"`
+	// Losses are the dropped records with a known cause. They are counted like LateRecords.
+	Losses []Loss `json:"losses,omitempty"`
+}
+
+// Loss counts the records that a window or join has dropped for one cause.
+type Loss struct {
+	// Cause is "no-version" for records that an inner temporal join had no version for, and "idleness"
+	// for late records whose source or split had been idle. Those are among the LateRecords.
+	Cause   string `json:"cause"`
+	Records uint64 `json:"records"`
+	// Source is the uid of the idle source, and IdleSince the beginning of the first pause that has
+	// cost records.
+	Source    string     `json:"source,omitempty"`
+	IdleSince *time.Time `json:"idle-since,omitempty"`
+	Text      string     `json:"text"` // says all this, and how to keep such records
 }
 
 // Operator is an operator of a chain.

@@ -159,13 +159,16 @@ func droppedTimers(j *api.Job) (lines []string) {
 	return lines
 }
 
-// lateRecords returns a line for each operator that has dropped late records.
+// lateRecords returns a line for each operator that has dropped late records, and for each loss.
 func lateRecords(j *api.Job) (lines []string) {
 	for _, o := range j.Flow(time.Now()).Operators {
 		if o.LateRecords > 0 {
 			lines = append(lines,
 				fmt.Sprintf("%d late records of %s; allow more delay in EventTime, or keep them with LateTo",
 					o.LateRecords, o.UID))
+		}
+		for _, l := range o.Losses {
+			lines = append(lines, l.Text)
 		}
 	}
 	return lines

@@ -15,19 +15,18 @@ import (
 // onShares is a reader of files that may be on a network share. If a file was deleted before it was
 // read, the job fails permanently. But if its share is not mounted, the file may come back, so Poll
 // returns an error that a restart can solve.
-type onShares[T any] struct{ operator.Reader[T] }
+type onShares[T any] struct{ rangeReader[T] }
 
 // Poll implements operator.Reader.
 func (r onShares[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
-	p, err := r.Reader.Poll(b)
+	p, err := r.rangeReader.Poll(b)
+	p.Split = r.state().batchID
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return p, err
 	}
-	if at, ok := r.Reader.(interface{ current() fileRange }); ok {
-		if f := at.current(); !isRemote(f.path) {
-			if dir, other := otherFolder(f.path, time.Unix(0, f.mtime)); other {
-				return p, fmt.Errorf("%v; but %s has not changed since the file was written, so this is another folder: is its share mounted?", err, dir)
-			}
+	if f := r.state().current(); !isRemote(f.path) {
+		if dir, other := otherFolder(f.path, time.Unix(0, f.mtime)); other {
+			return p, fmt.Errorf("%v; but %s has not changed since the file was written, so this is another folder: is its share mounted?", err, dir)
 		}
 	}
 	return p, err

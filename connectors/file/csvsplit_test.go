@@ -23,7 +23,7 @@ type note = abc[string, int, string]
 // noteLines is a source of notes, as lines for a run. They sort by their numbers.
 func noteLines(path string, opts ...Option) *Source[string] {
 	s := CSV[note](path, opts...)
-	return &Source[string]{config: s.config, newReader: func(config *sourceConfig, c *operator.SourceContext) operator.Reader[string] {
+	return &Source[string]{config: s.config, newReader: func(config *sourceConfig, c *operator.SourceContext) rangeReader[string] {
 		return noteReader{s.newReader(config, c).(*rowReader[note])}
 	}}
 }

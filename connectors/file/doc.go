@@ -28,8 +28,8 @@
 // The enumerator, which runs beside subtask 0, assigns splits to readers. A split consists of some
 // ranges. Splits that are not assigned are part of the enumerator's state, and unfinished ones of
 // the readers' state. So each line is read once at each cut, whatever the parallelism after a
-// restore. Each reader reads the ranges of a file in ascending order, so dividing a file makes no
-// record late.
+// restore. With event time each range has its own watermark, also before it is assigned, and the
+// earliest one is assigned first (backlog.go).
 //
 // With Watch the enumerator remembers the files that it has found (memory.go). A listing alone does
 // not show whether a file is new: the mount point of an unmounted share is an empty folder.

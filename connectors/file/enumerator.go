@@ -13,17 +13,24 @@ import (
 
 // enumerator lists the files, once or repeatedly, and assigns their ranges to readers.
 type enumerator struct {
-	c      *operator.SourceContext
-	config *sourceConfig
-	left   []fileRange // not assigned yet
-	known  memory      // the files found so far, with Watch
+	c        *operator.SourceContext
+	config   *sourceConfig
+	left     []fileRange // not assigned yet
+	known    memory      // the files found so far, with Watch
+	listedAt time.Time   // when the listing began that take has seen last; zero if it has failed
+	backlog  *backlog    // nil without event time
+
+	// For the goroutines of watch and of the probes.
+	ctx    context.Context
+	cancel context.CancelFunc
+	notify func()
+	done   sync.WaitGroup
 
 	// Shared with the goroutine of watch, under mu.
-	cancel context.CancelFunc
-	done   sync.WaitGroup
 	mu     sync.Mutex
 	listed []watchedFile // the newest listing; nil after take
-	at     time.Time     // time of that listing
+	at     time.Time     // when that listing began
+	failed bool          // a later one has failed
 	err    error
 }
 
@@ -33,6 +40,8 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
+	e.ctx, e.cancel = context.WithCancel(e.c.Context)
+	e.notify = notify
 	watched := len(state) == 0
 	for _, b := range state {
 		switch {
@@ -54,12 +63,11 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 				"leave Watch out, or give the source another uid to begin with all files"))
 		}
 		e.known.unifyRoot(e.config.patterns)
-		ctx, cancel := context.WithCancel(e.c.Context)
-		e.cancel = cancel
-		e.done.Go(func() { e.watch(ctx, len(state) > 0, notify) })
+		e.done.Go(func() { e.watch(e.ctx, len(state) > 0, notify) })
 		return nil
 	}
 	if len(state) > 0 {
+		e.noteOrder(false)
 		return nil
 	}
 	files, err := list(e.c.Context, e.config.patterns, false)
@@ -71,6 +79,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		bytes += f.size
 	}
 	e.add(files...)
+	e.noteOrder(len(files) == 1)
 	e.c.Log.Info("files listed", "files", len(files), "bytes", bytes, "ranges", len(e.left))
 	return nil
 }
@@ -107,18 +116,22 @@ func (e *enumerator) add(files ...foundFile) {
 // is noticed.
 func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 	for ; ; later = true {
+		began := time.Now()
 		files, err := look(ctx, e.config.patterns)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil && later:
 			e.c.Log.Warn("look for new files", "error", err, "again-in", e.config.watch)
+			e.mu.Lock()
+			e.failed = true
+			e.mu.Unlock()
 		default:
 			e.mu.Lock()
-			e.listed, e.at, e.err = append([]watchedFile{}, files...), time.Now(), err
+			e.listed, e.at, e.failed, e.err = append([]watchedFile{}, files...), began, false, err
 			e.mu.Unlock()
-			notify()
 		}
+		notify()
 		if err != nil && !later {
 			return
 		}
@@ -134,7 +147,9 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 func (e *enumerator) take() error {
 	e.mu.Lock()
 	files, at, err := e.listed, e.at, e.err
-	e.listed = nil
+	if e.listed, e.listedAt = nil, at; e.failed {
+		e.listedAt = time.Time{}
+	}
 	e.mu.Unlock()
 	if err != nil {
 		return fatalUnlessTransient(err, e.c.Restored)
@@ -164,12 +179,16 @@ const minGroup = 128 << 10 // bytes
 const minPiece = 1 << 20 // bytes
 
 // Next implements operator.Enumerator. It assigns the ranges of a file in ascending order, so each
-// reader moves forward in the file, and the reader with the earliest range holds event time back.
+// reader moves forward in the file.
 func (e *enumerator) Next(_, readers, want int) (splits [][]byte, none bool, err error) {
 	if err := e.take(); err != nil {
 		return nil, false, err
 	}
-	for ; want > 0 && len(e.left) > 0; want-- {
+	for ; e.sorts() && want > 0 && e.backlog.sorted > 0; want-- {
+		splits, e.left = append(splits, encodeSplit(e.left[:1])), e.left[1:]
+		e.backlog.sorted--
+	}
+	for ; !e.sorts() && want > 0 && len(e.left) > 0; want-- {
 		first := &e.left[0]
 		if first.rows && e.config.rangeEnd != nil {
 			piece := *first

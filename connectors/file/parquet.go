@@ -26,7 +26,7 @@ import (
 // SplitSize(math.MaxInt64), each file is read in order by one reader.
 func Parquet[T any](pattern string, opts ...Option) *Source[T] {
 	s := rowSource[T](pattern, unitRow, opts, nil)
-	s.newReader = func(_ *sourceConfig, c *operator.SourceContext) operator.Reader[T] {
+	s.newReader = func(_ *sourceConfig, c *operator.SourceContext) rangeReader[T] {
 		last := new(footer)
 		open := func(r *reading) (rows[T], error) { return openParquet[T](r, last) }
 		return &rowReader[T]{reading: reading{c: c, unit: unitRow}, open: open}

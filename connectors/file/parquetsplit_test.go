@@ -81,7 +81,7 @@ func oddFooter(rnd *rand.Rand, m *format.FileMetaData) {
 // ids is a source of the IDs of sales, as lines for a run.
 func ids(path string, opts ...Option) *Source[string] {
 	s := Parquet[sale](path, opts...)
-	return &Source[string]{config: s.config, newReader: func(config *sourceConfig, c *operator.SourceContext) operator.Reader[string] {
+	return &Source[string]{config: s.config, newReader: func(config *sourceConfig, c *operator.SourceContext) rangeReader[string] {
 		return idReader{s.newReader(config, c).(*rowReader[sale])}
 	}}
 }

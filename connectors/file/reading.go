@@ -14,6 +14,16 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
+// rangeReader is a reader of any format. Each of its ranges is a split with its own watermark.
+type rangeReader[T any] interface {
+	operator.Reader[T]
+	operator.SplitReader
+	operator.SplitNamer
+	state() *reading
+	// close closes the open file. The reader can then continue with other ranges.
+	close()
+}
+
 // reading holds the ranges of a reader, of any type of records, and the open file of the first
 // range.
 type reading struct {
@@ -24,6 +34,27 @@ type reading struct {
 	length int64       // length of f when it was opened; a file may have been listed while a record was being written
 
 	from, to spot // beginning and end of the last batch
+
+	// Ranges have consecutive IDs, which begin at 0 again whenever there is no range.
+	firstID, batchID int32 // of the first range, and of that of the last batch
+}
+
+func (r *reading) state() *reading { return r }
+
+// ActiveSplits implements operator.SplitReader.
+func (r *reading) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
+	for i := range r.ranges {
+		dst = append(dst, operator.ActiveSplit{ID: r.firstID + int32(i)})
+	}
+	return dst
+}
+
+// SplitName implements operator.SplitNamer.
+func (r *reading) SplitName(id int32) string {
+	if i := int(id - r.firstID); id != r.batchID && i >= 0 && i < len(r.ranges) {
+		return "file " + r.ranges[i].path
+	}
+	return r.Position()
 }
 
 // unitRow is the unit of a format whose places are row numbers.
@@ -46,8 +77,7 @@ func screens(c *operator.SourceContext, r *fileRange, at int64) bool {
 }
 
 // Start implements operator.Reader. After a rescale a reader gets the splits of several others, in
-// any order. It sorts their ranges, because it has one watermark for all of them: in a file that is
-// ordered by time, the records of an earlier range would be late after those of a later one.
+// any order. It sorts their ranges, so that it moves forward in each file.
 func (r *reading) Start(splits [][]byte, _ func()) error {
 	err := r.AddSplits(splits)
 	if len(splits) > 1 {
@@ -71,8 +101,13 @@ func (r *reading) AddSplits(splits [][]byte) (err error) {
 // NoMoreSplits implements operator.Reader.
 func (r *reading) NoMoreSplits() error { return nil }
 
-// Snapshot implements operator.Reader.
-func (r *reading) Snapshot(dst [][]byte) ([][]byte, error) { return appendSplits(dst, r.ranges), nil }
+// Snapshot implements operator.Reader. Its splits are those of ActiveSplits.
+func (r *reading) Snapshot(dst [][]byte) ([][]byte, error) {
+	for i := range r.ranges {
+		dst = append(dst, encodeSplit(r.ranges[i:i+1]))
+	}
+	return dst, nil
+}
 
 // place returns the field of the first range that says where reading continues.
 func (r *reading) place() *int64 {
@@ -93,7 +128,7 @@ func (r *reading) begin() {
 // took records that the first range is read up to next.
 func (r *reading) took(next int64) {
 	*r.place() = next
-	r.to = spot{r.ranges[0].path, next}
+	r.to, r.batchID = spot{r.ranges[0].path, next}, r.firstID
 }
 
 // Position implements operator.Reader. The record that is being processed is in the last batch.
@@ -180,7 +215,9 @@ func (r *reading) closeFile() {
 func (r *reading) drop() {
 	r.closeFile()
 	r.ranges[0] = fileRange{}
-	r.ranges = r.ranges[1:]
+	if r.ranges, r.firstID = r.ranges[1:], r.firstID+1; len(r.ranges) == 0 {
+		r.firstID = 0
+	}
 }
 
 // changed returns a fatal error for a file that has changed since the listing. A restart would read

@@ -3,6 +3,7 @@ package file
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/connectors/format/record"
@@ -20,8 +21,8 @@ import (
 // fails the job, and the error has its number and text. To continue without such lines, read Lines and decode
 // them in an operator with weir.DeadLetters.
 func Records[T any](d record.Decoder[T], pattern string, opts ...Option) *Source[T] {
-	return newSource(pattern, opts, func(config *sourceConfig, c *operator.SourceContext) operator.Reader[T] {
-		r := &decoding[T]{reader: newReader(config, c), decoder: d}
+	return newSource(pattern, opts, func(config *sourceConfig, c *operator.SourceContext) rangeReader[T] {
+		r := &decoding[T]{reader: newReader(config, c), decoder: d, mu: config.decoding}
 		r.lends = true
 		if planned, ok := d.(jsonplan.Planned[T]); ok {
 			r.json = planned.Plan().NewDecoder()
@@ -34,6 +35,7 @@ func Records[T any](d record.Decoder[T], pattern string, opts ...Option) *Source
 type decoding[T any] struct {
 	*reader
 	decoder record.Decoder[T]
+	mu      *sync.Mutex          // guards decoder if readers share it, or nil
 	json    *jsonplan.Decoder[T] // the fast path of decoder, or nil
 	lines   stream.Batch[string] // they point into the reader's buffer, so decoder gets copies
 }
@@ -49,6 +51,10 @@ func (r *decoding[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	p, err := r.poll(&r.lines)
 	if err != nil {
 		return p, err
+	}
+	if r.mu != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
 	}
 	var at []operator.Position
 	if screens(r.c, &r.origin, r.origin.next) {

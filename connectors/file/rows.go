@@ -32,7 +32,7 @@ type rowReader[T any] struct {
 // rowSource returns a source that reads files of rows with open.
 func rowSource[T any](pattern, unit string, opts []Option, open func(*sourceConfig, *reading) (rows[T], error)) *Source[T] {
 	kind := optionFunc(func(c *sourceConfig) { c.rows = true })
-	return newSource(pattern, append(opts[:len(opts):len(opts)], kind), func(config *sourceConfig, c *operator.SourceContext) operator.Reader[T] {
+	return newSource(pattern, append(opts[:len(opts):len(opts)], kind), func(config *sourceConfig, c *operator.SourceContext) rangeReader[T] {
 		return &rowReader[T]{reading: reading{c: c, unit: unit}, open: func(r *reading) (rows[T], error) { return open(config, r) }}
 	})
 }
@@ -90,10 +90,15 @@ func (r *rowReader[T]) closeRows() {
 	}
 }
 
-// Close implements operator.Reader.
-func (r *rowReader[T]) Close() error {
+// close closes the open file.
+func (r *rowReader[T]) close() {
 	r.closeRows()
 	r.closeFile()
+}
+
+// Close implements operator.Reader.
+func (r *rowReader[T]) Close() error {
+	r.close()
 	r.ranges = nil
 	return nil
 }

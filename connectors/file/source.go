@@ -3,6 +3,7 @@ package file
 import (
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -24,6 +25,9 @@ type sourceConfig struct {
 	// rangeEnd finds the end of the next range in the rest of a file that can only be divided from
 	// its beginning; see csvRangeEnd. It is nil for other formats.
 	rangeEnd func(config *sourceConfig, c *operator.SourceContext, rest fileRange) int64
+	// For probes, which read side by side; see backlog.go. decoding guards the program's decoder.
+	newSampler func(*sourceConfig, *operator.SourceContext) sampler
+	decoding   *sync.Mutex
 	textConfig
 	csvConfig
 	err error // error in an option
@@ -80,7 +84,7 @@ func Watch(every time.Duration) Option {
 //
 // If no file matches a pattern, the job fails, except with Watch.
 func Lines(pattern string, opts ...Option) *Source[string] {
-	return newSource(pattern, opts, func(config *sourceConfig, c *operator.SourceContext) operator.Reader[string] {
+	return newSource(pattern, opts, func(config *sourceConfig, c *operator.SourceContext) rangeReader[string] {
 		return newReader(config, c)
 	})
 }
@@ -88,13 +92,16 @@ func Lines(pattern string, opts ...Option) *Source[string] {
 // Source is the type of Lines, Records, CSV and Parquet.
 type Source[T any] struct {
 	config    sourceConfig
-	newReader func(*sourceConfig, *operator.SourceContext) operator.Reader[T]
+	newReader func(*sourceConfig, *operator.SourceContext) rangeReader[T]
 }
 
 var _ operator.Source[string] = (*Source[string])(nil)
 
-func newSource[T any](pattern string, opts []Option, newReader func(*sourceConfig, *operator.SourceContext) operator.Reader[T]) *Source[T] {
+func newSource[T any](pattern string, opts []Option, newReader func(*sourceConfig, *operator.SourceContext) rangeReader[T]) *Source[T] {
 	s := &Source[T]{config: sourceConfig{patterns: []string{pattern}, splitSize: splitSize}, newReader: newReader}
+	s.config.newSampler = func(config *sourceConfig, c *operator.SourceContext) sampler {
+		return newSampler(s.newReader(config, c))
+	}
 	for _, o := range opts {
 		o.apply(&s.config)
 	}

@@ -12,6 +12,7 @@ type fileRange struct {
 	size    int64 // size of the file when it was listed; only the rest of an incomplete last record is read beyond it
 	mtime   int64 // ns since 1970
 	row     int64 // with rows: the next row, if the format counts rows; 0 before the first one
+	floor   int64 // a watermark that holds for the range; see backlog.go
 	aligned bool  // a line or row is known to begin at next
 	whole   bool  // one reader reads the file from its beginning to its end
 	rows    bool  // the range is part of a divided file of rows
@@ -40,7 +41,7 @@ func encodeSplit(ranges []fileRange) []byte {
 func decodeSplit(dst []fileRange, b []byte) ([]fileRange, error) {
 	stored, err := position.DecodeRanges(b)
 	for _, r := range stored {
-		dst = append(dst, fileRange{r.Path, r.Next, r.End, r.Size, r.Modified, r.Row, r.Aligned, r.Whole, r.Rows})
+		dst = append(dst, fileRange{r.Path, r.Next, r.End, r.Size, r.Modified, r.Row, 0, r.Aligned, r.Whole, r.Rows})
 	}
 	return dst, err
 }

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -59,7 +60,7 @@ var _ operator.Source[Event] = (*EventSource)(nil)
 
 // NewReader implements operator.Source.
 func (s *EventSource) NewReader(c *operator.SourceContext) (operator.Reader[Event], error) {
-	return &reader{c: c, config: &s.config, streams: map[string]*position{}, names: map[string]string{}}, nil
+	return &reader{c: c, config: &s.config, streams: map[string]*position{}, Splits: pushed.Splits{}}, nil
 }
 
 // NewEnumerator implements operator.Source.

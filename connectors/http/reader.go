@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -21,11 +22,11 @@ import (
 // reader emits the events of its streams. Each stream has a goroutine, which sends events to the
 // channel in. Poll takes them from there and never blocks.
 type reader struct {
-	c       *operator.SourceContext
-	config  *config
-	notify  func()
-	streams map[string]*position // streams that have not ended, by URL
-	names   map[string]string    // see nameOf; by URL
+	c             *operator.SourceContext
+	config        *config
+	notify        func()
+	streams       map[string]*position // streams that have not ended, by URL
+	pushed.Splits                      // the same, with the names of nameOf
 
 	in     chan received
 	ctx    context.Context
@@ -33,6 +34,7 @@ type reader struct {
 	done   sync.WaitGroup
 
 	asked, noMore bool
+	next          received // taken from in, but not for the last batch; zero: none
 	last          position // position of the last event that was emitted
 }
 
@@ -61,8 +63,9 @@ func (r *reader) AddSplits(splits [][]byte) error {
 		if err != nil {
 			return err
 		}
-		r.streams[p.URL], r.names[p.URL] = &p, nameOf(p.URL)
-		r.done.Go(func() { r.follow(p) })
+		r.streams[p.URL] = &p
+		f := &followed{position: p, split: r.Add(p.URL, nameOf(p.URL)), known: r.c.Restored}
+		r.done.Go(func() { r.follow(f) })
 	}
 	r.asked = false
 	r.notify()
@@ -76,31 +79,35 @@ func (r *reader) NoMoreSplits() error {
 	return nil
 }
 
-// Poll implements operator.Reader.
+// Poll implements operator.Reader. A batch has events of one stream.
 func (r *reader) Poll(b *stream.Batch[Event]) (operator.Polled, error) {
-	for len(b.Values) < cap(b.Values) {
-		select {
-		case m := <-r.in:
-			if m.err != nil {
-				return operator.Polled{}, m.err
-			}
-			if m.over {
-				delete(r.streams, m.url)
-				continue
-			}
-			p := r.streams[m.url]
+	var of *pushed.Split
+	for len(b.Values) < cap(b.Values) && (r.next.url != "" || len(r.in) > 0) {
+		if r.next.url == "" {
+			r.next = <-r.in
+		}
+		m, split := r.next, r.Splits[r.next.url]
+		if of != nil && of != split {
+			break
+		}
+		r.next = received{}
+		split.Queued.Add(-1)
+		switch p := r.streams[m.url]; {
+		case m.err != nil:
+			return operator.Polled{}, m.err
+		case m.over:
+			delete(r.streams, m.url)
+			delete(r.Splits, m.url)
+		default:
 			if !r.skips(p, m.event) {
-				b.Values, b.Times = append(b.Values, m.event), append(b.Times, operator.NoTime)
+				b.Values, b.Times, of = append(b.Values, m.event), append(b.Times, operator.NoTime), split
 			}
 			p.Last, r.last = m.event.ID, *p
-			continue
-		default:
 		}
-		break
 	}
 	switch {
-	case len(b.Values) > 0:
-		return operator.Polled{Status: operator.PollMore}, nil
+	case of != nil:
+		return operator.Polled{Status: operator.PollMore, Split: of.ID}, nil
 	case r.noMore && len(r.streams) == 0:
 		return operator.Polled{Status: operator.PollEnd}, nil
 	case !r.noMore && !r.asked:
@@ -117,7 +124,7 @@ func (r *reader) skips(p *position, e Event) bool {
 	if r.c.Screen == nil || e.ID == "" || e.ID == p.Last {
 		return false
 	}
-	at := operator.Position{Split: r.names[p.URL] + ", event " + strconv.Quote(e.ID)}
+	at := operator.Position{Split: r.Splits[p.URL].Name + ", event " + strconv.Quote(e.ID)}
 	return r.c.Screen.Wants(at.Split, 0, 0) && r.c.Screen.Skip(at, []byte(e.Data))
 }
 
@@ -170,15 +177,16 @@ const refusalTime = time.Minute
 // followed is a stream that is being read, over several connections if necessary.
 type followed struct {
 	position
+	split   *pushed.Split
 	known   bool          // the server has accepted the job before
 	retry   time.Duration // pause between two connections, from the field retry
 	refuses time.Time     // time of the first refusal in a row; zero: the last request was not refused
 }
 
-// follow reads a stream from p until it ends or fails.
-func (r *reader) follow(p position) {
-	f, read := &followed{position: p, known: r.c.Restored}, r.read
-	if isWebSocket(p.URL) {
+// follow reads a stream until it ends or fails.
+func (r *reader) follow(f *followed) {
+	read := r.read
+	if isWebSocket(f.URL) {
 		read = r.socket
 	}
 	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
@@ -189,11 +197,14 @@ func (r *reader) follow(p position) {
 		}
 		after, fails := f.next(err, time.Now())
 		if over || fails != nil {
-			r.send(received{url: f.URL, over: over, err: fails})
+			r.send(f, received{over: over, err: fails})
 			return
 		}
 		if f.Last != before || time.Since(began) > maxPause { // a long connection also counts as progress, because events may have no ids
 			pause = pauseFirst
+		}
+		if err != nil { // a server that ends each connection after a while is not down
+			f.split.Connected.Store(false)
 		}
 		wait := max(pause, f.retry, after)
 		r.c.Log.Info("a stream of events has ended; connecting again", "url", f.URL, "after", f.Last, "cause", err, "in", wait)
@@ -259,16 +270,25 @@ func (r *reader) read(f *followed) (over bool, err error) {
 	case kind != "text/event-stream":
 		return false, &refusal{error: fmt.Errorf("it responds with %q, not with text/event-stream", resp.Header.Get("Content-Type")), outlook: staying}
 	}
-	f.known = true
+	r.connected(f)
 	return false, parse(resp.Body, f, func(e Event) error {
-		if !r.send(received{url: f.URL, event: e}) {
+		if !r.send(f, received{event: e}) {
 			return r.ctx.Err()
 		}
 		return nil
 	})
 }
 
-func (r *reader) send(m received) bool {
+// connected notes that the server has accepted a request. The stream may become idle from now on.
+func (r *reader) connected(f *followed) {
+	f.known = true
+	f.split.Connected.Store(true)
+	r.notify()
+}
+
+func (r *reader) send(f *followed, m received) bool {
+	m.url = f.URL
+	f.split.Queued.Add(1)
 	select {
 	case r.in <- m:
 		r.notify()

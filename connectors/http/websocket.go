@@ -50,7 +50,7 @@ func (r *reader) socket(f *followed) (over bool, err error) {
 	defer conn.Close()
 	defer context.AfterFunc(r.ctx, func() { conn.Close() })()
 	before := f.known
-	f.known = true
+	r.connected(f)
 	if text := r.config.subscribe; text != "" {
 		err = conn.WriteMessage(websocket.TextMessage, []byte(text))
 	}
@@ -62,7 +62,7 @@ func (r *reader) socket(f *followed) (over bool, err error) {
 		if text, err = life.read(); err != nil {
 			break
 		}
-		if messages++; !r.send(received{url: f.URL, event: Event{Type: "message", Data: string(text)}}) {
+		if messages++; !r.send(f, received{event: Event{Type: "message", Data: string(text)}}) {
 			return false, r.ctx.Err()
 		}
 	}

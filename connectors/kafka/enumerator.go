@@ -167,6 +167,19 @@ func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, e
 	return splits, e.lookedOnce && left == 0 && !e.looksAgain(), nil
 }
 
+// Unassigned reports whether event time must wait for partitions that no reader has yet; see
+// operator.Enumerator. Before the first look there may be some that were added while the job was down.
+func (e *enumerator) Unassigned() bool {
+	for _, s := range e.splits {
+		if !s.known && !s.ended() {
+			return true
+		}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.found) > 0 || e.cancel != nil && !e.looked
+}
+
 func comparePartitions(a, b partition) int {
 	if a.topic != b.topic {
 		if a.topic < b.topic {

@@ -45,8 +45,9 @@ type reading struct {
 	name     string // of the partition
 	locating bool   // next is not valid yet; see fetcher.locate
 	high     int64  // offset after the last record, from the latest response
-	// quiet is when the broker last responded that there are no records after next.
-	quiet time.Time
+	// quiet is when the broker last responded that there are no records after next, and emptyAt when
+	// it was asked.
+	quiet, emptyAt time.Time
 }
 
 func newReader[T any](c *operator.SourceContext, s *SourceOf[T]) *reader[T] {
@@ -170,7 +171,7 @@ func (r *reader[T]) look() {
 		s := r.active[id]
 		s.next, s.high = a.next, a.high
 		if s.high <= s.next {
-			s.quiet = now
+			s.quiet, s.emptyAt = now, a.asked
 		}
 		if a.next > a.from {
 			r.looked = time.Time{} // ask again immediately: more offsets without records may follow
@@ -188,7 +189,7 @@ func (r *reader[T]) look() {
 			continue
 		}
 		if r.timed && s.high <= s.next || s.end >= 0 && len(r.queue) == 0 { // while the queue has records, the partition may get some
-			quiet = append(quiet, quietPartition{partition: s.partition, id: s.id, from: s.next})
+			quiet = append(quiet, quietPartition{partition: s.partition, id: s.id, from: s.next, asked: now})
 		}
 	}
 	r.fetcher.watch.ask(quiet)
@@ -351,7 +352,7 @@ func (r *reader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSp
 			// A partition with records of an open transaction is not waiting: the transaction's end
 			// will release them.
 			waiting := r.c.Turn.Sub(s.quiet) < brokerTimeout && !r.queued(s.partition)
-			dst = append(dst, operator.ActiveSplit{ID: int32(id), Waiting: waiting})
+			dst = append(dst, operator.ActiveSplit{ID: int32(id), Waiting: waiting, EmptyAt: s.emptyAt})
 		}
 	}
 	return dst

@@ -46,10 +46,11 @@ type response struct {
 // quietPartition is a partition without new records, with its offsets.
 type quietPartition struct {
 	partition
-	id   kadm.TopicID
-	from int64 // the reader's next offset when the request was sent
-	next int64 // from, or the offset after the aborted records that follow it
-	high int64 // offset after the last record of the partition
+	id    kadm.TopicID
+	asked time.Time
+	from  int64 // the reader's next offset when the request was sent
+	next  int64 // from, or the offset after the aborted records that follow it
+	high  int64 // offset after the last record of the partition
 }
 
 // ask sends requests for partitions, except to brokers with an open request.

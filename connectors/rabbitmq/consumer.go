@@ -37,6 +37,7 @@ type consumer struct {
 	plain  bool  // the queue is not a stream
 	log    *slog.Logger
 	out    chan<- message
+	queued *atomic.Int64 // counts the messages that it sends to out
 	notify func()
 	acks   chan acknowledgement
 	known  bool // the job has read the queue before
@@ -176,6 +177,7 @@ func (c *consumer) acknowledge(ch *amqp.Channel, a acknowledgement) (response, e
 
 func (c *consumer) send(ctx context.Context, m message) bool {
 	m.queue = c.queue
+	c.queued.Add(1)
 	select {
 	case c.out <- m:
 		c.notify()

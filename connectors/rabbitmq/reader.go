@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -39,9 +40,10 @@ type reader[T any] struct {
 // reading is a queue that is being read.
 type reading struct {
 	*queue
-	id    int32 // ActiveSplit.ID
-	acks  chan acknowledgement
-	split string // Position.Split, if it is a stream
+	id     int32        // ActiveSplit.ID
+	queued atomic.Int64 // number of its messages in reader.in
+	acks   chan acknowledgement
+	split  string // Position.Split, if it is a stream
 
 	later []message           // messages of this connection that must wait for those in taken
 	begin func()              // starts the consumer; nil after that
@@ -76,7 +78,7 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 		r.queues[q.name] = s
 		c := &consumer{
 			config: &r.source.config, queue: q.name, offset: q.offset, log: r.c.Log, out: r.in, notify: r.notify, acks: s.acks,
-			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since,
+			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued,
 		}
 		s.begin = func() {
 			s.begin = nil
@@ -146,6 +148,7 @@ func (r *reader[T]) next() (m message, ok bool) {
 	}
 	select {
 	case m = <-r.in:
+		r.queues[m.queue].queued.Add(-1)
 		return m, true
 	default:
 		return m, false
@@ -295,8 +298,10 @@ func (r *reader[T]) Commit(id stream.CheckpointID) error {
 
 // ActiveSplits implements operator.SplitReader.
 func (r *reader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
-	for _, q := range r.queues {
-		dst = append(dst, operator.ActiveSplit{ID: q.id, Waiting: r.waiting == nil && len(r.in) == 0 && q.connection > 0 && len(q.taken) == 0})
+	for _, name := range slices.Sorted(maps.Keys(r.queues)) {
+		q := r.queues[name]
+		empty := q.queued.Load() == 0 && len(q.taken) == 0 && (r.waiting == nil || r.waiting.queue != name)
+		dst = append(dst, operator.ActiveSplit{ID: q.id, Waiting: empty && q.connection > 0})
 	}
 	return dst
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -19,10 +20,10 @@ import (
 // reader emits the lines of its connections. Each connection has a goroutine, which sends lines to
 // the channel in. Poll takes them from there and never blocks.
 type reader struct {
-	c      *operator.SourceContext
-	config config
-	notify func()
-	open   map[string]bool // addresses that have not ended
+	c             *operator.SourceContext
+	config        config
+	notify        func()
+	pushed.Splits // by address
 
 	in     chan received
 	ctx    context.Context
@@ -35,10 +36,10 @@ type reader struct {
 
 // received has some lines of a connection, or its end.
 type received struct {
-	address string
-	lines   []string
-	over    bool
-	err     error
+	split *pushed.Split // its name is the address
+	lines []string
+	over  bool
+	err   error
 }
 
 const (
@@ -63,8 +64,8 @@ func (r *reader) Start(splits [][]byte, notify func()) error {
 func (r *reader) AddSplits(splits [][]byte) error {
 	for _, b := range splits {
 		address := string(b)
-		r.open[address] = true
-		r.done.Go(func() { r.follow(address) })
+		split := r.Add(address, address)
+		r.done.Go(func() { r.follow(split) })
 	}
 	r.asked = false
 	r.notify()
@@ -78,25 +79,27 @@ func (r *reader) NoMoreSplits() error {
 	return nil
 }
 
-// Poll implements operator.Reader.
+// Poll implements operator.Reader. A batch has lines of one connection.
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
-	for len(b.Values) < cap(b.Values) {
-		if len(r.now.lines) == 0 && !r.receive() {
-			break
-		}
+	var of *pushed.Split
+	for len(b.Values) < cap(b.Values) && (len(r.now.lines) > 0 || r.receive()) {
 		if r.now.err != nil {
 			return operator.Polled{}, r.now.err
+		}
+		if of != nil && of != r.now.split {
+			break
 		}
 		n := min(len(r.now.lines), cap(b.Values)-len(b.Values))
 		for _, line := range r.now.lines[:n] {
 			b.Values, b.Times = append(b.Values, line), append(b.Times, operator.NoTime)
 		}
-		r.now.lines = r.now.lines[n:]
+		of, r.now.lines = r.now.split, r.now.lines[n:]
+		of.Queued.Add(-int64(n))
 	}
 	switch {
-	case len(b.Values) > 0:
-		return operator.Polled{Status: operator.PollMore}, nil
-	case r.noMore && len(r.open) == 0:
+	case of != nil:
+		return operator.Polled{Status: operator.PollMore, Split: of.ID}, nil
+	case r.noMore && len(r.Splits) == 0:
 		return operator.Polled{Status: operator.PollEnd}, nil
 	case !r.noMore && !r.asked:
 		r.asked = true
@@ -111,7 +114,7 @@ func (r *reader) receive() bool {
 	select {
 	case r.now = <-r.in:
 		if r.now.over {
-			delete(r.open, r.now.address)
+			delete(r.Splits, r.now.split.Name)
 		}
 		return true
 	default:
@@ -121,7 +124,7 @@ func (r *reader) receive() bool {
 
 // Snapshot implements operator.Reader.
 func (r *reader) Snapshot(dst [][]byte) ([][]byte, error) {
-	for _, a := range slices.Sorted(maps.Keys(r.open)) {
+	for _, a := range slices.Sorted(maps.Keys(r.Splits)) {
 		dst = append(dst, []byte(a))
 	}
 	return dst, nil
@@ -129,10 +132,10 @@ func (r *reader) Snapshot(dst [][]byte) ([][]byte, error) {
 
 // Position implements operator.Reader.
 func (r *reader) Position() string {
-	if r.now.address == "" {
+	if r.now.split == nil {
 		return "before the first line"
 	}
-	return r.now.address
+	return r.now.split.Name
 }
 
 // Close implements operator.Reader.
@@ -151,17 +154,19 @@ const (
 )
 
 // follow reads an address until its input has ended.
-func (r *reader) follow(address string) {
+func (r *reader) follow(split *pushed.Split) {
+	address := split.Name
 	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
-		lines, err := r.read(address)
+		lines, err := r.read(split)
 		if r.ctx.Err() != nil {
 			return
 		}
 		if err != nil {
+			split.Connected.Store(false)
 			err = fmt.Errorf("read lines of %s: %w", address, err)
 		}
 		if !r.config.reconnect || operator.IsFatal(err) {
-			r.send(received{address: address, over: err == nil, err: err})
+			r.send(received{split: split, over: err == nil, err: err})
 			return
 		}
 		if lines > 0 {
@@ -178,13 +183,15 @@ func (r *reader) follow(address string) {
 
 // read sends the lines of one connection and returns their number. err is nil if the server has
 // closed the connection.
-func (r *reader) read(address string) (lines int, err error) {
+func (r *reader) read(split *pushed.Split) (lines int, err error) {
 	var d net.Dialer
-	conn, err := d.DialContext(r.ctx, "tcp", address)
+	conn, err := d.DialContext(r.ctx, "tcp", split.Name)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
+	split.Connected.Store(true)
+	r.notify() // the split may become idle from now on
 	defer context.AfterFunc(r.ctx, func() { conn.Close() })()
 	from := bufio.NewReaderSize(conn, 64<<10)
 	var batch []string
@@ -195,7 +202,7 @@ func (r *reader) read(address string) (lines int, err error) {
 		}
 		// Lines that have arrived together are sent together, without waiting for more.
 		if len(batch) > 0 && (err != nil || len(batch) == together || from.Buffered() == 0) {
-			if !r.send(received{address: address, lines: batch}) {
+			if !r.send(received{split: split, lines: batch}) {
 				return lines, r.ctx.Err()
 			}
 			lines, batch = lines+len(batch), nil
@@ -231,6 +238,7 @@ func readLine(from *bufio.Reader) (string, error) {
 }
 
 func (r *reader) send(m received) bool {
+	m.split.Queued.Add(int64(len(m.lines)))
 	select {
 	case r.in <- m:
 		r.notify()

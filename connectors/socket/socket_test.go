@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/connectors/socket"
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/weirtest"
+	"github.com/weirstream/weir/window"
 )
 
 // serve responds to connection n, counted from 0, with text(n), and closes it.
@@ -145,5 +146,33 @@ func TestMistakes(t *testing.T) {
 	}, weirtest.Capture("lines-print", new([]string)))
 	if cause := j.WaitFailed(); !strings.Contains(cause, "a line is longer than 16 MiB") || !strings.Contains(cause, endless) {
 		t.Error(cause)
+	}
+}
+
+// TestWatermarkOfEachAddress checks that an address that is ahead does not make the lines of another
+// one in the same subtask late.
+func TestWatermarkOfEachAddress(t *testing.T) {
+	release := make(chan struct{})
+	a := serve(t, func(int) string { return "9000\n" })
+	b := serve(t, func(int) string {
+		select {
+		case <-release:
+		case <-t.Context().Done():
+		}
+		return "1000\n"
+	})
+	var read, got []string
+	j := weirtest.Run(t, func(env *weir.Env) error {
+		lines := env.From("lines", socket.Lines([]string{a, b}), weir.Parallelism(1)).
+			EventTime(func(line string) time.Time { return time.Unix(int64(line[0]), 0) }, 0)
+		lines.Discard("read")
+		lines.WindowAll(window.Tumbling(time.Second)).Reduce("first", func(a, _ string) string { return a }).Discard("out")
+		return nil
+	}, weirtest.Capture("read", &read), weirtest.Capture("out", &got))
+	j.AwaitCaptured("read", 1)
+	j.AwaitCheckpoint(2)
+	close(release)
+	if j.Wait(); len(got) != 2 {
+		t.Errorf("windows %q, want two", got)
 	}
 }

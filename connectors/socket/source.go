@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -39,7 +40,7 @@ var _ operator.Source[string] = (*Source)(nil)
 
 // NewReader implements operator.Source.
 func (s *Source) NewReader(c *operator.SourceContext) (operator.Reader[string], error) {
-	return &reader{c: c, config: s.config, open: map[string]bool{}}, nil
+	return &reader{c: c, config: s.config, Splits: pushed.Splits{}}, nil
 }
 
 // NewEnumerator implements operator.Source.

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream/watermark"
 )
 
 // ahead is how many ranges are found in advance.
@@ -149,6 +150,11 @@ func (e *enumerator) Next(_, _, want int) (splits [][]byte, none bool, err error
 	default:
 	}
 	return splits, e.over && len(e.found) == 0, e.err
+}
+
+// Backlog tells the runtime that the ranges are assigned in the order of their keys.
+func (e *enumerator) Backlog() (watermark.Backlog, error) {
+	return watermark.Backlog{Pending: true, Ordered: true}, nil
 }
 
 // Snapshot implements operator.Enumerator.

@@ -26,11 +26,12 @@ type reader[T any] struct {
 	notify func()
 	pool   *pool // nil until the reader has a range
 
-	splits []split // ranges; the first one is being read
-	ctx    context.Context
-	cancel context.CancelFunc
-	done   sync.WaitGroup
-	pages  chan page[T]
+	splits  []split // ranges; the first one is being read
+	firstID int32   // ActiveSplit.ID of the first range; the others follow
+	ctx     context.Context
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
+	pages   chan page[T]
 
 	page page[T] // the page that is being emitted
 	at   int     // index of the next row in page
@@ -233,6 +234,7 @@ func (r *reader[T]) NoMoreSplits() error { return nil }
 // Poll implements operator.Reader.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if len(r.splits) == 0 {
+		r.firstID = 0
 		return operator.Polled{Status: operator.PollIdle}, nil
 	}
 	if r.at == len(r.page.rows) {
@@ -246,7 +248,7 @@ func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 			return operator.Polled{}, fmt.Errorf("read table %s: %w", r.scan.table, r.page.err)
 		}
 	}
-	s := &r.splits[0]
+	s, id := &r.splits[0], r.firstID
 	r.from = s.from
 	n := min(len(r.page.rows)-r.at, cap(b.Values)-len(b.Values))
 	if n > 0 {
@@ -257,20 +259,20 @@ func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 		s.from = r.page.keys[r.at-1]
 	}
 	if r.at == len(r.page.rows) && r.page.last {
-		r.splits = r.splits[1:]
+		r.splits, r.firstID = r.splits[1:], id+1
 		r.page, r.at = page[T]{}, 0
 		if err := r.begin(); err != nil {
 			return operator.Polled{}, err
 		}
 	}
-	return operator.Polled{Status: operator.PollMore}, nil
+	return operator.Polled{Status: operator.PollMore, Split: id}, nil
 }
 
-// ActiveSplits implements operator.SplitReader. It returns a single split for all ranges, which
-// never waits, so that event time does not advance beyond rows that are being fetched.
+// ActiveSplits implements operator.SplitReader. A range never waits, so that event time does not
+// advance beyond rows that are being fetched.
 func (r *reader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
-	if len(r.splits) > 0 {
-		dst = append(dst, operator.ActiveSplit{})
+	for i := range r.splits {
+		dst = append(dst, operator.ActiveSplit{ID: r.firstID + int32(i)})
 	}
 	return dst
 }

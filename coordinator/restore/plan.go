@@ -111,8 +111,8 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 		at += vertex.Parallelism
 		for _, i := range vertex.Operators {
 			op := g.Plan.Operators[i]
-			if snapshot := old[op.Uid]; snapshot != nil {
-				if err := divide(g, i, snapshot, mine, reopened[op.Uid] != "", o); err != nil {
+			if old[op.Uid] != nil {
+				if err := divide(g, i, g.Head(vertex.ID), old, mine, reopened[op.Uid] != "", o); err != nil {
 					return nil, err
 				}
 			}
@@ -180,15 +180,19 @@ func stateOf(op *metapb.Operator, name string) *metapb.State {
 	return nil
 }
 
-// divide gives the snapshot of one operator to its new subtasks.
+// divide gives the snapshot of one operator to its new subtasks. head is the first operator of its
+// chain, and old has the snapshots by uid.
 func divide(
-	g *job.Graph, index int, snapshot *metapb.OperatorSnapshot, subtasks []Subtask, reopened bool, o Options,
+	g *job.Graph, index int, head *metapb.Operator, old map[string]*metapb.OperatorSnapshot,
+	subtasks []Subtask, reopened bool, o Options,
 ) error {
 	op := g.Plan.Operators[index]
+	snapshot := old[op.Uid]
 	states, err := redistribute(op, snapshot, len(subtasks), o)
 	if err != nil {
 		return err
 	}
+	followAffinities(states, snapshot, head, old[head.Uid])
 	ended, minWatermark := endedOf(snapshot), int64(finalWatermark)
 	for _, s := range snapshot.Subtasks {
 		minWatermark = min(minWatermark, s.Watermark)

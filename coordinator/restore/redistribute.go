@@ -58,7 +58,8 @@ func redistribute(
 }
 
 // span selects entries of a state by index: first, first+step and so on, count entries in total.
-// The indexes refer to the result of entriesOf.
+// The indexes refer to the result of entriesOf. A step of 0 means that the entries follow no such
+// pattern, so they are always copied; a worker of Weir 0.2 refuses that.
 type span struct{ first, step, count int }
 
 // of returns the elements that s selects from the given slice. A consecutive range is not copied.
@@ -125,10 +126,12 @@ func entriesOf(snapshot *metapb.OperatorSnapshot, name string) [][]byte {
 	return all
 }
 
-func entriesIn(s *metapb.SubtaskSnapshot, name string) [][]byte {
+func entriesIn(s *metapb.SubtaskSnapshot, name string) [][]byte { return stateIn(s, name).GetEntries() }
+
+func stateIn(s *metapb.SubtaskSnapshot, name string) *metapb.OperatorState {
 	for _, state := range s.OperatorStates {
 		if state.Name == name {
-			return state.Entries
+			return state
 		}
 	}
 	return nil

@@ -23,7 +23,10 @@ func (s Subtask) references() []*weirpb.RestoredOperator {
 		r.OperatorStates = nil
 		for n, state := range s.Operators[i].States {
 			at := s.Operators[i].spans[n]
-			r.OperatorStates = append(r.OperatorStates, without(state, "entries"))
+			if at.step > 0 {
+				state = without(state, "entries")
+			}
+			r.OperatorStates = append(r.OperatorStates, state)
 			r.Spans = append(r.Spans,
 				&weirpb.EntrySpan{First: uint64(at.first), Step: uint64(at.step), Count: uint64(at.count)})
 		}
@@ -80,6 +83,9 @@ func resolve(r *weirpb.RestoredOperator, op *metapb.OperatorSnapshot) (missing s
 	}
 	for i, state := range r.OperatorStates {
 		all, at := entriesOf(op, state.Name), r.Spans[i]
+		if at.Step == 0 && at.Count == uint64(len(state.Entries)) {
+			continue
+		}
 		if n := uint64(len(all)); at.Count > 0 &&
 			(at.Step == 0 || at.First >= n || at.Count-1 > (n-1-at.First)/at.Step) {
 			return fmt.Sprintf("entries of state %q: it has %d", state.Name, n)

@@ -260,6 +260,10 @@ var programRows = []program{
 		"Records that came too late for their window or join.", "numLateRecordsDropped", same,
 	},
 	{
+		"weir.records-without-version", "operator_records_without_version_total", counter,
+		"Records that an inner temporal join has dropped, because their key had no version.", "", same,
+	},
+	{
 		"weir.timers-dropped", "operator_timers_dropped_total", counter,
 		"Timers that were set at the end of the input and did not fire.", "", same,
 	},

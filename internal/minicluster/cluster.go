@@ -39,10 +39,8 @@ type Options struct {
 	// OnRestart, if set, is called for each failure after which the job restarts. The goroutine of
 	// the JobMaster calls it, so it must not block.
 	OnRestart func(Restart)
-	// OnLateRecords, if set, is called by Run when the job has ended, for each operator that has
-	// dropped late records.
-	OnLateRecords func(uid string, n uint64)
-	// OnWarning, if set, is called by Run with each warning about the submission of the job.
+	// OnWarning, if set, is called by Run with each warning about the submission of the job, and at
+	// its end about dropped records.
 	OnWarning func(string)
 	// NewProgram creates the only program that this cluster can run.
 	NewProgram func() (*task.Program, error)

@@ -50,7 +50,7 @@ func (c *Cluster) runJob(
 			r, err = c.manager.Wait(bg, id)
 		}
 	}
-	if err != nil || c.o.OnLateRecords == nil {
+	if err != nil || c.o.OnWarning == nil {
 		return r, err
 	}
 	j, err := c.manager.API().Job(bg, id)
@@ -59,7 +59,11 @@ func (c *Cluster) runJob(
 	}
 	for _, v := range j.Vertices {
 		if v.LateRecords > 0 {
-			c.o.OnLateRecords(v.UID, v.LateRecords)
+			c.o.OnWarning(fmt.Sprintf("%q has dropped %d late records; allow more delay in EventTime, or keep them with LateTo",
+				v.UID, v.LateRecords))
+		}
+		for _, l := range v.Losses {
+			c.o.OnWarning(l.Text)
 		}
 	}
 	return r, nil

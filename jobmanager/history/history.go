@@ -141,17 +141,20 @@ func (h *History) Vertices(g *execgraph.Graph, recent *stats.Recent) []api.Verte
 		out := vertex(g.Job(), v)
 		out.Wanted = g.Wanted().Vertices[v.ID].Parallelism
 		out.Subtasks, out.LateRecords = make([]api.Subtask, v.Parallelism), h.late[v.ID]
+		out.Losses = slices.Clone(h.losses[v.ID])
 		for i := range out.Subtasks {
 			id := job.SubtaskID{Vertex: v.ID, Index: i}
 			x, _ := g.Execution(id)
 			out.Subtasks[i] = subtask(x, recent)
 			if !h.hasEnded(id, &out.Subtasks[i]) {
 				out.LateRecords += out.Subtasks[i].LateRecords()
+				out.Losses = addLosses(out.Losses, x, recent)
 			}
 			if past := out.Subtasks[i].Past; past != nil {
 				past.Earlier = h.attempts[id]
 			}
 		}
+		explainLosses(&out)
 		out.State = api.StateOf(out.Subtasks)
 		all = append(all, out)
 	}
@@ -254,6 +257,7 @@ type History struct {
 	states   map[string]time.Time                // when the job last entered each state
 	attempts map[job.SubtaskID][]api.Subtask     // ended attempts, newest first
 	late     map[job.VertexID]uint64             // late records that ended attempts have dropped
+	losses   map[job.VertexID][]api.Loss         // of ended attempts
 	older    []checkpoint                        // per class, the newest entry that has dropped out of checkpoints
 	sizes    []*metapb.CheckpointRecord          // the completed checkpoints in the summary
 	summary  *api.CheckpointSummary              // computed from sizes; nil if stale

@@ -108,10 +108,12 @@ const (
 func (h *History) AttemptsEnded(xs []execgraph.Execution, recent *stats.Recent) {
 	if h.attempts == nil {
 		h.attempts, h.late = map[job.SubtaskID][]api.Subtask{}, map[job.VertexID]uint64{}
+		h.losses = map[job.VertexID][]api.Loss{}
 	}
 	for _, x := range xs {
 		s := subtask(x, recent)
 		h.late[x.Subtask.Vertex] += s.LateRecords()
+		h.losses[x.Subtask.Vertex] = addLosses(h.losses[x.Subtask.Vertex], x, recent)
 		h.attempts[x.Subtask] = append([]api.Subtask{s}, h.attempts[x.Subtask]...) // copy: views share the old slice
 	}
 	limit := max(1, min(attemptHistory, maxAttempts/len(h.attempts)))

@@ -5,6 +5,10 @@ import (
 	"github.com/weirstream/weir/statebackend/table"
 )
 
+// NoVersionCounter counts records that an inner temporal join has dropped, because their key had no
+// version at their time.
+const NoVersionCounter = "weir.records-without-version"
+
 // Version is the value of a key from the time At on.
 type Version[T any] struct {
 	At    int64
@@ -15,11 +19,12 @@ type Version[T any] struct {
 // Records wait until the watermark has reached their time, because then all versions up to
 // it are known.
 type Temporal[K comparable, L, R, U any] struct {
-	rt      *operator.Runtime
-	outer   bool
-	result  Result[L, R, U]
-	late    func(L)
-	dropped *operator.Counter
+	rt        *operator.Runtime
+	outer     bool
+	result    Result[L, R, U]
+	late      func(L)
+	dropped   *operator.Counter
+	noVersion *operator.Counter
 
 	pending  *table.PaneList[L]
 	versions *table.Panes[R]
@@ -32,9 +37,10 @@ type Temporal[K comparable, L, R, U any] struct {
 func NewTemporal[K comparable, L, R, U any](s *operator.Setup, outer bool, result Result[L, R, U], late func(L)) *Temporal[K, L, R, U] {
 	return &Temporal[K, L, R, U]{
 		rt: s.Runtime(), outer: outer, result: result, late: late, dropped: s.Counter(LateCounter),
-		pending:  s.PaneList[L](operator.PendingState),
-		versions: s.Panes[R](operator.VersionsState),
-		current:  s.Value[Version[R]](operator.CurrentState),
+		noVersion: s.Counter(NoVersionCounter),
+		pending:   s.PaneList[L](operator.PendingState),
+		versions:  s.Panes[R](operator.VersionsState),
+		current:   s.Value[Version[R]](operator.CurrentState),
 	}
 }
 
@@ -104,9 +110,12 @@ func (o *Temporal[K, L, R, U]) OnTimer(c *operator.Ctx[K], out *operator.Collect
 // newer than the record, the watermark has gone back, as it does when a source is moved in a
 // snapshot. The record's own version is gone then, so the record is late.
 func (o *Temporal[K, L, R, U]) join(v L, at int64, now Version[R], ok bool, out *operator.Collector[U]) {
-	if ok && now.At > at {
+	switch {
+	case ok && now.At > at:
 		drop(o.late, o.dropped, v)
-	} else if ok || o.outer {
+	case ok || o.outer:
 		out.Emit(o.result(v, now.Value, ok))
+	default:
+		o.noVersion.Inc()
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Options configures Requests. All fields must be set, except Position and one of One and
-// Many.
+// Options configures Requests. All fields must be set, except Position, Affinity and one
+// of One and Many.
 type Options[T, B any] struct {
 	operator.Asking
 	// One returns the only result of a record, Many any number of them. They run in
@@ -35,6 +35,16 @@ type Options[T, B any] struct {
 	// call it.
 	Pass func(stream.Event)
 	Wake func()
+	// Affinity keeps the order of records through a rescale.
+	Affinity Affinity
+}
+
+// Affinity ties the records in State to their key or split. See task.Affinity.
+type Affinity interface {
+	Current() int32
+	Emitting(affinity *int32)
+	Restored(i int) int32
+	Store(all []int32)
 }
 
 // Requests is an asynchronous operator in a subtask.
@@ -69,6 +79,7 @@ type item[T, B any] struct {
 	v          T
 	time       int64
 	position   string
+	affinity   int32
 	number     uint64 // of the record, in order of arrival
 	segment    int
 	done       bool
@@ -86,8 +97,10 @@ func New[T, B any](o Options[T, B]) *Requests[T, B] {
 // Open implements operator.Opener. It repeats the requests that were open at the snapshot,
 // before any new ones.
 func (r *Requests[T, B]) Open() error {
-	for _, q := range r.o.State.Get() {
-		r.add(q.Record, q.Time, "")
+	for i, q := range r.o.State.Get() {
+		if r.add(q.Record, q.Time, ""); r.o.Affinity != nil {
+			r.back.affinity = r.o.Affinity.Restored(i)
+		}
 	}
 	r.start()
 	return nil
@@ -99,7 +112,9 @@ func (r *Requests[T, B]) Receive(v T) {
 	if r.o.Position != nil {
 		position = r.o.Position()
 	}
-	r.add(v, r.o.Runtime.Time, position)
+	if r.add(v, r.o.Runtime.Time, position); r.o.Affinity != nil {
+		r.back.affinity = r.o.Affinity.Current()
+	}
 	r.start()
 	if !r.Room() {
 		r.o.Runtime.Attention.Store(true)
@@ -265,6 +280,10 @@ func (r *Requests[T, B]) passed(it *item[T, B]) {
 func (r *Requests[T, B]) emit(it *item[T, B]) {
 	rt := r.o.Runtime
 	rt.Operator, rt.Time = r.o.Number, it.time // Split stays: it belongs to the batch that the source is emitting
+	if a := r.o.Affinity; a != nil {
+		a.Emitting(&it.affinity)
+		defer a.Emitting(nil)
+	}
 	if it.err != nil {
 		r.o.Failed(it.v, it.position, it.err)
 	}
@@ -279,12 +298,16 @@ func (r *Requests[T, B]) emit(it *item[T, B]) {
 // Snapshot implements operator.Snapshotter.
 func (r *Requests[T, B]) Snapshot(stream.CheckpointID) error {
 	all := make([]operator.Request[T], 0, r.records)
+	affinities := make([]int32, 0, r.records)
 	for it := r.front; it != nil; it = it.next {
 		if it.event.Kind == 0 {
 			all = append(all, operator.Request[T]{Record: it.v, Time: it.time})
+			affinities = append(affinities, it.affinity)
 		}
 	}
-	r.o.State.Set(all)
+	if r.o.State.Set(all); r.o.Affinity != nil {
+		r.o.Affinity.Store(affinities)
+	}
 	return nil
 }
 

@@ -19,8 +19,8 @@
 //
 // Results are exactly the same as without it, as long as the merge function is associative
 // and commutative. A combined Partial has only records of one slice, and only records that
-// are not late for any window according to the last watermark of its subtask. The watermark
-// of a consumer can't be higher. Each record that may be late is sent in a Partial of its
+// are not late for any window according to the highest watermark that a consumer can have
+// (ResumeWatermark, OnWatermark). Each record that may be late is sent in a Partial of its
 // own, so the consumer drops and counts the same records, and fires as often, as without
 // pre-aggregation.
 //

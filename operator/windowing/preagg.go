@@ -83,8 +83,8 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 	return o
 }
 
-// ResumeWatermark implements operator.WatermarkResumer: consumers may have got the
-// watermark at.
+// ResumeWatermark implements operator.WatermarkResumer: consumers may have reached the
+// watermark at. The runtime also calls it, after Flush, around each idleness.
 func (o *PreAggregator[K, T, A]) ResumeWatermark(at int64) { o.watermark = at }
 
 // OnWatermark implements operator.WatermarkListener: consumers are about to get the

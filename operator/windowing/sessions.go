@@ -166,3 +166,6 @@ func sessionOf[T any](at int64, a window.Assigner, gap int64, of func(T) time.Du
 	start := window.Clamp(at)
 	return window.Span{Start: start, End: start + gap}, nil
 }
+
+// HasEventTimeSessions is called by task.Linker.Lifecycle.
+func (o *Sessions[K, T, A, U]) HasEventTimeSessions() bool { return true }

@@ -136,6 +136,9 @@ func (o *SlicedPartials[K, A, U]) Process(c *operator.Ctx[K], p Partial[K, A], o
 	return nil
 }
 
+// HasEventTimeSessions is called by task.Linker.Lifecycle.
+func (g *sliced[K, A, U]) HasEventTimeSessions() bool { return false }
+
 // move makes the slice that contains at the current one.
 func (g *sliced[K, A, U]) move(at int64) {
 	g.slice = g.grid.Slice(at)

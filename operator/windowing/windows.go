@@ -58,6 +58,9 @@ func NewWindows[K comparable, T, U any](s *operator.Setup, p Plan, contents Cont
 	return o
 }
 
+// HasEventTimeSessions is called by task.Linker.Lifecycle.
+func (o *Windows[K, T, U]) HasEventTimeSessions() bool { return o.plan.Merging() && !o.processing }
+
 // Process adds a record to its windows.
 func (o *Windows[K, T, U]) Process(c *operator.Ctx[K], v T, out *operator.Collector[U]) error {
 	at := o.rt.Time

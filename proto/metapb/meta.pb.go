@@ -1945,11 +1945,15 @@ func (x *RunFile) GetPackSize() uint64 {
 }
 
 type OperatorState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Kind          StateKind              `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.meta.v1.StateKind" json:"kind,omitempty"`
-	Entries       [][]byte               `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
-	Schema        []byte                 `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"` // codec schema of the entries; empty if a connector encodes them itself
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Kind    StateKind              `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.meta.v1.StateKind" json:"kind,omitempty"`
+	Entries [][]byte               `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
+	Schema  []byte                 `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"` // codec schema of the entries; empty if a connector encodes them itself
+	// Either empty, or for each entry of a split list what it follows in a rescale: a key group if the
+	// head of the chain is keyed, or an index into this subtask's splits if it is a source. The entries
+	// of a subtask that have -1 stay together.
+	Affinities    []int32 `protobuf:"zigzag32,5,rep,packed,name=affinities,proto3" json:"affinities,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2008,6 +2012,13 @@ func (x *OperatorState) GetEntries() [][]byte {
 func (x *OperatorState) GetSchema() []byte {
 	if x != nil {
 		return x.Schema
+	}
+	return nil
+}
+
+func (x *OperatorState) GetAffinities() []int32 {
+	if x != nil {
+		return x.Affinities
 	}
 	return nil
 }
@@ -4652,12 +4663,15 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\bsmallest\x18\x06 \x01(\fR\bsmallest\x12\x18\n" +
 	"\alargest\x18\a \x01(\fR\alargest\x12\x16\n" +
 	"\x06offset\x18\b \x01(\x04R\x06offset\x12\x1b\n" +
-	"\tpack_size\x18\t \x01(\x04R\bpackSize\"\x82\x01\n" +
+	"\tpack_size\x18\t \x01(\x04R\bpackSize\"\xa2\x01\n" +
 	"\rOperatorState\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.weir.meta.v1.StateKindR\x04kind\x12\x18\n" +
 	"\aentries\x18\x03 \x03(\fR\aentries\x12\x16\n" +
-	"\x06schema\x18\x04 \x01(\fR\x06schema\"\xce\x02\n" +
+	"\x06schema\x18\x04 \x01(\fR\x06schema\x12\x1e\n" +
+	"\n" +
+	"affinities\x18\x05 \x03(\x11R\n" +
+	"affinities\"\xce\x02\n" +
 	"\fChannelState\x12\x19\n" +
 	"\bfrom_uid\x18\x01 \x01(\tR\afromUid\x12\x14\n" +
 	"\x05input\x18\x03 \x01(\rR\x05input\x12>\n" +

@@ -6140,6 +6140,7 @@ type Counters struct {
 	Gauges          []*Gauge     `protobuf:"bytes,34,rep,name=gauges,proto3" json:"gauges,omitempty"`
 	Histograms      []*Histogram `protobuf:"bytes,35,rep,name=histograms,proto3" json:"histograms,omitempty"`
 	LatestWatermark *int64       `protobuf:"zigzag64,36,opt,name=latest_watermark,json=latestWatermark,proto3,oneof" json:"latest_watermark,omitempty"` // for a source: the highest watermark of its splits
+	IdleLosses      []*IdleLoss  `protobuf:"bytes,37,rep,name=idle_losses,json=idleLosses,proto3" json:"idle_losses,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6412,6 +6413,74 @@ func (x *Counters) GetLatestWatermark() int64 {
 	return 0
 }
 
+func (x *Counters) GetIdleLosses() []*IdleLoss {
+	if x != nil {
+		return x.IdleLosses
+	}
+	return nil
+}
+
+// IdleLoss counts the records that were dropped as late because a source, or a split of it, was idle.
+type IdleLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`                     // uid
+	SinceMs       int64                  `protobuf:"zigzag64,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // wall clock time at which the first such pause began, in ms since 1970
+	Records       uint64                 `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdleLoss) Reset() {
+	*x = IdleLoss{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdleLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdleLoss) ProtoMessage() {}
+
+func (x *IdleLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
+func (*IdleLoss) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *IdleLoss) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *IdleLoss) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *IdleLoss) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
 // AlignTime tells sources the lowest watermark of each watermark alignment group.
 type AlignTime struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6423,7 +6492,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6504,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6517,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -6475,7 +6544,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6556,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6569,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -6534,7 +6603,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6546,7 +6615,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6559,7 +6628,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -6626,7 +6695,7 @@ type StateAnswer struct {
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6638,7 +6707,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6651,7 +6720,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -6702,7 +6771,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6714,7 +6783,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6727,7 +6796,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Counter) GetName() string {
@@ -6762,7 +6831,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6774,7 +6843,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6787,7 +6856,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Gauge) GetName() string {
@@ -6827,7 +6896,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +6908,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +6921,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Histogram) GetName() string {
@@ -7425,7 +7494,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06Report\x125\n" +
 	"\bsubtasks\x18\x01 \x03(\v2\x19.weir.control.v1.CountersR\bsubtasks\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x122\n" +
-	"\aprocess\x18\x03 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\"\xb2\t\n" +
+	"\aprocess\x18\x03 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\"\xee\t\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -7472,10 +7541,16 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\n" +
 	"histograms\x18# \x03(\v2\x1a.weir.control.v1.HistogramR\n" +
 	"histograms\x12.\n" +
-	"\x10latest_watermark\x18$ \x01(\x12H\x01R\x0flatestWatermark\x88\x01\x01B\f\n" +
+	"\x10latest_watermark\x18$ \x01(\x12H\x01R\x0flatestWatermark\x88\x01\x01\x12:\n" +
+	"\vidle_losses\x18% \x03(\v2\x19.weir.control.v1.IdleLossR\n" +
+	"idleLossesB\f\n" +
 	"\n" +
 	"_watermarkB\x13\n" +
-	"\x11_latest_watermarkJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"a\n" +
+	"\x11_latest_watermarkJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"W\n" +
+	"\bIdleLoss\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x19\n" +
+	"\bsince_ms\x18\x02 \x01(\x12R\asinceMs\x12\x18\n" +
+	"\arecords\x18\x03 \x01(\x04R\arecords\"a\n" +
 	"\tAlignTime\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x122\n" +
 	"\x06groups\x18\x02 \x03(\v2\x1a.weir.control.v1.TimeGroupR\x06groups\"=\n" +
@@ -7535,7 +7610,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -7610,28 +7685,29 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*InputEnded)(nil),                // 70: weir.control.v1.InputEnded
 	(*Report)(nil),                    // 71: weir.control.v1.Report
 	(*Counters)(nil),                  // 72: weir.control.v1.Counters
-	(*AlignTime)(nil),                 // 73: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 74: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 75: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 76: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 77: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 78: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 79: weir.control.v1.Histogram
-	(*metapb.Setting)(nil),            // 80: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 81: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 82: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 83: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 84: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 85: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 86: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 87: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 88: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 89: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 90: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 91: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 92: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 93: weir.meta.v1.Schema
-	(*metapb.OperatorSnapshot)(nil),   // 94: weir.meta.v1.OperatorSnapshot
+	(*IdleLoss)(nil),                  // 73: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 74: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 75: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 76: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 77: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 78: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 79: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 80: weir.control.v1.Histogram
+	(*metapb.Setting)(nil),            // 81: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 82: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 83: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 84: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 85: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 86: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 87: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 88: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 89: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 90: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 91: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 92: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 93: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 94: weir.meta.v1.Schema
+	(*metapb.OperatorSnapshot)(nil),   // 95: weir.meta.v1.OperatorSnapshot
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -7643,7 +7719,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 6: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 7: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 8: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	80,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	81,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
 	20,  // 10: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
 	22,  // 11: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
 	24,  // 12: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
@@ -7656,7 +7732,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	69,  // 19: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
 	23,  // 20: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
 	42,  // 21: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	81,  // 22: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	82,  // 22: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
 	27,  // 23: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
 	29,  // 24: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
 	22,  // 25: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -7667,9 +7743,9 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	32,  // 30: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
 	4,   // 31: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
 	28,  // 32: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	80,  // 33: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	80,  // 34: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	82,  // 35: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	81,  // 33: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	81,  // 34: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	83,  // 35: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
 	35,  // 36: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
 	41,  // 37: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
 	22,  // 38: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -7687,8 +7763,8 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	60,  // 50: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
 	62,  // 51: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
 	61,  // 52: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	73,  // 53: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	75,  // 54: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	74,  // 53: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	76,  // 54: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
 	56,  // 55: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
 	46,  // 56: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
 	65,  // 57: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
@@ -7700,34 +7776,34 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	71,  // 63: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
 	66,  // 64: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
 	63,  // 65: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	76,  // 66: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	77,  // 66: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
 	57,  // 67: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
 	43,  // 68: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	83,  // 69: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	84,  // 69: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
 	49,  // 70: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
 	53,  // 71: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	84,  // 72: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	85,  // 72: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
 	47,  // 73: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	80,  // 74: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	81,  // 74: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
 	45,  // 75: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	85,  // 76: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	86,  // 77: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	87,  // 78: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	86,  // 76: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	87,  // 77: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	88,  // 78: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
 	42,  // 79: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
 	50,  // 80: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
 	52,  // 81: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	88,  // 82: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	89,  // 83: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	89,  // 82: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	90,  // 83: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
 	51,  // 84: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	90,  // 85: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	91,  // 85: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
 	48,  // 86: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	91,  // 87: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	92,  // 88: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	93,  // 89: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	92,  // 87: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	93,  // 88: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	94,  // 89: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
 	42,  // 90: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
 	43,  // 91: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
 	1,   // 92: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	81,  // 93: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	82,  // 93: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
 	42,  // 94: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
 	44,  // 95: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
 	43,  // 96: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
@@ -7735,7 +7811,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	42,  // 98: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
 	42,  // 99: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
 	43,  // 100: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	94,  // 101: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	95,  // 101: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
 	67,  // 102: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
 	42,  // 103: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
 	42,  // 104: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
@@ -7746,26 +7822,27 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	43,  // 109: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
 	72,  // 110: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
 	23,  // 111: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	77,  // 112: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	78,  // 113: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	79,  // 114: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	74,  // 115: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	42,  // 116: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	19,  // 117: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 118: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 119: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	34,  // 120: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 121: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	26,  // 122: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 123: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 124: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	36,  // 125: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 126: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	122, // [122:127] is the sub-list for method output_type
-	117, // [117:122] is the sub-list for method input_type
-	117, // [117:117] is the sub-list for extension type_name
-	117, // [117:117] is the sub-list for extension extendee
-	0,   // [0:117] is the sub-list for field type_name
+	78,  // 112: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	79,  // 113: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	80,  // 114: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	73,  // 115: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	75,  // 116: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	42,  // 117: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	19,  // 118: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 119: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 120: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	34,  // 121: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 122: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	26,  // 123: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 124: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 125: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	36,  // 126: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 127: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	123, // [123:128] is the sub-list for method output_type
+	118, // [118:123] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -7847,7 +7924,7 @@ func file_proto_weirpb_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   78,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -211,6 +211,9 @@ func (s *Store) SetKey(hash uint64, enc []byte) {
 	s.gen++
 }
 
+// Hash returns the hash of the current key.
+func (s *Store) Hash() uint64 { return s.hash }
+
 // Err returns the first error of a handle or of the cold tier.
 func (s *Store) Err() error { return s.err }
 

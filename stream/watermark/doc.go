@@ -1,17 +1,16 @@
-// Package watermark merges the watermarks of several inputs into one. The inputs are the channels of a subtask, or
-// the splits that a source reader reads.
+// Package watermark merges watermarks: those of a source's readers into that of the source (Source),
+// and those of a subtask's channels into that of the subtask (Merger).
 //
-// A watermark of time t promises that no record with a time of t or earlier follows. The merged watermark is the
-// minimum of the inputs that count. It never decreases:
+// A watermark of time t promises that no record with a time of t or earlier follows. A merged
+// watermark is the minimum of the inputs that count, and never decreases:
 //
-//   - An idle input does not count. When it becomes active again, it counts only after it has caught up with the
-//     merged watermark: its first records are late in any case, and must not delay the others.
-//   - An idle input that continues with something new, such as the next file, does not know its watermark yet. It
-//     stops the merged watermark until it does (Begin).
+//   - An idle input does not count. It counts as soon as it is active again, even if it is behind.
 //   - If all inputs are idle, the merged watermark is the maximum of theirs, and is idle too.
-//   - An input that has ended does not count. If all have ended, the merged watermark is Max.
+//   - An input that has ended does not count.
 //
-// The package has no clock, goroutines or I/O. A Merger must be used by one goroutine only.
+// Both types count messages to tell whether what they know of an input is outdated, so no result
+// depends on how long a message takes. They have no clock, goroutines or I/O, and each value must be
+// used by one goroutine only.
 //
 // This package is not for import.
 package watermark

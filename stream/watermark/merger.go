@@ -12,39 +12,32 @@ const (
 
 // phase of an input.
 //
-//	counts ⇄ idle → catchingUp → counts
-//	idle → begun → counts, catchingUp
+//	active ⇄ idle
 //	any → ended
 type phase uint8
 
 const (
-	counts phase = iota
+	active phase = iota
 	idle
-	catchingUp // active again, with a watermark below the merged one
-	begun      // active again, with something new whose watermark is not known yet
 	ended
 )
 
 type input struct {
-	at    int64 // its last watermark
-	phase phase
+	at       int64 // its last watermark
+	phase    phase
+	expected int // calls of Expect that no Resume has followed yet
 }
 
 // counts reports whether the merged watermark waits for the input.
-func (in *input) counts() bool { return in.phase == counts || in.phase == begun }
+func (in *input) counts() bool { return in.phase == active || in.phase == idle && in.expected > 0 }
 
-// Merger merges the watermarks of inputs, which are numbered from 0.
+// Merger merges the watermarks of inputs, which are numbered from 0. When all have ended, its
+// watermark is Max.
 type Merger struct {
-	inputs  []input
-	at      int64 // merged watermark
-	idle    bool  // see Idle
-	begun   bool  // see Begun
-	dynamic bool  // see Dynamic
+	inputs []input
+	at     int64 // merged watermark
+	idle   bool  // see Idle
 }
-
-// Dynamic returns a merger to which inputs are added later (Add). Without inputs, or when all have ended, its
-// watermark stays the same.
-func Dynamic(floor int64) *Merger { return &Merger{at: floor, dynamic: true} }
 
 // New returns a merger of n inputs. Its watermark is at least floor: that of the restored snapshot, or Min.
 func New(n int, floor int64) *Merger {
@@ -70,8 +63,8 @@ func (m *Merger) Latest() int64 {
 // Idle reports whether every input that has not ended is idle.
 func (m *Merger) Idle() bool { return m.idle }
 
-// Begun reports whether every active input has continued with something new whose watermark is not known yet.
-func (m *Merger) Begun() bool { return m.begun }
+// Of returns the watermark of input i.
+func (m *Merger) Of(i int) int64 { return m.inputs[i].at }
 
 // Ended reports whether all inputs have ended.
 func (m *Merger) Ended() bool {
@@ -97,50 +90,32 @@ func (m *Merger) Holder() (i int, ok bool) {
 	return i, ok
 }
 
-// Add adds an input and returns its number. It reuses the number of an input that has ended.
-func (m *Merger) Add() int {
-	for i := range m.inputs {
-		if m.inputs[i].phase == ended {
-			m.inputs[i] = input{at: Min}
-			m.idle = false
-			return i
-		}
-	}
-	m.inputs = append(m.inputs, input{at: Min})
-	m.idle = false
-	return len(m.inputs) - 1
-}
-
-// Advance sets the watermark of input i, which is active now. A watermark never decreases. changed: the result of At,
-// Idle or Begun has changed.
+// Advance sets the watermark of input i, which is active now. A watermark never decreases. changed
+// means that the result of At or Idle has changed.
 func (m *Merger) Advance(i int, at int64) (changed bool) {
 	in := &m.inputs[i]
-	switch before := *in; {
-	case in.phase == ended:
+	before := *in
+	if before.phase == ended {
 		return false
-	case at <= in.at && in.phase == counts:
-		return false
-	default:
-		in.at = max(in.at, at)
-		in.phase = counts
-		if before.phase != counts && in.at < m.at {
-			in.phase = catchingUp
-		}
-		if before.phase == counts && before.at > m.at {
-			return false // the merged watermark did not wait for it
-		}
+	}
+	in.at, in.phase = max(in.at, at), active
+	if before.phase == active && (at <= before.at || before.at > m.at) {
+		return false // the merged watermark did not wait for this
 	}
 	return m.merge()
 }
 
-// Begin marks input i as active again, if it is idle, with something new. The merged watermark stays the same until
-// Advance sets that of the input.
-func (m *Merger) Begin(i int) (changed bool) {
-	if m.inputs[i].phase != idle {
-		return false
-	}
-	m.inputs[i].phase = begun
-	return m.merge()
+// Expect announces a call of Resume for input i. Until then the input counts even if it is idle,
+// because that idleness is known to be over.
+func (m *Merger) Expect(i int) {
+	m.inputs[i].expected++
+	m.idle = m.idle && m.inputs[i].phase == ended
+}
+
+// Resume marks input i as active, with its last watermark.
+func (m *Merger) Resume(i int) {
+	m.inputs[i].expected = max(0, m.inputs[i].expected-1)
+	m.Advance(i, Min)
 }
 
 // Pause marks input i as idle.
@@ -164,36 +139,21 @@ func (m *Merger) End(i int) (changed bool) {
 
 func (m *Merger) merge() (changed bool) {
 	lowest, highest := Max, Min
-	counting, waiting, restarted, left := 0, 0, 0, 0
+	counting, left := 0, 0
 	for _, in := range m.inputs {
-		switch in.phase {
-		case ended:
-			continue
-		case idle:
-			waiting++
-		case catchingUp:
-		case begun:
-			restarted++
-			lowest = min(lowest, max(in.at, m.at))
-		case counts:
+		if in.counts() {
 			counting++
 			lowest = min(lowest, in.at)
 		}
-		left++
-		highest = max(highest, in.at)
-	}
-	before, wasIdle, wasBegun := m.at, m.idle, m.begun
-	m.idle = left > 0 && waiting == left
-	m.begun = restarted > 0 && waiting+restarted == left
-	switch {
-	case left == 0:
-		if !m.dynamic {
-			m.at = Max
+		if in.phase != ended {
+			left++
+			highest = max(highest, in.at)
 		}
-	case counting+restarted > 0:
-		m.at = max(m.at, lowest)
-	case m.idle:
-		m.at = max(m.at, highest)
 	}
-	return m.at != before || m.idle != wasIdle || m.begun != wasBegun
+	before, wasIdle := m.at, m.idle
+	if m.idle = left > 0 && counting == 0; m.idle {
+		lowest = highest
+	}
+	m.at = max(m.at, lowest)
+	return m.at != before || m.idle != wasIdle
 }

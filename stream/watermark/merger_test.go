@@ -10,40 +10,34 @@ import (
 )
 
 // TestMerger has transcripts of calls for the inputs a, b, c…, and the merged watermark after each: "a5" is Advance,
-// "a-" Pause, "a!" Begin, "a." End, "+" Add.
+// "a-" Pause, "a?" Expect, "a!" Resume, "a." End.
 func TestMerger(t *testing.T) {
 	for _, c := range []struct {
 		name, steps, want string
 		floor             int64
-		dynamic           bool
 	}{
 		{name: "the least counts", steps: "a5 b3 c9 b7 a4 a8", want: "min min 3 5 5 7"},
-		{name: "an idle one does not", steps: "a5 b3 c- b9 c4 a10 b11 c12 c13", want: "min min 3 5 5 9 10 10 10"},
-		{name: "it catches up first", steps: "a5 b5 c- c2 a6 b7 c6 a8 b8 c9", want: "min min 5 5 5 6 6 6 6 8"},
-		{name: "all idle: the greatest", steps: "a5 b7 c- a- b- a6 b8", want: "min min 5 7 7~ 7 8"},
-		{name: "one that begins again holds", steps: "a5 b7 c- b- a9 b! a12 b3 a13", want: "min min 5 5 9 9 9 12 13"},
-		{name: "until it says how far it is", steps: "a5 b7 c- a- b- a! b! a9 b8 c! a- b9 c9", want: "min min 5 7 7~ 7! 7! 7 8 8 8 8 9"},
-		{name: "only an idle one begins again", steps: "a5 b7 c8 a! a6", want: "min min 5 5 6"},
+		{name: "an idle one does not", steps: "a5 b3 c- b9 a10", want: "min min 3 5 9"},
+		{name: "it counts again, even if it is behind", steps: "a5 b5 c- c2 a6 b7 c6 a8 b8 c9", want: "min min 5 5 5 5 6 6 6 8"},
+		{name: "all idle: the greatest", steps: "a5 b7 c- a- b- a6 b8 a9", want: "min min 5 7 7~ 7 7 8"},
+		{name: "one that is expected holds", steps: "a5 b5 c- b- a- a? b? a! a9 b! b8", want: "min min 5 5 5~ 5 5 5 5 5 8"},
+		{name: "its earlier idleness is outdated", steps: "a5 b5 c- a- a? b? a! a9 a- b- b! b-", want: "min min 5 5 5 5 5 5 5 5 5 9~"},
+		{name: "so is each but the last", steps: "a5 b5 c- b? b? a9 b! b- b! b-", want: "min min 5 5 5 5 5 5 5 9"},
 		{name: "ended ones leave", steps: "a5 b7 c. a. b9 b.", want: "min min 5 7 9 max"},
 		{name: "an idle one's end", steps: "a5 b7 c- c. a9", want: "min min 5 5 7"},
 		{name: "only idle ones are left", steps: "a5 b7 c- b- a.", want: "min min 5 5 7~"},
 		{name: "never below the floor", floor: 6, steps: "a5 b5 c5 a7 b8 c9 a4", want: "6 6 6 6 6 7 7"},
-		{name: "splits come and go", dynamic: true, floor: 1, steps: "+ a5 + b3 b6 b. a. + a2 a9", want: "1 5 5 5 5 5 5 5 5 9"},
-		{name: "without a split nothing ends", dynamic: true, floor: 1, steps: "+ a.", want: "1 1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := New(3, Min)
 			if c.floor != 0 {
 				m = New(3, c.floor)
 			}
-			if c.dynamic {
-				m = Dynamic(c.floor)
-			}
 			var got []string
 			for _, s := range strings.Fields(c.steps) {
 				before := show(m)
 				changed := play(m, s)
-				if real := show(m) != before; s != "+" && changed != real {
+				if real := show(m) != before; !strings.ContainsAny(s, "?!") && changed != real {
 					t.Errorf("%s: changed is %v", s, changed)
 				}
 				got = append(got, show(m))
@@ -56,10 +50,6 @@ func TestMerger(t *testing.T) {
 }
 
 func play(m *Merger, step string) bool {
-	if step == "+" {
-		m.Add()
-		return false
-	}
 	i := int(step[0] - 'a')
 	switch rest := step[1:]; rest {
 	case "-":
@@ -67,7 +57,11 @@ func play(m *Merger, step string) bool {
 	case ".":
 		return m.End(i)
 	case "!":
-		return m.Begin(i)
+		m.Resume(i)
+		return false
+	case "?":
+		m.Expect(i)
+		return false
 	default:
 		at, err := strconv.ParseInt(rest, 10, 64)
 		if err != nil {
@@ -87,9 +81,6 @@ func show(m *Merger) string {
 	}
 	if m.Idle() {
 		s += "~"
-	}
-	if m.Begun() {
-		s += "!"
 	}
 	return s
 }

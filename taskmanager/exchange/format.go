@@ -39,11 +39,12 @@ package exchange
 //	          [origin: bytes, their number u16];
 //	          at most 32 KiB unless it is a single record, then at most 64 MiB
 //	2 event   kind u8 · barrier kind u8 · unaligned u8 · 0 u8 · checkpoint id u64 ·
-//	          age i64 (ns) · time i64 (ms of event time) · alignment timeout i64 (ns)
+//	          age i64 (ns) · time i64 (ms of event time) · alignment timeout i64 (ns) ·
+//	          [origin: operator i32 · subtask i32 · number u64 · idle since i64 (ms)]
 //	3 credit  bytes u32: the consumer grants as many more; a frame costs its header
 //	          and payload. The first grant comes when the gate is attached. 512 KiB more
 //	          than granted may be sent if a barrier that overtakes follows.
-//	4 hint    want i32, from the consumer of a direct edge; the latest counts
+//	4 hint    want i32 · data (the rest), from the consumer; the latest counts
 //	5 bye     nothing: the sender closes its fabric on purpose; no channel
 //
 // Data and event frames run from producer to consumer, credit and hint frames the
@@ -54,6 +55,7 @@ const (
 	formatVersion = 2
 	headerBytes   = 32
 	eventBytes    = 36
+	originBytes   = 24
 	nonceBytes    = 32
 	macBytes      = 32
 	// maxHelloBytes is the size of the largest hello body, with four ids of maxIDBytes.

@@ -56,7 +56,7 @@ func TestGolden(t *testing.T) {
 	seal("event: watermark", mark)
 	p.state = peerConnected
 	p.grant(1, 2, 3, 98304)
-	p.hint(1, 2, 3, -1)
+	p.hint(1, 2, Hint{Subtask: 3, Want: -1})
 	seal("credit", p.control[0])
 	seal("hint", p.control[1])
 	seal("bye", p.newFrame(byeFrame, 0, 0, 0))

@@ -129,9 +129,11 @@ func (h header) check() error {
 		}
 		return nil
 	case eventFrame:
-		return h.checkLength(eventBytes, eventBytes)
-	case creditFrame, hintFrame:
+		return h.checkLength(eventBytes, eventBytes+originBytes)
+	case creditFrame:
 		return h.checkLength(4, 4)
+	case hintFrame:
+		return h.checkLength(4, frameBytes)
 	case byeFrame:
 		return h.checkLength(0, 0)
 	}
@@ -204,6 +206,9 @@ func (f *frame) putEvent(e stream.Event) {
 	binary.LittleEndian.PutUint64(b[20:], uint64(e.Time))
 	binary.LittleEndian.PutUint64(b[28:], uint64(e.Barrier.AlignmentTimeout))
 	f.buf = append(f.buf[:headerBytes], b[:]...)
+	if e.Origin != (stream.Origin{}) {
+		f.buf, _ = binary.Append(f.buf, binary.LittleEndian, e.Origin) // it has a fixed size
+	}
 	if e.Kind == stream.BarrierEvent {
 		f.since = time.Now()
 	}
@@ -245,7 +250,14 @@ func (f *frame) event() (stream.Event, error) {
 		},
 		Time: int64(binary.LittleEndian.Uint64(b[20:])),
 	}
-	if e.Kind < stream.BarrierEvent || e.Kind > stream.IdleEvent || b[2] > 1 || b[3] != 0 {
+	if len(b) > eventBytes {
+		var origin stream.Origin
+		if _, err := binary.Decode(b[eventBytes:], binary.LittleEndian, &origin); err != nil {
+			return e, fmt.Errorf("%w: event of %d bytes", errFrame, len(b))
+		}
+		e.Origin = origin
+	}
+	if e.Kind < stream.BarrierEvent || e.Kind > stream.ResumeEvent || b[2] > 1 || b[3] != 0 {
 		return e, fmt.Errorf("%w: unknown event %x", errFrame, b)
 	}
 	return e, nil

@@ -96,7 +96,7 @@ type channel struct {
 	free     []any       // used batches, for the producer (in this worker) or for decode
 	producer *outputCore // in this worker, once it is deployed
 	hinted   bool        // a hint came before the producer was deployed
-	hint     int         // the latest hint, if hinted
+	hint     Hint        // the latest hint, if hinted
 	// For yieldsLocked.
 	watermark int64 // the last one that Poll has delivered
 	yielded   int   // turns left to others since its last one
@@ -507,24 +507,20 @@ func (g *Gate) Unblock(ch int) {
 	g.enqueueLocked(c)
 }
 
-// Hint tells the producers of the gate's direct edges how many items this subtask wants (a source's reader asks its
-// enumerator for splits). Only the latest hint counts. It wakes the producer, which reads it with Output.Hints.
-func (g *Gate) Hint(want int) {
-	for _, c := range g.channels {
-		if g.fabric.graph.Edges[c.edge].Distribution != metapb.Distribution_DISTRIBUTION_DIRECT {
-			continue
-		}
-		if c.peer != nil {
-			c.peer.hint(c.edge, c.from.Index, g.subtask.Index, want)
-			continue
-		}
-		g.mu.Lock()
-		p := c.producer
-		c.hint, c.hinted = want, p == nil
-		g.mu.Unlock()
-		if p != nil {
-			p.hint(g.subtask.Index, want)
-		}
+// Send sends a hint to the producer of channel ch, and sets its Subtask. Only the latest hint counts. It wakes the
+// producer, which reads it with Output.Hints.
+func (g *Gate) Send(ch int, h Hint) {
+	c := g.channels[ch]
+	if h.Subtask = g.subtask.Index; c.peer != nil {
+		c.peer.hint(c.edge, c.from.Index, h)
+		return
+	}
+	g.mu.Lock()
+	p := c.producer
+	c.hint, c.hinted = h, p == nil
+	g.mu.Unlock()
+	if p != nil {
+		p.hint(h)
 	}
 }
 
@@ -660,7 +656,7 @@ func (c *channel) connect(p *outputCore, batches int) {
 	c.hinted = false
 	c.gate.mu.Unlock()
 	if hinted {
-		p.hint(c.gate.subtask.Index, hint)
+		p.hint(hint)
 	}
 }
 

@@ -450,8 +450,8 @@ func TestHints(t *testing.T) {
 			bubble(t, graphOf(1, 2, direct), p, 0, func(t *testing.T, s map[string]*site) {
 				e := &Edge[int]{Codec: codecOf[int](t), Target: func(v, _ int) int { return v }}
 				a, b := newConsumer(t, s[to].Fabric, 0, e, nil), newConsumer(t, s[to].Fabric, 1, e, nil)
-				a.Hint(5)
-				a.Hint(1)
+				a.Send(0, Hint{Want: 5, Data: "data 5"})
+				a.Send(0, Hint{Want: 1, Data: "data 1"})
 				synctest.Wait()
 				out := newProducer(t, s["a"].Fabric, 0, e)
 				expect := func(want ...Hint) {
@@ -461,13 +461,13 @@ func TestHints(t *testing.T) {
 						t.Errorf("hints %v, want %v", got, want)
 					}
 				}
-				expect(Hint{0, 1})
+				expect(Hint{0, 1, "data 1"})
 				expect()
 				<-out.wake
-				b.Hint(2)
-				a.Hint(0)
-				b.Hint(3)
-				expect(Hint{0, 0}, Hint{1, 3})
+				b.Send(0, Hint{Want: 2, Data: "data 2"})
+				a.Send(0, Hint{Want: 0, Data: "data 0"})
+				b.Send(0, Hint{Want: 3, Data: "data 3"})
+				expect(Hint{0, 0, "data 0"}, Hint{1, 3, "data 3"})
 				<-out.wake
 			})
 		})

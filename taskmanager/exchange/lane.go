@@ -23,7 +23,7 @@ type remoteLane struct {
 	queue  ring[*frame] // frames that wait for credit
 	full   bool         // core counts this lane as full
 	urgent bool         // a barrier that overtakes may be in queue
-	hint   int          // the latest hint, if hinted
+	hint   Hint         // the latest hint, if hinted
 	hinted bool         // a hint came before the producer was deployed
 }
 
@@ -64,7 +64,7 @@ func (l *remoteLane) connect(c *outputCore) {
 	}
 	l.mu.Unlock()
 	if hinted {
-		c.hint(l.to, hint)
+		c.hint(hint)
 	}
 }
 
@@ -200,12 +200,12 @@ func (l *remoteLane) granted(bytes int64) {
 }
 
 // hintFrom passes the consumer's hint on to the producer.
-func (l *remoteLane) hintFrom(want int) {
+func (l *remoteLane) hintFrom(h Hint) {
 	l.mu.Lock()
 	c := l.core
-	l.hint, l.hinted = want, c == nil
+	l.hint, l.hinted = h, c == nil
 	l.mu.Unlock()
 	if c != nil {
-		c.hint(l.to, want)
+		c.hint(h)
 	}
 }

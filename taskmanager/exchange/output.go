@@ -34,7 +34,7 @@ type Output interface {
 	// Expedite lets the barrier of checkpoint id, if it waits here, overtake the records before it. It does
 	// nothing on edges whose records can't be overtaken.
 	Expedite(id stream.CheckpointID)
-	// Hints returns the hints that consumers of a direct edge have sent since the last call, the latest of each
+	// Hints returns the hints that consumers have sent since the last call, the latest of each
 	// consumer. wake is called when there is a new one.
 	Hints() []Hint
 	// Stats returns the counters. It may be called from any goroutine.
@@ -43,10 +43,12 @@ type Output interface {
 	Close()
 }
 
-// Hint is the number of items that a consumer of a direct edge wants (Gate.Hint).
+// Hint is a message from a consumer to a producer (Gate.Send), such as a reader's request for splits.
+// The two subtasks give it its meaning.
 type Hint struct {
-	Subtask int // index of the consumer
-	Want    int
+	Subtask int    // index of the consumer
+	Want    int    // 32 bits
+	Data    string // less than BufferBytes
 }
 
 // OutputStats are counters of an output.
@@ -138,7 +140,7 @@ type outputCore struct {
 	records, batches, bytes, overdrawn, dropped atomic.Uint64
 
 	mu    sync.Mutex
-	hints map[int]int // guarded by mu: latest hint of each consumer since the last call of Hints
+	hints map[int]Hint // guarded by mu: latest hint of each consumer since the last call of Hints
 }
 
 func (c *outputCore) core() *outputCore { return c }
@@ -159,12 +161,12 @@ func (c *outputCore) laneFreed() {
 	}
 }
 
-func (c *outputCore) hint(subtask, want int) {
+func (c *outputCore) hint(h Hint) {
 	c.mu.Lock()
 	if c.hints == nil {
-		c.hints = map[int]int{}
+		c.hints = map[int]Hint{}
 	}
-	c.hints[subtask] = want
+	c.hints[h.Subtask] = h
 	c.mu.Unlock()
 	if c.wake != nil {
 		c.wake()
@@ -185,8 +187,8 @@ func (c *outputCore) Hints() []Hint {
 		return nil
 	}
 	hints := make([]Hint, 0, len(c.hints))
-	for s, w := range c.hints {
-		hints = append(hints, Hint{Subtask: s, Want: w})
+	for _, h := range c.hints {
+		hints = append(hints, h)
 	}
 	clear(c.hints)
 	slices.SortFunc(hints, func(a, b Hint) int { return a.Subtask - b.Subtask })

@@ -121,10 +121,10 @@ func (p *peer) grant(edge, from, to int, bytes int64) {
 	p.enqueue(f)
 }
 
-// hint sends a hint to the producer of a channel; see Gate.Hint.
-func (p *peer) hint(edge, from, to, want int) {
-	f := p.newFrame(hintFrame, edge, from, to)
-	f.buf = binary.LittleEndian.AppendUint32(f.buf, uint32(int32(want)))
+// hint sends a hint to the producer of a channel; see Gate.Send.
+func (p *peer) hint(edge, from int, h Hint) {
+	f := p.newFrame(hintFrame, edge, from, h.Subtask)
+	f.buf = append(binary.LittleEndian.AppendUint32(f.buf, uint32(h.Want)), h.Data...)
 	p.enqueue(f)
 }
 
@@ -316,9 +316,9 @@ func (p *peer) deliver(f *frame, h header) error {
 		p.lane(int(h.edge), from.Index, to.Index).granted(bytes)
 		return nil
 	case hintFrame:
-		want := int(int32(binary.LittleEndian.Uint32(f.payload())))
+		hint := Hint{to.Index, int(int32(binary.LittleEndian.Uint32(f.payload()))), string(f.payload()[4:])}
 		f.release()
-		p.lane(int(h.edge), from.Index, to.Index).hintFrom(want)
+		p.lane(int(h.edge), from.Index, to.Index).hintFrom(hint)
 		return nil
 	}
 	g, err := p.fabric.gate(to)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/stream/watermark"
 )
 
 // stepEvents implements head. It handles assignments and events from the enumerator.
@@ -20,11 +22,13 @@ func (h *readerHead[T]) stepEvents() (bool, error) {
 	if !ok {
 		return false, nil
 	}
-	if it.Batch == nil {
-		h.finishBatch() // its records come before a barrier
+	if it.Batch != nil || it.Event.Kind == stream.BarrierEvent {
+		h.finishBatch() // its records come before a barrier, and a new split may get the ID of theirs
 		if err := t.failed(); err != nil {
 			return true, err
 		}
+	}
+	if it.Batch == nil {
 		return true, t.event(it.Channel, it.Event)
 	}
 	// Assignments are few, so the whole batch is processed even if Attention is raised.
@@ -41,16 +45,14 @@ type assignments[T any] readerHead[T]
 
 // Receive implements operator.Receiver.
 func (h *assignments[T]) Receive(a operator.Assignment) {
-	if len(a.Splits) == 0 && !a.NoMore {
-		h.vacant = h.asked // if not asked, this was restored from a checkpoint and may be outdated
-		h.fresh = false
-		return
+	if len(a.Splits) > 0 {
+		h.t.askKeepers() // they must see that a split has ended before its ID is used again
+		if len(h.t.time.splits) == 0 {
+			h.held = 0
+		}
+		h.held, h.fresh = h.held+len(a.Splits), true
+		h.received++
 	}
-	if h.vacant && len(a.Splits) > 0 && len(h.t.time.splits) == 0 {
-		h.fresh = true
-		h.t.time.gotSplit(h.t.rt.Turn)
-	}
-	h.vacant = false
 	if h.state == readerAsking {
 		h.state = readerPolling
 	}
@@ -61,7 +63,7 @@ func (h *assignments[T]) Receive(a operator.Assignment) {
 		}
 	}
 	if a.NoMore && !h.noMore {
-		h.noMore = true
+		h.noMore, h.t.time.assigning = true, false
 		if err := h.r.NoMoreSplits(); err != nil {
 			h.t.rt.Fail(fmt.Errorf("take the end of the splits: %w", err))
 		}
@@ -74,10 +76,12 @@ func FromEnumerator(l *Linker, e operator.Enumerator) error {
 	if len(t.vertex.Outputs) != 1 || t.vertex.Parallelism != 1 {
 		return fmt.Errorf("enumerator %q has %d consumers and parallelism %d, want 1 and 1", l.UID(), len(t.vertex.Outputs), t.vertex.Parallelism)
 	}
-	readers := t.o.Graph.Vertices[t.o.Graph.Edges[t.vertex.Outputs[0]].To].Parallelism
+	edge := t.o.Graph.Edges[t.vertex.Outputs[0]]
+	readers := t.o.Graph.Vertices[edge.To].Parallelism
 	t.head = &enumeratorHead{
 		t: t, e: e, out: Out[operator.Assignment](l), splits: l.Setup(operator.KeyInfo{}).Splits(),
-		readers: readers, wants: map[int]int{}, sentIdle: map[int]bool{},
+		readers: readers, requests: make([]int, readers), waiting: map[int]bool{},
+		bounded: t.o.Program.Operators[edge.ToOperator].Bounded,
 	}
 	return nil
 }
@@ -89,11 +93,16 @@ type enumeratorHead struct {
 	out     *operator.Collector[operator.Assignment]
 	splits  *operator.OperatorList[[]byte]
 	readers int
-	wants   map[int]int // by reader: number of splits that it has asked for and not got
+	bounded bool // the source is known to end
 
-	sentIdle map[int]bool // readers of wants that were notified that there is no split at present
+	requests []int        // by reader: the number of its requests so far
+	waiting  map[int]bool // readers that have asked for a split and not got one
 	notified atomic.Bool  // the enumerator has called notify since the last step
-	listed   bool         // the enumerator has called notify at least once, so it has looked for splits
+
+	// See sourcetime.go.
+	times    []*watermark.Source // one for each keeper of the readers
+	outdated bool                // times may have changed since they were merged
+	sentAt   time.Time           // of the last event
 }
 
 func (h *enumeratorHead) open() error {
@@ -119,35 +128,53 @@ func (h *enumeratorHead) step() (bool, time.Duration, error) {
 		return true, 0, nil
 	}
 	news := h.notified.Swap(false)
-	h.listed = h.listed || news
+	h.outdated = h.outdated || news
 	for _, hint := range t.outputs[0].Hints() {
-		h.wants[hint.Subtask] = hint.Want
-		news = true
-	}
-	if !news || len(h.wants) == 0 {
-		return false, 0, nil
+		if hint.Want != h.requests[hint.Subtask] {
+			h.requests[hint.Subtask], h.waiting[hint.Subtask], news = hint.Want, true, true
+		}
+		if err := h.reported(hint); err != nil {
+			return false, 0, err
+		}
 	}
 	t.rt.Operator = 0
-	for _, reader := range slices.Sorted(maps.Keys(h.wants)) {
-		splits, none, err := h.e.Next(reader, h.readers, h.wants[reader])
+	if news {
+		if err := h.assign(); err != nil || t.phase != running {
+			return true, 0, err
+		}
+	}
+	wait, err := h.sendTimesDue()
+	return news, wait, err
+}
+
+// assign asks the enumerator for a split for each reader that waits.
+func (h *enumeratorHead) assign() error {
+	b, err := h.backlog() // splits are only taken from it, so its floor holds for all of them
+	if err != nil {
+		return fmt.Errorf("find splits: %w", err)
+	}
+	for _, reader := range slices.Sorted(maps.Keys(h.waiting)) {
+		splits, none, err := h.e.Next(reader, h.readers, 1)
 		if err != nil {
-			return false, 0, fmt.Errorf("find splits for reader %d: %w", reader, err)
+			return fmt.Errorf("find splits for reader %d: %w", reader, err)
 		}
 		if len(splits) > 0 {
-			t.meter.own.in += uint64(len(splits))
-			delete(h.wants, reader)
-			delete(h.sentIdle, reader)
+			h.t.meter.own.in += uint64(len(splits))
+			delete(h.waiting, reader)
+			for _, s := range h.times {
+				s.Assigned(reader, b)
+			}
+			if slices.ContainsFunc(h.times, (*watermark.Source).Idle) {
+				h.sendTimes(b) // the ResumeEvent precedes the split
+			}
 			h.out.Emit(operator.Assignment{Reader: reader, Splits: splits})
-		} else if h.listed && !none && !h.sentIdle[reader] {
-			h.sentIdle[reader] = true
-			h.out.Emit(operator.Assignment{Reader: reader})
 		}
 		if none {
 			h.end()
 			break
 		}
 	}
-	return true, 0, nil
+	return nil
 }
 
 // end tells every reader that there are no more splits.
@@ -160,7 +187,7 @@ func (h *enumeratorHead) end() {
 
 func (h *enumeratorHead) stepEvents() (bool, error) { return false, nil }
 
-func (h *enumeratorHead) vacancy() (vacant, fresh bool) { return false, false }
+func (h *enumeratorHead) report() {}
 
 func (h *enumeratorHead) pausesSplits() bool  { return false }
 func (h *enumeratorHead) pauseSplits([]int32) {}

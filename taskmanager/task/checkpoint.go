@@ -68,6 +68,7 @@ func (t *Task) checkpoint(f align.Effect) error {
 	if err := t.prepare(id); err != nil {
 		return err
 	}
+	t.reportDropped()
 	t.meter.own.delay, t.meter.own.alignment = f.StartDelay, f.Alignment
 	capturing := t.aligner.Capturing() == id
 	if capturing {
@@ -169,6 +170,9 @@ func (t *Task) operatorSnapshots() []*metapb.OperatorSnapshot {
 		}
 		if in.setup != nil {
 			in.setup.Snapshot(s)
+		}
+		if in.affinity != nil {
+			s.OperatorStates[0].Affinities = in.affinity.snapshot()
 		}
 		all = append(all, &metapb.OperatorSnapshot{
 			Uid: in.plan.Uid, Parallelism: uint32(t.vertex.Parallelism), Subtasks: []*metapb.SubtaskSnapshot{s},

@@ -33,6 +33,12 @@
 // An abort rolls nothing back. Without a leader, every barrier that arrives is cancelled. When a checkpoint has
 // completed, operators commit; after the terminal one the attempt is FINISHED.
 //
+// # Event time
+//
+// eventtime.go merges the watermarks of channels and fires timers. keeper.go sends the watermarks of operators that
+// assign event time, sourcetime.go makes one watermark of all splits of a source, and idleness.go orders the end of an
+// idleness before the watermarks that follow it.
+//
 // # Poison records
 //
 // In a careful replay (careful.go) a turn processes one record, which has a trace: its source record, or the reason

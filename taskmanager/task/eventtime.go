@@ -16,18 +16,13 @@ import (
 // defaultWatermarkInterval is Flink's pipeline.auto-watermark-interval.
 const defaultWatermarkInterval = 200 * time.Millisecond
 
-// newSplitDelay is how long the watermark of a source subtask stays the same after the subtask has got a split while
-// it had none. Other subtasks get splits at the same time. Their consumers must first learn that all of them are
-// active again, or the first watermark would make the records of the others late. An assignment takes about 1 ms.
-const newSplitDelay = time.Second
-
 // pausesInInterval bounds the number of extra watermarks in a WatermarkInterval that are sent because the input
 // pauses. Each one flushes every channel.
 const pausesInInterval = 20
 
 // eventTime is the event time of a subtask.
 //
-//  1. The head merges the watermarks of its channels: the minimum counts (channelTime). Channels
+//  1. The head merges the watermarks of its channels: the minimum counts (timeEvent). Channels
 //     without event time and without a known end do not count if there are others.
 //  2. When the minimum advances, so does Runtime.Watermark, and the timers up to it fire, slice by slice, before the
 //     next record. A barrier may come between two slices: the snapshot then has the new watermark and the remaining
@@ -44,20 +39,23 @@ type eventTime struct {
 	passed  int64             // last watermark that the head has sent; less than Runtime.Watermark while timers fire
 	ended   bool              // all inputs have ended
 	idle    bool              // the head has sent IdleEvent
-	begun   bool              // the head has sent watermark.Min; see watermark.Merger.Begun
+	lag     int64             // by which the head stays behind its channels, in ms; see Linker.Lifecycle
 
-	keepers    []*instance // operators that create watermarks
-	holder     int32       // the split that the last keeper waits for; -1: none
-	latest     int64       // the highest watermark of a split of the last keeper
-	splits     []operator.ActiveSplit
-	ticked     time.Time     // of the last tick
-	wake       time.Time     // when a keeper wants to be asked again; zero: not before the next tick
-	ahead      bool          // the source is too far ahead of others, so it is not read
-	tooFar     []int32       // splits that are too far ahead; scratch of askKeepers
-	paused     []int32       // splits that the reader was told not to read, in order
-	stalled    bool          // the outputs had no room since the last tick
-	newSplitAt time.Time     // see newSplitDelay; zero: the watermark may advance
-	every      time.Duration // time between two ticks
+	// See idleness.go.
+	channels  []channelTime
+	resumed   map[resumer]uint64 // the highest number of a ResumeEvent so far
+	suspended []*instance        // operators that combine no records at present
+
+	keepers   []*instance // operators that create watermarks
+	splits    []operator.ActiveSplit
+	ticked    time.Time     // of the last tick
+	wake      time.Time     // when a keeper wants to be asked again; zero: not before the next tick
+	ahead     bool          // the source is too far ahead of others, so it is not read
+	tooFar    []int32       // splits that are too far ahead; scratch of askKeepers
+	paused    []int32       // splits that the reader was told not to read, in order
+	stalled   bool          // the outputs had no room since the last tick
+	assigning bool          // an enumerator may still assign splits, so it makes the watermark; see sourcetime.go
+	every     time.Duration // time between two ticks
 }
 
 // resumeTime sets the watermarks of all operators to those of the restored snapshot.
@@ -73,7 +71,14 @@ func (t *Task) resumeTime() {
 		}
 		if in.keeper != nil {
 			in.keeper.Resume(in.reached)
+			in.keeping.source.at, in.keeping.tick.Holder = watermark.Min, -1
+			in.keeping.tick.Latest, in.keeping.report.Low = watermark.Min, watermark.Min
 			e.keepers = append(e.keepers, in)
+		}
+		if t.o.Program.Operators[in.index].Combines {
+			if in.combining = new(combining); t.rt.Restored {
+				t.suspendCombining(in)
+			}
 		}
 	}
 	e.every, e.ticked = t.o.WatermarkInterval, t.begun
@@ -85,7 +90,11 @@ func (t *Task) resumeTime() {
 		}
 		e.inputs = watermark.New(t.gate.Channels(), t.rt.Watermark)
 		t.rt.Ending = t.rt.Watermark == watermark.Max
+		e.channels, e.resumed = make([]channelTime, t.gate.Channels()), map[resumer]uint64{}
 		t.ignoreUntimed()
+		for ch := 0; t.rt.Restored && ch < len(e.channels); ch++ {
+			t.reportWatermark(ch)
+		}
 	}
 }
 
@@ -149,19 +158,35 @@ func (t *Task) watermarkOf(in *instance) int64 {
 	return in.reached
 }
 
-// channelTime handles a watermark or IdleEvent of a channel.
-func (t *Task) channelTime(ch int, e stream.Event) {
-	switch m := t.time.inputs; {
-	case m == nil: // the channel comes from an enumerator
-	case e.Kind == stream.IdleEvent:
+// timeEvent handles a WatermarkEvent, IdleEvent or ResumeEvent of a channel.
+func (t *Task) timeEvent(ch int, e stream.Event) error {
+	m := t.time.inputs
+	if m == nil {
+		return t.enumeratorTime(e)
+	}
+	c := &t.time.channels[ch]
+	wasIdle := c.idle
+	switch c.idle = e.Kind == stream.IdleEvent; {
+	case c.idle:
+		c.idles++
 		t.inputsChanged(m.Pause(ch))
+	case e.Kind == stream.ResumeEvent:
+		t.channelResumed(ch, e)
 	case e.Time == watermark.Max:
 		t.endTime(ch)
-	case e.Time == watermark.Min:
-		t.inputsChanged(m.Begin(ch))
 	default:
+		if e.Time > watermark.Min {
+			e.Time -= t.time.lag
+		}
+		if e.Time > c.behind {
+			c.resumed = nil
+		}
 		t.inputsChanged(m.Advance(ch, e.Time))
 	}
+	if wasIdle && !c.idle {
+		t.reportWatermark(ch)
+	}
+	return nil
 }
 
 // endTime removes a channel whose records or event time have ended from the minimum.
@@ -184,22 +209,17 @@ func (t *Task) inputsChanged(changed bool) {
 	}
 	t.time.merged = m.At()
 	t.advanceWatermark()
-	if idle, begun := m.Idle(), m.Begun(); idle != t.time.idle || begun != t.time.begun {
-		t.time.idle, t.time.begun = idle, begun
+	if m.Idle() != t.time.idle {
+		t.time.idle = m.Idle()
 		if t.rt.Watermark == t.time.passed { // else advanceTime calls sendHeadTime
 			t.sendHeadTime()
 		}
 	}
 }
 
-// sendHeadTime sends the head's watermark, and IdleEvent if all inputs are idle. The watermark is watermark.Min if
-// the inputs have begun with something new and its watermark is not known yet.
+// sendHeadTime sends the head's watermark, and IdleEvent if all inputs are idle.
 func (t *Task) sendHeadTime() {
-	at := t.time.passed
-	if t.time.begun {
-		at = watermark.Min
-	}
-	t.sendTime(t.chain[0], stream.Event{Kind: stream.WatermarkEvent, Time: at})
+	t.sendTime(t.chain[0], stream.Event{Kind: stream.WatermarkEvent, Time: t.time.passed})
 	if t.time.idle {
 		t.sendTime(t.chain[0], stream.Event{Kind: stream.IdleEvent})
 	}
@@ -319,7 +339,7 @@ func (t *Task) finishTimers() (done bool, err error) {
 	return false, err
 }
 
-// sendTime sends a watermark or IdleEvent of operator in. An asynchronous operator delays it until the results of
+// sendTime sends an event of event time of operator in. An asynchronous operator delays it until the results of
 // earlier records are emitted.
 func (t *Task) sendTime(in *instance, e stream.Event) {
 	if in.async != nil {
@@ -329,7 +349,7 @@ func (t *Task) sendTime(in *instance, e stream.Event) {
 	t.forwardTime(in, e)
 }
 
-// forwardTime sends a watermark or IdleEvent of operator in now.
+// forwardTime sends an event of event time of operator in now.
 func (t *Task) forwardTime(in *instance, e stream.Event) {
 	if e.Kind == stream.WatermarkEvent {
 		in.reached = max(in.reached, e.Time)
@@ -337,7 +357,7 @@ func (t *Task) forwardTime(in *instance, e stream.Event) {
 	t.broadcastTime(in, e)
 }
 
-// broadcastTime sends a watermark or IdleEvent to the operator's consumers in other subtasks, and to chained
+// broadcastTime sends an event of event time to the operator's consumers in other subtasks, and to chained
 // operators that are no TimeKeeper.
 func (t *Task) broadcastTime(from *instance, e stream.Event) {
 	for _, o := range from.outputs {
@@ -357,6 +377,10 @@ func (t *Task) broadcastTime(from *instance, e stream.Event) {
 				t.rt.Fail(l.OnWatermark(e.Time))
 			}
 		}
+		if e.Kind == stream.IdleEvent && in.combining != nil {
+			in.combining.idles++
+			t.suspendCombining(in)
+		}
 		t.sendTime(in, e)
 	}
 }
@@ -373,213 +397,4 @@ func (t *Task) flushOperators(from int) error {
 		}
 	}
 	return t.failed()
-}
-
-// due reports whether tick must be called.
-func (e *eventTime) due(now time.Time) bool {
-	return len(e.keepers) > 0 && (now.Sub(e.ticked) >= e.every || !e.wake.IsZero() && !now.Before(e.wake))
-}
-
-// gotSplit starts newSplitDelay: the source has got a split while it had none.
-func (e *eventTime) gotSplit(now time.Time) {
-	if e.newSplitAt.IsZero() { // a split every moment must not extend the delay for ever
-		e.newSplitAt = now
-	}
-	e.ticked = time.Time{} // tell consumers immediately
-}
-
-// inNewSplitDelay reports whether the watermark must stay the same after gotSplit.
-func (t *Task) inNewSplitDelay() bool {
-	e := &t.time
-	if e.newSplitAt.IsZero() {
-		return false
-	}
-	if _, fresh := t.head.vacancy(); !fresh && t.rt.Turn.Sub(e.newSplitAt) >= newSplitDelay {
-		e.newSplitAt = time.Time{}
-		return false
-	}
-	return true
-}
-
-// pause is called when the input pauses. It flushes the operators, and asks the keepers for watermarks unless it has
-// just done so. wait is the time until the next call.
-func (t *Task) pause() (wait time.Duration, err error) {
-	e := &t.time
-	if t.phase != running {
-		return 0, nil
-	}
-	if err := t.flushOperators(0); err != nil {
-		return 0, err
-	}
-	if len(e.keepers) == 0 {
-		return 0, nil
-	}
-	if left := e.every/pausesInInterval - t.rt.Turn.Sub(e.ticked); left > 0 {
-		return left, nil
-	}
-	if err := t.tick(); err != nil {
-		return 0, err
-	}
-	if !e.wake.IsZero() {
-		wait = max(e.wake.Sub(t.rt.Turn), time.Microsecond)
-	}
-	return wait, nil
-}
-
-// tick asks the keepers for watermarks, while records are processed.
-func (t *Task) tick() error {
-	e := &t.time
-	e.ticked, e.wake = t.rt.Turn, time.Time{}
-	stalled := e.stalled
-	e.stalled = false
-	if t.phase != running || t.silent != 0 {
-		return nil
-	}
-	return t.askKeepers(stalled)
-}
-
-// askKeepers asks every keeper for its watermark, and sends those that have advanced. stalled: the outputs had no
-// room since the last call.
-func (t *Task) askKeepers(stalled bool) error {
-	e := &t.time
-	ahead, tooFar := false, e.tooFar[:0]
-	e.splits = t.activeSplits(e.splits[:0])
-	vacant, _ := t.head.vacancy()
-	wasNew := !e.newSplitAt.IsZero()
-	isNew := t.inNewSplitDelay()
-	for _, in := range e.keepers {
-		t.rt.Operator = in.number
-		t.doing(in.number, inWatermark)
-		k := in.keeper.Tick(t.rt.Turn, e.splits, stalled)
-		switch {
-		case isNew:
-			k.Watermark, k.Idle, k.Wait = in.reached, false, max(newSplitDelay-t.rt.Turn.Sub(e.newSplitAt), e.every)
-		case vacant && len(e.splits) == 0:
-			k.Idle = true
-		}
-		if k.Wait > 0 {
-			if at := t.rt.Turn.Add(k.Wait); e.wake.IsZero() || at.Before(e.wake) {
-				e.wake = at
-			}
-		}
-		e.holder, e.latest = k.Holder, k.Latest
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
-			var all bool
-			tooFar, all = a.Ahead(tooFar)
-			ahead = ahead || all
-		}
-		advanced := k.Watermark > in.reached
-		if !advanced && k.Idle == in.idle && in.sent && wasNew == isNew {
-			continue
-		}
-		if err := t.flushOperators(slices.Index(t.chain, in)); err != nil {
-			return err
-		}
-		in.reached, in.idle, in.sent = max(in.reached, k.Watermark), k.Idle, true
-		ev := stream.Event{Kind: stream.WatermarkEvent, Time: in.reached}
-		if isNew {
-			ev.Time = watermark.Min
-		}
-		if advanced || !k.Idle {
-			t.broadcastTime(in, ev)
-		}
-		if k.Idle {
-			t.broadcastTime(in, stream.Event{Kind: stream.IdleEvent})
-		}
-	}
-	t.pauseSource(ahead, tooFar)
-	return t.failed()
-}
-
-// pauseSource stops reading the given splits, which are too far ahead of other sources. If the reader can't pause
-// single splits, it stops reading the source while all of them are ahead.
-func (t *Task) pauseSource(all bool, splits []int32) {
-	e := &t.time
-	slices.Sort(splits)
-	e.ahead, e.tooFar = all, slices.Compact(splits) // several keepers may return the same split
-	if !t.head.pausesSplits() {
-		e.tooFar = e.tooFar[:0]
-		return
-	}
-	e.ahead = false
-	if !slices.Equal(e.tooFar, e.paused) {
-		e.paused = append(e.paused[:0], e.tooFar...)
-		t.rt.Operator = 0
-		t.head.pauseSplits(e.paused)
-	}
-}
-
-// activeSplits returns the head's active splits. A paused split does not count as waiting for its external system.
-func (t *Task) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
-	dst = t.head.activeSplits(dst)
-	for i := range dst {
-		if slices.Contains(t.time.paused, dst[i].ID) {
-			dst[i].Waiting = false
-		}
-	}
-	return dst
-}
-
-// publicTime describes the event time of the subtask for the API.
-type publicTime struct {
-	at     int64    // the last watermark sent; watermark.Min: there is none, or the subtask has ended
-	idle   bool     // the subtask has sent IdleEvent
-	heldBy string   // the split or input that the watermark waits for
-	latest int64    // of a source: the highest watermark of its splits, else watermark.Min
-	group  string   // of sources that wait for one another
-	paused []string // splits that wait for others of the group
-}
-
-func (t *Task) publicTime() publicTime {
-	e := &t.time
-	switch {
-	case t.phase == ended:
-	case len(e.keepers) > 0:
-		in := e.keepers[len(e.keepers)-1]
-		p := publicTime{at: in.reached, idle: in.idle, latest: max(e.latest, in.reached)}
-		if e.holder >= 0 {
-			p.heldBy = "split " + t.head.splitName(e.holder) // api.SplitPrefix
-		}
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
-			p.group = a.TimeGroup()
-		}
-		for _, id := range e.paused {
-			p.paused = append(p.paused, t.head.splitName(id))
-		}
-		reads := func(s operator.ActiveSplit) bool { return !slices.Contains(e.paused, s.ID) }
-		if t.sourcePaused() || len(e.paused) > 0 && !slices.ContainsFunc(e.splits, reads) {
-			p.heldBy = "group " + p.group
-		}
-		return p
-	case e.inputs != nil && len(t.chain) > 0:
-		p := publicTime{at: t.chain[0].reached, idle: e.idle, latest: watermark.Min}
-		if ch, ok := e.inputs.Holder(); ok {
-			_, from := t.gate.ChannelInput(ch)
-			p.heldBy = t.o.Graph.SubtaskName(from)
-		}
-		return p
-	}
-	return publicTime{at: watermark.Min}
-}
-
-// alignTime passes the watermark of the earliest source of each group to the keepers.
-func (t *Task) alignTime(groups map[string]int64) error {
-	for _, in := range t.time.keepers {
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
-			if at, ok := groups[a.TimeGroup()]; ok {
-				a.AlignTo(at)
-			}
-		}
-	}
-	return t.tick()
-}
-
-// endTimeAlignment undoes alignTime, because without a leader the watermarks of other sources are not known.
-func (t *Task) endTimeAlignment() {
-	for _, in := range t.time.keepers {
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
-			a.AlignTo(watermark.Max)
-		}
-	}
-	t.pauseSource(false, nil)
 }

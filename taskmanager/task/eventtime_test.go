@@ -244,7 +244,9 @@ func TestWatermarksOfChannels(t *testing.T) {
 		check("restored", 30, 10, 12, 20, 22, 27, 30)
 		f.put(1, 28)
 		f.put(0, 45)
-		check("active, and behind", 45, 10, 12, 20, 22, 27, 30, 28, 45)
+		check("active, and behind", 30, 10, 12, 20, 22, 27, 30)
+		f.put(1, 47) // makes stamps idle
+		check("idle again", 45, 10, 12, 20, 22, 27, 30, 28, 45)
 		f.put(0, 99)
 		f.end()
 		for r.ended() < 2 {
@@ -253,7 +255,7 @@ func TestWatermarksOfChannels(t *testing.T) {
 		}
 		id++
 		r.inject(id, stream.TerminalBarrier)
-		equal(t, "at the end", listOf(t, r.ackOf("alarm", id), "sink"), 10, 12, 20, 22, 27, 30, 28, 45, 99)
+		equal(t, "at the end", listOf(t, r.ackOf("alarm", id), "sink"), 10, 12, 20, 22, 27, 30, 28, 45, 47, 99)
 		r.stop()
 	})
 }
@@ -386,8 +388,7 @@ func (p *player) Snapshot(dst [][]byte) ([][]byte, error) { return dst, nil }
 func (p *player) Position() string                        { return "" }
 func (p *player) Close() error                            { return nil }
 
-// A reader without splits does not delay the watermark. When it gets a split again, the watermark stays the same for
-// newSplitDelay, but not longer if more splits follow.
+// A reader without splits does not delay the watermark. A split does, from its assignment on.
 func TestReadersWithoutSplits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &dealer{}
@@ -421,13 +422,12 @@ func TestReadersWithoutSplits(t *testing.T) {
 		d.deal(map[int][][]int{0: {{10, 20}}})
 		after(3*time.Second, "one never got a split", 20, 20)
 		d.deal(map[int][][]int{0: {{40}}, 1: {{30}}})
-		after(100*time.Millisecond, "both have got one", 20, 20)
-		after(3*time.Second, "both have read theirs", 40, 40)
+		after(100*time.Millisecond, "both have read theirs", 40, 40)
 		for n := range 10 {
 			d.deal(map[int][][]int{1: {{50 + n}}})
 			time.Sleep(500 * time.Millisecond)
 		}
-		after(0, "splits keep coming", 52, 59)
+		after(0, "splits keep coming", 59, 59)
 		d.deal(map[int][][]int{0: {{100}}})
 		after(3*time.Second, "one is ahead", 100, 100)
 		d.deal(map[int][][]int{0: {{120, lull, lull, lull, lull, lull, lull}}, 1: {{}, {lull, lull, lull, lull, lull, lull, 110}}})

@@ -40,16 +40,17 @@ type instance struct {
 	keeps  string // why its results have no source record; "" if they have
 
 	// Of event time; see eventtime.go.
-	next    []*instance       // operators that are chained to it
-	outputs []exchange.Output // its own
-	keeper  operator.TimeKeeper
-	async   operator.Asynchronous
-	listen  []operator.WatermarkListener
-	resume  []operator.WatermarkResumer
-	flush   []operator.Flusher
-	reached int64 // the last watermark that it has sent to its consumers
-	idle    bool  // of a keeper: the last event that it has sent was IdleEvent
-	sent    bool  // of a keeper: it has sent a watermark or IdleEvent
+	next      []*instance       // operators that are chained to it
+	outputs   []exchange.Output // its own
+	keeper    operator.TimeKeeper
+	async     operator.Asynchronous
+	listen    []operator.WatermarkListener
+	resume    []operator.WatermarkResumer
+	flush     []operator.Flusher
+	reached   int64      // the last watermark that it has sent to its consumers
+	keeping   keeping    // of a keeper
+	combining *combining // nil unless Operator.Combines is set
+	affinity  *Affinity  // nil unless Linker.Affinity was called
 
 	open     []operator.Opener
 	close    []operator.Closer
@@ -316,6 +317,11 @@ func (l *Linker) Lifecycle(x any) {
 	}
 	if v, ok := x.(operator.WatermarkResumer); ok {
 		in.resume = append(in.resume, v)
+	}
+	// A session fires at the watermark before its end, but a record exactly at its end still extends it.
+	// So whether it does must not depend on when a watermark was sent.
+	if v, ok := x.(interface{ HasEventTimeSessions() bool }); ok && v.HasEventTimeSessions() {
+		l.t.time.lag = 1
 	}
 	if v, ok := x.(operator.TimeKeeper); ok {
 		in.keeper = v

@@ -133,12 +133,13 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 	return false, earlier(earlier(timerWait, headWait), timeWait), nil
 }
 
-// beginTurn sets the time that operators and state use until the next turn.
+// beginTurn sets the times that operators and state use until the next turn.
 func (t *Task) beginTurn(now time.Time) {
 	t.lastTurn, t.rt.Turn = now.Sub(t.rt.Turn), now
 	if t.backend != nil {
 		t.backend.Store().SetTime(now.UnixMilli())
 	}
+	t.time.suspended = slices.DeleteFunc(t.time.suspended, resumeCombining)
 }
 
 // earlier returns the shorter of two waits, where 0 means for ever.
@@ -331,9 +332,8 @@ func (t *Task) event(ch int, e stream.Event) error {
 	case stream.EndOfInputEvent:
 		t.endTime(ch)
 		return t.align(align.Event{Kind: align.EndOfInput, Channel: ch})
-	case stream.WatermarkEvent, stream.IdleEvent:
-		t.channelTime(ch, e)
-		return nil
+	case stream.WatermarkEvent, stream.IdleEvent, stream.ResumeEvent:
+		return t.timeEvent(ch, e)
 	}
 	_, from := t.gate.ChannelInput(ch)
 	return fmt.Errorf("subtask %v sent an event of kind %d, which this version does not have", from, e.Kind)
@@ -471,8 +471,7 @@ func (t *Task) endStep() (progress bool, err error) {
 	if err := t.flushOperators(0); err != nil {
 		return false, err
 	}
-	t.time.newSplitAt = time.Time{}
-	if err := t.askKeepers(false); err != nil { // the last watermark
+	if err := t.sendWatermarks(); err != nil { // the last watermark
 		return false, err
 	}
 	t.broadcast(stream.Event{Kind: stream.EndOfInputEvent})
@@ -545,11 +544,11 @@ func (h *gateHead) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSpl
 	return append(dst, operator.ActiveSplit{Waiting: h.current() == nil})
 }
 
-func (h *gateHead) vacancy() (bool, bool) { return false, false }
-func (h *gateHead) pausesSplits() bool    { return false }
-func (h *gateHead) pauseSplits([]int32)   {}
-func (h *gateHead) finishBatch()          {}
-func (h *gateHead) snapshot() error       { return nil }
+func (h *gateHead) report()             {}
+func (h *gateHead) pausesSplits() bool  { return false }
+func (h *gateHead) pauseSplits([]int32) {}
+func (h *gateHead) finishBatch()        {}
+func (h *gateHead) snapshot() error     { return nil }
 
 // position implements head. Batches have an origin if Program.Origins is set.
 func (h *gateHead) position() string {
@@ -594,6 +593,9 @@ func (h *gateHead) step() (bool, time.Duration, error) {
 	b := h.current()
 	t.rt.Operator = 0
 	c := t.consumers[b.Input]
+	if cause := t.idleCause(b.Channel); cause != nil {
+		defer t.countIdleLoss(cause, t.meter.count(lateCounter))
+	}
 	var next int
 	if t.careful != nil {
 		next = t.careful.runOne(c, b)

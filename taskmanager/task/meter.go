@@ -22,6 +22,7 @@ type meter struct {
 	own       reading
 	published time.Time // of the last publish
 	reports   []uint64  // the rest of Options.ReportAt
+	dropped   uint64    // as of the last reportDropped
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -33,17 +34,18 @@ type meter struct {
 
 // reading is the state of a meter at one time.
 type reading struct {
-	in        uint64                    // records
-	spent     [activities]time.Duration // up to mark
-	mark      time.Time
-	doing     activity // since mark
-	state     int64    // bytes
-	cold      table.ColdTraffic
-	gate      exchange.GateStats
-	outputs   exchange.OutputStats // their sum
-	time      publicTime
-	delay     time.Duration // of the last checkpoint, until its first barrier came
-	alignment time.Duration // of the last checkpoint
+	in         uint64                    // records
+	spent      [activities]time.Duration // up to mark
+	mark       time.Time
+	doing      activity // since mark
+	state      int64    // bytes
+	cold       table.ColdTraffic
+	gate       exchange.GateStats
+	outputs    exchange.OutputStats // their sum
+	time       publicTime
+	idleLosses []*weirpb.IdleLoss
+	delay      time.Duration // of the last checkpoint, until its first barrier came
+	alignment  time.Duration // of the last checkpoint
 }
 
 // activity is what the loop does.
@@ -147,6 +149,34 @@ func (m *meter) reportAt(t *Task) {
 	}
 }
 
+// The counters of windows and joins for the records that they drop.
+const (
+	lateCounter      = "weir.late-records-dropped"
+	noVersionCounter = "weir.records-without-version"
+)
+
+// count returns the sum of the counters with these names. Only the loop may call it.
+func (m *meter) count(names ...string) (n uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range m.counters {
+		if slices.Contains(names, c.metric.Name()) {
+			c.metric.Publish()
+			n += c.metric.Published()
+		}
+	}
+	return n
+}
+
+// reportDropped reports the counters if records were dropped since the last call. It is called before
+// a checkpoint or a cancel makes their loss final, because the attempt may not report again.
+func (t *Task) reportDropped() {
+	if n := t.meter.count(lateCounter, noVersionCounter); n > t.meter.dropped {
+		t.meter.dropped = n
+		t.reportCounters()
+	}
+}
+
 // countersReporter is an optional interface of a Reporter.
 type countersReporter interface{ Counters(c *weirpb.Counters) }
 
@@ -179,6 +209,7 @@ func (t *Task) Counters() *weirpb.Counters {
 		BytesIn: r.gate.Bytes, BuffersIn: r.gate.Buffers, BuffersInRemote: r.gate.Remote, QueuedIn: uint32(r.gate.Queued), QueueLimit: uint32(r.gate.Room),
 		BytesOut: r.outputs.Bytes, BuffersOut: r.outputs.Batches, QueuedOut: uint32(r.outputs.Queued), ChannelsOut: uint32(r.outputs.Channels),
 		ChannelsFull: uint32(r.outputs.Full), CreditBytes: r.outputs.Credit, StartDelayNs: uint64(r.delay), AlignmentNs: uint64(r.alignment),
+		IdleLosses: r.idleLosses,
 	}
 	if r.time.at > watermark.Min {
 		c.Watermark, c.HeldBy, c.TimeIdle, c.TimeGroup = proto.Int64(r.time.at), r.time.heldBy, r.time.idle, r.time.group

@@ -39,6 +39,9 @@ type Operator struct {
 	Link func(l *Linker) error
 	// Bounded is set if all sources that lead to the operator are known to end.
 	Bounded bool
+	// Combines is set if the operator pre-aggregates records for one keyed consumer. It must be an
+	// operator.Flusher and WatermarkResumer.
+	Combines bool
 }
 
 // Backend is the keyed state of a subtask. statebackend/backend implements it. The loop calls all

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
 // FromReader makes the operator the reader of source s. If the plan has an enumerator for it, the splits come from
@@ -30,6 +32,8 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		t: t, r: r, pauser: pauser, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
 		b: stream.Batch[T]{Values: make([]T, 0, stream.MaxBatch)}, assigned: len(t.vertex.Inputs) > 0,
 	}
+	h.apart, _ = r.(operator.SplitReader)
+	t.time.assigning = h.assigned
 	screener.polled = h.b.Len
 	Next(l, func(next operator.Receiver[T]) {
 		h.out = operator.NewCollector(t.rt, 0, next)
@@ -72,6 +76,7 @@ type readerHead[T any] struct {
 	t      *Task
 	r      operator.Reader[T]
 	pauser operator.SplitPauser // r, if it implements SplitPauser
+	apart  operator.SplitReader // r, if it implements SplitReader
 	out    *operator.Collector[T]
 	all    allReceiver[T] // the receiver of out, if it is one
 	splits *operator.OperatorList[[]byte]
@@ -85,18 +90,24 @@ type readerHead[T any] struct {
 
 	assigned bool // splits come from an enumerator
 	noMore   bool // the enumerator has no more splits
-	asked    bool // this attempt has asked for a split
-	vacant   bool // see head.vacancy
-	fresh    bool // see head.vacancy
-	opened   bool
+	polled   bool // Poll was called, so a reader without splits has asked for one
+	fresh    bool // no record has followed the last assignment
+	held     int  // number of splits that the reader has got since it last had none
+
+	// For the enumerator; see report.
+	requests, received int
+	reported           exchange.Hint
 
 	notified atomic.Bool // set by the reader's own goroutines
 }
 
 func (h *readerHead[T]) open() error {
-	h.opened = true
+	h.held = len(h.splits.Get())
 	if err := h.r.Start(h.splits.Get(), h.notify); err != nil {
 		return fmt.Errorf("start reader: %w", unreadable(err))
+	}
+	if h.t.affinities != nil && h.held > 0 {
+		return h.identifyRestored()
 	}
 	return nil
 }
@@ -166,11 +177,10 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 		h.screener.assign()
 	}
 	n := len(h.b.Values)
-	if n > 0 || p.Status != operator.PollMore && p.Status != operator.PollIdle { // a split may be empty
-		h.fresh = false
-	}
 	t.meter.own.in += uint64(n)
-	t.rt.Split = p.Split
+	if h.polled = true; h.apart != nil {
+		t.rt.Split = p.Split
+	}
 	switch p.Status {
 	case operator.PollMore:
 	case operator.PollWait:
@@ -184,8 +194,7 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 			h.state = readerAtEnd
 		case h.assigned:
 			h.state = readerAsking
-			h.asked = true
-			t.gate.Hint(1)
+			h.requests++
 		default:
 			h.state, h.until = readerWaiting, time.Time{}
 		}
@@ -195,6 +204,10 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 		return false, 0, operator.Fatal(fmt.Errorf("read: the reader returned unknown status %d", p.Status))
 	}
 	h.push(false)
+	if (h.state == readerAsking || h.fresh && n > 0) && t.failed() == nil {
+		h.fresh = h.fresh && n == 0
+		t.askKeepers() // a split may end before the next tick
+	}
 	// Progress also if the state is waiting or at its end: the next turn then computes the wait, or ends the input.
 	return n > 0 || h.state == readerPolling || h.state == readerAtEnd || h.state == readerWaiting, 0, nil
 }
@@ -252,21 +265,26 @@ func (h *readerHead[T]) pushCarefully(timed, all bool) {
 
 func (h *readerHead[T]) finishBatch() { h.push(true) }
 
-// activeSplits implements head. A reader that is no operator.SplitReader counts as one split. The split waits if the
-// reader does not know when it will have more records, or has asked for a split. There is none if the enumerator has
-// no split for the reader.
+// activeSplits implements head. A reader that is no operator.SplitReader counts as one split, which waits if the
+// reader does not know when it will have more records. If such a reader has several splits that are known to end, a
+// further split without records holds event time back until they have.
 func (h *readerHead[T]) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
-	if h.state == readerAtEnd || h.vacant && h.state == readerAsking {
-		return dst
+	emitting := h.at < len(h.b.Values)
+	switch {
+	case h.apart != nil && h.state != readerAtEnd:
+		dst = h.apart.ActiveSplits(dst)
+	case h.apart == nil && (emitting || h.state != readerAtEnd && (h.state != readerAsking || h.notified.Load())):
+		dst = append(dst, operator.ActiveSplit{Waiting: h.state == readerWaiting && h.until.IsZero()})
+		if h.held > 1 && h.t.o.Program.Operators[h.t.chain[0].index].Bounded {
+			dst = append(dst, operator.ActiveSplit{ID: 1})
+		}
 	}
-	if s, ok := h.r.(operator.SplitReader); ok {
-		return s.ActiveSplits(dst)
+	if emitting { // the reader is past this batch, and may have finished its split
+		own := operator.ActiveSplit{ID: h.t.rt.Split}
+		dst = append(slices.DeleteFunc(dst, func(s operator.ActiveSplit) bool { return s.ID == own.ID }), own)
 	}
-	return append(dst, operator.ActiveSplit{Waiting: h.state == readerAsking || h.state == readerWaiting && h.until.IsZero()})
+	return dst
 }
-
-// vacancy implements head.
-func (h *readerHead[T]) vacancy() (vacant, fresh bool) { return h.vacant, h.fresh }
 
 // pausesSplits implements head.
 func (h *readerHead[T]) pausesSplits() bool { return h.pauser != nil }
@@ -297,6 +315,9 @@ func (h *readerHead[T]) snapshot() error {
 		return fmt.Errorf("position of the reader: %w", err)
 	}
 	h.splits.Set(s)
+	if a := h.t.affinities; a != nil {
+		a.stored = h.splitIDs(len(s))
+	}
 	return nil
 }
 

@@ -25,6 +25,7 @@ func NewStepper(o Options, wake chan struct{}) (*Stepper, error) {
 		s.Close()
 		return nil, err
 	}
+	t.time.lag = 0 // the test sets the watermark of the operator itself
 	return s, nil
 }
 

@@ -40,24 +40,25 @@ type Task struct {
 	linked      atomic.Pointer[[]*instance] // the chain, for Profiled
 
 	// Owned by the goroutine of Run.
-	phase     phase
-	stateKey  string      // of the keyed state's error; see stateFailed
-	atKey     bool        // user code for a key is running: for a record, a timer or the end of the input
-	chain     []*instance // head first
-	linkErr   error       // first error of linking
-	backend   Backend     // nil if the head is not keyed
-	gate      *exchange.Gate
-	consumers []exchange.Consumer // by input of the vertex
-	outputs   []exchange.Output
-	asyncs    []operator.Asynchronous // of the chain, tail first
-	queries   []Command               // not served yet; see query.go
-	head      head
-	timers    table.Timers // nil if there is no timer callback
-	onTimer   func(table.Timer, operator.TimeDomain) error
-	time      eventTime
-	activity  string   // why code of the program runs, or ran when the attempt was interrupted; see doing
-	careful   *careful // nil unless the subtask replays carefully
-	passed    string   // Replay.named, once the source has read that record
+	phase      phase
+	stateKey   string      // of the keyed state's error; see stateFailed
+	atKey      bool        // user code for a key is running: for a record, a timer or the end of the input
+	chain      []*instance // head first
+	linkErr    error       // first error of linking
+	backend    Backend     // nil if the head is not keyed
+	gate       *exchange.Gate
+	consumers  []exchange.Consumer // by input of the vertex
+	outputs    []exchange.Output
+	asyncs     []operator.Asynchronous // of the chain, tail first
+	queries    []Command               // not served yet; see query.go
+	head       head
+	timers     table.Timers // nil if there is no timer callback
+	onTimer    func(table.Timer, operator.TimeDomain) error
+	time       eventTime
+	affinities *affinities // nil if no operator has an Affinity
+	activity   string      // why code of the program runs, or ran when the attempt was interrupted; see doing
+	careful    *careful    // nil unless the subtask replays carefully
+	passed     string      // Replay.named, once the source has read that record
 
 	aligner    *align.Aligner
 	alarm      *time.Timer         // raises Attention when a barrier may overtake
@@ -96,9 +97,8 @@ type head interface {
 	finishBatch()
 	// activeSplits appends the splits that records are read from; see operator.SplitReader.
 	activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit
-	// vacancy returns vacant if a reader has no split, and its enumerator has none for it at present. It returns fresh
-	// if the reader has got a split after such a time, but no record of it yet.
-	vacancy() (vacant, fresh bool)
+	// report sends the times of the splits to the enumerator, if there is one.
+	report()
 	// pausesSplits reports whether the reader implements operator.SplitPauser. pauseSplits calls its method.
 	pausesSplits() bool
 	pauseSplits(ids []int32)
@@ -223,6 +223,7 @@ func (t *Task) Run(ctx context.Context) error {
 	case phaseFinished:
 		t.status(weirpb.SubtaskStatus_STATE_FINISHED, nil)
 	case phaseCanceled:
+		t.reportDropped()
 		t.reportRead()
 		m := t.statusOf(weirpb.SubtaskStatus_STATE_CANCELED)
 		m.Record = hang

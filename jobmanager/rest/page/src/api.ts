@@ -550,6 +550,14 @@ export interface Lineages {
   lineages: Lineage[];
 }
 
+export interface Loss {
+  cause: string;
+  "idle-since"?: string;
+  records: number;
+  source?: string;
+  text: string;
+}
+
 export interface Metrics {
   "accumulated-backpressured-time": number;
   "accumulated-busy-time": number;
@@ -666,6 +674,7 @@ export interface OperatorLoad {
   "largest-share": number;
   "largest-subtask": number;
   "late-records"?: number;
+  losses?: Loss[];
   "most-busy": number;
   name: string;
   operators: Operator[];
@@ -1020,6 +1029,7 @@ export interface Vertex {
   id: number;
   inputs?: Input[];
   "late-records"?: number;
+  losses?: Loss[];
   name: string;
   operators?: Operator[];
   parallelism: number;

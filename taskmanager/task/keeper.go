@@ -1,0 +1,247 @@
+package task
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/stream/watermark"
+)
+
+// keeping is the state of an operator that assigns event time and makes watermarks, a keeper.
+type keeping struct {
+	tick      operator.Tick    // the last result of Tick
+	report    watermark.Report // of its splits, as of that call
+	source    sourceTime       // valid while eventTime.assigning is set
+	sent      bool             // it has sent a watermark
+	idle      bool             // the last event that it has sent was IdleEvent
+	idleSince int64            // Report.IdleSince of that event
+	resumes   uint64           // number of this subtask's own ResumeEvents
+}
+
+// due reports whether tick must be called.
+func (e *eventTime) due(now time.Time) bool {
+	return len(e.keepers) > 0 && (now.Sub(e.ticked) >= e.every || !e.wake.IsZero() && !now.Before(e.wake))
+}
+
+// pause is called when the input pauses. It flushes the operators, and asks the keepers for watermarks unless it has
+// just done so. wait is the time until the next call.
+func (t *Task) pause() (wait time.Duration, err error) {
+	e := &t.time
+	if t.phase != running {
+		return 0, nil
+	}
+	if err := t.flushOperators(0); err != nil {
+		return 0, err
+	}
+	if len(e.keepers) == 0 {
+		return 0, nil
+	}
+	if left := e.every/pausesInInterval - t.rt.Turn.Sub(e.ticked); left > 0 {
+		return left, nil
+	}
+	if err := t.tick(); err != nil {
+		return 0, err
+	}
+	if !e.wake.IsZero() {
+		wait = max(e.wake.Sub(t.rt.Turn), time.Microsecond)
+	}
+	return wait, nil
+}
+
+// tick asks the keepers for watermarks, while records are processed.
+func (t *Task) tick() error {
+	e := &t.time
+	e.ticked, e.wake = t.rt.Turn, time.Time{}
+	if t.phase != running || t.silent != 0 {
+		return nil
+	}
+	return t.sendWatermarks()
+}
+
+// askKeepers asks every keeper for the times of its splits, and reports them to the enumerator.
+func (t *Task) askKeepers() {
+	e := &t.time
+	if len(e.keepers) > 0 {
+		e.splits = t.activeSplits(e.splits[:0])
+	}
+	for _, in := range e.keepers {
+		t.rt.Operator = in.number
+		t.doing(in.number, inWatermark)
+		k := &in.keeping
+		k.tick = in.keeper.Tick(t.rt.Turn, e.splits, e.stalled)
+		k.report = watermark.Report{Low: k.tick.Watermark, High: k.tick.Watermark, Idle: k.tick.Idle, EmptyAt: watermark.Min}
+		if r, ok := in.keeper.(interface{ Report() watermark.Report }); ok {
+			k.report = r.Report()
+		} else if len(e.splits) == 0 {
+			k.report.Low = watermark.Max
+		}
+		if at := t.rt.Turn.Add(k.tick.Wait); k.tick.Wait > 0 && (e.wake.IsZero() || at.Before(e.wake)) {
+			e.wake = at
+		}
+	}
+	e.stalled = false
+	t.head.report()
+}
+
+// sendWatermarks sends the watermark and the idleness of each keeper, if they have changed.
+func (t *Task) sendWatermarks() error {
+	e := &t.time
+	t.askKeepers()
+	ahead, tooFar := false, e.tooFar[:0]
+	for _, in := range e.keepers {
+		if a, ok := in.keeper.(operator.TimeAligner); ok {
+			var all bool
+			tooFar, all = a.Ahead(tooFar)
+			ahead = ahead || all
+		}
+		k := &in.keeping
+		at, idle := k.report.Watermark()
+		if e.assigning && t.phase == running { // the enumerator may not know yet that a split is active again
+			at, idle = min(k.source.at, k.report.Limit()), k.source.idle && k.report.Idle
+		}
+		if k.idle && !idle {
+			t.resume(in, in.reached, k.idleSince)
+		}
+		advanced := at > in.reached || !k.sent
+		if !advanced && idle == k.idle {
+			continue
+		}
+		if err := t.flushOperators(int(in.number)); err != nil {
+			return err
+		}
+		in.reached, k.idle, k.idleSince, k.sent = max(in.reached, at), idle, k.report.IdleSince, true
+		if advanced {
+			t.broadcastTime(in, stream.Event{Kind: stream.WatermarkEvent, Time: in.reached})
+		}
+		if idle {
+			t.broadcastTime(in, stream.Event{Kind: stream.IdleEvent})
+		}
+	}
+	t.pauseSource(ahead, tooFar)
+	return t.failed()
+}
+
+// Resumer returns the function that a keeper calls before it emits the first record of an idle
+// split, with the split's watermark and the beginning of its pause.
+func (l *Linker) Resumer() func(at int64, since time.Time) {
+	t, in := l.t, l.in
+	return func(at int64, since time.Time) {
+		t.resume(in, at, since.UnixMilli())
+		t.time.wake = t.rt.Turn // tell the enumerator after this batch
+	}
+}
+
+// resume announces that this subtask of a keeper, or one of its splits, is no longer idle.
+func (t *Task) resume(in *instance, at, since int64) {
+	in.keeping.resumes++
+	t.sendResume(in, at, stream.Origin{Subtask: int32(t.o.Subtask.Index), Number: in.keeping.resumes, IdleSince: since})
+}
+
+func (t *Task) sendResume(in *instance, at int64, o stream.Origin) {
+	in.keeping.idle, o.Operator = false, int32(in.index)
+	t.broadcastTime(in, stream.Event{Kind: stream.ResumeEvent, Time: at, Origin: o})
+}
+
+// pauseSource stops reading the given splits, which are too far ahead of other sources. If the reader can't pause
+// single splits, it stops reading the source while all of them are ahead.
+func (t *Task) pauseSource(all bool, splits []int32) {
+	e := &t.time
+	slices.Sort(splits)
+	e.ahead, e.tooFar = all, slices.Compact(splits) // several keepers may return the same split
+	if !t.head.pausesSplits() {
+		e.tooFar = e.tooFar[:0]
+		return
+	}
+	e.ahead = false
+	if !slices.Equal(e.tooFar, e.paused) {
+		e.paused = append(e.paused[:0], e.tooFar...)
+		t.rt.Operator = 0
+		t.head.pauseSplits(e.paused)
+	}
+}
+
+// activeSplits returns the head's active splits. A paused split does not count as waiting for its external system.
+func (t *Task) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
+	dst = t.head.activeSplits(dst)
+	for i := range dst {
+		if slices.Contains(t.time.paused, dst[i].ID) {
+			dst[i].Waiting = false
+		}
+	}
+	return dst
+}
+
+// publicTime describes the event time of the subtask for the API.
+type publicTime struct {
+	at     int64    // the last watermark sent, or that of a reader's own splits; watermark.Min: there is none, or the subtask has ended
+	idle   bool     // the subtask does not hold event time back
+	heldBy string   // the split or input that the watermark waits for
+	latest int64    // of a source: the highest watermark of its splits, else watermark.Min
+	group  string   // of sources that wait for one another
+	paused []string // splits that wait for others of the group
+}
+
+func (t *Task) publicTime() publicTime {
+	e := &t.time
+	switch {
+	case t.phase == ended:
+	case len(e.keepers) > 0:
+		in := e.keepers[len(e.keepers)-1]
+		k := &in.keeping
+		p := publicTime{at: in.reached, idle: k.idle, latest: max(k.tick.Latest, in.reached)}
+		if a, ok := in.keeper.(operator.TimeAligner); ok {
+			p.group = a.TimeGroup()
+		}
+		const prefix = "split " // api.SplitPrefix
+		switch {
+		case e.assigning && k.source.holder == watermark.HeldByBacklog && p.group == "":
+			p.heldBy, p.latest = prefix+"(not assigned yet)", p.at // a group that waited for it would never read it
+		case k.tick.Holder >= 0:
+			p.heldBy, p.at = prefix+t.head.splitName(k.tick.Holder), max(p.at, k.report.Low)
+		case e.assigning && k.source.holder == watermark.HeldByNone && !k.idle && len(e.splits) == 0:
+			p.heldBy = prefix + "(not found yet)"
+		case e.assigning: // other readers hold the watermark back
+			p.idle = true
+		}
+		for _, id := range e.paused {
+			p.paused = append(p.paused, t.head.splitName(id))
+		}
+		reads := func(s operator.ActiveSplit) bool { return !slices.Contains(e.paused, s.ID) }
+		if t.sourcePaused() || len(e.paused) > 0 && !slices.ContainsFunc(e.splits, reads) {
+			p.heldBy = "group " + p.group
+		}
+		return p
+	case e.inputs != nil && len(t.chain) > 0:
+		p := publicTime{at: t.chain[0].reached, idle: e.idle, latest: watermark.Min}
+		if ch, ok := e.inputs.Holder(); ok {
+			_, from := t.gate.ChannelInput(ch)
+			p.heldBy = t.o.Graph.SubtaskName(from)
+		}
+		return p
+	}
+	return publicTime{at: watermark.Min}
+}
+
+// alignTime passes the watermark of the earliest source of each group to the keepers.
+func (t *Task) alignTime(groups map[string]int64) error {
+	for _, in := range t.time.keepers {
+		if a, ok := in.keeper.(operator.TimeAligner); ok {
+			if at, ok := groups[a.TimeGroup()]; ok {
+				a.AlignTo(at)
+			}
+		}
+	}
+	return t.tick()
+}
+
+// endTimeAlignment undoes alignTime, because without a leader the watermarks of other sources are not known.
+func (t *Task) endTimeAlignment() {
+	for _, in := range t.time.keepers {
+		if a, ok := in.keeper.(operator.TimeAligner); ok {
+			a.AlignTo(watermark.Max)
+		}
+	}
+	t.pauseSource(false, nil)
+}

@@ -1,0 +1,308 @@
+package weir
+
+import (
+	"time"
+
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream/watermark"
+	"github.com/weirstream/weir/taskmanager/task"
+)
+
+// timeKeeper runs Stream.Watermarks in a subtask.
+type timeKeeper[T any] struct {
+	chained
+	out        *operator.Collector[T]
+	byRef      refReceiver[T] // the receiver of out, if it is one
+	at         timeOf[T]
+	watermarks Watermarks[T]
+	bound      int64 // of an outOfOrder, which is computed here without its generator; -1: use generators
+	idleness   time.Duration
+	maxAhead   time.Duration
+	distance   *time.Duration                  // of FollowClock, or nil
+	resumed    func(at int64, since time.Time) // see task.Linker.Resumer
+	group      string
+	maxDrift   int64             // in ms, of group
+	earliest   int64             // event time of the group's earliest subtask
+	ahead      *operator.Counter // records too far ahead to advance event time
+	generated  *operator.Counter // watermarks of generators that were too far ahead, counted at ticks
+
+	farthest int64            // the latest time that may advance event time, as of the last tick
+	reached  int64            // the highest watermark that Tick has returned
+	report   watermark.Report // as of the last tick
+	splits   []splitTime[T]   // by ActiveSplit.ID
+	empty    time.Time        // since when there has been no split; zero: there is one
+	warned   bool             // that the source does not support FollowClock
+}
+
+// refReceiver takes a record by its address, and does not keep that. A call of a generic Receive
+// copies the record up to three times, which for a hundred bytes takes longer than most operators.
+type refReceiver[T any] interface{ ReceiveRef(v *T) }
+
+// splitTime is the event time of a split.
+type splitTime[T any] struct {
+	latest    int64
+	records   uint64
+	idle      bool                  // it has been idle, and has had no record since
+	generator WatermarkGenerator[T] // nil if timeKeeper.bound is used
+
+	// As of the last tick:
+	at      int64 // the split's watermark
+	seen    uint64
+	waiting time.Time // since when it has had nothing to read; zero: it has something, or may have
+	active  bool      // it is being read
+	listed  bool      // scratch of Tick
+}
+
+func newTimeKeeper[T any](l *task.Linker, at timeOf[T], w Watermarks[T], o options) *timeKeeper[T] {
+	k := &timeKeeper[T]{
+		chained: chainedIn(l), at: at, watermarks: w, bound: -1, idleness: defaultIdleness, maxAhead: defaultMaxAhead,
+		resumed: l.Resumer(),
+	}
+	setup := l.Setup(operator.KeyInfo{})
+	k.ahead, k.generated = setup.Counter("weir.records-ahead"), setup.Counter("weir.watermarks-ahead")
+	k.configure(o)
+	return k
+}
+
+func (k *timeKeeper[T]) configure(o options) {
+	if b, ok := k.watermarks.(outOfOrder[T]); ok {
+		k.bound = b.bound.Milliseconds()
+	}
+	if o.idleness != nil {
+		k.idleness = *o.idleness
+	}
+	if o.maxAhead != nil {
+		k.maxAhead = *o.maxAhead
+	}
+	k.distance = o.clockDistance
+	k.group, k.maxDrift, k.earliest = o.timeGroup, o.maxDrift.Milliseconds(), watermark.Max
+}
+
+// TimeGroup implements operator.TimeAligner.
+func (k *timeKeeper[T]) TimeGroup() string { return k.group }
+
+// AlignTo implements operator.TimeAligner.
+func (k *timeKeeper[T]) AlignTo(at int64) { k.earliest = at }
+
+// Ahead implements operator.TimeAligner.
+func (k *timeKeeper[T]) Ahead(dst []int32) (splits []int32, all bool) {
+	if k.group == "" {
+		return dst, false
+	}
+	for id := range k.splits {
+		if s := &k.splits[id]; s.active && k.aheadAt(s.at) {
+			dst = append(dst, int32(id))
+		}
+	}
+	return dst, k.report.Low < watermark.Max && k.aheadAt(k.report.Low)
+}
+
+// aheadAt reports whether the watermark at is too far ahead of the group's earliest
+// subtask.
+func (k *timeKeeper[T]) aheadAt(at int64) bool {
+	return at > watermark.Min && behind(at, k.maxDrift) > k.earliest
+}
+
+// Resume implements operator.TimeKeeper.
+func (k *timeKeeper[T]) Resume(at int64) {
+	k.reached, k.report = at, watermark.Report{Low: watermark.Min, High: at}
+	k.farthest = farthestTime(k.rt.Turn, k.maxAhead)
+}
+
+// farthestTime returns the latest time that may advance event time.
+func farthestTime(now time.Time, maxAhead time.Duration) int64 {
+	if maxAhead == 0 {
+		return watermark.Max
+	}
+	return operator.EventMillis(now.Add(maxAhead))
+}
+
+// Receive implements operator.Receiver.
+func (k *timeKeeper[T]) Receive(v T) {
+	given := k.rt.Time
+	k.stamp(&v)
+	k.out.Emit(v)
+	k.rt.Time = given // other consumers may get the same record, and the operator before may emit more
+}
+
+// ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
+// after a record that has raised Runtime.Attention, and returns how many it has taken.
+func (k *timeKeeper[T]) ReceiveAll(values []T) (taken int) {
+	rt := k.rt
+	given, caller := rt.Time, rt.Operator
+	for i := range values {
+		if k.stamp(&values[i]); k.byRef != nil {
+			k.byRef.ReceiveRef(&values[i])
+		} else {
+			k.out.Emit(values[i])
+		}
+		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
+			return i + 1
+		}
+	}
+	return len(values)
+}
+
+// stamp sets Runtime.Time to the time of v, and notes that for the watermark of the split.
+func (k *timeKeeper[T]) stamp(v *T) {
+	k.enter()
+	at := k.rt.Time
+	switch {
+	case k.at.instant != nil:
+		at = operator.EventMillis(k.at.instant(*v))
+	case k.at.millis != nil:
+		at = max(k.at.millis(*v), operator.NoTime+1)
+	}
+	k.rt.Time = at
+	if int(k.rt.Split) >= len(k.splits) {
+		k.grow(k.rt.Split)
+	}
+	s := &k.splits[k.rt.Split]
+	if s.records++; s.idle {
+		s.idle = false
+		k.resumed(s.at, s.waiting)
+	}
+	switch {
+	case at > k.farthest:
+		k.ahead.Add(1)
+	case k.bound >= 0:
+		if at > s.latest {
+			s.latest = at
+		}
+	default:
+		s.generator.OnRecord(*v, at)
+	}
+}
+
+// grow makes room for the split numbered id.
+func (k *timeKeeper[T]) grow(id int32) {
+	for int(id) >= len(k.splits) {
+		k.splits = append(k.splits, k.newSplit())
+	}
+}
+
+func (k *timeKeeper[T]) newSplit() splitTime[T] {
+	s := splitTime[T]{latest: watermark.Min, at: watermark.Min}
+	if k.bound < 0 {
+		s.generator = k.watermarks.NewGenerator()
+	}
+	return s
+}
+
+// Tick implements operator.TimeKeeper.
+func (k *timeKeeper[T]) Tick(now time.Time, active []operator.ActiveSplit, stalled bool) (t operator.Tick) {
+	k.enter()
+	k.farthest = farthestTime(now, k.maxAhead)
+	r := &k.report
+	*r = watermark.Report{Low: watermark.Max, High: r.High, Idle: true, EmptyAt: watermark.Min}
+	t.Holder = -1
+	for _, a := range active {
+		k.grow(a.ID)
+		s := &k.splits[a.ID]
+		s.active, s.listed = true, true
+		t.Wait = sooner(t.Wait, k.updateIdle(s, now, a.Waiting && !stalled))
+		if s.idle && a.Waiting {
+			r.IdleSince = max(r.IdleSince, s.waiting.UnixMilli())
+			continue
+		}
+		k.updateAt(s)
+		if r.Idle = false; s.at < r.Low {
+			r.Low, t.Holder = s.at, a.ID
+		}
+	}
+	for i := range k.splits {
+		s := &k.splits[i]
+		if (s.active || s.records > 0) && !s.listed { // the split has been read to its end
+			k.updateAt(s) // includes the records since the last tick, perhaps all of the split
+			*s, k.empty = k.newSplit(), time.Time{}
+		}
+		s.listed = false
+	}
+	if len(active) > 0 || stalled {
+		k.empty = time.Time{}
+	}
+	if len(active) == 0 {
+		left := k.idleFor(&k.empty, now)
+		r.Idle, r.IdleSince, t.Wait = left < 0, k.empty.UnixMilli(), sooner(t.Wait, left)
+	}
+	if k.distance != nil {
+		t.Wait = sooner(t.Wait, k.rt.WatermarkInterval)
+		if r.Distance = k.distance.Milliseconds(); !stalled {
+			r.EmptyAt = k.emptyAt(active)
+		}
+	}
+	t.Watermark, t.Idle = r.Watermark()
+	k.reached = max(k.reached, t.Watermark)
+	t.Watermark, t.Latest = k.reached, r.High
+	return t
+}
+
+// Report returns the times of the splits as of the last Tick.
+func (k *timeKeeper[T]) Report() watermark.Report { return k.report }
+
+// emptyAt returns the watermark.Report.EmptyAt of the splits.
+func (k *timeKeeper[T]) emptyAt(active []operator.ActiveSplit) int64 {
+	at := watermark.Max
+	for _, a := range active {
+		if a.Waiting && a.EmptyAt.IsZero() && !k.warned {
+			k.warned = true
+			k.rt.Log.Warn("FollowClock has no effect, because the source can't tell when it is read to its end")
+		}
+		if !a.Waiting || a.EmptyAt.IsZero() {
+			return watermark.Min
+		}
+		at = min(at, a.EmptyAt.UnixMilli())
+	}
+	return at
+}
+
+// updateIdle notes whether a split has nothing to read. wait is the time until it would be idle.
+func (k *timeKeeper[T]) updateIdle(s *splitTime[T], now time.Time, waiting bool) (wait time.Duration) {
+	if s.idle {
+		return 0
+	}
+	if s.records != s.seen || !waiting {
+		s.seen, s.waiting = s.records, time.Time{}
+	}
+	if waiting {
+		wait = k.idleFor(&s.waiting, now)
+		s.idle = wait < 0
+	}
+	return wait
+}
+
+// updateAt updates the watermark of a split.
+func (k *timeKeeper[T]) updateAt(s *splitTime[T]) {
+	at := behind(s.latest, k.bound+1)
+	if s.generator != nil {
+		if at = s.generator.Watermark(); at > k.farthest {
+			k.generated.Add(1)
+			at = s.at // one wrong watermark must not close all windows
+		}
+	}
+	s.at = max(s.at, at)
+	k.report.High = max(k.report.High, s.at)
+}
+
+// idleFor returns how long it takes until a split that has had nothing to read since a time
+// is idle. A negative result means that it is idle, 0 that it never will be.
+func (k *timeKeeper[T]) idleFor(since *time.Time, now time.Time) time.Duration {
+	if since.IsZero() {
+		*since = now
+	}
+	if k.idleness == 0 {
+		return 0
+	}
+	if left := k.idleness - now.Sub(*since); left > 0 {
+		return left
+	}
+	return -1
+}
+
+// sooner returns the shorter of two waits. A wait that is not positive does not count.
+func sooner(a, b time.Duration) time.Duration {
+	if a <= 0 || b > 0 && b < a {
+		return max(b, 0)
+	}
+	return a
+}
