@@ -1,0 +1,13 @@
+// Package eventtime tests the rule of docs/event-time.md: a punctual record is never late.
+//
+// Each seed makes random input, spreads it over files, watched folders and partitions (input_test.go),
+// and builds a random graph of the public operators on it (graph_test.go). The job runs on a cluster
+// in a synctest bubble, with slow operators, pauses, kills and rescales (run_test.go). The output of
+// each operator must equal that of a batch computation, which uses no code of Weir (batch_test.go).
+//
+//	go test ./integration/eventtime -timeout 0 -seeds 10000
+//
+// The seed does not determine how goroutines interleave, so a seed that fails may pass the next time.
+//
+// This package is not for import.
+package eventtime

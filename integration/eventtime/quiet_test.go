@@ -1,0 +1,180 @@
+package eventtime
+
+import (
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/window"
+)
+
+// forEachEndless runs test in a bubble with an empty input of each kind that does not end.
+func forEachEndless(t *testing.T, test func(t *testing.T, in *input, put func(...rec))) {
+	for name, kind := range map[string]inputKind{"files": watchedFiles, "found": foundPartitions, "fixed": fixedPartitions} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in := &input{kind: kind, dir: t.TempDir(), topic: topic{partitions: make([][]rec, 2)}}
+				put := in.topic.add
+				if kind == watchedFiles {
+					put = func(records ...rec) { in.write(t, records) }
+				}
+				test(t, in, put)
+			})
+		})
+	}
+}
+
+// TestFollowClock checks that event time follows the clock in a pause, but neither in a backlog that
+// a slow operator holds up, nor while a folder can't be listed.
+func TestFollowClock(t *testing.T) {
+	forEachEndless(t, func(t *testing.T, in *input, put func(...rec)) {
+		const distance, backlog = 5 * time.Second, 60
+		now := func() int64 { return time.Now().UnixMilli() }
+		for i := range backlog {
+			put(rec{At: now() - 1000*int64(backlog-i), Split: i % 2})
+		}
+		x := start(t, 3, func(env *weir.Env, sink weir.Sink[rec]) {
+			s := in.read(env, "in", weir.FollowClock(distance)).Map("slow", func(v rec) rec { <-time.After(time.Second); return v })
+			count("window", byKey(s).Window(window.Tumbling(time.Second))).To("out", sink)
+		})
+		x.await("all windows have fired", func() bool { return sum(x.output("out")) == backlog })
+		<-time.After(2 * time.Minute)
+		if behind := millis(now() - x.watermark("out")); behind < distance || behind > distance+time.Second {
+			t.Errorf("event time is %v behind the clock", behind)
+		}
+		last := rec{At: now()}
+		if in.kind == watchedFiles {
+			check(t, os.Rename(in.dir, in.dir+"-away"))
+			<-time.After(2 * time.Minute)
+			(&input{dir: in.dir + "-away"}).write(t, []rec{last})
+			check(t, os.Rename(in.dir+"-away", in.dir))
+		} else {
+			put(last)
+		}
+		x.await("the last record is in a result", func() bool { return sum(x.output("out")) == backlog+1 })
+	})
+}
+
+func TestFollowClockNeedsSource(t *testing.T) {
+	_, _, err := weir.ProgramFor(nil, func(string) string { return "" }, func(env *weir.Env) error {
+		env.FromSlice("in", []int64{1}).Rebalance().EventTime(time.UnixMilli, 0, weir.FollowClock(time.Second)).Discard("out")
+		return nil
+	})
+	if err == nil || !strings.Contains(err.Error(), "directly after the source") {
+		t.Errorf("error %v", err)
+	}
+}
+
+// TestIdlenessIsReported checks that the job names the source whose idleness has made records late,
+// also behind another exchange, and that the advice in that text keeps them.
+func TestIdlenessIsReported(t *testing.T) {
+	for _, idleness := range []time.Duration{time.Minute, 0} {
+		forEachEndless(t, func(t *testing.T, in *input, put func(...rec)) {
+			other := &input{kind: fixedPartitions}
+			other.topic.add(rec{At: 90_000})
+			put(rec{At: 1000}, rec{At: 1000, Split: 1})
+			began := time.Now()
+			x := start(t, 2, func(env *weir.Env, sink weir.Sink[rec]) {
+				s := in.read(env, "quiet", weir.Idleness(idleness)).Union(other.read(env, "other", weir.Idleness(0))).
+					Rebalance().Filter("all", func(rec) bool { return true })
+				count("window", byKey(s).Window(window.Tumbling(time.Second))).To("out", sink)
+			})
+			<-time.After(2 * time.Minute)
+			put(rec{At: 2000}, rec{At: 2001}, rec{At: 3000, Key: 1}, rec{At: 100_000}, rec{At: 100_000, Split: 1})
+			<-time.After(10 * time.Second)
+			other.topic.add(rec{At: 100_000})
+			<-time.After(10 * time.Second)
+			put(rec{At: 5}) // late, but not because of idleness
+			<-time.After(10 * time.Second)
+			x.drain()
+			v := x.vertex("window")
+			if idleness == 0 {
+				if v.LateRecords != 1 || len(v.Losses) != 0 {
+					t.Errorf("without idleness: %d late records, losses %+v", v.LateRecords, v.Losses)
+				}
+				return
+			}
+			if v.LateRecords != 4 || len(v.Losses) != 1 {
+				t.Fatalf("%d late records, losses %+v", v.LateRecords, v.Losses)
+			}
+			if l := v.Losses[0]; l.Records != 3 || l.Source != "quiet" || l.IdleSince.Sub(began).Abs() > 2*time.Second ||
+				!strings.Contains(l.Text, "weir.Idleness(0)") {
+				t.Errorf("loss %+v", l)
+			}
+		})
+	}
+}
+
+// TestBackfill checks that few windows are open at a time while ten years of daily files are read,
+// whose names are in no order, also after a restart.
+func TestBackfill(t *testing.T) {
+	const day = 24 * 3600 * 1000
+	for format := range byStatefulProcess {
+		synctest.Test(t, func(t *testing.T) {
+			days := 365
+			if format == byMap && !testing.Short() {
+				days *= 10
+			}
+			in := &input{kind: listedFiles, dir: t.TempDir(), format: format}
+			var all []rec
+			for d := range days {
+				all = append(all, rec{At: int64(d) * day, Split: d}, rec{At: int64(d)*day + 1, Split: d})
+			}
+			in.write(t, all)
+			var mu sync.Mutex
+			var read, fired, ahead int64
+			x := start(t, 3, func(env *weir.Env, sink weir.Sink[rec]) {
+				s := in.read(env, "in").Map("read", func(v rec) rec {
+					<-time.After(20 * time.Millisecond)
+					mu.Lock()
+					defer mu.Unlock()
+					read = max(read, v.At)
+					ahead = max(ahead, read-fired)
+					return v
+				})
+				count("window", byKey(s).Window(window.Tumbling(millis(day)))).Map("fired", func(v rec) rec {
+					mu.Lock()
+					defer mu.Unlock()
+					fired = max(fired, v.At)
+					return v
+				}).To("out", sink)
+			})
+			<-time.After(4 * time.Second)
+			x.cluster.KillWorker(0)
+			x.await("all windows have fired", func() bool { return len(x.output("out")) == days })
+			mu.Lock()
+			defer mu.Unlock()
+			if got := int(sum(x.output("out"))); got != len(all) || ahead/day > 30 {
+				t.Errorf("format %d: %d of %d records, with up to %d open windows", format, got, len(all), ahead/day)
+			}
+		})
+	}
+}
+
+// TestRecordAtSessionEnd checks that a record exactly at the end of a session extends it, although a
+// watermark for that time has come first, in each operator that has sessions.
+func TestRecordAtSessionEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, gap := &input{kind: fixedPartitions}, window.Session(time.Second)
+		in.topic.add(rec{At: 0}, rec{Key: 1, At: 1000})
+		x := start(t, 1, func(env *weir.Env, sink weir.Sink[rec]) {
+			s := byKey(in.read(env, "in"))
+			count("aggregate", s.Window(gap)).Union(
+				s.Window(gap).Process("process", func(*weir.Setup) windowSummer { return windowSummer{} }),
+				s.Join(s).Window(gap).CoGroup("join", func(_ int, _ window.Span, l, _ []rec, out *weir.Collector[rec]) error {
+					out.Emit(l[0])
+					return nil
+				})).To("out", sink)
+		})
+		<-time.After(5 * time.Second)
+		in.topic.add(rec{At: 1000})
+		<-time.After(5 * time.Second)
+		if x.drain(); len(x.output("out")) != 3*2 {
+			t.Errorf("results %v, want one for each operator and key", x.output("out"))
+		}
+	})
+}
