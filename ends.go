@@ -49,9 +49,7 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 				if err != nil {
 					return fmt.Errorf("make the enumerator of source %q: %w", uid, err)
 				}
-				if newProbe, timed := e.probesOf(index); timed {
-					task.Probes(l, uid, en, newProbe)
-				}
+				e.linkEventTime(l, index, en)
 				return task.FromEnumerator(l, en)
 			},
 		})

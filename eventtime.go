@@ -169,6 +169,11 @@ func AlignTime(group string, limit time.Duration) Option {
 	}}
 }
 
+// NoProbing keeps a source of files from passing their first records in advance through the
+// operators before EventTime. Use it if their functions have side effects. Files are then read in
+// the order of their names, and event time waits until the last one that was found is begun.
+var NoProbing Option = optionFunc{optNoProbing, func(o *options) { o.noProbing = true }}
+
 // EventTime sets the event time of each record to at(record), and keeps the watermark
 // behind the latest record of each split, by bound. So records may be out of order by up to
 // bound; older ones are late.
@@ -177,7 +182,7 @@ func AlignTime(group string, limit time.Duration) Option {
 // the operators between the source and it that have no Parallelism of their own. The option
 // Parallelism has no effect on it there. A source of several files also passes the first records of
 // each through these operators in advance, and discards the results, to read the earliest file first.
-// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime.
+// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime, NoProbing.
 func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ...Option) *Stream[T] {
 	return declareTime(s, "", timeOf[T]{instant: at}, OutOfOrder[T](bound), opts)
 }
@@ -185,7 +190,7 @@ func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ..
 // Watermarks sets the event time of each record to at(record), in ms since 1970, and takes
 // watermarks from w. If at is nil, records keep the time that their source gave them.
 // It runs where EventTime does.
-// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime.
+// Options: Named, Idleness, FollowClock, MaxAhead, AlignTime, NoProbing.
 func (s *Stream[T]) Watermarks(uid string, at func(T) int64, w Watermarks[T], opts ...Option) *Stream[T] {
 	return declareTime(s, uid, timeOf[T]{millis: at}, w, opts)
 }
@@ -200,7 +205,7 @@ type timeOf[T any] struct {
 // declareTime declares the operator of EventTime and Watermarks.
 func declareTime[T any](s *Stream[T], uid string, at timeOf[T], w Watermarks[T], opts []Option) *Stream[T] {
 	id := s.env.identify(uid, "time", s.from)
-	o := s.env.options(id, opts, optIdleness, optFollowClock, optMaxAhead, optAlignTime)
+	o := s.env.options(id, opts, optIdleness, optFollowClock, optMaxAhead, optAlignTime, optNoProbing)
 	switch b, bounded := w.(outOfOrder[T]); {
 	case w == nil:
 		s.env.fail(fmt.Errorf("%v: its watermarks are nil", id))

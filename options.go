@@ -22,6 +22,7 @@ type options struct {
 	atEnd         bool
 	idleness      *time.Duration
 	maxAhead      *time.Duration
+	noProbing     bool
 	clockDistance *time.Duration
 	timeGroup     string
 	maxDrift      time.Duration
@@ -99,6 +100,7 @@ const (
 	optParallelism = "Parallelism"
 	optAtEnd       = "AtEnd"
 	optIdleness    = "Idleness"
+	optNoProbing   = "NoProbing"
 	optFollowClock = "FollowClock"
 	optMaxAhead    = "MaxAhead"
 	optAlignTime   = "AlignTime"

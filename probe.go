@@ -6,6 +6,7 @@ import (
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream/watermark"
+	"github.com/weirstream/weir/taskmanager/task"
 )
 
 // This file finds the time with which a split begins, before the split is assigned. Only the program
@@ -19,6 +20,7 @@ type probeLink func(p *probe, next func(any)) func(any)
 // probe has the state of each operator that assigns event time, in the probe of one split.
 type probe struct {
 	keepers []*probedTime
+	arrived int              // number of records that they have got
 	rt      operator.Runtime // gets the errors of the operators
 }
 
@@ -27,9 +29,29 @@ type probedTime struct {
 	at       int64 // its watermark
 }
 
+// linkEventTime tells the enumerator of a source how its readers assign event time.
+func (e *Env) linkEventTime(l *task.Linker, source int, en operator.Enumerator) {
+	op := e.plan.Operators[source]
+	unrepeatable := func() { l.Setup(operator.KeyInfo{}).Counter("weir.unrepeatable-probes").Inc() }
+	if newProbe, timed := e.probesOf(source, unrepeatable); timed {
+		task.Probes(l, op.Uid, en, newProbe)
+	}
+	if f, ok := en.(interface{ FollowClock() }); ok {
+		for i, d := range e.declared {
+			if d.opts.clockDistance != nil && headOf(e.plan, e.plan.Operators[i]) == op {
+				f.FollowClock()
+			}
+		}
+	}
+}
+
 // probesOf returns the probes for the splits of a source. timed is false if its readers assign no
 // event time. newProbe is nil if they do, behind an operator that must not see a record twice.
-func (e *Env) probesOf(source int) (newProbe func() watermark.Probe, timed bool) {
+//
+// A function that remembers records outside of state, to drop duplicates, may drop a probed record in
+// the reader. So the record that ends a probe is passed again. If it does not arrive this time,
+// unrepeatable is called, and the functions get no more records in advance.
+func (e *Env) probesOf(source int, unrepeatable func()) (newProbe func() watermark.Probe, timed bool) {
 	ops := e.plan.Operators
 	next := make([][]int, len(ops)) // the chained consumers that lead to event time
 	blocked := make([]bool, len(ops))
@@ -37,7 +59,7 @@ func (e *Env) probesOf(source int) (newProbe func() watermark.Probe, timed bool)
 		from, ok := forwardedFrom(op)
 		if d := &e.declared[i]; ok && ops[from].Parallelism == op.Parallelism && (d.timed || next[i] != nil) {
 			next[from] = append(next[from], i)
-			blocked[from] = blocked[from] || blocked[i] || d.probe == nil || op.Inputs[0].Side != ""
+			blocked[from] = blocked[from] || blocked[i] || d.probe == nil || d.opts.noProbing || op.Inputs[0].Side != ""
 		}
 	}
 	if next[source] == nil || blocked[source] {
@@ -51,10 +73,14 @@ func (e *Env) probesOf(source int) (newProbe func() watermark.Probe, timed bool)
 		}
 		return all.Receive
 	}
+	stopped := false
 	return func() watermark.Probe {
 		var p *probe
 		var emit func(any)
 		return func(record any) (floor int64, done bool) {
+			if stopped {
+				return watermark.Min, true
+			}
 			defer func() {
 				if _, err := p.rt.Err(); recover() != nil || err != nil { // the reader will report it, with the record's position
 					floor, done = watermark.Min, true
@@ -65,7 +91,14 @@ func (e *Env) probesOf(source int) (newProbe func() watermark.Probe, timed bool)
 				emit = outputOf(p, source)
 			}
 			emit(record)
-			return p.result()
+			if floor, done = p.result(); done {
+				before := p.arrived
+				if emit(record); p.arrived == before {
+					stopped, floor = true, watermark.Min
+					unrepeatable()
+				}
+			}
+			return floor, done
 		}
 	}, true
 }
@@ -98,6 +131,7 @@ func probeTime[T any](of timeOf[T], w Watermarks[T], maxAhead time.Duration) pro
 		p.keepers = append(p.keepers, k)
 		farthest := farthestTime(time.Now(), maxAhead)
 		return func(record any) {
+			p.arrived++
 			v := record.(T)
 			var at int64
 			if of.instant != nil {

@@ -63,7 +63,7 @@ func TestProbe(t *testing.T) {
 }
 
 func probed(e *Env, records ...int64) (text string) {
-	newProbe, timed := e.probesOf(0)
+	newProbe, timed := e.probesOf(0, func() {})
 	if newProbe == nil {
 		return map[bool]string{false: "untimed", true: "refused"}[timed]
 	}

@@ -248,7 +248,7 @@ func (k *timeKeeper[T]) emptyAt(active []operator.ActiveSplit) int64 {
 			k.warned = true
 			k.rt.Log.Warn("FollowClock has no effect, because the source can't tell when it is read to its end")
 		}
-		if !a.Waiting || a.EmptyAt.IsZero() {
+		if a.EmptyAt.IsZero() {
 			return watermark.Min
 		}
 		at = min(at, a.EmptyAt.UnixMilli())

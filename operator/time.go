@@ -32,8 +32,8 @@ type ActiveSplit struct {
 	// not set while the next record is known, while the split is paused or paced, or before
 	// it has been started.
 	Waiting bool
-	// EmptyAt is the last wall clock time at which the source system is known to have had no more
-	// data for a waiting split. While it is zero, weir.FollowClock has no effect.
+	// EmptyAt is the last wall clock time at which the reader is known to have returned all records
+	// of the split. While it is zero, weir.FollowClock has no effect.
 	EmptyAt time.Time
 }
 

@@ -140,7 +140,10 @@ func (r *feedReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 func (r *feedReader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
 	r.feed.mu.Lock()
 	defer r.feed.mu.Unlock()
-	return append(dst, operator.ActiveSplit{Waiting: r.reads && r.next == len(r.feed.records), EmptyAt: time.Now()})
+	if r.reads && r.next == len(r.feed.records) {
+		return append(dst, operator.ActiveSplit{Waiting: true, EmptyAt: time.Now()})
+	}
+	return append(dst, operator.ActiveSplit{})
 }
 
 // Snapshot implements operator.Reader.

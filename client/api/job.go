@@ -128,10 +128,11 @@ type Vertex struct {
 	Losses []Loss `json:"losses,omitempty"`
 }
 
-// Loss counts the records that a window or join has dropped for one cause.
+// Loss counts the records that a vertex has dropped for one cause.
 type Loss struct {
 	// Cause is "no-version" for records that an inner temporal join had no version for, and "idleness"
-	// for late records whose source or split had been idle. Those are among the LateRecords.
+	// for late records whose source or split had been idle. Those are among the LateRecords. With
+	// "probing" records may be missing; see weir.NoProbing.
 	Cause   string `json:"cause"`
 	Records uint64 `json:"records"`
 	// Source is the uid of the idle source, and IdleSince the beginning of the first pause that has

@@ -190,6 +190,14 @@ func (f *Flow) eventTimeLimit(l *OperatorLoad) Limit {
 		name = fmt.Sprintf("Split %s of %s", split, l.behind)
 	}
 	behind := time.Duration(l.aheadMS) * time.Millisecond
+	if state, ok := strings.CutPrefix(l.HeldBy, SplitPrefix+"("); ok { // no reader has the split
+		return Limit{
+			Cause: CauseTime, UID: l.UID, Command: "weir logs " + f.ID,
+			Text: fmt.Sprintf("The next split of %s is %s, and holds back event time: it is %v behind the others.",
+				l.UID, strings.TrimSuffix(state, ")"), behind.Round(time.Second)),
+			Detail: "Windows and timers wait for it. If the source can't list its files or partitions, the log says why.",
+		}
+	}
 	return Limit{
 		Cause:   CauseTime,
 		UID:     l.UID,

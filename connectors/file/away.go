@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -51,4 +52,29 @@ func otherFolder(path string, written time.Time) (dir string, other bool) {
 		}
 		return dir, err == nil && info.ModTime().Before(written)
 	}
+}
+
+// mounts has the folder that each local pattern began with at the last successful listing.
+type mounts map[string]os.FileInfo
+
+// check returns an error if an empty folder has replaced one of them, as the mount point does when a
+// share is unmounted. An empty listing then does not mean that there is nothing to read.
+func (m mounts) check(patterns []string) error {
+	for _, pattern := range patterns {
+		dir := strings.TrimPrefix(pattern, "file://")
+		for hasWildcard(dir) {
+			dir = filepath.Dir(dir)
+		}
+		now, err := os.Stat(dir)
+		if isRemote(pattern) || err != nil {
+			continue // the listing reports it
+		}
+		if before := m[dir]; before != nil && !os.SameFile(before, now) {
+			if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
+				return fmt.Errorf("%s is another folder than before, and empty: is its share mounted?", dir)
+			}
+		}
+		m[dir] = now
+	}
+	return nil
 }

@@ -22,10 +22,11 @@ const (
 	// maxProbes is the number of files that are open for probes at a time. It hides the latency of an
 	// object store.
 	maxProbes = 8
-	// probeBatch is the number of records that a probe reads at a time. Usually it needs one.
-	probeBatch = 16
-	// maxProbed limits the records of a probe, which a filter may all drop. A range whose time stays
-	// unknown is read first.
+	// firstBatch is the number of records that a probe reads first. Usually it needs one.
+	firstBatch = 16
+	// A filter may drop most of the input, which the readers do faster. So after maxRound records, some
+	// ten seconds of work, each probe of the round ends after maxProbed. Its range is then read first.
+	maxRound  = 1 << 24
 	maxProbed = 4096
 )
 
@@ -35,6 +36,7 @@ type backlog struct {
 	ordered  bool    // see watermark.Backlog; then nothing is probed
 	sorted   int     // number of ranges at the front of enumerator.left that are sorted by floor
 	round    *probes // of the ranges that follow those, or nil
+	wanted   bool    // a reader waits for a range
 	careful  bool    // ranges were not probed because of a careful replay
 }
 
@@ -45,6 +47,8 @@ type probes struct {
 	probes  []watermark.Probe // by range; nil: it is not probed
 	next    atomic.Int64      // index of the next range to read
 	running atomic.Int64      // number of goroutines
+	records atomic.Int64      // number of records read
+	gaveUp  atomic.Int64      // number of probes that a limit has ended
 	calls   chan func()       // for the subtask's goroutine
 }
 
@@ -82,6 +86,20 @@ func (e *enumerator) noteOrder(single bool) {
 // sorts reports whether ranges are assigned in the order of their first times.
 func (e *enumerator) sorts() bool { return e.backlog != nil && !e.backlog.ordered }
 
+// takeEarliest returns the next split, if there is one. A range waits for a second listing: while the
+// first one ran, an earlier file may have arrived in a folder that it had passed.
+func (e *enumerator) takeEarliest() [][]byte {
+	q := e.backlog
+	i := slices.IndexFunc(e.left[:q.sorted], func(r fileRange) bool { return !r.fresh })
+	if q.wanted = i < 0; q.wanted {
+		return nil
+	}
+	split := encodeSplit(e.left[i : i+1])
+	copy(e.left[1:], e.left[:i])
+	e.left, q.sorted = e.left[1:], q.sorted-1
+	return [][]byte{split}
+}
+
 // advanceProbes serves the round of probes, sorts its ranges in when it has ended, and starts the
 // next one.
 func (e *enumerator) advanceProbes() {
@@ -93,12 +111,16 @@ func (e *enumerator) advanceProbes() {
 		if p.running.Load() > 0 {
 			return
 		}
+		if n := p.gaveUp.Load(); n > 0 {
+			e.c.Log.Warn("event time waits until ranges are begun whose first records do not reach EventTime; "+
+				"filter after EventTime to keep less state", "ranges", n)
+		}
 		later := map[string]int64{} // so that the ranges of a file stay in order
 		for i, r := range slices.Backward(p.ranges) {
 			if floor, ok := later[r.path]; ok {
 				r.floor = min(r.floor, floor)
 			}
-			e.left[q.sorted+i], later[r.path] = r, r.floor
+			e.left[q.sorted+i].floor, later[r.path] = r.floor, r.floor
 		}
 		q.sorted, q.round = q.sorted+len(p.ranges), nil
 		slices.SortStableFunc(e.left[:q.sorted], func(a, b fileRange) int { return cmp.Compare(a.floor, b.floor) })
@@ -109,7 +131,7 @@ func (e *enumerator) advanceProbes() {
 	}
 	switch {
 	case q.sorted == len(e.left):
-	case len(e.left) == 1: // there is no order to find
+	case len(e.left) == 1 && q.wanted: // its reader will tell its time
 		q.sorted, e.left[0].floor = 1, watermark.Min
 		e.notify()
 	default:
@@ -162,8 +184,11 @@ func (p *probes) floorOf(ctx context.Context, read sampler, r fileRange, probe w
 		notify()
 		select {
 		case <-called:
-			n += len(records)
-			return !done && n < maxProbed
+			if n += len(records); p.records.Add(int64(len(records))) > maxRound && n >= maxProbed && !done {
+				p.gaveUp.Add(1)
+				return false
+			}
+			return !done
 		case <-ctx.Done():
 			return false
 		}
@@ -179,17 +204,15 @@ func (p *probes) floorOf(ctx context.Context, read sampler, r fileRange, probe w
 type sampler func(r fileRange, yield func(records []any) bool) (ended bool)
 
 func newSampler[T any](reader rangeReader[T]) sampler {
-	b := &stream.Batch[T]{Values: make([]T, 0, probeBatch)}
 	return func(r fileRange, yield func([]any) bool) (ended bool) {
 		state := reader.state()
 		state.ranges = []fileRange{r}
 		defer func() {
 			_ = recover()
-			clear(b.Values[:probeBatch])
 			reader.close()
 		}()
-		for len(state.ranges) > 0 && state.c.Context.Err() == nil {
-			b.Reset()
+		for n := firstBatch; len(state.ranges) > 0 && state.c.Context.Err() == nil; n = min(2*n, stream.MaxBatch) {
+			b := &stream.Batch[T]{Values: make([]T, 0, n)}
 			if _, err := reader.Poll(b); err != nil {
 				return false
 			}

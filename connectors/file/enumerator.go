@@ -24,18 +24,19 @@ type enumerator struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	notify func()
+	again  chan struct{} // asks for a listing before the interval is over
 	done   sync.WaitGroup
 
 	// Shared with the goroutine of watch, under mu.
 	mu     sync.Mutex
 	listed []watchedFile // the newest listing; nil after take
 	at     time.Time     // when that listing began
-	failed bool          // a later one has failed
+	failed bool          // a later one has failed, or a share is away
 	err    error
 }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
-	return &enumerator{c: c, config: config, known: memory{files: map[string][]knownFile{}}}
+	return &enumerator{c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}}
 }
 
 // Start implements operator.Enumerator.
@@ -115,9 +116,17 @@ func (e *enumerator) add(files ...foundFile) {
 // folder may be unavailable for a while. Only the first listing fails the job, so that a wrong name
 // is noticed.
 func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
+	folders, again := mounts{}, e.again
 	for ; ; later = true {
+		if len(e.again) > 0 {
+			<-e.again // this listing serves it
+		}
 		began := time.Now()
 		files, err := look(ctx, e.config.patterns)
+		away := folders.check(e.config.patterns)
+		if away != nil && e.backlog != nil {
+			e.c.Log.Warn("event time waits for a folder", "error", away)
+		}
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -128,7 +137,7 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 			e.mu.Unlock()
 		default:
 			e.mu.Lock()
-			e.listed, e.at, e.failed, e.err = append([]watchedFile{}, files...), began, false, err
+			e.listed, e.at, e.failed, e.err = append([]watchedFile{}, files...), began, away != nil, err
 			e.mu.Unlock()
 		}
 		notify()
@@ -138,7 +147,10 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-again:
+			again = nil // once in each interval
 		case <-time.After(e.config.watch):
+			again = e.again
 		}
 	}
 }
@@ -157,7 +169,17 @@ func (e *enumerator) take() error {
 	if files == nil {
 		return nil
 	}
+	for i := range e.left {
+		e.left[i].fresh = false
+	}
+	old := len(e.left)
 	e.add(e.known.take(files, at, e.changed)...)
+	for i := old; i < len(e.left) && e.sorts(); i++ {
+		e.left[i].fresh = true
+	}
+	if len(e.left) > old && e.sorts() && len(e.again) == 0 {
+		e.again <- struct{}{}
+	}
 	return nil
 }
 
@@ -184,9 +206,8 @@ func (e *enumerator) Next(_, readers, want int) (splits [][]byte, none bool, err
 	if err := e.take(); err != nil {
 		return nil, false, err
 	}
-	for ; e.sorts() && want > 0 && e.backlog.sorted > 0; want-- {
-		splits, e.left = append(splits, encodeSplit(e.left[:1])), e.left[1:]
-		e.backlog.sorted--
+	if e.sorts() {
+		splits = e.takeEarliest()
 	}
 	for ; !e.sorts() && want > 0 && len(e.left) > 0; want-- {
 		first := &e.left[0]

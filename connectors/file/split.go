@@ -16,6 +16,7 @@ type fileRange struct {
 	aligned bool  // a line or row is known to begin at next
 	whole   bool  // one reader reads the file from its beginning to its end
 	rows    bool  // the range is part of a divided file of rows
+	fresh   bool  // the last listing has found it; see takeEarliest
 }
 
 // left returns approximately how many bytes are left to read.
@@ -41,7 +42,7 @@ func encodeSplit(ranges []fileRange) []byte {
 func decodeSplit(dst []fileRange, b []byte) ([]fileRange, error) {
 	stored, err := position.DecodeRanges(b)
 	for _, r := range stored {
-		dst = append(dst, fileRange{r.Path, r.Next, r.End, r.Size, r.Modified, r.Row, 0, r.Aligned, r.Whole, r.Rows})
+		dst = append(dst, fileRange{r.Path, r.Next, r.End, r.Size, r.Modified, r.Row, 0, r.Aligned, r.Whole, r.Rows, false})
 	}
 	return dst, err
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirstream/weir/internal/handover"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream/watermark"
 )
 
 // enumerator finds the partitions and assigns each to one reader.
@@ -27,20 +28,22 @@ import (
 // The goroutine of look asks the cluster. Next, which runs on the subtask's goroutine, moves its
 // findings into splits, so that the state never changes during a snapshot.
 type enumerator struct {
-	c      *operator.SourceContext
-	config *sourceConfig
-	client *kgo.Client
-	cancel context.CancelFunc
-	done   sync.WaitGroup
+	c       *operator.SourceContext
+	config  *sourceConfig
+	options []kgo.Opt // of client
+	client  *kgo.Client
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
 
 	splits     map[partition]*split // all partitions ever found; known ones are assigned
 	lookedOnce bool                 // splits contains the result of the first look, of this run or of the restored one
 	imported   []byte               // the position of another system's source, which the first look continues
 
-	mu     sync.Mutex
-	found  []split // not in splits yet
-	looked bool    // at least once with success
-	err    error
+	mu       sync.Mutex
+	found    []split   // not in splits yet
+	looked   bool      // at least once with success
+	lookedAt time.Time // when the last successful look began
+	err      error
 }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
@@ -64,7 +67,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) error {
 		}
 		e.splits[s.partition] = &s
 	}
-	client, err := e.config.connect(e.c.Log)
+	client, err := e.config.connect(e.c.Log, e.options...)
 	if err != nil {
 		return err
 	}
@@ -98,7 +101,9 @@ func (e *enumerator) looksAgain() bool { return e.config.discovery > 0 && e.conf
 // A fatal error counts only if it comes twice in a row: some brokers may not know a new topic yet.
 func (e *enumerator) look(ctx context.Context, f finder, notify func()) {
 	for doubted, logged := false, false; ; {
+		began := time.Now()
 		splits, err := f.find(ctx)
+		succeeded := err == nil
 		err = fatalIfPermanent(err, f.later || e.c.Restored)
 		again := e.config.discovery
 		switch {
@@ -123,7 +128,9 @@ func (e *enumerator) look(ctx context.Context, f finder, notify func()) {
 		e.mu.Lock()
 		e.found = append(e.found, splits...)
 		e.err = err
-		e.looked = e.looked || f.later
+		if e.looked = e.looked || f.later; succeeded {
+			e.lookedAt = began
+		}
 		e.mu.Unlock()
 		notify()
 		if err != nil || f.later && !e.looksAgain() {
@@ -167,17 +174,30 @@ func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, e
 	return splits, e.lookedOnce && left == 0 && !e.looksAgain(), nil
 }
 
-// Unassigned reports whether event time must wait for partitions that no reader has yet; see
-// operator.Enumerator. Before the first look there may be some that were added while the job was down.
-func (e *enumerator) Unassigned() bool {
+// metadataAge is how old the metadata of a look may be if event time follows the clock.
+const metadataAge = watchEvery / 4
+
+// FollowClock is called by the runtime before Start if event time follows the clock. It can do so only
+// up to the last look, because a new partition may have records. So the looks become frequent.
+func (e *enumerator) FollowClock() {
+	config := *e.config
+	config.discovery = min(config.discovery, watchEvery)
+	e.config, e.options = &config, []kgo.Opt{kgo.MetadataMinAge(metadataAge)}
+}
+
+// Backlog tells the runtime whether event time must wait for partitions that no reader has yet.
+// Before the first look there may be some that were added while the job was down.
+func (e *enumerator) Backlog() (watermark.Backlog, error) {
+	b := watermark.Backlog{Floor: watermark.Min}
 	for _, s := range e.splits {
-		if !s.known && !s.ended() {
-			return true
-		}
+		b.Pending = b.Pending || !s.known && !s.ended()
 	}
+	age, _ := e.client.OptValue(kgo.MetadataMinAge).(time.Duration)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return len(e.found) > 0 || e.cancel != nil && !e.looked
+	b.Pending = b.Pending || len(e.found) > 0 || e.cancel != nil && !e.looked
+	b.ListedAt = e.lookedAt.Add(-age).UnixMilli()
+	return b, nil
 }
 
 func comparePartitions(a, b partition) int {

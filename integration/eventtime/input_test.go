@@ -274,7 +274,11 @@ func (r *topicReader) Poll(b *stream.Batch[rec]) (operator.Polled, error) {
 
 func (r *topicReader) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
 	for i, s := range r.splits {
-		dst = append(dst, operator.ActiveSplit{ID: int32(i), Waiting: int(s[1]) == len(r.view()[s[0]]), EmptyAt: r.c.Turn})
+		a := operator.ActiveSplit{ID: int32(i)}
+		if int(s[1]) == len(r.view()[s[0]]) {
+			a.Waiting, a.EmptyAt = true, r.c.Turn
+		}
+		dst = append(dst, a)
 	}
 	return dst
 }

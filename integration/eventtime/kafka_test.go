@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,7 +20,7 @@ import (
 )
 
 // TestKafkaFollowsClock checks that the last record of a topic gets its result, also if it is written
-// while the broker serves no fetches. One reader has no partition.
+// while the broker serves no fetches, or to a new partition. One reader has no partition.
 func TestKafkaFollowsClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network kfake.VirtualNetwork
@@ -27,14 +28,14 @@ func TestKafkaFollowsClock(t *testing.T) {
 		check(t, err)
 		t.Cleanup(broker.Close)
 		dial := kgo.Dialer(network.DialContext)
-		client, err := kgo.NewClient(kgo.SeedBrokers(broker.ListenAddrs()...), dial)
+		client, err := kgo.NewClient(kgo.SeedBrokers(broker.ListenAddrs()...), dial, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		check(t, err)
 		t.Cleanup(client.Close)
-		put := func() {
+		put := func(partition int32) {
 			text, _ := json.Marshal(rec{At: time.Now().UnixMilli()})
-			check(t, client.ProduceSync(context.Background(), &kgo.Record{Topic: "in", Value: text}).FirstErr())
+			check(t, client.ProduceSync(context.Background(), &kgo.Record{Topic: "in", Partition: partition, Value: text}).FirstErr())
 		}
-		put()
+		put(0)
 		x := start(t, 3, func(env *weir.Env, sink weir.Sink[rec]) {
 			s := env.From("in", kafka.Source(format.JSON[rec](), kafka.Brokers(broker.ListenAddrs()...), kafka.ClientOptions(dial), kafka.Topics("in"))).
 				EventTime(func(v rec) time.Time { return time.UnixMilli(v.At) }, 0, weir.FollowClock(10*time.Millisecond))
@@ -47,7 +48,13 @@ func TestKafkaFollowsClock(t *testing.T) {
 			return nil, kerr.NetworkException, time.Now().Before(end)
 		})
 		<-time.After(time.Second)
-		put()
+		put(0)
 		x.await("the second record is in a result", func() bool { return sum(x.output("out")) == 2 })
+		_, err = kadm.NewClient(client).CreatePartitions(t.Context(), 1, "in")
+		check(t, err)
+		client.ForceMetadataRefresh()
+		<-time.After(10 * time.Second)
+		put(2)
+		x.await("the third record is in a result", func() bool { return sum(x.output("out")) == 3 })
 	})
 }

@@ -3,7 +3,6 @@ package eventtime
 import (
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,6 +49,9 @@ func TestFollowClock(t *testing.T) {
 		if in.kind == watchedFiles {
 			check(t, os.Rename(in.dir, in.dir+"-away"))
 			<-time.After(2 * time.Minute)
+			check(t, os.Mkdir(in.dir, 0o700)) // a mount point
+			<-time.After(2 * time.Minute)
+			check(t, os.Remove(in.dir))
 			(&input{dir: in.dir + "-away"}).write(t, []rec{last})
 			check(t, os.Rename(in.dir+"-away", in.dir))
 		} else {
@@ -104,52 +106,6 @@ func TestIdlenessIsReported(t *testing.T) {
 			if l := v.Losses[0]; l.Records != 3 || l.Source != "quiet" || l.IdleSince.Sub(began).Abs() > 2*time.Second ||
 				!strings.Contains(l.Text, "weir.Idleness(0)") {
 				t.Errorf("loss %+v", l)
-			}
-		})
-	}
-}
-
-// TestBackfill checks that few windows are open at a time while ten years of daily files are read,
-// whose names are in no order, also after a restart.
-func TestBackfill(t *testing.T) {
-	const day = 24 * 3600 * 1000
-	for format := range byStatefulProcess {
-		synctest.Test(t, func(t *testing.T) {
-			days := 365
-			if format == byMap && !testing.Short() {
-				days *= 10
-			}
-			in := &input{kind: listedFiles, dir: t.TempDir(), format: format}
-			var all []rec
-			for d := range days {
-				all = append(all, rec{At: int64(d) * day, Split: d}, rec{At: int64(d)*day + 1, Split: d})
-			}
-			in.write(t, all)
-			var mu sync.Mutex
-			var read, fired, ahead int64
-			x := start(t, 3, func(env *weir.Env, sink weir.Sink[rec]) {
-				s := in.read(env, "in").Map("read", func(v rec) rec {
-					<-time.After(20 * time.Millisecond)
-					mu.Lock()
-					defer mu.Unlock()
-					read = max(read, v.At)
-					ahead = max(ahead, read-fired)
-					return v
-				})
-				count("window", byKey(s).Window(window.Tumbling(millis(day)))).Map("fired", func(v rec) rec {
-					mu.Lock()
-					defer mu.Unlock()
-					fired = max(fired, v.At)
-					return v
-				}).To("out", sink)
-			})
-			<-time.After(4 * time.Second)
-			x.cluster.KillWorker(0)
-			x.await("all windows have fired", func() bool { return len(x.output("out")) == days })
-			mu.Lock()
-			defer mu.Unlock()
-			if got := int(sum(x.output("out"))); got != len(all) || ahead/day > 30 {
-				t.Errorf("format %d: %d of %d records, with up to %d open windows", format, got, len(all), ahead/day)
 			}
 		})
 	}

@@ -141,20 +141,18 @@ func (h *History) Vertices(g *execgraph.Graph, recent *stats.Recent) []api.Verte
 		out := vertex(g.Job(), v)
 		out.Wanted = g.Wanted().Vertices[v.ID].Parallelism
 		out.Subtasks, out.LateRecords = make([]api.Subtask, v.Parallelism), h.late[v.ID]
-		out.Losses = slices.Clone(h.losses[v.ID])
+		out.Losses = h.lossesOf(g, v, recent)
 		for i := range out.Subtasks {
 			id := job.SubtaskID{Vertex: v.ID, Index: i}
 			x, _ := g.Execution(id)
 			out.Subtasks[i] = subtask(x, recent)
 			if !h.hasEnded(id, &out.Subtasks[i]) {
 				out.LateRecords += out.Subtasks[i].LateRecords()
-				out.Losses = addLosses(out.Losses, x, recent)
 			}
 			if past := out.Subtasks[i].Past; past != nil {
 				past.Earlier = h.attempts[id]
 			}
 		}
-		explainLosses(&out)
 		out.State = api.StateOf(out.Subtasks)
 		all = append(all, out)
 	}

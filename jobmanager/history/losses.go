@@ -6,9 +6,35 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 )
+
+// lossCounters maps the counters of subtasks to the causes of api.Loss.
+var lossCounters = map[string]string{"weir.records-without-version": "no-version", "weir.unrepeatable-probes": "probing"}
+
+// lossesOf returns the losses of a vertex in all attempts. Those of a source are counted by its
+// enumerator.
+func (h *History) lossesOf(g *execgraph.Graph, v job.Vertex, recent *stats.Recent) []api.Loss {
+	uid := g.Job().VertexUID(v.ID)
+	for _, e := range v.Inputs {
+		if from := g.Job().Vertices[g.Job().Edges[e].From]; from.Hidden {
+			v = from
+		}
+	}
+	all := slices.Clone(h.losses[v.ID])
+	for i := range v.Parallelism {
+		x, _ := g.Execution(job.SubtaskID{Vertex: v.ID, Index: i})
+		if addLosses(nil, x, recent) != nil && !h.hasEnded(x.Subtask, new(subtask(x, recent))) {
+			all = addLosses(all, x, recent)
+		}
+	}
+	for i := range all {
+		all[i].Text = explain(uid, all[i])
+	}
+	return all
+}
 
 // addLosses adds the losses that an attempt has last reported to those of its vertex.
 func addLosses(all []api.Loss, x execgraph.Execution, recent *stats.Recent) []api.Loss {
@@ -33,23 +59,25 @@ func addLosses(all []api.Loss, x execgraph.Execution, recent *stats.Recent) []ap
 		add(api.Loss{Cause: "idleness", Records: l.Records, Source: l.Source, IdleSince: new(time.UnixMilli(l.SinceMs).UTC())})
 	}
 	for _, c := range s.Counters.User {
-		if c.Name == "weir.records-without-version" && c.Value > 0 {
-			add(api.Loss{Cause: "no-version", Records: c.Value})
+		if cause := lossCounters[c.Name]; cause != "" && c.Value > 0 {
+			add(api.Loss{Cause: cause, Records: c.Value})
 		}
 	}
 	return all
 }
 
-// explainLosses sets the text of each loss of v.
-func explainLosses(v *api.Vertex) {
-	for i, l := range v.Losses {
-		if l.IdleSince == nil {
-			v.Losses[i].Text = fmt.Sprintf("%q has dropped %d records whose key had no version at their time; "+
-				"keep them with ApplyLeft", v.UID, l.Records)
-			continue
-		}
-		v.Losses[i].Text = fmt.Sprintf("%d of the late records of %q came from source %q after it, or a split of it, "+
-			"was idle, with nothing to read since %s; give its EventTime a longer weir.Idleness, or weir.Idleness(0)",
-			l.Records, v.UID, l.Source, l.IdleSince.Format(time.RFC3339))
+// explain returns the text of a loss of the operator uid.
+func explain(uid string, l api.Loss) string {
+	switch l.Cause {
+	case "no-version":
+		return fmt.Sprintf("%q has dropped %d records whose key had no version at their time; keep them with ApplyLeft",
+			uid, l.Records)
+	case "probing":
+		return fmt.Sprintf("%d records of %q may be missing: they were read in advance to find the first time of a file, "+
+			"and a function before EventTime dropped them when it got them again; give EventTime the option weir.NoProbing",
+			l.Records, uid)
 	}
+	return fmt.Sprintf("%d of the late records of %q came from source %q after it, or a split of it, was idle, "+
+		"with nothing to read since %s; give its EventTime a longer weir.Idleness, or weir.Idleness(0)",
+		l.Records, uid, l.Source, l.IdleSince.Format(time.RFC3339))
 }

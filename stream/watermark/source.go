@@ -44,7 +44,7 @@ type Backlog struct {
 	// in that order. So each watermark of an assigned split holds for the pending ones.
 	Ordered bool
 	// ListedAt is the wall clock time at which the last successful search for splits began. It is Max
-	// if new records arrive in existing splits, as with partitions.
+	// if the enumerator does not tell; then only the assigned splits count.
 	ListedAt int64
 }
 

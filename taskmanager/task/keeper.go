@@ -197,7 +197,7 @@ func (t *Task) publicTime() publicTime {
 		const prefix = "split " // api.SplitPrefix
 		switch {
 		case e.assigning && k.source.holder == watermark.HeldByBacklog && p.group == "":
-			p.heldBy, p.latest = prefix+"(not assigned yet)", p.at // a group that waited for it would never read it
+			p.heldBy, p.latest = prefix+"(not listed or assigned yet)", p.at // a group that waited for it would never read it
 		case k.tick.Holder >= 0:
 			p.heldBy, p.at = prefix+t.head.splitName(k.tick.Holder), max(p.at, k.report.Low)
 		case e.assigning && k.source.holder == watermark.HeldByNone && !k.idle && len(e.splits) == 0:

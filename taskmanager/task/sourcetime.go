@@ -43,8 +43,8 @@ func Probes(l *Linker, source string, e any, newProbe func() watermark.Probe) {
 	}
 	t := l.t
 	if newProbe == nil {
-		t.rt.Log.Warn("event time waits until all splits that were found are assigned, because a side output, or a " +
-			"Process with state or optional methods, comes before EventTime; call EventTime first to keep less state")
+		t.rt.Log.Warn("event time waits until all splits that were found are assigned, which needs more state: " +
+			"EventTime has NoProbing, or follows a side output, or a Process with state or optional methods")
 	}
 	screen := newScreener(t, &operator.SourceContext{UID: source})
 	p.ProbeWith(func(split string) watermark.Probe {
