@@ -39,6 +39,7 @@ test:
 	$(TEST),cluster ./integration/smoke
 
 test-all: lint test test-plain test-race test-servers test-cluster test-deploy test-releases
+	@CGO_ENABLED=1 $(TEST),servers -race $(SERVER_TESTS)
 
 # go vet and staticcheck for all modules and tags, the rules of internal/lint, and the web page.
 VET = vet -vettool=$(CURDIR)/bin/tools/vettool
@@ -65,6 +66,8 @@ RACE = . ./client ./cmd/weir ./connectors/file ./connectors/http ./connectors/ka
 UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/host ./internal/poison \
 	./statebackend/run ./statebackend/table
 CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
+# Tests start their own binary as a job, and by default each such process would wait a second.
+export GORACE ?= atexit_sleep_ms=0
 test-race:
 	CGO_ENABLED=1 $(TEST) -race -short $(RACE)
 	$(TEST) $(CHECKPTR) $(UNSAFE)

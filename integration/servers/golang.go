@@ -12,7 +12,7 @@ import (
 // output. It uses the toolchain of the tests, so that the compiled standard library is reused, and a
 // low priority, so that other tests continue meanwhile.
 func runGo(dir string, environ []string, args ...string) (string, error) {
-	cmd := exec.Command("nice", append([]string{"-n", "19", "go"}, args...)...)
+	cmd := exec.Command("nice", append([]string{"-n", "10", "go"}, args...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOTOOLCHAIN="+runtime.Version(), "GOGC=400",
 		"GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false")
