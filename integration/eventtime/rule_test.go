@@ -20,6 +20,10 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "first seed")
 )
 
+// TestBarrierWaitsForLastCalls has a seed in which an overdue barrier waits while a subtask finishes
+// its asynchronous calls. If that subtask spins, virtual time stands still.
+func TestBarrierWaitsForLastCalls(t *testing.T) { testSeed(t, 8064) }
+
 // TestRule runs a random job for each seed. The seeds cycle through three kinds of input.
 func TestRule(t *testing.T) {
 	n := *seeds
@@ -29,18 +33,22 @@ func TestRule(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				switch r := rand.New(rand.NewPCG(seed, 0)); seed % 5 {
-				case 0:
-					testDisorder(t, r)
-				case 1: // a single source that is idle as a whole leaves nothing behind
-					testPunctual(t, r, 300*time.Millisecond, newInput(t, r, watchedFiles, false))
-				default:
-					testPunctual(t, r, oneOf(r, 0, time.Hour), randomInputs(t, r, 1+r.IntN(2), false)...)
-				}
-			})
+			testSeed(t, seed)
 		})
 	}
+}
+
+func testSeed(t *testing.T, seed uint64) {
+	synctest.Test(t, func(t *testing.T) {
+		switch r := rand.New(rand.NewPCG(seed, 0)); seed % 5 {
+		case 0:
+			testDisorder(t, r)
+		case 1: // a single source that is idle as a whole leaves nothing behind
+			testPunctual(t, r, 300*time.Millisecond, newInput(t, r, watchedFiles, false))
+		default:
+			testPunctual(t, r, oneOf(r, 0, time.Hour), randomInputs(t, r, 1+r.IntN(2), false)...)
+		}
+	})
 }
 
 func randomInputs(t *testing.T, r *rand.Rand, n int, disorder bool) (all []*input) {

@@ -98,6 +98,7 @@ func (t *Task) mayOverdraw() bool {
 // setAlarm sets the timer that raises Attention when the next barrier may overtake.
 func (t *Task) setAlarm() {
 	due, ok := t.aligner.Due()
+	ok = ok && t.phase != ending // the alarm would ring again and again; endStep raises Attention
 	if t.waiting.id != 0 && (!ok || t.waiting.due < due) {
 		due, ok = t.waiting.due, true
 	}
