@@ -82,9 +82,9 @@ func inputOf(g *job.Graph, index int, c *metapb.ChannelState) (input int, d meta
 			found = i
 			break
 		}
-		if found >= 0 {
-			found = -2 // ambiguous: several inputs have this producer
-			break
+		if found != -1 {
+			found = -2 // ambiguous, unless the input with that number follows
+			continue
 		}
 		found = i
 	}

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -167,4 +168,19 @@ func TestEveryKeyInFlightHasOneTaker(t *testing.T) {
 			t.Fatalf("%d channels have takers, want %d", len(takers), 2*from)
 		}
 	})
+}
+
+// TestInputsOfOneProducer checks that in-flight records keep their input, however many inputs have
+// their producer.
+func TestInputsOfOneProducer(t *testing.T) {
+	g := &job.Graph{Plan: &metapb.Plan{Operators: []*metapb.Operator{{Uid: "in"}, {Uid: "join", Inputs: []*metapb.Input{{}, {}, {}, {}}}}}}
+	for n := range 4 {
+		g.Edges = append(g.Edges, job.Edge{ToOperator: 1, Input: n})
+	}
+	for n := range 5 {
+		got, _, err := inputOf(g, 1, &metapb.ChannelState{FromUid: "in", Input: uint32(n)})
+		if (err == nil) != (n < 4) || err == nil && got != n {
+			t.Errorf("records of input %d go to input %d, error %v", n, got, err)
+		}
+	}
 }
