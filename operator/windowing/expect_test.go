@@ -223,3 +223,26 @@ func TestEndsOfTime(t *testing.T) {
 		}
 	}
 }
+
+// TestWatermarkGoesBack checks that a window which has fired emits a further record, although a rescale
+// has merged its subtask with one whose watermark was before the window's end.
+func TestWatermarkGoesBack(t *testing.T) {
+	p := plan(window.Tumbling(10 * time.Millisecond))
+	p.Lateness = 100
+	for name, factory := range machines(p) {
+		h := weirtest.Keyed(t, func(s *weir.Setup) timedMachine {
+			if s.Restored() {
+				s.Runtime().Watermark = 0
+			}
+			return timedMachine{factory(s)}
+		}, func(r rec) int { return r.Key })
+		for range 2 {
+			h.Push(time.UnixMilli(5), rec{At: 5})
+			h.Watermark(time.UnixMilli(20))
+			h.Restore(h.Snapshot())
+		}
+		if got := h.Output(); len(got) != 2 {
+			t.Errorf("%s: results %q, want one for each record", name, got)
+		}
+	}
+}

@@ -153,7 +153,9 @@ func (g *sliced[K, A, U]) closed() bool { return g.last-1+g.lateness <= g.rt.Wat
 // changed. fresh means that the slice is new for the key.
 func (g *sliced[K, A, U]) added(c *operator.Ctx[K], fresh bool, out *operator.Collector[U]) {
 	at := g.rt.Watermark
-	if fresh {
+	// After a rescale the watermark may be lower than the key's was. A window that is kept for its
+	// lateness may then have fired, and needs a timer again.
+	if fresh || g.lateness > 0 && g.rt.Restored {
 		next := g.first
 		if next-1 <= at { // this window has fired; take the next one
 			next = g.grid.FirstEnd(at + 2)
@@ -161,6 +163,8 @@ func (g *sliced[K, A, U]) added(c *operator.Ctx[K], fresh bool, out *operator.Co
 		if next <= g.last {
 			c.TimerAtMillis(next - 1)
 		}
+	}
+	if fresh {
 		if g.lateness > 0 {
 			c.TimerAtMillis(g.last - 1 + g.lateness)
 		}
