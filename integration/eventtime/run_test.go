@@ -1,6 +1,7 @@
 package eventtime
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -129,7 +130,8 @@ func (x *run) await(what string, holds func() bool) {
 	x.t.Helper()
 	for i := 0; !holds(); i++ {
 		if <-time.After(time.Second); i == 600 {
-			x.t.Fatalf("timed out waiting until %s; the job is %s, failures %+v", what, x.view().State, x.view().Failures)
+			text, _ := json.Marshal(x.view())
+			x.t.Fatalf("timed out waiting until %s: %s", what, text)
 		}
 	}
 }

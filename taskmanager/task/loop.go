@@ -194,7 +194,7 @@ func (t *Task) outputRoom() bool {
 
 // advanceAsyncs makes asynchronous operators emit the results that have arrived, unless a stop barrier has passed.
 func (t *Task) advanceAsyncs() (progress bool) {
-	if len(t.asyncs) == 0 || t.silent != 0 || !t.outputRoom() {
+	if len(t.asyncs) == 0 || t.silent != 0 || !t.outputRoom() && !t.mayOverdraw() {
 		return false
 	}
 	t.atKey = false
