@@ -31,7 +31,7 @@ type enumerator struct {
 	mu     sync.Mutex
 	listed []watchedFile // the newest listing; nil after take
 	at     time.Time     // when that listing began
-	failed bool          // a later one has failed, or a share is away
+	failed bool          // a later one has failed, or a share is unavailable
 	err    error
 }
 

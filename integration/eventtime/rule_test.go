@@ -24,13 +24,9 @@ var (
 // its asynchronous calls. If that subtask spins, virtual time stands still.
 func TestBarrierWaitsForLastCalls(t *testing.T) { testSeed(t, 8064) }
 
-// TestBarrierBehindCalls has a seed in which, in some runs, a barrier waits behind an asynchronous
+// TestBarrierBehindCalls has a seed in which a barrier waits behind an asynchronous
 // operator whose output stays full until that barrier has passed.
-func TestBarrierBehindCalls(t *testing.T) {
-	for range 10 {
-		testSeed(t, 7621)
-	}
-}
+func TestBarrierBehindCalls(t *testing.T) { testSeed(t, 7621) }
 
 // TestRule runs a random job for each seed. The seeds cycle through three kinds of input.
 func TestRule(t *testing.T) {

@@ -26,9 +26,11 @@ type Announcement struct {
 	since   time.Time // of its arrival
 }
 
-// announces reports whether e is a barrier that may overtake c's records.
+// announces reports whether e is a barrier that may overtake c's records. On a forward edge it can't, but a
+// consumer with only such inputs must learn that it is overdue: its own consumers may wait for it.
 func (c *channel) announces(e stream.Event) bool {
-	return e.Kind == stream.BarrierEvent && (e.Barrier.Unaligned || e.Barrier.AlignmentTimeout > 0) && !c.strict
+	return e.Kind == stream.BarrierEvent && (e.Barrier.Unaligned || e.Barrier.AlignmentTimeout > 0) &&
+		(!c.strict || c.gate.fabric.graph.Edges[c.edge].Distribution == metapb.Distribution_DISTRIBUTION_FORWARD)
 }
 
 // Attend sets a function that is called, from any goroutine, when there is a new Announcement. The task's loop must

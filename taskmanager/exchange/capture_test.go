@@ -275,7 +275,7 @@ func TestNotOvertaken(t *testing.T) {
 					out.Broadcast(overtaking(1, 0))
 					out.Expedite(1)
 					synctest.Wait()
-					if news := c.News(); len(news) > 0 || c.Overtakes()[0] {
+					if news := c.News(); len(news) > 0 && d != forward || c.Overtakes()[0] { // see channel.announces
 						t.Errorf("a %v edge is overtaken: %v", d, news)
 					}
 					barriers := 0
