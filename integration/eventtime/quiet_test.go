@@ -134,3 +134,23 @@ func TestRecordAtSessionEnd(t *testing.T) {
 		}
 	})
 }
+
+// TestResumeOnSlowPath checks that a join waits for the records of a source that is active again, while
+// a slow operator on one of its two paths has only got as far as the source's earlier idleness.
+func TestResumeOnSlowPath(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := &input{kind: watchedFiles, dir: t.TempDir()}
+		x := start(t, 1, func(env *weir.Env, sink weir.Sink[rec]) {
+			s := in.read(env, "in", weir.Idleness(100*time.Millisecond))
+			slow := s.Rebalance().Map("slow", func(v rec) rec { <-time.After(4 * time.Second); return v })
+			byKey(s).IntervalJoin(byKey(slow)).Between(0, 0).Apply("join", func(l, _ rec) rec { return l }).To("out", sink)
+		}, "execution.checkpointing.interval", "1 h")
+		for at := range int64(10) {
+			in.write(t, []rec{{At: 1000 * at}})
+			<-time.After(1500 * time.Millisecond)
+		}
+		if x.drain(); len(x.output("out")) != 10 {
+			t.Errorf("%d of 10 pairs", len(x.output("out")))
+		}
+	})
+}

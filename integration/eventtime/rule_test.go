@@ -30,11 +30,7 @@ func TestBarrierBehindCalls(t *testing.T) { testSeed(t, 7621) }
 
 // TestRule runs a random job for each seed. The seeds cycle through three kinds of input.
 func TestRule(t *testing.T) {
-	n := *seeds
-	if testing.Short() {
-		n /= 20
-	}
-	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			testSeed(t, seed)

@@ -21,13 +21,6 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "first seed")
 )
 
-func TestMain(m *testing.M) {
-	if flag.Parse(); testing.Short() {
-		*seeds = min(*seeds, 2) // one for each backend
-	}
-	m.Run()
-}
-
 // seedSettings are the job settings, of which each seed uses one set in turn.
 var seedSettings = []map[string]string{
 	{"state.backend.type": "heap"},

@@ -38,9 +38,6 @@ var preloadSeeds = flag.Uint64("preload-seeds", 120, "seeds of TestPreloadEquals
 // subtasks is restored twice, with its standby and without. The two must have the same state, and
 // must still have it after the same changes, a checkpoint and a restore from that.
 func TestPreloadEqualsColdRestore(t *testing.T) {
-	if testing.Short() {
-		*preloadSeeds = min(*preloadSeeds, 20)
-	}
 	paths := map[string]int{}
 	for seed := *first; seed < *first+*preloadSeeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -5,3 +5,5 @@ package backend_test
 // eachSeeds have the race detector see every part. It makes them ten times as long, and few of their
 // steps are taken by more than one goroutine.
 const eachSeeds = 1
+
+func init() { *preloadSeeds = 20 }
