@@ -243,6 +243,7 @@ func TestWatermarksOfChannels(t *testing.T) {
 		r.deploy(id, from)
 		check("restored", 30, 10, 12, 20, 22, 27, 30)
 		f.put(1, 28)
+		time.Sleep(time.Second) // its subtask becomes active before the other one advances
 		f.put(0, 45)
 		check("active, and behind", 30, 10, 12, 20, 22, 27, 30)
 		f.put(1, 47) // makes stamps idle

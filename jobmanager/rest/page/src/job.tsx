@@ -62,9 +62,11 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
             {f.operators.map((o) => (
               <Warning key={o.id} text={lateRecords(o)} />
             ))}
-            {f.operators.flatMap((o) => o.losses ?? []).map((loss, i) => (
-              <Warning key={i} text={`${loss.text}.`} />
-            ))}
+            {f.operators
+              .flatMap((o) => o.losses ?? [])
+              .map((loss, i) => (
+                <Warning key={i} text={`${loss.text}.`} />
+              ))}
             {f.integrity && <Damage of={f.integrity} />}
             <PoisonView of={f} />
             <OperationView job={id} />
