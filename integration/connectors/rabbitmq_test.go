@@ -82,8 +82,7 @@ func testRabbitExactlyOnce(t *testing.T, s *servers.RabbitMQ) {
 		name := fmt.Sprintf("key%02d", key)
 		got := slices.Sorted(maps.Keys(counts[name]))
 		if len(got) != messages/keys || got[0] != 1 || got[len(got)-1] != messages/keys {
-			t.Errorf("%s was counted %d times, up to %v; want each of 1 to %d", name, len(got),
-				got[len(got)-min(len(got), 1):], messages/keys)
+			t.Errorf("%s has the counts %v; want each of 1 to %d", name, got, messages/keys)
 		}
 	}
 }
