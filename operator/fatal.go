@@ -22,6 +22,17 @@ func IsFatal(err error) bool {
 	return errors.As(err, new(*fatalError))
 }
 
+// Refused returns the error for a refusal by another system, such as a wrong password or a missing
+// permission. worked tells whether that system has let this attempt in before. If it has, or the job
+// has run before, the result is err: the job restarts, and reads its secrets again. Otherwise the
+// job was started with a wrong setting, and the result is Fatal(err).
+func (r *Runtime) Refused(err error, worked bool) error {
+	if worked || r.Restored || r.Incarnation > 1 {
+		return err
+	}
+	return Fatal(err)
+}
+
 // ErrAway is wrapped by errors that say that another system can't be reached now, such as a
 // schema registry. The attempt fails and the job restarts: the record does not become a
 // dead letter.

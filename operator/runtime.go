@@ -69,6 +69,18 @@ type Runtime struct {
 	Attempt     string // "e<epoch>.n<n>"
 	Incarnation uint64
 	Restored    bool // the attempt starts from a snapshot
+	// RunID is JobID, unless a client has chosen that. Another cluster may then run a job with the
+	// same id, whose checkpoints and incarnations begin at 1 again, so RunID is a random id. Use it
+	// for names and fences in other systems. It is "" if the Runtime was not made by Weir.
+	RunID string
+	// Memory is the memory of the worker in bytes, which all its subtasks share; 0 if it is not known.
+	Memory int64
+	// AcceptLoss is set while the results of the snapshot that the job was started from are
+	// committed, if that start has the setting execution.state-recovery.accept-loss. A sink may then
+	// give up results that the other system has lost or refuses. It reports them with Warn.
+	AcceptLoss bool
+	// Monitor receives the calls of Warn and Waiting; nil: warnings are only logged.
+	Monitor Monitor
 	// Origin returns the position in the source of the records that are being emitted: the
 	// position of the subtask's own source, or the one that came with the current batch. It
 	// is nil if no operator of the job needs it.

@@ -64,7 +64,7 @@ type CSVOption interface {
 type separator rune
 
 func (s separator) apply(c *sourceConfig)   { c.comma = rune(s) }
-func (s separator) applySink(c *sinkConfig) { c.comma = rune(s) }
+func (s separator) applySink(c *sinkConfig) { c.values.comma = rune(s) }
 
 // Separator sets the character between values. By default CSVSink writes commas, and CSV detects
 // the separator from the first line of a file.

@@ -23,14 +23,14 @@ func CSVSink[T any](dir string, opts ...SinkOption) *SinkOf[T] {
 	if err == nil {
 		var text strings.Builder
 		w := csv.NewWriter(&text)
-		w.Comma = s.config.comma
+		w.Comma = s.config.values.comma
 		err = w.Write(columns)
 		w.Flush()
 		s.config.header = text.String()
 	}
 	s.err = err
 	s.writer = func(f *files, in func(T) string) operator.Writer[T] {
-		return &writer[T]{files: f, folder: in, appendTo: newCSVEncoder[T](f.config.comma).appendRow}
+		return &writer[T]{files: f, folder: in, appendTo: newCSVEncoder[T](f.config.values.comma).appendRow}
 	}
 	return s
 }

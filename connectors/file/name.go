@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -35,10 +36,8 @@ func newNamer(uid, suffix string, rt *operator.Runtime) namer {
 	if strings.HasPrefix(uid, ".") {
 		uid = "_" + uid
 	}
-	id := rt.JobID[:min(len(rt.JobID), jobDigits)]
-	if id == "" {
-		id = "0" // in a test harness
-	}
+	id := cmp.Or(rt.RunID, rt.JobID, "0") // a test harness has neither
+	id = id[:min(len(id), jobDigits)]
 	return namer{owner: uid + "-" + id + "-", incarnation: rt.Incarnation, subtask: rt.Subtask, suffix: suffix}
 }
 

@@ -30,7 +30,7 @@ type sinkConfig struct {
 	packing  Compression
 	suffix   string
 	header   string
-	comma    rune // separator of CSV
+	values   valueConfig
 }
 
 type sinkOption func(*sinkConfig)

@@ -49,7 +49,8 @@ func newNames(prefix, uid string, rt *operator.Runtime) names {
 		}
 		return s
 	}
-	id := or(rt.JobID[:min(len(rt.JobID), jobDigits)], "0")
+	id := or(rt.RunID, or(rt.JobID, "0"))
+	id = id[:min(len(id), jobDigits)]
 	return names{
 		owner:       fmt.Sprintf("%s/%s/%s/%s/", prefix, or(rt.ClusterID, "local"), id, uid),
 		incarnation: rt.Incarnation, subtask: rt.Subtask,

@@ -1,6 +1,7 @@
 package sqltable
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -107,7 +108,7 @@ func (s *sink[T]) open(setup *operator.Setup) (wal.Target[T], error) {
 	}
 	t := &target[T]{
 		pool: p, table: s.table, row: s.row, insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
-		fence: fence{pool: p, table: s.config.fence, job: rt.JobID, operator: setup.UID(), epoch: int64(rt.Incarnation)},
+		fence: fence{pool: p, table: s.config.fence, job: cmp.Or(rt.RunID, rt.JobID), operator: setup.UID(), epoch: int64(rt.Incarnation)},
 	}
 	if err := t.open(rt.Context, rt.Subtask); err != nil {
 		return nil, errors.Join(err, p.Close())

@@ -21,7 +21,7 @@ type Batch struct {
 	// Origin of the batch. For each job, sink and subtask number there is at most one batch for a
 	// checkpoint, and their batches are written in the order of the checkpoints. That also holds if
 	// another subtask continues after a restore or with another parallelism.
-	Job        string              // the job that wrote it; another one if this job was started from its savepoint
+	Job        string              // RunID of the job that wrote it; another one if this job was started from its savepoint
 	Operator   string              // uid of the sink
 	Subtask    int                 // number of the subtask that got the records
 	Checkpoint stream.CheckpointID // the first checkpoint after the records
@@ -260,12 +260,15 @@ func (w *writer[T]) Prepare(id stream.CheckpointID) error {
 	}
 	rt := w.setup.Runtime()
 	w.pending.Append(promise{
-		ID:         fmt.Sprintf("%s-%s-%d-%d-%d", cmp.Or(rt.JobID, "0"), w.setup.UID(), rt.Incarnation, rt.Subtask, id),
-		Checkpoint: uint64(id), Subtask: int32(rt.Subtask), Records: w.records, Files: w.files, Job: rt.JobID, Operator: w.setup.UID(),
+		ID:         fmt.Sprintf("%s-%s-%d-%d-%d", cmp.Or(runOf(rt), "0"), w.setup.UID(), rt.Incarnation, rt.Subtask, id),
+		Checkpoint: uint64(id), Subtask: int32(rt.Subtask), Records: w.records, Files: w.files, Job: runOf(rt), Operator: w.setup.UID(),
 	})
 	w.files, w.records = nil, 0
 	return nil
 }
+
+// runOf returns Batch.Job for the batches that an attempt prepares.
+func runOf(rt *operator.Runtime) string { return cmp.Or(rt.RunID, rt.JobID) }
 
 // Commit implements operator.Committer. It writes the batches of checkpoint id and earlier ones to
 // the target, in order.
@@ -313,7 +316,7 @@ func (w *writer[T]) verify(now []promise) error {
 			}
 		}
 		// Batches of earlier jobs, and of subtasks that no longer exist, have no successors.
-		if fresh || t.Job == rt.JobID && t.Operator == w.setup.UID() && int(t.Subtask) == rt.Subtask {
+		if fresh || t.Job == runOf(rt) && t.Operator == w.setup.UID() && int(t.Subtask) == rt.Subtask {
 			keep = append(keep, t)
 		}
 	}

@@ -750,7 +750,10 @@ type Operator struct {
 	NoSwitch   string `protobuf:"bytes,12,opt,name=no_switch,json=noSwitch,proto3" json:"no_switch,omitempty"` // only in plans of release 0.1, which must keep their hash; not used
 	// For a keyed operator, whether its input has event time. For other operators, whether they
 	// assign event time. Absent if unknown.
-	EventTime     *bool `protobuf:"varint,30,opt,name=event_time,json=eventTime,proto3,oneof" json:"event_time,omitempty"`
+	EventTime *bool `protobuf:"varint,30,opt,name=event_time,json=eventTime,proto3,oneof" json:"event_time,omitempty"`
+	// For a source: the name of its connector, such as "kafka", or "unnamed". Empty in the plans of
+	// release 0.2 and earlier.
+	Connector     string `protobuf:"bytes,31,opt,name=connector,proto3" json:"connector,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -874,6 +877,13 @@ func (x *Operator) GetEventTime() bool {
 		return *x.EventTime
 	}
 	return false
+}
+
+func (x *Operator) GetConnector() string {
+	if x != nil {
+		return x.Connector
+	}
+	return ""
 }
 
 type Input struct {
@@ -1324,6 +1334,7 @@ type OperatorSnapshot struct {
 	Subtasks      []*SubtaskSnapshot     `protobuf:"bytes,3,rep,name=subtasks,proto3" json:"subtasks,omitempty"`                       // sorted by index; in an ack exactly one
 	KeySchema     []byte                 `protobuf:"bytes,4,opt,name=key_schema,json=keySchema,proto3" json:"key_schema,omitempty"`    // set for keyed operators
 	StateShape    string                 `protobuf:"bytes,5,opt,name=state_shape,json=stateShape,proto3" json:"state_shape,omitempty"` // Operator.state_shape of the program that wrote it
+	Connector     string                 `protobuf:"bytes,6,opt,name=connector,proto3" json:"connector,omitempty"`                     // Operator.connector of that program
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1389,6 +1400,13 @@ func (x *OperatorSnapshot) GetKeySchema() []byte {
 func (x *OperatorSnapshot) GetStateShape() string {
 	if x != nil {
 		return x.StateShape
+	}
+	return ""
+}
+
+func (x *OperatorSnapshot) GetConnector() string {
+	if x != nil {
+		return x.Connector
 	}
 	return ""
 }
@@ -2269,7 +2287,10 @@ type JobRecord struct {
 	// The job was accepted as a standby of the job in follows. This stays set: the job has been
 	// promoted once restore_from is not empty. A job with follows and without standby was accepted
 	// by release 0.1, in which the new job read the same records as the old one.
-	Standby       bool `protobuf:"varint,21,opt,name=standby,proto3" json:"standby,omitempty"`
+	Standby bool `protobuf:"varint,21,opt,name=standby,proto3" json:"standby,omitempty"`
+	// A random id, if the client has chosen job_id; see operator.Runtime.RunID. Empty if the job's id
+	// is random, or release 0.2 or earlier accepted the job.
+	RunId         string `protobuf:"bytes,22,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2428,6 +2449,13 @@ func (x *JobRecord) GetStandby() bool {
 		return x.Standby
 	}
 	return false
+}
+
+func (x *JobRecord) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
 }
 
 // Incarnation describes the latest deployment of a job, and is stored at jobs/{id}/incarnation. It
@@ -4531,7 +4559,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xb9\x03\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xd7\x03\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -4549,7 +4577,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"stateShape\x12\x1b\n" +
 	"\tno_switch\x18\f \x01(\tR\bnoSwitch\x12\"\n" +
 	"\n" +
-	"event_time\x18\x1e \x01(\bH\x00R\teventTime\x88\x01\x01B\r\n" +
+	"event_time\x18\x1e \x01(\bH\x00R\teventTime\x88\x01\x01\x12\x1c\n" +
+	"\tconnector\x18\x1f \x01(\tR\tconnectorB\r\n" +
 	"\v_event_time\"\xc9\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +
@@ -4597,7 +4626,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aStateID\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\rR\x02id\"\xc1\x01\n" +
+	"\x02id\x18\x03 \x01(\rR\x02id\"\xdf\x01\n" +
 	"\x10OperatorSnapshot\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\x129\n" +
@@ -4605,7 +4634,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"key_schema\x18\x04 \x01(\fR\tkeySchema\x12\x1f\n" +
 	"\vstate_shape\x18\x05 \x01(\tR\n" +
-	"stateShape\"\xda\x03\n" +
+	"stateShape\x12\x1c\n" +
+	"\tconnector\x18\x06 \x01(\tR\tconnector\"\xda\x03\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +
@@ -4689,7 +4719,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xd6\x05\n" +
+	"\x05value\"\xed\x05\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -4711,7 +4741,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"restore_id\x18\x10 \x01(\tR\trestoreId\x12'\n" +
 	"\x0frestore_folders\x18\x11 \x03(\tR\x0erestoreFolders\x12\x18\n" +
 	"\afollows\x18\x14 \x01(\tR\afollows\x12\x18\n" +
-	"\astandby\x18\x15 \x01(\bR\astandbyJ\x04\b\b\x10\t\"\xcf\x04\n" +
+	"\astandby\x18\x15 \x01(\bR\astandby\x12\x15\n" +
+	"\x06run_id\x18\x16 \x01(\tR\x05runIdJ\x04\b\b\x10\t\"\xcf\x04\n" +
 	"\vIncarnation\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12;\n" +

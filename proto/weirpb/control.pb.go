@@ -3990,9 +3990,13 @@ type Deploy struct {
 	Config             []*metapb.Setting           `protobuf:"bytes,11,rep,name=config,proto3" json:"config,omitempty"`
 	// Set if the restored checkpoint belongs to a stop whose commits must be finished. The sources
 	// then read nothing.
-	Stopped       bool    `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
-	InlineLimit   uint32  `protobuf:"varint,13,opt,name=inline_limit,json=inlineLimit,proto3" json:"inline_limit,omitempty"` // size in bytes of the largest run that is sent inline in an ack
-	Replay        *Replay `protobuf:"bytes,41,opt,name=replay,proto3" json:"replay,omitempty"`                               // absent unless the job has failed at a record
+	Stopped     bool    `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	InlineLimit uint32  `protobuf:"varint,13,opt,name=inline_limit,json=inlineLimit,proto3" json:"inline_limit,omitempty"` // size in bytes of the largest run that is sent inline in an ack
+	Replay      *Replay `protobuf:"bytes,41,opt,name=replay,proto3" json:"replay,omitempty"`                               // absent unless the job has failed at a record
+	RunId       string  `protobuf:"bytes,42,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`                    // JobRecord.run_id
+	// Set if the restored snapshot is the one that the job was started from, and the job has the
+	// setting execution.state-recovery.accept-loss.
+	AcceptLoss    bool `protobuf:"varint,43,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4130,6 +4134,20 @@ func (x *Deploy) GetReplay() *Replay {
 		return x.Replay
 	}
 	return nil
+}
+
+func (x *Deploy) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *Deploy) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 // Replay makes subtasks find the record that they fail at, and drop records.
@@ -7302,7 +7320,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\"-\n" +
 	"\aAttempt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\f\n" +
-	"\x01n\x18\x02 \x01(\rR\x01n\"\xc2\x05\n" +
+	"\x01n\x18\x02 \x01(\rR\x01n\"\xfa\x05\n" +
 	"\x06Deploy\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x122\n" +
 	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12A\n" +
@@ -7320,7 +7338,10 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06config\x18\v \x03(\v2\x15.weir.meta.v1.SettingR\x06config\x12\x18\n" +
 	"\astopped\x18\f \x01(\bR\astopped\x12!\n" +
 	"\finline_limit\x18\r \x01(\rR\vinlineLimit\x12/\n" +
-	"\x06replay\x18) \x01(\v2\x17.weir.control.v1.ReplayR\x06replayJ\x04\b\x05\x10\x06J\x04\b\x0f\x10\x10\"\xa9\x01\n" +
+	"\x06replay\x18) \x01(\v2\x17.weir.control.v1.ReplayR\x06replay\x12\x15\n" +
+	"\x06run_id\x18* \x01(\tR\x05runId\x12\x1f\n" +
+	"\vaccept_loss\x18+ \x01(\bR\n" +
+	"acceptLossJ\x04\b\x05\x10\x06J\x04\b\x0f\x10\x10\"\xa9\x01\n" +
 	"\x06Replay\x12\x18\n" +
 	"\acareful\x18\x01 \x01(\bR\acareful\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x120\n" +

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,6 +142,7 @@ func New(o Options) (*Task, error) {
 		Subtask: o.Subtask.Index, Parallelism: t.vertex.Parallelism,
 		JobID: string(o.JobID), JobName: o.JobName, ClusterID: o.ClusterID,
 		Attempt: o.Attempt.String(), Incarnation: uint64(o.Incarnation),
+		RunID: cmp.Or(o.RunID, string(o.JobID)), Memory: o.Memory, AcceptLoss: o.AcceptLoss,
 		Restored: o.RestoredCheckpoint != 0,
 		Time:     operator.NoTime, Watermark: watermark.Min, WatermarkInterval: o.WatermarkInterval,
 		CheckpointWithin: o.CheckpointWithin,
@@ -333,6 +335,7 @@ func (t *Task) open() error {
 	if err := t.failed(); err != nil || t.o.RestoredCheckpoint == 0 {
 		return err
 	}
+	defer func() { t.rt.AcceptLoss = false }()
 	return t.commit(t.o.RestoredCheckpoint)
 }
 

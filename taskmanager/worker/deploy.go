@@ -179,6 +179,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		Reporter: w.reporter(job.Incarnation(d.Incarnation)),
 		Log:      w.log.With("job", d.GetClusterId()+"/"+string(w.o.JobID)),
 		JobID:    w.o.JobID, JobName: w.start.JobName, ClusterID: d.ClusterId, CheckpointWithin: w.within,
+		RunID: d.RunId, Memory: w.memory.total, AcceptLoss: d.AcceptLoss,
 		Resolve: resolve, WatermarkInterval: w.watermarks,
 		Replay: d.Replay, NotesDir: w.dataDir, Turns: w.turns, HangAfter: w.hangAfter,
 	})

@@ -33,6 +33,7 @@ const defaultMemory = 2 << 30
 
 // memory is the division of a worker's memory, in bytes.
 type memory struct {
+	total    int64
 	exchange int64
 	state    int64 // keyed state in memory, all subtasks together
 }
@@ -40,6 +41,7 @@ type memory struct {
 func divideMemory(total int64) memory {
 	total = cmp.Or(total, defaultMemory)
 	return memory{
+		total:    total,
 		exchange: int64(float64(total) * exchangeShare),
 		state:    int64(float64(total) * (1 - exchangeShare - slackShare)),
 	}
