@@ -1,7 +1,6 @@
 package weir
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,10 +22,10 @@ import (
 	"github.com/weirstream/weir/internal/minicluster"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
+	"github.com/weirstream/weir/taskmanager/worker"
 )
 
 const (
@@ -101,6 +100,8 @@ func (e *Env) Param(name string) string {
 // at its end. Use it for passwords: unlike the value of Param, it is never recorded in the plan, and never leaves the
 // host. Each TaskManager needs the file. It is read again when a subtask is restarted. Where the job is only planned,
 // to be submitted, the value is "".
+//
+// Logs, failures and events show "***" in place of the value; docs/security.md has the limits of that.
 func (e *Env) Secret(name string) string {
 	if os.Getenv(EnvPlan) != "" {
 		return ""
@@ -109,6 +110,7 @@ func (e *Env) Secret(name string) string {
 	if err != nil {
 		e.fail(err)
 	}
+	worker.Secrets.Add(v)
 	return v
 }
 
@@ -117,13 +119,9 @@ func readSecret(name string) (string, error) {
 	if name == "" || name[0] == '.' || strings.ContainsAny(name, `/\`) {
 		return "", fmt.Errorf("secret %q: the name must be that of a file", name)
 	}
-	dir := cmp.Or(os.Getenv(weirpb.EnvSecrets), os.Getenv("CREDENTIALS_DIRECTORY"))
+	dir := worker.SecretsDir()
 	if dir == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return "", fmt.Errorf("secret %q: there is no folder of secrets; set taskmanager.secrets-dir", name)
-		}
-		dir = filepath.Join(home, ".weir", "secrets")
+		return "", fmt.Errorf("secret %q: there is no folder of secrets; set taskmanager.secrets-dir", name)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {

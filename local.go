@@ -31,20 +31,20 @@ import (
 )
 
 // EnvLog is the environment variable with the log level of the runtime in local mode:
-// "debug", "info", "warn" or "error". If it is not set, only failures that restart the job
-// are printed.
+// "debug", "info", "warn" or "error". If it is not set, only warnings of operators and
+// failures that restart the job are printed.
 const EnvLog = "WEIR_LOG"
 
 // runLocal runs the job to its end in this process and returns its closing line, "" if the
-// plan has none. level is the value of EnvLog; log lines or restarts, and at the end the
-// numbers of dropped late records, are written to w.
+// plan has none. level is the value of EnvLog; log lines or restarts, warnings, and at the end
+// the numbers of dropped late records, are written to w.
 func runLocal(ctx context.Context, plan *metapb.Plan, newProgram func() (*task.Program, error), level string, w io.Writer) (line string, err error) {
 	settings, err := localSettings(plan, w)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrUsage, err)
 	}
 	w = &lockedWriter{w: w}
-	o := minicluster.Options{NewProgram: newProgram, OnWarning: func(text string) {
+	o := minicluster.Options{NewProgram: printingWarnings(newProgram, w), OnWarning: func(text string) {
 		if !slices.Contains(Warnings(plan), text) { // the caller has printed those
 			fmt.Fprintln(w, "warning:", text)
 		}
@@ -71,6 +71,19 @@ func runLocal(ctx context.Context, plan *metapb.Plan, newProgram func() (*task.P
 		return "", fmt.Errorf("%w: it is %s", errJob, r.State)
 	}
 	return r.ClosingLine, nil
+}
+
+// printingWarnings returns newProgram for programs that write the warnings of their operators to w.
+func printingWarnings(newProgram func() (*task.Program, error), w io.Writer) func() (*task.Program, error) {
+	return func() (*task.Program, error) {
+		p, err := newProgram()
+		if err == nil {
+			p.OnWarning = func(uid string, subtask int, text string) {
+				fmt.Fprintf(w, "warning: %s[%d]: %s\n", uid, subtask, text)
+			}
+		}
+		return p, err
+	}
 }
 
 // localSettings returns the settings that the environment has for a job in this process. If the job

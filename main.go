@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/signal"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
+	"github.com/weirstream/weir/taskmanager/worker"
 )
 
 // Environment variables and arguments that decide how a job binary runs. User code does not
@@ -52,9 +54,21 @@ const (
 // environment variables that make Main write the plan or run as a worker instead.
 func Main(build func(*Env) error, opts ...Option) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	log.SetOutput(redactingWriter{log.Writer()}) // slog's default logger writes there, too
 	code := run(ctx, build, opts, os.Args[1:], os.Getenv, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
+}
+
+// redactingWriter removes secrets from the messages of package log, each of which is one write.
+type redactingWriter struct{ w io.Writer }
+
+// Write implements io.Writer.
+func (r redactingWriter) Write(p []byte) (int, error) {
+	if _, err := io.WriteString(r.w, worker.Secrets.Redact(string(p))); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 func run(ctx context.Context, build func(*Env) error, opts []Option, args []string,
@@ -98,12 +112,12 @@ func exitCode(err error, stdout, stderr io.Writer) int {
 	case err == nil:
 		return exitOK
 	case errors.As(err, &help):
-		fmt.Fprint(stdout, help.text)
+		fmt.Fprint(stdout, worker.Secrets.Redact(help.text))
 		return exitOK
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK
 	}
-	fmt.Fprintln(stderr, "error:", strings.TrimPrefix(err.Error(), ErrUsage.Error()+": "))
+	fmt.Fprintln(stderr, "error:", strings.TrimPrefix(worker.Secrets.Redact(err.Error()), ErrUsage.Error()+": "))
 	switch {
 	case errors.Is(err, ErrUsage):
 		return exitUsage

@@ -1,6 +1,9 @@
 package weir_test
 
 import (
+	"context"
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +13,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/generator"
+	"github.com/weirstream/weir/operator"
 )
 
 // TestSecret: build gets the value of a secret where the job runs, and the plan never has it.
@@ -44,4 +48,48 @@ func TestSecret(t *testing.T) {
 	if _, _, err := weir.ProgramFor(nil, none, build("nothing")); err != nil || got != "" {
 		t.Errorf("planned only: %q, %v", got, err)
 	}
+}
+
+// leakingSink passes its address, which has a secret, to everything that shows a text.
+type leakingSink struct {
+	address string
+	rt      *operator.Runtime
+}
+
+func (s leakingSink) NewWriter(setup *weir.Setup) (weir.Writer[uint64], error) {
+	s.rt = setup.Runtime()
+	return s, nil
+}
+
+func (s leakingSink) Write(uint64) error {
+	s.rt.Log.With("with", s.address).Info("at "+s.address, "error", errors.New(s.address), "bytes", []byte(s.address),
+		slog.Group("group", "struct", struct{ URL string }{s.address}))
+	s.rt.Warn("chat", "lost at "+s.address)
+	return operator.Fatal(errors.New("404 from " + s.address))
+}
+
+// TestLocalModeShowsWarningsButNoSecrets checks stderr with and without the runtime's log.
+func TestLocalModeShowsWarningsButNoSecrets(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("WEIR_SECRETS_DIR", dir)
+	if err := os.WriteFile(filepath.Join(dir, "token"), []byte("made-up-token\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	run := func(ctx context.Context, level string, build func(env *weir.Env) error, want ...string) {
+		t.Helper()
+		var stdout, stderr strings.Builder
+		weir.RunMain(ctx, build, nil, nil, func(name string) string { return map[string]string{weir.EnvLog: level}[name] }, &stdout, &stderr)
+		for _, text := range want {
+			if got := stderr.String(); !strings.Contains(got, text) || strings.Contains(got, "made-up") {
+				t.Errorf("want %q and no secret in:\n%s", text, got)
+			}
+		}
+	}
+	build := func(env *weir.Env) error {
+		env.From("numbers", generator.Range(1, func(i uint64) uint64 { return i })).To("chat", leakingSink{address: "/hooks/" + env.Secret("token")})
+		return nil
+	}
+	run(t.Context(), "", build, "warning: chat[0]: lost at /hooks/***\n", "404 from /hooks/***")
+	run(t.Context(), "debug", build, "with=/hooks/*** error=/hooks/*** bytes=/hooks/*** group.struct={URL:/hooks/***}")
+	run(t.Context(), "", func(env *weir.Env) error { return errors.New("bad " + env.Secret("token")) }, "error: bad ***")
 }

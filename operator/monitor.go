@@ -8,7 +8,8 @@ type Monitor interface {
 }
 
 // Warn logs text, and adds it to the job's events as a warning of the operator uid. It is for rare
-// facts that a user must know, such as a loss of results. It may be called from any goroutine.
+// facts that a user must know, such as a loss of results: beyond 100 warnings of an operator in an
+// hour, and 2 KiB of a text, only the log has them. It may be called from any goroutine.
 func (r *Runtime) Warn(uid, text string) {
 	if r.Log != nil {
 		r.Log.Warn(text)
@@ -20,7 +21,8 @@ func (r *Runtime) Warn(uid, text string) {
 
 // Waiting tells which server the operator uid depends on, and the last error from it; err is nil if
 // there is none, or a later request has succeeded. A connector calls it when it opens, and when err
-// changes. Both are shown while the operator is blocked. It may be called from any goroutine.
+// changes. Both are shown when a sink has been blocked in one call for 5 s, and when any operator has
+// had errors for that long without a call with nil in between. It may be called from any goroutine.
 func (r *Runtime) Waiting(uid, server string, err error) {
 	if r.Monitor != nil {
 		r.Monitor.Waiting(uid, server, err)

@@ -220,7 +220,11 @@ func (w *worker) forward(m *weirpb.FromSubtasks) {
 	if reason := m.GetDecline().GetReason(); strings.Contains(reason, t.cfg.Data) { // most declines are not about a file
 		t.checkDisk(reason)
 	}
-	t.send(&weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_FromSubtasks{FromSubtasks: m}})
+	out := &weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_FromSubtasks{FromSubtasks: m}}
+	if len(m.GetReport().GetWarnings()) > 0 {
+		t.warnings.add(out)
+	}
+	t.send(out)
 }
 
 // foreignSender checks that m comes from a subtask that was deployed to this worker. If so it

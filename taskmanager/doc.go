@@ -28,7 +28,8 @@
 //
 // The agent remembers the last state of each subtask, ended sources, the last commits, and exits
 // that no leader has received. It sends all of them when it registers with a leader, and later
-// reports follow the registration on the same stream, so a new leader misses nothing. If a
+// reports follow the registration on the same stream, so a new leader misses nothing. So do
+// recent warnings of operators (warnings.go). If a
 // JobManager does not respond to a registration, the agent tries the next one in the list.
 //
 // # Stopping

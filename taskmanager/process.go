@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/logfile"
+	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -113,6 +114,9 @@ func (l *ProcessLauncher) Launch(s WorkerSpec) (Process, error) {
 		return nil, err
 	}
 	p := &workerProcess{log: log, tail: &tailBuffer{}}
+	secrets := &outputSecrets{dir: stats.SecretsDir(l.Secrets)}
+	secrets.refresh() // the worker may read a value that is replaced before it prints anything
+	p.stdout, p.stderr = redactedOutput{secrets: secrets, to: log}, redactedOutput{secrets: secrets, to: io.MultiWriter(log, p.tail)}
 	cmd := exec.Command(s.Binary, s.Args...)
 	cmd.Dir = s.Dir
 	cmd.Env = l.inheritedEnv()
@@ -134,8 +138,7 @@ func (l *ProcessLauncher) Launch(s WorkerSpec) (Process, error) {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%d", envMemory, GoMemoryLimit(s.Memory)))
 	}
 	cmd.WaitDelay = pipeGrace
-	cmd.Stdout = log
-	cmd.Stderr = io.MultiWriter(log, p.tail)
+	cmd.Stdout, cmd.Stderr = &p.stdout, &p.stderr
 	cmd.SysProcAttr = ofOwnGroup()
 	if s.User != nil {
 		if err := s.User.own(s.Dir); err != nil {
@@ -194,6 +197,8 @@ type workerProcess struct {
 	limits *WorkerLimits // nil: none
 	group  []string      // folders of the worker's cgroup
 
+	stdout, stderr redactedOutput
+
 	mu     sync.Mutex
 	reaped bool // if set, the process id may have been reused
 }
@@ -224,6 +229,8 @@ func (p *workerProcess) Memory() (total int64) {
 // Wait implements Process.
 func (p *workerProcess) Wait() Exit {
 	err := p.reap()
+	p.stdout.flush()
+	p.stderr.flush()
 	reason := "worker ended with exit code 0 before its job did"
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		reason = fmt.Sprintf("worker ended: %v", err)

@@ -209,6 +209,7 @@ func (t *TaskManager) register(
 ) error {
 	inventory, err := loop.Ask(ctx, t.loop, func(t *TaskManager, respond func(*weirpb.RegisterTaskManager, error)) {
 		t.joining = s // messages sent from now on follow the registration
+		t.warnings.resend(s)
 		respond(t.inventory(), nil)
 	})
 	if err == nil {
@@ -315,6 +316,7 @@ func (t *TaskManager) sessionEnded(s *session, silent bool) {
 	if silent {
 		t.leftAt = t.leftAt.Add(-s.timeout)
 	}
+	t.warnings.dropBefore(t.leftAt.Add(-2 * s.heartbeat)) // the leader has sent a heartbeat since
 	for _, w := range t.workers {
 		w.leaderLost()
 	}

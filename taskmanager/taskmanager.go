@@ -99,11 +99,12 @@ type TaskManager struct {
 	joining         *session               // the stream on which a registration is in progress, or nil
 	leftAt          time.Time              // when the last session ended; zero: there was none
 	exited          []*weirpb.WorkerExited // exits that no leader has received
-	refused         uint64                 // number of refused commands of former leaders
-	reportedRefused uint64                 // allRefused() at the last heartbeat
-	sentRecently    bool                   // a message was sent since heartbeatDue ran last
-	interval        time.Duration          // between two runs of heartbeatDue
-	heartbeat       *loop.Timer            // the next run of heartbeatDue
+	warnings        keptWarnings
+	refused         uint64        // number of refused commands of former leaders
+	reportedRefused uint64        // allRefused() at the last heartbeat
+	sentRecently    bool          // a message was sent since heartbeatDue ran last
+	interval        time.Duration // between two runs of heartbeatDue
+	heartbeat       *loop.Timer   // the next run of heartbeatDue
 	process         stats.Meter
 	measured        time.Time          // when this TaskManager's stats were last sent to the JobManager
 	cluster         string             // incarnation of the cluster that epoch belongs to

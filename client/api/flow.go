@@ -35,6 +35,7 @@ type JobSummary struct {
 	Careful bool          `json:"careful-replay,omitempty"`
 	Poison  *PoisonRecord `json:"poison-record,omitempty"`
 	Skipped int           `json:"skipped-records,omitempty"`
+	Waits   []Wait        `json:"waits,omitempty"` // as in Job
 }
 
 // ClusterSummary is an overview of the cluster and its jobs. It is the response to GET /summary.
@@ -53,6 +54,7 @@ type Flow struct {
 	Operators   []OperatorLoad `json:"operators"`           // in topological order
 	Upgrade     *Upgrade       `json:"upgrade,omitempty"`   // as in Job
 	Integrity   *Integrity     `json:"integrity,omitempty"` // as in Job
+	Warnings    []Event        `json:"warnings,omitempty"`  // as in Job
 }
 
 // OperatorLoad is the current load of a vertex, aggregated over its subtasks. Fractions of time are
@@ -126,7 +128,8 @@ func (j *Job) Flow(now time.Time) *Flow {
 		Careful:        j.Careful,
 		Poison:         j.Poison,
 		Skipped:        j.Skipped,
-	}}
+		Waits:          j.Waits,
+	}, Warnings: j.Warnings}
 	for i := range j.Failures {
 		if now.Sub(j.Failures[i].Time) < 24*time.Hour {
 			f.FailuresToday++
@@ -148,7 +151,7 @@ func (j *Job) Flow(now time.Time) *Flow {
 			f.LagMS = v.LagMS
 		}
 	}
-	f.Limit = f.findLimit()
+	f.Limit = f.findLimit(j.keepsFailing(now))
 	return f
 }
 

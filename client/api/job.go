@@ -59,6 +59,12 @@ type Job struct {
 	LastFailure *Failure  `json:"last-failure"`
 	Failures    []Failure `json:"failures"` // the last 16, newest first
 
+	// Waits lists the operators that wait for another system now: sinks first, the longest wait first.
+	Waits []Wait `json:"waits,omitempty"`
+	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.
+	// The job's events have all.
+	Warnings []Event `json:"warnings,omitempty"`
+
 	// Careful is set while the job replays its input record by record, to find a poison record.
 	Careful bool `json:"careful-replay,omitempty"`
 	// Poison is the record that the job fails at, if it is known. Its Key, Value and Content are left

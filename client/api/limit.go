@@ -35,6 +35,8 @@ const (
 	CauseCold    = "cold-state"  // the state does not fit into memory
 	CauseSource  = "source"      // a source reads as fast as it can
 	CauseTime    = "event-time"  // a lagging split or source holds back event time
+	CauseWaiting = "waiting"     // an operator waits for another system; see Wait
+	CauseFailing = "failing"     // the job keeps failing
 )
 
 // Thresholds of findLimit.
@@ -53,9 +55,14 @@ const (
 
 // findLimit finds the bottleneck of the job. That is the busiest vertex which has a backpressured
 // producer but is not backpressured itself. Without back pressure, the job reads as fast as its
-// sources can, or as fast as records arrive.
-func (f *Flow) findLimit() Limit {
-	if f.State != StateRunning || f.Running < f.Subtasks {
+// sources can, or as fast as records arrive. A series of failures and a wait come before all that.
+func (f *Flow) findLimit(failures []Failure) Limit {
+	switch {
+	case len(failures) > 0:
+		return f.failingLimit(failures)
+	case len(f.Waits) > 0 && !Terminal(f.State):
+		return f.waitLimit()
+	case f.State != StateRunning || f.Running < f.Subtasks:
 		return f.notRunningLimit()
 	}
 	backpressured := map[int]bool{}
@@ -142,6 +149,9 @@ func (f *Flow) limitedBy(l *OperatorLoad, causesBackpressure bool) Limit {
 			"look at its TaskManager, and at what else runs there.",
 			l.Busiest, percent(l.MostBusy))
 		v.Command = "weir top " + f.ID
+	case l.ReadRate == 0 && l.Kind != KindSource:
+		v.Detail = "It has taken no records in the last seconds, so it is inside one long call. The profile shows which."
+		v.Command = "weir profile " + f.ID
 	case l.ColdReadRate > l.ReadRate/4:
 		v.Cause = CauseCold
 		v.Detail = fmt.Sprintf("Its state does not fit into memory: %.0f values a second come from disk. "+

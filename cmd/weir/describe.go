@@ -257,7 +257,7 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 	}
 	if !api.Terminal(j.State) && len(j.Vertices) > 0 {
 		l := j.Flow(time.Now()).Limit
-		head = append(head, []string{"load", strings.TrimSpace(l.Text + " " + l.Detail)})
+		head = append(head, []string{"load", printable(strings.TrimSpace(l.Text + " " + l.Detail))})
 	}
 	head = append(head, adviceRows(j.Autoscaling)...)
 	if cp := j.LastCheckpoint; cp != nil {
@@ -280,6 +280,10 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 	}
 	for _, text := range slices.Concat(lateRecords(j), droppedTimers(j)) {
 		head = append(head, []string{"dropped", text})
+	}
+	for i := range j.Warnings {
+		e := &j.Warnings[i]
+		head = append(head, []string{"warning", formatTime(e.Time) + " UTC  " + firstLine(e.Text)})
 	}
 	for _, text := range pausedSplits(j) {
 		head = append(head, []string{"paused", text})

@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: The external system will abort a transaction of {{ $labels.operator }} in {{ $value | humanizeDuration }}
           description: Its records would be lost. The job {{ or $labels.installed $labels.job }} must complete a checkpoint before, or be restarted from the last one.
+      - alert: WeirOperatorWaits
+        expr: weir_job_waiting_seconds > 60
+        labels: {severity: critical}
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.operator }} of job {{ or $labels.installed $labels.job }} has been waiting for {{ or $labels.server "another system" }} for {{ $value | humanizeDuration }}
+          description: "{{ with $labels.error }}The last error: {{ . }}. {{ end }}More subtasks do not help; look at the other system. The details: weir describe {{ or $labels.job_id $labels.job }}"
       - alert: WeirOperatorIsHeldUp
         expr: sum by (cluster, namespace, job, installed, operator) (rate(weir_operator_backpressured_seconds_total[5m])) / sum by (cluster, namespace, job, installed, operator) (weir_operator_subtasks) > 0.5
         for: 15m

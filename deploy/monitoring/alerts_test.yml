@@ -57,6 +57,7 @@ tests:
       - {series: 'weir_job_checkpoint_damaged_files{job="repaired"}', values: 0x57 1x2}
       - {series: 'weir_job_checkpoint_verification_overdue_seconds{job="orders"}', values: 86400+60x60}
       - {series: 'weir_operator_transaction_timeout_seconds{job="orders",operator="out"}', values: 100x60}
+      - {series: 'weir_job_waiting_seconds{job="orders",operator="out",kind="sink"}', values: 0+60x60}
       - {series: 'weir_operator_backpressured_seconds_total{job="orders",operator="in"}', values: 0+90x60}
       - {series: 'weir_operator_subtasks{job="orders",operator="in"}', values: 2x60}
       - {series: 'weir_operator_lag_records{job="orders",operator="in"}', values: 50000+600x60}
@@ -87,6 +88,7 @@ tests:
           - {labels: '{alertname="WeirCheckpointIsDamaged"}', value: 1}
           - {labels: '{alertname="WeirCheckpointIsNotVerified"}', value: 1}
           - {labels: '{alertname="WeirTransactionNearsItsTimeout"}', value: 1}
+          - {labels: '{alertname="WeirOperatorWaits"}', value: 1}
           - {labels: '{alertname="WeirOperatorIsHeldUp"}', value: 1}
           - {labels: '{alertname="WeirLagGrows"}', value: 1}
           - {labels: '{alertname="WeirEventTimeIsBehind"}', value: 1}
@@ -95,6 +97,19 @@ tests:
           - {labels: '{alertname="WeirEtcdFails"}', value: 1}
           - {labels: '{alertname="WeirMemoryIsShort"}', value: 1}
           - {labels: '{alertname="WeirFilesAreShort"}', value: 1}
+  - name: The alert for a wait names the sink, the time, the server and the error
+    interval: 1m
+    input_series:
+      - {series: 'weir_job_waiting_seconds{job="pay",operator="ledger",kind="sink",server="db:5432",error="connection refused"}', values: 0+60x5}
+    alert_rule_test:
+      - {alertname: WeirOperatorWaits, eval_time: 1m, exp_alerts: []}
+      - alertname: WeirOperatorWaits
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pay, operator: ledger, kind: sink, server: "db:5432", error: connection refused}
+            exp_annotations:
+              summary: The sink ledger of job pay has been waiting for db:5432 for 2m 0s
+              description: "The last error: connection refused. More subtasks do not help; look at the other system. The details: weir describe pay"
   - name: A failed job stays reported while the leader changes, until it is replaced
     interval: 1m
     input_series:

@@ -87,6 +87,9 @@ func documentation() string {
 			"`installed`, the name from `weir upgrade --install`, such as `weirjob/orders`, if there is one; "+
 			"`job_id` only if several jobs have the same `job`.", linesOf(jobRows))
 	table(&b, "Failed jobs", "Of the leader. Labels: `job`, `installed` and `job_id`.", linesOf(failedRows))
+	table(&b, "Waiting operators",
+		"Of the leader, while [an operator waits](#waits-and-warnings). Labels: those of the job; `operator`; `kind`, which is "+
+			"source, transform or sink; and `server` and `error` if they are known.", linesOf(waitRows))
 	table(&b, "Autoscaler",
 		"Of the leader, once [the load of a job is measured](autoscaling.md). Labels: those of the job, and `operator`.", linesOf(adviceRows))
 	table(&b, "TaskManagers", "Label: `taskmanager`, its id.", linesOf(taskManagerRows))

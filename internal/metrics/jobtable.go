@@ -220,6 +220,14 @@ func recoveryRows() (all []row[running]) {
 	return all
 }
 
+// waitRows are the metrics of an operator that waits for another system.
+var waitRows = []row[stats.Wait]{
+	{
+		"job_waiting_seconds", gauge, "Time for which the operator has been blocked in one call, or has had errors from its server.",
+		"", 0, 0, func(w stats.Wait) float64 { return w.Duration.Seconds() },
+	},
+}
+
 // adviceRows are the metrics of a vertex whose load the autoscaler has measured.
 var adviceRows = []row[stats.Advice]{
 	{

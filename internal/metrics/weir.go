@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -182,6 +183,10 @@ func OfJobManager(j *stats.JobManager, now time.Time) []*dto.MetricFamily {
 		for _, a := range r.Advice {
 			add(f, adviceRows, one(a, append(jobLabels(&r.Job, names), "operator", a.UID)...))
 		}
+		for _, w := range r.Waits {
+			add(f, waitRows, one(w, append(jobLabels(&r.Job, names),
+				"operator", w.UID, "kind", w.Kind, "server", w.Server, "error", errorLabel(w.Error))...))
+		}
 	}
 	add(f, jobRows, jobs)
 	for _, failed := range j.Cluster.Unreplaced {
@@ -189,6 +194,17 @@ func OfJobManager(j *stats.JobManager, now time.Time) []*dto.MetricFamily {
 			"installed", failed.Installed))
 	}
 	return f.nonEmpty()
+}
+
+// localAddress matches the address of the client in an error of package net, such as
+// "read tcp 10.0.0.2:51234->10.0.0.1:5432".
+var localAddress = regexp.MustCompile(`\S+:\d+->`)
+
+// errorLabel returns an error as the value of a label: one short line, without the port that differs
+// for each connection. Each other value is another series, and another alert.
+func errorLabel(text string) string {
+	const maxBytes = 200
+	return stats.Shorten(localAddress.ReplaceAllString(strings.Join(strings.Fields(text), " "), ""), maxBytes)
 }
 
 // OfCertificates returns the metrics of a process's certificates. The keys of all become labels.

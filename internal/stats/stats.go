@@ -106,6 +106,13 @@ type Running struct {
 	Recoveries   Recoveries
 	Advice       []Advice   // none until the autoscaler has measured the load
 	Integrity    *Integrity // nil if checkpoints are not verified
+	Waits        []Wait
+}
+
+// Wait is an operator that waits for another system; see api.Wait.
+type Wait struct {
+	UID, Kind, Server, Error string
+	Duration                 time.Duration
 }
 
 // Integrity has the results of verifying a job's newest checkpoint.

@@ -251,6 +251,7 @@ type History struct {
 	failed        int
 	restored      int
 
+	warnings warnings
 	rescales rescales
 	states   map[string]time.Time                // when the job last entered each state
 	attempts map[job.SubtaskID][]api.Subtask     // ended attempts, newest first
@@ -546,7 +547,7 @@ func (h *History) Fill(j *api.Job, pointers []*metapb.CheckpointPointer) {
 	j.Checkpoints.Completed, j.Checkpoints.Failed, j.Checkpoints.Restored = h.completed, h.failed, h.restored
 	j.Checkpoints.History = []api.Checkpoint{}
 	h.fillStates(j)
-	j.Rescales = h.rescales.all
+	j.Rescales, j.Warnings = h.rescales.all, h.warnings.newest()
 	j.Checkpoints.Summary, j.Checkpoints.Recent = h.Summary(), h.recent
 	view := func(recorded checkpoint) api.Checkpoint {
 		c := recorded.view()

@@ -16,6 +16,7 @@ import (
 type autoscaler struct {
 	cfg      job.Autoscaling
 	since    time.Time // when the cooldown began
+	waitedAt time.Time // when a sink has last reported a wait
 	last     reading
 	readings []reading    // oldest first; only the first may be older than the window
 	advice   []api.Advice // by vertex; nil until a window is measured
@@ -74,7 +75,7 @@ func (a *autoscaler) Step(now time.Time, r reading) map[job.VertexID]api.Advice 
 		a.readings = slices.Delete(a.readings, 0, 1)
 	}
 	loads := loadsBetween(a.readings[0], r)
-	if loads == nil || now.Sub(a.readings[0].at) < a.cfg.Window {
+	if loads == nil || now.Sub(a.readings[0].at) < a.cfg.Window || now.Sub(a.waitedAt) < waitLasts {
 		a.advice = nil
 		clear(a.surplus)
 		return nil
@@ -87,6 +88,19 @@ func (a *autoscaler) Step(now time.Time, r reading) map[job.VertexID]api.Advice 
 	}
 	a.coolDown(now) // also if the rescale later fails or finds no slots
 	return changes
+}
+
+// waitLasts is how long the report of a wait counts. It is repeated every second.
+const waitLasts = 3 * time.Second
+
+// SinkWaits notes that a sink has been waiting for another system for d. That looks like load, but
+// more subtasks would only wait, too. So there is no advice meanwhile. If the wait distorts the
+// window, the measurement starts over. Shorter ones may be the normal commits of a sink.
+func (a *autoscaler) SinkWaits(now time.Time, d time.Duration, failing bool) {
+	a.waitedAt, a.advice = now, nil
+	if failing || d >= a.cfg.Window/4 {
+		a.coolDown(now)
+	}
 }
 
 func (a *autoscaler) coolDown(now time.Time) {

@@ -2,8 +2,10 @@ package jobmaster
 
 import (
 	"context"
+	"time"
 
 	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/jobmanager/history"
 )
 
 // Metrics returns the job's metrics. If subtasks is set, it includes those of each subtask.
@@ -27,6 +29,11 @@ func (m *Master) metrics(subtasks bool) *stats.Running {
 	for _, a := range m.advice() {
 		r.Advice = append(r.Advice, stats.Advice{
 			UID: a.UID, Parallelism: a.Parallelism, Advised: a.Advised, Utilization: a.Utilization,
+		})
+	}
+	for _, w := range history.Waits(m.graph, &m.recent) {
+		r.Waits = append(r.Waits, stats.Wait{
+			UID: w.UID, Kind: w.Kind, Server: w.Server, Error: w.Error, Duration: time.Duration(w.DurationMS) * time.Millisecond,
 		})
 	}
 	m.history.Measure(r, m.state.Pointers)

@@ -7,11 +7,18 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/history"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// handleReport stores the counters that a worker has reported for its subtasks.
+// handleReport stores the counters that a worker has reported for its subtasks, and logs their
+// warnings.
 func (m *Master) handleReport(r *weirpb.Report) {
+	for _, w := range r.Warnings {
+		if e, ok := m.history.Warned(m.loop.Now(), w); ok {
+			m.logEvent(e)
+		}
+	}
 	m.recent.Add(m.loop.Now(), r)
 	for _, c := range r.Subtasks {
 		id := job.SubtaskID{Vertex: job.VertexID(c.Vertex), Index: int(c.Subtask)}
@@ -20,6 +27,11 @@ func (m *Master) handleReport(r *weirpb.Report) {
 			m.logEvent(api.Event{
 				Type: api.EventFirstResult, Text: "a record has reached " + m.graph.Job().SubtaskName(id),
 			})
+		}
+		for _, w := range c.Waits {
+			if w.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK {
+				m.scaler.SinkWaits(m.loop.Now(), time.Duration(w.DurationMs)*time.Millisecond, w.Error != "")
+			}
 		}
 		if c.TimeGroup != "" && m.alignTimer == nil {
 			m.alignTimer = m.loop.After(alignDelay, (*Master).alignTime)

@@ -17,7 +17,10 @@ func (m *Master) view() *api.Job {
 	j := history.FromMetadata(m.state, now)
 	if m.state.Result == nil {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.careful()
-		j.Integrity = m.integrity()
+		j.Integrity, j.Waits = m.integrity(), history.Waits(m.graph, &m.recent)
+		if len(j.Waits) > 0 && j.Waits[0].Kind == api.KindSink {
+			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."
+		}
 		if m.isStandby() {
 			j.Follows.Checkpoint = m.standby.loaded
 		}

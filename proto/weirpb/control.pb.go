@@ -6055,10 +6055,13 @@ func (x *InputEnded) GetAttempt() *Attempt {
 
 // Report holds the metrics of an incarnation's subtasks in one worker. It is sent every second.
 type Report struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Subtasks      []*Counters            `protobuf:"bytes,1,rep,name=subtasks,proto3" json:"subtasks,omitempty"`
-	Refused       uint64                 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // total number of data connections that the worker has refused
-	Process       *Process               `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`  // the worker's process, for its TaskManager; older programs omit it
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Subtasks []*Counters            `protobuf:"bytes,1,rep,name=subtasks,proto3" json:"subtasks,omitempty"`
+	Refused  uint64                 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"` // total number of data connections that the worker has refused
+	Process  *Process               `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`  // the worker's process, for its TaskManager; older programs omit it
+	// A warning is sent immediately, in a report of its own. A TaskManager may repeat it in its next
+	// session.
+	Warnings      []*Warning `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6114,6 +6117,176 @@ func (x *Report) GetProcess() *Process {
 	return nil
 }
 
+func (x *Report) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// Warning is a call of operator.Runtime.Warn.
+type Warning struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uid           string                 `protobuf:"bytes,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Subtask       uint32                 `protobuf:"varint,2,opt,name=subtask,proto3" json:"subtask,omitempty"`
+	TimeNs        int64                  `protobuf:"zigzag64,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // since 1970; it differs for all warnings of a worker
+	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Warning) Reset() {
+	*x = Warning{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Warning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Warning) ProtoMessage() {}
+
+func (x *Warning) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Warning.ProtoReflect.Descriptor instead.
+func (*Warning) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *Warning) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *Warning) GetSubtask() uint32 {
+	if x != nil {
+		return x.Subtask
+	}
+	return 0
+}
+
+func (x *Warning) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *Warning) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// Wait describes an operator that is blocked in one call, or keeps getting errors from its server.
+type Wait struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Uid        string                 `protobuf:"bytes,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Kind       metapb.OperatorKind    `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.meta.v1.OperatorKind" json:"kind,omitempty"`
+	Call       string                 `protobuf:"bytes,3,opt,name=call,proto3" json:"call,omitempty"`                         // the method that has not returned, such as "Commit"; "": it is not blocked
+	SinceMs    int64                  `protobuf:"zigzag64,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // since 1970
+	DurationMs uint64                 `protobuf:"varint,5,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// As passed to operator.Runtime.Waiting, or "".
+	Server        string `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
+	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Wait) Reset() {
+	*x = Wait{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Wait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Wait) ProtoMessage() {}
+
+func (x *Wait) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Wait.ProtoReflect.Descriptor instead.
+func (*Wait) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *Wait) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *Wait) GetKind() metapb.OperatorKind {
+	if x != nil {
+		return x.Kind
+	}
+	return metapb.OperatorKind(0)
+}
+
+func (x *Wait) GetCall() string {
+	if x != nil {
+		return x.Call
+	}
+	return ""
+}
+
+func (x *Wait) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Wait) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *Wait) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Wait) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Counters holds the metrics of one subtask. It is sent every second, so the subtask and attempt
 // are plain fields instead of nested messages, which would have to be allocated.
 type Counters struct {
@@ -6159,13 +6332,14 @@ type Counters struct {
 	Histograms      []*Histogram `protobuf:"bytes,35,rep,name=histograms,proto3" json:"histograms,omitempty"`
 	LatestWatermark *int64       `protobuf:"zigzag64,36,opt,name=latest_watermark,json=latestWatermark,proto3,oneof" json:"latest_watermark,omitempty"` // for a source: the highest watermark of its splits
 	IdleLosses      []*IdleLoss  `protobuf:"bytes,37,rep,name=idle_losses,json=idleLosses,proto3" json:"idle_losses,omitempty"`
+	Waits           []*Wait      `protobuf:"bytes,38,rep,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6177,7 +6351,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6190,7 +6364,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Counters) GetVertex() uint32 {
@@ -6438,6 +6612,13 @@ func (x *Counters) GetIdleLosses() []*IdleLoss {
 	return nil
 }
 
+func (x *Counters) GetWaits() []*Wait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
 // IdleLoss counts the records that were dropped as late because a source, or a split of it, was idle.
 type IdleLoss struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6450,7 +6631,7 @@ type IdleLoss struct {
 
 func (x *IdleLoss) Reset() {
 	*x = IdleLoss{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6643,7 @@ func (x *IdleLoss) String() string {
 func (*IdleLoss) ProtoMessage() {}
 
 func (x *IdleLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6656,7 @@ func (x *IdleLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
 func (*IdleLoss) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *IdleLoss) GetSource() string {
@@ -6510,7 +6691,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6703,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6716,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -6562,7 +6743,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6755,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6768,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -6621,7 +6802,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6633,7 +6814,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6646,7 +6827,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -6713,7 +6894,7 @@ type StateAnswer struct {
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6725,7 +6906,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6738,7 +6919,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -6789,7 +6970,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6801,7 +6982,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6814,7 +6995,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Counter) GetName() string {
@@ -6849,7 +7030,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6861,7 +7042,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6874,7 +7055,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Gauge) GetName() string {
@@ -6914,7 +7095,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +7107,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7120,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Histogram) GetName() string {
@@ -7511,11 +7692,27 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\n" +
 	"InputEnded\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
-	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\"\x8d\x01\n" +
+	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\"\xc3\x01\n" +
 	"\x06Report\x125\n" +
 	"\bsubtasks\x18\x01 \x03(\v2\x19.weir.control.v1.CountersR\bsubtasks\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x122\n" +
-	"\aprocess\x18\x03 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\"\xee\t\n" +
+	"\aprocess\x18\x03 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\x124\n" +
+	"\bwarnings\x18\x04 \x03(\v2\x18.weir.control.v1.WarningR\bwarnings\"b\n" +
+	"\aWarning\x12\x10\n" +
+	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x18\n" +
+	"\asubtask\x18\x02 \x01(\rR\asubtask\x12\x17\n" +
+	"\atime_ns\x18\x03 \x01(\x12R\x06timeNs\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\"\xc6\x01\n" +
+	"\x04Wait\x12\x10\n" +
+	"\x03uid\x18\x01 \x01(\tR\x03uid\x12.\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.OperatorKindR\x04kind\x12\x12\n" +
+	"\x04call\x18\x03 \x01(\tR\x04call\x12\x19\n" +
+	"\bsince_ms\x18\x04 \x01(\x12R\asinceMs\x12\x1f\n" +
+	"\vduration_ms\x18\x05 \x01(\x04R\n" +
+	"durationMs\x12\x16\n" +
+	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error\"\x9b\n" +
+	"\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -7564,7 +7761,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"histograms\x12.\n" +
 	"\x10latest_watermark\x18$ \x01(\x12H\x01R\x0flatestWatermark\x88\x01\x01\x12:\n" +
 	"\vidle_losses\x18% \x03(\v2\x19.weir.control.v1.IdleLossR\n" +
-	"idleLossesB\f\n" +
+	"idleLosses\x12+\n" +
+	"\x05waits\x18& \x03(\v2\x15.weir.control.v1.WaitR\x05waitsB\f\n" +
 	"\n" +
 	"_watermarkB\x13\n" +
 	"\x11_latest_watermarkJ\x04\b\x01\x10\x02J\x04\b\x02\x10\x03\"W\n" +
@@ -7631,7 +7829,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -7705,30 +7903,33 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*Committed)(nil),                 // 69: weir.control.v1.Committed
 	(*InputEnded)(nil),                // 70: weir.control.v1.InputEnded
 	(*Report)(nil),                    // 71: weir.control.v1.Report
-	(*Counters)(nil),                  // 72: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 73: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 74: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 75: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 76: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 77: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 78: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 79: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 80: weir.control.v1.Histogram
-	(*metapb.Setting)(nil),            // 81: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 82: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 83: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 84: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 85: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 86: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 87: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 88: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 89: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 90: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 91: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 92: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 93: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 94: weir.meta.v1.Schema
-	(*metapb.OperatorSnapshot)(nil),   // 95: weir.meta.v1.OperatorSnapshot
+	(*Warning)(nil),                   // 72: weir.control.v1.Warning
+	(*Wait)(nil),                      // 73: weir.control.v1.Wait
+	(*Counters)(nil),                  // 74: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 75: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 76: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 77: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 78: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 79: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 80: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 81: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 82: weir.control.v1.Histogram
+	(*metapb.Setting)(nil),            // 83: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 84: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 85: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 86: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 87: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 88: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 89: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 90: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 91: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 92: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 93: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 94: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 95: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 96: weir.meta.v1.Schema
+	(*metapb.OperatorSnapshot)(nil),   // 97: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 98: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -7740,7 +7941,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 6: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 7: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 8: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	81,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	83,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
 	20,  // 10: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
 	22,  // 11: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
 	24,  // 12: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
@@ -7753,7 +7954,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	69,  // 19: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
 	23,  // 20: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
 	42,  // 21: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	82,  // 22: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	84,  // 22: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
 	27,  // 23: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
 	29,  // 24: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
 	22,  // 25: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -7764,9 +7965,9 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	32,  // 30: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
 	4,   // 31: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
 	28,  // 32: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	81,  // 33: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	81,  // 34: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	83,  // 35: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	83,  // 33: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	83,  // 34: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	85,  // 35: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
 	35,  // 36: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
 	41,  // 37: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
 	22,  // 38: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -7784,8 +7985,8 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	60,  // 50: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
 	62,  // 51: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
 	61,  // 52: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	74,  // 53: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	76,  // 54: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	76,  // 53: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	78,  // 54: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
 	56,  // 55: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
 	46,  // 56: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
 	65,  // 57: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
@@ -7797,34 +7998,34 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	71,  // 63: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
 	66,  // 64: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
 	63,  // 65: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	77,  // 66: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	79,  // 66: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
 	57,  // 67: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
 	43,  // 68: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	84,  // 69: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	86,  // 69: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
 	49,  // 70: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
 	53,  // 71: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	85,  // 72: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	87,  // 72: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
 	47,  // 73: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	81,  // 74: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	83,  // 74: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
 	45,  // 75: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	86,  // 76: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	87,  // 77: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	88,  // 78: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	88,  // 76: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	89,  // 77: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	90,  // 78: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
 	42,  // 79: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
 	50,  // 80: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
 	52,  // 81: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	89,  // 82: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	90,  // 83: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	91,  // 82: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	92,  // 83: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
 	51,  // 84: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	91,  // 85: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	93,  // 85: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
 	48,  // 86: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	92,  // 87: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	93,  // 88: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	94,  // 89: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	94,  // 87: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	95,  // 88: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	96,  // 89: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
 	42,  // 90: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
 	43,  // 91: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
 	1,   // 92: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	82,  // 93: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	84,  // 93: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
 	42,  // 94: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
 	44,  // 95: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
 	43,  // 96: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
@@ -7832,7 +8033,7 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	42,  // 98: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
 	42,  // 99: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
 	43,  // 100: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	95,  // 101: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	97,  // 101: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
 	67,  // 102: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
 	42,  // 103: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
 	42,  // 104: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
@@ -7841,29 +8042,32 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	43,  // 107: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
 	42,  // 108: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
 	43,  // 109: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	72,  // 110: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	74,  // 110: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
 	23,  // 111: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	78,  // 112: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	79,  // 113: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	80,  // 114: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	73,  // 115: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	75,  // 116: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	42,  // 117: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	19,  // 118: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 119: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 120: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	34,  // 121: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 122: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	26,  // 123: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 124: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 125: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	36,  // 126: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 127: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	123, // [123:128] is the sub-list for method output_type
-	118, // [118:123] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	72,  // 112: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	98,  // 113: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	80,  // 114: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	81,  // 115: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	82,  // 116: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	75,  // 117: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	73,  // 118: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	77,  // 119: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	42,  // 120: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	19,  // 121: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 122: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 123: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	34,  // 124: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 125: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	26,  // 126: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 127: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 128: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	36,  // 129: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 130: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	126, // [126:131] is the sub-list for method output_type
+	121, // [121:126] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -7938,14 +8142,14 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Preloaded)(nil),
 	}
 	file_proto_weirpb_control_proto_msgTypes[62].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[70].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   79,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -20,7 +20,7 @@ func (t *Task) blame(f *Failure) *metapb.FailedRecord {
 		return nil
 	}
 	if d := (*operator.DecodeError)(nil); t.activity == inPoll && errors.As(err, &d) {
-		trace := poison.TraceOf(sourceRecord(f.UID, d.Position, d.Raw, poison.MaxContent))
+		trace := poison.TraceOf(t.shownRecord(f.UID, d.Position, d.Raw))
 		return poison.Work{UID: f.UID, Trace: trace}.Record(metapb.FailedRecord_KIND_DECODE, f.Subtask)
 	}
 	w, kind := t.lastWork(f.Key), metapb.FailedRecord_KIND_ERROR
@@ -73,5 +73,5 @@ func (t *Task) lastWork(key string) work {
 		return *cmp.Or(c.first, &c.now)
 	}
 	key, _, _ = strings.CutLast(strings.TrimPrefix(key, "key "), " (key group ")
-	return work{Work: poison.Work{Key: key, Trace: t.activity}}
+	return work{Work: poison.Work{Key: t.o.Redact(key), Trace: t.activity}}
 }

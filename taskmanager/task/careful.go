@@ -109,6 +109,7 @@ func (t *Task) interrupted() bool { return t.canceled.Load() || t.failed() != ni
 // doing notes that code of operator op runs from now on, for a reason other than one record. The
 // reason is "" if no code of the program runs.
 func (t *Task) doing(op int32, reason string) {
+	t.monitor.begins(callOf(reason))
 	if !t.interrupted() {
 		t.activity = reason
 	}
@@ -131,7 +132,7 @@ func (c *careful) begin(value any, trace string) {
 	c.t.doing(0, notCareful)
 	c.set(work{Work: poison.Work{UID: head.plan.Uid, Trace: trace}}) // MarshalJSON is code of the program
 	w := c.now
-	w.Value = describe(value)
+	w.Value = describe(value, c.t.o.Redact)
 	c.enter(w, head)
 }
 
@@ -180,7 +181,7 @@ func (c *careful) around(from *instance, receiver any, to *instance) []any {
 // Key implements operator.Tracer.
 func (c *careful) Key(text string) {
 	w := c.now
-	w.Key = text
+	w.Key = c.t.o.Redact(text)
 	c.set(w)
 }
 
@@ -194,14 +195,15 @@ func (c *careful) Untrace(reason string) (resume func()) {
 	return func() { c.set(before) }
 }
 
-// describe returns the beginning of v as JSON.
-func describe(v any) (text string) {
+// describe returns the beginning of v as JSON, without secrets.
+func describe(v any, redact func(string) string) (text string) {
 	defer func() { _ = recover() }() // a method of v that panics must not hide the real failure
 	b, err := json.Marshal(v)
 	if err != nil && !strings.Contains(err.Error(), "cycle") { // such as for NaN; fmt would follow a cycle
 		b, _ = json.Marshal(fmt.Sprintf("%+v", v))
 	}
-	return string(b[:min(len(b), poison.MaxContent)])
+	text = redact(string(b))
+	return text[:min(len(text), poison.MaxContent)]
 }
 
 // Joins declares that the operator combines the records of its inputs, so that no failure in it or

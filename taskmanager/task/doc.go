@@ -46,10 +46,14 @@
 // is reported with the work that it has interrupted (blame.go). For an end of the process the work is also noted in a
 // file, and the subtasks of a worker take turns (exclusive.go).
 //
+// # Waits
+//
+// monitor.go passes on the warnings of operators, and finds those that are blocked or get errors from their server.
+//
 // # Goroutines
 //
 // Besides the caller of Run there is one goroutine while keyed state is being written, and one while records in flight
-// are. Both have ended when Run returns. Post, Counters and wake-ups may be called from any goroutine. The methods of
+// are. Both have ended when Run returns. Post, Counters, Waits and wake-ups may be called from any goroutine. The methods of
 // Reporter are called by the loop and must not block.
 //
 // Invariants: I39 (an ack lists every run), I41 (one goroutine), I47 (no subtask finishes alone), I50 (forward, then

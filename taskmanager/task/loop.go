@@ -136,6 +136,7 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 // beginTurn sets the times that operators and state use until the next turn.
 func (t *Task) beginTurn(now time.Time) {
 	t.lastTurn, t.rt.Turn = now.Sub(t.rt.Turn), now
+	t.monitor.begins(callWrite)
 	if t.backend != nil {
 		t.backend.Store().SetTime(now.UnixMilli())
 	}

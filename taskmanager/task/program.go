@@ -29,6 +29,9 @@ type Program struct {
 	// WatchShared, if set, is called for each output with several consumers. Its result gets every
 	// record before they do. Package weirtest uses it to detect changes to shared records.
 	WatchShared func(producer string, consumers []string) func(record any)
+	// OnWarning, if set, is called with each warning that is sent to the JobManager, from any
+	// goroutine. Local mode prints them.
+	OnWarning func(uid string, subtask int, text string)
 }
 
 // Operator is the code of one operator of the plan.
@@ -135,6 +138,9 @@ type Options struct {
 	// HangAfter is how long a function must have run to be reported as hanging when a cancel ends
 	// it; 0: it never is.
 	HangAfter time.Duration
+
+	// Redact removes secrets from the description of a record that the job fails at; nil: there are none.
+	Redact func(string) string
 
 	Reporter  Reporter
 	Log       *slog.Logger     // with the job's id; nil: no log

@@ -20,6 +20,8 @@ type screener struct {
 	skips  map[string][]*metapb.SourceRecord // by split, sorted by offset
 	polled func() int                        // number of records that the reader has appended
 
+	split, shown string // the split of the last call of from, and its name in skips
+
 	// Of the present poll of a careful replay.
 	traces []string // of the records that the reader had appended at the last call of Skip
 	trace  string   // of the records that it appends now
@@ -30,7 +32,8 @@ func newScreener(t *Task, source *operator.SourceContext) *screener {
 	s := &screener{t: t, source: source, skips: map[string][]*metapb.SourceRecord{}}
 	for _, r := range t.o.Replay.GetSkips() {
 		if r.Source == source.UID {
-			s.skips[r.Split] = append(s.skips[r.Split], r)
+			split := t.o.Redact(r.Split) // an older program has named it with its secrets
+			s.skips[split] = append(s.skips[split], r)
 		}
 	}
 	for _, skips := range s.skips {
@@ -50,7 +53,10 @@ func (s *screener) install() {
 
 // from returns the skips in a split from an offset on.
 func (s *screener) from(split string, offset int64) []*metapb.SourceRecord {
-	skips := s.skips[poison.Text(split)]
+	if split != s.split {
+		s.split, s.shown = split, poison.Text(s.t.o.Redact(split))
+	}
+	skips := s.skips[s.shown]
 	i, _ := slices.BinarySearchFunc(skips, offset, func(r *metapb.SourceRecord, offset int64) int {
 		return cmp.Compare(r.Offset, offset)
 	})
@@ -71,6 +77,16 @@ func sourceRecord(uid string, at operator.Position, raw []byte, limit int) *meta
 	}
 }
 
+// shownRecord describes a record for the report of a failure: with the beginning of its content, and
+// without secrets.
+func (t *Task) shownRecord(uid string, at operator.Position, raw []byte) *metapb.SourceRecord {
+	at.Split = t.o.Redact(at.Split)
+	r := sourceRecord(uid, at, raw, 2*poison.MaxContent) // a secret may reach beyond the limit
+	content := t.o.Redact(string(r.Content))
+	r.Content = []byte(content[:min(len(content), poison.MaxContent)])
+	return r
+}
+
 // skip reports whether the job skips the record, and stores it if so. If that fails, so does the
 // attempt, before a snapshot can have the position behind the record.
 func (s *screener) skip(at operator.Position, raw []byte) bool {
@@ -86,6 +102,7 @@ func (s *screener) skip(at operator.Position, raw []byte) bool {
 		if changed = r.Digest != want.Digest; changed {
 			continue
 		}
+		r.Split = want.Split
 		if r.Line == 0 { // only a careful replay counts lines
 			r.Line = want.Line
 		}
@@ -128,7 +145,7 @@ func (s *screener) Skip(at operator.Position, raw []byte) bool {
 	if s.trace = unscreened; s.skip(at, raw) {
 		return true
 	}
-	r := sourceRecord(s.source.UID, at, raw, poison.MaxContent)
+	r := s.t.shownRecord(s.source.UID, at, raw)
 	if named := s.t.o.Replay.Named; named != "" && named == poison.ID(r) {
 		s.t.passed = named
 	}

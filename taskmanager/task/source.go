@@ -241,8 +241,11 @@ func (h *readerHead[T]) push(all bool) {
 		v := h.b.Values[h.at]
 		h.at++ // before Emit, so that position names the record after a panic
 		h.out.Emit(v)
-		if rt.Attention.Load() && !all {
-			return
+		if rt.Attention.Load() {
+			if !all {
+				return
+			}
+			h.t.monitor.begins(callWrite) // a slow sink is not a blocked one
 		}
 	}
 }

@@ -36,6 +36,7 @@ type Task struct {
 	canceled    atomic.Bool   // a Cancel has been posted
 	wake        chan struct{} // capacity 1
 	meter       meter
+	monitor     monitor
 	async       sync.WaitGroup              // goroutines that write snapshots
 	returned    chan struct{}               // closed when Run returns
 	linked      atomic.Pointer[[]*instance] // the chain, for Profiled
@@ -126,6 +127,9 @@ func New(o Options) (*Task, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	if o.Redact == nil {
+		o.Redact = func(text string) string { return text }
+	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -147,7 +151,7 @@ func New(o Options) (*Task, error) {
 		Time:     operator.NoTime, Watermark: watermark.Min, WatermarkInterval: o.WatermarkInterval,
 		CheckpointWithin: o.CheckpointWithin,
 	}
-	t.rt.Wake = t.wakeUp
+	t.rt.Wake, t.rt.Monitor, t.monitor.t = t.wakeUp, &t.monitor, t
 	t.meter.own.mark, t.meter.own.time.at = t.begun, watermark.Min // not 1970
 	t.meter.reports = o.ReportAt
 	t.meter.shared = t.meter.own
@@ -329,6 +333,7 @@ func (t *Task) open() error {
 		}
 	}
 	t.rt.Operator = 0
+	t.monitor.begins(callOpen)
 	if err := t.head.open(); err != nil {
 		return err
 	}
@@ -358,8 +363,10 @@ func (t *Task) release() {
 	if t.alarm != nil {
 		t.alarm.Stop()
 	}
+	t.monitor.begins(noCall)
 	t.async.Wait() // short: their context is done
 	closing := func(part string, f func() error) {
+		t.monitor.begins(callClose)
 		if err := t.guard(f); err != nil {
 			t.rt.Log.Warn("close "+part, "error", err)
 		}
@@ -374,6 +381,7 @@ func (t *Task) release() {
 			closing("operator "+in.plan.Uid, c.Close)
 		}
 	}
+	t.rt.Operator = operator.NoOperator
 	if t.backend != nil {
 		closing("keyed state", t.backend.Close)
 	}

@@ -20,6 +20,8 @@
 // seconds the worker ends, because a goroutine that is stuck in user code can be ended only with
 // its process (I2).
 //
+// The log and all messages pass secrets.go, which removes the values of Env.Secret.
+//
 // Read worker.go, then deploy.go, snapshot.go, memory.go and report.go.
 //
 // This package is not for import.

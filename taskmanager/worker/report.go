@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -28,6 +30,7 @@ func (w *Worker) reporter(i job.Incarnation) reporter { return reporter{w, i} }
 
 func (r reporter) send(m *weirpb.FromSubtasks) {
 	m.JobId, m.Incarnation = string(r.w.o.JobID), uint64(r.incarnation)
+	redact(m)
 	if !r.w.out.Put(&weirpb.FromWorker{Message: &weirpb.FromWorker_FromSubtasks{FromSubtasks: m}}) {
 		r.w.cancel(fmt.Errorf("send to the agent: %w", loop.ErrBehind))
 	}
@@ -99,6 +102,39 @@ func (r reporter) report(m *weirpb.Report) {
 	r.send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_Report{Report: m}})
 }
 
+// subtaskReporter is the reporter of one attempt.
+type subtaskReporter struct {
+	reporter
+	program *task.Program
+}
+
+// warnings is the state of the warnings of all subtasks.
+type warnings struct {
+	mu    sync.Mutex
+	limit stats.WarningLimit
+	last  int64 // Warning.time_ns
+}
+
+// admit reports whether m is within the limit, and gives it a time of its own.
+func (w *warnings) admit(m *weirpb.Warning) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.last = max(w.last+1, m.TimeNs)
+	m.TimeNs = w.last
+	return w.limit.Admit(time.Unix(0, m.TimeNs), m)
+}
+
+// Warning sends m on the stream of the attempt's states, so that it arrives before the attempt's end.
+func (r subtaskReporter) Warning(m *weirpb.Warning) {
+	if m.Text = shown(m.Text); !r.w.warnings.admit(m) {
+		return
+	}
+	if f := r.program.OnWarning; f != nil {
+		f(m.Uid, int(m.Subtask), m.Text)
+	}
+	r.report(&weirpb.Report{Warnings: []*weirpb.Warning{m}})
+}
+
 // reportInterval is the time between two reports of the subtasks' counters.
 const reportInterval = time.Second
 
@@ -116,6 +152,7 @@ func (w *Worker) reportCounters() {
 		m := &weirpb.Report{Subtasks: make([]*weirpb.Counters, 0, len(d.tasks))}
 		for _, t := range d.tasks {
 			c := t.Counters()
+			c.Waits = t.Waits()
 			p.StateBytes += c.StateBytes
 			p.ExchangeBytes += uint64(c.QueuedIn+c.QueuedOut) * exchange.BufferBytes
 			m.Subtasks = append(m.Subtasks, c)

@@ -63,6 +63,8 @@ type Worker struct {
 	cancel context.CancelCauseFunc // ends Run
 	agent  weirpb.AgentServiceClient
 
+	warnings warnings
+
 	// Owned by the loop.
 	start       *weirpb.StartWorker
 	plan        *metapb.Plan // as this program builds it
@@ -103,6 +105,7 @@ func newWorker(o Options) *Worker {
 	if w.log == nil {
 		w.log = slog.New(slog.DiscardHandler)
 	}
+	w.log = slog.New(redacting{w.log.Handler()})
 	return w
 }
 
@@ -174,7 +177,7 @@ func (w *Worker) attach(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToW
 	}
 	switch err := w.build(ready); {
 	case errors.As(err, new(planError)):
-		ready.PlanDifference = err.Error()
+		ready.PlanDifference = shown(err.Error())
 	case err != nil: // a problem of this host: the job may start on another one, or later
 		return err
 	}

@@ -5,7 +5,7 @@ import type { Autoscaling, Flow, OperatorLoad } from "./api";
 import { CheckpointsView } from "./checkpoints";
 import { JobKeys } from "./entries";
 import { FailuresView } from "./failures";
-import { bytes, count, plural, span } from "./format";
+import { bytes, clock, count, plural, span } from "./format";
 import { GraphView } from "./graph";
 import { Damage, provedAge } from "./integrity";
 import { behind, checkpointAge, hasEnded } from "./jobs";
@@ -67,6 +67,9 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
               .map((loss, i) => (
                 <Warning key={i} text={`${loss.text}.`} />
               ))}
+            {f.warnings?.map((w, i) => (
+              <Warning key={i} text={`${clock(w.time)} · ${w.text}`} />
+            ))}
             {f.integrity && <Damage of={f.integrity} />}
             <PoisonView of={f} />
             <OperationView job={id} />
@@ -121,7 +124,7 @@ function Tab({ of, tab }: { of: Flow; tab: string }) {
 function Limit({ of }: { of: Flow }) {
   const v = of.limit;
   return (
-    <aside class="limits" aria-label="What limits this job">
+    <aside class={v.cause === "waiting" || v.cause === "failing" ? "limits stuck" : "limits"} aria-label="What limits this job">
       <p>
         <b>{v.text}</b>
       </p>

@@ -1,0 +1,55 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestKeepsFailing(t *testing.T) {
+	now := time.Date(2026, 3, 2, 9, 0, 0, 0, time.UTC)
+	ago := func(s int) time.Time { return now.Add(-time.Duration(s) * time.Second) }
+	failures := func(regions int, seconds ...int) (all []Failure) {
+		for _, s := range seconds {
+			for r := range regions {
+				all = append(all, Failure{Time: ago(s), Task: fmt.Sprintf("out[%d]", r), Cause: "refused\nstack"})
+			}
+		}
+		return all
+	}
+	completed := []Checkpoint{{Status: CheckpointCompleted, TriggeredAt: ago(1)}, {Status: CheckpointCompleted, TriggeredAt: ago(2)}}
+	for name, c := range map[string]struct {
+		job  Job
+		want bool
+	}{
+		"two failures":                  {Job{Failures: failures(1, 5, 10)}, false},
+		"three failures":                {Job{Failures: failures(1, 5, 10, 15)}, true},
+		"after timeouts of checkpoints": {Job{Failures: failures(1, 500, 1110, 1720)}, true},
+		"on three days":                 {Job{Failures: failures(1, 5, 86400, 2*86400)}, false},
+		"calm since":                    {Job{Failures: failures(1, 60, 65, 70)}, false},
+		"a long back-off":               {Job{State: StateRestarting, Failures: failures(1, 60, 65, 70)}, true},
+		"one failure of many regions":   {Job{Failures: failures(5, 1), Restarts: 7}, false},
+		"failures of many regions":      {Job{Failures: failures(8, 5, 35), Restarts: 7}, true},
+		"recovered":                     {Job{Failures: failures(1, 5, 65, 125), Checkpoints: Checkpoints{History: completed}}, false},
+		"checkpoints between failures": {Job{Failures: failures(1, 5, 65, 125),
+			Checkpoints: Checkpoints{History: completed, RestoredFrom: &Checkpoint{TriggeredAt: ago(6)}}}, true},
+		"ended": {Job{State: StateFailed, Failures: failures(1, 5, 10, 15)}, false},
+	} {
+		if l := c.job.Flow(now).Limit; (l.Cause == CauseFailing) != c.want {
+			t.Errorf("%s: %+v", name, l)
+		}
+	}
+	j := Job{State: StateRunning, Failures: failures(1, 20, 40, 60), Waits: []Wait{
+		{UID: "out", Kind: KindSink, Call: "Commit", Since: ago(7), DurationMS: 7200, Server: "db:5432", Error: "no\nroute"},
+	}}
+	const wait = "Sink out has been waiting for db:5432 since 2026-03-02 08:59:53 UTC (7s): no route."
+	if l := j.Flow(now).Limit; l.Text != "This job keeps failing: 3 failures since 2026-03-02 08:59:00 UTC." ||
+		l.Detail != "The last one, at 08:59:40 UTC: refused. "+wait {
+		t.Errorf("%+v", l)
+	}
+	j.Failures = nil
+	if l := j.Flow(now).Limit; l.Text != wait || !strings.Contains(l.Detail, "Commit") {
+		t.Errorf("%+v", l)
+	}
+}

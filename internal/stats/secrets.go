@@ -1,0 +1,216 @@
+package stats
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+const (
+	// redacted is shown in place of a secret.
+	redacted = "***"
+	// maxSecrets is how many values are remembered, so that a secret that is rotated every hour does not
+	// slow the log down for ever. Those that were read last are kept.
+	maxSecrets = 256
+	// LongSecret is the length in bytes from which a secret is replaced wherever it occurs. A shorter
+	// one may be part of any word, and replacing it there would garble the text and reveal the secret.
+	LongSecret = 8
+	// wordSecret is the length from which a secret is replaced if it is a whole word. A shorter one must
+	// also stand where a credential does: after '=', ':' or '/'.
+	wordSecret = 4
+)
+
+// SecretsDir returns the folder of secrets for the value of taskmanager.secrets-dir, or "" if there
+// is none.
+func SecretsDir(configured string) string {
+	if dir := cmp.Or(configured, os.Getenv("CREDENTIALS_DIRECTORY")); dir != "" {
+		return dir
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(home, ".weir", "secrets")
+}
+
+// Secrets removes the values of secrets from texts. The zero value has none. It is safe for
+// concurrent use.
+type Secrets struct {
+	forms atomic.Pointer[[]string] // of all values
+
+	mu     sync.Mutex
+	values []string // the one that was added last is at the end
+}
+
+// Add adds a value. Earlier values of the same secret stay, because they may still be valid.
+func (s *Secrets) Add(value string) {
+	if strings.TrimSpace(value) == "" {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.values, value); i >= 0 {
+		s.values = append(slices.Delete(s.values, i, i+1), value)
+		return
+	}
+	s.values = append(s.values[max(0, len(s.values)+1-maxSecrets):], value)
+	var forms []string
+	for _, v := range s.values {
+		for _, part := range partsOf(v) {
+			forms = append(forms, formsOf(part)...)
+		}
+	}
+	slices.Sort(forms)
+	s.forms.Store(new(slices.Compact(forms)))
+}
+
+// Empty reports whether there is nothing to remove.
+func (s *Secrets) Empty() bool { return s.forms.Load() == nil }
+
+// partsOf returns value, and the parts of it that a message may have on their own: the lines of a
+// key, and the password, path and query of a URL.
+func partsOf(value string) []string {
+	parts := []string{value, strings.TrimSpace(value)}
+	for line := range strings.Lines(value) {
+		if line = strings.TrimSpace(line); len(line) >= 2*LongSecret && !strings.HasPrefix(line, "-----") {
+			parts = append(parts, line)
+		}
+	}
+	if u, err := url.Parse(parts[1]); err == nil && u.Scheme != "" {
+		if password, _ := u.User.Password(); password != "" {
+			parts = append(parts, password)
+		}
+		for _, part := range []string{u.Path, u.RawQuery} {
+			if strings.HasPrefix(u.Scheme, "http") && len(part) >= 2*LongSecret {
+				parts = append(parts, part)
+			}
+		}
+	}
+	return parts
+}
+
+// formsOf returns the ways in which a text may have value, apart from the escapes of URLs, which
+// matchLength knows.
+func formsOf(value string) []string {
+	forms := []string{value}
+	if plain, err := url.PathUnescape(value); err == nil {
+		forms = append(forms, plain)
+	}
+	for range 2 { // an error that quotes a value may be quoted itself
+		for _, f := range forms {
+			forms = append(forms, inner(strconv.Quote(f)), inner(strconv.QuoteToASCII(f)), inJSON(f, true), inJSON(f, false))
+		}
+		slices.Sort(forms)
+		forms = slices.Compact(forms)
+	}
+	if len(value) >= LongSecret {
+		forms = append(forms, base64.RawStdEncoding.EncodeToString([]byte(value)), base64.RawURLEncoding.EncodeToString([]byte(value)))
+	}
+	return forms
+}
+
+func inner(quoted string) string { return quoted[1 : len(quoted)-1] }
+
+func inJSON(value string, escapeHTML bool) string {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(escapeHTML)
+	_ = e.Encode(value) // every string can be encoded
+	return inner(strings.TrimSuffix(b.String(), "\n"))
+}
+
+// Redact returns text with "***" in place of each secret.
+func (s *Secrets) Redact(text string) string {
+	forms := s.forms.Load()
+	if forms == nil {
+		return text
+	}
+	var hidden []bool // by byte of text, because secrets may overlap; nil: none
+	for _, f := range *forms {
+		for i := range len(text) {
+			if c := text[i]; c != f[0] && c != '%' && c != '+' {
+				continue
+			}
+			n := matchLength(text[i:], f)
+			if n == 0 || len(f) < LongSecret && !standsAlone(text[:i], text[i+n:], len(f) < wordSecret) {
+				continue
+			}
+			if hidden == nil {
+				hidden = make([]bool, len(text))
+			}
+			for j := range n {
+				hidden[i+j] = true
+			}
+		}
+	}
+	if hidden == nil {
+		return text
+	}
+	var b strings.Builder
+	for i, h := range hidden {
+		switch {
+		case !h:
+			b.WriteByte(text[i])
+		case i == 0 || !hidden[i-1]:
+			b.WriteString(redacted)
+		}
+	}
+	return b.String()
+}
+
+// matchLength returns the length of form at the start of text, or 0 if it is not there. Each byte
+// may be escaped as in a URL, because each part of a URL escapes other bytes.
+func matchLength(text, form string) (n int) {
+	for i := range len(form) {
+		if n == len(text) {
+			return 0
+		}
+		c, rest := form[i], text[n:]
+		switch {
+		case strings.HasPrefix(rest, "%25") && isEscape(rest[3:], c): // a URL in the query of a URL
+			n += 5
+		case rest[0] == '%' && isEscape(rest[1:], c) && !strings.HasPrefix(form[i:], "%25"):
+			n += 3
+		case rest[0] == c, rest[0] == '+' && c == ' ':
+			n++
+		default:
+			return 0
+		}
+	}
+	return n
+}
+
+// isEscape reports whether text begins with c as two hexadecimal digits.
+func isEscape(text string, c byte) bool {
+	const lower, upper = "0123456789abcdef", "0123456789ABCDEF"
+	return len(text) >= 2 && (text[0] == lower[c>>4] || text[0] == upper[c>>4]) && (text[1] == lower[c&15] || text[1] == upper[c&15])
+}
+
+// standsAlone reports whether what is between before and after is a whole word, and with
+// asCredential whether it also follows '=', ':' or '/'.
+func standsAlone(before, after string, asCredential bool) bool {
+	last := byte(' ')
+	if n := len(before); n > 0 {
+		last = before[n-1]
+		if plain, err := url.PathUnescape(before[max(0, n-3):]); err == nil && n >= 3 && len(plain) == 1 {
+			last = plain[0]
+		}
+	}
+	if after != "" && inWord(after[0]) || inWord(last) {
+		return false
+	}
+	return !asCredential || last == '=' || last == ':' || last == '/'
+}
+
+func inWord(c byte) bool {
+	return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+}
