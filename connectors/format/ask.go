@@ -27,7 +27,7 @@ const (
 
 // ask calls f until it succeeds, fails permanently, or the time is over. patient retries for
 // registryLag if the registry does not have the requested schema.
-func ask[T any](what string, patient bool, f func(ctx context.Context) (T, error)) (T, error) {
+func ask[T any](r *registry, what string, patient bool, f func(ctx context.Context) (T, error)) (T, error) {
 	begin := time.Now()
 	until, missing := begin.Add(registryTime), begin
 	if patient {
@@ -38,6 +38,7 @@ func ask[T any](what string, patient bool, f func(ctx context.Context) (T, error
 		v, err := f(ctx)
 		cancel()
 		if err == nil {
+			r.worked.Store(true)
 			return v, nil
 		}
 		wait := pause
@@ -51,7 +52,11 @@ func ask[T any](what string, patient bool, f func(ctx context.Context) (T, error
 				return v, fmt.Errorf("%s: %w: %w", what, record.ErrMissing, err)
 			}
 		case status == http.StatusUnauthorized, status == http.StatusForbidden:
-			return v, operator.Fatal(fmt.Errorf("%s: %w", what, err)) // fatal: it is not the fault of a record
+			refused := &refusedError{fmt.Errorf("%s: %w", what, err)}
+			if r.worked.Load() {
+				return v, refused.Refusal()
+			}
+			return v, operator.Fatal(refused)
 		case status >= 300 && status < 500 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests:
 			return v, fmt.Errorf("%s: %w", what, err)
 		}
@@ -60,6 +65,20 @@ func ask[T any](what string, patient bool, f func(ctx context.Context) (T, error
 		}
 		time.Sleep(wait)
 	}
+}
+
+// refusedError says that a registry refuses the job's login. It is fatal at a format's first request,
+// because the password may be a wrong setting. A connector that knows that the job has run before
+// returns Refusal instead.
+type refusedError struct{ error }
+
+// Unwrap returns the cause.
+func (e *refusedError) Unwrap() error { return e.error }
+
+// Refusal returns an error that restarts the job, so that it reads its secrets again. No record is
+// blamed for it.
+func (e *refusedError) Refusal() error {
+	return fmt.Errorf("%w (%w with this login; check the password and its permissions)", e.error, operator.ErrAway)
 }
 
 // statusOf returns the HTTP status with which a registry refused a request, or 0 if it did not

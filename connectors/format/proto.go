@@ -123,7 +123,7 @@ func (r *registry) unwrap(header, b []byte, name string) ([]byte, error) {
 // wrap appends the header for the message name. It refers to the newest schema of the subject.
 func (r *registry) wrap(dst []byte, name string) ([]byte, error) {
 	h, err := r.begin(func() (*head, error) {
-		s, err := ask("ask the registry for the newest schema of "+r.subject, true, func(ctx context.Context) (sr.SubjectSchema, error) {
+		s, err := ask(r, "ask the registry for the newest schema of "+r.subject, true, func(ctx context.Context) (sr.SubjectSchema, error) {
 			return r.client.SchemaByVersion(ctx, r.subject, -1)
 		})
 		if err != nil {

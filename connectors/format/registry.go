@@ -23,7 +23,8 @@ import (
 type registry struct {
 	client  *sr.Client
 	subject string
-	err     error // error in the options
+	err     error       // error in the options
+	worked  atomic.Bool // a request has succeeded
 
 	writers sync.Map // schemaRef → *writer
 	last    atomic.Pointer[writer]
@@ -123,7 +124,7 @@ func (r *registry) writer(ref schemaRef, resolve func(sr.Schema) (*writer, error
 // and a second request contains only the context.
 func (r *registry) schema(ref schemaRef) (s sr.Schema, err error) {
 	_, asked := r.missing.Load(ref)
-	s, err = ask(fmt.Sprintf("ask the registry for schema %v", ref), !asked, func(ctx context.Context) (sr.Schema, error) {
+	s, err = ask(r, fmt.Sprintf("ask the registry for schema %v", ref), !asked, func(ctx context.Context) (sr.Schema, error) {
 		if ref[0] != 0 {
 			s, err := r.client.SchemaByGUID(ctx, ref.String())
 			return s.Schema, err
@@ -182,7 +183,7 @@ func (r *registry) references(p *schemaParser, seen map[string]bool, s sr.Schema
 			name = contextOf(subject) + name
 		}
 		what := fmt.Sprintf("ask the registry for version %d of %s", ref.Version, name)
-		inner, err := ask(what, true, func(ctx context.Context) (sr.SubjectSchema, error) {
+		inner, err := ask(r, what, true, func(ctx context.Context) (sr.SubjectSchema, error) {
 			return r.client.SchemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), name, ref.Version)
 		})
 		if err == nil {
@@ -228,7 +229,7 @@ func (r *registry) begin(find func() (*head, error)) (*head, error) {
 
 // register returns the number of an Avro schema, and registers the schema if it is new.
 func (r *registry) register(text string) (int, error) {
-	return ask("register its schema as "+r.subject, true, func(ctx context.Context) (int, error) {
+	return ask(r, "register its schema as "+r.subject, true, func(ctx context.Context) (int, error) {
 		return r.client.RegisterSchema(ctx, r.subject, sr.Schema{Schema: text, Type: sr.TypeAvro}, -1, -1)
 	})
 }
