@@ -1,6 +1,8 @@
 package servers
 
 import (
+	"crypto/ecdsa"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -21,42 +23,45 @@ type Kafka struct {
 	// Far is a proxy to the broker that a test can cut. The broker advertises the proxy's address
 	// to clients that connect through it, so they keep using the proxy.
 	Far *Proxy
-	// Login is the address of a listener that requires SCRAM-SHA-256 and enforces ACLs. On the
-	// other addresses every client is a superuser.
+	// Login is the address of a listener that requires SCRAM-SHA-256 and enforces ACLs. On Address
+	// and Far every client is a superuser.
 	Login string
+	// OAuth and TLS are like Login, but require a Token or a Certificate. CA is the issuer of the
+	// certificates, in PEM.
+	OAuth, TLS, CA string
 
 	t          testing.TB
 	dir        string
 	lib        string
 	controller string // address of the cluster's controller
 	broker     *process
+	issuer     *x509.Certificate
+	issuerKey  *ecdsa.PrivateKey
 }
 
 // kafkaID is the cluster id. All test clusters can share it, because they never connect to each
 // other.
 const kafkaID = "MkU3OEVBNTcwNTJENDM2Qk"
 
-// StartKafka starts a broker and waits until it responds. Settings (key=value) override the
-// defaults.
+// StartKafka starts a broker and waits until it responds. It has Kafka's defaults, except for time
+// limits, and for what a single broker needs. Settings (key=value) override them.
 func StartKafka(t testing.TB, settings ...string) *Kafka {
 	t.Helper()
 	k := &Kafka{t: t, dir: t.TempDir(), lib: mavenJars(t, "kafka-"+kafkaVersion,
 		"org.apache.kafka:kafka_2.13:"+kafkaVersion, "org.apache.logging.log4j:log4j-slf4j-impl:2.25.4")}
-	p := freePorts(t, 4)
+	p := freePorts(t, 6)
+	k.OAuth, k.TLS = fmt.Sprintf("127.0.0.1:%d", p[4]), fmt.Sprintf("127.0.0.1:%d", p[5])
 	k.controller = fmt.Sprintf("127.0.0.1:%d", p[1])
 	k.Address, k.Login = fmt.Sprintf("127.0.0.1:%d", p[0]), fmt.Sprintf("127.0.0.1:%d", p[3])
 	far := fmt.Sprintf("127.0.0.1:%d", p[2])
 	k.Far = NewProxy(t, far)
 	lines := []string{
 		"process.roles=broker,controller", "node.id=1", "broker.rack=a",
-		fmt.Sprintf("listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s,CONTROLLER://%s", k.Address, far, k.Login, k.controller),
-		fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s", k.Address, k.Far.Address(), k.Login),
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		fmt.Sprintf("listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s,OAUTH://%s,MUTUAL://%s,CONTROLLER://%s", k.Address, far, k.Login, k.OAuth, k.TLS, k.controller),
+		fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s,OAUTH://%s,MUTUAL://%s", k.Address, k.Far.Address(), k.Login, k.OAuth, k.TLS),
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT,LOGIN:SASL_PLAINTEXT,OAUTH:SASL_PLAINTEXT,MUTUAL:SSL,CONTROLLER:PLAINTEXT",
 		"listener.name.login.sasl.enabled.mechanisms=SCRAM-SHA-256",
 		"listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
-		// Clients must reauthenticate often, so that a changed password soon takes effect.
-		"listener.name.login.connections.max.reauth.ms=2000",
-		"auto.create.topics.enable=false",
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=4",
 		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
 		"transaction.state.log.num.partitions=4",
@@ -66,7 +71,7 @@ func StartKafka(t testing.TB, settings ...string) *Kafka {
 		"transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
 		"log.cleaner.backoff.ms=200", // the pause between compactions, instead of 15 s
 	}
-	k.format(lines)
+	k.format(append(lines, k.loginSettings()...))
 	k.Configure(settings...)
 	k.Start()
 	return k
