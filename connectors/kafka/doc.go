@@ -12,9 +12,12 @@
 // a reader. From then on the partition with its next offset is part of the reader's state. Offsets
 // that are committed to Kafka (Group) only inform other tools: a restore does not read them.
 //
-// Records of transactions are read after their commit. If a partition is deleted, or has lost
-// records that were not read yet, the job fails and names the partition. If brokers can't be
-// reached, the source waits for them, and their partitions hold back event time meanwhile.
+// Records of transactions are read after their commit. If a partition has lost records that were
+// not read yet, the job fails and names the partition. If brokers can't be reached, the source waits
+// for them, and their partitions hold back event time meanwhile.
+//
+// The source reads the topics that the program names. The partitions of other topics in the state,
+// and those of deleted topics, are parked: they are not read, but keep their offsets.
 //
 // # Sink
 //
@@ -35,8 +38,10 @@
 //
 // Brokers abort a transaction that is older than the transaction timeout, even if a checkpoint
 // contains it. So the timeout must be longer than a checkpoint and a restart together, which is
-// checked at the start. If a transaction was aborted nevertheless, the job fails with its name and
-// the number of lost records.
+// checked at the start. At each barrier the sink checks the age of its transactions, and asks the
+// brokers whether they are still open; if not, the attempt fails before the checkpoint can complete.
+// If a transaction of a completed checkpoint was aborted nevertheless, the job fails with its name
+// and the number of lost records.
 //
 // # Settings of the brokers
 //
@@ -44,12 +49,13 @@
 // Read and Describe on the topics of sources, Write and Describe on those of sinks, and for
 // ExactlyOnce Write and Describe on transactional ids with the prefix. If a topic of a sink accepts
 // less than a megabyte (max.message.bytes), the sink needs DescribeConfigs on it to limit its
-// batches.
+// batches. The same holds for limits of timestamps other than Kafka's default.
 //
 // # Errors
 //
 // Errors that last until somebody changes a setting (permanentErrors in connection.go) fail the job
-// immediately. A topic that seems to be missing is looked up a second time first.
+// immediately. A topic that seems to be missing is looked up a second time first. A refused login
+// or a missing ACL does so only at the job's first contact; later the job restarts. See session.
 //
 // # Goroutines
 //

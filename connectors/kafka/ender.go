@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -27,28 +26,28 @@ type ender struct {
 	timeout time.Duration
 }
 
-func newEnder(ctx context.Context, log *slog.Logger, config *sinkConfig) (*ender, error) {
-	client, err := config.connect(log)
+func newEnder(s *session, timeout time.Duration) (*ender, error) {
+	client, err := s.connect(keepConnections())
 	if err != nil {
 		return nil, err
 	}
-	second, err := bumpsEpochs(ctx, client)
+	second, err := bumpsEpochs(s.rt.Context, client)
 	if err != nil {
 		client.Close()
 		return nil, fmt.Errorf("ask Kafka for its features: %w", err)
 	}
 	if second {
-		return &ender{client, true, config.timeout}, nil
+		return &ender{client, true, timeout}, nil
 	}
 	// A broker takes version 5 of EndTxn as a promise that the client follows the second protocol,
 	// even if the cluster has not been switched to it.
 	client.Close()
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.EndTxn), 4)
-	if client, err = config.connect(log, kgo.MaxVersions(versions)); err != nil {
+	if client, err = s.connect(keepConnections(), kgo.MaxVersions(versions)); err != nil {
 		return nil, err
 	}
-	return &ender{client, false, config.timeout}, nil
+	return &ender{client, false, timeout}, nil
 }
 
 // bumpsEpochs reports whether the cluster has the second protocol of transactions (KIP-890),
@@ -90,15 +89,16 @@ func each(n int, do func(i int)) {
 }
 
 // commit commits all transactions. A repeated commit changes nothing. For a transaction that the
-// brokers have aborted or forgotten it calls lost, and returns its error.
-func (e *ender) commit(ctx context.Context, all []prepared, lost func(p prepared, why string) error) error {
+// brokers have aborted or forgotten it calls lost, and returns its error. own reports whether this
+// attempt has begun a transaction.
+func (e *ender) commit(ctx context.Context, all []prepared, own func(name string) bool, lost func(p prepared, why string) error) error {
 	errs := make([]error, len(all))
 	each(len(all), func(i int) { errs[i] = e.end(ctx, all[i], true) })
 	for i, p := range all {
 		if errs[i] == nil {
 			continue
 		}
-		why, err := e.whyLost(ctx, p, errs[i])
+		why, err := e.whyLost(ctx, p, own(p.Name), errs[i])
 		if err == nil && why != "" {
 			err = lost(p, why)
 		}
@@ -144,28 +144,59 @@ func retryConcurrent(ctx context.Context, ask func() (code int16, err error)) er
 // forgotten is the reason if the brokers no longer know whether a transaction was committed.
 const forgotten = "the brokers do not know any more whether it was: its transactional id was idle for longer than their transactional.id.expiration.ms (look for its records in the topic)"
 
+// ambiguous is the reason if the brokers' response fits a transaction and also its successor.
+const ambiguous = "the brokers have aborted it, or a later transaction with the same id (look for its records in the topic)"
+
+func abortedIn(state string) string { return fmt.Sprintf("the brokers have aborted it (%s)", state) }
+
+// abandoned reports whether a transaction whose id was not used again is neither open nor committed.
+func abandoned(p prepared, d *kadm.DescribedTransaction) bool {
+	open := d.State == ongoing && d.ProducerID == p.ProducerID && d.ProducerEpoch == p.Epoch
+	return !open && !strings.HasSuffix(d.State, "Commit")
+}
+
+// firstAbandoned asks the brokers about transactions whose ids were not used again. It returns the first
+// that can't be committed, with the state of its id, or "" if the brokers report none in time.
+func (e *ender) firstAbandoned(ctx context.Context, all []prepared) (p prepared, state string) {
+	var names []string
+	for _, p := range all {
+		names = append(names, p.Name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	described, _ := kadm.NewClient(e.client).DescribeTransactions(ctx, names...) // old brokers do not support the request
+	for _, p := range all {
+		if d, ok := described[p.Name]; ok && d.Err == nil && abandoned(p, &d) {
+			return p, d.State
+		}
+	}
+	return prepared{}, ""
+}
+
 // whyLost finds out why the brokers refused to commit a transaction. why is "" if it was committed
 // before, and otherwise the reason why it never will be.
-func (e *ender) whyLost(ctx context.Context, p prepared, refusal error) (why string, err error) {
+func (e *ender) whyLost(ctx context.Context, p prepared, own bool, refusal error) (why string, err error) {
 	known := (*kerr.Error)(nil)
 	if !errors.As(refusal, &known) {
 		return "", fmt.Errorf("commit transaction %s: %w", p.Name, refusal)
 	}
 	all, err := kadm.NewClient(e.client).DescribeTransactions(ctx, p.Name)
 	if err != nil {
-		return "", fatalIfPermanent(fmt.Errorf("commit transaction %s: %w; then, ask for its state: %w", p.Name, refusal, err), true)
+		return "", fmt.Errorf("commit transaction %s: %w; then, ask for its state: %w", p.Name, refusal, err)
 	}
 	d := all[p.Name]
 	switch {
 	case errors.Is(d.Err, kerr.TransactionalIDNotFound):
 		return forgotten, nil
 	case d.Err != nil:
-		return "", fatalIfPermanent(fmt.Errorf("commit transaction %s: %w; then, ask for its state: %w", p.Name, refusal, d.Err), true)
+		return "", fmt.Errorf("commit transaction %s: %w; then, ask for its state: %w", p.Name, refusal, d.Err)
+	case own && abandoned(p, &d):
+		return abortedIn(d.State), nil
 	}
-	if why, over := outcome(p, &d); over {
+	if why, over := outcome(p, &d, e.second); over {
 		return why, nil
 	}
-	return "", fatalIfPermanent(fmt.Errorf("commit transaction %s: %w", p.Name, refusal), true)
+	return "", fmt.Errorf("commit transaction %s: %w", p.Name, refusal)
 }
 
 // outcome derives the result of a transaction from the current state of its transactional id. over
@@ -173,20 +204,23 @@ func (e *ender) whyLost(ctx context.Context, p prepared, refusal error) (why str
 // why it never will be.
 //
 // With the second protocol each end raises the epoch by one, and in some versions (4.0) an abort
-// after the timeout by two. The next use of the id raises it by one more, and follows only a
-// commit: see names. With the first protocol only an abort after the timeout raises it, and the
-// next use by three: see transactions.begin. After its last epoch a producer gets a new id, with
-// epoch 0, when its transaction ends.
-func outcome(p prepared, d *kadm.DescribedTransaction) (why string, over bool) {
+// after the timeout by two. The next use of the id follows only a commit (see names), and has the
+// epoch that the commit has left, or the next one if it has a new client. If Weir aborts that
+// transaction, it raises the epoch once more: see fence. With the first protocol only an abort after
+// the timeout raises the epoch, and the next use by three: see transactions.begin. After its last
+// epoch a producer gets a new id, with epoch 0, when its transaction ends.
+func outcome(p prepared, d *kadm.DescribedTransaction, second bool) (why string, over bool) {
 	same, aborted := d.ProducerID == p.ProducerID, strings.HasSuffix(d.State, "Abort")
 	switch {
-	case aborted && same && d.ProducerEpoch <= p.Epoch+2, aborted && !same && d.ProducerEpoch == 0:
+	case aborted && same && d.ProducerEpoch == p.Epoch+2:
+		return ambiguous, true
+	case aborted && same && d.ProducerEpoch < p.Epoch+2, aborted && !same && d.ProducerEpoch == 0:
 	case !same, d.ProducerEpoch > p.Epoch+1, strings.HasSuffix(d.State, "Commit"):
 		return "", true
 	case d.State == ongoing:
-		return "", false
+		return "", second && d.ProducerEpoch > p.Epoch
 	}
-	return fmt.Sprintf("the brokers have aborted it (%s)", d.State), true
+	return abortedIn(d.State), true
 }
 
 // abort aborts the open transactions whose ids match, and returns their number. If some brokers

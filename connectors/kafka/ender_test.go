@@ -23,6 +23,7 @@ func TestOutcome(t *testing.T) {
 		{"committed, first protocol", "CompleteCommit", 7, 3, committed},
 		{"too old", "CompleteAbort", 7, 4, aborted},
 		{"too old, Kafka 4.0", "PrepareAbort", 7, 5, aborted},
+		{"its client has begun the next one", "Ongoing", 7, 4, committed},
 		{"its name is used again", "Empty", 7, 5, committed},
 		{"and is open again", "Ongoing", 7, 5, committed},
 		{"the next one was aborted", "CompleteAbort", 7, 6, committed},
@@ -30,7 +31,7 @@ func TestOutcome(t *testing.T) {
 		{"too old, with the last epoch", "CompleteAbort", 8, 0, aborted},
 		{"another producer has the name", "Empty", 8, 1, committed},
 	} {
-		why, over := outcome(prepared{ProducerID: 7, Epoch: 3}, &kadm.DescribedTransaction{State: x.state, ProducerID: x.id, ProducerEpoch: x.epoch})
+		why, over := outcome(prepared{ProducerID: 7, Epoch: 3}, &kadm.DescribedTransaction{State: x.state, ProducerID: x.id, ProducerEpoch: x.epoch}, true)
 		got := committed
 		if !over {
 			got = open

@@ -8,7 +8,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -30,13 +29,16 @@ import (
 type enumerator struct {
 	c       *operator.SourceContext
 	config  *sourceConfig
+	named   func(topic string) bool
+	session *session
 	options []kgo.Opt // of client
 	client  *kgo.Client
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
 
-	splits     map[partition]*split // all partitions ever found; known ones are assigned
+	splits     map[partition]*split // all partitions ever found; known ones are assigned, others only if the program names them
 	lookedOnce bool                 // splits contains the result of the first look, of this run or of the restored one
+	adding     bool                 // the source does not look again, except now, for topics that the program has added
 	imported   []byte               // the position of another system's source, which the first look continues
 
 	mu       sync.Mutex
@@ -47,7 +49,7 @@ type enumerator struct {
 }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
-	return &enumerator{c: c, config: config, splits: map[partition]*split{}}
+	return &enumerator{c: c, config: config, named: config.selector(), splits: map[partition]*split{}}
 }
 
 // Start implements operator.Enumerator.
@@ -67,21 +69,25 @@ func (e *enumerator) Start(state [][]byte, notify func()) error {
 		}
 		e.splits[s.partition] = &s
 	}
-	client, err := e.config.connect(e.c.Log, e.options...)
+	e.session = newSession(&e.config.connection, e.c.Runtime, e.c.UID)
+	e.session.running.Store(e.lookedOnce)
+	client, err := e.session.connect(e.options...)
 	if err != nil {
 		return err
 	}
 	e.client = client
+	known, topics := map[partition]kadm.TopicID{}, map[string]bool{}
+	for p, s := range e.splits {
+		known[p], topics[p.topic] = s.id, true
+	}
 	if e.lookedOnce && !e.looksAgain() {
-		return nil
+		if e.adding = slices.ContainsFunc(e.config.topics, func(topic string) bool { return !topics[topic] }); !e.adding {
+			return nil
+		}
 	}
 	ctx, cancel := context.WithCancel(e.c.Context)
 	e.cancel = cancel
-	known := map[partition]kadm.TopicID{}
-	for p, s := range e.splits {
-		known[p] = s.id
-	}
-	finder := finder{config: e.config, log: e.c.Log, admin: kadm.NewClient(client), known: known, later: e.lookedOnce}
+	finder := finder{config: e.config, session: e.session, log: e.c.Log, admin: kadm.NewClient(client), known: known, later: e.lookedOnce, adding: e.adding}
 	if e.imported != nil {
 		if err := finder.takeOver(e.imported); err != nil {
 			return err
@@ -99,22 +105,28 @@ func (e *enumerator) looksAgain() bool { return e.config.discovery > 0 && e.conf
 // An unreachable cluster fails the first start, so that a wrong address is noticed immediately; later
 // it is tried again. Transient responses of brokers, such as during an election, are always retried.
 // A fatal error counts only if it comes twice in a row: some brokers may not know a new topic yet.
+// So does a refusal, which ends the attempt.
 func (e *enumerator) look(ctx context.Context, f finder, notify func()) {
 	for doubted, logged := false, false; ; {
 		began := time.Now()
 		splits, err := f.find(ctx)
 		succeeded := err == nil
-		err = fatalIfPermanent(err, f.later || e.c.Restored)
+		err = e.session.classify(err)
+		ends := operator.IsFatal(err) || isOneOf(err, deniedErrors) || e.session.err() != nil
 		again := e.config.discovery
+		if e.adding {
+			again = recheckAfter
+		}
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
 			f.later, doubted = true, false
-		case f.later && !operator.IsFatal(err):
+			e.session.running.Store(true)
+		case f.later && !ends:
 			e.c.Log.Warn("look for new partitions", "error", err, "again-in", again)
 			err = nil
-		case operator.IsFatal(err) && !doubted:
+		case ends && !doubted:
 			if again = recheckAfter; !f.later {
 				again = fetchWait
 			}
@@ -128,12 +140,12 @@ func (e *enumerator) look(ctx context.Context, f finder, notify func()) {
 		e.mu.Lock()
 		e.found = append(e.found, splits...)
 		e.err = err
-		if e.looked = e.looked || f.later; succeeded {
+		if e.looked = e.looked || succeeded || f.later && !e.adding; succeeded {
 			e.lookedAt = began
 		}
 		e.mu.Unlock()
 		notify()
-		if err != nil || f.later && !e.looksAgain() {
+		if err != nil || succeeded && !e.looksAgain() {
 			return
 		}
 		select {
@@ -161,7 +173,7 @@ func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, e
 	for _, p := range slices.SortedFunc(maps.Keys(e.splits), comparePartitions) {
 		s := e.splits[p]
 		switch {
-		case s.known:
+		case s.known, !e.named(p.topic):
 		case s.ended():
 			s.known = true
 		case p.reader(readers) != reader:
@@ -171,7 +183,7 @@ func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, e
 			s.known = true
 		}
 	}
-	return splits, e.lookedOnce && left == 0 && !e.looksAgain(), nil
+	return splits, e.lookedOnce && (looked || !e.adding) && left == 0 && !e.looksAgain(), nil
 }
 
 // metadataAge is how old the metadata of a look may be if event time follows the clock.
@@ -190,7 +202,7 @@ func (e *enumerator) FollowClock() {
 func (e *enumerator) Backlog() (watermark.Backlog, error) {
 	b := watermark.Backlog{Floor: watermark.Min}
 	for _, s := range e.splits {
-		b.Pending = b.Pending || !s.known && !s.ended()
+		b.Pending = b.Pending || !s.known && !s.ended() && e.named(s.topic)
 	}
 	age, _ := e.client.OptValue(kgo.MetadataMinAge).(time.Duration)
 	e.mu.Lock()
@@ -239,6 +251,7 @@ func (e *enumerator) Close() error {
 	}
 	e.done.Wait()
 	if e.client != nil {
+		e.session.cancel()
 		e.client.Close()
 	}
 	return nil
@@ -246,11 +259,13 @@ func (e *enumerator) Close() error {
 
 // finder asks the cluster for partitions that are not in known.
 type finder struct {
-	config *sourceConfig
-	log    *slog.Logger
-	admin  *kadm.Client
-	known  map[partition]kadm.TopicID
-	later  bool // the first look has succeeded, now or before a restore
+	config  *sourceConfig
+	session *session
+	log     *slog.Logger
+	admin   *kadm.Client
+	known   map[partition]kadm.TopicID
+	later   bool // the first look has succeeded, now or before a restore
+	adding  bool // see enumerator.adding
 
 	imported []handover.Partition       // see takeOver
 	chosen   map[string]map[int32]int64 // the offsets of FromOffsets; see resume
@@ -271,17 +286,18 @@ func (f *finder) find(ctx context.Context) ([]split, error) {
 			there[at] = true
 			had, known := f.known[at]
 			if !known {
-				fresh[at] = t.ID
-			} else if err := checkTopicID(at, had, t.ID); err != nil {
+				if !f.adding || !f.knows(t.Topic) {
+					fresh[at] = t.ID
+				}
+			} else if err := f.config.checkTopicID(at, had, t.ID); err != nil {
 				return nil, err
 			}
 		}
 		names = append(names, t.Topic)
 	}
 	for p := range f.known {
-		if !there[p] {
-			return nil, operator.Fatal(fmt.Errorf("%v is gone, and the job has not read it completely; "+
-				"start the job with another uid for this source to continue without it", p))
+		if topics.Has(p.topic) && !there[p] { // its reader deals with a topic that is missing altogether
+			return nil, f.config.replaced(p)
 		}
 	}
 	if !f.later {
@@ -303,6 +319,16 @@ func (f *finder) find(ctx context.Context) ([]split, error) {
 	return splits, nil
 }
 
+// knows reports whether an earlier look has found the topic.
+func (f *finder) knows(topic string) bool {
+	for p := range f.known {
+		if p.topic == topic {
+			return true
+		}
+	}
+	return false
+}
+
 // topics returns the topics to read.
 func (f *finder) topics(ctx context.Context) (kadm.TopicDetails, error) {
 	all, err := f.admin.ListTopics(ctx, f.config.topics...)
@@ -310,13 +336,17 @@ func (f *finder) topics(ctx context.Context) (kadm.TopicDetails, error) {
 		return nil, fmt.Errorf("list topics %s%s: %w", strings.Join(f.config.topics, ", "), f.config.pattern, err)
 	}
 	if f.config.pattern != "" {
-		whole := regexp.MustCompile("^(?:" + f.config.pattern + ")$") // check has compiled it without an error
-		maps.DeleteFunc(all, func(name string, t kadm.TopicDetail) bool { return t.IsInternal || !whole.MatchString(name) })
+		named := f.config.selector()
+		maps.DeleteFunc(all, func(name string, t kadm.TopicDetail) bool { return t.IsInternal || !named(name) })
 		if len(all) == 0 && !f.later {
 			return nil, operator.Fatal(fmt.Errorf("no topic matches %q", f.config.pattern))
 		}
 	}
 	for _, t := range all.Sorted() {
+		if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && f.knows(t.Topic) && len(all) > 1 {
+			delete(all, t.Topic) // its readers know whether records are lost
+			continue
+		}
 		if t.Err != nil {
 			return nil, topicError(t.Topic, t.Err)
 		}
@@ -335,7 +365,7 @@ func topicError(topic string, err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return operator.Fatal(fmt.Errorf("there is no topic %s", topic))
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return operator.Fatal(fmt.Errorf("no permission for topic %s: %w", topic, err))
+		return fmt.Errorf("no permission for topic %s: %w", topic, err)
 	case errors.Is(err, kerr.InvalidTopicException):
 		return operator.Fatal(fmt.Errorf("%q can't be the name of a topic", topic))
 	}
@@ -538,7 +568,7 @@ func (f *finder) excludeLaterTransactions(ctx context.Context, splits []split, l
 	if len(open) == 0 {
 		return nil
 	}
-	client, err := f.config.connect(f.log, kgo.ConsumePartitions(from), kgo.KeepControlRecords(), kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxWait(fetchWait))
+	client, err := f.session.connect(kgo.ConsumePartitions(from), kgo.KeepControlRecords(), kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxWait(fetchWait))
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,12 @@
 package kafka_test
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
+
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/format"
@@ -29,6 +34,35 @@ func Example() {
 				func(user string, sum int64) Total { return Total{user, sum} }).
 			To("out", kafka.Sink(format.JSON[Total](), brokers, kafka.Topics("totals"), kafka.ExactlyOnce(),
 				kafka.Key(func(t Total) []byte { return []byte(t.User) })))
+		return nil
+	}
+	_ = build // weir.Main(build)
+}
+
+// The certificate, its key and the CA are files in the folder of secrets of each TaskManager.
+func ExampleClientCertificate() {
+	build := func(env *weir.Env) error {
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM([]byte(env.Secret("kafka-ca.crt")))
+		secure := kafka.TLS(&tls.Config{RootCAs: roots})
+		login := kafka.ClientCertificate(env.Secret("kafka.crt"), env.Secret("kafka.key"))
+		env.From("orders", kafka.Source(format.Text(), kafka.Brokers("kafka-1:9093"), secure, login, kafka.Topics("orders"))).Print()
+		return nil
+	}
+	_ = build // weir.Main(build)
+}
+
+// A login with OAuth. getToken asks the identity provider, as package clientcredentials of
+// golang.org/x/oauth2 does.
+func ExampleSASL() {
+	var getToken func(ctx context.Context, clientSecret string) (string, error)
+	build := func(env *weir.Env) error {
+		secret := env.Secret("client-secret")
+		login := kafka.SASL(oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
+			token, err := getToken(ctx, secret)
+			return oauth.Auth{Token: token}, err
+		}))
+		env.From("orders", kafka.Source(format.Text(), kafka.Brokers("kafka-1:9093"), kafka.TLS(nil), login, kafka.Topics("orders"))).Print()
 		return nil
 	}
 	_ = build // weir.Main(build)

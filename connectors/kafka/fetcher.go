@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -41,36 +39,37 @@ type fetched struct {
 
 // fetcher reads the partitions of one reader in its own goroutine.
 type fetcher struct {
-	c      *operator.SourceContext
-	client *kgo.Client
-	watch  *watcher
-	cancel context.CancelFunc
-	done   sync.WaitGroup
-	notify func()
-	out    chan []fetched
-	// refused is the error of a refused login.
-	loginRefused atomic.Pointer[error]
+	c       *operator.SourceContext
+	config  *sourceConfig
+	session *session
+	client  *kgo.Client
+	watch   *watcher
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
+	notify  func()
+	out     chan []fetched
+	gone    sync.Map // the keys are the topics that isGone has confirmed
 }
 
 // startFetcher starts with some partitions; add adds more.
-func startFetcher(c *operator.SourceContext, config *sourceConfig, splits []split, notify func()) (*fetcher, error) {
-	f := &fetcher{c: c, notify: notify, out: make(chan []fetched, fetchAhead)}
+func startFetcher(c *operator.SourceContext, config *sourceConfig, s *session, splits []split, notify func()) (*fetcher, error) {
+	f := &fetcher{c: c, config: config, session: s, notify: notify, out: make(chan []fetched, fetchAhead)}
 	level := kgo.ReadCommitted()
 	if config.uncommitted {
 		level = kgo.ReadUncommitted()
 	}
-	client, err := config.connect(c.Log,
+	client, err := s.connect(
 		// Control records are kept because the last offset before an end may belong to one.
 		kgo.FetchIsolationLevel(level), kgo.KeepControlRecords(),
 		// Without a reset, deleted records cause an error instead of being skipped.
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxWait(fetchWait), kgo.WithHooks(f),
+		kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxWait(fetchWait),
 	)
 	if err != nil {
 		return nil, err
 	}
 	f.client = client
-	ctx, cancel := context.WithCancel(c.Context)
+	ctx, cancel := context.WithCancel(s.ctx)
 	f.cancel = cancel
 	f.watch = &watcher{client: client, level: level, busy: map[int32]bool{}, start: func(run func(context.Context)) {
 		f.done.Go(func() {
@@ -79,15 +78,16 @@ func startFetcher(c *operator.SourceContext, config *sourceConfig, splits []spli
 		})
 	}}
 	f.done.Go(func() {
-		ids, err := f.checkTopics(ctx, splits)
+		defer notify() // a failed login ends ctx
+		there, news, err := f.checkTopics(ctx, splits)
 		if err != nil {
 			f.send(ctx, []fetched{{err: err}})
 			return
 		}
-		if len(ids) > 0 {
-			f.send(ctx, ids)
+		if len(news) > 0 {
+			f.send(ctx, news)
 		}
-		f.add(splits)
+		f.add(there)
 		f.run(ctx)
 	})
 	return f, nil
@@ -119,10 +119,22 @@ func (f *fetcher) classify(ctx context.Context, topic string, err error) error {
 		return operator.Fatal(fmt.Errorf("%w: raise kgo.MaxDecompressBatchBytes by kafka.ClientOptions", err))
 	case err != nil && strings.Contains(err.Error(), "BrokerMaxReadBytes"): // it has no error type
 		return operator.Fatal(fmt.Errorf("read from Kafka: %w: raise kgo.BrokerMaxReadBytes by kafka.ClientOptions", err))
-	case errors.Is(err, kerr.UnknownTopicOrPartition) && topicGone(ctx, f.client, topic):
-		return operator.Fatal(err)
+	case (errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.UnknownTopicID)) && f.isGone(ctx, topic):
+		return errDeleted
 	}
-	return fatalIfPermanent(err, true)
+	return f.session.classify(err)
+}
+
+// errDeleted is the error of a partition whose topic is deleted; see reader.abandon.
+var errDeleted = errors.New("the topic is deleted")
+
+// isGone is topicGone, but waits only for the first partition of a topic.
+func (f *fetcher) isGone(ctx context.Context, topic string) bool {
+	_, gone := f.gone.Load(topic)
+	if gone = gone || topicGone(ctx, f.client, topic); gone {
+		f.gone.Store(topic, true)
+	}
+	return gone
 }
 
 func (f *fetcher) send(ctx context.Context, batch []fetched) {
@@ -133,34 +145,39 @@ func (f *fetcher) send(ctx context.Context, batch []fetched) {
 	}
 }
 
-// checkTopics waits until the brokers respond. It returns the topic ids that splits lack, or an
-// error if a topic was deleted and created again since the job last read it.
-func (f *fetcher) checkTopics(ctx context.Context, splits []split) (ids []fetched, err error) {
+// checkTopics waits until the brokers respond. It returns the splits whose topics exist, and for the reader
+// the topic ids that splits lack and the deleted topics. It returns an error if a topic was deleted and created
+// again since the job last read it.
+func (f *fetcher) checkTopics(ctx context.Context, splits []split) (there []split, news []fetched, err error) {
 	var names []string
 	for _, s := range splits {
 		names = append(names, s.topic)
 	}
-	slices.Sort(names)
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	for {
-		topics, err := kadm.NewClient(f.client).ListTopics(ctx, slices.Compact(names)...)
-		switch err = fatalIfPermanent(err, true); {
+		topics, err := kadm.NewClient(f.client).ListTopics(ctx, names...)
+		switch err = f.session.classify(err); {
 		case err == nil:
 			for _, s := range splits {
-				id := topics[s.topic].ID
-				if err := checkTopicID(s.partition, s.id, id); err != nil {
-					return nil, fmt.Errorf("%w (the job has read it up to offset %d)", err, s.next)
+				t := topics[s.topic]
+				if errors.Is(t.Err, kerr.UnknownTopicOrPartition) && (s.deleted || f.isGone(ctx, s.topic)) {
+					news = append(news, fetched{partition: s.partition, err: errDeleted})
+					continue
 				}
-				if s.id == (kadm.TopicID{}) {
-					ids = append(ids, fetched{partition: s.partition, id: id})
+				if err := f.config.checkTopicID(s.partition, s.id, t.ID); err != nil {
+					return nil, nil, fmt.Errorf("%w (the job has read it up to offset %d)", err, s.next)
+				}
+				if there = append(there, s); s.id == (kadm.TopicID{}) || s.deleted {
+					news = append(news, fetched{partition: s.partition, id: t.ID})
 				}
 			}
-			return ids, nil
-		case operator.IsFatal(err):
-			return nil, err
+			return there, news, nil
+		case operator.IsFatal(err) || isOneOf(err, deniedErrors):
+			return nil, nil, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, nil, ctx.Err()
 		case <-time.After(fetchWait):
 		}
 	}
@@ -168,20 +185,21 @@ func (f *fetcher) checkTopics(ctx context.Context, splits []split) (ids []fetche
 
 // checkTopicID returns an error if the topic of p has another id than before: it was created again,
 // and the old offsets mean nothing in it. Old brokers and missing topics have no ids.
-func checkTopicID(p partition, had, has kadm.TopicID) error {
+func (c *sourceConfig) checkTopicID(p partition, had, has kadm.TopicID) error {
 	if none := (kadm.TopicID{}); had == none || has == none || had == has {
 		return nil
 	}
-	return operator.Fatal(fmt.Errorf("%v is gone: another topic has its name now; start the job with another uid for this source to read that one", p))
+	return c.replaced(p)
 }
 
-// OnBrokerConnect implements kgo.HookBrokerConnect. The library would repeat a refused login
-// forever, and the partitions would look idle.
-func (f *fetcher) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if loginRefused(err) {
-		f.loginRefused.Store(&err)
-		f.notify()
+// replaced returns the error for a partition whose topic was deleted and created again. With another uid
+// the source would read its other topics twice.
+func (c *sourceConfig) replaced(p partition) error {
+	advice := "give this source another uid"
+	if len(c.topics) != 1 {
+		advice = c.without(p.topic) + ", and add a source with another uid for it"
 	}
+	return operator.Fatal(fmt.Errorf("%v is gone: another topic has its name now; to read that one, %s", p, advice))
 }
 
 // add begins to fetch splits, some of them only after locate.
@@ -242,8 +260,9 @@ func fetchError(p partition, next int64, fresh bool, err error) error {
 	case errors.As(err, &lost):
 		return operator.Fatal(fmt.Errorf("%v has lost records: the job has read up to offset %d, the partition continues at %d", p, lost.ConsumedTo, lost.ResetTo))
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		return operator.Fatal(fmt.Errorf("%v has no record with offset %d any more: it was deleted before the job had read it, by retention or by hand", p, next))
-	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID): // classify has made it fatal if a second look did not find the topic either
+		return operator.Fatal(fmt.Errorf("%v has no record with offset %d any more: it was deleted before the job had read it, by retention or by hand; "+
+			"choose an offset with weir snapshot edit", p, next))
+	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID): // a second look has found a topic with its name
 		return fmt.Errorf("%v is gone; the job has read up to offset %d: %w", p, next, err)
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return fmt.Errorf("no permission to read %v: %w", p, err)

@@ -37,6 +37,9 @@ func (f *fetcher) locate(ctx context.Context, splits []split) {
 			err := f.classify(ctx, s.topic, f.resolve(logs, &s))
 			refusal, refused := errors.AsType[*kerr.Error](err)
 			switch {
+			case errors.Is(err, errDeleted):
+				located = append(located, fetched{partition: s.partition, err: err})
+				continue
 			case operator.IsFatal(err) || refused && !refusal.Retriable:
 				f.send(ctx, []fetched{{partition: s.partition, err: err}})
 				return

@@ -71,12 +71,19 @@ func (n *names) next() string {
 // state contains them.
 func (n *names) committed(all []prepared, at stream.CheckpointID) {
 	for _, p := range all {
-		restored := !strings.HasPrefix(p.Name, fmt.Sprintf("%s%d/%d/", n.owner, n.incarnation, n.subtask))
-		if !restored && p.Epoch < lastEpoch {
+		if n.reusable(p) {
 			n.reserved = append(n.reserved, reserved{p.Name, at})
 		}
 	}
 }
+
+// own reports whether name is from this subtask and incarnation.
+func (n *names) own(name string) bool {
+	return strings.HasPrefix(name, fmt.Sprintf("%s%d/%d/", n.owner, n.incarnation, n.subtask))
+}
+
+// reusable reports whether the id of p will be used again after its commit.
+func (n *names) reusable(p prepared) bool { return n.own(p.Name) && p.Epoch < lastEpoch }
 
 // completed releases the ids that checkpoint id no longer contains.
 func (n *names) completed(id stream.CheckpointID) {

@@ -33,7 +33,12 @@ type connection struct {
 	brokers []string
 	topics  []string
 	client  []kgo.Opt
+	tls     *tls.Config
+	keyPair *keyPair
 }
+
+// keyPair is a certificate and its key, in PEM.
+type keyPair struct{ certificate, key string }
 
 type option func(*connection)
 
@@ -53,7 +58,13 @@ func Topics(names ...string) Option {
 
 // TLS encrypts connections. With nil, certificates are checked against the system's CAs.
 func TLS(config *tls.Config) Option {
-	return option(func(c *connection) { c.client = append(c.client, kgo.DialTLSConfig(cmp.Or(config, &tls.Config{}))) })
+	return option(func(c *connection) { c.tls = cmp.Or(config, &tls.Config{}) })
+}
+
+// ClientCertificate logs in with a certificate and its private key, both in PEM, and implies TLS.
+// They are parsed only when the job runs, so they can come from Env.Secret.
+func ClientCertificate(certificate, key string) Option {
+	return option(func(c *connection) { c.keyPair = &keyPair{certificate, key} })
 }
 
 // SASL sets the login. The client uses the first mechanism that the brokers support; the packages
@@ -224,6 +235,26 @@ func newSourceConfig(opts []SourceOption) sourceConfig {
 		o.applySource(&c)
 	}
 	return c
+}
+
+// selector returns a function that reports whether the program names a topic. check must have
+// succeeded.
+func (c *sourceConfig) selector() func(topic string) bool {
+	if c.pattern != "" {
+		return regexp.MustCompile("^(?:" + c.pattern + ")$").MatchString
+	}
+	return func(topic string) bool { return slices.Contains(c.topics, topic) }
+}
+
+// without tells how to change the program so that the source does not read a topic.
+func (c *sourceConfig) without(topic string) string {
+	switch {
+	case c.pattern != "":
+		return "change kafka.Pattern so that it does not match " + topic
+	case len(c.topics) > 1:
+		return "remove " + topic + " from kafka.Topics"
+	}
+	return "name another topic in kafka.Topics"
 }
 
 func (c *sourceConfig) check() error {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -23,8 +24,12 @@ type reader[T any] struct {
 	source *SourceOf[T]
 	notify func()
 
+	session *session
 	fetcher *fetcher // nil until the reader has a partition
 	active  []*reading
+	// parked has the partitions whose topics the program does not name, or that are deleted. They are not read,
+	// but stay in the state: a later program that names them continues at their offsets.
+	parked  []split
 	paused  []int32
 	queue   []fetched // oldest first
 	asked   bool      // a request for splits is open
@@ -67,7 +72,7 @@ var (
 
 // Start implements operator.Reader.
 func (r *reader[T]) Start(splits [][]byte, notify func()) error {
-	r.notify = notify
+	r.notify, r.session = notify, newSession(&r.source.config.connection, r.c.Runtime, r.c.UID)
 	return r.AddSplits(splits)
 }
 
@@ -75,13 +80,18 @@ func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 func (r *reader[T]) AddSplits(splits [][]byte) error {
 	r.asked = false
 	r.notify() // so that Poll asks for more splits
-	var news []split
+	var news, unnamed []split
+	named := r.source.config.selector()
 	for _, b := range splits {
 		s, err := decodeSplit(b)
 		if err != nil {
 			return err
 		}
 		if s.ended() {
+			continue
+		}
+		if !named(s.topic) {
+			unnamed = append(unnamed, s)
 			continue
 		}
 		news = append(news, s)
@@ -92,6 +102,7 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 		}
 		r.active[at] = &reading{split: s, name: s.partition.String(), locating: s.unsure(r.c), high: -1}
 	}
+	r.park(unnamed)
 	if len(news) == 0 {
 		return nil
 	}
@@ -99,7 +110,7 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 		r.fetcher.add(news)
 		return nil
 	}
-	f, err := startFetcher(r.c, &r.source.config, news, r.notify)
+	f, err := startFetcher(r.c, &r.source.config, r.session, news, r.notify)
 	r.fetcher = f
 	return err
 }
@@ -114,8 +125,8 @@ func (r *reader[T]) NoMoreSplits() error {
 // Poll implements operator.Reader.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if r.fetcher != nil {
-		if err := r.fetcher.loginRefused.Load(); err != nil {
-			return operator.Polled{}, fmt.Errorf("log in to Kafka: %w", *err)
+		if err := r.session.err(); err != nil {
+			return operator.Polled{}, err
 		}
 		r.look()
 	}
@@ -131,6 +142,10 @@ func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 			return operator.Polled{}, f.err
 		}
 		return operator.Polled{Status: operator.PollMore}, nil // the partition is finished; these records were fetched before
+	}
+	if errors.Is(r.queue[at].err, errDeleted) {
+		r.queue = slices.Delete(r.queue, at, at+1)
+		return operator.Polled{Status: operator.PollMore}, r.abandon(id)
 	}
 	if err := r.read(b, r.active[id], &r.queue[at]); err != nil {
 		return operator.Polled{}, err
@@ -160,7 +175,8 @@ func (r *reader[T]) end(id int32) {
 
 // look handles the watcher's responses about partitions without new records, and sends new requests.
 // It asks about partitions that event time waits for, and about bounded partitions: the offsets
-// before their end may contain no records for the reader.
+// before their end may contain no records for the reader. It also asks once for the end of a
+// partition that has had no records, which abandon needs.
 func (r *reader[T]) look() {
 	now := r.c.Turn
 	for _, a := range r.fetcher.watch.takeResponses() {
@@ -188,7 +204,7 @@ func (r *reader[T]) look() {
 		if s == nil || s.locating || r.queued(s.partition) || slices.Contains(r.paused, int32(id)) {
 			continue
 		}
-		if r.timed && s.high <= s.next || s.end >= 0 && len(r.queue) == 0 { // while the queue has records, the partition may get some
+		if r.timed && s.high <= s.next || (s.end >= 0 || s.high < 0) && len(r.queue) == 0 { // while the queue has records, the partition may get some
 			quiet = append(quiet, quietPartition{partition: s.partition, id: s.id, from: s.next, asked: now})
 		}
 	}
@@ -242,6 +258,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 	if f.err != nil {
 		return fetchError(s.partition, s.next, s.epoch < 0 && !r.c.Restored, f.err)
 	}
+	s.deleted = false
 	if s.id == (kadm.TopicID{}) {
 		s.id = f.id
 	}
@@ -268,7 +285,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 			v, err := r.source.read(rec)
 			if err != nil {
 				at := s.positionOf(rec)
-				return screen.Undecodable(at, appendRecord(nil, rec), fmt.Errorf("%v: %w", at, err))
+				return screen.Undecodable(at, appendRecord(nil, rec), fmt.Errorf("%v: %w", at, r.session.formatError(err)))
 			}
 			b.Values = append(b.Values, v)
 			b.Times = append(b.Times, timeOf(rec))
@@ -324,6 +341,9 @@ func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
 			dst = append(dst, s.encode())
 		}
 	}
+	for _, s := range r.parked {
+		dst = append(dst, s.encode())
+	}
 	return dst, nil
 }
 
@@ -338,6 +358,7 @@ func (r *reader[T]) Prepare(id stream.CheckpointID) error {
 
 // Commit implements operator.Committer.
 func (r *reader[T]) Commit(id stream.CheckpointID) error {
+	r.session.running.Store(true)
 	if r.commits != nil && r.fetcher != nil {
 		r.commits.commit(r.c.Context, r.fetcher.client, id)
 	}
@@ -395,6 +416,9 @@ func (r *reader[T]) Close() error {
 	}
 	if r.fetcher != nil {
 		r.fetcher.close()
+	}
+	if r.session != nil {
+		r.session.cancel()
 	}
 	return nil
 }

@@ -2,12 +2,10 @@ package kafka
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
 	"reflect"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -61,9 +59,10 @@ func RestartAllowance(d time.Duration) SinkOption {
 	return sinkOption(func(c *sinkConfig) { c.restart = d })
 }
 
-// AcceptLoss lets a restored job continue if the brokers have aborted transactions that the
-// snapshot contains. Their records are lost; for each transaction the sink logs how many. Without
-// this option the job fails.
+// AcceptLoss lets a job continue whenever the brokers have aborted transactions of a completed
+// checkpoint. Their records are lost; for each transaction an event says how many. Without this
+// option the job fails. Prefer the setting execution.state-recovery.accept-loss, which holds for one
+// start.
 func AcceptLoss() SinkOption { return sinkOption(func(c *sinkConfig) { c.acceptLoss = true }) }
 
 // Key sets the function that returns a record's key. Records with the same key go to the same
@@ -89,7 +88,9 @@ func newSinkConfig(opts []SinkOption) sinkConfig {
 //
 // A record's timestamp is its event time, if it has one and it is not before 1970; times after
 // 2262-04-11 become that day. Brokers delete records by their timestamps: check retention.ms of the
-// topic before a job processes old records.
+// topic before a job processes old records. A timestamp that the topic would refuse, such as the
+// end of a window that has fired early, becomes the present time; the counter
+// "timestamps-replaced" says how often.
 func Sink[T any](f format.Encoder[T], opts ...SinkOption) *SinkOf[T] {
 	s := &SinkOf[T]{config: newSinkConfig(opts), format: format.Check(f), appends: true}
 	if f == nil {
@@ -151,30 +152,46 @@ func (s *SinkOf[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error)
 	if err := s.check(); err != nil {
 		return nil, fmt.Errorf("write to Kafka: %w", err)
 	}
-	w := &writer[T]{setup: setup, fill: s.fill, appends: s.appends}
+	w := &writer[T]{config: &s.config, setup: setup, fill: s.fill, appends: s.appends, replaced: setup.Counter("timestamps-replaced")}
 	w.written = w.use // once, not for each record
 	if len(s.config.topics) > 0 {
 		w.topic = s.config.topics[0]
 	}
 	if s.config.exactlyOnce {
-		t := newTransactions(&s.config, setup, &w.batches)
+		t := newTransactions(&s.config, setup, &w.limits)
 		return &exactWriter[T]{writer: w, transactions: t}, nil
 	}
-	return &plainWriter[T]{writer: w, config: &s.config}, nil
+	return &plainWriter[T]{writer: w}, nil
 }
 
 // writer makes records and passes them to a client.
 type writer[T any] struct {
-	setup   *operator.Setup
-	fill    func(T, *Record) error
-	appends bool
-	topic   string
-	batches batches
-	learned string // last topic passed to batches.learn
-	failure failure
-	record  Record // the last one
-	written func(*kgo.Record, error)
-	used    sync.Pool // *kgo.Record that the client no longer needs
+	config   *sinkConfig
+	session  *session // nil before Open
+	setup    *operator.Setup
+	fill     func(T, *Record) error
+	appends  bool
+	topic    string
+	limits   topicLimits
+	learned  string  // topic of the last record
+	limit    *limits // of that topic
+	replaced *operator.Counter
+	failure  failure
+	record   Record // the last one
+	written  func(*kgo.Record, error)
+	used     sync.Pool // *kgo.Record that the client no longer needs
+}
+
+// checkTopic returns an error if the job has no access to the topic of Topics. So a missing ACL is found at
+// the start, and not with the first record.
+func (w *writer[T]) checkTopic(client *kgo.Client) error {
+	if w.topic == "" {
+		return nil
+	}
+	if _, err := kadm.NewClient(client).ListTopics(w.session.ctx, w.topic); errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return w.session.classify(fmt.Errorf("write to topic %s: %w: the job needs Write and Describe on it", w.topic, err))
+	}
+	return nil
 }
 
 // use is the client's callback for a finished record. It keeps the record and its memory for the
@@ -213,11 +230,14 @@ func (w *writer[T]) failed(client *kgo.Client) error {
 	if errors.Is(f.err, kerr.UnknownTopicOrPartition) && topicGone(w.setup.Runtime().Context, client, f.topic) {
 		return operator.Fatal(f.err)
 	}
-	return f.err
+	// If the limits were described, they have changed since, and the next attempt knows the new ones.
+	if errors.Is(f.err, kerr.InvalidTimestamp) && !w.limits.of(w.session.ctx, client, f.topic).described {
+		return w.setup.Runtime().Refused(fmt.Errorf("%w. With the permission DescribeConfigs on the topic, the sink replaces such timestamps", f.err), false)
+	}
+	return w.session.classify(f.err)
 }
 
-// writeError adds the topic and the setting to change to err, and marks the error as fatal if a
-// restart can't solve it.
+// writeError adds the topic and the setting to change to err.
 func writeError(r *kgo.Record, err error) error {
 	err = fmt.Errorf("write a record of %d bytes to topic %s: %w", len(r.Key)+len(r.Value), r.Topic, err)
 	switch {
@@ -228,11 +248,11 @@ func writeError(r *kgo.Record, err error) error {
 	case errors.Is(err, kerr.InvalidTimestamp):
 		err = fmt.Errorf("%w: its time is %v; see message.timestamp.before.max.ms and message.timestamp.after.max.ms of the topic", err, r.Timestamp.UTC())
 	}
-	return fatalIfPermanent(err, true)
+	return err
 }
 
 // write passes v to the client. It blocks while the client's buffer is full, until the attempt is
-// cancelled.
+// cancelled or a login fails.
 func (w *writer[T]) write(client *kgo.Client, v T) error {
 	if err := w.failed(client); err != nil {
 		return err
@@ -243,7 +263,7 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 	}
 	w.record = Record{Topic: w.topic, Value: r.Value}
 	if err := w.fill(v, &w.record); err != nil {
-		return err
+		return w.session.formatError(err)
 	}
 	if w.record.Topic == "" {
 		return operator.Fatal(errors.New("the record has no topic; add kafka.Topics, or have the function of kafka.RecordSink set one"))
@@ -252,8 +272,7 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 		return operator.Fatal(fmt.Errorf("a record for topic %s has the time %v; the client library writes those from 1678 to 2262", w.record.Topic, at.UTC()))
 	}
 	if w.record.Topic != w.learned {
-		w.learned = w.record.Topic
-		w.batches.learn(w.setup.Runtime().Context, client, w.learned)
+		w.learned, w.limit = w.record.Topic, w.limits.of(w.session.ctx, client, w.record.Topic)
 	}
 	r.Topic, r.Value, r.Timestamp = w.record.Topic, w.record.Value, w.timestamp()
 	if len(w.record.Key) > 0 {
@@ -265,8 +284,40 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 	for _, h := range w.record.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 	}
-	client.Produce(w.setup.Runtime().Context, r, w.written)
+	if at := r.Timestamp; !at.IsZero() && !w.limit.admits(at, w.setup.Runtime().Turn) && !w.limit.admits(at, time.Now()) {
+		if w.limit.guessed {
+			if refused, err := w.probe(client, r); !refused {
+				return err
+			}
+		}
+		r.Timestamp = time.Time{}
+		w.replaced.Add(1)
+	}
+	client.Produce(w.session.ctx, r, w.written)
 	return nil
+}
+
+// probe writes the first record whose timestamp is beyond Kafka's default limit, for a topic whose settings
+// the job may not read. If the brokers refuse it, the default counts as the topic's limit; otherwise the
+// topic counts as having none.
+func (w *writer[T]) probe(client *kgo.Client, r *kgo.Record) (refused bool, err error) {
+	if err := w.flush(client); err != nil { // a refusal fails all records that wait for the partition
+		return false, err
+	}
+	trial := *r
+	result := make(chan error, 1)
+	client.Produce(w.session.ctx, &trial, func(_ *kgo.Record, err error) { result <- err })
+	select {
+	case err = <-result:
+	case <-w.session.ctx.Done():
+		return false, w.session.classify(w.session.ctx.Err())
+	}
+	if w.limit.guessed = false; errors.Is(err, kerr.InvalidTimestamp) {
+		return true, nil
+	}
+	w.limit.ahead = unlimited
+	w.failure.note(r, err)
+	return false, w.failed(client)
 }
 
 // timestamp returns the time that fill has set, or else the record's event time, which may be the
@@ -287,29 +338,36 @@ var firstTime, lastTime = time.Unix(0, math.MinInt64), time.Unix(0, math.MaxInt6
 
 // flush waits until the brokers have all records, and returns the error of the first that failed.
 func (w *writer[T]) flush(client *kgo.Client) error {
-	if err := client.Flush(w.setup.Runtime().Context); err != nil {
-		return fmt.Errorf("write out to Kafka: %w", err)
+	if err := client.Flush(w.session.ctx); err != nil {
+		return w.session.classify(fmt.Errorf("write out to Kafka: %w", err))
 	}
 	return w.failed(client)
+}
+
+// passBarrier is called when all records before a barrier are written. From then on the job counts as
+// running, even if this subtask has had no records.
+func (w *writer[T]) passBarrier() error {
+	w.session.running.Store(true)
+	return w.session.err()
 }
 
 // plainWriter writes records at least once.
 type plainWriter[T any] struct {
 	*writer[T]
-	config *sinkConfig
 	client *kgo.Client
 }
 
 // Open implements operator.Opener. It pings the brokers, because a record would wait forever for
 // unreachable ones.
 func (w *plainWriter[T]) Open() (err error) {
-	if w.client, err = w.config.connect(w.setup.Log(), producing(&w.batches)...); err != nil {
+	w.session = newSession(&w.config.connection, w.setup.Runtime(), w.setup.UID())
+	if w.client, err = w.session.connect(producing(&w.limits)...); err != nil {
 		return err
 	}
 	if err := w.client.Ping(w.setup.Runtime().Context); err != nil {
-		return fatalIfPermanent(fmt.Errorf("connect to Kafka: %w", err), w.setup.Runtime().Restored)
+		return w.session.classify(fmt.Errorf("connect to Kafka: %w", err))
 	}
-	return nil
+	return w.checkTopic(w.client)
 }
 
 // Write implements operator.Writer.
@@ -317,54 +375,27 @@ func (w *plainWriter[T]) Write(v T) error { return w.write(w.client, v) }
 
 // Prepare implements operator.Preparer. It flushes, so that Kafka has all records before a
 // checkpoint counts them.
-func (w *plainWriter[T]) Prepare(stream.CheckpointID) error { return w.flush(w.client) }
+func (w *plainWriter[T]) Prepare(stream.CheckpointID) error {
+	if err := w.flush(w.client); err != nil {
+		return err
+	}
+	return w.passBarrier()
+}
 
 // Close implements operator.Closer.
 func (w *plainWriter[T]) Close() error {
 	if w.client != nil {
+		w.session.cancel()
 		w.client.Close()
 	}
 	return nil
 }
 
-// usualBatch is the library's default limit for a batch, in bytes. All brokers accept it by
-// default.
-const usualBatch = 1000012
-
-// batches holds the largest batch size for each topic, in bytes, as an int32. Brokers refuse a
-// batch that is larger than the topic's max.message.bytes, and the library does not split it.
-type batches struct{ maxBytes sync.Map }
-
-// of returns the batch size of a topic. The library calls it with the first record for a partition.
-func (b *batches) of(topic string) int32 {
-	if n, ok := b.maxBytes.Load(topic); ok {
-		return n.(int32)
-	}
-	return usualBatch
-}
-
-// learn asks the brokers for the topic's batch size, once for each topic.
-func (b *batches) learn(ctx context.Context, client *kgo.Client, topic string) {
-	if _, ok := b.maxBytes.Load(topic); ok {
-		return
-	}
-	maxBytes := int32(usualBatch) // if the job may not ask; writeError then says which setting to change
-	all, _ := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)
-	for _, t := range all {
-		for _, v := range t.Configs {
-			if n, err := strconv.Atoi(v.MaybeValue()); v.Key == "max.message.bytes" && err == nil {
-				maxBytes = int32(min(max(n, 512), usualBatch)) // 512 is the least that the library takes
-			}
-		}
-	}
-	b.maxBytes.Store(topic, maxBytes)
-}
-
 // producing returns the options of clients that write. By the library's default, a record counts as
 // written when all in-sync replicas have it.
-func producing(b *batches) []kgo.Opt {
+func producing(limits *topicLimits) []kgo.Opt {
 	return []kgo.Opt{
-		kgo.ProducerBatchMaxBytesFn(b.of),
+		kgo.ProducerBatchMaxBytesFn(limits.batch),
 		// If brokers have lost records, the attempt fails, and the next one writes them again.
 		kgo.StopProducerOnDataLossDetected(),
 		// Waiting for more records makes larger batches. 5 ms is the default of Kafka's own
@@ -378,6 +409,16 @@ func producing(b *batches) []kgo.Opt {
 type exactWriter[T any] struct {
 	*writer[T]
 	*transactions
+}
+
+// Open implements operator.Opener.
+func (w *exactWriter[T]) Open() error {
+	base := w.writer
+	base.session = newSession(&base.config.connection, base.setup.Runtime(), base.setup.UID())
+	if err := w.start(base.session); err != nil {
+		return err
+	}
+	return w.checkTopic(w.ender.client)
 }
 
 // Write implements operator.Writer.
@@ -396,6 +437,9 @@ func (w *exactWriter[T]) Prepare(id stream.CheckpointID) error {
 		if err := w.flush(t.client); err != nil {
 			return err
 		}
+	}
+	if err := w.passBarrier(); err != nil {
+		return err
 	}
 	return w.transactions.prepare(id)
 }

@@ -20,9 +20,11 @@ func (p partition) String() string { return fmt.Sprintf("topic %s, partition %d"
 type split struct {
 	partition
 	known bool
-	next  int64
-	epoch int32
-	end   int64
+	// deleted is set when the reader has reported that the topic is deleted, and has continued without it.
+	deleted bool
+	next    int64
+	epoch   int32
+	end     int64
 	// id is the topic's id. A topic that is deleted and created again gets a new one.
 	id kadm.TopicID
 	period
@@ -57,12 +59,12 @@ func (s *split) admits(offset, timestamp int64) bool {
 
 func (s *split) encode() []byte {
 	return position.Partition{
-		Topic: s.topic, Number: s.number, Known: s.known, Next: s.next, Epoch: s.epoch, End: s.end, ID: s.id,
+		Topic: s.topic, Number: s.number, Known: s.known, Deleted: s.deleted, Next: s.next, Epoch: s.epoch, End: s.end, ID: s.id,
 		SkipTo: s.skipTo, From: s.from, Until: s.until,
 	}.Encode()
 }
 
 func decodeSplit(b []byte) (split, error) {
 	p, err := position.DecodePartition(b)
-	return split{partition{p.Topic, p.Number}, p.Known, p.Next, p.Epoch, p.End, p.ID, period{p.SkipTo, p.From, p.Until}}, err
+	return split{partition{p.Topic, p.Number}, p.Known, p.Deleted, p.Next, p.Epoch, p.End, p.ID, period{p.SkipTo, p.From, p.Until}}, err
 }

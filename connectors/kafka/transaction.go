@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,30 +25,34 @@ type prepared struct {
 	Epoch      int16
 	Checkpoint uint64 // the first that contains it
 	Records    uint64
-	Begun      time.Time // by the clock of the process; only for messages
+	Begun      time.Time // by the clock of the process
 }
 
 // transaction is an open transaction, or one that is ready to be used.
 type transaction struct {
-	name    string
-	client  *kgo.Client
-	records uint64
-	begun   time.Time
+	name     string
+	client   *kgo.Client
+	producer int64
+	epoch    int16
+	records  uint64
+	begun    time.Time
 }
 
 // transactions holds the transactions of one sink subtask. They go through these states:
 //
 //	ready → open → prepared (in the state) → committed → its name is free
 //
-// Each transaction has its own client, which a goroutine creates in advance: a client can't
-// continue after another client has ended its transaction.
+// A client has one transactional id, so each id has its own client. It is kept, with its connections,
+// for the next transaction of that id, which a goroutine begins in advance.
 type transactions struct {
 	config  *sinkConfig
 	setup   *operator.Setup
-	batches *batches
+	limits  *topicLimits
 	names   names
 	list    *operator.OperatorList[prepared]
+	session *session
 	ender   *ender
+	kept    map[string]*transaction // the last transaction of each id that is prepared or committed
 
 	current *transaction // nil until there is a record
 	ready   chan made    // the next transaction, made in advance
@@ -65,9 +70,9 @@ type made struct {
 	err error
 }
 
-func newTransactions(config *sinkConfig, setup *operator.Setup, b *batches) *transactions {
+func newTransactions(config *sinkConfig, setup *operator.Setup, limits *topicLimits) *transactions {
 	return &transactions{
-		config: config, setup: setup, batches: b, names: newNames(config.prefix, setup.UID(), setup.Runtime()),
+		config: config, setup: setup, limits: limits, kept: map[string]*transaction{}, names: newNames(config.prefix, setup.UID(), setup.Runtime()),
 		list: setup.UnionList[prepared]("transactions"), ready: make(chan made, 1), closing: make(chan struct{}),
 		number: setup.Gauge("weir.open-transactions"), deadline: setup.Gauge("weir.transaction-deadline"),
 	}
@@ -94,17 +99,18 @@ func (t *transactions) measure() {
 	}
 }
 
-// Open implements operator.Opener.
-func (t *transactions) Open() error {
+// start checks the settings, connects, and begins the first transaction in advance.
+func (t *transactions) start(s *session) error {
 	rt := t.setup.Runtime()
+	t.session = s
 	if need := rt.CheckpointWithin + t.config.restart; rt.CheckpointWithin > 0 && need > t.config.timeout {
 		return operator.Fatal(fmt.Errorf("a checkpoint may take %v (execution.checkpointing.interval and timeout) and a restart %v (kafka.RestartAllowance), "+
 			"but brokers abort transactions after %v: results would be lost. Shorten the checkpoint timeout, or raise kafka.TransactionTimeout "+
 			"and the brokers' transaction.max.timeout.ms", rt.CheckpointWithin, t.config.restart, t.config.timeout))
 	}
 	var err error
-	if t.ender, err = newEnder(rt.Context, t.setup.Log(), t.config); err != nil {
-		return fatalIfPermanent(err, rt.Restored)
+	if t.ender, err = newEnder(s, t.config.timeout); err != nil {
+		return s.classify(err)
 	}
 	t.makeReady()
 	if t.setup.Subtask() != 0 {
@@ -149,12 +155,38 @@ func (t *transactions) sweep(ctx context.Context, keep map[string]bool) {
 // makeReady prepares the next transaction in a goroutine.
 func (t *transactions) makeReady() {
 	again := len(t.names.free) > 0
-	name, ctx := t.names.next(), t.setup.Runtime().Context
+	name, ctx := t.names.next(), t.session.ctx
+	last := t.kept[name]
+	delete(t.kept, name)
 	t.done.Go(func() {
+		if last != nil {
+			if next := last.successor(ctx); next != nil {
+				t.ready <- made{t: next}
+				return
+			}
+			last.client.Close()
+		}
 		next, err := t.begin(ctx, name, again)
 		t.ready <- made{next, err}
 	})
 }
+
+// successor begins the next transaction with the client of c, which is committed. It returns nil if that
+// fails. The client does not know of the commit, so it repeats the request, and gets the new epoch.
+func (c *transaction) successor(ctx context.Context) *transaction {
+	if c.client.EndTransaction(ctx, kgo.TryCommit) != nil {
+		return nil
+	}
+	producer, epoch, err := c.client.ProducerID(ctx)
+	if err != nil || producer != c.producer || epoch <= c.epoch || c.client.BeginTransaction() != nil {
+		return nil
+	}
+	return &transaction{name: c.name, client: c.client, producer: producer, epoch: epoch}
+}
+
+// keepConnections keeps the connections of a client that is used only every few checkpoints. By default
+// the library closes them after 30 seconds without a request, and brokers after 10 minutes.
+func keepConnections() kgo.Opt { return kgo.ConnIdleTimeout(9 * time.Minute) }
 
 // begin registers a transactional id, which fences its previous producer. again means that the id
 // was used before.
@@ -166,21 +198,21 @@ func (t *transactions) begin(ctx context.Context, name string, again bool) (*tra
 		// transaction can have raised it. The client adds the third.
 		for range 2 {
 			if err := t.ender.fence(ctx, name); err != nil {
-				return nil, fmt.Errorf("use transactional id %s again: %w", name, err)
+				return nil, t.session.classify(fmt.Errorf("use transactional id %s again: %w", name, err))
 			}
 		}
 	}
 	c := t.config
-	client, err := c.connect(t.setup.Log(), append(producing(t.batches), kgo.TransactionalID(name), kgo.TransactionTimeout(c.timeout))...)
+	client, err := t.session.connect(append(producing(t.limits), keepConnections(), kgo.TransactionalID(name), kgo.TransactionTimeout(c.timeout))...)
 	if err != nil {
 		return nil, err
 	}
-	_, _, err = client.ProducerID(ctx)
+	producer, epoch, err := client.ProducerID(ctx)
 	if err == nil {
 		err = client.BeginTransaction()
 	}
 	if err == nil {
-		return &transaction{name: name, client: client}, nil
+		return &transaction{name: name, client: client, producer: producer, epoch: epoch}, nil
 	}
 	client.Close()
 	err = fmt.Errorf("begin transaction %s: %w", name, err)
@@ -188,9 +220,9 @@ func (t *transactions) begin(ctx context.Context, name string, again bool) (*tra
 	case errors.Is(err, kerr.InvalidTransactionTimeout):
 		return nil, operator.Fatal(fmt.Errorf("%w: the brokers allow less than %v; raise their transaction.max.timeout.ms or lower kafka.TransactionTimeout", err, c.timeout))
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
-		return nil, operator.Fatal(fmt.Errorf("%w: it needs Write and Describe on transactional ids that begin with %q", err, c.prefix))
+		err = fmt.Errorf("%w: it needs Write and Describe on transactional ids that begin with %q", err, c.prefix)
 	}
-	return nil, fatalIfPermanent(err, true)
+	return nil, t.session.classify(err)
 }
 
 // open returns the open transaction. If there is none, it takes the ready one.
@@ -199,7 +231,7 @@ func (t *transactions) open() (*transaction, error) {
 		return t.current, nil
 	}
 	m := <-t.ready // begin returns when the attempt ends, at the latest
-	if ctx := t.setup.Runtime().Context; t.idle && m.err == nil && t.ender.forgets(ctx, m.t.name) {
+	if ctx := t.session.ctx; t.idle && m.err == nil && t.ender.forgets(ctx, m.t.name) {
 		t.done.Go(m.t.client.Close)
 		m.t, m.err = t.begin(ctx, m.t.name, false)
 	}
@@ -209,44 +241,72 @@ func (t *transactions) open() (*transaction, error) {
 		return nil, m.err
 	}
 	t.current = m.t
-	t.current.begun = t.setup.Runtime().Turn
+	t.current.begun = t.setup.Runtime().Now()
 	t.measure()
 	t.makeReady()
 	return t.current, nil
 }
 
-// prepare puts the open transaction, which is flushed, into the state.
+// prepare puts the open transaction, which is flushed, into the state. It returns an error if a transaction
+// of the state can't be committed any more, or not for long. A completed checkpoint would lose its records.
+// Instead the attempt fails, and they are written again from the last completed checkpoint.
 func (t *transactions) prepare(id stream.CheckpointID) error {
 	t.barrier = id
-	if err := t.checkAge(); err != nil {
-		return err
-	}
 	c := t.current
+	all := t.list.Get()
 	if c == nil {
 		t.idle = true
+	} else {
+		all = append(slices.Clip(all), prepared{Name: c.name, ProducerID: c.producer, Epoch: c.epoch, Checkpoint: uint64(id), Records: c.records, Begun: c.begun})
+	}
+	if len(all) == 0 {
 		return nil
 	}
-	producer, epoch, err := c.client.ProducerID(t.setup.Runtime().Context)
-	if err != nil {
-		return fmt.Errorf("prepare transaction %s: %w", c.name, err)
+	// If the library has registered the id again after an error, the epoch of the brokers differs, too.
+	if p, state := t.ender.firstAbandoned(t.session.ctx, all); state != "" {
+		return fmt.Errorf("the brokers have aborted transaction %s (%s) before a checkpoint has completed: %s", p.Name, state, writtenAgain(p))
 	}
-	t.list.Append(prepared{Name: c.name, ProducerID: producer, Epoch: epoch, Checkpoint: uint64(id), Records: c.records, Begun: c.begun})
+	if err := t.checkAge(all[0], id); err != nil || c == nil {
+		return err
+	}
+	producer, epoch, err := c.client.ProducerID(t.session.ctx)
+	if err == nil && (producer != c.producer || epoch != c.epoch) {
+		err = errors.New("the client has aborted it after an error")
+	}
+	if err != nil {
+		return t.session.classify(fmt.Errorf("prepare transaction %s: %w", c.name, err))
+	}
+	t.list.Set(all)
 	t.current = nil
-	t.done.Go(c.client.Close)
+	if t.ender.second && t.names.reusable(all[len(all)-1]) { // with the first protocol, only a new client gets a new epoch
+		t.kept[c.name] = c
+	} else {
+		t.done.Go(c.client.Close)
+	}
 	return nil
 }
 
-// checkAge returns an error if checkpoints have failed for so long that the brokers may abort a
-// transaction before the next one completes. Its records would be lost. Instead the attempt fails,
-// and they are written again from the last completed checkpoint.
-func (t *transactions) checkAge() error {
-	for _, p := range t.list.Get() {
-		if open := t.setup.Runtime().Turn.Sub(p.Begun); open > t.config.timeout-t.config.restart {
-			return fmt.Errorf("transaction %s is open for %v, as checkpoint %d and those after it have not completed, and brokers abort it after %v: "+
-				"its %d records are written again from the last completed checkpoint", p.Name, open.Round(time.Second), p.Checkpoint, t.config.timeout, p.Records)
-		}
+// checkAge returns an error if the brokers may abort p before checkpoint id has completed and p is committed.
+func (t *transactions) checkAge(p prepared, id stream.CheckpointID) error {
+	rt := t.setup.Runtime()
+	first, margin := p.Checkpoint == uint64(id), t.config.restart
+	if first && rt.CheckpointWithin == 0 { // a job without periodic checkpoints has one transaction, which needs all the time
+		margin = min(margin, t.config.timeout/10)
 	}
-	return nil
+	open := rt.Now().Sub(p.Begun)
+	if open <= t.config.timeout-margin {
+		return nil
+	}
+	why := fmt.Sprintf("checkpoint %d and those after it have not completed", p.Checkpoint)
+	if first {
+		why = "no checkpoint was taken"
+	}
+	return fmt.Errorf("transaction %s is open for %v, as %s, and brokers abort it after %v (kafka.TransactionTimeout): %s",
+		p.Name, open.Round(time.Second), why, t.config.timeout, writtenAgain(p))
+}
+
+func writtenAgain(p prepared) string {
+	return fmt.Sprintf("its %d records are written again from the last completed checkpoint", p.Records)
 }
 
 // Commit implements operator.Committer.
@@ -259,8 +319,8 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 			left = append(left, p)
 		}
 	}
-	if err := t.ender.commit(t.setup.Runtime().Context, due, t.lost); err != nil {
-		return err
+	if err := t.ender.commit(t.setup.Runtime().Context, due, t.names.own, t.lost); err != nil {
+		return t.session.classify(err)
 	}
 	t.list.Set(left)
 	t.measure()
@@ -270,19 +330,22 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 }
 
 // lost handles a transaction of a completed checkpoint that the brokers have aborted or forgotten:
-// it fails the job, or logs the loss if the job accepts it.
+// it fails the job, or reports the loss if the job accepts it.
 func (t *transactions) lost(p prepared, why string) error {
 	are := "are lost"
-	if why == forgotten {
+	if why == forgotten || why == ambiguous {
 		are = "may be lost"
 	}
-	if t.config.acceptLoss {
-		t.setup.Log().Error("records "+are+": their transaction can't be committed", "transaction", p.Name, "records", p.Records, "begun", p.Begun, "reason", why)
+	rt := t.setup.Runtime()
+	loss := fmt.Sprintf("%d records %s: transaction %s, begun %v, was to be committed with checkpoint %d, but %s",
+		p.Records, are, p.Name, p.Begun.UTC().Format(time.DateTime), p.Checkpoint, why)
+	if rt.AcceptLoss || t.config.acceptLoss {
+		rt.Warn(t.setup.UID(), loss)
 		return nil
 	}
-	return operator.Fatal(fmt.Errorf("%d records %s: transaction %s, begun %v, was to be committed with checkpoint %d, but %s. "+
-		"Start the job again with kafka.AcceptLoss() to continue without them, or from an older snapshot to write them again; "+
-		"a longer kafka.TransactionTimeout lets the job be down for longer", p.Records, are, p.Name, p.Begun.UTC().Format(time.DateTime), p.Checkpoint, why))
+	return operator.Fatal(fmt.Errorf("%s. To continue without them, run: weir start %s -D execution.state-recovery.accept-loss=true "+
+		"(unlike kafka.AcceptLoss(), this holds for one start). A start from an older snapshot writes them again, and also all other results since then. "+
+		"A longer kafka.TransactionTimeout lets the job be down for longer", loss, rt.JobID))
 }
 
 // askTimeout limits requests that are not necessary. A transaction that Close can't abort in time
@@ -293,16 +356,20 @@ const askTimeout = time.Second
 // for it.
 func (t *transactions) Close() error {
 	close(t.closing)
-	t.done.Go(func() {
-		if c := t.current; c != nil {
+	if t.session != nil {
+		t.session.cancel()
+	}
+	if c := t.current; c != nil {
+		t.done.Go(func() {
+			c.client.Close()
 			ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 			defer cancel()
-			if c.client.AbortBufferedRecords(ctx) == nil {
-				_ = c.client.EndTransaction(ctx, kgo.TryAbort) // see askTimeout
-			}
-			c.client.Close()
-		}
-	})
+			_ = t.ender.fence(ctx, c.name) // see askTimeout
+		})
+	}
+	for _, c := range t.kept {
+		t.done.Go(c.client.Close)
+	}
 	t.done.Wait()
 	select {
 	case m := <-t.ready:

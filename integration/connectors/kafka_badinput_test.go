@@ -63,10 +63,9 @@ func login(password string) kafka.Option {
 // testKafkaFatalErrors checks that errors that a restart can't fix fail the job immediately, with a
 // message that names the cause.
 func testKafkaFatalErrors(t *testing.T, b *broker) {
-	b.createTopic("open", map[string]string{"message.timestamp.after.max.ms": "3600000"}) // the default since Kafka 4
+	b.createTopic("open", nil)
 	b.createTopic("closed", nil)
-	b.createTopic("short", map[string]string{"segment.bytes": "1048576", "max.message.bytes": "12000000",
-		"message.timestamp.after.max.ms": "9223372036854775807"})
+	b.createTopic("short", map[string]string{"segment.bytes": "1048576", "max.message.bytes": "12000000"})
 	b.setPassword("right")
 	at, inside, exact := kafka.Brokers(b.Address), kafka.Brokers(b.Login), kafka.ExactlyOnce()
 	stranger := kafka.Brokers(servers.Stranger(t))
@@ -80,7 +79,6 @@ func testKafkaFatalErrors(t *testing.T, b *broker) {
 	sinkOf := func(text string, opts ...kafka.SinkOption) func(*weir.Env) {
 		return func(env *weir.Env) {
 			env.From("in", generator.Range(10, func(uint64) string { return text })).
-				EventTime(func(string) time.Time { return time.Date(9000, 1, 1, 0, 0, 0, 0, time.UTC) }, 0).
 				To("out", kafka.Sink(format.Text(), opts...))
 		}
 	}
@@ -100,7 +98,6 @@ func testKafkaFatalErrors(t *testing.T, b *broker) {
 			kafka.Topics("open"), exact, kafka.TransactionalPrefix("other")),
 		"the brokers allow less than 20m0s": sink(at, kafka.Topics("open"), exact,
 			kafka.TransactionTimeout(20*time.Minute)),
-		"its time is 2262-04-11":               sink(at, kafka.Topics("open")),
 		"raise max.message.bytes of the topic": sinkOf(large, at, kafka.Topics("open")),
 		"MESSAGE_TOO_LARGE": sinkOf(large, at, kafka.Topics("open"),
 			exact, batches),
@@ -231,49 +228,6 @@ func testOffsetGaps(t *testing.T, b *broker) {
 	})
 	if got[len(got)-1] != fmt.Sprint(versions-1) {
 		t.Errorf("read %q", got)
-	}
-}
-
-// testKafkaPasswordChange changes the password of a running job. The job must restart, continue
-// once it has the new password, and copy every record exactly once.
-func testKafkaPasswordChange(t *testing.T, b *broker) {
-	b.createTopic("open-in", nil)
-	b.createTopic("open-out", nil)
-	b.setPassword("old")
-	var password atomic.Value
-	password.Store("old")
-	var logins atomic.Int64
-	credentials := kafka.SASL(scram.Sha256(func(context.Context) (scram.Auth, error) {
-		logins.Add(1)
-		return scram.Auth{User: user, Pass: password.Load().(string)}, nil
-	}))
-	j := weirtest.Run(t, func(env *weir.Env) error {
-		env.From("in", kafka.Source(format.Text(), kafka.Brokers(b.Login), credentials, kafka.Topics("open-in"))).
-			To("out", kafka.Sink(format.Text(), kafka.Brokers(b.Login), credentials, kafka.Topics("open-out"),
-				kafka.ExactlyOnce()))
-		return nil
-	}, quickRestart, weirtest.Setting("execution.checkpointing.interval", "200 ms"))
-	var want []string
-	write := func() {
-		for range 100 {
-			want = append(want, fmt.Sprintf("%03d", len(want)))
-			b.send("open-in", want[len(want)-1])
-		}
-	}
-	write()
-	readTopic(t, b.Address, "open-out", len(want))
-	b.setPassword("new")
-	n := logins.Load() + 8
-	until(t, "the job has retried the old password several times", func() bool { return logins.Load() >= n })
-	write()
-	password.Store("new")
-	got := readTopic(t, b.Address, "open-out", len(want))
-	if _, r := j.Stop(); r.Restarts == 0 {
-		t.Error("the job did not restart after the password was changed")
-	}
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("%d records, want %d", len(got), len(want))
 	}
 }
 

@@ -52,6 +52,8 @@ func TestKafka(t *testing.T) {
 		{"fatal errors", testKafkaFatalErrors}, {"unusual records", testUnusualRecords},
 		{"small batches", testSmallMessageLimit}, {"gaps", testOffsetGaps},
 		{"expired login", testKafkaPasswordChange}, {"timed out", testTransactionTimeout},
+		{"logins", testKafkaLogins}, {"kept connections", testKeptConnections},
+		{"timestamps", testRefusedTimestamps}, {"expired at barrier", testExpiredAtBarrier},
 		{"blue-green", testBlueGreen}, {"time range", testTimeRange},
 		{"screen", testKafkaScreen}, {"move", testKafkaMove},
 		{"exactly once", testKafkaExactlyOnce},                                                // kills the broker

@@ -14,7 +14,8 @@ import (
 // partitionFormat is the format of a partition in the state of the enumerator and the readers:
 //
 //	1 byte    format: 3; 2 has no period, and is written for splits without one; 1 has no id either
-//	1 byte    0: to be read; 1: known, that is assigned to a reader or read to its end (enumerator only)
+//	1 byte    0: to be read; 1: known, that is assigned to a reader or read to its end (enumerator only);
+//	          2: the reader has found the topic deleted (readers only)
 //	uvarint   length of the topic's name, then the name
 //	uvarint   partition
 //	varint    next: offset of the next record
@@ -32,7 +33,7 @@ const partitionFormat = 3
 type Partition struct {
 	Topic               string
 	Number, Epoch       int32
-	Known               bool
+	Known, Deleted      bool
 	Next, End           int64
 	ID                  [16]byte
 	SkipTo, From, Until int64
@@ -51,6 +52,8 @@ func (p Partition) Encode() []byte {
 	}
 	if p.Known {
 		b[1] = 1
+	} else if p.Deleted {
+		b[1] = 2
 	}
 	b = binary.AppendUvarint(appendText(b, p.Topic), uint64(p.Number))
 	b = binary.AppendVarint(b, p.Next)
@@ -74,8 +77,8 @@ func DecodePartition(b []byte) (p Partition, err error) {
 	if len(b) < 2 || b[0] < 1 || b[0] > partitionFormat {
 		return p, fmt.Errorf("decode partition of %d bytes: unknown format, this program reads format %d", len(b), partitionFormat)
 	}
-	p.Known = b[1] == 1
-	r := persisted.Reader{Rest: b[2:], Bad: b[1] > 1}
+	p.Known, p.Deleted = b[1] == 1, b[1] == 2
+	r := persisted.Reader{Rest: b[2:], Bad: b[1] > 2}
 	p.Topic = string(r.Text())
 	number := r.Uvarint()
 	p.Next = r.Varint()
@@ -130,11 +133,12 @@ func showKafka(b []byte, _ bool) any {
 		Topic     string    `json:"topic"`
 		Partition int32     `json:"partition"`
 		Assigned  bool      `json:"assigned,omitempty"` // a reader has the offset
+		Deleted   bool      `json:"deleted,omitempty"`
 		Offset    *int64    `json:"offset,omitempty"`
 		From      time.Time `json:"from-time,omitzero"`
 		End       *int64    `json:"end-offset,omitempty"`
 		Until     time.Time `json:"until-time,omitzero"`
-	}{Split: p.name(), Topic: p.Topic, Partition: p.Number, Assigned: p.Known}
+	}{Split: p.name(), Topic: p.Topic, Partition: p.Number, Assigned: p.Known, Deleted: p.Deleted}
 	if p.Known {
 		return shown
 	}

@@ -1,0 +1,347 @@
+package kafka_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sr"
+	"github.com/twmb/franz-go/pkg/sr/srfake"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/connectors/kafka"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/weirtest"
+)
+
+// monitor records what connectors report to the runtime.
+type monitor struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (m *monitor) Warn(_, text string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lines = append(m.lines, text)
+}
+
+func (m *monitor) Waiting(uid, server string, err error) { m.Warn(uid, fmt.Sprint(server, ": ", err)) }
+
+func (m *monitor) has(parts ...string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(m.lines, func(line string) bool {
+		return !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(line, p) })
+	})
+}
+
+// monitoredSource is a source whose readers report to a monitor.
+type monitoredSource struct {
+	*kafka.SourceOf[string]
+	m *monitor
+}
+
+func (s monitoredSource) NewReader(c *operator.SourceContext) (operator.Reader[string], error) {
+	if c.Runtime != nil {
+		c.Monitor = s.m
+	}
+	return s.SourceOf.NewReader(c)
+}
+
+// monitoredSink is a sink that reports to a monitor. With acceptLoss it is started with that setting.
+type monitoredSink struct {
+	*kafka.SinkOf[string]
+	m          *monitor
+	acceptLoss bool
+}
+
+func (s monitoredSink) NewWriter(setup *weir.Setup) (weir.Writer[string], error) {
+	if rt := setup.Runtime(); rt != nil {
+		rt.Monitor, rt.AcceptLoss = s.m, s.acceptLoss && rt.Restored
+	}
+	return s.SinkOf.NewWriter(setup)
+}
+
+// freshMetadata keeps the client library from caching that a topic exists.
+var freshMetadata = kafka.ClientOptions(kgo.MetadataMinAge(50 * time.Millisecond))
+
+// reading starts a job that captures the records of a source. from may be nil.
+func reading(c *cluster, m *monitor, got *[]string, from *weirtest.Savepoint, opts ...kafka.SourceOption) *weirtest.Job {
+	options := []weirtest.Option{weirtest.Capture("out", got)}
+	if from != nil {
+		options = append(options, weirtest.From(from))
+	}
+	return weirtest.Run(c.t, func(env *weir.Env) error {
+		source := kafka.Source(format.Text(), append([]kafka.SourceOption{kafka.Brokers(c.brokers()...), freshMetadata}, opts...)...)
+		env.From("in", monitoredSource{source, m}, weir.Parallelism(2)).To("out", nowhere[string]{})
+		return nil
+	}, options...)
+}
+
+// stopAfter stops a job when it and its predecessors have read want, and checks that they have read no more.
+func stopAfter(t *testing.T, j *weirtest.Job, got *[]string, want ...string) *weirtest.Savepoint {
+	t.Helper()
+	j.AwaitCaptured("out", len(want))
+	j.AwaitCheckpoint(2)
+	at, _ := j.Stop()
+	if sorted := slices.Sorted(slices.Values(*got)); !slices.Equal(sorted, want) {
+		t.Fatalf("read %q, want %q", sorted, want)
+	}
+	return at
+}
+
+func (c *cluster) delete(topic string) {
+	c.t.Helper()
+	if _, err := c.admin.DeleteTopic(c.t.Context(), topic); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// A topic that the program no longer names is not read. When a later program names it again, it continues
+// at its offsets. A topic that is added is read, also without discovery.
+func TestTopicsChange(t *testing.T) {
+	for name, x := range map[string]struct{ both, one, three []kafka.SourceOption }{
+		"topics":  {[]kafka.SourceOption{kafka.Topics("a", "b")}, []kafka.SourceOption{kafka.Topics("a")}, []kafka.SourceOption{kafka.Topics("a", "b", "c")}},
+		"pattern": {[]kafka.SourceOption{kafka.Pattern("[ab]")}, []kafka.SourceOption{kafka.Pattern("a")}, []kafka.SourceOption{kafka.Pattern("[abc]")}},
+		"no discovery": {
+			[]kafka.SourceOption{kafka.Topics("a", "b"), kafka.Discover(0)}, []kafka.SourceOption{kafka.Topics("a"), kafka.Discover(0)},
+			[]kafka.SourceOption{kafka.Topics("a", "b", "c"), kafka.Discover(0)},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, m := start(t, 1, "a", "b", "c"), &monitor{}
+			var got []string
+			c.write("a", 0, "a1")
+			c.write("b", 0, "b1")
+			c.write("c", 0, "c1")
+			at := stopAfter(t, reading(c, m, &got, nil, x.both...), &got, "a1", "b1")
+			c.write("a", 0, "a2")
+			c.write("b", 0, "b2")
+			at = stopAfter(t, reading(c, m, &got, at, x.one...), &got, "a1", "a2", "b1")
+			if !m.has("no longer names topic b", "partition 0 from offset 1") {
+				t.Errorf("warnings: %q", m.lines)
+			}
+			stopAfter(t, reading(c, m, &got, at, x.three...), &got, "a1", "a2", "b1", "b2", "c1")
+		})
+	}
+}
+
+// A job continues without a topic that it has read to its end and that is then deleted, also after a restart.
+func TestTopicDeleted(t *testing.T) {
+	t.Parallel()
+	for name, topics := range map[string]kafka.SourceOption{"topics": kafka.Topics("a", "b"), "pattern": kafka.Pattern("[ab]")} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, m := start(t, 1, "a", "b"), &monitor{}
+			var got []string
+			c.write("b", 0, "b1")
+			j := reading(c, m, &got, nil, topics, kafka.Discover(100*time.Millisecond))
+			j.AwaitCaptured("out", 1)
+			c.delete("b")
+			until(t, "the job warns", func() bool { return m.has("topic b, partition 0 is gone", "offset 1, which was its end") })
+			c.write("a", 0, "a1")
+			at := stopAfter(t, j, &got, "a1", "b1")
+			c.write("a", 0, "a2")
+			stopAfter(t, reading(c, m, &got, at, topics), &got, "a1", "a2", "b1")
+		})
+	}
+}
+
+// If a topic is deleted while the job is down, nobody knows whether it had unread records. The job fails if
+// Topics names it, and the error's advice continues the other topic exactly. With a pattern the job warns.
+func TestTopicDeletedWhileDown(t *testing.T) {
+	t.Parallel()
+	c, m := start(t, 1, "a", "b"), &monitor{}
+	var got []string
+	c.write("a", 0, "a1")
+	c.write("b", 0, "b1")
+	at := stopAfter(t, reading(c, m, &got, nil, kafka.Topics("a", "b")), &got, "a1", "b1")
+	c.delete("b")
+	named, matching := reading(c, m, new([]string), at, kafka.Topics("a", "b")), reading(c, m, new([]string), at, kafka.Pattern("[ab]"))
+	contains(t, named.WaitFailed(), "topic b, partition 0 is gone", "remove b from kafka.Topics")
+	until(t, "the job warns", func() bool { return m.has("topic b, partition 0 is gone", "continues without it") })
+	matching.Stop()
+	c.write("a", 0, "a2")
+	stopAfter(t, reading(c, m, &got, at, kafka.Topics("a")), &got, "a1", "a2", "b1")
+}
+
+// fence registers the ids of the open transactions, which aborts them.
+func (c *cluster) fence() {
+	c.t.Helper()
+	for _, name := range c.open() {
+		p, err := kgo.NewClient(kgo.SeedBrokers(c.brokers()...), kgo.TransactionalID(name))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		_, _, err = p.ProducerID(c.t.Context())
+		if p.Close(); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+// A transaction that is aborted, or soon will be, enters no checkpoint.
+func TestBarrierFindsLostTransaction(t *testing.T) {
+	for want, outage := range map[string]func(*cluster, func(time.Duration)){
+		"as no checkpoint was taken":           func(_ *cluster, advance func(time.Duration)) { advance(14 * time.Minute) },
+		"the brokers have aborted transaction": func(c *cluster, _ func(time.Duration)) { c.fence() },
+	} {
+		c := start(t, 1, "out")
+		contains(t, fails(t, func(inner testing.TB) {
+			h := weirtest.Sink(inner, exact(c))
+			h.Push(time.Time{}, "1")
+			until(t, "the record is written", func() bool {
+				ends, err := c.admin.ListEndOffsets(t.Context(), "out")
+				return err == nil && ends["out"][0].Offset > 0
+			})
+			outage(c, h.Advance)
+			h.Snapshot()
+		}), want, "its 1 records are written again")
+	}
+}
+
+// A loss fails the job with advice. With the setting of that advice, or with the option, it is an event.
+func TestLossIsEvent(t *testing.T) {
+	c := start(t, 1, "out")
+	c.fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.EndTxn}, Err: kerr.InvalidProducerIDMapping, Count: -1})
+	c.fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.DescribeTransactions}, Err: kerr.TransactionalIDNotFound, Count: -1})
+	restore := func(sink monitoredSink) string {
+		return fails(t, func(t testing.TB) {
+			h := weirtest.Sink(t, sink)
+			h.Push(time.Time{}, "1")
+			h.Restore(h.Snapshot())
+		})
+	}
+	contains(t, restore(monitoredSink{exact(c), &monitor{}, false}), "weir start", "-D execution.state-recovery.accept-loss=true")
+	for _, sink := range []monitoredSink{{exact(c), &monitor{}, true}, {exact(c, kafka.AcceptLoss()), &monitor{}, false}} {
+		if failure := restore(sink); failure != "" || !sink.m.has("1 records may be lost: transaction weir/") {
+			t.Errorf("failure %q, events %q", failure, sink.m.lines)
+		}
+	}
+}
+
+// modes has the options of both modes of the sink.
+var modes = map[string][]kafka.SinkOption{"at least once": nil, "exactly once": {kafka.ExactlyOnce()}}
+
+// A job that has worked restarts if an ACL is missing for a while.
+func TestPermissionMissing(t *testing.T) {
+	for mode, opts := range modes {
+		for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.Produce} {
+			t.Run(mode+"/"+key.Name(), func(t *testing.T) {
+				t.Parallel()
+				c := start(t, 1, "in", "out")
+				at := kafka.Brokers(c.brokers()...)
+				j := weirtest.Run(t, func(env *weir.Env) error {
+					env.From("in", kafka.Source(format.Text(), at, kafka.Topics("in"))).
+						To("out", kafka.Sink(format.Text(), append([]kafka.SinkOption{at, kafka.Topics("out")}, opts...)...))
+					return nil
+				})
+				j.AwaitCheckpoint(2)
+				topic := map[kmsg.Key]string{kmsg.Fetch: "in", kmsg.Produce: "out"}[key]
+				c.fake.Fault(kfake.Fault{Keys: []kmsg.Key{key}, Topic: topic, Err: kerr.TopicAuthorizationFailed, Count: 2})
+				c.write("in", 0, "1")
+				until(t, "the record is copied", func() bool { return len(c.read("out")) > 0 })
+				j.AwaitCheckpoint(1)
+				if r := j.Cancel(); r.Restarts == 0 {
+					t.Error("the job was not refused")
+				}
+			})
+		}
+	}
+}
+
+// A sink tells the runtime which broker it can't reach, and why, and that the broker is back.
+func TestSinkReportsOutage(t *testing.T) {
+	for mode, opts := range modes {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			c, m := start(t, 1, "out"), &monitor{}
+			var dead atomic.Bool
+			var connections sync.Map
+			dial := kafka.ClientOptions(kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+				if dead.Load() {
+					return nil, errors.New("no route")
+				}
+				conn, err := new(net.Dialer).DialContext(ctx, network, address)
+				if err == nil {
+					connections.Store(conn, true)
+				}
+				return conn, err
+			}))
+			feed := weirtest.NewFeed(t, "1")
+			j := weirtest.Run(t, func(env *weir.Env) error {
+				sink := kafka.Sink(format.Text(), append([]kafka.SinkOption{kafka.Brokers(c.brokers()...), kafka.Topics("out"), dial, freshMetadata}, opts...)...)
+				env.From("in", weirtest.NewFeed[string](nil)).To("out", monitoredSink{sink, m, false})
+				return nil
+			}, weirtest.ReplaceSource("in", feed), weirtest.Setting("parallelism.default", "1"))
+			until(t, "the record is written", func() bool { return len(c.read("out")) > 0 })
+			dead.Store(true)
+			for conn := range connections.Range {
+				conn.(net.Conn).Close()
+			}
+			feed.Send("2")
+			until(t, "the sink reports the error", func() bool { return m.has("Kafka at 127.0.0.1:", "no route") })
+			dead.Store(false)
+			feed.End()
+			j.Wait()
+			if got := slices.Compact(c.read("out")); !slices.Equal(got, []string{"1", "2"}) {
+				t.Errorf("the topic has %q", got)
+			}
+		})
+	}
+}
+
+// refusing is the transport to a registry that refuses as many requests as left says.
+type refusing struct{ left atomic.Int64 }
+
+func (r *refusing) RoundTrip(req *http.Request) (*http.Response, error) {
+	if r.left.Add(-1) >= 0 {
+		return &http.Response{StatusCode: http.StatusUnauthorized, Body: http.NoBody, Request: req}, nil
+	}
+	return http.DefaultTransport.RoundTrip(req)
+}
+
+// A job that has run restarts if the schema registry refuses its password, also at the first request of
+// an attempt.
+func TestRegistryRefuses(t *testing.T) {
+	type order struct{ ID string }
+	t.Parallel()
+	c, registry := start(t, 1, "in", "orders"), srfake.New()
+	defer registry.Close()
+	var writing, reading refusing
+	writing.left.Store(2)
+	reading.left.Store(2)
+	avro := func(transport *refusing) format.Format[order] {
+		return format.Avro[order](format.Registry(registry.URL(), "orders-value", sr.HTTPClient(&http.Client{Transport: transport})))
+	}
+	at := kafka.Brokers(c.brokers()...)
+	var got []order
+	j := weirtest.Run(t, func(env *weir.Env) error {
+		env.From("in", kafka.Source(format.Text(), at, kafka.Topics("in"))).Map("order", func(id string) order { return order{id} }).
+			To("write", kafka.Sink(avro(&writing), at, kafka.Topics("orders"), kafka.ExactlyOnce()))
+		env.From("read", kafka.Source(avro(&reading), at, kafka.Topics("orders"))).To("out", nowhere[order]{})
+		return nil
+	}, weirtest.Capture("out", &got), weirtest.Setting("restart-strategy.exponential-delay.max-backoff", "100 ms"),
+		weirtest.Setting("restart-strategy.exponential-delay.initial-backoff", "50 ms"))
+	j.AwaitCheckpoint(2)
+	c.write("in", 0, "a")
+	j.AwaitCaptured("out", 1)
+	if j.Cancel(); !slices.Equal(got, []order{{"a"}}) {
+		t.Errorf("read %v", got)
+	}
+}
