@@ -24,7 +24,7 @@ func (database) Fault(err error) sqltable.Fault {
 	if errors.Is(err, pgconn.ErrConnClosed) {
 		return sqltable.Passing
 	}
-	if strings.Contains(err.Error(), "failed to encode args[") { // a value that does not have the column's type
+	if strings.Contains(err.Error(), notEncoded) { // a value that does not have the column's type
 		return sqltable.Lasting
 	}
 	return sqltable.Unclear

@@ -56,7 +56,7 @@ func (database) Text(n int) string { return "VARCHAR(" + strconv.Itoa(n) + ")" }
 func (database) Keys(table string) (query string, args []any) {
 	return `SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 		WHERE i.indrelid = to_regclass($1) AND i.indisunique AND i.indisvalid AND i.indnkeyatts = 1 AND i.indpred IS NULL AND a.attnotnull
-		ORDER BY i.indisprimary DESC, a.attname`, []any{pgx.Identifier(strings.Split(table, ".")).Sanitize()}
+		ORDER BY i.indisprimary DESC, a.attname`, []any{quoted(table)}
 }
 
 // Check returns nil: every table has transactions, and the server itself checks the keys.

@@ -2,12 +2,16 @@ package sqltable
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
+	"time"
 	"unicode"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -70,15 +74,10 @@ func columnName(field string) string {
 	return b.String()
 }
 
-// values appends the values of the struct row. A nil []byte becomes an empty one, because
-// checkpoints do not distinguish them. Only a nil pointer is NULL.
+// values appends the values of the struct row.
 func (c *columns) values(dst []any, row reflect.Value) []any {
 	for _, f := range c.fields {
-		v := row.Field(f).Interface()
-		if b, ok := v.([]byte); ok && b == nil {
-			v = []byte{}
-		}
-		dst = append(dst, v)
+		dst = append(dst, row.Field(f).Interface())
 	}
 	return dst
 }
@@ -89,6 +88,51 @@ func (c *columns) targets(dst []any, row reflect.Value) []any {
 		dst = append(dst, row.Field(f).Addr().Interface())
 	}
 	return dst
+}
+
+// scanRow reads the current row into targets.
+func scanRow(d dialect.Dialect, rows *sql.Rows, targets []any) error {
+	to := targets
+	for i, t := range targets {
+		switch t.(type) {
+		case *time.Duration, **time.Duration, *sql.Null[time.Duration]:
+			if &to[0] == &targets[0] {
+				to = slices.Clone(targets)
+			}
+			to[i] = duration{d, t}
+		}
+	}
+	return rows.Scan(to...)
+}
+
+// supported returns an error if the struct t has a field that no column of the database can hold.
+// own is the interface with which a type converts itself.
+func (c *columns) supported(db Database, t, own reflect.Type) error {
+	for i, index := range c.fields {
+		f := t.Field(index)
+		if !convertible(f.Type, own, dialectOf(db).Composites()) {
+			return fmt.Errorf("field %s of %v has the type %v, which column %s can't have in this database; "+
+				"let the type implement %v, or leave the field out with the tag sql:\"-\"", f.Name, t, f.Type, c.names[i], own)
+		}
+	}
+	return nil
+}
+
+func convertible(t, own reflect.Type, composites bool) bool {
+	if t.Implements(own) || own == scannerType && reflect.PointerTo(t).Implements(own) {
+		return true
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return t.Name() != "" || convertible(t.Elem(), own, composites) // a named one may be recursive
+	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer:
+		return composites && reflect.PointerTo(t).NumMethod() > 0 // it may convert itself to JSON
+	case reflect.Slice, reflect.Array:
+		return composites || t.Elem().Kind() == reflect.Uint8
+	case reflect.Map, reflect.Struct:
+		return composites || t.ConvertibleTo(timeType)
+	}
+	return true
 }
 
 // scanError returns the error for a row that could not be stored in its targets. It is fatal unless

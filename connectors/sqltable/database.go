@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/operator"
 )
@@ -77,7 +78,7 @@ const (
 	// server.
 	Passing
 	// Lasting means that somebody has to change something, such as a missing column or a refused
-	// login.
+	// login. A job that has worked restarts after the latter, and reads its secrets again.
 	Lasting
 	// NoTable is a lasting fault: a table does not exist.
 	NoTable
@@ -152,17 +153,27 @@ const (
 type pool struct {
 	*sql.DB
 	database Database
+	dialect  dialect.Dialect
 	patience time.Duration
-	log      *slog.Logger
+	// worked is set when the server has let this attempt use the table; see operator.Runtime.Refused.
+	worked atomic.Bool
+
+	// rt is nil for a lookup, whose requests are concurrent. It could log a line for each of them.
+	rt          *operator.Runtime
+	uid, server string
+	failing     bool // the last error that rt knows is not nil
 }
 
 // open returns a pool with a maximum number of connections. It does not connect yet.
-func open(d Database, connections int, patience time.Duration, log *slog.Logger) (*pool, error) {
+func open(d Database, connections int, patience time.Duration, rt *operator.Runtime, uid string) (*pool, error) {
 	c, err := d.Connector()
 	if err != nil {
 		return nil, operator.Fatal(fmt.Errorf("address of the database: %w", err))
 	}
-	p := &pool{DB: sql.OpenDB(timeoutConnector{c}), database: d, patience: patience, log: log}
+	p := &pool{DB: sql.OpenDB(timeoutConnector{c}), database: d, dialect: dialectOf(d), patience: patience, rt: rt, uid: uid}
+	if p.server = p.dialect.Server(); rt != nil {
+		rt.Waiting(uid, p.server, nil)
+	}
 	p.SetMaxOpenConns(connections)
 	p.SetMaxIdleConns(connections)
 	p.SetConnMaxIdleTime(idleTime)
@@ -209,16 +220,42 @@ func (p *pool) fault(err error) Fault {
 	return Unclear
 }
 
-// classified returns err, made fatal if its fault is lasting.
-func (p *pool) classified(err error) error {
+// cause returns the cause of an error, or dialect.Other for nil.
+func (p *pool) cause(err error) dialect.Cause {
 	if err == nil {
-		return nil
+		return dialect.Other
 	}
-	if p.fault(err).lasts() {
+	if _, ok := errors.AsType[*valueError](err); ok {
+		return dialect.Value
+	}
+	return p.dialect.Cause(err)
+}
+
+// classified returns err, made fatal if a restart can't help.
+func (p *pool) classified(ctx context.Context, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case !p.fault(err).lasts():
+		return singleLine{err}
+	case p.cause(err) != dialect.Denied:
 		return operator.Fatal(singleLine{err})
 	}
-	return singleLine{err}
+	rt := p.rt
+	if rt == nil {
+		rt, _ = ctx.Value((*operator.Runtime)(nil)).(*operator.Runtime) // that of Stream.AsyncMap
+	}
+	if rt == nil { // the job may have run before
+		return denial{singleLine{err}}
+	}
+	return rt.Refused(denial{singleLine{err}}, p.worked.Load())
 }
+
+// denial is a refused login or a missing permission. It counts as operator.ErrAway, so that the
+// record of a lookup does not become a dead letter.
+type denial struct{ error }
+
+func (e denial) Unwrap() []error { return []error{e.error, operator.ErrAway} }
 
 // singleLine is an error whose text is put on one line, because drivers return several.
 type singleLine struct{ error }
@@ -239,19 +276,72 @@ func (p *pool) retry(ctx context.Context, f func() error) error {
 	begun := time.Now()
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
 		err := f()
-		if err == nil || ctx.Err() != nil || p.fault(err) != Passing {
-			return p.classified(err)
+		p.report(err)
+		if _, final := errors.AsType[finalError](err); final || err == nil || ctx.Err() != nil || p.fault(err) != Passing {
+			return p.classified(ctx, err)
 		}
 		if waited := time.Since(begun); waited >= p.patience {
-			return p.classified(fmt.Errorf("after %v of trying: %w", waited.Round(time.Millisecond), err))
+			return p.classified(ctx, fmt.Errorf("after %v of trying: %w", waited.Round(time.Millisecond), err))
 		}
-		p.log.Info("a query or transaction has failed; it is tried again", "error", singleLine{err}, "for", p.patience)
+		if p.rt != nil {
+			p.rt.Log.Info("a query or transaction has failed; it is tried again", "error", singleLine{err}, "for", p.patience)
+		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(pause/2 + rand.N(pause/2)): // random, so that two conflicting transactions do not meet again
 		}
 	}
+}
+
+// finalError is an error after which retry returns, whatever its fault is.
+type finalError struct{ error }
+
+func (e finalError) Unwrap() error { return e.error }
+
+// report tells the runtime the outcome of the last query or transaction.
+func (p *pool) report(err error) {
+	switch {
+	case p.rt == nil:
+	case p.fault(err) == Passing:
+		p.failing = true
+		p.rt.Waiting(p.uid, p.server, singleLine{err})
+	case p.failing:
+		p.failing = false
+		p.rt.Waiting(p.uid, p.server, nil)
+	}
+}
+
+// texts returns the rows of a query with n columns, with retries.
+func (p *pool) texts(ctx context.Context, n int, query string, args []any) (all [][]string, err error) {
+	err = p.retry(ctx, func() error {
+		rows, err := p.QueryContext(ctx, query, args...)
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		for all = nil; rows.Next(); {
+			row, to := make([]string, n), make([]any, n)
+			for i := range row {
+				to[i] = &row[i]
+			}
+			if err := rows.Scan(to...); err != nil {
+				return err
+			}
+			all = append(all, row)
+		}
+		return rows.Err()
+	})
+	return all, err
+}
+
+// describe returns what is known about columns of a table, with retries.
+func (p *pool) describe(ctx context.Context, table string, columns []string) (all []dialect.Column, err error) {
+	err = p.retry(ctx, func() (err error) {
+		all, err = p.dialect.Columns(ctx, p.DB, table, columns)
+		return err
+	})
+	return all, err
 }
 
 // transaction runs f in a transaction, with retries.

@@ -25,6 +25,13 @@
 // If a server fails over to a replica without the last commits, the fence table is older than the
 // sink's state. Then the job fails, and the error says how to continue.
 //
+// A value that its column can't hold is refused when the record arrives, so no checkpoint contains
+// it. If the server refuses a row at the commit, the error names it, and the batch stays in the
+// checkpoint. With operator.Runtime.AcceptLoss the other rows are written.
+//
+// After a deadlock, a subtask begins its transactions by locking a row of the fence table that
+// stands for the table. So subtasks that write the same rows take turns, and others do not wait.
+//
 // A job that starts from an older snapshot than its latest one produces later results again. With
 // Upsert they replace the existing rows; without it they are duplicated.
 //
@@ -50,7 +57,8 @@
 // Guarantee: a row that exists unchanged while the table is read is read once. The enumerator,
 // which runs beside subtask 0, divides the table into ranges of its key when the job first starts.
 // The state of a reader is its ranges, each from the last key read. There is no snapshot of the
-// whole table: a row that changes meanwhile is read as it is when its range is read.
+// whole table: a row that changes meanwhile is read as it is when its range is read. The state names
+// the table, and a scan of another table refuses it.
 //
 // # Lookup
 //
@@ -62,7 +70,9 @@
 // Queries and transactions are retried for 30 s (Patience), also after deadlocks and when a lock is
 // not available. Meanwhile the subtask waits, and so do checkpoints. Then the attempt fails and the
 // next one continues. Nothing is lost: results that are not in the table are in the checkpoint. An
-// error that a restart can't solve, such as a missing column, fails the job immediately.
+// error that a restart can't solve, such as a missing column, fails the job immediately. A refused
+// login or a missing permission does so only at a job's first contact; later the job restarts, and
+// reads its secrets again.
 //
 // Each writer, reader and lookup has its own pool of connections. A reader has a goroutine that
 // reads ahead, and an enumerator one that finds ranges. The package maintains I22 and I24.
@@ -70,6 +80,6 @@
 // No state is kept in a connection between transactions, because there may be a pooler such as
 // PgBouncer: no setting that affects results, no prepared statement, no lock.
 //
-// Read database.go, then sink.go, fence.go, insert.go and stage.go; then scan.go, enumerator.go and reader.go;
-// then lookup.go.
+// Read database.go, then sink.go, fence.go, insert.go and stage.go; writer.go, check.go and
+// refused.go; then scan.go, enumerator.go and reader.go; then lookup.go.
 package sqltable

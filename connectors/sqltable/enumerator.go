@@ -35,7 +35,7 @@ type enumerator struct {
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	for _, b := range state {
-		if e.left, err = decodeSplit(b); err != nil {
+		if e.left, err = e.scan.decode(b, e.c.UID); err != nil {
 			return err
 		}
 		if e.left == nil {
@@ -43,7 +43,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 			return nil
 		}
 	}
-	if e.pool, err = open(e.scan.database, 1, e.scan.config.patience, e.c.Log); err != nil {
+	if e.pool, err = open(e.scan.database, 1, e.scan.config.patience, e.c.Runtime, e.c.UID); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(e.c.Context)
@@ -72,10 +72,11 @@ func (e *enumerator) find(ctx context.Context, notify func()) error {
 	}
 	for rest := *left; ; {
 		next := rest
-		end, err := e.value(ctx, fmt.Sprintf(" ORDER BY %s LIMIT 1 OFFSET %d", e.scan.database.Quote(rest.column), e.scan.config.rows-1), &rest)
+		end, err := e.value(ctx, fmt.Sprintf(" ORDER BY %s LIMIT 1 OFFSET %d", e.scan.list(rest.key, ""), e.scan.config.rows-1), &rest)
 		if err != nil {
 			return err
 		}
+		e.pool.worked.Store(true)
 		last := end == nil
 		if !last {
 			next.until, rest.from = end, end
@@ -109,22 +110,23 @@ func (e *enumerator) find(ctx context.Context, notify func()) error {
 
 // whole returns the range of all existing rows.
 func (e *enumerator) whole(ctx context.Context) (*split, error) {
-	column, err := e.scan.key(ctx, e.pool)
+	key, err := e.scan.key(ctx, e.pool)
 	if err != nil {
 		return nil, err
 	}
-	all := &split{column: column}
-	all.until, err = e.value(ctx, " ORDER BY "+e.scan.database.Quote(column)+" DESC LIMIT 1", all)
+	all := &split{key: key}
+	all.until, err = e.value(ctx, " ORDER BY "+e.scan.list(key, " DESC")+" LIMIT 1", all)
 	return all, err
 }
 
 // value returns the key of one row of a range, or nil if there is none. which is the end of the
 // query, which selects the row.
 func (e *enumerator) value(ctx context.Context, which string, r *split) (v any, err error) {
-	text, args := e.scan.query(e.scan.database.Quote(r.column), r, false)
+	text, args := e.scan.query(e.scan.list(r.key, ""), r, false)
 	err = e.pool.retry(ctx, func() error {
-		err := e.pool.QueryRowContext(ctx, text+which, args...).Scan(&v)
+		err := e.pool.QueryRowContext(ctx, text+which, args...).Scan(r.keyTargets(nil, &v)...)
 		if errors.Is(err, sql.ErrNoRows) {
+			v = nil
 			return nil
 		}
 		return err
@@ -137,12 +139,12 @@ func (e *enumerator) Next(_, _, want int) (splits [][]byte, none bool, err error
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for ; want > 0 && len(e.found) > 0; want-- {
-		b, err := e.found[0].encode()
+		b, err := e.scan.encode(&e.found[0])
 		if err != nil {
-			return nil, false, operator.Fatal(err)
+			return nil, false, err
 		}
 		splits = append(splits, b)
-		e.left = &split{column: e.left.column, from: e.found[0].until, until: e.left.until}
+		e.left = &split{key: e.left.key, from: e.found[0].until, until: e.left.until}
 		e.found = e.found[1:]
 	}
 	select {
@@ -168,9 +170,9 @@ func (e *enumerator) Snapshot(dst [][]byte) ([][]byte, error) {
 	case left == nil:
 		return dst, nil // the next attempt begins again
 	}
-	b, err := left.encode()
+	b, err := e.scan.encode(left)
 	if err != nil {
-		return nil, operator.Fatal(err)
+		return nil, err
 	}
 	return append(dst, b), nil
 }

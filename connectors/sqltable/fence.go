@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"strings"
 
 	"github.com/weirstream/weir/connectors/wal"
@@ -20,12 +21,15 @@ import (
 //
 // Subtask −1 stands for the whole operator. An attempt begins by locking that row. So if two
 // attempts begin at the same time, the newer one wins, also for subtasks that only the older one
-// has.
+// has. The checkpoint of that row is a hash of the name of the sink's table; 0 means unknown.
+//
+// A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
 //
 // NB: persisted; later versions use these columns.
 type fence struct {
 	pool     *pool
 	table    string
+	target   int64 // hash of the name of the sink's table
 	job      string
 	operator string // uid
 	epoch    int64  // incarnation of the attempt
@@ -59,7 +63,7 @@ func (f *fence) raise(ctx context.Context, subtask int) error {
 			err = f.raised(ctx, subtask)
 		}
 	}
-	if operator.IsFatal(err) {
+	if f.pool.fault(err).lasts() {
 		return fmt.Errorf("the sink records its progress in table %s: %w; let it SELECT, INSERT and UPDATE there, and create the table if it may not: %s", f.table, err, f.definition())
 	}
 	return err
@@ -73,7 +77,7 @@ func (f *fence) raiseIn(ctx context.Context, tx *sql.Tx, subtask int) error {
 	if err := f.add(ctx, tx, f.job, f.operator, all, 0); err != nil {
 		return err
 	}
-	_, epoch, err := f.lock(ctx, tx, f.job, f.operator, all)
+	target, epoch, err := f.lock(ctx, tx, f.job, f.operator, all)
 	switch {
 	case err != nil:
 		return err
@@ -84,7 +88,49 @@ func (f *fence) raiseIn(ctx context.Context, tx *sql.Tx, subtask int) error {
 			return err
 		}
 	}
+	if target != f.target {
+		if err := f.set(ctx, tx, f.job, f.operator, all, f.target); err != nil {
+			return err
+		}
+	}
 	return f.add(ctx, tx, f.job, f.operator, subtask, f.epoch)
+}
+
+// hashOf returns fence.target for a table.
+func hashOf(table string) int64 {
+	h := fnv.New64a()
+	h.Write([]byte(table))
+	return int64(h.Sum64()>>1) | 1
+}
+
+// querier is a transaction or a pool.
+type querier interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// read returns the checkpoint of a row without locking it, or 0 if there is no such row.
+func (f *fence) read(ctx context.Context, q querier, job, operator string, subtask int) (checkpoint int64, there bool, err error) {
+	err = q.QueryRowContext(ctx, f.statement("SELECT %c FROM %t WHERE %j = ? AND %o = ? AND %s = ?"), job, operator, subtask).Scan(&checkpoint)
+	if errors.Is(err, sql.ErrNoRows) {
+		return 0, false, nil
+	}
+	return checkpoint, err == nil, err
+}
+
+// jobOf returns the job under which a batch is recorded. That is the job that has prepared it, unless
+// its sink has another table. That job may still run, as when a test is started from its savepoint,
+// and must not take the batch for written. before is then the checkpoint that it has written itself.
+func (f *fence) jobOf(ctx context.Context, q querier, b wal.Batch) (job string, before int64, err error) {
+	job, uid := cmp.Or(b.Job, f.job), cmp.Or(b.Operator, f.operator)
+	if job == f.job && uid == f.operator {
+		return job, 0, nil
+	}
+	target, _, err := f.read(ctx, q, job, uid, all)
+	if err != nil || target == 0 || target == f.target {
+		return job, 0, err
+	}
+	before, _, err = f.read(ctx, q, job, uid, b.Subtask)
+	return fmt.Sprintf("%s/%x", job, f.target), before, err
 }
 
 // definition returns the statement that creates the table.
@@ -102,7 +148,7 @@ func (f *fence) create(ctx context.Context) error {
 		})
 	}
 	err := run()
-	if operator.IsFatal(err) {
+	if f.pool.fault(err).lasts() {
 		err = run() // if two subtasks create the table at the same time, PostgreSQL refuses one
 	}
 	return err
@@ -122,11 +168,26 @@ func (f *fence) lock(ctx context.Context, tx *sql.Tx, job, operator string, subt
 	return checkpoint, epoch, err
 }
 
+// awaitTurn returns when no other transaction that has called it for this table is open, in any job.
+func (f *fence) awaitTurn(ctx context.Context, tx *sql.Tx, table string) error {
+	table = fmt.Sprintf("%.100s", table[strings.LastIndexByte(table, '.')+1:]) // the length of the column
+	if err := f.add(ctx, tx, "", table, all, 0); err != nil {
+		return err
+	}
+	_, _, err := f.lock(ctx, tx, "", table, all)
+	return err
+}
+
 // begin returns an error if a batch must not be written in tx, or wal.ErrWritten if it is already
 // written. It locks the subtask's row, so no other transaction writes a batch of this subtask
-// before tx ends.
-func (f *fence) begin(ctx context.Context, tx *sql.Tx, b wal.Batch) error {
-	from, uid := cmp.Or(b.Job, f.job), cmp.Or(b.Operator, f.operator)
+// before tx ends. It sets b.Job for record.
+func (f *fence) begin(ctx context.Context, tx *sql.Tx, b *wal.Batch) error {
+	from, before, err := f.jobOf(ctx, tx, *b)
+	if err != nil {
+		return fmt.Errorf("read table %s: %w", f.table, err)
+	}
+	b.Job = from
+	uid := cmp.Or(b.Operator, f.operator)
 	ours := from == f.job && uid == f.operator
 	checkpoint, epoch, err := f.lock(ctx, tx, from, uid, b.Subtask)
 	there := !errors.Is(err, sql.ErrNoRows)
@@ -136,7 +197,7 @@ func (f *fence) begin(ctx context.Context, tx *sql.Tx, b wal.Batch) error {
 		}
 		checkpoint, epoch, err = f.lock(ctx, tx, from, uid, b.Subtask)
 	}
-	switch {
+	switch checkpoint = max(checkpoint, before); {
 	case err != nil:
 		return fmt.Errorf("read table %s: %w", f.table, err)
 	case checkpoint >= int64(b.Checkpoint):
@@ -153,15 +214,19 @@ func (f *fence) begin(ctx context.Context, tx *sql.Tx, b wal.Batch) error {
 
 // verify returns an error if the results of the last batch are no longer in the database.
 func (f *fence) verify(ctx context.Context, last wal.Batch) error {
-	from, uid := cmp.Or(last.Job, f.job), cmp.Or(last.Operator, f.operator)
+	from, before, err := f.jobOf(ctx, f.pool, last)
+	uid := cmp.Or(last.Operator, f.operator)
 	var checkpoint int64
-	err := f.pool.QueryRowContext(ctx, f.statement("SELECT %c FROM %t WHERE %j = ? AND %o = ? AND %s = ?"), from, uid, last.Subtask).Scan(&checkpoint)
-	missing := errors.Is(err, sql.ErrNoRows)
-	switch {
-	case missing && (from != f.job || uid != f.operator): // the batch is from a job that wrote to another database, or the row was deleted
+	var there bool
+	if err == nil {
+		checkpoint, there, err = f.read(ctx, f.pool, from, uid, last.Subtask)
+	}
+	f.pool.report(err)
+	switch checkpoint = max(checkpoint, before); {
+	case err != nil:
+		return fmt.Errorf("read table %s: %w", f.table, f.pool.classified(ctx, err))
+	case !there && (from != f.job || uid != f.operator): // the batch is from a job that wrote to another database, or the row was deleted
 		return nil
-	case err != nil && !missing:
-		return fmt.Errorf("read table %s: %w", f.table, f.pool.classified(err))
 	case checkpoint < int64(last.Checkpoint):
 		return f.lost(from, uid, last.Subtask, checkpoint, int64(last.Checkpoint))
 	}
@@ -181,8 +246,12 @@ func (f *fence) lost(job, uid string, subtask int, has, had int64) error {
 
 // record records in tx that a batch is written.
 func (f *fence) record(ctx context.Context, tx *sql.Tx, b wal.Batch) error {
-	_, err := tx.ExecContext(ctx, f.statement("UPDATE %t SET %c = ? WHERE %j = ? AND %o = ? AND %s = ?"),
-		int64(b.Checkpoint), cmp.Or(b.Job, f.job), cmp.Or(b.Operator, f.operator), b.Subtask)
+	return f.set(ctx, tx, b.Job, cmp.Or(b.Operator, f.operator), b.Subtask, int64(b.Checkpoint))
+}
+
+// set sets the checkpoint of a row.
+func (f *fence) set(ctx context.Context, tx *sql.Tx, job, operator string, subtask int, checkpoint int64) error {
+	_, err := tx.ExecContext(ctx, f.statement("UPDATE %t SET %c = ? WHERE %j = ? AND %o = ? AND %s = ?"), checkpoint, job, operator, subtask)
 	if err != nil {
 		return fmt.Errorf("write to table %s: %w", f.table, err)
 	}

@@ -37,6 +37,8 @@ type insertion struct {
 	rows       int      // maximum number of rows in a statement
 	whole      string   // text of a statement with that number of rows
 	rowByRow   bool     // see rowApplier
+	described  []column
+	zone       *time.Location // see Zone; may be nil
 }
 
 // newInsertion returns the statement for a table, whose name is quoted.
@@ -45,6 +47,9 @@ func newInsertion(d Database, table string, columns, keys []string) *insertion {
 	s := &insertion{
 		database: d, table: table, names: quoted, columns: len(columns), by: keys, rows: max(1, min(maxRows, maxParameters/max(1, len(columns)))),
 		head: fmt.Sprintf("INSERT INTO %s (%s) ", table, strings.Join(quoted, ", ")),
+	}
+	for _, c := range columns {
+		s.described = append(s.described, column{name: c})
 	}
 	if r, ok := d.(rowApplier); ok {
 		s.rowByRow = r.RowByRow()
@@ -120,35 +125,35 @@ func (c *chunk) add(values []any) error {
 	before := len(c.values)
 	row := values[min(before, len(values)):]
 	if len(row) != c.columns {
-		return operator.Fatal(fmt.Errorf("the function returned %d values for %d columns; it must append one value for each column to dst", len(row), c.columns))
+		return errValues(len(row), c.columns)
 	}
-	for i, v := range row {
-		given, err := given(c.database, v)
-		if err != nil {
-			return err
-		}
-		row[i] = given
-		c.bytes += size(given)
+	if err := c.convert(row); err != nil {
+		return err
+	}
+	for _, v := range row {
+		c.bytes += size(v)
 	}
 	c.values = values
 	c.supersede(row, before)
 	return nil
 }
 
-// given converts v for the driver. Times are converted to UTC: the driver of PostgreSQL would write
-// the local time of v into a column without a zone. Times outside the years 1 to 9999 are an error,
-// because the driver would write another year.
-func given(d Database, v any) (any, error) {
-	plain, err := driver.DefaultParameterConverter.ConvertValue(v)
-	t, is := plain.(time.Time)
-	if err != nil || !is {
-		return d.Value(v), nil
+// errValues returns the error for a function of RowSink that returns a wrong number of values.
+func errValues(values, columns int) error {
+	return operator.Fatal(fmt.Errorf("the function returned %d values for %d columns; it must append one value for each column to dst", values, columns))
+}
+
+// convert converts the values of a row for the driver.
+func (s *insertion) convert(row []any) error {
+	for i, v := range row {
+		c := &s.described[i]
+		v, err := given(s.database, forColumn(c, v, s.zone))
+		if err != nil {
+			return operator.Fatal(&valueError{c.name, err})
+		}
+		row[i] = v
 	}
-	t = t.UTC()
-	if t.Year() < 1 || t.Year() > 9999 {
-		return nil, operator.Fatal(fmt.Errorf("a record has the time %v; tables have years from 1 to 9999", t))
-	}
-	return t, nil
+	return nil
 }
 
 // supersede drops the previous row with the keys of row, whose index in c.values is at. NULL

@@ -1,16 +1,19 @@
 package sqltable
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -64,7 +67,7 @@ const (
 // R is a struct as for Scan. Call Lookup in the function that builds the job, so that each subtask
 // has its own.
 func Lookup[K comparable, R any](db Database, table, column string, opts ...LookupOption) *LookupOf[K, R] {
-	l := &LookupOf[K, R]{database: db, table: table, cached: map[K]*lookupResult[R]{}, config: lookupConfig{
+	l := &LookupOf[K, R]{database: db, table: table, column: column, cached: map[K]*lookupResult[R]{}, config: lookupConfig{
 		maxKeys: defaultCacheSize, connections: defaultConnections, patience: defaultPatience,
 	}}
 	for _, o := range opts {
@@ -76,10 +79,12 @@ func Lookup[K comparable, R any](db Database, table, column string, opts ...Look
 		l.err = errors.New("the database is nil")
 	case table == "" || column == "":
 		l.err = errors.New("the name of the table or column is empty")
+	case l.err == nil:
+		l.err = l.columns.supported(db, reflect.TypeFor[R](), scannerType)
 	}
 	if l.err == nil {
 		s := scan{database: db, table: table, columns: l.columns}
-		l.text, _ = s.query(s.what(&split{column: column}), &split{column: column}, false)
+		l.text, _ = s.query(s.what(&split{key: []string{column}}), &split{}, false)
 		l.text += " WHERE " + db.Quote(column) + " = " + db.Parameter(1)
 	}
 	return l
@@ -90,12 +95,14 @@ type LookupOf[K comparable, R any] struct {
 	config   lookupConfig
 	database Database
 	table    string
+	column   string
 	columns  columns
 	text     string
 	err      error // error in the arguments of Lookup
 
 	connect sync.Once
 	pool    *pool
+	kind    atomic.Pointer[dialect.Kind] // of the column; nil until a key needs it
 
 	mu     sync.Mutex
 	cached map[K]*lookupResult[R]
@@ -109,7 +116,8 @@ type lookupResult[R any] struct {
 	until time.Time
 }
 
-// Get returns the row for key. found is false if there is none. Several rows are an error.
+// Get returns the row for key. found is false if there is none, also if the column can't hold key.
+// Several rows are an error.
 func (l *LookupOf[K, R]) Get(ctx context.Context, key K) (row R, found bool, err error) {
 	rows, err := l.All(ctx, key)
 	if err != nil || len(rows) == 0 {
@@ -206,23 +214,55 @@ func (l *LookupOf[K, R]) ask(ctx context.Context, key K) (found []R, err error) 
 	if l.connect.Do(l.open); l.err != nil {
 		return nil, operator.Fatal(fmt.Errorf("look up in table %q: %w", l.table, l.err))
 	}
-	wanted, err := given(l.database, key)
+	wanted, err := l.day(ctx, key)
 	if err != nil {
 		return nil, fmt.Errorf("look up in table %s: %w", l.table, err)
 	}
+	if wanted, err = given(l.database, wanted); err != nil {
+		return nil, nil // no table has this time
+	}
 	err = l.pool.retry(ctx, func() (err error) {
-		found, err = l.query(ctx, wanted)
-		return err
+		if found, err = l.query(ctx, l.text, wanted); l.pool.cause(err) != dialect.Value {
+			return err
+		}
+		// The error may also come from a row, for example in a view. A query for no rows tells.
+		_, again := l.query(ctx, l.text+" LIMIT 0", wanted)
+		if l.pool.cause(again) == dialect.Value {
+			return nil
+		}
+		return cmp.Or(again, err)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("look up key %v in table %s: %w", key, l.table, err)
 	}
+	l.pool.worked.Store(true)
 	return found, nil
 }
 
+// day returns the date of a key that is a local midnight if the column is a DATE, as a sink would
+// write it. It returns other keys as they are.
+func (l *LookupOf[K, R]) day(ctx context.Context, key any) (any, error) {
+	plain, _ := driver.DefaultParameterConverter.ConvertValue(key) // the driver may know more types
+	t, ok := plain.(time.Time)
+	if _, offset := t.Zone(); !ok || offset == 0 || t.Add(-1).Day() == t.Day() {
+		return key, nil
+	}
+	if l.kind.Load() == nil {
+		all, err := l.pool.describe(ctx, l.table, []string{l.column})
+		if err != nil {
+			return nil, err
+		}
+		l.kind.Store(&all[0].Kind)
+	}
+	if *l.kind.Load() == dialect.Date {
+		return dayOf(t, nil), nil
+	}
+	return key, nil
+}
+
 // query makes one attempt to read the rows for key.
-func (l *LookupOf[K, R]) query(ctx context.Context, key any) (found []R, err error) {
-	rows, err := l.pool.QueryContext(ctx, l.text, key)
+func (l *LookupOf[K, R]) query(ctx context.Context, text string, key any) (found []R, err error) {
+	rows, err := l.pool.QueryContext(ctx, text, key)
 	if err != nil {
 		return nil, err
 	}
@@ -237,7 +277,7 @@ func (l *LookupOf[K, R]) query(ctx context.Context, key any) (found []R, err err
 	for rows.Next() {
 		var row R
 		var stored any
-		err := rows.Scan(l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem())...)
+		err := scanRow(l.pool.dialect, rows, l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem()))
 		if lossy && stored != nil && !matcher.Matches(types[0].DatabaseTypeName(), stored, key) {
 			continue // even if the rest of this row does not fit R
 		}
@@ -253,7 +293,7 @@ func (l *LookupOf[K, R]) query(ctx context.Context, key any) (found []R, err err
 // garbage collected.
 func (l *LookupOf[K, R]) open() {
 	if l.err == nil {
-		l.pool, l.err = open(l.database, l.config.connections, l.config.patience, slog.New(slog.DiscardHandler)) // no log: it could have a line for each request
+		l.pool, l.err = open(l.database, l.config.connections, l.config.patience, nil, "")
 	}
 	if l.err == nil {
 		l.pool.SetConnMaxIdleTime(lookupIdleTime)

@@ -8,6 +8,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/weirstream/weir/connectors/internal/screen"
@@ -58,7 +59,7 @@ func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 func (r *reader[T]) AddSplits(splits [][]byte) error {
 	idle := len(r.splits) == 0
 	for _, b := range splits {
-		s, err := decodeSplit(b)
+		s, err := r.scan.decode(b, r.c.UID)
 		if err != nil {
 			return err
 		}
@@ -78,9 +79,10 @@ func (r *reader[T]) begin() (err error) {
 		return nil
 	}
 	if r.pool == nil {
-		if r.pool, err = open(r.scan.database, 1, r.scan.config.patience, r.c.Log); err != nil {
+		if r.pool, err = open(r.scan.database, 1, r.scan.config.patience, r.c.Runtime, r.c.UID); err != nil {
 			return err
 		}
+		r.pool.worked.Store(true) // the enumerator has read the table
 		r.ctx, r.cancel = context.WithCancel(r.c.Context)
 	}
 	s := r.splits[0]
@@ -124,7 +126,7 @@ func (r *reader[T]) query(ctx context.Context, s *split) (sent bool, err error) 
 	ctx, cancel := context.WithCancel(ctx) // without this, rows.Close would read all remaining rows
 	defer cancel()
 	text, args := r.scan.query(r.scan.what(s), s, true)
-	rows, err := r.pool.QueryContext(ctx, text+" ORDER BY "+r.scan.database.Quote(s.column), args...)
+	rows, err := r.pool.QueryContext(ctx, text+" ORDER BY "+r.scan.list(s.key, ""), args...)
 	if err != nil {
 		return false, err
 	}
@@ -134,17 +136,18 @@ func (r *reader[T]) query(ctx context.Context, s *split) (sent bool, err error) 
 	for rows.Next() {
 		p.rows, p.keys = append(p.rows, *new(T)), append(p.keys, nil)
 		last := len(p.rows) - 1
-		to := r.scan.columns.targets([]any{&p.keys[last]}, reflect.ValueOf(&p.rows[last]).Elem())
-		if err := rows.Scan(to...); err != nil {
-			err = fmt.Errorf("row with %s = %v: %w", s.column, p.keys[last], scanError(ctx, err))
-			for i := range to[1:] {
-				to[1+i] = new(any)
+		to := r.scan.columns.targets(s.keyTargets(nil, &p.keys[last]), reflect.ValueOf(&p.rows[last]).Elem())
+		if err := scanRow(r.pool.dialect, rows, to); err != nil {
+			err = fmt.Errorf("row with %s = %v: %w", strings.Join(s.key, ", "), p.keys[last], scanError(ctx, err))
+			values := to[len(s.key):]
+			for i := range values {
+				values[i] = new(any)
 			}
 			if !operator.IsFatal(err) || rows.Scan(to...) != nil {
 				return sent, err
 			}
 			p.bad = &operator.DecodeError{
-				Position: positionOf(r.scan.split(), p.keys[last]), Raw: r.scan.describe(s, p.keys[last], to[1:]), Err: err,
+				Position: positionOf(r.scan.split(), p.keys[last]), Raw: r.scan.describe(s, p.keys[last], values), Err: err,
 			}
 		}
 		for _, v := range to {
@@ -166,11 +169,7 @@ func (r *reader[T]) query(ctx context.Context, s *split) (sent bool, err error) 
 
 // what returns the selected columns: the key, followed by the columns for the fields.
 func (s *scan) what(r *split) string {
-	text := s.database.Quote(r.column)
-	for _, c := range names(s.database, s.columns.names) {
-		text += ", " + c
-	}
-	return text
+	return s.list(slices.Concat(r.key, s.columns.names), "")
 }
 
 // split returns the Position.Split of all rows.
@@ -180,15 +179,24 @@ func (s *scan) split() string { return "table " + s.table }
 // positions are shown to those who may not see the data. JavaScript can represent its 48 bits.
 func positionOf(split string, key any) operator.Position {
 	var text [64]byte
-	sum := sha256.Sum256(screen.Value(text[:0], key))
+	b := text[:0]
+	for i, v := range parts(key) {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = screen.Value(b, v)
+	}
+	sum := sha256.Sum256(b)
 	return operator.Position{Split: split, Unit: "key hash", Offset: int64(binary.BigEndian.Uint64(sum[:]) >> 16)}
 }
 
 // describe returns the key and the values of a row as JSON.
 func (s *scan) describe(r *split, key any, values []any) []byte {
 	b := []byte{'{'}
-	if !slices.Contains(s.columns.names, r.column) {
-		b = screen.Value(screen.Name(b, r.column), key)
+	for i, v := range parts(key) {
+		if !slices.Contains(s.columns.names, r.key[i]) {
+			b = screen.Value(screen.Name(b, r.key[i]), v)
+		}
 	}
 	for i, v := range values {
 		b = screen.Value(screen.Name(b, s.columns.names[i]), v)
@@ -280,9 +288,9 @@ func (r *reader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSp
 // Snapshot implements operator.Reader.
 func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
 	for _, s := range r.splits {
-		b, err := s.encode()
+		b, err := r.scan.encode(&s)
 		if err != nil {
-			return nil, operator.Fatal(err)
+			return nil, err
 		}
 		dst = append(dst, b)
 	}

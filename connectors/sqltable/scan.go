@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -27,7 +28,7 @@ type scanOption func(*scanConfig)
 func (f scanOption) applyScan(c *scanConfig) { f(c) }
 
 // By sets the column by which the table is divided into ranges. It must identify a row. The default
-// is the primary key, if it has a single column.
+// is a key of the table: one of a single column if there is one, and the primary key before others.
 func By(column string) ScanOption { return scanOption(func(c *scanConfig) { c.column = column }) }
 
 // Where reads only the rows that satisfy an SQL condition.
@@ -55,6 +56,8 @@ func Scan[T any](db Database, table string, opts ...ScanOption) operator.Source[
 		s.err = errors.New("the database is nil")
 	case table == "":
 		s.err = errNoTable
+	case s.err == nil:
+		s.err = s.columns.supported(db, reflect.TypeFor[T](), scannerType)
 	}
 	return s
 }
@@ -87,24 +90,24 @@ func (s *source[T]) NewEnumerator(c *operator.SourceContext) (operator.Enumerato
 	return &enumerator{c: c, scan: &s.scan, room: make(chan struct{}, 1)}, nil
 }
 
+// list returns the quoted names of columns, each followed by suffix.
+func (s *scan) list(columns []string, suffix string) string {
+	return strings.Join(names(s.database, columns), suffix+", ") + suffix
+}
+
 // query returns a SELECT for the rows of a range, with its arguments. upTo includes the last row.
 func (s *scan) query(what string, r *split, upTo bool) (text string, args []any) {
-	key := s.database.Quote(r.column)
 	var conditions []string
 	if s.config.where != "" {
 		conditions = append(conditions, "("+s.config.where+")")
 	}
-	bound := func(comparison string, v any) {
-		if v != nil {
-			args = append(args, v)
-			conditions = append(conditions, key+comparison+s.database.Parameter(len(args)))
-		}
+	if r.from != nil {
+		conditions = append(conditions, s.compare(r.key, ">", parts(r.from), &args))
 	}
-	bound(" > ", r.from)
-	if upTo {
-		bound(" <= ", r.until)
-	} else {
-		bound(" < ", r.until)
+	if r.until != nil && upTo {
+		conditions = append(conditions, s.compare(r.key, "<=", parts(r.until), &args))
+	} else if r.until != nil {
+		conditions = append(conditions, s.compare(r.key, "<", parts(r.until), &args))
 	}
 	text = "SELECT " + what + " FROM " + name(s.database, s.table)
 	if len(conditions) > 0 {
@@ -113,37 +116,67 @@ func (s *scan) query(what string, r *split, upTo bool) (text string, args []any)
 	return text, args
 }
 
-// key returns the column by which the table is read.
-func (s *scan) key(ctx context.Context, p *pool) (column string, err error) {
+// compare returns a condition that compares a key with values in the order in which it is sorted,
+// and appends its arguments to args.
+func (s *scan) compare(key []string, comparison string, values []any, args *[]any) string {
+	parameter := func(v any) string {
+		*args = append(*args, v)
+		return s.database.Parameter(len(*args))
+	}
+	first := s.database.Quote(key[0])
+	switch {
+	case len(key) == 1:
+		return first + " " + comparison + " " + parameter(values[0])
+	case dialectOf(s.database).ComparesRows():
+		all := make([]string, len(values))
+		for i, v := range values {
+			all[i] = parameter(v)
+		}
+		return fmt.Sprintf("(%s) %s (%s)", s.list(key, ""), comparison, strings.Join(all, ", "))
+	}
+	return fmt.Sprintf("(%s %s %s OR %[1]s = %[4]s AND %s)", first, comparison[:1], parameter(values[0]), parameter(values[0]),
+		s.compare(key[1:], comparison, values[1:], args))
+}
+
+// key returns the columns by which the table is read.
+func (s *scan) key(ctx context.Context, p *pool) ([]string, error) {
 	var keys []string
-	err = p.retry(ctx, func() error {
-		text, args := s.database.Keys(s.table)
-		rows, err := p.QueryContext(ctx, text, args...)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		for keys = keys[:0]; rows.Next(); {
-			var k string
-			if err := rows.Scan(&k); err != nil {
-				return err
-			}
-			keys = append(keys, k)
-		}
-		return rows.Err()
-	})
+	text, args := s.database.Keys(s.table)
+	found, err := p.texts(ctx, 1, text, args)
+	for _, row := range found {
+		keys = append(keys, row[0])
+	}
 	switch {
 	case err != nil:
-		return "", err
-	case s.config.column != "" && !slices.Contains(keys, s.config.column):
-		return "", operator.Fatal(fmt.Errorf("column %s does not identify a row: it has no unique index of its own, may be NULL, or is an ENUM, SET or BIT of MySQL; columns that do: %s",
-			s.config.column, listed(keys)))
-	case s.config.column != "":
-		return s.config.column, nil
-	case len(keys) == 0:
-		return "", operator.Fatal(errors.New("there is no such table that the user may read, or none of its columns identifies a row: it takes a primary or unique key of one column that is never NULL, and is not an ENUM, SET or BIT of MySQL"))
+		return nil, err
+	case slices.Contains(keys, s.config.column):
+		return []string{s.config.column}, nil
+	case s.config.column == "" && len(keys) > 0:
+		return keys[:1], nil
 	}
-	return keys[0], nil
+	if text, args = p.dialect.CompositeKeys(s.table); s.config.column == "" && text != "" {
+		if found, err = p.texts(ctx, 2, text, args); err != nil {
+			return nil, err
+		}
+		for _, row := range found {
+			if row[0] == found[0][0] {
+				keys = append(keys, row[1])
+			}
+		}
+		if len(keys) > 0 {
+			return keys, nil
+		}
+	}
+	// MySQL does not show the keys of a table to a user who has no permission for it.
+	if _, err := p.texts(ctx, 1, "SELECT 1 FROM "+name(s.database, s.table)+" LIMIT 0", nil); p.cause(err) == dialect.Denied {
+		return nil, err
+	}
+	if s.config.column != "" {
+		return nil, operator.Fatal(fmt.Errorf("column %s does not identify a row: it has no unique index of its own, may be NULL, or is an ENUM, SET or BIT of MySQL; "+
+			"columns that do: %s; without sqltable.By, a key of several columns is used, too", s.config.column, listed(keys)))
+	}
+	return nil, operator.Fatal(errors.New("there is no such table that the user may read, or nothing identifies its rows: " +
+		"it takes a primary or unique key of one column or several, of which none may be NULL or is an ENUM, SET or BIT of MySQL"))
 }
 
 func listed(names []string) string {

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/operator"
 )
@@ -22,6 +24,7 @@ type sinkConfig struct {
 	keys     []string
 	fence    string
 	patience time.Duration
+	zone     *time.Location
 }
 
 type sinkOption func(*sinkConfig)
@@ -43,20 +46,34 @@ func FenceTable(name string) SinkOption {
 	return sinkOption(func(c *sinkConfig) { c.fence = name })
 }
 
+// Zone makes a sink write to a DATE column the date that a time has in zone.
+//
+// Without it, a time at midnight in its own zone is that day, and any other time has its date in
+// UTC. But a time loses its zone when it is sent to another worker or kept in state, so local days
+// need this option unless Sink directly follows the operator that makes them.
+func Zone(zone *time.Location) SinkOption {
+	return sinkOption(func(c *sinkConfig) { c.zone = zone })
+}
+
 // Sink returns a sink that writes each record as a row of table. T is a struct. A field UserID is
 // written to the column user_id, or to the column in its tag: `sql:"customer"`; `sql:"-"` leaves a
 // field out. Only a nil pointer is written as NULL. The name of the table may begin with a schema
 // and a dot.
 //
-// Times and dates are written in UTC. Servers round times and numbers with more digits than their
-// column has.
+// Times are written in UTC; for dates, see Zone. Servers round times and numbers with more digits
+// than their column has.
 func Sink[T any](db Database, table string, opts ...SinkOption) operator.Sink[T] {
 	c, err := columnsOf(reflect.TypeFor[T]())
-	return newSink(db, table, c.names, func(dst []any, v T) []any { return c.values(dst, reflect.ValueOf(&v).Elem()) }, err, opts)
+	if err == nil {
+		err = c.supported(db, reflect.TypeFor[T](), valuerType)
+	}
+	s := newSink(db, table, c.names, func(dst []any, v T) []any { return c.values(dst, reflect.ValueOf(&v).Elem()) }, err, opts)
+	s.fields = c.fields
+	return s
 }
 
 // RowSink returns a sink like Sink for any type of records. row appends the values of columns to
-// dst, in the same order, and returns the result.
+// dst, in the same order, and returns the result. It is called several times for a record.
 func RowSink[T any](db Database, table string, columns []string, row func(dst []any, v T) []any, opts ...SinkOption) operator.Sink[T] {
 	err := different(columns)
 	switch {
@@ -70,18 +87,17 @@ func RowSink[T any](db Database, table string, columns []string, row func(dst []
 
 // sink is a write-ahead log (package wal) whose target is a table.
 type sink[T any] struct {
-	operator.Sink[T]
 	config   sinkConfig
 	database Database
 	table    string
 	columns  []string
+	fields   []int // of T, by column; nil for RowSink
 	row      func([]any, T) []any
 	err      error // error in the arguments
 }
 
-func newSink[T any](db Database, table string, columns []string, row func([]any, T) []any, err error, opts []SinkOption) operator.Sink[T] {
+func newSink[T any](db Database, table string, columns []string, row func([]any, T) []any, err error, opts []SinkOption) *sink[T] {
 	s := &sink[T]{config: sinkConfig{fence: "weir_fence", patience: defaultPatience}, database: db, table: table, columns: columns, row: row, err: err}
-	s.Sink = wal.Sink(s.open)
 	for _, o := range opts {
 		o.applySink(&s.config)
 	}
@@ -100,19 +116,22 @@ func newSink[T any](db Database, table string, columns []string, row func([]any,
 }
 
 // open returns the target of a subtask.
-func (s *sink[T]) open(setup *operator.Setup) (wal.Target[T], error) {
+func (s *sink[T]) open(setup *operator.Setup) (*target[T], error) {
 	rt := setup.Runtime()
-	p, err := open(s.database, 1, s.config.patience, rt.Log)
+	p, err := open(s.database, 1, s.config.patience, rt, setup.UID())
 	if err != nil {
 		return nil, err
 	}
 	t := &target[T]{
-		pool: p, table: s.table, row: s.row, insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
-		fence: fence{pool: p, table: s.config.fence, job: cmp.Or(rt.RunID, rt.JobID), operator: setup.UID(), epoch: int64(rt.Incarnation)},
+		pool: p, table: s.table, columns: s.columns, row: s.row, fill: filler(reflect.TypeFor[T](), 0),
+		insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
+		fence:  fence{pool: p, table: s.config.fence, target: hashOf(s.table), job: cmp.Or(rt.RunID, rt.JobID), operator: setup.UID(), epoch: int64(rt.Incarnation)},
 	}
+	t.insert.zone = s.config.zone
 	if err := t.open(rt.Context, rt.Subtask); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
+	p.worked.Store(true)
 	return t, nil
 }
 
@@ -121,7 +140,22 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 	if s.err != nil {
 		return nil, fmt.Errorf("write to table %q: %w", s.table, s.err)
 	}
-	return s.Sink.NewWriter(setup)
+	w := &writer[T]{sink: s}
+	for _, f := range s.fields {
+		w.fields = append(w.fields, reflect.ValueOf(&w.record).Elem().Field(f))
+	}
+	log, err := wal.Sink(func(setup *operator.Setup) (_ wal.Target[T], err error) {
+		if w.target, err = s.open(setup); err != nil {
+			return nil, err
+		}
+		return w.target, nil
+	}).NewWriter(setup)
+	if err != nil {
+		return nil, err
+	}
+	w.logWriter = log.(logWriter[T])
+	w.codec, err = codec.In[T](setup.Types())
+	return w, err
 }
 
 // target writes the batches of one subtask to the table.
@@ -133,7 +167,13 @@ type target[T any] struct {
 	keep   string // see keyKeeper
 	staged bool   // the server has refused rows whose keys it considers equal; see stage
 	merged bool   // the last call of rows has left out rows that later ones replace
-	row    func([]any, T) []any
+	// takesTurns is set after a deadlock. Subtasks that write the same rows in different orders would
+	// cause one in each retry, so from then on this one waits for the others that have had one.
+	takesTurns bool
+
+	columns []string
+	row     func([]any, T) []any
+	fill    func(reflect.Value) // see filler
 }
 
 // open checks the table before the first checkpoint, and excludes earlier attempts.
@@ -148,10 +188,35 @@ func (t *target[T]) open(ctx context.Context, subtask int) error {
 		}
 		return err
 	})
+	if err == nil {
+		err = t.describe(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("write to table %s: %w", t.table, err)
 	}
 	return t.fence.raise(ctx, subtask)
+}
+
+// describe reads the types of the columns.
+func (t *target[T]) describe(ctx context.Context) error {
+	all, err := t.pool.describe(ctx, t.table, t.columns)
+	if err != nil {
+		return err
+	}
+	for i, c := range all {
+		t.insert.described[i] = column{Column: c, name: t.columns[i]}
+	}
+	return nil
+}
+
+// values appends the values of a record from the log.
+func (t *target[T]) values(dst []any, v T) []any {
+	if t.fill == nil {
+		return t.row(dst, v)
+	}
+	filled := v
+	t.fill(reflect.ValueOf(&filled).Elem())
+	return t.row(dst, filled)
 }
 
 // Committed implements wal.Target. It always returns false: Write checks the fence table, under a
@@ -165,56 +230,65 @@ func (t *target[T]) Verify(ctx context.Context, last wal.Batch) error {
 
 // Write implements wal.Target. It writes the rows and updates the fence table in one transaction.
 func (t *target[T]) Write(ctx context.Context, b wal.Batch, records iter.Seq2[T, error]) error {
-	write := func(rows func(context.Context, *sql.Tx, iter.Seq2[T, error]) error) error {
-		return t.pool.transaction(ctx, func(tx *sql.Tx) error {
-			if err := t.fence.begin(ctx, tx, b); err != nil {
-				return err
-			}
-			if t.keep != "" { // the connection may be a new one
-				if _, err := tx.ExecContext(ctx, t.keep); err != nil {
-					return err
-				}
-			}
-			if err := rows(ctx, tx, records); err != nil {
-				return err
-			}
-			return t.fence.record(ctx, tx, b)
-		})
-	}
 	t.merged = false
-	err := write(t.rows)
+	err := t.write(ctx, b, records, t.rows)
 	if !t.staged && len(t.insert.keys) > 0 && t.pool.fault(err) == Twice {
 		t.staged = true
-		err = write(t.rows)
+		err = t.write(ctx, b, records, t.rows)
 	}
-	if t.pool.fault(err).lasts() && t.merged {
-		err = write(t.everyRow)
+	if t.pool.refusesRow(err) || t.pool.fault(err).lasts() && t.merged {
+		if err = t.writeCarefully(ctx, b, records); t.pool.refusesRow(err) && t.pool.fault(err) == Passing {
+			err = fmt.Errorf("after %v of trying: %w", t.pool.patience, err) // a foreign key
+		}
 	}
-	if t.pool.fault(err).lasts() {
-		err = fmt.Errorf("%w; the rows are kept in the job's last checkpoint: change the table, its triggers or its permissions so that it accepts them, and start the job from there", err)
+	if err == nil {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("write to table %s: %w", t.table, err)
+	const kept = "the rows are kept in the job's last checkpoint: change the table, its triggers or its permissions so that it accepts them"
+	switch job := t.pool.rt.JobID; {
+	case t.pool.refusesRow(err) && operator.IsFatal(err):
+		err = fmt.Errorf("%w; %s, and type weir start %s; or drop the refused rows and write the others: weir start %[3]s -D execution.state-recovery.accept-loss=true", err, kept, job)
+	case t.pool.refusesRow(err):
+		err = fmt.Errorf("%w; the rows are kept in the job's last checkpoint, and are written when the table accepts them; "+
+			"or drop the refused rows and write the others: weir cancel %s, then weir start %[2]s -D execution.state-recovery.accept-loss=true", err, job)
+	case t.pool.fault(err).lasts() && operator.IsFatal(err):
+		err = fmt.Errorf("%w; %s, and type weir start %s", err, kept, job)
 	}
-	return nil
+	return fmt.Errorf("write to table %s: %w", t.table, err)
 }
 
-// everyRow writes each record with a statement of its own. It is slow, and used when the server has
-// refused the result of rows: a row that was left out may have freed a value of another unique key.
-func (t *target[T]) everyRow(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, error]) error {
-	c := chunk{insertion: t.insert}
-	for v, err := range records {
-		if err == nil {
-			err = c.add(t.row(c.next(), v))
+// write runs a transaction in which rows writes the records of a batch, with retries.
+func (t *target[T]) write(ctx context.Context, b wal.Batch, records iter.Seq2[T, error], rows func(context.Context, *sql.Tx, iter.Seq2[T, error]) error) error {
+	turns := t.takesTurns
+	err := t.pool.transaction(ctx, func(tx *sql.Tx) error {
+		if turns {
+			if err := t.fence.awaitTurn(ctx, tx, t.table); err != nil {
+				return fmt.Errorf("wait for other subtasks that write to the table: %w", err)
+			}
 		}
-		if err == nil {
-			err = c.write(ctx, tx)
-		}
-		if err != nil {
+		b := b // for each try
+		if err := t.fence.begin(ctx, tx, &b); err != nil {
 			return err
 		}
+		if t.keep != "" { // the connection may be a new one
+			if _, err := tx.ExecContext(ctx, t.keep); err != nil {
+				return err
+			}
+		}
+		if err := rows(ctx, tx, records); err != nil {
+			if !turns && t.pool.cause(err) == dialect.Deadlock {
+				t.takesTurns = true
+				return finalError{err} // the time for retries begins again
+			}
+			return err
+		}
+		return t.fence.record(ctx, tx, b)
+	})
+	if t.takesTurns != turns {
+		t.pool.rt.Log.Info("a transaction was aborted by a deadlock; it is tried again, and from now on this subtask takes turns with others that write to the table", "error", err)
+		return t.write(ctx, b, records, rows)
 	}
-	return nil
+	return err
 }
 
 // rows writes the records with few statements, and without the rows that later ones replace.
@@ -232,7 +306,7 @@ func (t *target[T]) rows(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, e
 		if err != nil {
 			return err
 		}
-		if err := c.add(t.row(c.next(), v)); err != nil {
+		if err := c.add(t.values(c.next(), v)); err != nil {
 			return err
 		}
 		t.merged = t.merged || len(c.dropped) > 0

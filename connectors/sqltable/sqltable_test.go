@@ -6,7 +6,6 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
@@ -129,7 +128,7 @@ func TestChunkOrder(t *testing.T) {
 // Passing faults are retried until the patience is used up; lasting ones are fatal.
 func TestPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{database: paper{}, patience: time.Minute, log: slog.New(slog.DiscardHandler)}
+		p := &pool{database: paper{}, dialect: unknownDialect{}, patience: time.Minute}
 		ctx, cancel := context.WithCancel(t.Context())
 		tries := 0
 		try := func(failures int, err error) error {
@@ -185,39 +184,60 @@ func TestPrompt(t *testing.T) {
 }
 
 func TestSplitFormat(t *testing.T) {
-	s := split{column: "id", from: int64(-3), until: "é"}
-	want := "\x01\x00\x02id\x01\x05\x04\x02é" // NB: persisted
-	if got, err := s.encode(); err != nil || string(got) != want {
-		t.Errorf("%q, %v, want %q", got, err, want)
+	s := &scan{table: "t"}
+	for text, want := range map[string]*split{ // NB: persisted
+		"\x01\x00\x02id\x01\x05\x04\x02é":                     {[]string{"id"}, int64(-3), "é"},
+		"\x01\x01":                                            nil,
+		"\x02\x00\x01t\x02id\x00\x01\x05\x04\x02é":            {[]string{"id"}, int64(-3), "é"},
+		"\x02\x00\x01t\x01a\x01\x01b\x00\x08\x01\x05\x07\x01": {[]string{"a", "b"}, nil, []any{int64(-3), true}},
+		"\x02\x01\x01t":                                       nil,
+	} {
+		if got, err := s.decode([]byte(text), "in"); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: %v, %v, want %v", text, got, err, want)
+		}
+		if text[0] == 1 {
+			continue
+		}
+		if got, err := s.encode(want); err != nil || string(got) != text {
+			t.Errorf("%q, %v, want %q", got, err, text)
+		}
+		for table, same := range map[string]bool{"public.t": true, "at": false, "t.other": false} {
+			if _, err := (&scan{table: table}).decode([]byte(text), "in"); operator.IsFatal(err) == same {
+				t.Errorf("%q for table %s: %v", text, table, err)
+			}
+		}
 	}
-	if _, err := (&split{from: struct{}{}}).encode(); err == nil {
+	if _, err := s.encode(&split{key: []string{"id"}, from: struct{}{}}); err == nil {
 		t.Error("a struct was taken for a key")
 	}
 }
 
 func FuzzSplit(f *testing.F) {
-	for _, v := range []any{nil, int64(1) << 60, uint64(1) << 63, 1.5, "a", []byte{0}, time.Unix(-1, 5)} {
-		b, err := (&split{column: "c", from: v, until: v}).encode()
-		if err != nil {
-			f.Fatal(err)
+	of := &scan{table: "t"}
+	for _, v := range []any{nil, int64(1) << 60, uint64(1) << 63, 1.5, "a", []byte{0}, time.Unix(-1, 5), true} {
+		for _, s := range []*split{{[]string{"c"}, v, v}, {[]string{"c", "d"}, nil, []any{v, v}}} {
+			b, err := of.encode(s)
+			if err != nil {
+				f.Fatal(err)
+			}
+			f.Add(b)
 		}
-		f.Add(b)
 	}
 	f.Add([]byte{1, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s, err := decodeSplit(b)
+		s, err := of.decode(b, "in")
 		if err != nil || s == nil {
 			return
 		}
-		first, err := s.encode()
+		first, err := of.encode(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, err := decodeSplit(first)
+		again, err := of.decode(first, "in")
 		if err != nil {
 			t.Fatalf("%+v: %v", s, err)
 		}
-		if second, err := again.encode(); err != nil || string(second) != string(first) {
+		if second, err := of.encode(again); err != nil || string(second) != string(first) {
 			t.Errorf("%+v becomes %+v, %v", s, again, err)
 		}
 	})

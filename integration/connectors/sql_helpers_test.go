@@ -144,10 +144,11 @@ func (s *server) countTransactions(waiting bool) string {
 // attempt is a sink subtask that the test drives directly. This lets a test continue an attempt
 // that has already been replaced.
 type attempt struct {
-	t     *testing.T
-	w     operator.Writer[Row]
-	setup *operator.Setup
-	log   *bytes.Buffer
+	t       *testing.T
+	w       operator.Writer[Row]
+	setup   *operator.Setup
+	log     *bytes.Buffer
+	monitor *sqlMonitor
 }
 
 // attemptID identifies an attempt.
@@ -160,7 +161,7 @@ type attemptID struct {
 
 // startAttempt opens an attempt, restored from the given subtask snapshots if there are any.
 func startAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at attemptID, from ...*metapb.SubtaskSnapshot) (*attempt, error) {
-	a := &attempt{t: t, log: &bytes.Buffer{}}
+	a := &attempt{t: t, log: &bytes.Buffer{}, monitor: &sqlMonitor{}}
 	plan := operator.PlanSetup("out", operator.KeyInfo{})
 	if _, err := sink.NewWriter(plan); err != nil {
 		return a, err
@@ -168,7 +169,7 @@ func startAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at a
 	o := operator.SetupOptions{UID: "out", Declared: plan.Declared(), OwnedStore: disk, Runtime: &operator.Runtime{
 		Context: t.Context(), Log: slog.New(slog.NewTextHandler(a.log, nil)), Now: time.Now,
 		JobID: at.job, Incarnation: at.incarnation, Subtask: at.subtask, Parallelism: at.parallelism,
-		Restored: len(from) > 0,
+		Restored: len(from) > 0, Monitor: a.monitor,
 	}}
 	for _, s := range from {
 		o.States, o.Owned = append(o.States, s.OperatorStates...), append(o.Owned, s.Owned...)
@@ -211,6 +212,15 @@ func (a *attempt) snapshot(id stream.CheckpointID, rows ...Row) *metapb.SubtaskS
 	s := &metapb.SubtaskSnapshot{}
 	a.setup.Snapshot(s)
 	return proto.CloneOf(s)
+}
+
+// publish writes a row and commits it as checkpoint 1. It returns the first error.
+func (a *attempt) publish(r Row) error {
+	if err := a.w.Write(r); err != nil {
+		return err
+	}
+	a.snapshot(1)
+	return a.commit(1)
 }
 
 // commit notifies the sink that checkpoint id has completed.

@@ -50,8 +50,8 @@ func (s *server) testKeyTypes(t *testing.T) {
 		types["DATETIME(6)"] = func(i int) any { return at.Add(time.Duration(i*i) * 1234567 * time.Microsecond) }
 	}
 	d := s.Database(servers.SQLLogin)
-	for column, value := range types {
-		s.create(t, "keyed", "k "+column+" NOT NULL PRIMARY KEY, id BIGINT, name VARCHAR(9), note VARCHAR(9)")
+	scanBy := func(column, key string, value func(int) any) {
+		s.create(t, "keyed", "k "+column+" NOT NULL, id BIGINT, name VARCHAR(9), note VARCHAR(9), PRIMARY KEY ("+key+")")
 		var want []int64
 		for i := range 60 {
 			if _, err := s.db.ExecContext(t.Context(),
@@ -67,7 +67,7 @@ func (s *server) testKeyTypes(t *testing.T) {
 			if !operator.IsFatal(err) {
 				t.Errorf("by %.10s: %v", column, err)
 			}
-			continue
+			return
 		}
 		var got []int64
 		for _, r := range sc.got {
@@ -75,7 +75,11 @@ func (s *server) testKeyTypes(t *testing.T) {
 		}
 		slices.Sort(got)
 		if err != nil || !slices.Equal(got, want) {
-			t.Errorf("by %s: rows %v, %v", column, got, err)
+			t.Errorf("by %s: rows %v, %v", column+" in "+key, got, err)
 		}
+	}
+	for column, value := range types {
+		scanBy(column, "k", value)
+		scanBy(column, "k, id", func(i int) any { return value(i % 10) })
 	}
 }

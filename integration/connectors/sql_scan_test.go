@@ -37,12 +37,13 @@ func (s *server) fill(t *testing.T, name string, doublings int) (ids []int64) {
 
 // scanner drives the enumerator and readers of a source directly, with snapshots and restores.
 type scanner struct {
-	t          *testing.T
-	source     operator.Source[Row]
-	wake       chan struct{}
-	enumerator operator.Enumerator
-	readers    []operator.Reader[Row]
-	ended      []bool
+	t           *testing.T
+	source      operator.Source[Row]
+	wake        chan struct{}
+	enumerator  operator.Enumerator
+	readers     []operator.Reader[Row]
+	ended       []bool
+	incarnation uint64
 
 	// enumeratorState, splits and kept are the last snapshot. got is all rows read so far.
 	enumeratorState, splits [][]byte
@@ -51,7 +52,7 @@ type scanner struct {
 
 func (s *scanner) context() *operator.SourceContext {
 	return &operator.SourceContext{UID: "in",
-		Runtime: &operator.Runtime{Context: s.t.Context(), Log: slog.New(slog.DiscardHandler)}}
+		Runtime: &operator.Runtime{Context: s.t.Context(), Log: slog.New(slog.DiscardHandler), Incarnation: s.incarnation}}
 }
 
 func (s *scanner) notify() {
@@ -316,9 +317,8 @@ func (s *server) testConversions(t *testing.T) {
 		s.create(t, table, "id BIGINT, v "+x.column)
 		a := must(startAttempt(t, sqltable.RowSink(d, table, []string{"id", "v"},
 			func(dst []any, _ Row) []any { return append(dst, 1, x.value) }), &memoryFiles{}, attemptID{table, 1, 0, 1}))
-		a.snapshot(1, row(1))
 		got := refused
-		if err := a.commit(1); err == nil {
+		if err := a.publish(row(1)); err == nil {
 			got = s.read(t, "SELECT CAST(v AS CHAR(30)) FROM "+table)[0]
 		} else if !operator.IsFatal(err) {
 			t.Errorf("%v into %s: the error is not fatal: %v", x.value, x.column, err)

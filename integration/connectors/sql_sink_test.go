@@ -40,6 +40,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("zombie", s.testZombie)
 	t.Run("rescale", s.testRescale)
 	t.Run("older snapshot", s.testOlderSnapshot)
+	t.Run("fork", s.testFork)
 	t.Run("killed at commit", s.testKilledAtCommit)
 	t.Run("deadlock", s.testDeadlock)
 	t.Run("locked", s.testLockTimeout)
@@ -59,6 +60,18 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("freed value", s.testFreedValue)
 	t.Run("lookup of NULL", s.testLookupOfNull)
 	t.Run("trigger", s.testTrigger)
+	t.Run("refused at write", s.testRefusedAtWrite)
+	t.Run("refused at commit", s.testRefusedAtCommit)
+	t.Run("rival upserts", s.testRivalUpserts)
+	t.Run("waiting", s.testWaiting)
+	t.Run("denied reads", s.testDeniedReads)
+	t.Run("dates", s.testDates)
+	t.Run("impossible keys", s.testImpossibleKeys)
+	t.Run("planned types", s.testPlannedTypes)
+	t.Run("composite key", s.testCompositeKey)
+	if s.Name == "postgres" {
+		t.Run("random rows", s.testRandomRows)
+	}
 	if s.Name != "postgres" {
 		t.Run("key zero", s.testKeyZero)
 		t.Run("lookup of another type", s.testLookupOfAnotherType)
@@ -167,6 +180,26 @@ func (s *server) testOlderSnapshot(t *testing.T) {
 	if got := s.read(t, "SELECT name FROM older"); !slices.Equal(got, []string{"name 2", "name 3", "name 4", "newer"}) {
 		t.Errorf("names %q", got)
 	}
+}
+
+// testFork checks that a job that is started from a savepoint, with another table, does not take
+// a batch away from the savepoint's job, and writes it only once itself.
+func (s *server) testFork(t *testing.T) {
+	s.create(t, "production", plainColumns)
+	s.create(t, "trial", plainColumns)
+	d, disk := s.Database(servers.SQLLogin), &memoryFiles{}
+	production := must(startAttempt(t, sqltable.Sink[Row](d, "production"), disk, attemptID{"production", 1, 0, 1}))
+	production.snapshot(1, row(1))
+	savepoint := production.snapshot(2, row(2))
+	production.mustCommit(1)
+	for i := range uint64(2) {
+		trial := must(startAttempt(t, sqltable.Sink[Row](d, "trial"), disk, attemptID{"trial", i + 1, 0, 1}, savepoint))
+		trial.mustCommit(2)
+		trial.mustCommit(2)
+	}
+	production.mustCommit(2)
+	s.checkIDs(t, "in production", "production", 1, 2)
+	s.checkIDs(t, "in the trial", "trial", 2)
 }
 
 // hookedDatabase wraps a database, so that its commit function runs in place of each commit.
@@ -327,7 +360,7 @@ func (s *server) testLockTimeout(t *testing.T) {
 }
 
 // testChangesBeforeCommit removes a column, a permission or the password between a checkpoint and
-// its commit. The commit must fail with a fatal one-line error. Once the change is undone, the next
+// its commit. The commit must fail with a one-line error, which is fatal only for the column. Once the change is undone, the next
 // attempt must write that checkpoint's batch.
 func (s *server) testChangesBeforeCommit(t *testing.T) {
 	s.create(t, "changed", plainColumns)
@@ -349,7 +382,7 @@ func (s *server) testChangesBeforeCommit(t *testing.T) {
 		s.exec(t, x.cause)
 		proxy.Cut(true) // existing sessions would keep their access
 		proxy.Heal()
-		if err := a.commit(id); !operator.IsFatal(err) || !strings.Contains(err.Error(), x.want) ||
+		if err := a.commit(id); err == nil || operator.IsFatal(err) != (i == 0) || !strings.Contains(err.Error(), x.want) ||
 			strings.Contains(err.Error(), "\n") {
 			t.Errorf("after %s: %v", x.cause, err)
 		}
@@ -386,12 +419,12 @@ func (s *server) testFatalErrors(t *testing.T) {
 		{"fence", d, "strict", []string{"id", "name"}, []option{sqltable.FenceTable("no.where")}, nil,
 			[]string{"no.where", "let it SELECT, INSERT and UPDATE there", "CREATE TABLE IF NOT EXISTS"}},
 		{"null", d, "strict", []string{"id", "name"}, nil, []any{id, nil},
-			[]string{"write batch", "write to table strict: ", "name"}},
+			[]string{"write to table strict: ", "column name"}},
 		{"twice", d, "strict", []string{"id", "name"}, nil, []any{int64(1), "again"},
 			[]string{"write to table strict: ", "uplicate"}},
 		{"long", d, "strict", []string{"id", "name", "note"}, nil, []any{id, "a", long},
 			[]string{"write to table strict: ", "too long"}},
-		{"type", d, "strict", []string{"id", "name"}, nil, []any{"ten", "a"}, []string{"write to table strict: ", "ten"}},
+		{"type", d, "strict", []string{"id", "name"}, nil, []any{"ten", "a"}, []string{"write to table strict: ", "column id", "ten"}},
 		{"no value", d, "strict", []string{"id", "name"}, nil, []any{[]int{1}, "a"},
 			[]string{"write to table strict: ", "[]int"}},
 		{"too great", d, "strict", []string{"id", "name"}, nil, []any{uint64(1 << 63), "a"},
@@ -428,8 +461,7 @@ func (s *server) testFatalErrors(t *testing.T) {
 				func(dst []any, _ Row) []any { return append(dst, x.row...) }, x.opts...), &memoryFiles{},
 				attemptID{"m", 1, 0, 1})
 			if err == nil {
-				a.snapshot(1, row(1))
-				err = a.commit(1)
+				err = a.publish(row(1))
 			}
 			t.Logf("%.500v", err)
 			if !operator.IsFatal(err) || strings.Contains(err.Error(), "\n") {

@@ -1,0 +1,190 @@
+package sqltable
+
+import (
+	"bytes"
+	"database/sql/driver"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/weirstream/weir/connectors/internal/dialect"
+)
+
+// column finds values that a column of a sink is certain to refuse. It accepts a value if in doubt.
+type column struct {
+	dialect.Column
+	name string
+	// The type of the last value, and what is known about it.
+	typ    reflect.Type
+	valuer bool
+	taken  bool
+}
+
+// valueError means that a column can't hold a value.
+type valueError struct {
+	column string
+	err    error
+}
+
+func (e *valueError) Error() string { return "column " + e.column + ": " + e.err.Error() }
+
+var errNull = errors.New("the value is NULL, and the column is NOT NULL")
+
+// check returns a *valueError if the column refuses v. It allocates only for a driver.Valuer, for
+// JSON, and for bytes in a column of texts.
+func (c *column) check(v reflect.Value) error {
+	if err := c.value(v); err != nil {
+		return &valueError{c.name, err}
+	}
+	return nil
+}
+
+func (c *column) value(v reflect.Value) error {
+	if v.IsValid() && v.Type() != c.typ {
+		c.typ, c.valuer, c.taken = v.Type(), v.Type().Implements(valuerType), c.Takes == nil
+	}
+	if v.IsValid() && c.valuer {
+		if v.Kind() == reflect.Pointer && v.IsNil() {
+			return nil
+		}
+		plain, err := v.Interface().(driver.Valuer).Value()
+		if err != nil {
+			return err
+		}
+		v = reflect.ValueOf(plain)
+	}
+	switch target := reflect.Indirect(v); {
+	case !target.IsValid() && c.NotNull:
+		return errNull
+	case !target.IsValid():
+		return nil
+	case !c.taken && !c.valuer:
+		if c.taken = c.Takes(v); !c.taken {
+			return fmt.Errorf("a %v can't be converted to its type", v.Type())
+		}
+	}
+	return c.content(v, c.Array)
+}
+
+// content checks a value that is not NULL. array is set if the column expects an array there.
+func (c *column) content(v reflect.Value, array bool) error {
+	v = reflect.Indirect(v)
+	kind := c.Kind
+	if array {
+		kind = dialect.Unknown // a text or bytes may spell the whole array
+	}
+	switch k := v.Kind(); {
+	case k == reflect.Invalid:
+	case k == reflect.String:
+		return c.text(v.String(), kind)
+	case k == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
+		b := v.Bytes()
+		if kind == dialect.Text || kind == dialect.JSON && len(b) > 0 {
+			return c.text(string(b), kind)
+		}
+		return c.length(len(b))
+	case kind == dialect.JSON && (k == reflect.Struct || k == reflect.Map || k == reflect.Slice):
+		b, err := json.Marshal(v.Interface())
+		if err != nil {
+			return err
+		}
+		return c.document(b)
+	case k == reflect.Slice && c.Array:
+		for i := range v.Len() {
+			if err := c.content(v.Index(i), false); err != nil {
+				return fmt.Errorf("element %d: %w", i, err)
+			}
+		}
+	case v.Type() == timeType:
+		t, _ := reflect.TypeAssert[time.Time](v)
+		if !c.Array {
+			return checkYear(t)
+		}
+	case kind == dialect.Integer || kind == dialect.Number:
+		return c.number(v)
+	}
+	return nil
+}
+
+func (c *column) length(n int) error {
+	if c.Bytes > 0 && int64(n) > c.Bytes {
+		return fmt.Errorf("a value of %d bytes is too long; the column or max_allowed_packet allows %d", n, c.Bytes)
+	}
+	return nil
+}
+
+func (c *column) text(s string, kind dialect.Kind) error {
+	switch {
+	case c.NoNUL && strings.IndexByte(s, 0) >= 0:
+		return fmt.Errorf(`the text has the character \u0000 at byte %d, which the database can't store in a text`, strings.IndexByte(s, 0))
+	case c.UTF8 && !utf8.ValidString(s):
+		return errors.New("the text is not valid UTF-8")
+	case c.BMP && strings.ContainsFunc(s, func(r rune) bool { return r > 0xffff }):
+		return errors.New("the text has a character above U+FFFF, which needs the character set utf8mb4")
+	case kind == dialect.JSON:
+		return c.document([]byte(s))
+	case kind == dialect.UUID && len(s)-strings.Count(s, "-")-strings.Count(s, "{")-strings.Count(s, "}") != 32:
+		return errors.New("the text is not a UUID")
+	case kind == dialect.Text && c.Characters > 0 && int64(len(s)) > c.Characters:
+		// The servers cut off trailing white space that does not fit.
+		if n := utf8.RuneCountInString(strings.TrimRight(s, " \t\n\v\f\r")); int64(n) > c.Characters {
+			return fmt.Errorf("a text of %d characters is too long; the column allows %d", n, c.Characters)
+		}
+	}
+	return c.length(len(s))
+}
+
+func (c *column) document(b []byte) error {
+	if !json.Valid(b) {
+		return errors.New("the text is not JSON")
+	}
+	for rest := b; c.NoEscapedNUL; {
+		i := bytes.IndexByte(rest, '\\')
+		if i < 0 {
+			break
+		}
+		if bytes.HasPrefix(rest[i:], []byte(`\u0000`)) {
+			return errors.New(`the JSON has the character \u0000, which jsonb can't store`)
+		}
+		rest = rest[i+2:]
+	}
+	return c.length(len(b))
+}
+
+func (c *column) number(v reflect.Value) error {
+	var f float64
+	switch {
+	case v.CanInt():
+		f = float64(v.Int())
+	case v.CanUint():
+		f = float64(v.Uint())
+	case v.CanFloat():
+		f = v.Float()
+	}
+	low, high := -c.Limit, c.Limit
+	if c.Kind == dialect.Integer {
+		high = float64(uint64(1) << (c.Bits - 1))
+		if low = -high; c.Unsigned {
+			low, high = 0, 2*high
+		}
+		// MySQL rounds fractions. For 64 bits these bounds are rounded outwards.
+		low, high = low-0.5, high-0.5
+	}
+	if c.Finite && (math.IsNaN(f) || math.IsInf(f, 0)) || high > 0 && (f < low || f > high) {
+		return fmt.Errorf("%v is outside of the column's range", v)
+	}
+	return nil
+}
+
+// checkYear refuses times outside the years 1 to 9999, because the driver would write another year.
+func checkYear(t time.Time) error {
+	if t = t.UTC(); t.Year() < 1 || t.Year() > 9999 {
+		return fmt.Errorf("a record has the time %v; tables have years from 1 to 9999", t)
+	}
+	return nil
+}

@@ -1,0 +1,192 @@
+package sqltable
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"iter"
+	"reflect"
+	"strings"
+
+	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/wal"
+)
+
+// maxReported is how many refused rows of a batch become events. The log has all of them.
+const maxReported = 20
+
+// rowError means that the table refuses one row of a batch.
+type rowError struct {
+	row string // its number, its key, and the columns to blame
+	err error
+}
+
+func (e *rowError) Error() string { return e.row + ": " + e.err.Error() }
+func (e *rowError) Unwrap() error { return e.err }
+
+// refusesRow reports whether err is about the content of a row.
+func (p *pool) refusesRow(err error) bool {
+	c := p.cause(err)
+	return c == dialect.Value || c == dialect.Row
+}
+
+// careful writes a batch that the server has refused. It writes all rows in order, also those that
+// later ones replace, because these may free a value of another unique key. If a statement fails,
+// it writes its rows one by one. The first refused row ends the transaction, unless
+// operator.Runtime.AcceptLoss is set.
+type careful[T any] struct {
+	*target[T]
+	batch     wal.Batch
+	immediate bool // deferred constraints are checked after each statement
+
+	done     uint64  // number of rows that are written or dropped
+	dropped  int     // number of rows that are dropped
+	reported []error // the first of them
+}
+
+// writeCarefully writes a batch with careful, and reports the rows that it has dropped.
+func (t *target[T]) writeCarefully(ctx context.Context, b wal.Batch, records iter.Seq2[T, error]) error {
+	if err := t.describe(ctx); err != nil {
+		return err
+	}
+	c := &careful[T]{target: t, batch: b}
+	err := t.write(ctx, b, records, c.rows)
+	if _, named := errors.AsType[*rowError](err); !named && t.pool.refusesRow(err) && t.pool.dialect.Immediate() != "" {
+		c.immediate = true
+		err = t.write(ctx, b, records, c.rows)
+	}
+	if c.dropped > 0 && (err == nil || errors.Is(err, wal.ErrWritten)) {
+		for _, e := range c.reported {
+			t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s refuses a row, which is dropped: %v", t.table, singleLine{e}))
+		}
+		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("dropped %d of the %d rows of batch %s, which table %s refuses; the worker's log has their values",
+			c.dropped, b.Records, b.ID, t.table))
+	}
+	return err
+}
+
+func (c *careful[T]) rows(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, error]) error {
+	c.done, c.dropped, c.reported = 0, 0, nil
+	if c.immediate {
+		if _, err := tx.ExecContext(ctx, c.pool.dialect.Immediate()); err != nil {
+			return err
+		}
+	}
+	var rows [][]any
+	bytes := 0
+	for v, err := range records {
+		if err != nil {
+			return err
+		}
+		row := c.values(nil, v)
+		if len(row) != c.insert.columns {
+			return errValues(len(row), c.insert.columns)
+		}
+		for _, v := range row {
+			bytes += size(v)
+		}
+		if rows = append(rows, row); len(rows) == c.insert.rows || bytes >= maxBytes {
+			if err := c.some(ctx, tx, rows); err != nil {
+				return err
+			}
+			rows, bytes = rows[:0], 0
+		}
+	}
+	return c.some(ctx, tx, rows)
+}
+
+// some writes rows with one statement, or else each half of them in the same way.
+func (c *careful[T]) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	err := c.try(ctx, tx, rows)
+	switch {
+	case err == nil:
+		c.done += uint64(len(rows))
+		return nil
+	case !c.pool.refusesRow(err) && !c.pool.fault(err).lasts():
+		return err
+	case len(rows) > 1:
+		if err := c.some(ctx, tx, rows[:len(rows)/2]); err != nil {
+			return err
+		}
+		return c.some(ctx, tx, rows[len(rows)/2:])
+	case !c.pool.refusesRow(err):
+		return err
+	}
+	c.done++
+	refused := &rowError{c.name(ctx, tx, rows[0], err), err}
+	c.pool.rt.Log.Warn("the table refuses a row", "table", c.table, "batch", c.batch.ID, "error", singleLine{refused}, "values", c.show(rows[0]))
+	if !c.pool.rt.AcceptLoss {
+		return finalError{refused}
+	}
+	if c.dropped++; len(c.reported) < maxReported {
+		c.reported = append(c.reported, refused)
+	}
+	return nil
+}
+
+// try writes rows with one statement. If that is refused, the transaction is as it was before.
+func (c *careful[T]) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	var values []any
+	for _, row := range rows {
+		for i, v := range row {
+			if err := c.insert.described[i].check(reflect.ValueOf(v)); err != nil {
+				return err
+			}
+		}
+		values = append(values, row...)
+		if err := c.insert.convert(values[len(values)-len(row):]); err != nil {
+			return err
+		}
+	}
+	if _, err := tx.ExecContext(ctx, "SAVEPOINT weir_rows"); err != nil {
+		return err
+	}
+	_, refused := tx.ExecContext(ctx, c.insert.text(len(rows)), values...)
+	if refused != nil {
+		if !c.pool.refusesRow(refused) && !c.pool.fault(refused).lasts() {
+			return refused
+		}
+		if _, err := tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT weir_rows"); err != nil {
+			return fmt.Errorf("undo a refused statement (%v): %w", refused, err)
+		}
+		refused = c.insert.explain(refused)
+	}
+	if _, err := tx.ExecContext(ctx, "RELEASE SAVEPOINT weir_rows"); err != nil {
+		return err
+	}
+	return refused
+}
+
+// name describes a refused row by its number, its key or else its first column, and the columns
+// that err is about.
+func (c *careful[T]) name(ctx context.Context, tx *sql.Tx, row []any, err error) string {
+	keys := c.insert.keys
+	if len(keys) == 0 {
+		keys = []int{0}
+	}
+	shown := make([]string, len(keys))
+	for i, k := range keys {
+		shown[i] = fmt.Sprintf("%s = %.80s", c.columns[k], screen.Value(nil, row[k]))
+	}
+	text := fmt.Sprintf("row %d of %d (%s)", c.done, c.batch.Records, strings.Join(shown, ", "))
+	if _, named := errors.AsType[*valueError](err); !named && len(c.reported) < maxReported {
+		if blamed := c.pool.dialect.Blame(ctx, tx, c.table, c.columns, err); len(blamed) > 0 {
+			text += ": column " + strings.Join(blamed, ", ")
+		}
+	}
+	return text
+}
+
+// show returns a row as JSON, cut off if it is very long.
+func (c *careful[T]) show(row []any) string {
+	b := []byte{'{'}
+	for i, v := range row {
+		b = screen.Value(screen.Name(b, c.columns[i]), v)
+	}
+	return fmt.Sprintf("%.65536s", append(b, '}'))
+}

@@ -1,0 +1,182 @@
+package sqltable
+
+import (
+	"database/sql"
+	"database/sql/driver"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/weirstream/weir/connectors/internal/dialect"
+)
+
+var (
+	timeType    = reflect.TypeFor[time.Time]()
+	valuerType  = reflect.TypeFor[driver.Valuer]()
+	scannerType = reflect.TypeFor[sql.Scanner]()
+)
+
+// dayOf returns the date of t as a midnight in UTC; see Zone. zone may be nil.
+func dayOf(t time.Time, zone *time.Location) time.Time {
+	switch {
+	case zone != nil && !t.IsZero():
+		t = t.In(zone)
+	case t.Add(-1).Day() == t.Day(): // not a test of the clock: some days begin at 1:00
+		t = t.UTC()
+	}
+	year, month, day := t.Date()
+	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
+}
+
+// setDays replaces the times in v by their dates. It copies what v shares with other values.
+func setDays(v reflect.Value, zone *time.Location) {
+	switch v.Kind() {
+	case reflect.Struct:
+		if t, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
+			*t = dayOf(*t, zone)
+			return
+		}
+		for i := range v.NumField() { // such as sql.NullTime
+			if f := v.Field(i); f.CanSet() {
+				setDays(f, zone)
+			}
+		}
+	case reflect.Pointer:
+		if !v.IsNil() {
+			own := reflect.New(v.Type().Elem())
+			own.Elem().Set(v.Elem())
+			setDays(own.Elem(), zone)
+			v.Set(own)
+		}
+	case reflect.Slice:
+		if v.Len() > 0 {
+			v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
+			for i := range v.Len() {
+				setDays(v.Index(i), zone)
+			}
+		}
+	}
+}
+
+// withDays is setDays for a value that can't be changed.
+func withDays(v any, zone *time.Location) any {
+	switch t := v.(type) {
+	case nil:
+		return nil
+	case time.Time:
+		return dayOf(t, zone)
+	}
+	own := reflect.New(reflect.TypeOf(v)).Elem()
+	own.Set(reflect.ValueOf(v))
+	setDays(own, zone)
+	return own.Interface()
+}
+
+// filler returns a function that replaces the nil slices and maps in a value of type t by empty
+// ones, or nil if there can't be any. The drivers write nil as NULL, and checkpoints do not
+// distinguish it from empty. Types that convert themselves, such as net.IP, are left alone.
+func filler(t reflect.Type, depth int) func(reflect.Value) {
+	const maxDepth = 4 // types may be recursive
+	if depth > maxDepth || t.Implements(valuerType) {
+		return nil
+	}
+	switch t.Kind() {
+	case reflect.Map:
+		return func(v reflect.Value) {
+			if v.IsNil() {
+				v.Set(reflect.MakeMap(t))
+			}
+		}
+	case reflect.Slice:
+		if t.Elem().Kind() == reflect.Uint8 && t.NumMethod() > 0 {
+			return nil
+		}
+		empty, each := reflect.MakeSlice(t, 0, 0), filler(t.Elem(), depth+1)
+		return func(v reflect.Value) {
+			if v.IsNil() {
+				v.Set(empty)
+			}
+			for i := 0; each != nil && i < v.Len(); i++ {
+				each(v.Index(i))
+			}
+		}
+	case reflect.Pointer:
+		if inner := filler(t.Elem(), depth+1); inner != nil {
+			return func(v reflect.Value) {
+				if !v.IsNil() {
+					inner(v.Elem())
+				}
+			}
+		}
+	case reflect.Struct:
+		return structFiller(t, depth)
+	}
+	return nil
+}
+
+func structFiller(t reflect.Type, depth int) func(reflect.Value) {
+	var fields []int
+	var fills []func(reflect.Value)
+	for i := range t.NumField() {
+		if f := t.Field(i); f.IsExported() {
+			if fill := filler(f.Type, depth+1); fill != nil {
+				fields, fills = append(fields, i), append(fills, fill)
+			}
+		}
+	}
+	if len(fields) == 0 {
+		return nil
+	}
+	return func(v reflect.Value) {
+		for i, f := range fields {
+			fills[i](v.Field(f))
+		}
+	}
+}
+
+// forColumn converts what depends on the type of the column.
+func forColumn(c *column, v any, zone *time.Location) any {
+	switch c.Kind {
+	case dialect.Date:
+		return withDays(v, zone)
+	case dialect.JSON:
+		if b, ok := v.([]byte); ok && len(b) == 0 { // no document is empty
+			return nil
+		}
+	}
+	return v
+}
+
+// given converts v for the driver. Times are converted to UTC: the driver of PostgreSQL would write
+// the local time of v into a column without a zone.
+func given(d Database, v any) (any, error) {
+	if n, ok := v.(sql.Null[time.Duration]); ok && n.Valid { // its method Value returns an int64
+		v = n.V
+	}
+	plain, err := driver.DefaultParameterConverter.ConvertValue(v)
+	t, is := plain.(time.Time)
+	if err != nil || !is {
+		return d.Value(v), nil
+	}
+	return t.UTC(), checkYear(t)
+}
+
+// duration reads a time.Duration from an interval, or from a number of nanoseconds.
+type duration struct {
+	dialect dialect.Dialect
+	to      any // *time.Duration, **time.Duration or *sql.Null[time.Duration]
+}
+
+// Scan implements sql.Scanner.
+func (d duration) Scan(src any) error {
+	if text, ok := src.(string); ok {
+		if _, err := strconv.ParseInt(text, 10, 64); err != nil {
+			v, err := d.dialect.Interval(text)
+			if err != nil {
+				return err
+			}
+			src = int64(v)
+		}
+	}
+	return sql.ConvertAssign(driver.ScanContext{}, d.to, src)
+}

@@ -1,0 +1,101 @@
+package sqltable
+
+import (
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/operator"
+)
+
+// logWriter is the writer of package wal.
+type logWriter[T any] interface {
+	operator.Writer[T]
+	operator.Opener
+	operator.Preparer
+	operator.Committer
+	operator.Ender
+	operator.Closer
+}
+
+// writer checks each record before it enters the log. So no checkpoint contains a value that its
+// column can't hold, and the failure belongs to one record, which can be skipped.
+type writer[T any] struct {
+	logWriter[T]
+	sink   *sink[T]
+	codec  codec.Codec[T]
+	target *target[T] // set by Open
+
+	record T               // the record that is being checked
+	fields []reflect.Value // its fields, by column; nil for RowSink
+	row    []any           // its values, for RowSink
+}
+
+// Write implements operator.Writer.
+func (w *writer[T]) Write(v T) error {
+	w.record = v
+	err := w.check()
+	if err != nil { // the table may have been altered
+		if err := w.target.describe(w.target.pool.rt.Context); err != nil {
+			return fmt.Errorf("write to table %s: %w", w.sink.table, err)
+		}
+		err = w.check()
+	}
+	if err != nil {
+		return operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: correct the table or the program, "+
+			"or drop the record: weir start %s finds it, and weir skip %[3]s drops it", w.sink.table, err, w.target.pool.rt.JobID))
+	}
+	return w.logWriter.Write(w.record)
+}
+
+// check checks w.record. The log does not keep the zones of times, so check also replaces the times
+// for DATE columns by their dates.
+func (w *writer[T]) check() error {
+	columns, zoned := w.target.insert.described, w.sink.config.zone != nil
+	for i, f := range w.fields {
+		c := &columns[i]
+		if c.Kind == dialect.Date && !zoned {
+			setDays(f, nil)
+		}
+		if err := c.check(f); err != nil {
+			return err
+		}
+	}
+	if w.fields != nil {
+		return nil
+	}
+	w.row = w.sink.row(w.row[:0], w.record)
+	if len(w.row) != len(columns) {
+		return errValues(len(w.row), len(columns))
+	}
+	for i, v := range w.row {
+		c := &columns[i]
+		err := c.check(reflect.ValueOf(v))
+		if err == nil && c.Kind == dialect.Date && !zoned {
+			err = w.keepsDay(i)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepsDay returns an error if the function of a RowSink will return another date for column i
+// when it gets the record from the log.
+func (w *writer[T]) keepsDay(i int) error {
+	day := withDays(w.row[i], nil)
+	if reflect.DeepEqual(day, withDays(w.row[i], time.UTC)) {
+		return nil
+	}
+	logged, _, err := w.codec.Decode(w.codec.Append(nil, w.record))
+	if err != nil {
+		return err
+	}
+	if row := w.sink.row(nil, logged); i < len(row) && reflect.DeepEqual(day, withDays(row[i], nil)) {
+		return nil
+	}
+	return &valueError{w.sink.columns[i], fmt.Errorf("%v is a midnight in a zone that checkpoints do not keep; name the zone with sqltable.Zone", w.row[i])}
+}
