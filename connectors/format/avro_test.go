@@ -199,3 +199,41 @@ func TestRegistryAway(t *testing.T) {
 }
 
 func second[T any](_ T, err error) error { return err }
+
+// TestAvroNames: a record in which no name matches is refused, unless the reader has defaults for it.
+func TestAvroNames(t *testing.T) {
+	r := srfake.New()
+	defer r.Close()
+	registry := func(subject string) format.Option { return format.Registry(r.URL(), subject) }
+	b := write(t, format.Avro[order](registry("orders-value")), order{"a-1", 250})
+	type untagged struct {
+		ID    *string
+		Cents *int32
+	}
+	if v, err := format.Avro[untagged](registry("")).Decode(b); err == nil || !strings.Contains(err.Error(), "the fields id, cents, and none of these names") || !strings.Contains(err.Error(), `avro:"id"`) {
+		t.Errorf("%+v, %v", v, err)
+	}
+	type tagged struct {
+		ID    *string `avro:"id"`
+		Cents *int32
+	}
+	if v, err := format.Avro[tagged](registry("")).Decode(b); err != nil || *v.ID != "a-1" {
+		t.Errorf("with the tag that the error names: %+v, %v", v, err)
+	}
+	type misspelled struct {
+		Cents int32 `avro:"Cents,default=0"`
+	}
+	if v, err := format.Avro[misspelled](registry("")).Decode(b); err == nil {
+		t.Errorf("%+v", v)
+	}
+	type newer struct {
+		Shop string `avro:"shop,default=north"`
+	}
+	if v, err := format.Avro[newer](registry("")).Decode(b); err != nil || v.Shop != "north" {
+		t.Errorf("%+v, %v", v, err)
+	}
+	b = write(t, format.Avro[struct{ Order order }](registry("nested-value")), struct{ Order order }{order{"a-1", 250}})
+	if v, err := format.Avro[struct{ Order untagged }](registry("")).Decode(b); err == nil || !strings.Contains(err.Error(), "Order is written with the fields id, cents") {
+		t.Errorf("%+v, %v", v, err)
+	}
+}

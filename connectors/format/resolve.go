@@ -217,6 +217,10 @@ func (c *resolver) record(r, w *node, at place) (step, error) {
 		s.fields[from] = fieldStep{step, to}
 		c.differs = c.differs || from != to
 	}
+	if unrelated(r, w) {
+		return nil, fmt.Errorf("%s is written with the fields %s, and none of these names has a field in %s: give the fields tags with these names, such as `avro:\"%s\"`, or aliases",
+			at.name, w.fieldNames(), r.name, w.fields[0].name)
+	}
 	for i, f := range w.fields {
 		if s.fields[i].to < 0 {
 			c.differs = true
@@ -233,6 +237,28 @@ func (c *resolver) record(r, w *node, at place) (step, error) {
 	s.ordered = slices.IsSortedFunc(slices.DeleteFunc(slices.Clone(s.fields), func(f fieldStep) bool { return f.to < 0 }),
 		func(a, b fieldStep) int { return a.to - b.to })
 	return s.run, nil
+}
+
+// unrelated reports whether a record would lose all its values because no name matches. A reader
+// that has a default other than null for each field expects such records, unless one of its names
+// is only spelled differently.
+func unrelated(r, w *node) bool {
+	if len(w.fields) == 0 || slices.ContainsFunc(r.fields, func(f field) bool { return f.in(w) >= 0 }) {
+		return false
+	}
+	plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+	return slices.ContainsFunc(r.fields, func(f field) bool {
+		return f.fallback.Kind() == 'n' || slices.ContainsFunc(w.fields, func(o field) bool { return plain(o.name) == plain(f.name) })
+	})
+}
+
+// fieldNames returns the names of the fields of a record, for errors.
+func (n *node) fieldNames() string {
+	var names []string
+	for _, f := range n.fields {
+		names = append(names, f.name)
+	}
+	return strings.Join(names, ", ")
 }
 
 // in returns the index of the field of w that is read as f, by its name or else by an alias, or −1.
