@@ -102,9 +102,6 @@ func TestParquetMisfits(t *testing.T) {
 		V string `parquet:",uuid"`
 	}{"0195d7a5-0000-7000-8000-000000000001"}, "V is a string")
 	refuses(t, struct {
-		V time.Time `parquet:",date"`
-	}{time.Unix(-1, 0)}, "its column has only dates")
-	refuses(t, struct {
 		V time.Time `parquet:",timestamp(microsecond)"`
 	}{time.UnixMilli(1 << 62)}, "which its column can't represent")
 

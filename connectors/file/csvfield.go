@@ -22,6 +22,7 @@ type csvField struct {
 	bits      int          // of a number
 	pointer   bool
 	omitEmpty bool
+	noFormula bool // see EscapeFormulas
 }
 
 // Kinds of fields that are converted by their methods.
@@ -232,6 +233,9 @@ func (f *csvField) appendTo(dst []byte, r csvRecord, comma byte) (_ []byte, ok b
 	}
 	switch f.kind {
 	case reflect.String:
+		if f.noFormula && isFormula(*(*string)(p)) {
+			return dst, false
+		}
 		dst = appendCSVString(dst, *(*string)(p), comma)
 	case reflect.Bool:
 		if b := *(*bool)(p); b || keepZero {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -16,7 +17,8 @@ import (
 )
 
 // CSVSink returns a sink like Sink that writes rows to CSV files. The first line of each file has
-// the names of the columns. T is as for CSV.
+// the names of the columns. T is as for CSV. For files that people open in a spreadsheet, see
+// EscapeFormulas.
 func CSVSink[T any](dir string, opts ...SinkOption) *SinkOf[T] {
 	s := newSink[T](dir, append([]SinkOption{Suffix(".csv"), Separator(',')}, opts...))
 	columns, err := columnsOf[T]()
@@ -24,13 +26,17 @@ func CSVSink[T any](dir string, opts ...SinkOption) *SinkOf[T] {
 		var text strings.Builder
 		w := csv.NewWriter(&text)
 		w.Comma = s.config.values.comma
-		err = w.Write(columns)
+		err = csvRowWriter{w, s.config.values.formulas}.Write(columns)
 		w.Flush()
 		s.config.header = text.String()
 	}
 	s.err = err
 	s.writer = func(f *files, in func(T) string) operator.Writer[T] {
-		return &writer[T]{files: f, folder: in, appendTo: newCSVEncoder[T](f.config.values.comma).appendRow}
+		e := newCSVEncoder[T](f.config.values.comma)
+		if f.config.values.formulas {
+			e.escapeFormulas()
+		}
+		return &writer[T]{files: f, folder: in, appendTo: e.appendRow}
 	}
 	return s
 }
@@ -54,6 +60,46 @@ func newCSVEncoder[T any](comma rune) *csvEncoder[T] {
 		e.fields = fields
 	}
 	return e
+}
+
+// escapeFormulas applies the option EscapeFormulas.
+func (e *csvEncoder[T]) escapeFormulas() {
+	e.library = csvutil.NewEncoder(csvRowWriter{e.w, true})
+	e.library.AutoHeader = false
+	for i := range e.fields {
+		e.fields[i].noFormula = true
+	}
+}
+
+// csvRowWriter writes the rows of the library.
+type csvRowWriter struct {
+	w      *csv.Writer
+	escape bool // see EscapeFormulas
+}
+
+// Write implements csvutil.Writer. It may change row.
+func (w csvRowWriter) Write(row []string) error {
+	for i, text := range row {
+		if w.escape && isFormula(text) {
+			row[i] = "'" + text
+		}
+	}
+	return w.w.Write(row)
+}
+
+// isFormula reports whether a spreadsheet may run a value as a formula.
+func isFormula(text string) bool {
+	if text != "" && (text[0] == '\t' || text[0] == '\r') {
+		return true
+	}
+	switch text = strings.TrimLeftFunc(text, unicode.IsSpace); {
+	case text == "":
+		return false
+	case text[0] == '-' || text[0] == '+':
+		_, err := strconv.ParseFloat(text, 64)
+		return err != nil || strings.Trim(text, "0123456789.eE+-") != "" && text[1:] != "Inf"
+	}
+	return text[0] == '=' || text[0] == '@'
 }
 
 // appendRow appends v and a newline.

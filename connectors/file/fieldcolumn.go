@@ -2,98 +2,30 @@ package file
 
 import (
 	"fmt"
+	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
+	"unsafe"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// fieldColumn is a column of a file that is read into a field. It can be null if the column in the
-// file can; the library then leaves the field zero. Values are set by a setter.
-type fieldColumn struct {
-	parquet.Node                 // node of the field, or of the elements of its LIST
-	column       parquet.Node    // column in the file; defines whether values may be null
-	name         string          // name in the file, or within a LIST
-	kind         parquet.Type    // nil: the type of Node
-	fields       []parquet.Field // nil: the fields of Node
-}
+// assembler reads the next value of some columns into the Go value at p, which is zero.
+type assembler func(p unsafe.Pointer) error
 
-func (t *fieldColumn) Name() string   { return t.name }
-func (t *fieldColumn) Optional() bool { return t.column.Optional() }
-func (t *fieldColumn) Repeated() bool { return t.column.Repeated() }
-func (t *fieldColumn) Required() bool { return t.column.Required() }
-
-// Type implements parquet.Node.
-func (t *fieldColumn) Type() parquet.Type {
-	if t.kind != nil {
-		return t.kind
-	}
-	return t.Node.Type()
-}
-
-// Fields implements parquet.Node.
-func (t *fieldColumn) Fields() []parquet.Field {
-	if t.fields != nil {
-		return t.fields
-	}
-	return t.Node.Fields()
-}
-
-// Value implements parquet.Field. It returns the field of a struct.
-func (t *fieldColumn) Value(base reflect.Value) reflect.Value {
-	return t.Node.(parquet.Field).Value(base)
-}
-
-// columnsFor returns the schema with which the library reads a file into rows. It has the columns
-// of the file for which row has fields. If a field can't hold the values of its column unchanged,
-// it returns an error.
-func columnsFor(row, file parquet.Node) (*parquet.Schema, error) {
-	root := &fieldColumn{Node: row, column: file}
-	var err error
-	if root.fields, err = fieldColumns(row, file, ""); err != nil {
-		return nil, err
-	}
-	if len(root.fields) == 0 {
-		return nil, fmt.Errorf("it has none of the columns %s, only %s", names(row), names(file))
-	}
-	return parquet.NewSchema("row", root), nil
-}
-
-func names(group parquet.Node) string {
-	var all []string
-	for _, f := range group.Fields() {
-		all = append(all, f.Name())
-	}
-	return strings.Join(all, ", ")
-}
-
-// fieldColumns returns the columns for the fields of a group. Columns that are missing in the file
-// are left out.
-func fieldColumns(group, columns parquet.Node, within string) ([]parquet.Field, error) {
-	all := []parquet.Field{}
-	for _, f := range group.Fields() {
-		column, err := columnOf(f.Name(), columns.Fields())
-		if err != nil {
-			return nil, err
-		}
-		if column == nil {
-			continue
-		}
-		t, err := columnFor(f, column, column.Name(), strings.TrimPrefix(within+"."+column.Name(), "."))
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, t)
-	}
-	return all, nil
+// assembly makes the assemblers for the columns of a file.
+type assembly struct {
+	units   map[int]time.Duration // of the columns with durations, by index
+	cursors []*cursor             // of all columns that the assemblers read
 }
 
 // columnOf returns the column with a name. Letter case matters only if several columns differ in
 // nothing else.
-func columnOf(name string, columns []parquet.Field) (found parquet.Field, err error) {
-	for _, c := range columns {
+func columnOf(name string, group *parquet.Column) (found *parquet.Column, err error) {
+	for _, c := range group.Columns() {
 		switch {
 		case c.Name() == name:
 			return c, nil
@@ -107,141 +39,287 @@ func columnOf(name string, columns []parquet.Field) (found parquet.Field, err er
 	return found, err
 }
 
-// columnFor returns a column for reading it into a field. path is the name of the column in errors.
-func columnFor(field, column parquet.Node, name, path string) (*fieldColumn, error) {
-	t := &fieldColumn{Node: field, column: column, name: name}
-	inField, inColumn := element(field), element(column)
-	same := field.Repeated() == column.Repeated() && (inField == field) == (inColumn == column) && inField.Leaf() == inColumn.Leaf()
-	var err error
+func names(group parquet.Node) string {
+	var all []string
+	for _, f := range group.Fields() {
+		all = append(all, f.Name())
+	}
+	return strings.Join(all, ", ")
+}
+
+// value returns the assembler for a column that may be null; that leaves the Go value zero. path is
+// the name of the column in errors. If isElement is set, the caller handles the repetition of c. It
+// returns an error if the Go value can't hold the values of the column unchanged.
+func (a *assembly) value(s *shape, c *parquet.Column, path string, isElement bool) (assembler, error) {
+	first := len(a.cursors)
+	read, err := a.present(s, c, path, c.Repeated() && !isElement)
+	if err != nil || !c.Optional() && !s.pointer {
+		return read, err
+	}
+	columns, nullable, def := a.cursors[first:], c.Optional(), c.MaxDefinitionLevel()
+	return func(p unsafe.Pointer) error {
+		if nullable {
+			if null, err := skipAbsent(columns, def); null || err != nil {
+				return err
+			}
+		}
+		if s.pointer {
+			value := reflect.New(s.typ).UnsafePointer()
+			*(*unsafe.Pointer)(p), p = value, value
+		}
+		return read(p)
+	}, nil
+}
+
+// skipAbsent reports whether the next value of a group is below a definition level. Then each of
+// its columns has one null for it, which is skipped.
+func skipAbsent(columns []*cursor, def int) (bool, error) {
+	v, err := columns[0].peek()
+	if err != nil || v.DefinitionLevel() >= def {
+		return false, err
+	}
+	for _, c := range columns {
+		if _, err := c.take(); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// present returns the assembler for a value of type s.typ that is not null.
+func (a *assembly) present(s *shape, c *parquet.Column, path string, repeated bool) (assembler, error) {
+	_, onlyNulls := logical(c.Type()).(*format.NullType) // pandas writes such a column if there are no values
 	switch {
-	case !same:
-		return nil, mismatch(field, column, path)
-	case isMap(field):
-		return mapFor(field, column, name, path)
-	case inField != field:
-		items := field.Fields()[0]
-		item, err := columnFor(inField, inColumn, items.Fields()[0].Name(), path)
+	case repeated && s.kind == listShape:
+		return a.list(s, c, c, path)
+	case repeated:
+	case c.Leaf() && (s.kind == leafShape || onlyNulls && c.Optional()):
+		return a.leaf(s, c, path)
+	case s.kind == listShape && isList(c) && !s.node.Repeated():
+		return a.list(s, c.Columns()[0], element(c).(*parquet.Column), path)
+	case s.kind == mapShape && isMap(c):
+		return a.mapping(s, c.Columns()[0], path)
+	case s.kind == structShape && !c.Leaf() && !isList(c) && !isMap(c):
+		return a.group(s, c, path)
+	case s.kind == variantShape && len(c.Columns()) == 2 && c.Column("metadata") != nil && c.Column("value") != nil:
+		return a.variant(s, c), nil
+	}
+	return nil, mismatch(s.node, c, path)
+}
+
+func (a *assembly) cursorOf(c *parquet.Column) *cursor {
+	a.cursors = append(a.cursors, &cursor{index: c.Index()})
+	return a.cursors[len(a.cursors)-1]
+}
+
+func (a *assembly) leaf(s *shape, c *parquet.Column, path string) (assembler, error) {
+	set := setterOf(s.node.Type(), c.Type(), s.typ)
+	if unit := a.units[c.Index()]; unit > 0 && s.typ == durationType {
+		set = setterOfDuration(unit, time.Nanosecond)
+	}
+	if set == nil {
+		return nil, mismatch(s.node, c, path)
+	}
+	column := a.cursorOf(c)
+	return func(p unsafe.Pointer) error {
+		v, err := column.take()
+		if err != nil || v.IsNull() {
+			return err
+		}
+		if err := set(reflect.NewAt(s.typ, p).Elem(), *v); err != nil {
+			return fmt.Errorf("column %s %w", path, err)
+		}
+		return nil
+	}, nil
+}
+
+func isBytesKind(t reflect.Type) bool {
+	return t.Kind() == reflect.String || t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8
+}
+
+// group returns the assembler for a struct. Fields without a column stay zero, unless all would.
+func (a *assembly) group(s *shape, c *parquet.Column, path string) (assembler, error) {
+	var fields []assembler
+	for _, m := range s.members {
+		column, err := columnOf(m.name, c)
 		if err != nil {
 			return nil, err
 		}
-		t.fields = []parquet.Field{&fieldColumn{Node: items, column: items, name: items.Name(), fields: []parquet.Field{item}}}
-		return t, nil
-	case field.Leaf():
-		set := setterOf(field.Type(), column.Type(), field.GoType())
-		if set == nil {
-			return nil, mismatch(field, column, path)
+		if column == nil {
+			continue
 		}
-		t.kind = setterType{column.Type(), set, path}
-		return t, nil
+		read, err := a.value(m, column, path+"."+column.Name(), false)
+		if err != nil {
+			return nil, err
+		}
+		fields = append(fields, func(p unsafe.Pointer) error { return read(unsafe.Add(p, m.offset)) })
 	}
-	t.fields, err = fieldColumns(field, column, path)
-	return t, err
+	if fields == nil {
+		return nil, fmt.Errorf("column %s has none of the columns %s, only %s: give the fields of %s tags with their names, such as `parquet:\"name\"`",
+			path, names(s.node), names(c), s.path)
+	}
+	return func(p unsafe.Pointer) error {
+		for _, read := range fields {
+			if err := read(p); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, nil
 }
 
-// mapFor returns a MAP for reading it into a field. The library reads the contents of a MAP with
-// the layout of the field and converts the values itself, so mapFor refuses those that it would
-// convert wrongly.
-func mapFor(field, column parquet.Node, name, path string) (*fieldColumn, error) {
-	to, from := field.Fields()[0], column.Fields()
-	if !isMap(column) || len(from) != 1 || len(from[0].Fields()) != 2 || from[0].Fields()[0].Name() != "key" || from[0].Fields()[1].Name() != "value" {
-		return nil, mismatch(field, column, path)
+// repeat calls read for each of the next repetitions of c, whose leaves are read by columns.
+func repeat(c *parquet.Column, columns []*cursor, read func() error) error {
+	if empty, err := skipAbsent(columns, c.MaxDefinitionLevel()); empty || err != nil {
+		return err
 	}
-	within, err := withinMapFor(to, from[0], from[0].Name(), path)
+	for {
+		if err := read(); err != nil {
+			return err
+		}
+		v, err := columns[0].peek()
+		if err == io.EOF || err == nil && v.RepetitionLevel() < c.MaxRepetitionLevel() {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// list returns the assembler for a slice. item is the repeated column, or its only field.
+func (a *assembly) list(s *shape, repeated, item *parquet.Column, path string) (assembler, error) {
+	first := len(a.cursors)
+	read, err := a.value(s.members[0], item, path, item == repeated)
+	columns, empty := a.cursors[first:], reflect.MakeSlice(s.typ, 0, 0)
+	return func(p unsafe.Pointer) error {
+		list := reflect.NewAt(s.typ, p).Elem()
+		list.Set(empty)
+		return repeat(repeated, columns, func() error {
+			n := list.Len()
+			list.Grow(1)
+			list.SetLen(n + 1)
+			return read(list.Index(n).Addr().UnsafePointer())
+		})
+	}, err
+}
+
+// mapping returns the assembler for a map. entries is the repeated group of its keys and values.
+func (a *assembly) mapping(s *shape, entries *parquet.Column, path string) (assembler, error) {
+	first := len(a.cursors)
+	readKey, err := a.value(s.members[0], entries.Columns()[0], path+".key", false)
 	if err != nil {
 		return nil, err
 	}
-	if t := field.GoType(); t.Kind() == reflect.Map && t.Elem() == reflect.TypeFor[time.Time]() {
-		within.Node = timesByKey{to, t}
-	}
-	return &fieldColumn{Node: field, column: column, name: name, fields: []parquet.Field{within}}, nil
+	readValue, err := a.value(s.members[1], entries.Columns()[1], path+".value", false)
+	columns, key, value := a.cursors[first:], reflect.New(s.typ.Key()), reflect.New(s.typ.Elem())
+	return func(p unsafe.Pointer) error {
+		m := reflect.MakeMap(s.typ)
+		reflect.NewAt(s.typ, p).Elem().Set(m)
+		return repeat(entries, columns, func() error {
+			defer key.Elem().SetZero()
+			defer value.Elem().SetZero()
+			if err := readKey(key.UnsafePointer()); err != nil {
+				return err
+			}
+			err := readValue(value.UnsafePointer())
+			m.SetMapIndex(key.Elem(), value.Elem())
+			return err
+		})
+	}, err
 }
 
-// timesByKey is the node of the entries of a MAP with times. The library makes entries of the type
-// that GoType returns. By default that has whole numbers instead of times, which can't be stored in
-// a time.Time.
-type timesByKey struct {
-	parquet.Node
-	of reflect.Type // type of the map
-}
-
-// GoType implements parquet.Node.
-func (n timesByKey) GoType() reflect.Type {
-	unit := map[time.Duration]string{time.Millisecond: "millisecond", time.Microsecond: "microsecond", time.Nanosecond: "nanosecond"}[unitOf(n.Fields()[1].Type())]
-	return reflect.SliceOf(reflect.StructOf([]reflect.StructField{
-		{Name: "Key", Type: n.of.Key(), Tag: `parquet:"key"`},
-		{Name: "Value", Type: n.of.Elem(), Tag: reflect.StructTag(`parquet:"value,timestamp(` + unit + `)"`)},
-	}))
-}
-
-func withinMapFor(field, column parquet.Node, name, path string) (*fieldColumn, error) {
-	t := &fieldColumn{Node: field, column: field, name: name}
-	if field.Leaf() != column.Leaf() || field.Repeated() != column.Repeated() {
-		return nil, mismatch(field, column, path)
-	}
-	if field.Leaf() {
-		set := setterOf(field.Type(), column.Type(), field.GoType())
-		if set == nil {
-			return nil, mismatch(field, column, path)
+// variant returns the assembler for a VARIANT that is not shredded.
+func (a *assembly) variant(s *shape, c *parquet.Column) assembler {
+	holder := holderOf(s.typ, "variant")
+	schema := parquet.SchemaOf(reflect.New(holder).Interface())
+	columns := []*cursor{a.cursorOf(c.Column("metadata")), a.cursorOf(c.Column("value"))}
+	return func(p unsafe.Pointer) error {
+		var row parquet.Row
+		for i, column := range columns {
+			v, err := column.take()
+			if err != nil {
+				return err
+			}
+			leaf, _ := schema.Lookup(schema.Columns()[i]...)
+			row = append(row, v.Clone().Level(0, leaf.MaxDefinitionLevel, i))
 		}
-		t.kind = inMap{field.Type(), set, elementType(field.GoType()), path}
-		return t, nil
+		return schema.Reconstruct(reflect.NewAt(holder, p).Interface(), row)
 	}
-	t.fields = []parquet.Field{}
-	for _, f := range field.Fields() {
-		c, err := columnOf(f.Name(), column.Fields())
-		if err == nil && c == nil {
-			err = fmt.Errorf("column %s has no %s", path, f.Name())
-		}
-		if err != nil {
-			return nil, err
-		}
-		inner, err := withinMapFor(f, c, c.Name(), path+"."+c.Name())
-		if err != nil {
-			return nil, err
-		}
-		t.fields = append(t.fields, inner)
-	}
-	return t, nil
-}
-
-// inMap is the type of a field within a MAP. The library calls ConvertValue for the values of a
-// column with another type.
-type inMap struct {
-	parquet.Type
-	set    setter
-	goType reflect.Type
-	path   string // name of the column
-}
-
-// ConvertValue implements parquet.Type. It keeps null, because the zero value of the type would be
-// a time in 1970.
-func (t inMap) ConvertValue(v parquet.Value, from parquet.Type) (parquet.Value, error) {
-	if v.IsNull() || t.Kind() == from.Kind() && (t.Kind() == parquet.ByteArray || t.Kind() == parquet.FixedLenByteArray) {
-		return v, nil
-	}
-	field := reflect.New(t.goType).Elem()
-	if err := t.set(field, v); err != nil {
-		return v, fmt.Errorf("column %s %w", t.path, err)
-	}
-	switch {
-	case field.CanFloat():
-		return parquet.DoubleValue(field.Float()), nil
-	case field.CanUint() && t.Kind() == parquet.Int64:
-		return parquet.Int64Value(int64(field.Uint())), nil
-	case field.CanUint():
-		return parquet.Int32Value(int32(field.Uint())), nil
-	case t.Kind() == parquet.Int64:
-		return parquet.Int64Value(field.Int()), nil
-	}
-	return parquet.Int32Value(int32(field.Int())), nil
-}
-
-func isMap(n parquet.Node) bool {
-	_, ok := logical(n.Type()).(*format.MapType)
-	return ok
 }
 
 func mismatch(field, column parquet.Node, path string) error {
 	return fmt.Errorf("column %s is %s, and its field %s, which would change its values; give the field the type or the tag of the column",
 		path, kindOf(column), kindOf(field))
+}
+
+// cursor reads the values of a column one by one.
+type cursor struct {
+	index  int // among the columns of a row group
+	pages  parquet.Pages
+	page   parquet.Page
+	reader parquet.ValueReader // of page; nil after its last value
+	buffer []parquet.Value
+	next   int // index in buffer
+	bytes  int // about the size of the values that were taken; the caller resets it
+}
+
+// open begins to read a row group at one of its rows.
+func (c *cursor) open(g parquet.RowGroup, row int64) (err error) {
+	if c.pages, row, err = pagesAt(g.ColumnChunks()[c.index], row); err != nil || row == 0 {
+		return err
+	}
+	for ; ; c.next++ {
+		v, err := c.peek()
+		if err != nil {
+			return err
+		}
+		if v.RepetitionLevel() == 0 {
+			if row--; row < 0 {
+				return nil
+			}
+		}
+	}
+}
+
+// peek returns the next value, or io.EOF. It is valid until the call after it was taken.
+func (c *cursor) peek() (_ *parquet.Value, err error) {
+	for c.next == len(c.buffer) {
+		if c.reader == nil {
+			parquet.Release(c.page)
+			if c.page, err = c.pages.ReadPage(); err != nil {
+				return nil, err
+			}
+			c.reader = c.page.Values()
+		}
+		c.buffer = slices.Grow(c.buffer[:0], rowsPerBatch)[:rowsPerBatch]
+		n, err := c.reader.ReadValues(c.buffer)
+		if c.buffer, c.next = c.buffer[:n], 0; err != nil && err != io.EOF {
+			return nil, err
+		}
+		if err != nil || n == 0 {
+			c.reader = nil
+		}
+	}
+	return &c.buffer[c.next], nil
+}
+
+// take is like peek, and moves past the value.
+func (c *cursor) take() (*parquet.Value, error) {
+	v, err := c.peek()
+	if err != nil {
+		return nil, err
+	}
+	if c.next, c.bytes = c.next+1, c.bytes+8; v.Kind() == parquet.ByteArray || v.Kind() == parquet.FixedLenByteArray {
+		c.bytes += len(v.ByteArray())
+	}
+	return v, nil
+}
+
+func (c *cursor) close() {
+	if c.pages != nil {
+		parquet.Release(c.page)
+		_ = c.pages.Close() // the file was only read
+		*c = cursor{index: c.index, buffer: c.buffer[:0]}
+	}
 }

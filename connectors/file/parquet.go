@@ -12,23 +12,25 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/weirstream/weir/internal/parquetcheck"
 	"github.com/weirstream/weir/operator"
 )
 
 // Parquet returns a source of the rows of Parquet files. T is a struct. A field gets the column
 // with its name, or with the name in its tag: `parquet:"order_id"`. If a file lacks the column, the
-// field is zero; so is a null, unless the field is a pointer. If a field can't hold the values of
-// its column unchanged, the job fails.
+// field gets the value of a folder such as city=Bonn in the file's path, or is zero; so is a null,
+// unless the field is a pointer. If a field can't hold the values of its column unchanged, the job
+// fails.
 //
 // Files are found as with Lines. If there is only one, and it is large, several readers share its
 // row groups, and rows from different parts of it come in any order. Otherwise, and with Watch or
 // SplitSize(math.MaxInt64), each file is read in order by one reader.
 func Parquet[T any](pattern string, opts ...Option) *Source[T] {
 	s := rowSource[T](pattern, unitRow, opts, nil)
+	row, err := shapeOf(reflect.TypeFor[T](), false)
+	s.config.err = errors.Join(s.config.err, err)
 	s.newReader = func(_ *sourceConfig, c *operator.SourceContext) rangeReader[T] {
 		last := new(footer)
-		open := func(r *reading) (rows[T], error) { return openParquet[T](r, last) }
+		open := func(r *reading) (rows[T], error) { return openParquet[T](r, row, last) }
 		return &rowReader[T]{reading: reading{c: c, unit: unitRow}, open: open}
 	}
 	return s
@@ -36,17 +38,11 @@ func Parquet[T any](pattern string, opts ...Option) *Source[T] {
 
 // parquetRows reads the row groups of a range. Its places are row numbers in the file.
 type parquetRows[T any] struct {
-	file   *reading // its first range is the one that is read
-	raw    rawRows
-	flat   []*flatColumn
-	rest   *parquet.Schema // the columns that are not in flat; nil if there are none
-	all    *parquet.Schema // see columnsFor
-	groups []groupAt       // not read to their end; the first one is being read
-	next   int64
-
-	// The readers of the first row group. Both are nil before it is opened.
-	columns []*flatColumn             // flat, or nil after errUnfit
-	reader  *parquet.GenericReader[T] // reads the other columns; nil if there are none
+	file    *reading // its first range is the one that is read
+	raw     rawRows
+	records *recordReader
+	groups  []groupAt // not read to their end; the first one is being read
+	next    int64
 }
 
 // groupAt is a row group with the rows [first, end) of its file.
@@ -55,7 +51,7 @@ type groupAt struct {
 	first, end int64
 }
 
-func openParquet[T any](r *reading, last *footer) (_ rows[T], err error) {
+func openParquet[T any](r *reading, row *shape, last *footer) (_ rows[T], err error) {
 	defer panicked(reflect.TypeFor[T](), &err)
 	p := &parquetRows[T]{file: r, next: *r.place()}
 	f, err := last.open(r)
@@ -65,16 +61,9 @@ func openParquet[T any](r *reading, last *footer) (_ rows[T], err error) {
 	if err != nil {
 		return nil, fatalUnlessTransient(fmt.Errorf("it is not a Parquet file: %w", err), true)
 	}
-	if p.all, err = schemaOf[T](); err == nil {
-		p.all, err = columnsFor(p.all, f.Schema())
-	}
-	if err == nil {
-		err = parquetcheck.Columns(f, p.all)
-	}
-	if err != nil {
+	if p.records, err = newRecordReader(row, f, r.ranges[0].path); err != nil {
 		return nil, operator.Fatal(err)
 	}
-	p.flat, p.rest = flatColumns(reflect.TypeFor[T](), p.all, f.Schema())
 	if p.groups = slices.DeleteFunc(p.groups, func(g groupAt) bool { return g.end <= p.next }); len(p.groups) > 0 {
 		p.next = max(p.next, p.groups[0].first)
 		*r.place() = p.next
@@ -149,17 +138,20 @@ func (p *parquetRows[T]) readGroup(dst []T) (n int, err error) {
 	}
 	g := p.groups[0]
 	dst = dst[:min(int64(len(dst)), g.end-p.next)]
-	if p.columns == nil && p.reader == nil {
-		err = p.open(g, p.flat, p.rest)
+	if !p.records.isOpen() {
+		err = p.open(g, true)
 	}
 	if err == nil {
-		n, err = p.fill(dst)
+		n, err = p.records.read(cellsOf(dst))
 	}
 	if errors.Is(err, errUnfit) {
 		clear(dst)
-		if err = p.open(g, nil, p.all); err == nil {
-			n, err = p.fill(dst)
+		if err = p.open(g, false); err == nil {
+			n, err = p.records.read(cellsOf(dst))
 		}
+	}
+	if err != nil {
+		clear(dst[n:])
 	}
 	p.next += int64(n)
 	if p.next == g.end && (err == nil || errors.Is(err, io.EOF)) {
@@ -173,63 +165,31 @@ func (p *parquetRows[T]) readGroup(dst []T) (n int, err error) {
 	case p.next < g.end:
 		return n, operator.Fatal(fmt.Errorf("the row group of rows %d to %d ends at row %d", g.first, g.end, p.next))
 	}
-	p.closeColumns()
+	p.records.close()
 	p.groups = p.groups[1:]
 	return n, nil
 }
 
-// open begins to read g at the next row: with columns, and with the library if rest is not nil.
-func (p *parquetRows[T]) open(g groupAt, columns []*flatColumn, rest *parquet.Schema) (err error) {
-	p.closeColumns()
-	p.columns = columns
-	if rest != nil {
-		p.reader = parquet.NewGenericRowGroupReader[T](g.RowGroup, rest)
-		err = p.reader.SeekToRow(p.next - g.first)
-	}
-	for i := 0; i < len(columns) && err == nil; i++ {
-		err = columns[i].open(g.RowGroup, p.next-g.first)
-	}
-	if err != nil {
+// open begins to read g at the next row; see recordReader.open.
+func (p *parquetRows[T]) open(g groupAt, fast bool) error {
+	if err := p.records.open(g.RowGroup, p.next-g.first, fast); err != nil {
 		return fmt.Errorf("go to row %d: %w", p.next, err)
 	}
 	return nil
 }
 
-// fill reads rows of the open row group. Without an error it has filled dst. io.EOF means that a
-// column has ended after n rows; if that is before the end of dst, they are incomplete.
-func (p *parquetRows[T]) fill(dst []T) (n int, err error) {
-	for _, c := range p.columns {
-		if n, err := c.read(cellsOf(dst)); err != nil {
-			return n, err
-		}
-	}
-	if p.reader == nil {
-		return len(dst), nil
-	}
-	if n, err = p.reader.Read(dst); n < len(dst) && err == nil {
-		return n, io.ErrNoProgress // the other columns are ahead now
-	}
-	return n, err
-}
-
 // checkEnd is called after the last row that the footer gives to g. It returns io.EOF if no other
 // follows. Such a row would have no number, so a restore would lose it.
 func (p *parquetRows[T]) checkEnd(g groupAt) error {
-	n, err := 0, io.EOF
-	if p.reader != nil {
-		n, err = p.reader.Read(make([]T, 1))
-	}
-	for i := 0; i < len(p.columns) && n == 0 && errors.Is(err, io.EOF); i++ {
-		err = p.columns[i].load()
-	}
-	if n > 0 || err == nil {
+	err := p.records.atEnd()
+	if err == nil {
 		return fmt.Errorf("the row group of rows %d to %d has more rows", g.first, g.end)
 	}
 	return err
 }
 
-// panicked converts a panic into an error. The library panics if it can't read a file as rows of
-// type t.
+// panicked converts a panic into an error. The library panics for some damaged files. t is the
+// type of the rows.
 func panicked(t reflect.Type, err *error) {
 	if reason := recover(); reason != nil {
 		*err = operator.Fatal(fmt.Errorf("it can't be read as %v: %v", t, reason))
@@ -239,17 +199,6 @@ func panicked(t reflect.Type, err *error) {
 func (p *parquetRows[T]) place() int64 { return p.next }
 
 func (p *parquetRows[T]) close() {
-	p.closeColumns()
+	p.records.close()
 	p.raw.close()
-}
-
-func (p *parquetRows[T]) closeColumns() {
-	for _, c := range p.columns {
-		c.close()
-	}
-	p.columns = nil
-	if p.reader != nil {
-		_ = p.reader.Close() // the file was only read
-		p.reader = nil
-	}
 }

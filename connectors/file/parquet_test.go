@@ -1,10 +1,13 @@
 package file_test
 
 import (
+	"encoding/hex"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -233,4 +236,68 @@ func published(t *testing.T, dir string) (names []string) {
 		t.Fatal(err)
 	}
 	return names
+}
+
+// TestHeldOverUpgrade: results that wait keep their columns when the program's type has others.
+func TestHeldOverUpgrade(t *testing.T) {
+	type first struct {
+		Amount float64
+		Times  map[string]time.Time
+	}
+	type second struct{ Euros float64 }
+	dir, v := t.TempDir(), first{12.5, map[string]time.Time{"a": time.Unix(1, 0).UTC()}}
+	before := weirtest.NewFeed[first](t)
+	j := weirtest.Run(t, func(env *weir.Env) error {
+		env.From("rows", before).To("out", file.ParquetSink[first](dir, file.RollInterval(time.Hour)))
+		return nil
+	}, weirtest.Options(weir.Parallelism(1)))
+	before.Send(v)
+	j.AwaitCheckpoint(2)
+	s, _ := j.Stop()
+	after := weirtest.NewFeed[second](t)
+	j = weirtest.Run(t, func(env *weir.Env) error {
+		env.From("rows", after).To("out", file.ParquetSink[second](dir, file.RollInterval(time.Hour)))
+		return nil
+	}, weirtest.Options(weir.Parallelism(1)), weirtest.From(s))
+	after.Send(second{7})
+	after.End()
+	j.Wait()
+	type both struct {
+		first
+		second
+	}
+	var got []both
+	weirtest.Run(t, func(env *weir.Env) error {
+		env.From("rows", file.Parquet[both](dir)).Print()
+		return nil
+	}, weirtest.Capture("rows-print", &got)).Wait()
+	slices.SortFunc(got, func(a, b both) int { return int(a.Euros - b.Euros) })
+	if want := []both{{first: v}, {second: second{7}}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("published %+v, want %+v", got, want)
+	}
+}
+
+// TestParquetRollSize: files of large rows have about RollSize, also if the rows were held back.
+func TestParquetRollSize(t *testing.T) {
+	const size, rows = 2 << 20, 1000
+	for _, interval := range []time.Duration{0, time.Hour} {
+		dir, rnd := t.TempDir(), rand.NewChaCha8([32]byte{})
+		h := weirtest.Sink(t, file.ParquetSink[reading](dir, file.RollSize(size), file.RollInterval(interval)))
+		var want []reading
+		for i := range rows {
+			b := make([]byte, 10_000)
+			_, _ = rnd.Read(b) // it never fails
+			want = append(want, reading{i, hex.EncodeToString(b)})
+			h.Push(weirtest.Start, want[i])
+		}
+		h.EndOfInput()
+		h.Complete(h.Snapshot())
+		names := published(t, dir)
+		for _, name := range names {
+			if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() > 2*size || len(names) > 8 {
+				t.Errorf("interval %v: %d files, one of which is %+v, %v", interval, len(names), info, err)
+			}
+		}
+		sameRows(t, dir, want)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"sort"
 	"unsafe"
@@ -13,11 +12,11 @@ import (
 	"github.com/parquet-go/parquet-go/encoding"
 )
 
-// The library reads rows value by value and with reflection, which takes ten times as long as
+// An assembler reads rows value by value and with reflection, which takes ten times as long as
 // decoding their pages. This file copies the values of plain columns from decoded pages to the
-// fields of a batch of records. All other columns are left to the library.
+// fields of a batch of records. All other columns are left to assemblers.
 
-// errUnfit means that a column has a value that may not fit into its field. The library then reads
+// errUnfit means that a column has a value that may not fit into its field. Assemblers then read
 // the rest of the row group, so that the error is the setter's and is that of the first such row.
 var errUnfit = errors.New("a value may not fit into its field")
 
@@ -37,65 +36,52 @@ type flatColumn struct {
 	next       int    // index of the next value of page; nulls have none
 }
 
-// flatColumns returns readers for the fields of record that a filler can set, and a schema with the
-// other fields of all, which is a result of columnsFor. The schema is nil if there are none.
-func flatColumns(record reflect.Type, all, file *parquet.Schema) (flat []*flatColumn, rest *parquet.Schema) {
-	if record.Kind() != reflect.Struct || hasDuplicates(all) || hasDuplicates(file) {
-		return nil, all
-	}
-	var others []parquet.Field
-	sample := reflect.New(record).Elem()
-	for _, f := range all.Fields() {
-		c := f.(*fieldColumn)
-		var fill filler
-		field := c.Value(sample)
-		offset := field.UnsafeAddr() - sample.UnsafeAddr()
-		leaf, ok := file.Lookup(c.name)
-		if ok && c.Leaf() && c.column.Leaf() && !c.Repeated() && offset < record.Size() {
-			fill = fillerOf(c.Node.Type(), c.column.Type(), field.Type())
-		}
-		if fill == nil {
-			others = append(others, f)
-			continue
-		}
-		flat = append(flat, &flatColumn{name: c.name, index: leaf.ColumnIndex, offset: offset, filler: fill})
-	}
-	if others == nil {
-		return flat, nil
-	}
-	return flat, parquet.NewSchema("row", &fieldColumn{Node: all, column: file, fields: others})
+// open begins to read a row group at one of its rows.
+func (c *flatColumn) open(g parquet.RowGroup, row int64) (err error) {
+	c.pages, c.skip, err = pagesAt(g.ColumnChunks()[c.index], row)
+	return err
 }
 
-// hasDuplicates reports whether two fields of a group have the same name.
-func hasDuplicates(group parquet.Node) bool {
-	names := map[string]bool{}
-	for _, f := range group.Fields() {
-		names[f.Name()] = true
-	}
-	return len(names) < len(group.Fields())
-}
-
-// open begins to read a row group at one of its rows. It seeks to the beginning of a page only,
-// because a page of booleans that the library has cut does not show where its bits begin.
-func (c *flatColumn) open(g parquet.RowGroup, row int64) error {
-	chunk := g.ColumnChunks()[c.index]
-	c.pages, c.skip = chunk.Pages(), row
-	if row == 0 {
-		return nil
+// pagesAt returns the pages of a column from that of a row on, or from an earlier one, and how many
+// rows they have before that row. It seeks to the beginning of a page only, because a page of
+// booleans that the library has cut does not show where its bits begin.
+func pagesAt(chunk parquet.ColumnChunk, row int64) (pages parquet.Pages, skip int64, err error) {
+	if pages = chunk.Pages(); row == 0 {
+		return pages, 0, nil
 	}
 	index, err := chunk.OffsetIndex()
 	if errors.Is(err, parquet.ErrMissingOffsetIndex) {
-		return nil
+		return pages, row, nil
 	}
 	if err != nil {
-		return err
+		return pages, 0, err
 	}
 	page := sort.Search(index.NumPages(), func(i int) bool { return index.FirstRowIndex(i) > row }) - 1
 	if page <= 0 {
-		return nil
+		return pages, row, nil
 	}
-	c.skip -= index.FirstRowIndex(page)
-	return c.pages.SeekToRow(index.FirstRowIndex(page))
+	return pages, row - index.FirstRowIndex(page), pages.SeekToRow(index.FirstRowIndex(page))
+}
+
+// limit returns how many of the next rows, at least one, can be read without much memory. Strings
+// are copied from their pages, so a batch takes them from one page only.
+func (c *flatColumn) limit(rows int) (int, error) {
+	if err := c.load(); err != nil {
+		return 0, err
+	}
+	data := c.page.Data()
+	if data.Kind() != encoding.ByteArray {
+		return rows, nil
+	}
+	_, offsets := data.ByteArray()
+	if rows = min(rows, c.left); len(offsets) <= c.next {
+		return rows, nil
+	}
+	offsets = offsets[c.next:min(len(offsets), c.next+rows+1)] // with nulls these are too many
+	if offsets[len(offsets)-1]-offsets[0] <= bytesPerRead {
+		return rows, nil
+	}
+	return sort.Search(len(offsets), func(i int) bool { return offsets[i]-offsets[0] > bytesPerRead }), nil
 }
 
 // read sets the field in all records. It returns how many it has set, and io.EOF if the column has
@@ -169,7 +155,7 @@ func countValues(v encoding.Values) int {
 		_, size := v.FixedLenByteArray()
 		return len(data) / size
 	}
-	return len(offsets) - 1
+	return max(0, len(offsets)-1) // a page of only nulls may have no offset
 }
 
 func (c *flatColumn) close() {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -32,7 +31,7 @@ type embedded struct {
 	Label label
 }
 
-// wide has a field for each converter, and some that are left to the library.
+// wide has a field for each converter, and some that are left to assemblers.
 type wide struct {
 	Text  string
 	TextP *string
@@ -178,37 +177,50 @@ func randomParquet(t testing.TB, rnd *rand.Rand) []byte {
 	return b.Bytes()
 }
 
-// parquetByLibrary reads a file with the library alone, up to the first error.
-func parquetByLibrary[T any](file []byte) (all []T, err error) {
+// valueByValue reads a file with assemblers alone, up to the first error.
+func valueByValue[T any](file []byte) (all []T, err error) {
 	defer panicked(reflect.TypeFor[T](), &err)
+	values, err := readValues(reflect.TypeFor[T](), file, false)
+	return values.Interface().([]T), err
+}
+
+// readValues returns the rows of a file as a slice of t, up to the first error.
+func readValues(t reflect.Type, file []byte, fast bool) (reflect.Value, error) {
+	all := reflect.Zero(reflect.SliceOf(t))
+	row, err := shapeOf(t, false)
+	if err != nil {
+		return all, err
+	}
 	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)))
 	if err != nil {
-		return nil, err
+		return all, err
 	}
-	schema, _ := schemaOf[T]()
-	if schema, err = columnsFor(schema, f.Schema()); err != nil {
-		return nil, err
+	r, err := newRecordReader(row, f, "a.parquet")
+	if err != nil {
+		return all, err
 	}
-	r := parquet.NewGenericReader[T](f, schema)
-	defer r.Close()
-	for err == nil {
-		rows, n := make([]T, 16), 0
-		n, err = r.Read(rows)
-		all = append(all, rows[:n]...)
+	defer r.close()
+	for _, g := range f.RowGroups() {
+		err = r.open(g, 0, fast)
+		for left := int(g.NumRows()); left > 0 && err == nil; {
+			rows, n := reflect.MakeSlice(all.Type(), 16, 16), 0
+			n, err = r.read(cells{rows.UnsafePointer(), t.Size(), min(left, 16)})
+			all, left = reflect.AppendSlice(all, rows.Slice(0, n)), left-n
+		}
+		if err != nil {
+			return all, err
+		}
 	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return all, err
+	return all, nil
 }
 
 // sameParquetRows fails unless the source, restored after every polls polls, returns the rows or
-// the error of parquetByLibrary. It returns that error.
+// the error of valueByValue. It returns that error.
 func sameParquetRows[T any](t *testing.T, name string, file []byte, polls int) error {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "a.parquet")
 	write(t, path, file)
-	want, wantErr := parquetByLibrary[T](file)
+	want, wantErr := valueByValue[T](file)
 	got, err := readAll(t, Parquet[T](path), polls)
 	if (err == nil) != (wantErr == nil) || err != nil && (!operator.IsFatal(err) || !strings.HasSuffix(err.Error(), ": "+wantErr.Error())) {
 		t.Fatalf("%s: error %v, want %v", name, err, wantErr)
@@ -229,8 +241,8 @@ func randomColumns(t *testing.T, seed uint64) error {
 	return sameParquetRows[wide](t, fmt.Sprint("seed ", seed), randomParquet(t, rnd), []int{3, 7, 1 << 30}[rnd.IntN(3)])
 }
 
-// TestColumnsAsLibrary: flat columns have the values and errors that the library's rows have.
-func TestColumnsAsLibrary(t *testing.T) {
+// TestColumnsAsValues: flat columns have the values and errors that assemblers return.
+func TestColumnsAsValues(t *testing.T) {
 	const seeds = 150
 	refused := 0
 	for seed := range uint64(seeds) {
@@ -243,12 +255,12 @@ func TestColumnsAsLibrary(t *testing.T) {
 	}
 }
 
-func FuzzColumnsAsLibrary(f *testing.F) {
+func FuzzColumnsAsValues(f *testing.F) {
 	f.Add(uint64(1000))
 	f.Fuzz(func(t *testing.T, seed uint64) { _ = randomColumns(t, seed) })
 }
 
-// TestColumnsOfOthers is TestColumnsAsLibrary for files of DuckDB, and for pointers as records.
+// TestColumnsOfOthers is TestColumnsAsValues for files of DuckDB, and for pointers as records.
 func TestColumnsOfOthers(t *testing.T) {
 	for _, name := range []string{"testdata/duck1.parquet", "testdata/duck2.parquet"} {
 		file, err := os.ReadFile(name)
@@ -272,26 +284,33 @@ func TestWideDeltas(t *testing.T) {
 	}
 }
 
-// TestFlatColumns: only rare columns are left to the library.
+// TestFlatColumns: only rare columns are left to assemblers.
 func TestFlatColumns(t *testing.T) {
-	row, _ := schemaOf[wide]()
+	row, _ := shapeOf(reflect.TypeFor[wide](), false)
 	for name, kinds := range columnsOfWide() {
 		for _, kind := range kinds {
-			file := parquet.NewSchema("file", parquet.Group{name: parquet.Optional(kind), "Bytes": parquet.String()})
-			all, err := columnsFor(row, file)
+			var b bytes.Buffer
+			if err := parquet.NewWriter(&b, parquet.NewSchema("file", parquet.Group{name: parquet.Optional(kind), "Bytes": parquet.String()})).Close(); err != nil {
+				t.Fatal(err)
+			}
+			f, err := parquet.OpenFile(bytes.NewReader(b.Bytes()), int64(b.Len()))
+			if err != nil {
+				t.Fatal(err)
+			}
+			r, err := newRecordReader(row, f, "a.parquet")
 			if err != nil {
 				t.Fatal(err)
 			}
 			rare := slices.Contains([]string{"Bytes", "Clock", "List", "Unread"}, name) || name == "Millis" && kind != kinds[0]
-			if flat, _ := flatColumns(reflect.TypeFor[wide](), all, file); (len(flat) == 0) != rare {
-				t.Errorf("%s of %s: %d flat columns", name, kindOf(kind), len(flat))
+			if flat := slices.ContainsFunc(r.fields, func(f fieldReader) bool { return f.flat != nil }); flat == rare {
+				t.Errorf("%s of %s: flat is %v", name, kindOf(kind), flat)
 			}
 		}
 	}
 }
 
 // TestDamagedColumns: if a byte of a file without checksums is changed, the job fails or has all
-// rows, with the values that the library reads.
+// rows, with the values that assemblers read.
 func TestDamagedColumns(t *testing.T) {
 	good, err := os.ReadFile("testdata/duck1.parquet")
 	if err != nil {
@@ -309,9 +328,9 @@ func TestDamagedColumns(t *testing.T) {
 			}
 			continue
 		}
-		want, err := parquetByLibrary[wide](file)
+		want, err := valueByValue[wide](file)
 		if len(got) != 120 || err == nil && !reflect.DeepEqual(got, want) {
-			t.Errorf("byte %d: %d rows differ from the library's %d", at, len(got), len(want))
+			t.Errorf("byte %d: %d rows differ from the assemblers' %d", at, len(got), len(want))
 		}
 	}
 }

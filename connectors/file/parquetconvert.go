@@ -14,19 +14,15 @@ import (
 // false if the setter may refuse one of them.
 type converter[F any] func(dst []F, src encoding.Values, from int) bool
 
-// fillerOf returns the filler for a column and a field for which setterOf has a setter. It returns
-// nil for rare types and conversions.
-func fillerOf(field, column parquet.Type, goType reflect.Type) filler {
+// fillerOf returns the filler for a column and a field for which setterOf has a setter. The field has
+// the type goType, or points to it. It returns nil for rare types and conversions.
+func fillerOf(field, column parquet.Type, goType reflect.Type, pointer bool) filler {
 	if _, null := logical(column).(*format.NullType); null {
 		return nil
 	}
-	pointer := goType.Kind() == reflect.Pointer
-	if pointer {
-		goType = goType.Elem()
-	}
 	_, text := logical(field).(*format.StringType)
 	switch to, from := goType.Kind(), column.Kind(); {
-	case goType == reflect.TypeFor[time.Time]():
+	case goType == timeType:
 		return newFiller(converterOfTimes(unitOf(field), column), pointer)
 	case to == reflect.String && from == parquet.ByteArray && text:
 		return newFiller(convertStrings, pointer)

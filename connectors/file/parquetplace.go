@@ -101,7 +101,7 @@ func (p *parquetRows[T]) read(dst []T) (int, error) {
 	first := p.next
 	n, err := p.readGroup(dst)
 	if operator.IsFatal(err) { // find out whether one row is to blame
-		p.closeColumns()
+		p.records.close()
 		p.next = first
 		_, again := p.readScreened(make([]T, len(dst)), func(operator.Position, []byte) bool { return false })
 		if bad, ok := again.(*operator.DecodeError); ok {
@@ -126,7 +126,7 @@ func (p *parquetRows[T]) readScreened(dst []T, skip func(operator.Position, []by
 			return n, fatalUnlessTransient(err, true)
 		}
 		if skip(at, raw) {
-			p.closeColumns() // they are opened again at the next row
+			p.records.close() // they are opened again at the next row
 			if p.next++; p.next == p.groups[0].end {
 				p.groups = p.groups[1:]
 			}

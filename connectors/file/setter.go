@@ -15,34 +15,10 @@ import (
 // does not fit into the field.
 type setter func(field reflect.Value, v parquet.Value) error
 
-// setterType is the type of a column whose values are set by a setter.
-type setterType struct {
-	parquet.Type
-	set  setter
-	path string // of the column
-}
-
-// AssignValue implements parquet.Type.
-func (s setterType) AssignValue(field reflect.Value, v parquet.Value) error {
-	if v.IsNull() {
-		field.SetZero()
-		return nil
-	}
-	for field.Kind() == reflect.Pointer {
-		field.Set(reflect.New(field.Type().Elem()))
-		field = field.Elem()
-	}
-	if err := s.set(field, v); err != nil {
-		return fmt.Errorf("column %s %w", s.path, err)
-	}
-	return nil
-}
-
 // setterOf returns the setter for a column and a field. It returns nil if the field can't hold the
 // column's values unchanged: the library would cut off numbers, move decimal points, and confuse
 // units of time.
 func setterOf(field, column parquet.Type, goType reflect.Type) setter {
-	goType = elementType(goType)
 	switch c := logical(column).(type) {
 	case *format.NullType: // a column that contains only null; pandas writes one if there are no values
 		return field.AssignValue
@@ -61,11 +37,11 @@ func setterOf(field, column parquet.Type, goType reflect.Type) setter {
 		return setterOfTime(field, unitOf(column))
 	case *format.TimeType:
 		f, ok := logical(field).(*format.TimeType)
-		if !ok && goType != reflect.TypeFor[time.Duration]() {
+		if !ok && goType != durationType {
 			return nil
 		}
 		to := time.Nanosecond
-		if ok && goType != reflect.TypeFor[time.Duration]() {
+		if ok && goType != durationType {
 			to = timeUnit(f.Unit)
 		}
 		return setterOfDuration(timeUnit(c.Unit), to)
@@ -94,14 +70,6 @@ func setterOf(field, column parquet.Type, goType reflect.Type) setter {
 		return field.AssignValue
 	}
 	return nil
-}
-
-// elementType returns the type of a field's values without pointers and slices.
-func elementType(t reflect.Type) reflect.Type {
-	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
-		t = t.Elem()
-	}
-	return t
 }
 
 func isDecimal(t parquet.Type) bool {
@@ -224,7 +192,7 @@ func setterOfTime(field parquet.Type, unit time.Duration) setter {
 		if to == time.Nanosecond && unit > to && (at.Before(firstTime) || at.After(lastTime)) {
 			return fmt.Errorf("holds %v, which is outside the range of its field (nanoseconds end in 2262): give it the tag `parquet:\",timestamp(microsecond)\"`", at)
 		}
-		if f.Type() == reflect.TypeFor[time.Time]() {
+		if f.Type() == timeType {
 			f.Set(reflect.ValueOf(at))
 			return nil
 		}
@@ -283,10 +251,13 @@ func countOf(at time.Time, unit time.Duration) int64 {
 	return at.UnixNano()
 }
 
-// setterOfDuration returns the setter for a column of times of day.
+// setterOfDuration returns the setter for a column of durations or of times of day.
 func setterOfDuration(from, to time.Duration) setter {
 	return func(f reflect.Value, v parquet.Value) error {
 		d := time.Duration(signed(v)) * from
+		if int64(d/from) != signed(v) {
+			return fmt.Errorf("holds %d times %v, which does not fit into a time.Duration: make the field an int64", signed(v), from)
+		}
 		if d%to != 0 {
 			return fmt.Errorf("holds %v, which is not a multiple of %v, the unit of its field", d, to)
 		}

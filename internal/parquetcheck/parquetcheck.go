@@ -1,5 +1,5 @@
-// Package parquetcheck refuses Parquet files that the library would decode to other values without
-// an error. It has no state and starts no goroutine.
+// Package parquetcheck finds the columns of Parquet files that the library would decode to other
+// values without an error. It has no state and starts no goroutine.
 package parquetcheck
 
 import (
