@@ -33,7 +33,7 @@ type Options struct {
 	// Endpoint is the server's URL, or host:port for https. "" means AWS_ENDPOINT_URL_S3, or
 	// Amazon's endpoint for the region.
 	Endpoint string
-	// Region is used for signatures. "" means AWS_REGION, or us-east-1.
+	// Region is used for signatures, and to find STS. "" means AWS_REGION, or us-east-1.
 	Region string
 	// VirtualHosts puts the bucket into the host's name, also if there is an Endpoint.
 	VirtualHosts bool
@@ -122,6 +122,7 @@ func (c *Client) configure() error {
 		return fmt.Errorf("read the settings of AWS: %w", err)
 	}
 	c.web, c.region, c.credentials = cfg.HTTPClient, cmp.Or(cfg.Region, "us-east-1"), aws.NewCredentialsCache(&c.chain)
+	c.chain.region = c.region
 	c.noSums = cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
 	c.api = sdk.NewFromConfig(cfg, c.options)
 	if c.completes = c.endpoint == ""; c.completes {

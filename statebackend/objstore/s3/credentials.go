@@ -16,7 +16,8 @@ const credentialsAge = 5 * time.Minute
 // chain reads the usual sources of credentials: environment, shared files, web identity, container,
 // instance. The SDK's own chain would keep the contents of files for the life of the process.
 type chain struct {
-	last atomic.Pointer[aws.Credentials]
+	region string // of STS, which issues the credentials of a role
+	last   atomic.Pointer[aws.Credentials]
 }
 
 // Retrieve implements aws.CredentialsProvider. If the sources fail, it returns the previous
@@ -24,7 +25,7 @@ type chain struct {
 func (c *chain) Retrieve(ctx context.Context) (keys aws.Credentials, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	cfg, err := config.LoadDefaultConfig(ctx)
+	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(c.region))
 	if err == nil {
 		keys, err = cfg.Credentials.Retrieve(ctx)
 	}
