@@ -8,7 +8,8 @@
 // State: the addresses that have not ended. Each address is a split, which one subtask reads over
 // one connection. When the server closes the connection, the input has ended; with Reconnect the
 // source connects again, forever. If a server can't be reached at first, the attempt fails with its
-// address, and the job's restart strategy decides.
+// address, and the job's restart strategy decides. Addresses of a snapshot that the program does not
+// name are dropped.
 //
 // Read source.go, then reader.go.
 package socket

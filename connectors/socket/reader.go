@@ -22,6 +22,7 @@ import (
 type reader struct {
 	c             *operator.SourceContext
 	config        config
+	addresses     []string // those of the program
 	notify        func()
 	pushed.Splits // by address
 
@@ -38,6 +39,8 @@ type reader struct {
 type received struct {
 	split *pushed.Split // its name is the address
 	lines []string
+	bytes int           // of the lines
+	taken chan struct{} // if it is not nil, it is closed when Poll begins with the lines
 	over  bool
 	err   error
 }
@@ -46,9 +49,12 @@ const (
 	// ahead is how many receiveds may wait for the subtask's goroutine. When the channel is full,
 	// TCP slows down the server.
 	ahead = 16
-	// maxBytes is the maximum length of a line, in bytes, so that data without line ends can't fill the
-	// memory.
-	maxBytes = 16 << 20
+	// A line may have minLineLimit bytes, or the worker's memory divided by lineShare if that is more.
+	// The share is small, because each connection buffers a line before it knows its length.
+	minLineLimit, lineShare = 16 << 20, 128
+	// maxBytes ends a received and a batch early. A connection waits until a received of twice that
+	// size, which has a long line, is taken.
+	maxBytes = 256 << 10
 	// together is the largest number of lines in one received.
 	together = 512
 )
@@ -64,6 +70,10 @@ func (r *reader) Start(splits [][]byte, notify func()) error {
 func (r *reader) AddSplits(splits [][]byte) error {
 	for _, b := range splits {
 		address := string(b)
+		if !slices.Contains(r.addresses, address) {
+			r.c.Log.Info("an address of the snapshot is not read, because the program does not name it any more", "address", address)
+			continue
+		}
 		split := r.Add(address, address)
 		r.done.Go(func() { r.follow(split) })
 	}
@@ -82,7 +92,7 @@ func (r *reader) NoMoreSplits() error {
 // Poll implements operator.Reader. A batch has lines of one connection.
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 	var of *pushed.Split
-	for len(b.Values) < cap(b.Values) && (len(r.now.lines) > 0 || r.receive()) {
+	for bytes := 0; len(b.Values) < cap(b.Values) && bytes < maxBytes && (len(r.now.lines) > 0 || r.receive()); {
 		if r.now.err != nil {
 			return operator.Polled{}, r.now.err
 		}
@@ -92,6 +102,7 @@ func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 		n := min(len(r.now.lines), cap(b.Values)-len(b.Values))
 		for _, line := range r.now.lines[:n] {
 			b.Values, b.Times = append(b.Values, line), append(b.Times, operator.NoTime)
+			bytes += len(line)
 		}
 		of, r.now.lines = r.now.split, r.now.lines[n:]
 		of.Queued.Add(-int64(n))
@@ -113,6 +124,9 @@ func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 func (r *reader) receive() bool {
 	select {
 	case r.now = <-r.in:
+		if r.now.taken != nil {
+			close(r.now.taken)
+		}
 		if r.now.over {
 			delete(r.Splits, r.now.split.Name)
 		}
@@ -163,6 +177,7 @@ func (r *reader) follow(split *pushed.Split) {
 		}
 		if err != nil {
 			split.Connected.Store(false)
+			r.c.Waiting(r.c.UID, address, err)
 			err = fmt.Errorf("read lines of %s: %w", address, err)
 		}
 		if !r.config.reconnect || operator.IsFatal(err) {
@@ -191,21 +206,26 @@ func (r *reader) read(split *pushed.Split) (lines int, err error) {
 	}
 	defer conn.Close()
 	split.Connected.Store(true)
+	r.c.Waiting(r.c.UID, split.Name, nil)
 	r.notify() // the split may become idle from now on
 	defer context.AfterFunc(r.ctx, func() { conn.Close() })()
 	from := bufio.NewReaderSize(conn, 64<<10)
-	var batch []string
+	limit := int(max(minLineLimit, r.c.Memory/lineShare))
+	batch := received{split: split}
 	for {
-		line, err := readLine(from)
+		line, err := readLine(from, limit)
+		if operator.IsFatal(err) {
+			err = fmt.Errorf("line %d of the connection: %w", lines+len(batch.lines)+1, err)
+		}
 		if err == nil || line != "" && errors.Is(err, io.EOF) { // an incomplete line is dropped if the connection broke
-			batch = append(batch, line)
+			batch.lines, batch.bytes = append(batch.lines, line), batch.bytes+len(line)
 		}
 		// Lines that have arrived together are sent together, without waiting for more.
-		if len(batch) > 0 && (err != nil || len(batch) == together || from.Buffered() == 0) {
-			if !r.send(received{split: split, lines: batch}) {
+		if n := len(batch.lines); n > 0 && (err != nil || n == together || batch.bytes >= maxBytes || from.Buffered() == 0) {
+			if !r.send(batch) {
 				return lines, r.ctx.Err()
 			}
-			lines, batch = lines+len(batch), nil
+			lines, batch = lines+n, received{split: split}
 		}
 		if errors.Is(err, io.EOF) {
 			return lines, nil
@@ -217,12 +237,14 @@ func (r *reader) read(split *pushed.Split) (lines int, err error) {
 }
 
 // readLine returns the next line without its end. With an error it returns the incomplete line.
-func readLine(from *bufio.Reader) (string, error) {
+func readLine(from *bufio.Reader, limit int) (string, error) {
 	var line []byte
 	for {
 		part, err := from.ReadSlice('\n')
-		if line = append(line, part...); len(line) > maxBytes {
-			return "", operator.Fatal(fmt.Errorf("a line is longer than %d MiB", maxBytes>>20))
+		if line = append(line, part...); len(line) > limit {
+			return "", operator.Fatal(fmt.Errorf("a line is longer than %d MiB, the limit for the memory of this worker: let the server "+
+				"end its lines with a newline, or raise taskmanager.memory.process.size (in one process: WEIR_TASKMANAGER_MEMORY_PROCESS_SIZE) "+
+				"until the worker has %d times the length", limit>>20, lineShare))
 		}
 		if errors.Is(err, bufio.ErrBufferFull) {
 			continue
@@ -239,11 +261,21 @@ func readLine(from *bufio.Reader) (string, error) {
 
 func (r *reader) send(m received) bool {
 	m.split.Queued.Add(int64(len(m.lines)))
+	if m.bytes > 2*maxBytes {
+		m.taken = make(chan struct{})
+	}
 	select {
 	case r.in <- m:
 		r.notify()
-		return true
 	case <-r.ctx.Done():
 		return false
 	}
+	if m.taken != nil {
+		select {
+		case <-m.taken:
+		case <-r.ctx.Done():
+			return false
+		}
+	}
+	return true
 }

@@ -40,7 +40,7 @@ var _ operator.Source[string] = (*Source)(nil)
 
 // NewReader implements operator.Source.
 func (s *Source) NewReader(c *operator.SourceContext) (operator.Reader[string], error) {
-	return &reader{c: c, config: s.config, Splits: pushed.Splits{}}, nil
+	return &reader{c: c, config: s.config, addresses: s.addresses, Splits: pushed.Splits{}}, nil
 }
 
 // NewEnumerator implements operator.Source.
@@ -68,7 +68,9 @@ type enumerator struct {
 func (e *enumerator) Start(state [][]byte, notify func()) error {
 	e.notify = notify
 	for _, a := range state {
-		e.given[string(a)] = true
+		if slices.Contains(e.addresses, string(a)) { // the readers drop the others
+			e.given[string(a)] = true
+		}
 	}
 	return nil
 }
