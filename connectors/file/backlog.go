@@ -150,6 +150,7 @@ func (e *enumerator) startProbes(ranges []fileRange) *probes {
 	config.decoding = new(sync.Mutex)
 	c := &operator.SourceContext{UID: e.c.UID, Runtime: &operator.Runtime{
 		Context: e.ctx, Log: slog.New(slog.DiscardHandler), Now: time.Now,
+		Memory: cmp.Or(e.c.Memory, defaultMemory) / maxProbes, // a row that exceeds it is left to a reader
 	}}
 	readers := make([]sampler, min(maxProbes, len(ranges)))
 	for i := range readers {

@@ -204,6 +204,7 @@ type decoded struct {
 	r       *bufio.Reader // the bytes of the file from at on
 	at      int64         // where the next line begins, in bytes of the file
 	returns bool          // a carriage return ends a line
+	scout   *scout
 
 	decoder    transform.Transformer
 	line, text []byte
@@ -213,8 +214,8 @@ type decoded struct {
 // newDecoded returns a decoder for r, which begins at byte at of the file. It moves to the next
 // unit, because the savepoint of an earlier release, which read such files as bytes, may point into
 // the middle of one.
-func newDecoded(c *charset, r io.Reader, at int64) (*decoded, error) {
-	d := &decoded{charset: c, r: bufio.NewReaderSize(r, headSize), returns: c.returns}
+func newDecoded(c *charset, r io.Reader, at int64, s *scout) (*decoded, error) {
+	d := &decoded{charset: c, r: bufio.NewReaderSize(r, headSize), returns: c.returns, scout: s}
 	if c.encoding != nil {
 		d.decoder = c.encoding.NewDecoder()
 	}
@@ -233,29 +234,22 @@ func (d *decoded) next() ([]byte, error) {
 	if d.err != nil {
 		return nil, d.err
 	}
-	d.line = d.line[:0]
+	if d.line = d.line[:0]; cap(d.line) > longRow {
+		d.line, d.text = nil, nil
+	}
 	for ended := false; !ended; {
-		b, err := d.r.Peek(max(d.unit, d.r.Buffered()))
-		if len(b) < d.unit { // the end
-			if !errors.Is(err, io.EOF) {
-				d.err = err
-				return nil, err
-			}
-			d.line = append(d.line, b...)
-			_, _ = d.r.Discard(len(b)) // it is buffered
-			if len(d.line) == 0 {
-				return nil, io.EOF
-			}
-			break
+		var b []byte
+		b, ended, d.err = d.part()
+		if n := len(d.line); d.err == nil && n <= longRow && n+len(b) > longRow {
+			_, d.err = d.scout.line(d.at, d.charset, d.returns)
 		}
-		n := 0
-		for n+d.unit <= len(b) && !ended {
-			u := d.charset.at(b[n:])
-			ended = u == '\n' || u == '\r' && d.returns
-			n += d.unit
+		if d.err != nil {
+			return nil, d.err
 		}
-		d.line = append(d.line, b[:n]...)
-		_, _ = d.r.Discard(n)
+		d.line = append(d.line, b...)
+	}
+	if len(d.line) == 0 {
+		return nil, io.EOF
 	}
 	d.at += int64(len(d.line))
 	if d.encoding == nil {
@@ -267,6 +261,36 @@ func (d *decoded) next() ([]byte, error) {
 	}
 	d.err = err // a caller that only looks ahead may drop it
 	return text, err
+}
+
+// part returns the next bytes of a line, and whether they are its last. They are valid until the next
+// call.
+func (d *decoded) part() (b []byte, ended bool, err error) {
+	b, err = d.r.Peek(max(d.unit, d.r.Buffered()))
+	n := 0
+	if len(b) < d.unit { // the end
+		if !errors.Is(err, io.EOF) {
+			return nil, false, err
+		}
+		n, ended = len(b), true
+	}
+	for n+d.unit <= len(b) && !ended {
+		u := d.charset.at(b[n:])
+		ended = u == '\n' || u == '\r' && d.returns
+		n += d.unit
+	}
+	_, _ = d.r.Discard(n) // it is buffered
+	return b[:n], ended, nil
+}
+
+// skip moves to the next line, unless that begins after byte end. It may begin within a character.
+func (d *decoded) skip(end int64) error {
+	for {
+		b, ended, err := d.part()
+		if d.at += int64(len(b)); ended || err != nil || d.at >= end {
+			return err
+		}
+	}
 }
 
 // detect finds out the charset of the first range's file. If the range begins at the start of the
@@ -322,7 +346,7 @@ func (r *reader) takeDecoded(b *stream.Batch[string]) (int, error) {
 			break
 		}
 		if err != nil {
-			return 0, err
+			return 0, r.errorAt(at, err)
 		}
 		text := string(line)
 		if at == 0 {
@@ -359,12 +383,9 @@ func (r *reader) decode(c *charset) error {
 			return damaged(err)
 		}
 	}
-	d, err := newDecoded(c, text, at)
+	d, err := newDecoded(c, text, at, &r.scout)
 	if err == nil && skip {
-		if _, err = d.next(); errors.Is(err, io.EOF) {
-			err = nil
-		}
-		cur.aligned = true
+		err, cur.aligned = d.skip(r.end), true
 	}
 	if err != nil {
 		return err
@@ -388,8 +409,8 @@ type decodedReader struct {
 // lineEnd is the end of a line, as an offset in the decoded text and in the file.
 type lineEnd struct{ text, file int64 }
 
-func newDecodedReader(c *charset, r io.Reader, at int64) (*decodedReader, error) {
-	d, err := newDecoded(c, r, at)
+func newDecodedReader(c *charset, r io.Reader, at int64, s *scout) (*decodedReader, error) {
+	d, err := newDecoded(c, r, at, s)
 	if err != nil {
 		return nil, err
 	}

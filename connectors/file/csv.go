@@ -94,6 +94,9 @@ type csvRows[T any] struct {
 	decimal rune // decimal separator; 0: a point, or not known
 	decoder *csvutil.Decoder
 	plan    *csvPlan // the fast path; nil if decoder reads all rows
+
+	// Each scout only moves forward, but a long line of decoded may be in the middle of a long row.
+	rowScout, lineScout scout
 }
 
 func openCSV[T any](config *sourceConfig, r *reading) (rows[T], error) {
@@ -126,6 +129,8 @@ func (c *csvRows[T]) open(r *reading) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil // the file has no rows; the next read returns io.EOF
+	case c.table.ends.refused != nil || errors.As(err, new(tooLong)):
+		return fmt.Errorf("the names of the columns, line %d: %w", c.lines+max(1, c.table.broken), unreadable(err))
 	case err != nil:
 		return unreadable(err)
 	}
@@ -163,7 +168,7 @@ func (c *csvRows[T]) open(r *reading) error {
 // from starts reading at byte at of the file. If at is 0, it returns the beginning of the text.
 func (c *csvRows[T]) from(r *reading, at int64) (head string, err error) {
 	packing, file := compressionOf(r.ranges[0].path), r.listed()
-	c.end = unknown
+	c.end, c.rowScout.file, c.lineScout.file = unknown, r, r
 	if packing == Plain {
 		file, c.end = io.NewSectionReader(r.f, 0, r.length), r.ranges[0].end
 		_, err = file.Seek(at, io.SeekStart)
@@ -193,12 +198,12 @@ func (c *csvRows[T]) from(r *reading, at int64) (head string, err error) {
 	text := c.text.r
 	c.first, c.begin, c.lines, c.decoded = at, at, 0, nil
 	if c.charset != nil {
-		if c.decoded, err = newDecodedReader(c.charset, c.text.r, at); err != nil {
+		if c.decoded, err = newDecodedReader(c.charset, c.text.r, at, &c.lineScout); err != nil {
 			return "", err
 		}
 		text, c.begin = bufio.NewReader(c.decoded), 0
 	}
-	ends := &rowEnds{r: text}
+	ends := &rowEnds{r: text, left: -1, measure: c.measureRow}
 	text = bufio.NewReaderSize(ends, int(min(max(r.length, csvBuffer), maxCSVBuffer)))
 	if at == 0 {
 		if mark, _ := text.Peek(len(byteOrderMark)); string(mark) == byteOrderMark { // the next read returns an error again
@@ -209,6 +214,11 @@ func (c *csvRows[T]) from(r *reading, at int64) (head string, err error) {
 	c.table = csvTable{Reader: csv.NewReader(text), text: text, ends: ends}
 	c.table.ReuseRecord, c.table.FieldsPerRecord = true, -1
 	return strings.TrimPrefix(head, byteOrderMark), nil
+}
+
+// measureRow returns an error if the row that is being read must not be buffered.
+func (c *csvRows[T]) measureRow() error {
+	return c.rowScout.row(c.placeOf(c.table.begin), c.charset, c.table.Comma)
 }
 
 // csvBuffer and maxCSVBuffer limit how much text is read at a time. The first is longer than a row
@@ -244,7 +254,7 @@ func (c *csvRows[T]) skip(l layout) (above []byte, names []string, err error) {
 	if !l.named {
 		return above, c.config.columns, nil
 	}
-	names, err = c.table.Reader.Read()
+	names, err = c.table.next()
 	if c.config.columns != nil {
 		names = c.config.columns
 	}
@@ -296,13 +306,16 @@ func (c *csvRows[T]) readRows(dst []T) (n int, err error) {
 	case c.file.c.Careful: // only the library knows line numbers
 		plan = nil
 	}
-	for n < len(dst) {
+	for first := c.place(); n < len(dst); {
 		if plan != nil && c.table.begun { // the library has refused a wrong separator by then
 			if n += c.readOrdinary(dst[n:], screen); n == len(dst) {
 				break
 			}
 		}
 		at, err := c.place(), io.EOF
+		if n > 0 && at-first >= maxBatchBytes {
+			break
+		}
 		if at < c.end {
 			err = decode(&dst[n])
 		}
@@ -395,8 +408,11 @@ func (c *csvRows[T]) respell(v *T, err error) error {
 	return err
 }
 
-func (c *csvRows[T]) place() int64 {
-	text := c.begin + c.table.InputOffset()
+func (c *csvRows[T]) place() int64 { return c.placeOf(c.table.InputOffset()) }
+
+// placeOf returns the place of an offset in the input of c.table.
+func (c *csvRows[T]) placeOf(offset int64) int64 {
+	text := c.begin + offset
 	if c.decoded != nil {
 		return c.decoded.place(text)
 	}
@@ -407,4 +423,6 @@ func (c *csvRows[T]) close() {
 	if c.text != nil {
 		c.text.close()
 	}
+	c.rowScout.close()
+	c.lineScout.close()
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"unicode"
@@ -20,6 +21,11 @@ type rowEnds struct {
 	odd    bool // some of the text may be invalid UTF-8
 
 	kept []byte // the text since the last call of keep; nil if none is kept
+
+	// left is how many bytes may be read before measure is called; negative if it is not called.
+	left    int
+	measure func() error
+	refused error // the error of measure; the text then seems to end
 }
 
 // keep starts to keep text, and forgets what was kept before. buffered is the text that was read
@@ -33,7 +39,16 @@ func (e *rowEnds) keep(buffered []byte) {
 
 // Read implements io.Reader.
 func (e *rowEnds) Read(p []byte) (int, error) {
+	if e.left == 0 && e.measure != nil {
+		e.left, e.refused = -1, e.measure()
+	}
+	if e.refused != nil {
+		return 0, io.EOF // for an error at the end, package csv tells where the row begins
+	}
 	n, err := e.r.Read(p)
+	if e.left > 0 {
+		e.left = max(0, e.left-n)
+	}
 	e.odd = e.odd || !utf8.Valid(p[:n])
 	for b := p[:n]; len(b) > 0; {
 		i := bytes.IndexByte(b, '\r')
@@ -209,8 +224,7 @@ func (t *csvTable) Read() ([]string, error) {
 		return row, nil
 	}
 	for {
-		t.begin = t.InputOffset()
-		row, err := t.Reader.Read()
+		row, err := t.next()
 		if err != nil {
 			t.cut = len(row) == 0
 			return nil, t.wrong(err)
@@ -246,6 +260,21 @@ func (t *csvTable) Read() ([]string, error) {
 		}
 		return row, err
 	}
+}
+
+// next returns the next row as package csv reads it, unless the scout refuses it.
+func (t *csvTable) next() ([]string, error) {
+	t.begin, t.ends.left = t.InputOffset(), longRow
+	row, err := t.Reader.Read()
+	if t.ends.refused == nil {
+		return row, err
+	}
+	if parse := (*csv.ParseError)(nil); errors.As(err, &parse) {
+		t.broken = parse.StartLine
+	} else if err == nil {
+		t.broken, _ = t.FieldPos(0)
+	}
+	return nil, t.ends.refused
 }
 
 // check returns an error if a used column has text that is not valid UTF-8.

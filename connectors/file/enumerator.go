@@ -3,6 +3,7 @@ package file
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -20,6 +21,13 @@ type enumerator struct {
 	listedAt time.Time   // when the listing began that take has seen last; zero if it has failed
 	backlog  *backlog    // nil without event time
 
+	leftovers leftoverLog // used by the goroutine that lists
+
+	// See upgrade.go.
+	suspended    []fileRange
+	patterns     []position.Listed // all that were ever listed, without Watch
+	warnedOfCopy bool
+
 	// For the goroutines of watch and of the probes.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -36,18 +44,23 @@ type enumerator struct {
 }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
-	return &enumerator{c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}}
+	return &enumerator{
+		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},
+	}
 }
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	e.ctx, e.cancel = context.WithCancel(e.c.Context)
 	e.notify = notify
-	watched := len(state) == 0
+	watched, imported := len(state) == 0, false
 	for _, b := range state {
 		switch {
 		case handover.Is(b):
+			imported = true
 			watched, err = e.takeOver(b)
+		case position.IsListed(b):
+			e.patterns, err = position.DecodeListed(b)
 		case position.IsFound(b):
 			watched = true
 			err = e.known.decode(b)
@@ -58,20 +71,27 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 			return err
 		}
 	}
+	if len(state) > 0 {
+		named := newSelection(e.config.patterns)
+		e.known.respell(named)
+		e.left, e.suspended = suspend(e.c, named, e.left, nil)
+	}
 	if e.config.watch > 0 {
 		if !watched {
 			return operator.Fatal(errors.New("the job was started without Watch, so it is not known which files it has read: " +
 				"leave Watch out, or give the source another uid to begin with all files"))
 		}
-		e.known.unifyRoot(e.config.patterns)
 		e.done.Go(func() { e.watch(e.ctx, len(state) > 0, notify) })
 		return nil
 	}
 	if len(state) > 0 {
-		e.noteOrder(false)
-		return nil
+		err = e.listAdded(watched && !imported)
+		if len(e.patterns) <= 1 { // otherwise readers may have files that an upgrade has added
+			e.noteOrder(false)
+		}
+		return err
 	}
-	files, err := list(e.c.Context, e.config.patterns, false)
+	files, err := e.list(e.config.patterns, false)
 	if err != nil {
 		return fatalUnlessTransient(err, e.c.Restored)
 	}
@@ -80,9 +100,17 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		bytes += f.size
 	}
 	e.add(files...)
+	e.noteListed(e.config.patterns, files)
 	e.noteOrder(len(files) == 1)
 	e.c.Log.Info("files listed", "files", len(files), "bytes", bytes, "ranges", len(e.left))
 	return nil
+}
+
+// list lists files, and logs the leftovers among them.
+func (e *enumerator) list(patterns []string, watch bool) ([]foundFile, error) {
+	files, leftovers, err := list(e.ctx, patterns, watch)
+	e.leftovers.add(e.c.Log, leftovers)
+	return files, err
 }
 
 // add adds the ranges of the new files of one listing.
@@ -91,14 +119,17 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 // cover the same period are then read side by side, as event time needs it, and the enumerator has
 // only one CSV file to read. Nor is it divided if the job mixes the ranges before it assigns event
 // time.
-func (e *enumerator) add(files ...foundFile) {
+func (e *enumerator) add(files ...foundFile) { e.addRanges(files, e.config.watch == 0) }
+
+// addRanges is add. only means that the source has no files but these.
+func (e *enumerator) addRanges(files []foundFile, only bool) {
 	var bytes int64
 	for _, f := range files {
 		bytes += f.size
 	}
 	c := e.config
 	for _, f := range files {
-		alone := f.size == bytes && c.watch == 0
+		alone := f.size == bytes && only
 		switch whole := compressionOf(f.path) != Plain || c.rows && (!alone || e.c.SplitsMixed); {
 		case whole || !c.rows:
 			e.left = cut(e.left, f, c.splitSize, whole)
@@ -117,12 +148,13 @@ func (e *enumerator) add(files ...foundFile) {
 // is noticed.
 func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 	folders, again := mounts{}, e.again
-	for ; ; later = true {
+	for first := true; ; later, first = true, false {
 		if len(e.again) > 0 {
 			<-e.again // this listing serves it
 		}
 		began := time.Now()
-		files, err := look(ctx, e.config.patterns)
+		found, err := e.list(e.config.patterns, true)
+		files := withOrigins(found)
 		away := folders.check(e.config.patterns)
 		if away != nil && e.backlog != nil {
 			e.c.Log.Warn("event time waits for a folder", "error", away)
@@ -131,13 +163,17 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 		case ctx.Err() != nil:
 			return
 		case err != nil && later:
-			e.c.Log.Warn("look for new files", "error", err, "again-in", e.config.watch)
+			if first { // an upgrade may have brought a wrong name
+				e.c.Warn(e.c.UID, fmt.Sprintf("no new files are read while they can't be listed: %v; it is tried again every %v", err, e.config.watch))
+			} else {
+				e.c.Log.Warn("look for new files", "error", err, "again-in", e.config.watch)
+			}
 			e.mu.Lock()
 			e.failed = true
 			e.mu.Unlock()
 		default:
 			e.mu.Lock()
-			e.listed, e.at, e.failed, e.err = append([]watchedFile{}, files...), began, away != nil, err
+			e.listed, e.at, e.failed, e.err = files, began, away != nil, err
 			e.mu.Unlock()
 		}
 		notify()
@@ -172,8 +208,12 @@ func (e *enumerator) take() error {
 	for i := range e.left {
 		e.left[i].fresh = false
 	}
+	found, err := e.newFiles(files, at)
+	if err != nil {
+		return err
+	}
 	old := len(e.left)
-	e.add(e.known.take(files, at, e.changed)...)
+	e.add(found...)
 	for i := old; i < len(e.left) && e.sorts(); i++ {
 		e.left[i].fresh = true
 	}
@@ -251,8 +291,10 @@ func (e *enumerator) Snapshot(dst [][]byte) ([][]byte, error) {
 	dst = append(dst, encodeSplit(nil)) // an empty split records that the files have been listed
 	if e.config.watch > 0 {
 		dst = append(dst, e.known.encode())
+	} else {
+		dst = append(dst, position.EncodeListed(e.patterns))
 	}
-	return appendSplits(dst, e.left), nil
+	return appendSplits(appendSplits(dst, e.left), e.suspended), nil
 }
 
 // Close implements operator.Enumerator.

@@ -43,11 +43,11 @@ func (e *enumerator) takeOver(b []byte) (watched bool, err error) {
 		}
 	}
 	if from.Watched {
-		files, err := list(e.c.Context, e.config.patterns, true)
+		files, err := e.list(e.config.patterns, true)
 		if err != nil {
 			return false, fatalUnlessTransient(err, true)
 		}
-		files = slices.DeleteFunc(files, func(f foundFile) bool { return f.hidden() || e.known.files[f.path] != nil })
+		files = slices.DeleteFunc(files, func(f foundFile) bool { return e.known.files[f.path] != nil })
 		if files = e.skipFiltered(files, roots); e.config.watch == 0 { // this was the only listing
 			fresh = append(fresh, files...)
 		}

@@ -67,7 +67,7 @@ func TestImportedFilesAreNotFoundAgain(t *testing.T) {
 
 func TestFilesThatFlinkHasSkippedAreNotNew(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "_in")
-	for _, name := range []string{"old", "new_1", "_temporary/0/part-0", ".staging/a", "_log"} {
+	for _, name := range []string{"old", "new_1", "_staging/0/part-0", ".staging/a", "_log"} {
 		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o777); err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +88,7 @@ func TestFilesThatFlinkHasSkippedAreNotNew(t *testing.T) {
 	}
 
 	otherFilter := importedFiles(handover.Files{Watched: true, Found: []string{dir + "/old", dir + "/new_1", dir + "/_log", dir + "/.staging/a"}})
-	same(t, start(t, Lines(dir), 1, 10, otherFilter, nil).finish(), []string{"_temporary/0/part-0"})
+	same(t, start(t, Lines(dir), 1, 10, otherFilter, nil).finish(), []string{"_staging/0/part-0"})
 }
 
 func TestImportedFilesThatCannotBeContinued(t *testing.T) {

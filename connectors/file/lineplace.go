@@ -1,6 +1,8 @@
 package file
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"unsafe"
 
@@ -64,6 +66,18 @@ func (r *reader) locate(lines []string, numbered bool) []operator.Position {
 		}
 	}
 	return r.located
+}
+
+// errorAt adds the place to err, if that is about the length of the line which begins at byte at.
+func (r *reader) errorAt(at int64, err error) error {
+	if !errors.As(err, new(tooLong)) {
+		return err
+	}
+	r.origin = r.ranges[0]
+	if r.origin.next = at; !r.countLines() {
+		return fmt.Errorf("the line at byte %d: %w", at, err)
+	}
+	return fmt.Errorf("line %d, at byte %d: %w", r.counted.lines+1, at, err)
 }
 
 // countLines moves r.counted to the beginning of the last batch, and reports whether it could.

@@ -18,33 +18,43 @@ type foundFile struct {
 	mtime int64  // ns since 1970
 }
 
-// hidden reports whether a name begins with a dot.
-func (f *foundFile) hidden() bool { return filepath.Base(f.path)[0] == '.' }
-
-// list returns the files that match patterns, sorted by path and without duplicates. Unless none is
-// set, each pattern must match a file.
-func list(ctx context.Context, patterns []string, none bool) ([]foundFile, error) {
-	w := walker{ctx: ctx}
+// list returns the files that match patterns, sorted by path and without duplicates, and the
+// leftovers that it has skipped. Each pattern must match one or the other, unless the listing is for
+// Watch, which also skips hidden files.
+func list(ctx context.Context, patterns []string, watch bool) (files []foundFile, leftovers []string, err error) {
 	for _, p := range patterns {
-		before := len(w.found)
+		w := walker{ctx: ctx}
 		if err := w.pattern(unifyRoot(p, patterns, map[string]string{})); err != nil {
-			return nil, fmt.Errorf("list files of %q: %w", p, err)
+			return nil, nil, fmt.Errorf("list files of %q: %w", p, err)
 		}
-		if len(w.found) == before && !none {
-			return nil, fmt.Errorf("no file matches %q", p)
+		if len(w.found) == 0 && !watch {
+			return nil, nil, fmt.Errorf("no file matches %q", p)
+		}
+		for _, f := range w.found {
+			switch rest := strings.TrimPrefix(strings.TrimPrefix(f.path, w.base), "/"); {
+			case isLeftover(p, rest):
+				leftovers = append(leftovers, f.path)
+			case !watch || !isHidden(p, f.path):
+				files = append(files, f)
+			}
 		}
 	}
-	slices.SortFunc(w.found, func(a, b foundFile) int { return strings.Compare(a.path, b.path) })
-	return slices.CompactFunc(w.found, func(a, b foundFile) bool { return a.path == b.path }), nil
+	slices.SortFunc(files, func(a, b foundFile) int { return strings.Compare(a.path, b.path) })
+	leftovers = slices.DeleteFunc(leftovers, func(path string) bool {
+		_, named := slices.BinarySearchFunc(files, path, func(f foundFile, path string) int { return strings.Compare(f.path, path) })
+		return named // by another pattern
+	})
+	return slices.CompactFunc(files, func(a, b foundFile) bool { return a.path == b.path }), leftovers, nil
 }
 
 // anyDepth is the wildcard for any number of folders.
 const anyDepth = "**"
 
-// walker collects the files of patterns.
+// walker collects the files of a pattern.
 type walker struct {
 	ctx   context.Context
-	parts []string // parts of the pattern below the folder where the walk begins
+	base  string   // the file or folder where the walk begins
+	parts []string // parts of the pattern below base
 	found []foundFile
 }
 
@@ -69,7 +79,7 @@ func (w *walker) pattern(pattern string) error {
 	if strings.HasSuffix(pattern, "/") {
 		parts = append(parts, anyDepth)
 	}
-	w.parts = parts
+	w.base, w.parts = base, parts
 	if err := w.classes(); err != nil {
 		return err
 	}
@@ -113,7 +123,7 @@ func (w *walker) named(path string) error {
 	if err != nil {
 		return notFound(err)
 	}
-	switch {
+	switch w.base = path; {
 	case info.IsDir():
 		w.parts = []string{anyDepth}
 		return w.folder(path, []int{0})

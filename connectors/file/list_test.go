@@ -58,13 +58,16 @@ func TestPatterns(t *testing.T) {
 		"lin*/a.txt":   "",
 		"none/**":      "",
 	} {
-		found, err := list(context.Background(), []string{dir + "/" + pattern}, false)
+		found, _, err := list(context.Background(), []string{dir + "/" + pattern}, false)
 		if err != nil && want != "" || err == nil && want == "" {
 			t.Errorf("%q: %v", pattern, err)
 			continue
 		}
 		var got []string
 		for _, f := range found {
+			if _, named := newSelection([]string{dir + "/" + pattern}).spell(f.path); !named {
+				t.Errorf("%q lists %s, which a restore would not read", pattern, f.path)
+			}
 			if f.size != 2 || f.mtime == 0 {
 				t.Errorf("%q: %+v", pattern, f)
 			}
@@ -89,7 +92,7 @@ func TestSeveralPatternsFindAFileOnce(t *testing.T) {
 func TestListingIsCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := list(ctx, []string{t.TempDir()}, false); err == nil || !strings.Contains(err.Error(), "canceled") {
+	if _, _, err := list(ctx, []string{t.TempDir()}, false); err == nil || !strings.Contains(err.Error(), "canceled") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -114,7 +117,7 @@ func TestFoldersVanish(t *testing.T) {
 		}
 	}()
 	for range 2000 {
-		if found, err := list(t.Context(), []string{dir}, false); err != nil || len(found) != 1 {
+		if found, _, err := list(t.Context(), []string{dir}, false); err != nil || len(found) != 1 {
 			t.Errorf("found %v, %v", found, err)
 			break
 		}

@@ -1,10 +1,10 @@
 package file
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -41,19 +41,15 @@ type watchedFile struct {
 	origin
 }
 
-// look lists the files that match patterns. It may return none.
-func look(ctx context.Context, patterns []string) ([]watchedFile, error) {
-	files, err := list(ctx, patterns, true)
-	if err != nil {
-		return nil, err
-	}
+// withOrigins adds their origins to files.
+func withOrigins(files []foundFile) []watchedFile {
 	all := make([]watchedFile, len(files))
 	for i, f := range files {
 		if all[i].foundFile = f; !isRemote(f.path) {
 			all[i].describe()
 		}
 	}
-	return all, nil
+	return all
 }
 
 // knownFile describes a file by its latest listing.
@@ -65,6 +61,7 @@ type knownFile struct {
 
 	look   uint64 // number of the last listing with this file
 	warned bool   // its modification was logged
+	aside  bool   // the patterns do not name it, so listings say nothing about it
 }
 
 // unknownSize is the size of a file from a snapshot in the first format.
@@ -88,6 +85,8 @@ func (k *knownFile) is(f *watchedFile) bool {
 type memory struct {
 	files map[string][]knownFile
 	looks uint64 // number of listings so far
+	// unnamed has the files that the patterns do not name, by the last part of their paths.
+	unnamed map[string][]foundFile
 }
 
 // take compares a listing with the known files, and returns the new ones. It calls changed once for
@@ -97,9 +96,6 @@ func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedF
 	m.doubt(listed)
 	for i := range listed {
 		f := &listed[i]
-		if f.hidden() {
-			continue
-		}
 		known := m.files[f.path]
 		if f.size == 0 { // not written yet, or truncated: its next contents are new
 			for i := range known {
@@ -125,12 +121,19 @@ func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedF
 	return found
 }
 
-// unifyRoot gives the known objects the paths with which patterns list them.
-func (m *memory) unifyRoot(patterns []string) {
-	files, roots := make(map[string][]knownFile, len(m.files)), map[string]string{}
+// respell gives the known files the paths with which s lists them, and sets the others aside.
+func (m *memory) respell(s *selection) {
+	files := make(map[string][]knownFile, len(m.files))
+	m.unnamed = map[string][]foundFile{}
 	for path, known := range m.files {
-		path = unifyRoot(path, patterns, roots)
-		files[path] = append(files[path], known...)
+		path, named := s.spell(path)
+		for _, k := range known {
+			if k.aside = !named; k.aside {
+				name := filepath.Base(path)
+				m.unnamed[name] = append(m.unnamed[name], foundFile{path, k.size, k.mtime})
+			}
+			files[path] = append(files[path], k)
+		}
 	}
 	m.files = files
 }
@@ -141,7 +144,7 @@ func (m *memory) unifyRoot(patterns []string) {
 func (m *memory) doubt(listed []watchedFile) {
 	type group struct{ gone, back, same int }
 	groups := map[int64]*group{} // by knownFile.gone
-	object := func(k *knownFile) bool { return k.gone != 0 && k.mtime == 0 && k.size != unknownSize }
+	object := func(k *knownFile) bool { return !k.aside && k.gone != 0 && k.mtime == 0 && k.size != unknownSize }
 	for _, known := range m.files {
 		for i := range known {
 			if k := &known[i]; object(k) {
@@ -189,10 +192,10 @@ func (m *memory) keep(path string, known []knownFile) {
 func (m *memory) forget(now int64, some bool) {
 	for path, known := range m.files {
 		known = slices.DeleteFunc(known, func(k knownFile) bool {
-			return some && k.gone != 0 && k.look != m.looks && now-k.gone > rememberGone.Milliseconds()
+			return some && !k.aside && k.gone != 0 && k.look != m.looks && now-k.gone > rememberGone.Milliseconds()
 		})
 		for i := range known {
-			if k := &known[i]; k.look != m.looks && k.gone == 0 {
+			if k := &known[i]; k.look != m.looks && k.gone == 0 && !k.aside {
 				k.gone = now
 			}
 		}

@@ -55,7 +55,7 @@ func TestKnownFiles(t *testing.T) {
 		"all are, one after another":           {looks{{x, y}, {}, {x}, {x, y}}, "2011"},
 		"all are, and one has another size":    {looks{{x, y}, {}, {x, longer}}, "202"},
 		"the only object is deleted and put":   {looks{{x}, {}, {x}}, "101"},
-		"files that can't be read yet are not": {looks{{emptied, {foundFile: foundFile{path: "/d/.a", size: 1}}}, {a}}, "01"},
+		"files that can't be read yet are not": {looks{{emptied}, {a}}, "01"},
 	} {
 		for _, restored := range []bool{false, true} {
 			m, found := newMemory(), ""
@@ -153,12 +153,12 @@ func TestShareIsAway(t *testing.T) {
 	m := newMemory()
 	found := func() string {
 		t.Helper()
-		files, err := look(t.Context(), []string{dir})
+		files, _, err := list(t.Context(), []string{dir}, true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var names []string
-		for _, f := range m.take(files, time.Now(), func(*watchedFile) {}) {
+		for _, f := range m.take(withOrigins(files), time.Now(), func(*watchedFile) {}) {
 			names = append(names, filepath.Base(f.path))
 		}
 		return strings.Join(names, " ")
@@ -208,7 +208,7 @@ func TestUnifyRoot(t *testing.T) {
 			return len(m.take([]watchedFile{{foundFile: foundFile{path: root + "/in/x", size: 1}}}, time.Now(), nil))
 		}
 		look(c.before)
-		m.unifyRoot([]string{"/local", c.after + "/in"})
+		m.respell(newSelection([]string{"/local", c.after + "/in"}))
 		if found := look(c.after); found != c.found {
 			t.Errorf("%s, then %s: %d new files, want %d", c.before, c.after, found, c.found)
 		}

@@ -33,6 +33,7 @@ type reader struct {
 	config  textConfig
 	packed  *unpacked // decompressed text of the first range's file; nil if it is not compressed
 	decoded *decoded  // decoded text; nil if the file is plain UTF-8
+	scout   scout
 
 	// Ends of the file's text and of the range. For a compressed file both are unknown until its
 	// end was read.
@@ -136,6 +137,7 @@ func (r *reader) close() {
 		r.packed.close()
 		r.packed = nil
 	}
+	r.scout.close()
 	r.decoded = nil
 	r.r, r.w, r.clean, r.text = 0, 0, 0, ""
 	if len(r.buf) > blockSize {
@@ -168,7 +170,7 @@ func (r *reader) open() (err error) {
 		r.buf = make([]byte, blockSize)
 	}
 	cur := &r.ranges[0]
-	r.size, r.end = r.length, cur.end
+	r.size, r.end, r.scout.file = r.length, cur.end, &r.reading
 	if cur.whole {
 		r.size, r.end = unknown, unknown
 		if r.packed, err = compressionOf(cur.path).unpack(r.listed()); err != nil {
@@ -236,6 +238,14 @@ func (r *reader) chunk() error {
 	r.w = copy(r.buf, have)
 	r.r = 0
 	switch {
+	case r.w == len(r.buf) && r.w >= longRow:
+		length, err := r.scout.line(cur.next, nil, false)
+		if err != nil {
+			return r.errorAt(cur.next, err)
+		}
+		long := make([]byte, max(int(length), r.w)+blockSize)
+		copy(long, r.buf)
+		r.buf = long
 	case r.w == len(r.buf):
 		r.buf = append(r.buf, make([]byte, len(r.buf))...)
 	case r.w < blockSize/2 && len(r.buf) > 2*blockSize:

@@ -33,6 +33,9 @@ type reading struct {
 	f      data        // the file of the first range, nil if it is not open
 	length int64       // length of f when it was opened; a file may have been listed while a record was being written
 
+	named     *selection  // nil if all ranges are from this program's listing
+	suspended []fileRange // see upgrade.go
+
 	from, to spot // beginning and end of the last batch
 
 	// Ranges have consecutive IDs, which begin at 0 again whenever there is no range.
@@ -90,21 +93,31 @@ func (r *reading) Start(splits [][]byte, _ func()) error {
 
 // AddSplits implements operator.Reader.
 func (r *reading) AddSplits(splits [][]byte) (err error) {
+	var added []fileRange
 	for _, b := range splits {
-		if r.ranges, err = decodeSplit(r.ranges, b); err != nil {
+		if added, err = decodeSplit(added, b); err != nil {
 			return err
 		}
 	}
+	if r.named != nil {
+		added, r.suspended = suspend(r.c, r.named, added, r.suspended)
+	}
+	r.ranges = append(r.ranges, added...)
 	return nil
 }
 
 // NoMoreSplits implements operator.Reader.
 func (r *reading) NoMoreSplits() error { return nil }
 
-// Snapshot implements operator.Reader. Its splits are those of ActiveSplits.
+// Snapshot implements operator.Reader. Its splits are those of ActiveSplits, so suspended ranges are
+// part of the last one.
 func (r *reading) Snapshot(dst [][]byte) ([][]byte, error) {
-	for i := range r.ranges {
+	last := max(0, len(r.ranges)-1)
+	for i := range last {
 		dst = append(dst, encodeSplit(r.ranges[i:i+1]))
+	}
+	if rest := slices.Concat(r.ranges[last:], r.suspended); len(rest) > 0 {
+		dst = append(dst, encodeSplit(rest))
 	}
 	return dst, nil
 }

@@ -84,6 +84,7 @@ func (w *walker) remote(pattern string) error {
 	if len(w.parts) > 0 && prefix != "" {
 		prefix += "/"
 	}
+	w.base = root + "/" + prefix
 	for o, err := range store.List(w.ctx, prefix) {
 		if err != nil {
 			return storeError{err}

@@ -54,8 +54,8 @@ func Patterns(patterns ...string) Option {
 // Watch keeps the job running and looks for new files at this interval.
 //
 // A file is read once, as it is when it is found. So write it elsewhere and rename it into the
-// folder. Empty files are skipped, and so are names that begin with a dot, which file.Sink gives to
-// unfinished files.
+// folder. Empty files are skipped, and so are names that begin with a dot, unless the pattern has
+// that dot.
 //
 // The names, sizes and times of the files found are part of the job's state. If a file is missing
 // for a while, for example because its share is not mounted, and comes back with the same size and
@@ -79,6 +79,11 @@ func Watch(every time.Duration) Option {
 // match files only, and symbolic links are not followed, except in a path without wildcards. A
 // relative path is resolved in the working directory of the enumerator's process; on a cluster use
 // absolute paths.
+//
+// Leftovers of writers are skipped and logged: the unfinished files of Sink, and _temporary/, _SUCCESS
+// and .*.crc of Spark and Hadoop. A pattern that names them, such as "/out/.*.crc", reads them.
+//
+// A line may be a quarter of the worker's memory long, and at least 16 MiB. A longer one fails the job.
 //
 // Files whose names end in .gz or .zst are decompressed. Each of them is read by one reader.
 //
@@ -116,7 +121,11 @@ func (s *Source[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], er
 	if s.config.err != nil {
 		return nil, operator.Fatal(s.config.err)
 	}
-	return onShares[T]{s.newReader(&s.config, c)}, nil
+	r := s.newReader(&s.config, c)
+	if c.Runtime.Restored {
+		r.state().named = newSelection(s.config.patterns)
+	}
+	return onShares[T]{r}, nil
 }
 
 // NewEnumerator implements operator.Source.

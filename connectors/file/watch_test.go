@@ -104,3 +104,30 @@ func TestReadersWithoutFiles(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
+
+// TestUpgradeAddsFolder: a job that is started from a savepoint reads the folder that its program
+// adds, also if the source had ended.
+func TestUpgradeAddsFolder(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"a", "b"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o666); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(more []string, opts ...weirtest.Option) (*weirtest.Savepoint, []string) {
+		var got []string
+		j := weirtest.Run(t, func(env *weir.Env) error {
+			env.From("lines", file.Lines(dir+"/a", file.Patterns(more...))).Print()
+			env.From("endless", weirtest.NewFeed[int](t)).Discard("nothing")
+			return nil
+		}, append(opts, weirtest.Capture("lines-print", &got))...)
+		j.AwaitCaptured("lines-print", 1)
+		j.AwaitCheckpoint(2)
+		savepoint, _ := j.Stop()
+		return savepoint, got
+	}
+	savepoint, _ := run(nil)
+	if _, got := run([]string{dir + "/b"}, weirtest.From(savepoint)); !slices.Equal(got, []string{"b"}) {
+		t.Errorf("the second program has read %q", got)
+	}
+}

@@ -47,6 +47,60 @@ const (
 	FoundNamesFormat = 0x81
 )
 
+// Listed is a pattern that a source without file.Watch has listed.
+type Listed struct {
+	Pattern  string // as the program has it
+	Absolute string // as it was resolved
+	// One of its files, by which a moved folder is recognized. Path is "" if none is known.
+	Path           string
+	Size, Modified int64
+}
+
+// EncodeListed returns the element of an enumerator's state that has the listed patterns. It has the
+// layout of FoundNamesFormat, which earlier releases ignore without Watch, so that an upgrade can be
+// undone. Each pattern is three paths, which share no prefix, and no real path begins with a zero byte:
+//
+//	0, then Pattern
+//	0, then Absolute
+//	0, then uvarint Size, varint Modified and Path
+//
+// NB: persisted.
+func EncodeListed(all []Listed) []byte {
+	b := []byte{FoundNamesFormat}
+	for _, l := range all {
+		file := binary.AppendVarint(binary.AppendUvarint(nil, uint64(l.Size)), l.Modified)
+		for _, text := range []string{l.Pattern, l.Absolute, string(file) + l.Path} {
+			b = AppendPath(b, "", "\x00"+text)
+		}
+	}
+	return b
+}
+
+// IsListed reports whether EncodeListed has written an element of an enumerator's state.
+func IsListed(b []byte) bool {
+	if len(b) == 0 || b[0] != FoundNamesFormat {
+		return false
+	}
+	d := FileDecoder{persisted.Reader{Rest: b[1:]}}
+	return strings.HasPrefix(d.Path(""), "\x00")
+}
+
+// DecodeListed is the inverse of EncodeListed, for an element for which IsListed is true.
+func DecodeListed(b []byte) (all []Listed, err error) {
+	d := FileDecoder{persisted.Reader{Rest: b[1:]}}
+	next := func() string { return strings.TrimPrefix(d.Path(""), "\x00") }
+	for len(d.Rest) > 0 {
+		l := Listed{Pattern: next(), Absolute: next()}
+		file := FileDecoder{persisted.Reader{Rest: []byte(next())}}
+		l.Size, l.Modified = file.Count(), file.Varint()
+		if l.Path = string(file.Rest); d.Bad || file.Bad {
+			return nil, fmt.Errorf("%w: the patterns that were listed", ErrRanges)
+		}
+		all = append(all, l)
+	}
+	return all, nil
+}
+
 // Range is the unread part of a range of a file; see package file for the meaning of its fields.
 type Range struct {
 	Path                           string
@@ -174,6 +228,13 @@ func ownsFiles(s *source) bool {
 func showFiles(b []byte, _ bool) any {
 	ranges, err := DecodeRanges(b)
 	switch {
+	case IsListed(b):
+		all, _ := DecodeListed(b) // damaged ones are not shown
+		var patterns []string
+		for _, l := range all {
+			patterns = append(patterns, l.Absolute)
+		}
+		return note{fmt.Sprintf("the patterns %q have been listed", patterns)}
 	case err != nil:
 		return note{"the files that Watch has found"}
 	case len(ranges) == 0:
