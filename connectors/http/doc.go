@@ -12,10 +12,14 @@
 // (https://html.spec.whatwg.org/multipage/server-sent-events.html). Events without an id that
 // follow the last one with an id may be lost or repeated.
 //
-// State: that id for each URL. If the connection is lost, the source reconnects, and the job
-// continues. If a server has never responded, the attempt fails; if it refuses the first request,
-// the job fails permanently. If it refuses requests that it has accepted before, the attempt fails
-// after a minute. A stream ends when the server responds with 204, as in the standard. The server can
+// State: that id for each URL, without the URL's credentials; address.go says which URLs are the same
+// stream. A stream that the program does not name any more is not read, and keeps its position.
+//
+// If the connection is lost, or a response has no headers after 30 seconds, the source reconnects, and
+// the job continues. If a server has never responded, the attempt fails; if it refuses the job's first
+// request, the job fails permanently. If it refuses requests that it has accepted before, the attempt
+// fails after a minute, or after five seconds if it refuses the credentials; the next attempt reads the
+// secrets again. A stream ends when the server responds with 204, as in the standard. The server can
 // postpone the next request with the field retry or the header Retry-After.
 //
 // A URL with ws:// or wss:// is a WebSocket. Its messages are events without an id. Guarantee: at
@@ -36,6 +40,6 @@
 // follows without the records (301, 302, 303). If the receiver has accepted records before, only
 // responses about the records themselves do that, such as 413.
 //
-// Read position.go, events.go, reader.go, parse.go, response.go and webhook.go. websocket.go reads
-// WebSockets.
+// Read position.go, address.go, events.go, reader.go, parse.go, response.go and webhook.go.
+// websocket.go reads WebSockets.
 package http

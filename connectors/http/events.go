@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
@@ -46,6 +45,9 @@ func newConfig(opts []Option) config {
 
 // Events returns a source of the events of one or several streams. A URL with ws:// or wss:// is a
 // WebSocket; each of its messages is an event without an id.
+//
+// After an upgrade or a restart, a URL continues from its position if only its credentials have
+// changed: user and password, a value of Env.Secret, or a query parameter such as token or api_key.
 func Events(urls []string, opts ...Option) *EventSource {
 	return &EventSource{config: newConfig(opts), urls: slices.Compact(slices.Sorted(slices.Values(urls)))}
 }
@@ -60,50 +62,53 @@ var _ operator.Source[Event] = (*EventSource)(nil)
 
 // NewReader implements operator.Source.
 func (s *EventSource) NewReader(c *operator.SourceContext) (operator.Reader[Event], error) {
-	return &reader{c: c, config: &s.config, streams: map[string]*position{}, Splits: pushed.Splits{}}, nil
+	return &reader{c: c, config: &s.config, addresses: newAddresses(s.urls), streams: map[string]*position{}, Splits: pushed.Splits{}}, nil
 }
 
 // NewEnumerator implements operator.Source.
-func (s *EventSource) NewEnumerator(*operator.SourceContext) (operator.Enumerator, error) {
+func (s *EventSource) NewEnumerator(c *operator.SourceContext) (operator.Enumerator, error) {
 	if len(s.urls) == 0 {
 		return nil, errors.New("read events: no URL is given")
 	}
-	for _, u := range s.urls {
-		if err := checkURL(u); err != nil && !isWebSocket(u) {
+	all := newAddresses(s.urls)
+	for _, a := range all {
+		if err := a.check(); err != nil && !isWebSocket(a.url) {
 			return nil, fmt.Errorf("read events: %w", err)
 		}
 	}
-	return &enumerator{urls: s.urls, given: map[string]bool{}}, nil
+	return &enumerator{c: c, addresses: all, given: map[string]position{}}, nil
 }
 
-func checkURL(text string) error {
-	u, err := url.Parse(text)
-	if err == nil && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
-		err = errors.New("it must begin with http:// or https://")
-	}
-	if err != nil {
-		return fmt.Errorf("URL %q: %w", text, err)
-	}
-	return nil
-}
-
-// enumerator assigns each URL to one reader. Its state has the assigned URLs; their positions are
-// in the state of the readers.
+// enumerator assigns each URL to one reader. Its state has the assigned streams, also those that the
+// program does not name any more; their positions are in the state of the readers.
 type enumerator struct {
-	urls   []string // sorted
-	given  map[string]bool
-	notify func()
+	c         *operator.SourceContext
+	addresses addresses
+	given     map[string]position // by Sum
+	notify    func()
 }
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {
 	e.notify = notify
 	for _, b := range state {
-		p, err := decodePosition(b)
+		old, err := decodePosition(b)
 		if err != nil {
 			return err
 		}
-		e.given[p.URL] = true
+		a, p := e.addresses.resolve(old)
+		_, twice := e.given[p.Sum]
+		switch {
+		case twice && a != nil:
+			return operator.Fatal(fmt.Errorf("the snapshot has several streams that differ from %s only in credentials, so it is not clear "+
+				"which one to continue; run the program once with all their URLs in http.Events, and then remove those that it shall not read", a.shown))
+		case a == nil && !old.Unused:
+			e.c.Warn(e.c.UID, fmt.Sprintf("%s is not read any more, because the program does not name it; its position is kept. "+
+				"A new URL is read from its start, even if it has the same events", p.URL))
+		case a != nil && old.Sum != p.Sum && a.url != old.URL && sumOf(a.url) != old.Sum:
+			e.c.Warn(e.c.UID, fmt.Sprintf("%s has other credentials than in the snapshot; it counts as the same stream, and continues from its position", p.URL))
+		}
+		e.given[p.Sum] = p
 	}
 	return nil
 }
@@ -111,12 +116,12 @@ func (e *enumerator) Start(state [][]byte, notify func()) error {
 // Next implements operator.Enumerator.
 func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, err error) {
 	left := 0
-	for i, u := range e.urls {
-		switch {
-		case e.given[u]:
+	for i, a := range e.addresses {
+		switch _, given := e.given[a.sum]; {
+		case given:
 		case i%readers == reader:
-			e.given[u] = true
-			splits = append(splits, position{URL: u}.encode())
+			e.given[a.sum] = a.start()
+			splits = append(splits, a.start().encode())
 		default:
 			left++
 		}
@@ -129,8 +134,8 @@ func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, e
 
 // Snapshot implements operator.Enumerator.
 func (e *enumerator) Snapshot(dst [][]byte) ([][]byte, error) {
-	for _, u := range slices.Sorted(maps.Keys(e.given)) {
-		dst = append(dst, position{URL: u}.encode())
+	for _, sum := range slices.Sorted(maps.Keys(e.given)) {
+		dst = append(dst, e.given[sum].encode())
 	}
 	return dst, nil
 }

@@ -14,11 +14,19 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// maxBytes is the maximum length of an event, in bytes, so that a stream without line ends can't fill
-// the memory.
-const maxBytes = 16 << 20
+// An event may have minEventLimit bytes, or the worker's memory divided by eventShare if that is
+// more. The share is small, because each connection buffers an event before it knows its length.
+const minEventLimit, eventShare = 16 << 20, 128
 
-var tooLong = operator.Fatal(fmt.Errorf("an event is longer than %d MiB", maxBytes>>20))
+// tooLong returns the error for an event that exceeds f.limit.
+func (f *followed) tooLong() error {
+	place := fmt.Sprintf("event %d of the connection", f.events+1)
+	if f.Last != "" {
+		place = fmt.Sprintf("the one after the id %.100q", f.Last)
+	}
+	return operator.Fatal(fmt.Errorf("an event is longer than %d MiB, the limit for the memory of this worker. It is %s; let the server "+
+		"send shorter events, or raise taskmanager.memory.process.size until the worker has %d times the length", f.limit>>20, place, eventShare))
+}
 
 // newLines returns a bufio.SplitFunc for lines that end in \n, \r\n or \r. A line that ends in \r
 // is returned before the next byte has arrived, because that may take forever. An incomplete last
@@ -48,9 +56,11 @@ func newLines() bufio.SplitFunc {
 // parse passes the events of a body to send. An empty line ends an event. An incomplete last event
 // is dropped.
 func parse(body io.Reader, f *followed, send func(Event) error) error {
-	e, data, size := Event{ID: f.Last, Type: "message"}, []string(nil), 0
+	e := Event{ID: f.Last, Type: "message"}
+	var data strings.Builder
+	hasData := false
 	lines := bufio.NewScanner(body)
-	lines.Buffer(nil, maxBytes)
+	lines.Buffer(nil, f.limit)
 	lines.Split(newLines())
 	for first := true; lines.Scan(); first = false {
 		line := lines.Text()
@@ -58,14 +68,15 @@ func parse(body io.Reader, f *followed, send func(Event) error) error {
 			line = strings.TrimPrefix(line, "\ufeff") // a byte order mark does not belong to the field's name
 		}
 		if line == "" {
-			if data != nil {
-				e.Data = strings.Join(data, "\n")
+			if hasData {
+				e.Data = data.String()
 				if err := send(e); err != nil {
 					return err
 				}
 			}
 			f.Last = e.ID
-			e, data, size = Event{ID: f.Last, Type: "message"}, nil, 0
+			e, hasData = Event{ID: f.Last, Type: "message"}, false
+			data.Reset()
 			continue
 		}
 		name, value, _ := strings.Cut(line, ":")
@@ -86,14 +97,18 @@ func parse(body io.Reader, f *followed, send func(Event) error) error {
 				f.retry = min(time.Duration(min(ms, uint64(maxRetryAfter/time.Millisecond)))*time.Millisecond, maxRetryAfter)
 			}
 		case "data": // other fields and comments, which keep the connection open, are not stored
-			if size += len(line); size > maxBytes {
-				return tooLong
+			if data.Len()+len(value) >= f.limit {
+				return f.tooLong()
 			}
-			data = append(data, value)
+			if hasData {
+				data.WriteByte('\n')
+			}
+			data.WriteString(value)
+			hasData = true
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return tooLong
+		return f.tooLong()
 	}
 	return lines.Err()
 }

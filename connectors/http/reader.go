@@ -2,13 +2,11 @@ package http
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"mime"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -24,10 +22,14 @@ import (
 type reader struct {
 	c             *operator.SourceContext
 	config        *config
+	addresses     addresses
 	notify        func()
-	streams       map[string]*position // streams that have not ended, by URL
-	pushed.Splits                      // the same, with the names of nameOf
+	streams       map[string]*position // streams that are read and have not ended, by Sum
+	pushed.Splits                      // the same, with their names
+	unused        [][]byte             // positions of streams that the program does not name
+	outages       pushed.Outages
 
+	room   *pushed.Room // counts the events in in and next
 	in     chan received
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -40,18 +42,21 @@ type reader struct {
 
 // received is an event, or the end of a stream.
 type received struct {
-	url   string
+	sum   string // of its stream
 	event Event
 	over  bool
 	err   error // the error that fails the attempt
 }
 
-// ahead is how many events may wait for the subtask's goroutine.
-const ahead = 1024
+func (e *Event) size() int { return len(e.ID) + len(e.Type) + len(e.Data) }
+
+// At most ahead events wait for the subtask's goroutine, and none is added while they have aheadBytes.
+// TCP slows down the server then.
+const ahead, aheadBytes = 1024, 4 << 20
 
 // Start implements operator.Reader.
 func (r *reader) Start(splits [][]byte, notify func()) error {
-	r.notify, r.in = notify, make(chan received, ahead)
+	r.notify, r.in, r.room = notify, make(chan received, ahead), pushed.NewRoom(aheadBytes)
 	r.ctx, r.cancel = context.WithCancel(r.c.Context)
 	return r.AddSplits(splits)
 }
@@ -63,8 +68,19 @@ func (r *reader) AddSplits(splits [][]byte) error {
 		if err != nil {
 			return err
 		}
-		r.streams[p.URL] = &p
-		f := &followed{position: p, split: r.Add(p.URL, nameOf(p.URL)), known: r.c.Restored}
+		a, p := r.addresses.resolve(p)
+		if a == nil {
+			r.unused = append(r.unused, p.encode())
+			continue
+		}
+		if r.streams[p.Sum] != nil {
+			continue // the enumerator fails the job
+		}
+		r.streams[p.Sum] = &p
+		f := &followed{
+			position: p, address: a, split: r.Add(p.Sum, a.name), known: r.c.Restored,
+			limit: int(max(minEventLimit, r.c.Memory/eventShare)),
+		}
 		r.done.Go(func() { r.follow(f) })
 	}
 	r.asked = false
@@ -82,25 +98,27 @@ func (r *reader) NoMoreSplits() error {
 // Poll implements operator.Reader. A batch has events of one stream.
 func (r *reader) Poll(b *stream.Batch[Event]) (operator.Polled, error) {
 	var of *pushed.Split
-	for len(b.Values) < cap(b.Values) && (r.next.url != "" || len(r.in) > 0) {
-		if r.next.url == "" {
+	for bytes := 0; len(b.Values) < cap(b.Values) && bytes < pushed.MaxBatchBytes && (r.next.sum != "" || len(r.in) > 0); {
+		if r.next.sum == "" {
 			r.next = <-r.in
 		}
-		m, split := r.next, r.Splits[r.next.url]
+		m, split := r.next, r.Splits[r.next.sum]
 		if of != nil && of != split {
 			break
 		}
 		r.next = received{}
 		split.Queued.Add(-1)
-		switch p := r.streams[m.url]; {
+		r.room.Remove(m.event.size())
+		switch p := r.streams[m.sum]; {
 		case m.err != nil:
 			return operator.Polled{}, m.err
 		case m.over:
-			delete(r.streams, m.url)
-			delete(r.Splits, m.url)
+			delete(r.streams, m.sum)
+			delete(r.Splits, m.sum)
 		default:
 			if !r.skips(p, m.event) {
 				b.Values, b.Times, of = append(b.Values, m.event), append(b.Times, operator.NoTime), split
+				bytes += m.event.size()
 			}
 			p.Last, r.last = m.event.ID, *p
 		}
@@ -124,27 +142,16 @@ func (r *reader) skips(p *position, e Event) bool {
 	if r.c.Screen == nil || e.ID == "" || e.ID == p.Last {
 		return false
 	}
-	at := operator.Position{Split: r.Splits[p.URL].Name + ", event " + strconv.Quote(e.ID)}
+	at := operator.Position{Split: r.Splits[p.Sum].Name + ", event " + strconv.Quote(e.ID)}
 	return r.c.Screen.Wants(at.Split, 0, 0) && r.c.Screen.Skip(at, []byte(e.Data))
-}
-
-// nameOf returns the name of a stream in positions, which those who may only read can see. A hash
-// replaces the parts of the URL that may be secret. It omits the password, which could be guessed.
-func nameOf(address string) string {
-	u, err := url.Parse(address)
-	if err != nil { // NewEnumerator has checked it
-		return "a stream"
-	}
-	sum := sha256.Sum256([]byte(u.Redacted()))
-	return fmt.Sprintf("%s://%s%s (%x)", u.Scheme, u.Host, u.EscapedPath(), sum[:4])
 }
 
 // Snapshot implements operator.Reader.
 func (r *reader) Snapshot(dst [][]byte) ([][]byte, error) {
-	for _, u := range slices.Sorted(maps.Keys(r.streams)) {
-		dst = append(dst, r.streams[u].encode())
+	for _, sum := range slices.Sorted(maps.Keys(r.streams)) {
+		dst = append(dst, r.streams[sum].encode())
 	}
-	return dst, nil
+	return append(dst, r.unused...), nil
 }
 
 // Position implements operator.Reader.
@@ -170,33 +177,52 @@ const (
 	maxPause   = 10 * time.Second
 )
 
-// refusalTime is how long a server may refuse requests that it has accepted before. After that the
-// attempt fails, so that the error becomes visible.
-const refusalTime = time.Minute
+const (
+	// refusalTime is how long a server may refuse requests that it has accepted before. After that the
+	// attempt fails, so that the error becomes visible.
+	refusalTime = time.Minute
+	// loginTime replaces refusalTime and postTime if the server refuses the credentials. Only the next
+	// attempt reads the secrets again.
+	loginTime = 5 * time.Second
+	// headerTime is how long a source waits for the headers of a response.
+	headerTime = 30 * time.Second
+)
 
 // followed is a stream that is being read, over several connections if necessary.
 type followed struct {
 	position
+	address *address
 	split   *pushed.Split
+	limit   int           // length of the longest event, in bytes
 	known   bool          // the server has accepted the job before
+	opened  time.Time     // when it has accepted the last request; zero: it has not
+	events  int           // received since then
 	retry   time.Duration // pause between two connections, from the field retry
-	refuses time.Time     // time of the first refusal in a row; zero: the last request was not refused
+	refuses time.Time     // time of the first refusal since a connection has worked; zero: none
 }
 
 // follow reads a stream until it ends or fails.
 func (r *reader) follow(f *followed) {
 	read := r.read
-	if isWebSocket(f.URL) {
+	if isWebSocket(f.address.url) {
 		read = r.socket
 	}
 	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
 		before, began := f.Last, time.Now()
+		f.opened, f.events = time.Time{}, 0
 		over, err := read(f)
 		if r.ctx.Err() != nil {
 			return
 		}
-		after, fails := f.next(err, time.Now())
+		err = hide(err)
+		if err == nil || f.Last != before || !f.opened.IsZero() && time.Since(f.opened) > maxPause {
+			f.refuses = time.Time{}
+		}
+		after, fails := f.next(r.c.Runtime, err, time.Now())
 		if over || fails != nil {
+			if over {
+				r.outages.Note(r.c, f.address.name, nil)
+			}
 			r.send(f, received{over: over, err: fails})
 			return
 		}
@@ -205,6 +231,7 @@ func (r *reader) follow(f *followed) {
 		}
 		if err != nil { // a server that ends each connection after a while is not down
 			f.split.Connected.Store(false)
+			r.outages.Note(r.c, f.address.name, err)
 		}
 		wait := max(pause, f.retry, after)
 		r.c.Log.Info("a stream of events has ended; connecting again", "url", f.URL, "after", f.Last, "cause", err, "in", wait)
@@ -219,35 +246,37 @@ func (r *reader) follow(f *followed) {
 // next decides how to continue after a connection has ended with err. It returns the error that
 // fails the attempt, or the time from Retry-After before the next connection. If a server has never
 // responded, the attempt fails, because the address may be wrong.
-func (f *followed) next(err error, now time.Time) (after time.Duration, fails error) {
+func (f *followed) next(rt *operator.Runtime, err error, now time.Time) (after time.Duration, fails error) {
 	if err != nil {
 		err = fmt.Errorf("read events of %s: %w", f.URL, err)
 	}
 	no, refused := errors.AsType[*refusal](err)
+	patience := refusalTime
 	if refused {
-		after = no.after
+		after, patience = no.after, no.patience(refusalTime)
 	}
 	passes := !refused || no.outlook == passing
 	switch {
 	case operator.IsFatal(err):
 		return 0, err
 	case err == nil, f.known && passes, refused && passes && after > 0:
-		f.refuses = time.Time{}
 		return after, nil
 	case f.known && f.refuses.IsZero():
 		f.refuses = now
 		return after, nil
-	case f.known && now.Sub(f.refuses) < refusalTime:
+	case f.known && now.Sub(f.refuses) < patience:
 		return after, nil
 	case !f.known && refused && no.outlook >= staying:
-		return 0, operator.Fatal(err)
+		return 0, rt.Refused(err, false)
 	}
 	return 0, err
 }
 
 // read reads over one connection. over means that the server has ended the stream permanently.
 func (r *reader) read(f *followed) (over bool, err error) {
-	req, err := http.NewRequestWithContext(r.ctx, http.MethodGet, f.URL, nil)
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.address.url, nil)
 	if err != nil {
 		return false, operator.Fatal(err)
 	}
@@ -256,11 +285,19 @@ func (r *reader) read(f *followed) (over bool, err error) {
 	if f.Last != "" {
 		req.Header.Set("Last-Event-ID", f.Last)
 	}
+	limit := r.config.headerTime()
+	late := time.AfterFunc(limit, cancel)
 	resp, err := r.config.client.Do(req)
+	if err == nil {
+		defer resp.Body.Close()
+	}
+	if !late.Stop() {
+		return false, fmt.Errorf("it has sent no headers in %v; let the server flush them before its first event, "+
+			"or give http.Client a Transport with a longer ResponseHeaderTimeout", limit)
+	}
 	if err != nil {
 		return false, requestError(err)
 	}
-	defer resp.Body.Close()
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")) // an invalid parameter does not matter
 	switch {
 	case resp.StatusCode == http.StatusNoContent:
@@ -279,16 +316,30 @@ func (r *reader) read(f *followed) (over bool, err error) {
 	})
 }
 
+// headerTime returns how long to wait for the headers of a response.
+func (c *config) headerTime() time.Duration {
+	if t, ok := c.client.Transport.(*http.Transport); ok {
+		return max(headerTime, t.ResponseHeaderTimeout)
+	}
+	return headerTime
+}
+
 // connected notes that the server has accepted a request. The stream may become idle from now on.
 func (r *reader) connected(f *followed) {
-	f.known = true
+	f.known, f.opened = true, time.Now()
+	r.outages.Note(r.c, f.address.name, nil)
 	f.split.Connected.Store(true)
 	r.notify()
 }
 
 func (r *reader) send(f *followed, m received) bool {
-	m.url = f.URL
+	m.sum = f.Sum
+	f.events++
 	f.split.Queued.Add(1)
+	if !r.room.Wait(r.ctx) {
+		return false
+	}
+	r.room.Add(m.event.size())
 	select {
 	case r.in <- m:
 		r.notify()

@@ -19,9 +19,18 @@ type refusal struct {
 	error
 	outlook outlook
 	after   time.Duration // time from Retry-After, after which to ask again; 0: none
+	login   bool          // the credentials are the reason
 }
 
 func (r *refusal) Unwrap() error { return r.error }
+
+// patience returns how long the request may be repeated, given the usual time.
+func (r *refusal) patience(usual time.Duration) time.Duration {
+	if r.login {
+		return loginTime
+	}
+	return usual
+}
 
 // outlook is what to expect if a refused request is repeated.
 type outlook uint8
@@ -39,14 +48,16 @@ const maxRetryAfter = time.Hour
 // responseError returns the error for a response without the requested data.
 func responseError(resp *http.Response) error {
 	defer time.AfterFunc(maxPause, func() { resp.Body.Close() }).Stop()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 200))
-	said := strings.TrimSpace(string(text))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 16<<10))
+	said := hideSecrets(string(text)) // before it is shortened, because a part of a secret would not be found
+	said = strings.TrimSpace(said[:min(len(said), 200)])
 	if to := resp.Header.Get("Location"); to != "" && resp.StatusCode/100 == 3 {
 		said = "it redirects to " + to + ": give that URL"
 	}
 	return &refusal{
 		error:   errors.Join(fmt.Errorf("it responds with %s: %s", resp.Status, said), err),
 		outlook: outlookOf(resp.StatusCode), after: retryAfter(resp.Header, time.Now()),
+		login: resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden,
 	}
 }
 

@@ -15,10 +15,15 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-const defaultBatch = 100
+const (
+	defaultBatch = 100
+	// maxBody is the length of a body, in bytes, from which no record is added to it.
+	maxBody = 4 << 20
+)
 
 // Batch sets how many records are posted in one request. The default is 100. Each record is a line.
-// With 1 the body is the record itself, which may contain line breaks.
+// With 1 the body is the record itself, which may contain line breaks. A request that has reached
+// 4 MiB is posted with fewer records.
 func Batch(records int) Option { return func(c *config) { c.batch = max(1, records) } }
 
 // Webhook returns a sink that posts records in format f to a URL, each at least once.
@@ -55,23 +60,31 @@ type webhook[T any] struct {
 
 // NewWriter implements operator.Sink.
 func (w *webhook[T]) NewWriter(s *operator.Setup) (operator.Writer[T], error) {
-	err := checkURL(w.url)
+	to := newAddress(w.url)
+	err := to.check()
 	if w.format == nil {
 		err = errors.Join(err, errors.New("the format is nil"))
 	}
 	if err := errors.Join(err, format.Check(w.format)); err != nil {
 		return nil, fmt.Errorf("post to a webhook: %w", err)
 	}
-	return &poster[T]{webhook: w, setup: s}, nil
+	return &poster[T]{webhook: w, to: to, setup: s}, nil
 }
 
 // poster is the writer of one subtask.
 type poster[T any] struct {
 	*webhook[T]
+	to      *address
 	setup   *operator.Setup
 	known   bool // the receiver has accepted records in this attempt
 	body    []byte
 	records int
+}
+
+// Open implements operator.Opener.
+func (p *poster[T]) Open() error {
+	p.setup.Runtime().Waiting(p.setup.UID(), p.to.shown, nil)
+	return nil
 }
 
 // Write implements operator.Writer.
@@ -84,7 +97,7 @@ func (p *poster[T]) Write(v T) (err error) {
 	if err != nil {
 		return format.Final(err)
 	}
-	if p.records++; p.records < p.config.batch {
+	if p.records++; p.records < p.config.batch && len(p.body) < maxBody {
 		return nil
 	}
 	return p.flush()
@@ -104,34 +117,44 @@ func (p *poster[T]) flush() error {
 	if p.records == 0 {
 		return nil
 	}
-	ctx, known := p.setup.Runtime().Context, p.known || p.setup.Runtime().Restored
+	rt, uid := p.setup.Runtime(), p.setup.UID()
 	end := time.Now().Add(postTime)
+	var refuses time.Time // when the receiver has first refused the job itself
 	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
-		err := p.post(ctx, end)
+		err := hide(p.post(rt.Context, end))
+		if err != nil || pause > pauseFirst {
+			rt.Waiting(uid, p.to.shown, err)
+		}
 		if err == nil {
 			p.known = true
-			p.body, p.records = make([]byte, 0, len(p.body)), 0 // the client may still be reading the old body
+			p.body, p.records = make([]byte, 0, min(len(p.body), maxBody)), 0 // the client may still be reading the old body
 			return nil
 		}
-		err = fmt.Errorf("post %d records to %s: %w", p.records, p.url, err)
+		err = fmt.Errorf("post %d records to %s: %w", p.records, p.to.shown, err)
 		no, refused := errors.AsType[*refusal](err)
+		switch {
 		// A missing TLS is no passing state of a server, so it also fails a job that was restored.
-		if refused && (no.outlook == useless || no.outlook == staying && !known) || errors.Is(err, http.ErrSchemeMismatch) && !p.known {
+		case refused && no.outlook == useless, errors.Is(err, http.ErrSchemeMismatch) && !p.known:
 			return operator.Fatal(err)
+		case !refused || no.outlook != staying:
+		case refuses.IsZero():
+			refuses, err = time.Now(), rt.Refused(err, p.known)
+		case time.Since(refuses) >= no.patience(postTime): // also with Retry-After: the next attempt has fresh secrets
+			return fmt.Errorf("no success in %v: %w", no.patience(postTime), err)
+		}
+		if operator.IsFatal(err) {
+			return err
 		}
 		if refused && no.after > 0 {
 			pause = max(pause, no.after)
 			end = time.Now().Add(pause + postTime)
-			p.setup.Runtime().Log.Warn("a webhook asks to retry later", "url", p.url, "for", no.after, "cause", err)
-		}
-		if operator.IsFatal(err) {
-			return err
+			rt.Log.Warn("a webhook asks to retry later", "url", p.to.shown, "for", no.after, "cause", err)
 		}
 		if time.Now().Add(pause).After(end) {
 			return fmt.Errorf("no success in %v: %w", postTime, err)
 		}
 		select {
-		case <-ctx.Done():
+		case <-rt.Context.Done():
 			return err
 		case <-time.After(pause):
 		}
@@ -152,7 +175,7 @@ func (p *poster[T]) post(ctx context.Context, end time.Time) error {
 	}
 	defer resp.Body.Close()
 	if r := resp.Request; r != nil && r.Method != http.MethodPost { // clients follow most redirections with GET, as the standard says
-		return &refusal{error: fmt.Errorf("it redirects to %s, which would not receive the records: use the URL that accepts them", r.URL), outlook: staying}
+		return &refusal{error: fmt.Errorf("it redirects to %s, which would not receive the records: use the URL that accepts them", newAddress(r.URL.String()).shown), outlook: staying}
 	}
 	if resp.StatusCode/100 == 2 {
 		_, _ = io.Copy(io.Discard, resp.Body) // so that the connection can be used again; an error does not matter, because the records were accepted

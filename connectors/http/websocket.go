@@ -36,19 +36,19 @@ func (c *config) dial(ctx context.Context, url string) (*websocket.Conn, error) 
 	if err != nil {
 		return nil, requestError(err)
 	}
-	conn.SetReadLimit(maxBytes)
 	return conn, nil
 }
 
 // socket reads a WebSocket, as read does for events. over means that the server has closed it
 // normally: with status 1000, or with none.
 func (r *reader) socket(f *followed) (over bool, err error) {
-	conn, err := r.config.dial(r.ctx, f.URL)
+	conn, err := r.config.dial(r.ctx, f.address.url)
 	if err != nil {
 		return false, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(r.ctx, func() { conn.Close() })()
+	conn.SetReadLimit(int64(f.limit))
 	before := f.known
 	r.connected(f)
 	if text := r.config.subscribe; text != "" {
@@ -56,25 +56,24 @@ func (r *reader) socket(f *followed) (over bool, err error) {
 	}
 	life := watch(r.ctx, conn)
 	defer life.stop()
-	messages := 0
 	for err == nil {
 		var text []byte
 		if text, err = life.read(); err != nil {
 			break
 		}
-		if messages++; !r.send(f, received{event: Event{Type: "message", Data: string(text)}}) {
+		if !r.send(f, received{event: Event{Type: "message", Data: string(text)}}) {
 			return false, r.ctx.Err()
 		}
 	}
 	if errors.Is(err, websocket.ErrReadLimit) {
-		return false, tooLong
+		return false, f.tooLong()
 	}
 	end, ok := errors.AsType[*websocket.CloseError](err)
 	if !ok {
 		return false, err
 	}
 	outlook := closedWith(end.Code)
-	if outlook != passing && messages == 0 {
+	if outlook != passing && f.events == 0 {
 		f.known = before // the server has sent nothing, so it does not count as having accepted the job
 	}
 	return end.Code == websocket.CloseNormalClosure || end.Code == websocket.CloseNoStatusReceived, &refusal{error: err, outlook: outlook}

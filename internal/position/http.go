@@ -9,21 +9,32 @@ import (
 // events has the fields of the split of package http. That package has its own type, because it is
 // the example for connectors outside of this module.
 type events struct {
-	URL  string `json:"split"`
-	Last string `json:"last-event-id,omitempty"`
+	URL    string `json:"split"`
+	Last   string `json:"last-event-id,omitempty"`
+	Sum    string `json:"-"`
+	Shared bool   `json:"-"`
+	Unused bool   `json:"not-in-the-program,omitempty"`
 }
 
-func decodeEvents(b []byte) (events, bool) {
-	c, err := codec.For[events]()
-	if err != nil {
-		return events{}, false
+func decodeWhole[T any](b []byte) (v T, ok bool) {
+	c, err := codec.For[T]()
+	if err == nil {
+		v, err = codec.Whole(c, b)
 	}
-	e, err := codec.Whole(c, b)
-	return e, err == nil
+	return v, err == nil
+}
+
+// decodeEvents also reads the first layout, which has the whole URL and no Sum.
+func decodeEvents(b []byte) (events, bool) {
+	if e, ok := decodeWhole[events](b); ok {
+		return e, e.Sum != ""
+	}
+	first, ok := decodeWhole[struct{ URL, Last string }](b)
+	return events{URL: first.URL, Last: first.Last}, ok
 }
 
 func ownsEvents(s *source) bool {
-	url, assigned := regexp.MustCompile(`^(?i:http|ws)s?://`), map[string]bool{}
+	url, assigned := regexp.MustCompile(`^((?i:http|ws)s?://|\*\*\*)`), map[string]bool{}
 	return len(s.state) > 0 && every(s.state, func(b []byte) bool {
 		e, ok := decodeEvents(b)
 		assigned[e.URL] = true
