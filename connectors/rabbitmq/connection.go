@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/operator"
 )
@@ -19,7 +20,8 @@ const (
 	// heartbeat is the interval of heartbeats. A connection without any for twice that time is
 	// closed.
 	heartbeat = 10 * time.Second
-	// connecting is the timeout for connecting and logging in.
+	// connecting is the timeout for connecting and logging in, and again for opening a channel and
+	// subscribing. A queue without a leader may never respond.
 	connecting = 30 * time.Second
 	// closing is how long Close waits for the server's response. During an alarm about memory or
 	// disk, a server reads nothing from publishers and does not respond.
@@ -34,8 +36,8 @@ type link struct {
 }
 
 // dial connects to the server. When ctx is done, pending calls return after the time closing at the
-// latest.
-func (c *connection) dial(ctx context.Context) (*link, error) {
+// latest. If room is not nil, the connection is not read while that is full.
+func (c *connection) dial(ctx context.Context, room *pushed.Room) (*link, error) {
 	l := &link{stopWatching: func() bool { return true }}
 	conn, err := amqp.DialConfig(c.url, amqp.Config{
 		TLSClientConfig: c.tls.Clone(), Heartbeat: heartbeat, Locale: "en_US",
@@ -45,6 +47,9 @@ func (c *connection) dial(ctx context.Context) (*link, error) {
 			socket, err := d.DialContext(ctx, network, address)
 			if err != nil {
 				return nil, err
+			}
+			if room != nil {
+				socket = throttle(socket, room)
 			}
 			l.socket = socket
 			l.stopWatching = context.AfterFunc(ctx, func() { l.closeAfter(closing) })
@@ -62,6 +67,16 @@ func (c *connection) dial(ctx context.Context) (*link, error) {
 // closeAfter closes the socket after d, which ends all pending calls.
 func (l *link) closeAfter(d time.Duration) *time.Timer {
 	return time.AfterFunc(d, func() { l.socket.Close() })
+}
+
+// inTime calls f, and closes the socket if that takes longer than connecting.
+func (l *link) inTime(f func() error) error {
+	late := l.closeAfter(connecting)
+	err := f()
+	if !late.Stop() {
+		return errors.Join(fmt.Errorf("RabbitMQ has not responded in %v", connecting), err)
+	}
+	return err
 }
 
 // end closes the connection.
@@ -95,15 +110,15 @@ func notRabbitMQ(err error) bool {
 }
 
 // fatalIfPermanent makes an error fatal if a restart can't solve it: a refusal, or a server that is
-// not RabbitMQ. known means that the server has accepted the job before. Then the error may be
-// temporary, for example until queues or a password are restored.
-func fatalIfPermanent(err error, known bool) error {
+// not RabbitMQ, at the job's first contact. known means that the server has accepted the job before.
+// Then the next attempt may succeed, for example with a new password.
+func fatalIfPermanent(rt *operator.Runtime, err error, known bool) error {
 	switch {
 	case known:
 	case refused(err):
-		return operator.Fatal(fmt.Errorf("RabbitMQ refuses: %w", err))
+		return rt.Refused(fmt.Errorf("RabbitMQ refuses: %w", err), false)
 	case notRabbitMQ(err):
-		return operator.Fatal(fmt.Errorf("the server at that address is not RabbitMQ, or only one side uses TLS: %w", err))
+		return rt.Refused(fmt.Errorf("the server at that address is not RabbitMQ, or only one side uses TLS: %w", err), false)
 	}
 	return err
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/weirstream/weir/connectors/internal/pushed"
+	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -31,16 +33,18 @@ type message struct {
 
 // consumer reads one queue in its own goroutine, and reconnects when necessary.
 type consumer struct {
-	config *sourceConfig
-	queue  string
-	offset int64 // next offset of a stream
-	plain  bool  // the queue is not a stream
-	log    *slog.Logger
-	out    chan<- message
-	queued *atomic.Int64 // counts the messages that it sends to out
-	notify func()
-	acks   chan acknowledgement
-	known  bool // the job has read the queue before
+	c       *operator.SourceContext
+	config  *sourceConfig
+	queue   string
+	offset  int64 // next offset of a stream
+	plain   bool  // the queue is not a stream
+	out     chan<- message
+	queued  *atomic.Int64 // counts the messages that it sends to out
+	room    *pushed.Room  // counts the bytes of the deliveries that the reader has not handled
+	outages *pushed.Outages
+	notify  func()
+	acks    chan acknowledgement
+	known   bool // the job has read the queue before
 
 	// For a stream whose position was moved in a snapshot.
 	unchecked bool  // offset may not be in the stream
@@ -60,20 +64,21 @@ var connections atomic.Uint64
 
 // run reads until ctx is done, or until an error that the reader must handle.
 func (c *consumer) run(ctx context.Context) {
-	for pause := reconnectFirst; ctx.Err() == nil; pause = min(2*pause, maxReconnectPause) {
+	for pause := reconnectFirst; ctx.Err() == nil && c.room.Wait(ctx); pause = min(2*pause, maxReconnectPause) {
 		began := time.Now()
 		err := c.consume(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		if !c.known || refused(err) || operator.IsFatal(err) { // the job must fail instead of retrying silently
-			c.send(ctx, message{err: fatalIfPermanent(err, c.known)})
+		if !c.known || refused(err) || network.TLSRefused(err) || operator.IsFatal(err) { // the next attempt reads the secrets again
+			c.send(ctx, message{err: fatalIfPermanent(c.c.Runtime, err, c.known)})
 			return
 		}
 		if time.Since(began) > maxReconnectPause {
 			pause = reconnectFirst
 		}
-		c.log.Warn("the connection to RabbitMQ is lost; the source connects again", "queue", c.queue, "error", err, "in", pause)
+		c.report(err)
+		c.c.Log.Warn("the connection to RabbitMQ is lost; the source connects again", "queue", c.queue, "error", err, "in", pause)
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -81,29 +86,44 @@ func (c *consumer) run(ctx context.Context) {
 	}
 }
 
+// report tells the runtime why there is no connection; err is nil if there is one.
+func (c *consumer) report(err error) { c.outages.Note(c.c, c.config.server()+", queue "+c.queue, err) }
+
 // consume reads over one connection until that ends.
 func (c *consumer) consume(ctx context.Context) error {
-	conn, err := c.config.dial(ctx)
+	conn, err := c.config.dial(ctx, c.room)
 	if err != nil {
 		return err
 	}
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
 	defer conn.end()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	if c.unchecked {
 		if err := c.checkOffset(ctx, conn); err != nil {
 			return err
 		}
 		c.unchecked = false
 	}
-	ch, deliveries, err := c.subscribe(conn)
-	if err != nil {
+	var ch *amqp.Channel
+	var uncounted <-chan amqp.Delivery
+	if err := conn.inTime(func() (err error) {
+		ch, uncounted, err = c.subscribe(conn)
+		return err
+	}); err != nil {
 		return err
 	}
+	deliveries, failed := make(chan amqp.Delivery), make(chan error, 1)
+	helpers.Go(func() { counted(ctx, uncounted, deliveries, c.room) })
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	c.known = true
+	c.report(nil)
 	number := connections.Add(1)
 	if !c.send(ctx, message{connection: number, began: true}) {
 		return ctx.Err()
 	}
+	helpers.Go(func() { failed <- c.acknowledgeAll(ctx, ch, number) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -121,22 +141,34 @@ func (c *consumer) consume(ctx context.Context) error {
 			}
 			m := message{connection: number, delivery: d}
 			if err := c.place(ch, &m); err != nil {
+				c.room.Remove(sizeOf(&d))
 				return err
 			}
 			if !c.send(ctx, m) {
 				return ctx.Err()
 			}
+		case err := <-failed:
+			return err
+		}
+	}
+}
+
+// acknowledgeAll sends the reader's acknowledgements for a connection. It has its own goroutine,
+// because the server's response may be behind deliveries for which there is no room yet.
+func (c *consumer) acknowledgeAll(ctx context.Context, ch *amqp.Channel, connection uint64) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
 		case a := <-c.acks:
-			if a.connection != number {
+			if a.connection != connection {
 				continue // the messages of an older connection are delivered again
 			}
 			now, err := c.acknowledge(ch, a)
 			if err != nil {
 				return err
 			}
-			if !c.send(ctx, message{connection: number, settled: &now}) {
-				return ctx.Err()
-			}
+			c.send(ctx, message{connection: connection, settled: &now})
 		}
 	}
 }
@@ -183,6 +215,7 @@ func (c *consumer) send(ctx context.Context, m message) bool {
 		c.notify()
 		return true
 	case <-ctx.Done():
+		c.queued.Add(-1)
 		return false
 	}
 }

@@ -23,6 +23,9 @@
 // without an acknowledgement, it is moved into the state before a quorum queue drops it; up to 32
 // MiB for each queue.
 //
+// A queue that the program does not name any more is not read. Its state is kept, so that a later
+// program continues it.
+//
 // Server: queues must exist, and must be durable to survive a restart of the server. Quorum queues
 // are recommended. Prefetch limits how many messages may wait for a checkpoint, and so how many can
 // be read between two checkpoints. The server's delivery acknowledgement timeout (consumer_timeout,
@@ -42,5 +45,5 @@
 // the server does not accept, such as one above its size limit, fails the job permanently.
 //
 // Read options.go, then queue.go (pure; which messages may be delivered again), taken.go,
-// consumer.go, reader.go and sink.go.
+// consumer.go, flow.go, reader.go and sink.go.
 package rabbitmq

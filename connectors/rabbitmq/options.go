@@ -4,7 +4,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"slices"
+	"strconv"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -42,10 +45,20 @@ func (c *connection) check() error {
 	if c.url == "" {
 		return errors.New(`no server is given; add rabbitmq.URL("amqp://user:password@host:5672/")`)
 	}
-	if _, err := amqp.ParseURI(c.url); err != nil {
+	_, err := amqp.ParseURI(c.url)
+	if _, ok := errors.AsType[*url.Error](err); ok { // it quotes the URL with the password
+		err = errors.New("it is not valid; check the port, and escape the password with url.UserPassword")
+	}
+	if err != nil {
 		return fmt.Errorf("rabbitmq.URL: %w", err)
 	}
 	return nil
+}
+
+// server returns the address for messages. It has no credentials.
+func (c *connection) server() string {
+	u, _ := amqp.ParseURI(c.url) // check has done that
+	return "RabbitMQ at " + net.JoinHostPort(u.Host, strconv.Itoa(u.Port))
 }
 
 // sourceConfig holds the options of a source.

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/connectors/internal/screen"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -23,6 +24,7 @@ type reader[T any] struct {
 	notify func()
 
 	queues  map[string]*reading
+	unused  [][]byte // splits of queues that the program does not name
 	in      chan message
 	waiting *message   // the next message; it did not belong to the queue of the last batch
 	holding []*reading // queues with messages in taken or later
@@ -30,9 +32,10 @@ type reader[T any] struct {
 	noMore  bool
 
 	// For the goroutines of the consumers.
-	life   context.Context
-	cancel context.CancelFunc
-	done   sync.WaitGroup
+	life    context.Context
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
+	outages pushed.Outages
 
 	from, last string // the message before the last batch, and the last message of that batch
 }
@@ -42,6 +45,7 @@ type reading struct {
 	*queue
 	id     int32        // ActiveSplit.ID
 	queued atomic.Int64 // number of its messages in reader.in
+	room   *pushed.Room // see consumer.room
 	acks   chan acknowledgement
 	split  string // Position.Split, if it is a stream
 
@@ -74,11 +78,19 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 		if err != nil {
 			return err
 		}
-		s := &reading{queue: q, id: int32(len(r.queues)), acks: make(chan acknowledgement, 1), split: "stream " + q.name}
+		config := &r.source.config
+		if !slices.Contains(config.queues, q.name) {
+			r.keep(q)
+			continue
+		}
+		s := &reading{
+			queue: q, id: int32(len(r.queues)), acks: make(chan acknowledgement, 1), split: "stream " + q.name,
+			room: pushed.NewRoom(bufferSize(r.c.Memory, len(config.queues))),
+		}
 		r.queues[q.name] = s
 		c := &consumer{
-			config: &r.source.config, queue: q.name, offset: q.offset, log: r.c.Log, out: r.in, notify: r.notify, acks: s.acks,
-			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued,
+			c: r.c, config: config, queue: q.name, offset: q.offset, out: r.in, notify: r.notify, acks: s.acks,
+			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued, room: s.room, outages: &r.outages,
 		}
 		s.begin = func() {
 			s.begin = nil
@@ -94,6 +106,18 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 	return nil
 }
 
+// keep keeps the state of a queue that the program does not name, so that a later program that names
+// it again neither repeats nor loses messages.
+func (r *reader[T]) keep(q *queue) {
+	q.moved = q.moved || q.offset > 0 // the stream may not have this offset any more by then
+	r.unused = append(r.unused, q.encode())
+	r.c.Log.Info("a queue of the snapshot is not read, because the program does not name it; its position is kept", "queue", q.name)
+	if len(q.taken) > 0 {
+		r.c.Warn(r.c.UID, fmt.Sprintf("the state has %d unprocessed messages of queue %s, which the server may not have any more; "+
+			"they are processed when rabbitmq.Queues names the queue again", len(q.taken), q.name))
+	}
+}
+
 // NoMoreSplits implements operator.Reader.
 func (r *reader[T]) NoMoreSplits() error {
 	r.noMore = true
@@ -105,7 +129,7 @@ func (r *reader[T]) NoMoreSplits() error {
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r.from = r.last
 	var of *reading
-	for len(b.Values) < cap(b.Values) {
+	for bytes := 0; len(b.Values) < cap(b.Values) && bytes < pushed.MaxBatchBytes; {
 		m, ok := r.next()
 		if !ok {
 			break
@@ -119,7 +143,7 @@ func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 			return operator.Polled{}, err
 		}
 		if s != nil {
-			of = s
+			of, bytes = s, bytes+len(m.delivery.Body)
 		}
 	}
 	if of != nil {
@@ -163,6 +187,7 @@ func (s *reading) due() (message, bool) {
 	if len(s.later) > 0 && !s.waits(&s.later[0].delivery) {
 		m := s.later[0]
 		m.waited = true
+		s.later[0] = message{}
 		s.later = s.later[1:]
 		return m, true
 	}
@@ -178,15 +203,26 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 		return nil, m.err
 	case m.began:
 		s.connected(m.connection)
-		s.later = nil // they will be delivered again
+		for i := range s.later { // they will be delivered again
+			s.room.Remove(sizeOf(&s.later[i].delivery))
+		}
+		s.later = nil
 		return nil, nil
 	case m.settled != nil:
 		s.settled(*m.settled)
 		return nil, nil
 	case m.taken:
-		of := s.releaseOldest()
-		return s, format.Final(r.emit(b, s, &of))
-	case m.stream:
+		*d = s.releaseOldest()
+		return s, format.Final(r.emit(b, s, d))
+	case !m.stream && !m.waited && (len(s.later) > 0 || s.waits(d)):
+		s.later = append(s.later, *m)
+		return nil, nil
+	}
+	s.room.Remove(sizeOf(d))
+	if err := checkSize(r.c.Memory, m); err != nil {
+		return nil, err
+	}
+	if m.stream {
 		if !s.readAt(m.offset) {
 			return nil, nil
 		}
@@ -195,10 +231,6 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 	if d.MessageId == "" && !r.source.config.atLeastOnce {
 		return nil, operator.Fatal(fmt.Errorf("a message of queue %s has no message id, which is needed to recognize it if it is delivered again; "+
 			"set one in the publishers, or read with rabbitmq.AtLeastOnce", m.queue))
-	}
-	if !m.waited && (len(s.later) > 0 || s.waits(d)) {
-		s.later = append(s.later, *m)
-		return nil, nil
 	}
 	id := d.MessageId
 	if r.source.config.atLeastOnce {
@@ -259,7 +291,7 @@ func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
 	for _, name := range slices.Sorted(maps.Keys(r.queues)) {
 		dst = append(dst, r.queues[name].encode())
 	}
-	return dst, nil
+	return append(dst, r.unused...), nil
 }
 
 // Prepare implements operator.Preparer.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -103,29 +104,46 @@ type writer[T any] struct {
 	route func(T) string
 	id    func(T) string
 
-	conn     *link
-	channel  *amqp.Channel
-	known    bool                         // the server has accepted a message of the job, now or before a restore
-	open     []*amqp.DeferredConfirmation // unconfirmed messages, oldest first
-	returned chan amqp.Return             // messages without a queue; a return arrives before the confirmation
-	closed   chan *amqp.Error             // the reason if the server has closed the channel
+	conn      *link
+	channel   *amqp.Channel
+	known     bool                         // the server has accepted a message of the job, now or before a restore
+	open      []*amqp.DeferredConfirmation // unconfirmed messages, oldest first
+	openBytes int                          // of the messages since open was empty; the server may return them all
+	watching  sync.WaitGroup
+	returned  chan amqp.Return // messages without a queue; a return arrives before the confirmation
+	closed    chan *amqp.Error // the reason if the server has closed the channel
 }
 
-// maxOpen is the maximum number of unconfirmed messages.
-const maxOpen = 4096
+// The writer waits for confirmations when maxOpen messages, or maxOpenBytes, are unconfirmed.
+const maxOpen, maxOpenBytes = 4096, 32 << 20
 
 // Open implements operator.Opener.
 func (w *writer[T]) Open() error {
-	w.known = w.setup.Runtime().Restored
-	conn, err := w.sink.config.dial(w.setup.Runtime().Context)
+	rt, uid, server := w.setup.Runtime(), w.setup.UID(), w.sink.config.server()
+	rt.Waiting(uid, server, nil)
+	w.known = rt.Restored
+	conn, err := w.sink.config.dial(rt.Context, nil)
 	if err != nil {
-		return fatalIfPermanent(err, w.known)
+		rt.Waiting(uid, server, err)
+		return fatalIfPermanent(rt, err, w.known)
 	}
 	w.conn = conn
-	if w.channel, err = conn.Channel(); err == nil {
-		err = w.channel.Confirm(false)
-	}
-	if err != nil {
+	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
+	w.watching.Go(func() {
+		for b := range blocked { // until the connection ends
+			var err error
+			if b.Active {
+				err = fmt.Errorf("it blocks publishers: %s; rabbitmq-diagnostics alarms shows on which node", b.Reason)
+			}
+			rt.Waiting(uid, server, err)
+		}
+	})
+	if err := conn.inTime(func() (err error) {
+		if w.channel, err = conn.Channel(); err != nil {
+			return err
+		}
+		return w.channel.Confirm(false)
+	}); err != nil {
 		return fmt.Errorf("write to RabbitMQ: open a channel: %w", err)
 	}
 	w.returned = w.channel.NotifyReturn(make(chan amqp.Return, maxOpen)) // never full: it has room for all unconfirmed messages
@@ -146,7 +164,8 @@ func (w *writer[T]) failed(what string, err error) error {
 	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.PreconditionFailed { // because of the message, for example its length
 		return operator.Fatal(fmt.Errorf("RabbitMQ does not accept a message: %w", err))
 	}
-	return fatalIfPermanent(err, w.known)
+	w.setup.Runtime().Waiting(w.setup.UID(), w.sink.config.server(), err)
+	return fatalIfPermanent(w.setup.Runtime(), err, w.known)
 }
 
 // Write implements operator.Writer.
@@ -174,7 +193,11 @@ func (w *writer[T]) Write(v T) error {
 	if err != nil {
 		return w.failed(fmt.Sprintf("write %d bytes to RabbitMQ, exchange %q, routing key %q", len(body), c.exchange, key), err)
 	}
-	if w.open = append(w.open, d); len(w.open) >= maxOpen {
+	w.open, w.openBytes = append(w.open, d), w.openBytes+len(body)
+	switch {
+	case w.openBytes >= maxOpenBytes:
+		return w.settle(0)
+	case len(w.open) >= maxOpen:
 		return w.settle(maxOpen / 2)
 	}
 	return nil
@@ -211,7 +234,9 @@ func (w *writer[T]) settle(left int) error {
 		}
 		w.known = true
 	}
-	w.open = append(w.open[:0], w.open[n:]...)
+	if w.open = append(w.open[:0], w.open[n:]...); left == 0 {
+		w.openBytes = 0
+	}
 	return nil
 }
 
@@ -231,6 +256,9 @@ func (w *writer[T]) unrouted(r amqp.Return) error {
 			return errors.Join(err, asked)
 		}
 	}
+	if w.route == nil {
+		return w.setup.Runtime().Refused(err, false)
+	}
 	return operator.Fatal(err)
 }
 
@@ -242,5 +270,6 @@ func (w *writer[T]) Close() error {
 	if w.conn == nil {
 		return nil
 	}
+	defer w.watching.Wait()
 	return w.conn.end()
 }

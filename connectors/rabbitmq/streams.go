@@ -70,6 +70,9 @@ func (c *consumer) place(ch *amqp.Channel, m *message) error {
 // the end of a stream. AMQP has no request for it.
 const streamQuiet = time.Second
 
+// probePrefetch is small, because the bytes of the messages of a probe are not counted.
+const probePrefetch = 16
+
 // checkOffset returns a fatal error if c.offset is neither in the stream nor at its end. The server
 // would silently begin at the nearest message.
 func (c *consumer) checkOffset(ctx context.Context, conn *link) error {
@@ -98,7 +101,7 @@ func (c *consumer) probe(ctx context.Context, conn *link, from string, enough in
 	}
 	defer ch.Close()
 	var deliveries <-chan amqp.Delivery
-	if err = ch.Qos(c.config.prefetch, 0, false); err == nil {
+	if err = ch.Qos(min(c.config.prefetch, probePrefetch), 0, false); err == nil {
 		deliveries, err = ch.Consume(c.queue, "", false, false, false, false, amqp.Table{offsetName: from})
 	}
 	confirmed := false // the server has responded after a silence, so the connection was not stalled

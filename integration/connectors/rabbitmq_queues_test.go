@@ -229,13 +229,15 @@ func testQueueInUse(t *testing.T, s *servers.RabbitMQ) {
 	checkExactlyOnce(t, got, 10)
 }
 
-// testResourceAlarm checks that a sink can be cancelled and closed while a disk alarm makes the
-// server stop reading from publishers. If it can't, the test hangs.
+// testResourceAlarm checks that a sink reports a disk alarm, which makes the server stop reading from
+// publishers, and can be cancelled and closed meanwhile. If it can't, the test hangs.
 func testResourceAlarm(t *testing.T, s *servers.RabbitMQ) {
 	fillQueue(t, s, "alarmed", nil, 0, 0)
 	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	reports := make(rabbitWaits, 16)
 	setup := operator.NewSetup(operator.SetupOptions{UID: "out",
-		Runtime: &operator.Runtime{Context: ctx, Log: slog.Default(), Now: time.Now}})
+		Runtime: &operator.Runtime{Context: ctx, Log: slog.Default(), Now: time.Now, Monitor: reports}})
 	w, err := rabbitmq.Sink(format.Text(), rabbitmq.URL(s.URL), rabbitmq.ToQueue("alarmed")).NewWriter(setup)
 	if err == nil {
 		err = w.(operator.Opener).Open()
@@ -251,7 +253,16 @@ func testResourceAlarm(t *testing.T, s *servers.RabbitMQ) {
 			err = w.Write(strings.Repeat("x", 1<<20))
 		}
 	})
-	<-time.After(time.Second)
+	for _, want := range []string{": <nil>", ": it blocks publishers: low on disk"} {
+		select {
+		case got := <-reports:
+			if !strings.HasPrefix(got, "RabbitMQ at 127.0.0.1:") || !strings.Contains(got, want) {
+				t.Errorf("the sink reports %q, want %q", got, want)
+			}
+		case <-time.After(time.Minute):
+			t.Errorf("the sink does not report %q", want)
+		}
+	}
 	cancel()
 	done.Wait()
 	t.Log(fmt.Sprint("the sink ends with ", err, ", ", w.(operator.Closer).Close()))

@@ -34,6 +34,8 @@ func TestRabbitMQ(t *testing.T) {
 	t.Run("delivery limit", func(t *testing.T) { testDeliveryLimit(t, s) })
 	t.Run("stream", func(t *testing.T) { testStream(t, s) })
 	t.Run("positions", func(t *testing.T) { testStreamPositions(t, s) })
+	t.Run("other queues", func(t *testing.T) { testOtherQueues(t, s) })
+	t.Run("long messages", func(t *testing.T) { testLongMessages(t, s) })
 	t.Run("too long", func(t *testing.T) { testMessageTooLarge(t, s) })
 	t.Run("in use", func(t *testing.T) { testQueueInUse(t, s) })
 	t.Run("alarm", func(t *testing.T) { testResourceAlarm(t, s) })
@@ -66,8 +68,10 @@ func testRabbitExactlyOnce(t *testing.T, s *servers.RabbitMQ) {
 			j.KillTaskManager(0)
 			j.AddTaskManager()
 		case 1:
+			fillQueue(t, s, "young", amqp.Table{"x-queue-type": "quorum"}, 0, 1)
 			s.Kill()
 			s.Start()
+			checkYoungQueue(t, s)
 			publish = openChannel(t, s)
 		case 3:
 			proxy.Interrupt(t, outage)
@@ -84,6 +88,16 @@ func testRabbitExactlyOnce(t *testing.T, s *servers.RabbitMQ) {
 		if len(got) != messages/keys || got[0] != 1 || got[len(got)-1] != messages/keys {
 			t.Errorf("%s has the counts %v; want each of 1 to %d", name, got, messages/keys)
 		}
+	}
+}
+
+// checkYoungQueue checks that the server still has the message that it has confirmed just before it
+// was killed, in a queue that it had only just created. Otherwise a loss is not the job's fault.
+func checkYoungQueue(t *testing.T, s *servers.RabbitMQ) {
+	t.Helper()
+	fillQueue(t, s, "young", amqp.Table{"x-queue-type": "quorum"}, 1, 2)
+	if m, _, err := openChannel(t, s).Get("young", true); err != nil || m.MessageId != "0" {
+		t.Fatalf("the server has lost a confirmed message: the first one is %q, %v", m.MessageId, err)
 	}
 }
 

@@ -93,7 +93,7 @@ func (r *RabbitMQ) Start() {
 	r.t.Helper()
 	restarted := r.server != nil
 	r.server = startProcess(r.t, r.dir, "rabbitmq", r.environ, filepath.Join(r.lib, "usr/lib/rabbitmq/bin/rabbitmq-server"))
-	r.t.Cleanup(r.Kill)
+	r.t.Cleanup(r.kill)
 	r.server.await(func() error {
 		c, err := r.Dial(30 * time.Second)
 		if err != nil {
@@ -136,8 +136,34 @@ func (r *RabbitMQ) Eval(expression string) {
 	}
 }
 
-// Kill sends SIGKILL to the Erlang VM and to the start script that is its parent.
+// Kill kills the server as soon as it has saved the names of its quorum queues, which it does about
+// a second after a queue was declared. A queue whose name is not saved comes back empty, without the
+// messages that were confirmed, and a single node has no replica to get them from.
 func (r *RabbitMQ) Kill() {
+	r.t.Helper()
+	select {
+	case <-r.server.exited:
+	default:
+		r.server.await(r.namesSaved)
+	}
+	r.kill()
+}
+
+// namesSaved returns an error while the table with the names of quorum queues has unsaved changes.
+func (r *RabbitMQ) namesSaved() error {
+	paths, _ := filepath.Glob(filepath.Join(r.dir, "mnesia/*/quorum/*/names.dets")) // the pattern is valid
+	if len(paths) != 1 {
+		return fmt.Errorf("the tables of quorum queues are %q, want one", paths)
+	}
+	b, err := os.ReadFile(paths[0])
+	if err == nil && (len(b) < 12 || b[11] != 1) { // the third word of a DETS file is 1 if it was saved
+		err = fmt.Errorf("%s is not saved", paths[0])
+	}
+	return err
+}
+
+// kill sends SIGKILL to the Erlang VM and to the start script that is its parent.
+func (r *RabbitMQ) kill() {
 	if b, err := os.ReadFile(r.pidFile()); err == nil {
 		if pid, err := strconv.Atoi(strings.TrimSpace(string(b))); err == nil {
 			for err = syscall.Kill(pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH); err = syscall.Kill(pid, 0) {
