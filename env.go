@@ -20,6 +20,7 @@ import (
 	"github.com/weirstream/weir/internal/buildflags"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/minicluster"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -107,6 +108,7 @@ func (e *Env) Secret(name string) string {
 		return ""
 	}
 	v, err := readSecret(name)
+	position.NoteSecret(name, v)
 	if err != nil {
 		e.fail(err)
 	}

@@ -49,6 +49,11 @@ func runLocal(ctx context.Context, plan *metapb.Plan, newProgram func() (*task.P
 			fmt.Fprintln(w, "warning:", text)
 		}
 	}}
+	if size := os.Getenv(config.TaskMemory.EnvName()); size != "" {
+		if o.Memory, err = config.ParseMemory(size); err != nil {
+			return "", fmt.Errorf("%w: %s: %w", ErrUsage, config.TaskMemory.EnvName(), err)
+		}
+	}
 	if level == "" {
 		o.OnRestart = func(r minicluster.Restart) { // the caller reports the end of the job
 			fmt.Fprintf(w, "restart: %s; the job continues from its last checkpoint in %v\n", r.Cause, r.In.Round(time.Millisecond))

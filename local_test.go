@@ -1,12 +1,37 @@
 package weir
 
 import (
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/weirstream/weir/connectors/file"
 	"github.com/weirstream/weir/connectors/generator"
 )
+
+// TestLocalMemory: a line that is too long for the worker is read once the error's advice is followed.
+func TestLocalMemory(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "f")
+	if err := os.WriteFile(path, []byte(strings.Repeat("x", 17<<20)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	build := func(env *Env) error {
+		env.From("lines", file.Lines(path)).Discard("out")
+		return nil
+	}
+	const variable = "WEIR_TASKMANAGER_MEMORY_PROCESS_SIZE"
+	for size, want := range map[string]string{"64mb": variable, "68mb": "", "much": variable} {
+		t.Setenv(variable, size)
+		var errs strings.Builder
+		code := run(t.Context(), build, nil, nil, func(string) string { return "" }, io.Discard, &errs)
+		if (code == exitOK) != (want == "") || !strings.Contains(errs.String(), want) {
+			t.Errorf("%s: exit %d, %s", size, code, &errs)
+		}
+	}
+}
 
 // TestUnknownLogLevel: an unknown log level is refused before anything runs.
 func TestUnknownLogLevel(t *testing.T) {

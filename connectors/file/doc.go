@@ -9,11 +9,15 @@
 // Lines lists the files once, when the job first starts, and divides large ones into ranges of
 // bytes, so that several readers share them. A line belongs to the range that contains its first
 // byte: a reader whose range begins inside a line skips that line, and reads the last one beyond
-// the range's end. Lines have no length limit, and strings may contain invalid UTF-8 and "\r". The
+// the range's end. Strings may contain invalid UTF-8 and "\r". The
 // charset is detected from the beginning of a file (charset.go). A file that is not in UTF-8 is
 // decoded line by line by separate code, so that its positions are byte offsets too. Text that is
 // appended to a file after the listing is not read, except for the rest of the last line. If a file
 // disappears or becomes shorter, the job fails and names it.
+//
+// Listings skip the leftovers of writers (leftover.go). The length of a line or row is limited by the
+// worker's memory, and a long one is measured before it is buffered (long.go). After an upgrade the
+// source reads what the new patterns name (upgrade.go, selection.go).
 //
 // A Parquet or CSV file is divided only if the source has no other (enumerator.add).
 //
@@ -96,8 +100,9 @@
 //
 // Read source.go, enumerator.go, memory.go, reading.go and reader.go first. For charsets and rows
 // read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go and
-// csvfield.go are the fast path for ordinary rows) and parquet.go (with fieldcolumn.go and
-// setter.go, which map columns to fields, and parquetcolumn.go and parquetconvert.go, which read
-// flat columns in batches). For the sink read sink.go, output.go, place.go, folder.go, bucket.go,
-// compact.go, csvsink.go and parquetsink.go.
+// csvfield.go are the fast path for ordinary rows) and parquet.go (with columns.go, which maps a type
+// to columns, parquetrecord.go, fieldcolumn.go and setter.go, which read them into fields, and
+// parquetcolumn.go and parquetconvert.go, which read flat columns in batches). For the sink read
+// sink.go, output.go, place.go, folder.go, bucket.go, compact.go, csvsink.go and parquetsink.go
+// (with parquetshred.go and misfit.go, which turn records into the values of columns).
 package file

@@ -90,7 +90,8 @@ type item[T, B any] struct {
 // New returns the operator.
 func New[T, B any](o Options[T, B]) *Requests[T, B] {
 	r := &Requests[T, B]{o: o}
-	r.ctx, r.cancel = context.WithCancel(o.Runtime.Context)
+	// Lookups of connectors find the Runtime in the context, for Runtime.Refused.
+	r.ctx, r.cancel = context.WithCancel(context.WithValue(o.Runtime.Context, (*operator.Runtime)(nil), o.Runtime))
 	return r
 }
 

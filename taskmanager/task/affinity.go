@@ -83,13 +83,16 @@ func (a *Affinity) snapshot() []int32 {
 	return a.stored
 }
 
-// splitIDs returns the IDs of the splits of the reader's Snapshot, which has n.
+// splitIDs returns the IDs of the splits of the reader's Snapshot, which has n. Splits that the
+// reader only keeps, because the program does not name them, follow the active ones.
 func (h *readerHead[T]) splitIDs(n int) []int32 {
 	ids := make([]int32, n)
 	if h.apart != nil {
-		if active := h.apart.ActiveSplits(nil); len(active) == n {
-			for i, s := range active {
-				ids[i] = s.ID
+		if active := h.apart.ActiveSplits(nil); len(active) <= n {
+			for i := range ids {
+				if ids[i] = noAffinity; i < len(active) {
+					ids[i] = active[i].ID
+				}
 			}
 		}
 	}

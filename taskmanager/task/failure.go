@@ -95,6 +95,16 @@ func isUnreadable(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) && !errors.As(err, new(syscall.Errno))
 }
 
+// refusedAfterStart reports whether a schema registry has refused a job that has run before. A format
+// does not know that, so it marks the refusal of its first request as fatal.
+func (t *Task) refusedAfterStart(err error) bool {
+	refused, ok := errors.AsType[interface {
+		error
+		Refusal() error
+	}](err)
+	return ok && !operator.IsFatal(t.rt.Refused(refused.Refusal(), false))
+}
+
 // failure adds the circumstances to err: the operator, the key and the source position.
 func (t *Task) failure(err error) *Failure {
 	number, ofUser := t.rt.Err()
@@ -111,7 +121,7 @@ func (t *Task) failure(err error) *Failure {
 		Subtask: t.o.Subtask.Index, Parallelism: t.vertex.Parallelism,
 	}
 	// These errors come again after a restart: so does ErrBudget, because the state is as large then.
-	f.Fatal = operator.IsFatal(err) || errors.Is(err, statebackend.ErrSchema) || errors.Is(err, operator.ErrKey) ||
+	f.Fatal = operator.IsFatal(err) && !t.refusedAfterStart(err) || errors.Is(err, statebackend.ErrSchema) || errors.Is(err, operator.ErrKey) ||
 		errors.Is(err, statebackend.ErrBudget) || (t.phase == initializing || restoring || ofState) && isUnreadable(err)
 	f.Damaged = (t.phase == initializing || restoring) && t.o.RestoredCheckpoint != 0 && isDamaged(err)
 	if t.backend != nil && t.o.RestoredCheckpoint != 0 && isDamaged(err) { // restored runs are read at any time
