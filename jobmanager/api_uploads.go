@@ -157,6 +157,9 @@ func (a API) RunUpload(ctx context.Context, id string, r api.ProgramRun) (api.Su
 		return api.Submitted{}, apiError(err)
 	}
 	defer release()
+	if r.ID != "" { // schedulers submit each run with the same jobId
+		s.RunID = randomHex(16)
+	}
 	jid, warnings, err := a.m.Submit(ctx, s)
 	return api.Submitted{JobID: string(jid), Warnings: warnings}, apiError(err)
 }

@@ -108,6 +108,11 @@ func (o *Owned) Keep(name string) {
 	}
 }
 
+// Foreign reports whether the kept file name is in the snapshot that the job was started from. The
+// owner of that snapshot may delete it after the job's first checkpoint, so that checkpoint should
+// not need the file any more.
+func (o *Owned) Foreign(name string) bool { return o.kept[name].GetBasePath() != "" }
+
 // Get reads a file that is kept. The error is ErrNotOwned if it does not exist.
 func (o *Owned) Get(name string) ([]byte, error) { return o.Getter(name)() }
 

@@ -47,6 +47,10 @@ type Runtime struct {
 	// set another one would never finish then; see Ctx.TimerAt.
 	Ending bool
 
+	// Stopping is set while Prepare is called for the checkpoint of a stop. A sink that holds results
+	// back over several checkpoints must prepare all of them, because no job may ever continue from it.
+	Stopping bool
+
 	// Careful is set while the job replays its input record by record, to find the one that makes
 	// it fail.
 	Careful bool
@@ -69,7 +73,7 @@ type Runtime struct {
 	Attempt     string // "e<epoch>.n<n>"
 	Incarnation uint64
 	Restored    bool // the attempt starts from a snapshot
-	// RunID is JobID, unless a client has chosen that. Another cluster may then run a job with the
+	// RunID is JobID, unless a request has set the `jobId`. Another cluster may then run a job with the
 	// same id, whose checkpoints and incarnations begin at 1 again, so RunID is a random id. Use it
 	// for names and fences in other systems. It is "" if the Runtime was not made by Weir.
 	RunID string

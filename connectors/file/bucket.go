@@ -44,6 +44,18 @@ func openStager(location string) (objstore.Stager, error) {
 
 func (b *bucket) context() context.Context { return b.setup.Runtime().Context }
 
+// longestNumbers has the place of incarnation, subtask and number in the longest name of a file.
+const longestNumbers = "9999999-99999-9999999999"
+
+// allows returns an error if the store can't hold the sink's files in this subfolder.
+func (b *bucket) allows(folder string) error {
+	name := path.Join(folder, b.names.owner+longestNumbers+b.names.suffix)
+	if s, ok := b.store.(interface{ CheckName(string) error }); ok {
+		return s.CheckName(name)
+	}
+	return objstore.ValidName(name)
+}
+
 // remoteDraft is a draft in an object store.
 type remoteDraft struct {
 	objstore.Staging

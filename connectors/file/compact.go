@@ -55,6 +55,8 @@ type compactor struct {
 	going *operator.Upload
 	held  []batch // durable batches that are not in a merge, the oldest first
 	older int     // the first ones of held were restored; this is their number
+	// foreign is set if held has batches of the snapshot that the job was started from.
+	foreign bool
 
 	merge   *merge      // the running merge, or nil
 	dropped []string    // files that the next checkpoint does not contain any more
@@ -80,11 +82,14 @@ func (c *compactor) open() {
 		if int(b.Subtask)%rt.Parallelism == rt.Subtask {
 			b.Subtask = int32(rt.Subtask)
 			c.owned.Keep(b.File)
-			c.held = append(c.held, b)
+			c.held, c.foreign = append(c.held, b), c.foreign || c.owned.Foreign(b.File)
 		}
 	}
 	slices.SortStableFunc(c.held, func(a, b batch) int { return cmp.Compare(a.Begun, b.Begun) }) // they may come from several subtasks
 	c.older = len(c.held)
+	if c.foreign {
+		rt.Warn(c.w.setup.UID(), "results were waiting in the snapshot that the job was started from; this job publishes them in its folder "+c.w.config.dir)
+	}
 	if c.holds = c.every > 0 && (isRemote(c.w.config.dir) || c.w.ending != nil); c.holds {
 		c.w.config.interval, c.w.config.roll = 0, batchSize
 	}
@@ -152,15 +157,14 @@ func (c *compactor) drop(all []batch) {
 }
 
 // prepare makes the held results durable. It adds the files of a finished merge to the sink's
-// state, and starts a merge if one is due. It waits for a running merge only if the input has
-// ended, or if results arrive faster than the merge writes them.
+// state, and starts a merge if one is due. It waits for a running merge only if that is urgent.
 func (c *compactor) prepare(id stream.CheckpointID) error {
 	if err := errors.Join(c.send(), c.settle()); err != nil {
 		return err
 	}
 	for {
 		if c.merge != nil {
-			if c.holds && !c.w.ended && !c.full() && !c.merge.isOver() {
+			if !c.urgent() && !c.merge.isOver() {
 				break
 			}
 			if err := c.take(); err != nil {
@@ -180,9 +184,12 @@ func (c *compactor) prepare(id stream.CheckpointID) error {
 	for _, name := range c.dropped {
 		c.spent = append(c.spent, spentFile{name, id})
 	}
-	c.dropped = nil
+	c.dropped, c.foreign = nil, false
 	return nil
 }
+
+// urgent reports whether the checkpoint that is being prepared must contain files instead of batches.
+func (c *compactor) urgent() bool { return !c.holds || c.foreign || c.w.finishes() || c.full() }
 
 // full reports whether the held results must be written regardless of their age.
 func (c *compactor) full() bool {
@@ -198,7 +205,7 @@ func (c *compactor) due() bool {
 		return false
 	}
 	age := c.w.setup.Runtime().Now().Sub(time.UnixMilli(c.held[0].Begun))
-	return !c.holds || c.w.ended || age >= c.every || c.full()
+	return age >= c.every || c.urgent()
 }
 
 // merge writes batches to output files in a goroutine.

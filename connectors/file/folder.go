@@ -108,7 +108,8 @@ func (f *folder) publish(all []pending, restored bool) error {
 		}
 	}
 	for _, dir := range folders {
-		if err := syncFolder(dir); err != nil {
+		// A consumer may have archived the whole subfolder of files that are published.
+		if err := syncFolder(dir); err != nil && !(restored && errors.Is(err, fs.ErrNotExist)) {
 			return err
 		}
 	}
@@ -310,6 +311,9 @@ func (f *folder) cutOff(p *pending, published bool) (there bool, err error) {
 	dir, name := filepath.Split(whole)
 	p.Finished, p.Growing = dir+partName(name, p.Size), false
 	own, ended := strings.HasPrefix(name, f.names.owner), endsAt(from, p.Size)
+	if below, other := f.elsewhere(p); other && !own && !published {
+		return f.adopt(p, below, from, whole)
+	}
 	if ended && !published {
 		f.old = append(f.old, from+closedSuffix)
 		return true, nil
@@ -347,6 +351,53 @@ func (f *folder) cutOff(p *pending, published bool) (there bool, err error) {
 	}
 	_, err = io.CopyN(c, r, p.Size)
 	return true, errors.Join(err, c.Sync(), c.Close())
+}
+
+// elsewhere reports whether p was written by a sink with another folder that is still there. below
+// is then the subfolder of p in it.
+func (f *folder) elsewhere(p *pending) (below string, other bool) {
+	if p.Folder == 0 || p.Folder == f.number() || strings.HasPrefix(p.Finished, f.dir+string(filepath.Separator)) {
+		return "", false
+	}
+	for dir := filepath.Dir(p.Finished); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if (&folder{dir: dir}).number() == p.Folder {
+			return below, true
+		}
+		below = filepath.Join(filepath.Base(dir), below)
+	}
+	return "", false
+}
+
+// adopt is cutOff for the file of another job with another folder. It copies the part into this
+// sink's folder, and changes nothing in the other one, where that job may still publish it. The
+// file has the first of paths that exists.
+func (f *folder) adopt(p *pending, below string, paths ...string) (there bool, err error) {
+	var r *os.File
+	for _, path := range append(paths, p.Finished) {
+		if r, err = os.Open(path); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, f.missing(*p)
+	}
+	if err != nil {
+		return false, err
+	}
+	defer r.Close()
+	finished := filepath.Join(f.dir, below, filepath.Base(p.Finished))
+	if _, err := os.Lstat(finished); err == nil {
+		return false, nil // an earlier job has published it from the same snapshot
+	}
+	d, err := f.create(below, f.names.next())
+	if err != nil {
+		return false, err
+	}
+	f.setup.Runtime().Warn(f.setup.UID(), fmt.Sprintf("%d bytes of results were waiting in %s when the snapshot was taken; this job publishes them in its own folder %s",
+		p.Size, filepath.Dir(p.Finished), f.dir))
+	*p = pending{Unfinished: d.Name(), Finished: finished, Size: p.Size} // it waits for this job's first checkpoint
+	_, err = io.CopyN(d, r, p.Size)
+	return true, errors.Join(err, d.Sync(), d.Close())
 }
 
 // copied reports whether cutOff has made the pending file from a growing one.

@@ -67,7 +67,7 @@ func (w *files) in(folder string) (*output, error) {
 	}
 	o := w.outputs[folder]
 	if o == nil {
-		if err := w.config.allows(folder); err != nil {
+		if err := w.allows(folder); err != nil {
 			return nil, operator.Fatal(fmt.Errorf("write files: %.100q can't be a folder below the sink's: %w", folder, err))
 		}
 		if err := w.makeRoom(); err != nil {
@@ -82,12 +82,13 @@ func (w *files) in(folder string) (*output, error) {
 
 // allows returns an error if the sink can't have a subfolder with this name. It is called before a
 // checkpoint contains results for it.
-func (c *sinkConfig) allows(folder string) error {
+func (w *files) allows(folder string) error {
+	b, remote := w.at.(*bucket)
 	switch {
 	case !filepath.IsLocal(folder) || strings.HasPrefix(folder, "."):
 		return errors.New("it begins with a dot, or is outside of that folder")
-	case isRemote(c.dir):
-		return objstore.ValidName(path.Clean(folder))
+	case remote:
+		return b.allows(path.Clean(folder))
 	case strings.Contains(folder, "\x00") || slices.ContainsFunc(strings.Split(folder, "/"), func(s string) bool { return len(s) > longestName }):
 		return fmt.Errorf("a name must not contain NUL, and must have at most %d bytes", longestName)
 	}
@@ -204,7 +205,7 @@ func (w *files) finish(o *output) error {
 // prepare finishes an output, or makes it durable so that it can grow beyond the checkpoint.
 func (w *files) prepare(o *output) error {
 	old := w.setup.Runtime().Now().Sub(o.begun) >= w.config.interval
-	if o.f != nil && old || w.ended || w.config.interval == 0 {
+	if o.f != nil && old || w.finishes() || w.config.interval == 0 {
 		return w.finish(o)
 	}
 	if len(o.buf) == 0 && !o.news {

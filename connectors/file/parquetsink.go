@@ -18,9 +18,9 @@ import (
 const (
 	// rowGroup is the most rows of a row group.
 	rowGroup = 128 << 10
-	// groupBytes is how much a subtask keeps in memory for the row groups of all its files. Beyond
+	// rowGroupBytes is how much a subtask keeps in memory for the row groups of all its files. Beyond
 	// that the largest one is written.
-	groupBytes = 32 << 20
+	rowGroupBytes = 32 << 20
 	// leastGroup is the size below which a row group does not end because of RollSize.
 	leastGroup = 1 << 20 // bytes
 	// mostGroups limits the footer of a file, which is in memory until its end.
@@ -234,7 +234,7 @@ func (w *tables) limit(t *table) error {
 	case t.rows >= rowGroup:
 		err = w.endGroup(t)
 	}
-	for err == nil && w.kept > groupBytes {
+	for err == nil && w.kept > rowGroupBytes {
 		largest := t
 		for _, other := range w.open {
 			if other.kept > largest.kept {

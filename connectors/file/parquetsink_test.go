@@ -339,7 +339,7 @@ func TestParquetMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if kept := liveBytes() - before; kept > 2*groupBytes {
+		if kept := liveBytes() - before; kept > 2*rowGroupBytes {
 			t.Errorf("%d folders: %d MB are in memory", folders, kept>>20)
 		}
 		finish(t, w)

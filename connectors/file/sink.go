@@ -263,6 +263,10 @@ func (w *files) EndOfInput() error {
 	return nil
 }
 
+// finishes reports whether the checkpoint that is being prepared may be the last one, so that no
+// results may wait for a later one.
+func (w *files) finishes() bool { return w.ended || w.setup.Runtime().Stopping }
+
 // Prepare implements operator.Preparer. It makes all records durable and puts their files into the
 // state.
 func (w *files) Prepare(id stream.CheckpointID) error {

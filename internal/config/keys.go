@@ -93,6 +93,9 @@ var (
 		"execution.savepoint.ignore-unclaimed-state")
 	RestoreMode = enumKey("execution.state-recovery.claim-mode", []string{"NO_CLAIM", "CLAIM", "LEGACY"}, nil, Start,
 		"Who owns that snapshot (--restore-mode); with CLAIM the job deletes it.", "execution.savepoint-restore-mode")
+	AcceptLoss = enumKey("execution.state-recovery.accept-loss", []string{"false", "true"}, nil, Job,
+		"Whether sinks give up results of the job's first snapshot that another system has lost or refuses. "+
+			"Each loss becomes an event. It holds for one start: jobs that continue this one do not inherit it.")
 
 	// Set by `weir upgrade --install`.
 

@@ -340,6 +340,7 @@ func (m *Master) deploy(f execgraph.Deploy) {
 			m.snapshot.Pointer.GetTerminal(),
 		InlineLimit: coordinator.InlineLimit(m.settings.InlineThreshold, m.settings.AllInline, len(g.Subtasks())),
 		Replay:      m.replayOf(f, replayed),
+		RunId:       m.record.RunId, AcceptLoss: m.acceptsLoss(restoredID),
 	})
 	for _, tm := range slices.Sorted(maps.Keys(byTM)) {
 		d := &weirpb.Deploy{Subtasks: byTM[tm]}

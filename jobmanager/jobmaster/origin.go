@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -21,6 +22,13 @@ func sourceState(rec *metapb.JobRecord) coordinator.SourceState {
 		return coordinator.SourceShared
 	}
 	return coordinator.SourceNoClaim
+}
+
+// acceptsLoss reports whether sinks may give up results of the checkpoint restored. The setting
+// holds only for the snapshot that the job started from; its own checkpoints have higher ids.
+func (m *Master) acceptsLoss(restored uint64) bool {
+	return m.settings.Setting(config.AcceptLoss.Key) == "true" && m.source != nil &&
+		restored == m.source.Metadata.GetCheckpointId()
 }
 
 // releaseSource records that the job no longer needs the snapshot that it started from. It is

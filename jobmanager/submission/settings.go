@@ -119,7 +119,7 @@ func SettingsForRestart(rec *metapb.JobRecord, anotherProgram bool) map[string]s
 		if anotherProgram && kv.Origin != "" && kv.Origin != config.OriginSubmission {
 			continue
 		}
-		if _, _, err := config.Lookup(kv.Key); err == nil {
+		if _, _, err := config.Lookup(kv.Key); err == nil && kv.Key != config.AcceptLoss.Key {
 			all[kv.Key] = kv.Value
 		}
 	}

@@ -21,6 +21,7 @@ import (
 // Submission describes a job that a client wants to run.
 type Submission struct {
 	ID           job.ID       // chosen by the client to make retries idempotent; random if empty
+	RunID        string       // see JobRecord.run_id
 	Plan         *metapb.Plan // set directly in local mode, otherwise by DecodePlan or ReusePlan
 	Args         []string
 	BinarySHA256 []byte // key of the binary in Objects; nil in local mode
@@ -77,7 +78,7 @@ func (k *Submissions) Prepare(ctx context.Context, s Submission) (*metapb.JobRec
 		JobId: string(s.ID), Name: cmp.Or(chosen.Setting(config.Name.Key), s.Plan.Name),
 		PlanSha256: s.PlanSHA256(), Plan: s.Plan, BinarySha256: s.BinarySHA256,
 		Config: chosen.Effective, SubmittedAtMs: time.Now().UnixMilli(), Parallelism: s.Rescaled.GetParallelism(),
-		JobParallelism: s.Rescaled.GetJobParallelism(),
+		JobParallelism: s.Rescaled.GetJobParallelism(), RunId: s.RunID,
 	}
 	g, err := GraphOf(s.Plan, chosen.Parallelism, rec)
 	if err != nil {

@@ -65,7 +65,9 @@ func (t *Task) checkpoint(f align.Effect) error {
 	}
 	t.broadcast(stream.Event{Kind: stream.BarrierEvent, Barrier: f.Barrier})
 	t.watchBarrier(f.Barrier)
-	if err := t.prepare(id); err != nil {
+	t.rt.Stopping = f.Barrier.Kind == stream.StopBarrier
+	err := t.prepare(id)
+	if t.rt.Stopping = false; err != nil {
 		return err
 	}
 	t.reportDropped()

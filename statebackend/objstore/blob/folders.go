@@ -35,6 +35,9 @@ func (s *Store) begin(ctx context.Context, verb, name string) error {
 	return nil
 }
 
+// CheckName returns an error that wraps objstore.ErrName if no object can have this name.
+func (s *Store) CheckName(name string) error { return s.begin(context.Background(), "name", name) }
+
 // prune deletes the folders of deleted objects that have become empty, except the store's own.
 func (s *Store) prune(ctx context.Context, deleted []string) error {
 	h, ok := s.bucket.(Hierarchy)
