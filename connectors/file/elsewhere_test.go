@@ -33,14 +33,14 @@ func TestFolderChanges(t *testing.T) {
 			for incarnation := range uint64(2) {
 				mustOpen(t, after, 1, 2+incarnation, snapshot).commit(1)
 			}
-			if got := [2]int{countFiles(t, before), countFiles(t, after)}; got != [2]int{1, 0} {
+			if got := [2]int{countObjects(t, before), countObjects(t, after)}; got != [2]int{1, 0} {
 				t.Errorf("from %s to %s: the folders have %v files, want [1 0]", from, to, got)
 			}
 		}
 	}
 }
 
-func countFiles(t *testing.T, location string) (n int) {
+func countObjects(t *testing.T, location string) (n int) {
 	t.Helper()
 	s, err := objstore.Parse(location)
 	if err != nil {

@@ -200,8 +200,8 @@ func TestRegistryAway(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// TestAvroNames: a record in which no name matches is refused, unless the reader has defaults for it.
-func TestAvroNames(t *testing.T) {
+// TestAvroWithoutMatchingName: a record in which no name matches is refused, unless the reader has defaults for it.
+func TestAvroWithoutMatchingName(t *testing.T) {
 	r := srfake.New()
 	defer r.Close()
 	registry := func(subject string) format.Option { return format.Registry(r.URL(), subject) }

@@ -183,7 +183,7 @@ func (s reporting) NewReader(c *operator.SourceContext) (operator.Reader[uint64]
 func TestSourceWithErrorIsShown(t *testing.T) {
 	var rt atomic.Pointer[operator.Runtime]
 	withJob(t, func(env *weir.Env) error {
-		env.From("in", reporting{numbers(-1, generator.Rate(2)), func(c *operator.SourceContext) { rt.Store(c.Runtime) }}).Discard()
+		env.From("in", reporting{numbers(-1, generator.Rate(2)), func(c *operator.SourceContext) { rt.Store(c.Runtime) }}).Discard("out")
 		return nil
 	}, nil, func(c *cluster) {
 		c.until("the job runs", func() bool { return c.view().LastCheckpoint != nil })
