@@ -83,12 +83,14 @@ func (w *files) in(folder string) (*output, error) {
 // allows returns an error if the sink can't have a subfolder with this name. It is called before a
 // checkpoint contains results for it.
 func (w *files) allows(folder string) error {
-	b, remote := w.at.(*bucket)
 	switch {
 	case !filepath.IsLocal(folder) || strings.HasPrefix(folder, "."):
 		return errors.New("it begins with a dot, or is outside of that folder")
-	case remote:
-		return b.allows(path.Clean(folder))
+	case isRemote(w.config.dir):
+		if err := objstore.ValidName(path.Clean(folder)); err != nil {
+			return err
+		}
+		return w.at.(*bucket).allows(folder)
 	case strings.Contains(folder, "\x00") || slices.ContainsFunc(strings.Split(folder, "/"), func(s string) bool { return len(s) > longestName }):
 		return fmt.Errorf("a name must not contain NUL, and must have at most %d bytes", longestName)
 	}

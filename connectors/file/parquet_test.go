@@ -91,7 +91,7 @@ func TestParquetOverCheckpoints(t *testing.T) {
 	checkpoint()
 }
 
-// TestHeldOverStop: the savepoint of a stopped job contains the results that are not published yet.
+// TestHeldOverStop: a stop publishes the results that are held back, and the next job does not repeat them.
 func TestHeldOverStop(t *testing.T) {
 	dir := t.TempDir()
 	var want []reading
@@ -110,9 +110,7 @@ func TestHeldOverStop(t *testing.T) {
 	send()
 	j.AwaitCheckpoint(2)
 	s, _ := j.Stop()
-	if files := published(t, dir); len(files) > 0 {
-		t.Fatalf("published too early: %q", files)
-	}
+	sameRows(t, dir, want)
 	j = weirtest.Run(t, build, weirtest.From(s))
 	send()
 	feed.End()
@@ -253,8 +251,10 @@ func TestHeldOverUpgrade(t *testing.T) {
 	}, weirtest.Options(weir.Parallelism(1)))
 	before.Send(v)
 	j.AwaitCheckpoint(2)
-	s, _ := j.Stop()
+	s := j.Savepoint()
+	j.Cancel()
 	after := weirtest.NewFeed[second](t)
+	after.Send(second{}) // the savepoint's position is behind it
 	j = weirtest.Run(t, func(env *weir.Env) error {
 		env.From("rows", after).To("out", file.ParquetSink[second](dir, file.RollInterval(time.Hour)))
 		return nil
@@ -294,7 +294,7 @@ func TestParquetRollSize(t *testing.T) {
 		h.Complete(h.Snapshot())
 		names := published(t, dir)
 		for _, name := range names {
-			if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() > 2*size || len(names) > 8 {
+			if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Size() > 2*size || len(names) > rows*20_000/(size*7/8)+1 {
 				t.Errorf("interval %v: %d files, one of which is %+v, %v", interval, len(names), info, err)
 			}
 		}

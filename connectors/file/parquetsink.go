@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weirstream/weir/operator"
@@ -154,14 +155,14 @@ type tables struct {
 type table struct {
 	o      *output
 	schema *parquet.Schema
-	stored []format.SchemaElement // the schema as it was stored, if the rows come from sections
-	batch  shredded               // not passed to w yet
-	w      *parquet.Writer        // nil before the first values
-	rows   int64                  // in the current row group
-	groups int                    // before the current one
-	gone   int64                  // bytes of w that are no longer in memory
-	kept   int64                  // bytes of w that are
-	pages  int                    // number of large pages
+	stored []byte          // the schema as it was stored, if the rows come from sections
+	batch  shredded        // not passed to w yet
+	w      *parquet.Writer // nil before the first values
+	rows   int64           // in the current row group
+	groups int             // before the current one
+	gone   int64           // bytes of w that are no longer in memory
+	kept   int64           // bytes of w that are
+	pages  int             // number of large pages
 }
 
 func newTables(f *files) *tables {
@@ -316,8 +317,13 @@ func replayRows(to *files) func([]byte) error {
 		if err != nil {
 			return err
 		}
-		o, stored := w.last, f.Metadata().Schema[1:] // the root only has the name of the Go type
-		if t := w.open[o]; t != nil && !reflect.DeepEqual(t.stored, stored) {
+		// The root is left out: it only has the name of the Go type.
+		stored, err := thrift.Marshal(new(thrift.CompactProtocol), &format.FileMetaData{Schema: f.Metadata().Schema[1:]})
+		if err != nil {
+			return err
+		}
+		o := w.last
+		if t := w.open[o]; t != nil && !bytes.Equal(t.stored, stored) {
 			if err := w.finish(o); err != nil {
 				return err
 			}

@@ -23,6 +23,9 @@ var differences = []difference{
 	// A struct may get new fields, so its literals must name them.
 	{"65fb166/window/window_test.go", `\{(\d+), (\d+), (-?\d+)\}`, "{Size: $1, Slide: $2, Offset: $3}"},
 
+	// A stop publishes the results that RollInterval holds back.
+	{"*/connectors/file/parquet_test.go", `(j\.Stop\(\)\s+if files := published\(t, dir\); len\(files\)) > 0`, "$1 == 0"},
+
 	// The text of messages is not promised.
 	{"*/client/client_test.go", `JobManager answers at`, "JobManager responds at"},
 	{"*/client/client_test.go", `it answers HTTP`, "it responds with HTTP"},
