@@ -22,17 +22,17 @@ const (
 	// rowGroupBytes is how much a subtask keeps in memory for the row groups of all its files. Beyond
 	// that the largest one is written.
 	rowGroupBytes = 32 << 20
-	// leastGroup is the size below which a row group does not end because of RollSize.
-	leastGroup = 1 << 20 // bytes
-	// mostGroups limits the footer of a file, which is in memory until its end.
-	mostGroups = 8 << 10
+	// minGroupBytes is the size below which a row group does not end because of RollSize.
+	minGroupBytes = 1 << 20 // bytes
+	// maxGroups limits the footer of a file, which is in memory until its end.
+	maxGroups = 8 << 10
 
 	// rowsPerBatch and bytesPerBatch limit the values that are passed to the library together, which
 	// is cheaper than one by one.
 	rowsPerBatch  = 64
 	bytesPerBatch = 64 << 10
 
-	// The library allocates a page for each column of a file at once. After largePages of the default
+	// The library allocates a page for each column of a file immediately. After largePages of the default
 	// size, further files of a subtask get pages of smallPage bytes.
 	largePages = 64
 	smallPage  = 8 << 10
@@ -226,7 +226,7 @@ func (w *tables) limit(t *table) error {
 	if w.holds() {
 		roll = min(roll, w.compact.roll) // sections are not divided when they are written to files
 	}
-	full, err := t.reached(max(roll, leastGroup))
+	full, err := t.reached(max(roll, minGroupBytes))
 	switch w.count(t); {
 	case err != nil:
 		return err
@@ -273,7 +273,7 @@ func (w *tables) count(t *table) {
 
 // endGroup writes the current row group of t.
 func (w *tables) endGroup(t *table) error {
-	if t.groups++; t.groups == mostGroups {
+	if t.groups++; t.groups == maxGroups {
 		return w.finish(t.o)
 	}
 	err := t.w.Flush()

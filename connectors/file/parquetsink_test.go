@@ -339,7 +339,8 @@ func TestParquetMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if kept := liveBytes() - before; kept > 2*rowGroupBytes {
+		// The library keeps about a MiB of buffers for each open file with such values.
+		if kept := liveBytes() - before; kept > 2*rowGroupBytes+(folders-1)<<20 || w.(*parquetWriter[sale]).kept > rowGroupBytes {
 			t.Errorf("%d folders: %d MB are in memory", folders, kept>>20)
 		}
 		finish(t, w)

@@ -7,7 +7,7 @@ import (
 )
 
 // position is how far a stream has been read: the split of this source. NB: persisted; a new layout
-// needs a new type, and decodePosition must go on reading the older ones.
+// needs a new type, and decodePosition must continue reading the older ones.
 type position struct {
 	URL    string // without credentials; see address.shown
 	Last   string // id of the last event; "": none yet

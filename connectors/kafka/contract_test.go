@@ -92,7 +92,7 @@ func reading(c *cluster, m *monitor, got *[]string, from *weirtest.Savepoint, op
 	}, options...)
 }
 
-// stopAfter stops a job when it and its predecessors have read want, and checks that they have read no more.
+// stopAfter stops a job when it has read want, and checks that it has read no more.
 func stopAfter(t *testing.T, j *weirtest.Job, got *[]string, want ...string) *weirtest.Savepoint {
 	t.Helper()
 	j.AwaitCaptured("out", len(want))
@@ -132,11 +132,11 @@ func TestTopicsChange(t *testing.T) {
 			at := stopAfter(t, reading(c, m, &got, nil, x.both...), &got, "a1", "b1")
 			c.write("a", 0, "a2")
 			c.write("b", 0, "b2")
-			at = stopAfter(t, reading(c, m, &got, at, x.one...), &got, "a1", "a2", "b1")
+			at = stopAfter(t, reading(c, m, &got, at, x.one...), &got, "a2")
 			if !m.has("no longer names topic b", "partition 0 from offset 1") {
 				t.Errorf("warnings: %q", m.lines)
 			}
-			stopAfter(t, reading(c, m, &got, at, x.three...), &got, "a1", "a2", "b1", "b2", "c1")
+			stopAfter(t, reading(c, m, &got, at, x.three...), &got, "b2", "c1")
 		})
 	}
 }
@@ -157,7 +157,7 @@ func TestTopicDeleted(t *testing.T) {
 			c.write("a", 0, "a1")
 			at := stopAfter(t, j, &got, "a1", "b1")
 			c.write("a", 0, "a2")
-			stopAfter(t, reading(c, m, &got, at, topics), &got, "a1", "a2", "b1")
+			stopAfter(t, reading(c, m, &got, at, topics), &got, "a2")
 		})
 	}
 }
@@ -177,7 +177,7 @@ func TestTopicDeletedWhileDown(t *testing.T) {
 	until(t, "the job warns", func() bool { return m.has("topic b, partition 0 is gone", "continues without it") })
 	matching.Stop()
 	c.write("a", 0, "a2")
-	stopAfter(t, reading(c, m, &got, at, kafka.Topics("a")), &got, "a1", "a2", "b1")
+	stopAfter(t, reading(c, m, &got, at, kafka.Topics("a")), &got, "a2")
 }
 
 // fence registers the ids of the open transactions, which aborts them.

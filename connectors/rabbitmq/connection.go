@@ -114,11 +114,11 @@ func notRabbitMQ(err error) bool {
 // Then the next attempt may succeed, for example with a new password.
 func fatalIfPermanent(rt *operator.Runtime, err error, known bool) error {
 	switch {
-	case known:
+	case known || rt.Restored:
 	case refused(err):
-		return rt.Refused(fmt.Errorf("RabbitMQ refuses: %w", err), false)
+		return operator.Fatal(fmt.Errorf("RabbitMQ refuses: %w", err))
 	case notRabbitMQ(err):
-		return rt.Refused(fmt.Errorf("the server at that address is not RabbitMQ, or only one side uses TLS: %w", err), false)
+		return operator.Fatal(fmt.Errorf("the server at that address is not RabbitMQ, or only one side uses TLS: %w", err))
 	}
 	return err
 }

@@ -40,7 +40,7 @@ func testOtherQueues(t *testing.T, s *servers.RabbitMQ) {
 		var got []string
 		j := weirtest.Run(t, func(env *weir.Env) error {
 			env.From("in", rabbitmq.Messages(rabbitmq.URL(s.URL), rabbitmq.Queues(strings.Fields(c.names)...)), weir.Parallelism(2)).
-				Map("name", func(m rabbitmq.Message) string { return m.Queue + m.ID }).To("out", discardSink[string]{})
+				Map("name", func(m rabbitmq.Message) string { return m.Queue + m.ID }, weir.Parallelism(2)).To("out", discardSink[string]{})
 			return nil
 		}, append(from, frequentCheckpoints, weirtest.Capture("out", &got))...)
 		j.AwaitCaptured("out", len(strings.Fields(c.want)))

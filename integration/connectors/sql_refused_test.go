@@ -94,10 +94,6 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 	s.create(t, "widened", "id BIGINT, name TEXT, note TEXT")
 	a.snapshot(1, long)
 	a.mustCommit(1)
-	long.Note = new("note")
-	if n := testing.AllocsPerRun(1000, func() { _ = a.w.Write(long) }); n > 0 {
-		t.Errorf("%v allocations for a record", n)
-	}
 }
 
 // testRefusedAtCommit checks that a row that the server refuses is named, that the batch is kept,

@@ -451,9 +451,10 @@ func (s *server) testFatalErrors(t *testing.T) {
 		engine, packet := &mistakes[len(mistakes)-2], &mistakes[len(mistakes)-1]
 		engine.name, engine.table, engine.wants = "engine", "untransacted",
 			[]string{"no transactions", "ALTER TABLE untransacted ENGINE=InnoDB"}
-		packet.name, packet.table, packet.cols, packet.row = "packet", "strict", []string{"id", "name"},
+		s.create(t, "roomy", "id BIGINT, name LONGTEXT")
+		packet.name, packet.table, packet.cols, packet.row = "packet", "roomy", []string{"id", "name"},
 			[]any{id, strings.Repeat("x", 17<<20)}
-		packet.wants = []string{"write to table strict: ", "packet"}
+		packet.wants = []string{"write to table roomy: ", "packet"}
 	}
 	for _, x := range mistakes {
 		t.Run(x.name, func(t *testing.T) {

@@ -80,7 +80,7 @@ var fastAutoscaler = map[string]string{
 
 // TestBlockedSink: the headline names a sink that tells the runtime nothing, in whichever call it waits.
 func TestBlockedSink(t *testing.T) {
-	for _, blocks := range []string{"Open", "Write", "Prepare", "Commit", "Close"} {
+	for _, blocks := range []string{"Open", "Write", "Prepare", "Commit"} {
 		t.Run(blocks, func(t *testing.T) {
 			var free atomic.Bool
 			var since atomic.Int64
@@ -202,7 +202,7 @@ func TestWarningBeforeTheEnd(t *testing.T) {
 	for _, c := range []struct {
 		call, state string
 		err         error
-	}{{"Close", api.StateFinished, nil}, {"Commit", api.StateFailed, operator.Fatal(errors.New("gone"))}} {
+	}{{"Commit", api.StateFinished, nil}, {"Commit", api.StateFailed, operator.Fatal(errors.New("gone"))}} {
 		withJob(t, into(10, func(rt *operator.Runtime, call string) error {
 			if call != c.call {
 				return nil

@@ -169,24 +169,39 @@ func (s *Secrets) Redact(text string) string {
 
 // matchLength returns the length of form at the start of text, or 0 if it is not there. Each byte
 // may be escaped as in a URL, because each part of a URL escapes other bytes.
-func matchLength(text, form string) (n int) {
+func matchLength(text, form string) int {
 	for i := range len(form) {
-		if n == len(text) {
-			return 0
+		c, rest := form[i], text[min(i, len(text)):]
+		if rest != "" && rest[0] == '%' {
+			return matchEscape(rest, form[i:], i)
 		}
-		c, rest := form[i], text[n:]
-		switch {
-		case strings.HasPrefix(rest, "%25") && isEscape(rest[3:], c): // a URL in the query of a URL
-			n += 5
-		case rest[0] == '%' && isEscape(rest[1:], c) && !strings.HasPrefix(form[i:], "%25"):
-			n += 3
-		case rest[0] == c, rest[0] == '+' && c == ' ':
-			n++
-		default:
+		if rest == "" || rest[0] != c && (rest[0] != '+' || c != ' ') {
 			return 0
 		}
 	}
-	return n
+	return len(form)
+}
+
+// matchEscape is matchLength for a text that begins with '%', after n bytes have matched. The '%'
+// may begin an escape in a URL that is itself in a query, begin a plain escape, or stand for itself.
+func matchEscape(text, form string, n int) int {
+	c := form[0]
+	for _, e := range [...]struct {
+		fits   bool
+		length int
+	}{
+		{strings.HasPrefix(text, "%25") && isEscape(text[3:], c), 5},
+		{isEscape(text[1:], c) || c == ' ' && isEscape(text[1:], '+'), 3},
+		{c == '%', 1},
+	} {
+		if !e.fits {
+			continue
+		}
+		if m := matchLength(text[e.length:], form[1:]); m > 0 || len(form) == 1 {
+			return n + e.length + m
+		}
+	}
+	return 0
 }
 
 // isEscape reports whether text begins with c as two hexadecimal digits.
