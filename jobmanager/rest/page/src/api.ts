@@ -355,6 +355,8 @@ export interface Flow {
   subtasks: number;
   upgrade?: Upgrade;
   "waiting-for-slots"?: SlotsWanted;
+  waits?: Wait[];
+  warnings?: Event[];
 }
 
 export interface Follows {
@@ -446,6 +448,8 @@ export interface Job {
   upgrade?: Upgrade;
   vertices: Vertex[];
   "waiting-for-slots"?: SlotsWanted;
+  waits?: Wait[];
+  warnings?: Event[];
   "weir-version"?: string;
 }
 
@@ -476,6 +480,7 @@ export interface JobSummary {
   "submitted-at": string;
   subtasks: number;
   "waiting-for-slots"?: SlotsWanted;
+  waits?: Wait[];
 }
 
 export interface KeyEntry {
@@ -1037,6 +1042,17 @@ export interface Vertex {
   subtasks: Subtask[];
   uid: string;
   "wanted-parallelism"?: number;
+}
+
+export interface Wait {
+  call?: string;
+  duration: number;
+  error?: string;
+  kind: string;
+  server?: string;
+  since: string;
+  subtask: number;
+  uid: string;
 }
 
 export interface Worker {
