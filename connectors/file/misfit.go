@@ -116,7 +116,7 @@ func integerShredder(s *shape, c slot) shredder {
 		}
 		switch negative := signed && n < 0; {
 		case negative && n < low, !negative && uint64(n) > high:
-			return fmt.Errorf("%s is %d, which does not fit into its column, %s: change its tag `%s`", s.path, reflect.NewAt(s.typ, p).Elem(), s.node.Type(), s.tag)
+			return fmt.Errorf("%s is %v, which does not fit into its column, %s: change its tag `%s`", s.path, reflect.NewAt(s.typ, p).Elem(), s.node.Type(), s.tag)
 		case narrow:
 			c.put(to, parquet.Int32Value(int32(n)), rep)
 		default:

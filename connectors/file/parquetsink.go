@@ -155,8 +155,9 @@ type tables struct {
 type table struct {
 	o      *output
 	schema *parquet.Schema
-	stored []byte          // the schema as it was stored, if the rows come from sections
-	batch  shredded        // not passed to w yet
+	stored []byte   // the schema as it was stored, if the rows come from sections
+	batch  shredded // not passed to w yet
+	//lint:ignore SA1019 its successor needs a Go type, and held rows have none
 	w      *parquet.Writer // nil before the first values
 	rows   int64           // in the current row group
 	groups int             // before the current one

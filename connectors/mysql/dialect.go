@@ -80,7 +80,7 @@ func (database) Cause(err error) dialect.Cause {
 
 // Parts of the server's messages.
 var (
-	namedColumns    = regexp.MustCompile("[Cc]olumn (\\S+)|FOREIGN KEY \\((.*?)\\)")
+	namedColumns    = regexp.MustCompile(`[Cc]olumn (\S+)|FOREIGN KEY \((.*?)\)`)
 	namedKey        = regexp.MustCompile(`for key '(?:[^']*\.)?([^']*)'$`)
 	namedConstraint = regexp.MustCompile("(?i)constraint [`'](?:[^`']*\\.)?([^`']*)[`'] (?:failed|is violated)")
 )
