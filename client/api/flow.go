@@ -35,7 +35,6 @@ type JobSummary struct {
 	Careful bool          `json:"careful-replay,omitempty"`
 	Poison  *PoisonRecord `json:"poison-record,omitempty"`
 	Skipped int           `json:"skipped-records,omitempty"`
-	Waits   []Wait        `json:"waits,omitempty"` // as in Job
 }
 
 // ClusterSummary is an overview of the cluster and its jobs. It is the response to GET /summary.
@@ -54,6 +53,7 @@ type Flow struct {
 	Operators   []OperatorLoad `json:"operators"`           // in topological order
 	Upgrade     *Upgrade       `json:"upgrade,omitempty"`   // as in Job
 	Integrity   *Integrity     `json:"integrity,omitempty"` // as in Job
+	Waits       []Wait         `json:"waits,omitempty"`     // as in Job
 	Warnings    []Event        `json:"warnings,omitempty"`  // as in Job
 }
 
@@ -128,8 +128,7 @@ func (j *Job) Flow(now time.Time) *Flow {
 		Careful:        j.Careful,
 		Poison:         j.Poison,
 		Skipped:        j.Skipped,
-		Waits:          j.Waits,
-	}, Warnings: j.Warnings}
+	}, Waits: j.Waits, Warnings: j.Warnings}
 	for i := range j.Failures {
 		if now.Sub(j.Failures[i].Time) < 24*time.Hour {
 			f.FailuresToday++

@@ -14,7 +14,7 @@ type Wait struct {
 	UID     string `json:"uid"`     // of the operator
 	Kind    string `json:"kind"`    // source, transform or sink
 	Subtask int    `json:"subtask"` // the one that is described, if several wait
-	// Call is the method that has not returned: Open, Write, Prepare, Commit or Close. It is "" if the
+	// Call is the method that has not returned: Open, Write, Prepare or Commit. It is "" if the
 	// operator is not blocked, and tries again in the background.
 	Call       string    `json:"call,omitempty"`
 	Since      time.Time `json:"since"`

@@ -480,7 +480,6 @@ export interface JobSummary {
   "submitted-at": string;
   subtasks: number;
   "waiting-for-slots"?: SlotsWanted;
-  waits?: Wait[];
 }
 
 export interface KeyEntry {
