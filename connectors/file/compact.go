@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -212,7 +213,8 @@ func (c *compactor) due() bool {
 type merge struct {
 	to      *files
 	batches []batch
-	older   int // see compactor.older
+	older   int  // see compactor.older
+	parquet bool // the sink writes Parquet
 	stop    context.CancelFunc
 	over    chan struct{}
 	err     error // valid after over is closed
@@ -224,11 +226,12 @@ func (c *compactor) start() {
 	to := &files{
 		config: c.w.config, folders: c.w.folders, setup: c.w.setup, names: c.w.names, at: c.w.at,
 		list: &operator.OperatorList[pending]{}, outputs: map[string]*output{"": last}, last: last,
+		ended: true, // a merge finishes all its files
 	}
 	to.config.interval, to.config.roll = 0, c.roll
 	write := c.w.replay(to)
 	ctx, stop := context.WithCancel(c.w.setup.Runtime().Context)
-	m := &merge{to: to, batches: c.held, older: c.older, stop: stop, over: make(chan struct{})}
+	m := &merge{to: to, batches: c.held, older: c.older, parquet: c.w.ending != nil, stop: stop, over: make(chan struct{})}
 	var reads []func() ([]byte, error)
 	for _, b := range m.batches {
 		reads = append(reads, c.owned.Getter(b.File))
@@ -252,7 +255,8 @@ func (m *merge) write(ctx context.Context, reads []func() ([]byte, error), write
 		if errors.Is(err, operator.ErrNotOwned) && i < m.older {
 			// The batch was removed after its results had been published: the restored checkpoint
 			// is not the newest.
-			m.to.setup.Log().Error("a file with held results is missing; the results count as published", "file", m.batches[i].File, "bytes", m.batches[i].Size)
+			m.to.setup.Runtime().Warn(m.to.setup.UID(), fmt.Sprintf("a file with held results is missing; the results count as published: %s, %d bytes",
+				m.batches[i].File, m.batches[i].Size))
 			continue
 		}
 		if err != nil {
@@ -263,7 +267,7 @@ func (m *merge) write(ctx context.Context, reads []func() ([]byte, error), write
 				_, err = m.to.in(s.folder)
 			}
 			if err == nil {
-				err = write(s.text)
+				err = m.replay(s.text, write, i < m.older)
 			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.batches[i].File, err)
@@ -271,6 +275,17 @@ func (m *merge) write(ctx context.Context, reads []func() ([]byte, error), write
 		}
 	}
 	return m.to.Prepare(0) // finishes all files; no checkpoint contains them yet
+}
+
+// replay writes a section. If it was restored, another kind of sink may have held it back.
+func (m *merge) replay(section []byte, write func([]byte) error, restored bool) error {
+	const magic = "PAR1" // at both ends of a Parquet file
+	parquet := bytes.HasPrefix(section, []byte(magic)) && bytes.HasSuffix(section, []byte(magic))
+	if !restored || parquet == m.parquet {
+		return write(section)
+	}
+	return operator.Fatal(errors.New("results were waiting for a sink with another format, text or Parquet, under this uid; " +
+		"they stay in the snapshot: start the previous program from it and stop that job, which publishes them"))
 }
 
 func (m *merge) isOver() bool {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -95,6 +96,9 @@ func (r *reading) Start(splits [][]byte, _ func()) error {
 func (r *reading) AddSplits(splits [][]byte) (err error) {
 	var added []fileRange
 	for _, b := range splits {
+		if position.IsListed(b) {
+			continue // like the first element of the enumerator's state, it is a split without ranges
+		}
 		if added, err = decodeSplit(added, b); err != nil {
 			return err
 		}

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -309,7 +308,7 @@ func TestListedWithinARecord(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := splits.Start(slices.DeleteFunc(state, position.IsListed), func() {}); err != nil {
+	if err := splits.Start(state, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	defer splits.Close()

@@ -320,8 +320,9 @@ func TestLag(t *testing.T) {
 			read <- true
 		}
 	}
+	release(1)                           // the first batch has begun
 	<-time.After(200 * time.Millisecond) // counters are published between batches, at intervals
-	release(stream.MaxBatch)
+	release(stream.MaxBatch - 1)
 	j.AwaitCounter("records-lag", more)
 	release(more)
 	j.Wait()
