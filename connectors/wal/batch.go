@@ -28,8 +28,8 @@ func beginFile(dst []byte, schema codec.Schema) []byte {
 }
 
 // eachRecord calls f for each record of a file until f returns false. Records of an older program
-// are converted.
-func eachRecord[T any](file []byte, c codec.Codec[T], f func(v T) bool) (more bool, err error) {
+// are converted. If that drops fields, lose is called with their names first, and may refuse.
+func eachRecord[T any](file []byte, c codec.Codec[T], lose func(fields []string) error, f func(v T) bool) (more bool, err error) {
 	if len(file) == 0 || file[0] != fileFormat {
 		return false, fmt.Errorf("%w: it has %d bytes of an unknown format, this program reads format %d", errFile, len(file), fileFormat)
 	}
@@ -41,6 +41,13 @@ func eachRecord[T any](file []byte, c codec.Codec[T], f func(v T) bool) (more bo
 	move, err := c.From(codec.Schema(rest[:n]))
 	if err != nil {
 		return false, fmt.Errorf("the results of a batch can't be read by this program: %w", err)
+	}
+	if move != nil {
+		if fields := codec.Dropped(rest[:n], c.Schema()); len(fields) > 0 {
+			if err := lose(fields); err != nil {
+				return false, err
+			}
+		}
 	}
 	var moved []byte
 	for rest = rest[n:]; len(rest) > 0; {

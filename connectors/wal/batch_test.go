@@ -28,7 +28,7 @@ func TestFileGolden(t *testing.T) {
 	if string(file) != want {
 		t.Errorf("file %q, want %q", file, want)
 	}
-	if _, err := eachRecord([]byte(want), c, func(row) bool { return true }); err != nil {
+	if _, err := eachRecord([]byte(want), c, nil, func(row) bool { return true }); err != nil {
 		t.Error(err)
 	}
 }
@@ -37,15 +37,15 @@ func TestFileIsCutOff(t *testing.T) {
 	file, c := fileOf(t, row{"a", 1}, row{"bc", -1})
 	whole := map[int]bool{len(file): true, len(file) - 7: true, len(file) - 7 - 6: true} // after each record
 	for n := range file {
-		_, err := eachRecord(file[:n], c, func(row) bool { return true })
+		_, err := eachRecord(file[:n], c, nil, func(row) bool { return true })
 		if (err == nil) != whole[n] {
 			t.Errorf("%d of %d bytes: %v", n, len(file), err)
 		}
 	}
-	if more, err := eachRecord(file, c, func(row) bool { return false }); more || err != nil {
+	if more, err := eachRecord(file, c, nil, func(row) bool { return false }); more || err != nil {
 		t.Errorf("stopped: %t, %v", more, err)
 	}
-	if _, err := eachRecord([]byte{2, 0}, c, nil); !errors.Is(err, errFile) {
+	if _, err := eachRecord([]byte{2, 0}, c, nil, nil); !errors.Is(err, errFile) {
 		t.Errorf("another format: %v", err)
 	}
 }
@@ -59,6 +59,6 @@ func FuzzFile(f *testing.F) {
 	f.Add([]byte{1, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n := 0
-		_, _ = eachRecord(b, c, func(row) bool { n++; return n < 1000 })
+		_, _ = eachRecord(b, c, func([]string) error { return nil }, func(row) bool { n++; return n < 1000 })
 	})
 }

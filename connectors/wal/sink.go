@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
@@ -373,7 +374,7 @@ func (w *writer[T]) write(ctx context.Context, b Batch, files []string) error {
 		return nil
 	case errors.Is(broken, operator.ErrNotOwned):
 		return operator.Fatal(fmt.Errorf("its results are gone, and the target does not have them: %w", broken))
-	case err != nil:
+	case err != nil && !operator.IsFatal(broken):
 		return err
 	case broken != nil:
 		return broken
@@ -390,11 +391,22 @@ func (w *writer[T]) read(files []string, f func(v T) bool) error {
 		if err != nil {
 			return err
 		}
-		if more, err := eachRecord(file, w.codec, f); err != nil || !more {
+		if more, err := eachRecord(file, w.codec, w.lose, f); err != nil || !more {
 			return err
 		}
 	}
 	return nil
+}
+
+// lose decides whether results that a checkpoint holds may be written without some of their fields.
+func (w *writer[T]) lose(fields []string) error {
+	rt, what := w.setup.Runtime(), strings.Join(fields, ", ")
+	if rt.AcceptLoss {
+		rt.Warn(w.setup.UID(), "results of the previous program are written without "+what)
+		return nil
+	}
+	return operator.Fatal(fmt.Errorf("results of the previous program have %s, which this program's type lacks; they stay in the snapshot. "+
+		"Give a renamed field the tag `weir:\"was=OLD\"`, or write them without: weir start %s -D execution.state-recovery.accept-loss=true", what, rt.JobID))
 }
 
 // tidy removes files that no restore needs after checkpoint id has completed.

@@ -450,3 +450,61 @@ func flip(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 }
+
+// TestFieldOfBatchIsGone: a batch is not written with zeros in place of a field that the new program
+// lacks, unless the start accepts the loss.
+func TestFieldOfBatchIsGone(t *testing.T) {
+	old := weirtest.NewFeed[result](t)
+	j := weirtest.Run(t, func(env *weir.Env) error {
+		env.From("in", old).To("out", wal.Sink(func(*operator.Setup) (wal.Target[result], error) { return stuck{}, nil }))
+		return nil
+	}, weirtest.Options(weir.Parallelism(1)), weirtest.Setting("execution.checkpointing.interval", "1 h"))
+	old.Send(result{"a", 1})
+	s := j.Savepoint()
+	j.Cancel()
+
+	to := &numbers{}
+	run := func(opts ...weirtest.Option) *weirtest.Job {
+		feed := weirtest.NewFeed[number](t)
+		feed.Send(number{}) // the savepoint's position is behind it
+		feed.End()
+		return weirtest.Run(t, func(env *weir.Env) error {
+			env.From("in", feed).To("out", wal.Sink(func(*operator.Setup) (wal.Target[number], error) { return to, nil }))
+			return nil
+		}, append(opts, weirtest.Options(weir.Parallelism(1)), weirtest.From(s))...)
+	}
+	const setting = "execution.state-recovery.accept-loss"
+	if err := run().WaitFailed(); !strings.Contains(err, "have Text") || !strings.Contains(err, setting) || len(to.got) > 0 {
+		t.Errorf("%v, and %v is written", err, to.got)
+	}
+	if run(weirtest.Setting(setting, "true")).Wait(); !slices.Equal(to.got, []number{{1}}) {
+		t.Errorf("%v is written", to.got)
+	}
+}
+
+// stuck is a target that never takes a batch.
+type stuck struct{}
+
+func (stuck) Committed(ctx context.Context, _ wal.Batch) (bool, error) {
+	<-ctx.Done()
+	return false, ctx.Err()
+}
+
+func (stuck) Write(context.Context, wal.Batch, iter.Seq2[result, error]) error { return nil }
+
+// number is result without its text.
+type number struct{ N int64 }
+
+type numbers struct{ got []number }
+
+func (*numbers) Committed(context.Context, wal.Batch) (bool, error) { return false, nil }
+
+func (t *numbers) Write(_ context.Context, _ wal.Batch, records iter.Seq2[number, error]) error {
+	for v, err := range records {
+		if err != nil {
+			return err
+		}
+		t.got = append(t.got, v)
+	}
+	return nil
+}
