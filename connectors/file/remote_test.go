@@ -132,12 +132,12 @@ func writeStores(t *testing.T, s3, minio *servers.S3, dfs *servers.HDFS) {
 			case "hdfs":
 				at = "hdfs://" + line.Address() + "/out"
 			}
-			const lines, folders = 30_000, 3
+			const lines, folders, city = 30_000, 3, "city=São Paulo (d'Oeste & 東京) "
 			feed := weirtest.NewFeed[int](t)
 			j := weirtest.Run(t, func(env *weir.Env) error {
 				numbers := env.From("numbers", feed).Rebalance()
 				numbers.To("copy", file.Sink(at, func(dst []byte, n int) []byte { return fmt.Appendln(dst, n) }, file.RollSize(20_000), file.Suffix(".txt")).
-					In(func(n int) string { return fmt.Sprint("part=", n%folders) }))
+					In(func(n int) string { return fmt.Sprint(city, n%folders) }))
 				numbers.Map("row", func(n int) numbered { return numbered{n} }).
 					To("rows", file.CSVSink[numbered](at+"-rows", file.RollInterval(500*time.Millisecond), file.Compress(file.Gzip)))
 				return nil
@@ -177,7 +177,7 @@ func writeStores(t *testing.T, s3, minio *servers.S3, dfs *servers.HDFS) {
 				}
 				for line := range strings.FieldsSeq(string(text)) {
 					n, err := strconv.Atoi(line)
-					if err != nil || !strings.HasPrefix(o.Name, fmt.Sprintf("part=%d/copy-", n%folders)) || !strings.HasSuffix(o.Name, ".txt") {
+					if err != nil || !strings.HasPrefix(o.Name, fmt.Sprintf("%s%d/copy-", city, n%folders)) || !strings.HasSuffix(o.Name, ".txt") {
 						t.Fatalf("%q in %s", line, o.Name)
 					}
 					seen[n]++

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 var (
@@ -306,8 +308,9 @@ const (
 )
 
 // ValidName returns an error that wraps ErrName if an object can't have this name. A name consists
-// of segments separated by '/'. They consist of letters, digits and "-_.=+@,~", and do not begin
-// with a dot. So a name can't be an absolute path, contain "..", or be that of a temporary file.
+// of segments separated by '/'. They consist of letters, digits, "-_.=+@,~'()&", printable
+// characters beyond ASCII and inner spaces, and do not begin with a dot. So a name can't be an
+// absolute path, contain "..", or be that of a temporary file.
 func ValidName(name string) error {
 	if name == "" || len(name) > maxName {
 		return fmt.Errorf("%w: %d bytes long, must have 1 to %d", ErrName, len(name), maxName)
@@ -316,8 +319,10 @@ func ValidName(name string) error {
 		if seg == "" || seg[0] == '.' || len(seg) > maxSegment {
 			return fmt.Errorf("%w: %.64q: a segment is empty, too long or begins with a dot", ErrName, name)
 		}
-		if i := strings.IndexFunc(seg, badRune); i >= 0 {
-			return fmt.Errorf("%w: %.64q: %q is not allowed", ErrName, name, seg[i:i+1])
+		for i, r := range seg {
+			if badRune(r) || r == ' ' && (i == 0 || i == len(seg)-1) {
+				return fmt.Errorf("%w: %.64q: %q is not allowed at byte %d of a segment", ErrName, name, r, i)
+			}
 		}
 	}
 	return nil
@@ -327,6 +332,8 @@ func badRune(r rune) bool {
 	switch {
 	case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
 		return false
+	case r >= utf8.RuneSelf:
+		return r == utf8.RuneError || !unicode.IsPrint(r)
 	}
-	return !strings.ContainsRune("-_.=+@,~", r)
+	return !strings.ContainsRune("-_.=+@,~'()& ", r)
 }

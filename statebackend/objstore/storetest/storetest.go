@@ -284,7 +284,7 @@ func imports(t *testing.T, s objstore.Store) {
 
 func badNames(t *testing.T, s objstore.Store) {
 	for _, n := range []string{"", "/", "/etc/passwd", "a//b", "a/", "..", "../x", "a/../../x", "a/./b", ".x", "a/.tmp-x",
-		"a\x00b", "a\\b", "a b", "a%2f..", "a:b", strings.Repeat("x", 300), strings.Repeat("a/", 600) + "a", "ä", "a\n"} {
+		"a\x00b", "a\\b", " a", "a /b", "a%2f..", "a:b", strings.Repeat("x", 300), strings.Repeat("a/", 600) + "a", "\xe4", "a\u202e", "a\n"} {
 		if _, err := s.Create(t.Context(), n); !errors.Is(err, objstore.ErrName) {
 			t.Errorf("create %.40q: %v", n, err)
 		}
