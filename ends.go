@@ -1,6 +1,7 @@
 package weir
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -36,6 +38,7 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	if err != nil {
 		e.fail(fmt.Errorf("source %q: make its enumerator: %w", uid, err))
 	}
+	d.connector = cmp.Or(connectorOf(src), connectorOf(en), position.Unnamed)
 	var index int // of the source
 	if en != nil {
 		from := e.declare(declaration{
@@ -64,6 +67,14 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	d.link = func(l *task.Linker) error { return task.FromReader(l, src) }
 	index = e.declare(d)
 	return e.streamOf[T](index)
+}
+
+// connectorOf returns the name that a source or an enumerator gives itself, or "".
+func connectorOf(v any) string {
+	if named, ok := v.(interface{ Connector() string }); ok {
+		return named.Connector()
+	}
+	return ""
 }
 
 // planContext returns the context for calling NewEnumerator when the job is planned. That

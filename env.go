@@ -256,13 +256,14 @@ type declaration struct {
 	opts   options
 	inputs []input
 	planned
-	key      []byte    // codec.Schema of the key
-	timed    bool      // it sets the event time of records
-	bounded  bool      // it is a source that ends
-	async    bool      // it emits results after the call that gave it the record
-	combines bool      // it pre-aggregates records, always in the subtask of its producer
-	probe    probeLink // nil if it must not see a record twice
-	link     func(l *task.Linker) error
+	key       []byte    // codec.Schema of the key
+	timed     bool      // it sets the event time of records
+	bounded   bool      // it is a source that ends
+	connector string    // of a source
+	async     bool      // it emits results after the call that gave it the record
+	combines  bool      // it pre-aggregates records, always in the subtask of its producer
+	probe     probeLink // nil if it must not see a record twice
+	link      func(l *task.Linker) error
 }
 
 // identity holds the names of an operator.
@@ -294,6 +295,7 @@ func (e *Env) declare(d declaration) int {
 	op := &metapb.Operator{
 		Uid: d.uid, AutoUid: d.auto, Name: d.opts.name, Kind: d.kind, Hidden: d.hidden,
 		Parallelism: uint32(d.opts.parallelism), States: d.states, Commits: d.commits, KeySchema: d.key, StateShape: d.shape,
+		Connector: d.connector,
 	}
 	if op.Name == "" && d.auto {
 		op.Name = d.verb

@@ -32,6 +32,9 @@ type sliceSource[T any] struct {
 // Bounded reports that the source ends; see operator.Source.
 func (sliceSource[T]) Bounded() bool { return true }
 
+// Connector names the format of the split; see operator.Source.
+func (sliceSource[T]) Connector() string { return position.FromSlice }
+
 // NewReader implements operator.Source.
 func (s sliceSource[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], error) {
 	return &sliceReader[T]{sliceSource: s, c: c, reads: c.Subtask == 0 && !c.Restored}, nil

@@ -37,7 +37,8 @@ type Submission struct {
 // job.
 func (c *Client) Submit(ctx context.Context, s Submission) (api.Submitted, error) {
 	var none api.Submitted
-	if s.ID == "" {
+	random := s.ID == ""
+	if random {
 		s.ID = NewID()
 	}
 	size, sum, err := digest(s.Binary)
@@ -49,6 +50,7 @@ func (c *Client) Submit(ctx context.Context, s Submission) (api.Submitted, error
 	}
 	head, err := json.Marshal(api.SubmissionHead{
 		ID:            s.ID,
+		RandomID:      random,
 		Settings:      s.Settings,
 		Restore:       s.Restore,
 		ClientVersion: s.ClientVersion,

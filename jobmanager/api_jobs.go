@@ -29,6 +29,9 @@ func (a API) Submit(ctx context.Context, s *api.Submission) (api.Submitted, erro
 			"GOARCH="+runtime.GOARCH+" go build, or let `weir run PKG` build it")
 	}
 	sub := Submission{ID: job.ID(s.ID), BinarySHA256: s.BinarySHA256[:], Settings: s.Settings, Restore: s.Restore}
+	if !s.RandomID {
+		sub.RunID = randomHex(16)
+	}
 	if err := sub.DecodePlan(s.Plan); err != nil {
 		return api.Submitted{}, err
 	}

@@ -150,6 +150,9 @@ func (a API) prepareContinuation(
 	p.Submission = Submission{
 		ID: job.ID(r.ID), BinarySHA256: before.BinarySha256, Restore: r.Restore, Changed: r.Settings,
 	}
+	if before.RunId != "" { // the id of an upgrade's job is derived from that of the old job
+		p.RunID = randomHex(16)
+	}
 	program := &weirpb.MakePlan{Name: before.Name, Args: r.Args}
 	if r.Upload != "" {
 		u, err := a.findUpload(ctx, r.Upload)

@@ -220,7 +220,10 @@ func (a API) planUpgrade(
 		}
 	}
 	u.Record, u.Notes = rec, append(p.notes, lineage.RollbackWarnings(before, p.Plan)...)
-	return p.release, a.m.submissions.StorePlan(p.Submission, rec)
+	if err = a.m.submissions.StorePlan(p.Submission, rec); err == nil && old.Result != nil {
+		_, err = d.checkReplaced(ctx, u, old, rec)
+	}
+	return p.release, err
 }
 
 // startStandby serves a start request with "follow": true. It begins a blue/green upgrade in which

@@ -39,6 +39,11 @@ func (d *Dispatcher) startFrom(
 		return nil, release, api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED",
 			r.Path+" has changed while it was read", "try again")
 	}
+	dropped, err := d.checkWaiting(ctx, src, rec, g.Plan)
+	if err != nil {
+		return nil, release, err
+	}
+	warnings = append(warnings, dropped...)
 	owner, more, err := d.checkOwnership(ctx, src, rec)
 	if err == nil && owner != "" {
 		err = d.pin(ctx, owner, src, job.ID(rec.JobId))

@@ -257,6 +257,11 @@ func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 		} else {
 			_, warnings, err = g.d.manager.submissions.Restore(ctx, a.Restore, rec, graph)
 		}
+		if err == nil && rec.JobId == g.u.NewJob && (g.u.WithoutState || !g.u.OldEnded) { // startFrom has checked the rest
+			var dropped []string
+			dropped, err = g.d.checkReplaced(ctx, g.u, g.jobs.Old, a.Record)
+			warnings = append(warnings, dropped...)
+		}
 		if err != nil {
 			return err
 		}
@@ -274,6 +279,12 @@ func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 // informational messages for the user.
 func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bool) (notes []string, _ error) {
 	g.d.post(func(d *Dispatcher) { d.prefetchBinary(job.ID(g.u.OldJob), next.BinarySha256) })
+	// The stop is checked again when it has happened. To refuse now spares the job a rollback.
+	if !aligned || !g.d.stopPublishes(g.jobs.Old) {
+		if _, err := g.d.checkReplaced(ctx, g.u, g.jobs.Old, next); err != nil {
+			return nil, err
+		}
+	}
 	if g.u.WithoutState {
 		return nil, nil
 	}
@@ -404,6 +415,9 @@ func (g *upgrader) promote(ctx context.Context, from api.Restore) error {
 		return err
 	}
 	if _, _, err := g.compare(ctx, lineage.Adapted(from, standby.Accepted()), standby.Accepted(), false); err != nil {
+		return err
+	}
+	if _, err := g.d.checkReplaced(ctx, g.u, g.jobs.Old, standby.Accepted()); err != nil {
 		return err
 	}
 	return standby.Promote(ctx, from.Path)

@@ -73,9 +73,9 @@ type Runtime struct {
 	Attempt     string // "e<epoch>.n<n>"
 	Incarnation uint64
 	Restored    bool // the attempt starts from a snapshot
-	// RunID is JobID, unless a request has set the `jobId`. Another cluster may then run a job with the
-	// same id, whose checkpoints and incarnations begin at 1 again, so RunID is a random id. Use it
-	// for names and fences in other systems. It is "" if the Runtime was not made by Weir.
+	// RunID is JobID, unless a request has chosen the id of this job or of one that it continues. Another
+	// cluster may then run a job with the same id, whose checkpoints and incarnations begin at 1 again,
+	// so RunID is a random id. Use it for names and fences in other systems. It is "" if the Runtime was not made by Weir.
 	RunID string
 	// Memory is the memory of the worker in bytes, which all its subtasks share; 0 if it is not known.
 	Memory int64

@@ -16,6 +16,10 @@ import (
 // A source that reads what exists and then ends, such as a table, may have a method Bounded() bool
 // that returns true. If its records have no event time, the timers and windows of a connected
 // stream then wait for its end.
+//
+// A source or its enumerator may have a method Connector() string that names the format of its
+// splits, such as "example.com/queue". Snapshots store the name, and a source with another one is
+// refused their splits. Names without a dot belong to Weir.
 type Source[T any] interface {
 	// NewReader makes the reader of one subtask.
 	NewReader(c *SourceContext) (Reader[T], error)

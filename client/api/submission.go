@@ -11,6 +11,9 @@ type Submission struct {
 	// ID is chosen by the client and becomes the id of the job: 32 lower-case hex digits.
 	// Submitting the same id again returns the job that was accepted the first time.
 	ID string
+	// RandomID is true if the client has generated ID for this submission. Otherwise a job on another
+	// cluster may have the same id, so this one gets a run id; see operator.Runtime.RunID.
+	RandomID bool
 	// Plan is the encoded metapb.Plan, including arguments and parameters, exactly as the program
 	// wrote it.
 	Plan []byte
@@ -111,6 +114,7 @@ func MarkOf(err error) error {
 // the parts PartHead, PartPlan and PartBinary, in this order.
 type SubmissionHead struct {
 	ID            string            `json:"id"`
+	RandomID      bool              `json:"random-id,omitempty"` // as in Submission
 	Settings      map[string]string `json:"settings"`
 	Restore       Restore           `json:"restore"`
 	ClientVersion string            `json:"client-version"`

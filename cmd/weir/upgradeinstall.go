@@ -165,7 +165,7 @@ func (u *upgrade) submit(ctx context.Context, from restoreFlags) error {
 		return err
 	}
 	return c.submit(ctx, u.cl, runFlags{detached: true}, client.Submission{
-		ID: client.NewID(), Binary: p.Binary, Plan: encoded, Settings: u.request.Settings, Restore: restore,
+		Binary: p.Binary, Plan: encoded, Settings: u.request.Settings, Restore: restore,
 		ClientVersion: buildflags.Version(), GOARCH: p.Arch,
 	}, plan)
 }

@@ -43,6 +43,9 @@ type enumerator struct {
 	err    error
 }
 
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return position.Files }
+
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{
 		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},

@@ -301,3 +301,28 @@ func TestParquetRollSize(t *testing.T) {
 		sameRows(t, dir, want)
 	}
 }
+
+// TestHeldForOtherFormat: waiting Parquet rows are not written to a text file.
+func TestHeldForOtherFormat(t *testing.T) {
+	dir, feed := t.TempDir(), weirtest.NewFeed[row](t)
+	run := func(sink *file.SinkOf[row], opts ...weirtest.Option) *weirtest.Job {
+		return weirtest.Run(t, func(env *weir.Env) error {
+			env.From("rows", feed).To("out", sink)
+			return nil
+		}, append(opts, weirtest.Options(weir.Parallelism(1)))...)
+	}
+	parquet := file.ParquetSink[row](dir, file.RollInterval(time.Hour))
+	j := run(parquet)
+	feed.Send(row{"a"})
+	j.AwaitCheckpoint(2)
+	s := j.Savepoint()
+	j.Cancel()
+	err := run(file.CSVSink[row](dir), weirtest.From(s)).WaitFailed()
+	if !strings.Contains(err, "start the previous program") || len(published(t, dir)) > 0 {
+		t.Fatalf("%v, and %q is published", err, published(t, dir))
+	}
+	run(parquet, weirtest.From(s)).Stop()
+	if got := allRows(t, dir); !slices.Equal(got, []string{"a"}) {
+		t.Errorf("published %q", got)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -55,6 +56,14 @@ var _ operator.Source[int] = (*Source[int])(nil)
 
 // Bounded reports whether the source ends and has no rate; see operator.Source.
 func (s *Source[T]) Bounded() bool { return s.n < math.MaxInt64 && s.config.rate == 0 }
+
+// Connector names the format of the splits; see operator.Source.
+func (s *Source[T]) Connector() string {
+	if s.config.interleaved {
+		return position.Interleaved
+	}
+	return position.Generator
+}
 
 // NewReader implements operator.Source.
 func (s *Source[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], error) {

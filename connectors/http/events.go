@@ -88,6 +88,9 @@ type enumerator struct {
 	notify    func()
 }
 
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return "http" }
+
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {
 	e.notify = notify

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weirstream/weir/internal/handover"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream/watermark"
 )
@@ -47,6 +48,9 @@ type enumerator struct {
 	lookedAt time.Time // when the last successful look began
 	err      error
 }
+
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return position.Kafka }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{c: c, config: config, named: config.selector(), splits: map[partition]*split{}}

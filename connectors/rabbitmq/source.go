@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -78,6 +79,9 @@ type enumerator struct {
 	given  map[string]bool
 	notify func()
 }
+
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return position.RabbitMQ }
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {

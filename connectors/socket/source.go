@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -63,6 +64,9 @@ type enumerator struct {
 	given     map[string]bool
 	notify    func()
 }
+
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return position.Socket }
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream/watermark"
 )
@@ -31,6 +32,9 @@ type enumerator struct {
 	over  bool    // found reaches the end of left
 	err   error
 }
+
+// Connector names the format of the splits; see operator.Source.
+func (*enumerator) Connector() string { return position.Table }
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) (err error) {

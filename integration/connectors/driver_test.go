@@ -128,6 +128,14 @@ func (d *sourceDriver[T]) snapshot() *metapb.CheckpointMetadata {
 		d.must(err)
 		add("in#splits", splits)
 	}
+	for _, v := range []any{d.source, d.enumerator} {
+		if named, ok := v.(interface{ Connector() string }); ok {
+			m.Operators[0].Connector = named.Connector()
+		}
+	}
+	if m.Operators[0].Connector == "" {
+		d.t.Fatalf("%T does not name its connector", d.source)
+	}
 	return m
 }
 

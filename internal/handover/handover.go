@@ -2,9 +2,9 @@
 // savepoint stores it as the state of a source's enumerator, which replaces it by its own splits
 // when the job starts.
 //
-// A plan does not tell which connector a source is, and the files of a source may be out of reach
-// during the import. So the state names its connector, and the enumerator checks the rest. The
-// package has no state and starts no goroutine.
+// The plans of release 0.2 do not tell which connector a source is, and the files of a source may be
+// out of reach during the import. So the state names its connector, and the enumerator checks the
+// rest. The package has no state and starts no goroutine.
 package handover
 
 import (

@@ -208,23 +208,6 @@ func (d *FileDecoder) Count() int64 {
 // IsFound reports whether an element of an enumerator's state has the files that were found.
 func IsFound(b []byte) bool { return len(b) > 0 && (b[0] == FoundFormat || b[0] == FoundNamesFormat) }
 
-func ownsFiles(s *source) bool {
-	if len(s.state) == 0 || len(s.state)+len(s.splits) == 1 { // a single byte proves nothing
-		return false
-	}
-	if first, err := DecodeRanges(s.state[0].b); err != nil || len(first) > 0 {
-		return false
-	}
-	rest := s.state[1:]
-	if len(rest) > 0 && IsFound(rest[0].b) {
-		rest = rest[1:]
-	}
-	return every(slices.Concat(rest, s.splits), func(b []byte) bool {
-		ranges, err := DecodeRanges(b)
-		return err == nil && len(ranges) > 0
-	})
-}
-
 func showFiles(b []byte, _ bool) any {
 	ranges, err := DecodeRanges(b)
 	switch {
@@ -277,7 +260,7 @@ func moveFiles(s *source, to Target) error {
 		return errNoTime
 	}
 	splits, files := map[*entry][]Range{}, map[string][]*Range{}
-	for _, e := range slices.Concat(s.splits, s.state[1:]) {
+	for _, e := range slices.Concat(s.splits, s.state) {
 		ranges, _ := DecodeRanges(e.b) // the files that were found have none
 		for i := range ranges {
 			splits[e], files[ranges[i].Path] = ranges, append(files[ranges[i].Path], &ranges[i])

@@ -53,13 +53,6 @@ func DecodeSpan(b []byte) (Span, error) {
 
 func (s Span) name() string { return fmt.Sprintf("%d-%d", s.Next, s.End-1) }
 
-func ownsSpans(s *source) bool {
-	return s.enumerator == nil && len(s.splits) > 0 && every(s.splits, func(b []byte) bool {
-		span, err := DecodeSpan(b)
-		return err == nil && span.End <= math.MaxInt64 && span.Share > 1e-30 // an integer would be less
-	})
-}
-
 // shownRecords is a split of a generator or a slice.
 type shownRecords struct {
 	Split  string `json:"split,omitempty"`
@@ -85,7 +78,7 @@ func moveSpans(s *source, to Target) error {
 	}
 	var pieces []piece
 	for _, e := range s.splits {
-		span, _ := DecodeSpan(e.b) // ownsSpans has decoded all
+		span, _ := DecodeSpan(e.b) // source.connector has decoded all
 		pieces = append(pieces, piece{span, e})
 	}
 	slices.SortFunc(pieces, func(a, b piece) int { return cmp.Compare(a.Next, b.Next) })
@@ -187,13 +180,6 @@ func (s Stripe) from(n uint64) uint64 {
 	return max(n, block)
 }
 
-func ownsStripes(s *source) bool {
-	return s.enumerator == nil && len(s.splits) > 0 && every(s.splits, func(b []byte) bool {
-		stripe, err := DecodeStripe(b)
-		return err == nil && stripe.Length == 512 && stripe.Stripes%8 == 0 // as all releases make them
-	})
-}
-
 func showStripe(b []byte, _ bool) any {
 	s, _ := DecodeStripe(b)
 	return shownRecords{fmt.Sprintf("%d of %d", s.K+1, s.Stripes), s.Next, s.End}
@@ -201,7 +187,7 @@ func showStripe(b []byte, _ bool) any {
 
 // moveStripes moves all stripes, because they take the records in turn.
 func moveStripes(s *source, to Target) error {
-	first, _ := DecodeStripe(s.splits[0].b) // ownsStripes has decoded all
+	first, _ := DecodeStripe(s.splits[0].b) // source.connector has decoded all
 	offset := uint64(to.Offset)
 	switch {
 	case to.byTime():
@@ -256,13 +242,6 @@ func DecodeSlice(b []byte) (Slice, bool) {
 		return Slice{}, false
 	}
 	return Slice{binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:]), binary.BigEndian.Uint64(b[17:])}, true
-}
-
-func ownsSlice(s *source) bool {
-	return s.enumerator == nil && len(s.splits) == 1 && every(s.splits, func(b []byte) bool {
-		slice, ok := DecodeSlice(b)
-		return ok && slice.Next < slice.All && slice.All < 1<<48 // text would be more
-	})
 }
 
 func showSlice(b []byte, _ bool) any {

@@ -1,8 +1,6 @@
 package position
 
 import (
-	"regexp"
-
 	"github.com/weirstream/weir/codec"
 )
 
@@ -31,18 +29,6 @@ func decodeEvents(b []byte) (events, bool) {
 	}
 	first, ok := decodeWhole[struct{ URL, Last string }](b)
 	return events{URL: first.URL, Last: first.Last}, ok
-}
-
-func ownsEvents(s *source) bool {
-	url, assigned := regexp.MustCompile(`^((?i:http|ws)s?://|\*\*\*)`), map[string]bool{}
-	return len(s.state) > 0 && every(s.state, func(b []byte) bool {
-		e, ok := decodeEvents(b)
-		assigned[e.URL] = true
-		return ok && e.Last == "" && url.MatchString(e.URL)
-	}) && every(s.splits, func(b []byte) bool {
-		e, ok := decodeEvents(b)
-		return ok && assigned[e.URL]
-	})
 }
 
 func showEvents(b []byte, _ bool) any {

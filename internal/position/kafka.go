@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"time"
 
 	"github.com/weirstream/weir/connectors/persisted"
@@ -108,21 +107,6 @@ func (p Partition) names() []string {
 	}
 }
 
-func ownsKafka(s *source) bool {
-	if len(s.state) < 2 || len(s.state[0].b) > 0 {
-		return false
-	}
-	topic, assigned := regexp.MustCompile(`^[a-zA-Z0-9._-]+$`), map[string]bool{}
-	return every(s.state[1:], func(b []byte) bool {
-		p, err := DecodePartition(b)
-		assigned[p.name()] = p.Known
-		return err == nil && topic.MatchString(p.Topic)
-	}) && every(s.splits, func(b []byte) bool {
-		p, err := DecodePartition(b)
-		return err == nil && !p.Known && assigned[p.name()]
-	})
-}
-
 func showKafka(b []byte, _ bool) any {
 	p, err := DecodePartition(b)
 	if err != nil {
@@ -168,8 +152,11 @@ func shownTime(ms int64) time.Time {
 func moveKafka(s *source, to Target) error {
 	var all []Partition
 	unread := map[string]*entry{}
-	for _, e := range s.state[1:] {
-		p, _ := DecodePartition(e.b) // ownsKafka has decoded all
+	for _, e := range s.state {
+		p, err := DecodePartition(e.b)
+		if err != nil {
+			continue // the empty first element
+		}
 		if all = append(all, p); !p.Known {
 			unread[p.name()] = e
 		}

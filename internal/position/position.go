@@ -1,11 +1,8 @@
 // Package position owns the formats in which Weir's connectors store their splits. It shows them as
 // data and moves them, without the connectors' clients, so JobManagers and the command can link it.
 //
-// A snapshot does not tell which connector a source is, and a split of another connector may look
-// like one of ours. So a connector is recognized only by the whole state of a source: all splits
-// must decode, and the enumerator's state must be the one that goes with them.
-//
-// Read position.go first. Each other file has one connector.
+// Read position.go first. guess.go recognizes the connector in snapshots that do not name it, and
+// secrets.go keeps secrets out of positions. Each other file has one connector.
 package position
 
 import (
@@ -17,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/weirstream/weir/internal/handover"
 	"github.com/weirstream/weir/proto/metapb"
@@ -25,27 +23,49 @@ import (
 // enumeratorSuffix is appended to the uid of a source for its enumerator.
 const enumeratorSuffix = "#splits"
 
+// Names of connectors in plans and snapshots; see operator.Source.
+//
+// NB: persisted.
+const (
+	Unnamed     = "unnamed" // the source does not tell
+	Kafka       = "kafka"
+	Files       = "file"
+	Generator   = "generator"
+	Interleaved = "generator-interleaved"
+	RabbitMQ    = "rabbitmq"
+	Table       = "sqltable"
+	FromSlice   = "slice"
+	Events      = "http" // package http spells it out, as a connector outside of this module does
+	Socket      = "socket"
+
+	imported = "import" // only guessed
+)
+
 // connector describes the state of one kind of source.
 type connector struct {
-	name string
-	owns func(*source) bool
-	// show decodes an entry of a source that the connector owns.
-	show func(entry []byte, inEnumerator bool) any
+	input string // what it reads, for messages
+	// decodes reports whether an entry of the readers or the enumerator is in a known format. A newer
+	// release may have written it, or a source that embeds one of ours and has its own splits.
+	decodes func(entry []byte) bool
+	show    func(entry []byte, inEnumerator bool) any
 	// move is nil if the positions can't be moved.
 	move func(*source, Target) error
 }
 
-var connectors = []connector{
-	{"Kafka", ownsKafka, showKafka, moveKafka},
-	{"files", ownsFiles, showFiles, moveFiles},
-	{"a generator", ownsSpans, showSpan, moveSpans},
-	{"a generator", ownsStripes, showStripe, moveStripes},
-	{"RabbitMQ", ownsQueues, showQueue, moveQueues},
-	{"a table", ownsTable, showTable, nil},
-	{"a slice", ownsSlice, showSlice, nil},
-	{"HTTP events", ownsEvents, showEvents, nil},
-	{"an import", ownsImport, showImport, refuseImport},
+var connectors = map[string]*connector{
+	Kafka:       {"Kafka", func(b []byte) bool { return len(b) == 0 || valid(DecodePartition(b)) }, showKafka, moveKafka},
+	Files:       {"files", func(b []byte) bool { return IsFound(b) || valid(DecodeRanges(b)) }, showFiles, moveFiles},
+	Generator:   {"a generator", func(b []byte) bool { return valid(DecodeSpan(b)) }, showSpan, moveSpans},
+	Interleaved: {"a generator", func(b []byte) bool { return valid(DecodeStripe(b)) }, showStripe, moveStripes},
+	RabbitMQ:    {"RabbitMQ", func(b []byte) bool { return valid(DecodeQueue(b)) }, showQueue, moveQueues},
+	Table:       {"a table", func(b []byte) bool { return valid(DecodeKeys(b)) }, showTable, nil},
+	FromSlice:   {"a slice", func(b []byte) bool { _, ok := DecodeSlice(b); return ok }, showSlice, nil},
+	Events:      {"HTTP events", func(b []byte) bool { _, ok := decodeEvents(b); return ok }, showEvents, nil},
+	Socket:      {"sockets", utf8.Valid, showAddress, nil},
+	imported:    {"an import", handover.Is, showImport, refuseImport},
 }
+
+func valid[T any](_ T, err error) bool { return err == nil }
 
 // source is the state of a source.
 type source struct {
@@ -91,17 +111,16 @@ func entriesOf(op *metapb.OperatorSnapshot) (all []*entry) {
 	return all
 }
 
-// connector returns the only connector that owns s, or nil.
-func (s *source) connector() (found *connector) {
-	for i := range connectors {
-		if c := &connectors[i]; c.owns(s) {
-			if found != nil {
-				return nil
-			}
-			found = c
-		}
+// connector returns the connector that has written s, or nil if it is not one of ours.
+func (s *source) connector() *connector {
+	name := s.readers.GetConnector()
+	if name == "" {
+		return connectors[s.guess()]
 	}
-	return found
+	if c := connectors[name]; c != nil && every(s.splits, c.decodes) && every(s.state, c.decodes) {
+		return c
+	}
+	return nil
 }
 
 // every reports whether ok is true for all entries.
@@ -177,7 +196,7 @@ func (s *source) move(to Target) error {
 	case c == nil:
 		return errors.New("its connector is not one of Weir's, so the format of its splits is not known")
 	case c.move == nil:
-		return fmt.Errorf("it reads %s; only positions in Kafka, RabbitMQ streams, files and generators can be moved", c.name)
+		return fmt.Errorf("it reads %s; only positions in Kafka, RabbitMQ streams, files and generators can be moved", c.input)
 	case slices.ContainsFunc(s.readers.GetSubtasks(), inFlight):
 		return errors.New("some of its splits are in flight in this unaligned checkpoint; edit a savepoint or another checkpoint")
 	case !to.byTime() && to.Offset < 0:
@@ -217,7 +236,7 @@ func choose[S any](all []S, to Target, names func(S) []string) (chosen []S, err 
 	}
 	switch list := strings.Join(shown, ", "); {
 	case len(all) == 0:
-		return nil, errors.New("it has no split left to read")
+		return nil, errors.New("it has read all its input, so it has no split left to read")
 	case len(chosen) == 0:
 		return nil, fmt.Errorf("it has no split %q left to read; give --split one of %s", to.Split, list)
 	case len(chosen) > 1 && !to.byTime():
@@ -229,9 +248,7 @@ func choose[S any](all []S, to Target, names func(S) []string) (chosen []S, err 
 // errNoTime is the error for a time in an input that has none.
 var errNoTime = errors.New("its records can't be found by time; give --offset")
 
-func ownsImport(s *source) bool {
-	return len(s.splits) == 0 && len(s.state) == 1 && json.Valid(handover.JSON(s.state[0].b))
-}
+func showAddress(b []byte, _ bool) any { return map[string]string{"split": string(b)} }
 
 func showImport(b []byte, _ bool) any {
 	return map[string]json.RawMessage{"imported": handover.JSON(b)}

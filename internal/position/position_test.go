@@ -158,3 +158,19 @@ func FuzzSource(f *testing.F) {
 		}
 	})
 }
+
+// TestNamedConnector: the name in the snapshot decides, whatever the splits look like.
+func TestNamedConnector(t *testing.T) {
+	for name, known := range map[string]bool{"": true, Kafka: true, Unnamed: false, "example.com/queue": false, Files: false} {
+		m := topic()
+		m.Operators[0].Connector = name
+		if _, err := Move(m, "in", Target{Split: "t/0"}); (err == nil) != known || (shown(t, m) != nil) != known {
+			t.Errorf("connector %q: %v, shown as %s", name, err, shown(t, m))
+		}
+	}
+	m := snapshotOf([][]byte{Span{1, 9, 1e-40}.Encode()}, nil) // the guess takes this share for an integer
+	m.Operators[0].Connector = Generator
+	if _, err := Move(m, "in", Target{Offset: 5}); err != nil {
+		t.Error(err)
+	}
+}

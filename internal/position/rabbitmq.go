@@ -73,18 +73,6 @@ func (q Queue) bare() bool {
 // isStream reports whether q is known to be a stream.
 func (q Queue) isStream() bool { return q.bare() && (q.Offset > 0 || q.Moved) }
 
-func ownsQueues(s *source) bool {
-	assigned := map[string]bool{}
-	return len(s.state) > 0 && len(s.splits) > 0 && every(s.state, func(b []byte) bool {
-		q, err := DecodeQueue(b)
-		assigned[q.Name] = true
-		return err == nil && q.bare() && !q.isStream()
-	}) && every(s.splits, func(b []byte) bool {
-		q, err := DecodeQueue(b)
-		return err == nil && assigned[q.Name] && len(q.Rest) > 0
-	})
-}
-
 func showQueue(b []byte, inEnumerator bool) any {
 	q, _ := DecodeQueue(b)
 	shown := struct {

@@ -1,12 +1,10 @@
 package position
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -209,26 +207,6 @@ func (d *keyDecoder) value() any {
 	}
 	d.Bad = true
 	return nil
-}
-
-func ownsTable(s *source) bool {
-	if len(s.state) != 1 {
-		return false
-	}
-	left, err := DecodeKeys(s.state[0].b)
-	ranges := s.splits
-	if left != nil && !left.Assigned {
-		ranges = slices.Concat(s.state, ranges)
-	}
-	column := ""
-	return err == nil && len(ranges) > 0 && every(ranges, func(b []byte) bool {
-		k, _ := DecodeKeys(b)
-		if k == nil || k.Column == "" || k.Until == nil {
-			return false
-		}
-		column = cmp.Or(column, k.Column)
-		return k.Column == column
-	})
 }
 
 func showTable(b []byte, _ bool) any {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -61,14 +62,19 @@ func (r *Report) checkSource(
 	enumerated := slices.ContainsFunc(m.Operators, func(o *metapb.OperatorSnapshot) bool {
 		return job.EnumeratorOf(o.Uid) == op.Uid
 	})
+	named := func(connector string) bool { return connector != "" && connector != position.Unnamed }
+	anotherUID := fmt.Sprintf("give source %q another uid, to read from the beginning, and drop the old state:  -n", op.Uid)
 	switch {
 	case len(op.Inputs) == 0 && len(op.States) > 0 && (enumerated || !slices.ContainsFunc(old.Subtasks, hasSplits)):
 		// A restored reader without splits considers its input finished, unless an enumerator sends
 		// more.
 		r.refuse(op.Uid,
 			"the snapshot has its uid from another kind of operator or source, so this source would never read")
-		r.hint(fmt.Sprintf("give source %q another uid, to read from the beginning, and drop the old state:  -n",
-			op.Uid))
+		r.hint(anotherUID)
+	case named(op.Connector) && named(old.Connector) && op.Connector != old.Connector && (enumerated || hasState(old)):
+		r.refuse(op.Uid, fmt.Sprintf("the snapshot has positions of the connector %q, and the program's source is %q",
+			old.Connector, op.Connector))
+		r.hint(anotherUID)
 	case !reopened && !slices.ContainsFunc(old.Subtasks, func(s *metapb.SubtaskSnapshot) bool { return !s.Ended }):
 		r.warn("source %q had ended in the snapshot and does not read its input again, even if that has changed; "+
 			"under another uid it reads from the beginning", op.Uid)

@@ -422,6 +422,9 @@ func (s step) restart(end Action, job *ha.JobState, from api.Restore) Action {
 		JobId: RestartID(s.u), Name: r.Name, PlanSha256: r.PlanSha256, Plan: r.Plan, BinarySha256: r.BinarySha256,
 		Config: r.Config, Parallelism: r.Parallelism, JobParallelism: r.JobParallelism,
 	}
+	if r.RunId != "" {
+		end.Record.RunId = DerivedID(r.RunId, s.u.TriggerId)
+	}
 	return end
 }
 

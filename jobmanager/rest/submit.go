@@ -83,6 +83,7 @@ func (s *Server) readHead(parts *multipart.Reader) (*api.Submission, error) {
 	}
 	sub := &api.Submission{
 		ID:            head.ID,
+		RandomID:      head.RandomID,
 		Settings:      head.Settings,
 		Restore:       head.Restore,
 		ClientVersion: head.ClientVersion,

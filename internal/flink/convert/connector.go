@@ -7,6 +7,7 @@ import (
 	"github.com/weirstream/weir/internal/flink/checkpoint"
 	"github.com/weirstream/weir/internal/flink/javaio"
 	"github.com/weirstream/weir/internal/handover"
+	"github.com/weirstream/weir/internal/position"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -57,26 +58,33 @@ func convertSource(ctx context.Context, p *pair) error {
 	if len(p.from.States) == 0 && !p.from.HasCoordinator {
 		return nil
 	}
-	var position handover.State
+	var at handover.State
 	var detail string
 	var err error
 	s := p.flinkState(readerState)
 	switch old := p.flinkState(consumerState); {
 	case s != nil:
-		position, detail, err = readSource(ctx, p, s)
+		at, detail, err = readSource(ctx, p, s)
 	case old != nil:
 		s = old
-		position.Kafka, detail, err = readConsumer(ctx, p, s)
+		at.Kafka, detail, err = readConsumer(ctx, p, s)
 	default:
 		return fmt.Errorf("only the positions of KafkaSource, FlinkKafkaConsumer and FileSource can be converted: %s", startOver)
 	}
 	if err != nil {
 		return fmt.Errorf("state %q: %w", s.Name, err)
 	}
+	connector := position.Files
+	if at.Kafka != nil {
+		connector = position.Kafka
+	}
+	if c := p.to.Connector; len(p.to.Inputs) > 0 && c != "" && c != position.Unnamed && c != connector {
+		return fmt.Errorf("state %q has the position in %s, but the program's source is of the connector %q: %s", s.Name, detail, c, startOver)
+	}
 	for _, in := range p.to.Inputs {
 		if en := p.plan.Operators[in.From]; en.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && len(en.States) == 1 {
 			p.converted(s, en.States[0].Name, detail)
-			return p.output(en).entries(en.States[0].Name, [][]byte{position.Encode()})
+			return p.output(en).entries(en.States[0].Name, [][]byte{at.Encode()})
 		}
 	}
 	return fmt.Errorf("state %q has the position in %s, but the program's source reads neither Kafka nor files: %s", s.Name, detail, startOver)

@@ -26,6 +26,8 @@ func build(env *weir.Env) error {
 	output := fs.String("output", "", "`folder` that the counts are written to")
 	outputParam := fs.String("output-param", "", "`name` of a parameter that has the value of --output")
 	uid := fs.String("uid", "count", "`uid` of the operator that counts")
+	sink := fs.String("sink", "out", "`uid` of the sink of --output")
+	roll := fs.Duration("roll", 0, "its file.RollInterval")
 	slow := fs.String("slow", "", "`file` that makes each record take 4 ms while it exists; the output is then made from the counts")
 	secret := fs.String("secret", "", "`name` of a secret that the job needs")
 	if err := env.ParseFlags(fs); err != nil {
@@ -59,7 +61,8 @@ func build(env *weir.Env) error {
 		return nil
 	}
 	if *output != "" {
-		counts.To("out", file.Sink(*output, func(line []byte, v uint64) []byte { return fmt.Appendf(line, "%d\n", v) }))
+		line := func(dst []byte, v uint64) []byte { return fmt.Appendf(dst, "%d\n", v) }
+		counts.To(*sink, file.Sink(*output, line, file.RollInterval(*roll)))
 		return nil
 	}
 	counts.To("out", discard{})
