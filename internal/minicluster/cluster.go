@@ -44,6 +44,9 @@ type Options struct {
 	OnWarning func(string)
 	// NewProgram creates the only program that this cluster can run.
 	NewProgram func() (*task.Program, error)
+	// ProgramOf, if set, is used in place of NewProgram. It creates the program for the arguments of
+	// a job, so that a test can upgrade a job to another program; see Cluster.Upload.
+	ProgramOf func(args []string) (*task.Program, error)
 }
 
 // Restart is a failure after which a job, or a region of it, restarts.
@@ -130,20 +133,28 @@ func (c *Cluster) startJobManager() (err error) {
 }
 
 // AddTaskManager starts another TaskManager.
-func (c *Cluster) AddTaskManager() error {
+func (c *Cluster) AddTaskManager() error { return c.addTaskManager(nil) }
+
+// addTaskManager starts a TaskManager with the launcher l, or if that is nil with one that starts
+// workers in this process.
+func (c *Cluster) addTaskManager(l taskmanager.Launcher) error {
 	agent := newPipe()
 	n := len(c.members)
 	m := &member{
 		link: &link{manager: &c.rpc},
 		worker: &launcher{
 			program: c.o.NewProgram, agent: agent.dial, data: c.data, log: c.o.Log.With("part", "worker"),
+			programOf: c.o.ProgramOf,
 		},
 		ended: make(chan error, 1),
+	}
+	if l == nil {
+		l = m.worker
 	}
 	tm, err := taskmanager.New(taskmanager.Config{
 		ID: fmt.Sprintf("tm-%d", n), Slots: c.o.Slots, JobManagers: []string{"jobmanager"}, Memory: c.o.Memory,
 		Data:          filepath.Join(c.o.Dir, fmt.Sprintf("tm-%d", n)),
-		Launcher:      m.worker,
+		Launcher:      l,
 		Dial:          func(ctx context.Context, _ string) (net.Conn, error) { return m.link.dial(ctx) },
 		AgentListener: agent, Log: c.o.Log.With("part", "taskmanager"),
 	})

@@ -21,6 +21,8 @@ type launcher struct {
 	agent   func(ctx context.Context) (net.Conn, error)
 	data    *network.Memory // shared by all workers of the cluster
 	log     *slog.Logger
+	// programOf is used in place of program, unless it is nil.
+	programOf func(args []string) (*task.Program, error)
 
 	mu   sync.Mutex
 	last *inProcess
@@ -33,9 +35,13 @@ func (l *launcher) NeedsBinary() bool { return false }
 func (l *launcher) Launch(s taskmanager.WorkerSpec) (taskmanager.Process, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &inProcess{cancel: cancel, ended: make(chan taskmanager.Exit, 1)}
+	program := l.program
+	if l.programOf != nil {
+		program = func() (*task.Program, error) { return l.programOf(s.Args) }
+	}
 	go func() {
 		err := worker.Run(ctx, worker.Options{
-			JobID: job.ID(s.JobID), WorkerID: s.WorkerID, NewProgram: l.program, DialAgent: l.agent,
+			JobID: job.ID(s.JobID), WorkerID: s.WorkerID, NewProgram: program, DialAgent: l.agent,
 			TCP: fmt.Sprintf("worker-%d", s.WorkerID), Listen: l.data.Listen, Dial: l.data.Dial, Log: l.log,
 		})
 		reason := "the worker ended"
