@@ -1,0 +1,516 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/minicluster"
+	"github.com/weirstream/weir/jobmanager"
+	"github.com/weirstream/weir/proto/weirpb"
+	"github.com/weirstream/weir/stream"
+)
+
+const (
+	maxParallelism = 3
+	// boundedRecords is the size of a bounded input. All steps together read less.
+	boundedRecords = 2500
+)
+
+// run takes one adapter through the steps of one seed.
+type run struct {
+	t       *testing.T
+	ctx     context.Context
+	rand    *rand.Rand
+	id      string
+	adapter adapter
+
+	system  *system   // of the adapter
+	source  *system   // system, or the generator in the test of a sink
+	sink    *system   // system, or nil in the test of a source
+	bounded bool      // of the source
+	reads   guarantee // of the source
+
+	ledger    *ledger
+	oracle    oracle
+	names     int // the number of names that were given
+	passwords []string
+
+	cluster *minicluster.Cluster
+	members int // the number of TaskManagers that the cluster has had
+	upload  string
+	main    *pipeline
+	step    string
+}
+
+// pipeline is a job and those that continue it.
+type pipeline struct {
+	job     job.ID
+	program program
+	read    progress
+}
+
+func newRun(t *testing.T, a adapter, seed uint64) *run {
+	name := fnv.New32()
+	name.Write([]byte(a.name))
+	r := &run{
+		t: t, ctx: t.Context(), adapter: a, rand: rand.New(rand.NewPCG(seed, uint64(name.Sum32()))),
+		id: fmt.Sprintf("r%08xs%d", name.Sum32(), seed), step: "start",
+		ledger: &ledger{accounts: map[string]*account{}, entered: map[int]bool{}, commits: map[subtask]stream.CheckpointID{}},
+		oracle: oracle{inputs: map[string][]record{}, optional: map[int64]bool{}, outputs: map[string]map[int64]bounds{}},
+	}
+	r.system = a.open(t, r.id)
+	r.source, r.bounded, r.reads = r.system, a.bounded, a.guarantee
+	if r.system.write != nil {
+		r.source, r.sink, r.bounded, r.reads = openGenerator(), r.system, true, exactlyOnce
+	}
+	r.changePassword()
+	r.writeSecret()
+	r.main = &pipeline{program: program{Input: r.newInput(), Output: r.newOutput(), UID: r.newName("uid")}, read: progress{}}
+	r.newCluster()
+	r.submit(r.main, "", api.Restore{})
+	return r
+}
+
+// takeSteps takes each step that applies, and compares the results after each and at the end.
+func (r *run) takeSteps() {
+	order := slices.Clone(steps)
+	r.rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	if *chosen != "" {
+		order = nil
+		for name := range strings.SplitSeq(*chosen, ",") {
+			i := slices.IndexFunc(steps, func(s step) bool { return s.name == name })
+			if i < 0 {
+				r.t.Fatalf("there is no step %q", name)
+			}
+			order = append(order, steps[i])
+		}
+	}
+	r.advance(r.main)
+	for _, s := range order {
+		if reason := r.adapter.without[s.name]; reason != "" {
+			r.t.Logf("%s does not apply: %s", s.name, reason)
+			continue
+		}
+		began := time.Now()
+		r.step = s.name
+		s.take(r)
+		r.advance(r.main)
+		r.verify(r.main.program.Output, !r.adapter.holdsBack)
+		r.t.Logf("%s: %v", s.name, time.Since(began).Round(time.Millisecond))
+	}
+	r.step = "end"
+	r.finish(r.main)
+	for _, output := range slices.Sorted(maps.Keys(r.oracle.outputs)) {
+		r.verify(output, true)
+	}
+}
+
+// fail ends the run, and shows the last failures of its job.
+func (r *run) fail(format string, args ...any) {
+	r.t.Helper()
+	text := fmt.Sprintf("step %s: %s", r.step, fmt.Sprintf(format, args...))
+	if r.main != nil && r.cluster != nil {
+		if j, err := r.api().Job(r.ctx, r.main.job); err == nil {
+			text += fmt.Sprintf("\nthe job of %+v is %s", r.main.program, j.State)
+			for _, f := range j.Failures[:min(len(j.Failures), 3)] {
+				text += fmt.Sprintf("\n%s has failed: %.600s", f.Task, f.Cause)
+			}
+		}
+	}
+	r.t.Fatal(text)
+}
+
+func (r *run) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.fail("%v", err)
+	}
+}
+
+// await polls until lacking returns "". Any other result says what has not happened yet.
+func (r *run) await(lacking func() string) {
+	r.t.Helper()
+	deadline := time.Now().Add(*patience)
+	for pause := 2 * time.Millisecond; ; pause = min(pause*3/2, 200*time.Millisecond) {
+		what := lacking()
+		if what == "" {
+			return
+		}
+		if time.Now().After(deadline) {
+			r.fail("after %v, %s", *patience, what)
+		}
+		<-time.After(pause)
+	}
+}
+
+// unless returns lack if ok is false, and otherwise "".
+func unless(ok bool, lack string) string {
+	if ok {
+		return ""
+	}
+	return lack
+}
+
+func (r *run) newName(kind string) string {
+	r.names++
+	return fmt.Sprintf("%s_%s%d", r.id, kind, r.names)
+}
+
+func (r *run) newInput() string {
+	name := r.newName("in")
+	if r.source.create != nil {
+		r.source.create(name)
+	}
+	if r.bounded {
+		r.source.add(name, r.oracle.produce(name, boundedRecords))
+	}
+	return name
+}
+
+func (r *run) newOutput() string {
+	name := r.newName("out")
+	r.oracle.outputs[name] = map[int64]bounds{}
+	r.ledger.account(name)
+	if r.sink != nil && r.sink.create != nil {
+		r.sink.create(name)
+	}
+	return name
+}
+
+// changePassword changes the password at the server only.
+func (r *run) changePassword() {
+	r.passwords = append(r.passwords, fmt.Sprintf("password%016x", r.rand.Uint64()))
+	if r.system.setPassword != nil {
+		r.system.setPassword(r.passwords[len(r.passwords)-1])
+	}
+}
+
+// writeSecret gives the newest password to the job.
+func (r *run) writeSecret() {
+	path := filepath.Join(os.Getenv(weirpb.EnvSecrets), r.id)
+	r.must(os.WriteFile(path+".new", []byte(r.passwords[len(r.passwords)-1]), 0o600))
+	r.must(os.Rename(path+".new", path))
+}
+
+// newCluster replaces the cluster with one that knows nothing of it.
+func (r *run) newCluster() {
+	r.closeCluster()
+	var log *slog.Logger
+	if os.Getenv("WEIR_LOG") != "" {
+		log = slog.New(slog.NewTextHandler(r.t.Output(), nil))
+	}
+	dir := r.t.TempDir()
+	c, err := minicluster.Start(minicluster.Options{
+		TaskManagers: 3, Slots: 2, Dir: dir, ProgramOf: r.programOf, Log: log, // room for two jobs
+		Settings: map[string]string{
+			"heartbeat.timeout": "5 min", "high-availability.adoption-timeout": "5 min",
+			// The interval never passes. It is there because sinks compare it with their time limits.
+			"execution.checkpointing.interval": "5 min", "execution.checkpointing.timeout": "5 min",
+			"execution.checkpointing.savepoint-dir":              filepath.Join(dir, "savepoints"),
+			"restart-strategy.exponential-delay.initial-backoff": "100 ms",
+			"restart-strategy.exponential-delay.max-backoff":     "500 ms",
+		},
+	})
+	r.must(err)
+	r.t.Cleanup(r.closeCluster)
+	r.cluster, r.members = c, 4
+	r.upload, err = c.Upload(r.ctx)
+	r.must(err)
+}
+
+func (r *run) closeCluster() {
+	if c := r.cluster; c != nil {
+		r.cluster = nil
+		r.must(c.Close())
+	}
+}
+
+func (r *run) api() jobmanager.API { return r.cluster.JobManager().API() }
+
+// anyParallelism returns the settings for a random parallelism.
+func (r *run) anyParallelism() map[string]string {
+	return map[string]string{"parallelism.default": strconv.Itoa(1 + r.rand.IntN(maxParallelism))}
+}
+
+// submit starts a job in a new lineage, and returns the warnings. With id "" the cluster chooses one.
+func (r *run) submit(p *pipeline, id string, from api.Restore) []string {
+	r.t.Helper()
+	s, err := r.api().RunUpload(r.ctx, r.upload, api.ProgramRun{
+		ID: id, Args: p.program.args(), Settings: r.anyParallelism(), Restore: from,
+	})
+	r.must(err)
+	p.job = job.ID(s.JobID)
+	r.awaitRunning(p)
+	return s.Warnings
+}
+
+// start continues the ended job with the program next. It returns the error of a request that is
+// refused.
+func (r *run) start(next program, from api.Restore) error {
+	r.t.Helper()
+	s, err := r.api().StartAgain(r.ctx, r.main.job, api.StartRequest{
+		Args: next.args(), Settings: r.anyParallelism(), Restore: from,
+	})
+	if errors.Is(err, api.ErrIncompatible) || errors.Is(err, api.ErrConflict) {
+		return err
+	}
+	r.must(err)
+	r.main.job, r.main.program = job.ID(s.JobID), next
+	r.awaitRunning(r.main)
+	return nil
+}
+
+// describe returns a job. No failure may show a password.
+func (r *run) describe(id job.ID) *api.Job {
+	r.t.Helper()
+	j, err := r.api().Job(r.ctx, id)
+	r.must(err)
+	for _, f := range j.Failures {
+		r.checkNoPassword(f.Cause)
+	}
+	return j
+}
+
+func (r *run) checkNoPassword(text string) {
+	r.t.Helper()
+	for _, password := range r.passwords {
+		if strings.Contains(text, password) {
+			r.fail("the password is shown: %s", text)
+		}
+	}
+}
+
+// events returns the texts of a job's events.
+func (r *run) events(id job.ID) (texts []string) {
+	all, err := r.api().Events(r.ctx, id, 0, 10_000)
+	r.must(err)
+	for _, e := range all.Events {
+		texts = append(texts, e.Text)
+	}
+	return texts
+}
+
+// alive returns a job that must not have ended.
+func (r *run) alive(p *pipeline) *api.Job {
+	r.t.Helper()
+	j := r.describe(p.job)
+	if api.Terminal(j.State) {
+		r.fail("the job is %s: %+v", j.State, j.LastFailure)
+	}
+	return j
+}
+
+func running(j *api.Job) bool {
+	return j.State == api.StateRunning && len(j.Vertices) > 0 &&
+		!slices.ContainsFunc(j.Vertices, func(v api.Vertex) bool { return v.State != api.StateRunning })
+}
+
+func (r *run) awaitRunning(p *pipeline) (j *api.Job) {
+	r.t.Helper()
+	r.await(func() string {
+		j = r.alive(p)
+		return unless(running(j), "not all subtasks run")
+	})
+	return j
+}
+
+func (r *run) awaitEnd(p *pipeline, state string) {
+	r.t.Helper()
+	var j *api.Job
+	r.await(func() string {
+		j = r.describe(p.job)
+		return unless(api.Terminal(j.State), "the job has not ended")
+	})
+	if j.State != state {
+		r.fail("the job is %s instead of %s: %+v", j.State, state, j.LastFailure)
+	}
+	_, err := r.cluster.Wait(r.ctx, p.job)
+	r.must(err)
+	r.absorb(p)
+}
+
+// outcome waits for the end of an operation.
+func (r *run) outcome(p *pipeline, trigger string) (result *api.OperationResult, failure error) {
+	r.t.Helper()
+	r.await(func() string {
+		o, err := r.api().Operation(r.ctx, p.job, trigger)
+		r.must(err)
+		var ended bool
+		result, ended, failure = o.Ended()
+		return unless(ended, "an operation has not ended: "+o.Progress.Phase)
+	})
+	return result, failure
+}
+
+// operate requests an operation that must succeed, and waits for it.
+func (r *run) operate[R any](p *pipeline, f func(context.Context, job.ID, R) (string, error), request R) *api.OperationResult {
+	r.t.Helper()
+	trigger, err := f(r.ctx, p.job, request)
+	r.must(err)
+	result, err := r.outcome(p, trigger)
+	r.must(err)
+	return result
+}
+
+// requestCheckpoint does not wait for the checkpoint.
+func (r *run) requestCheckpoint(p *pipeline) (trigger string) {
+	r.t.Helper()
+	trigger, err := r.api().Checkpoint(r.ctx, p.job, api.CheckpointRequest{})
+	r.must(err)
+	return trigger
+}
+
+// checkpoint returns when a new checkpoint has completed, and the ledger has committed it. The job
+// may restart meanwhile.
+func (r *run) checkpoint(p *pipeline) {
+	r.t.Helper()
+	r.await(func() string {
+		before := r.awaitRunning(p)
+		result, err := r.outcome(p, r.requestCheckpoint(p))
+		if err != nil {
+			return "no checkpoint has completed: " + err.Error()
+		}
+		done := false
+		r.await(func() string {
+			done = r.ledger.committed(p.job, before.Parallelism, result.CheckpointID)
+			return unless(done || r.alive(p).Restarts > before.Restarts, "the checkpoint is not committed")
+		})
+		return unless(done, "the job restarts")
+	})
+	r.absorb(p)
+}
+
+// awaitCommit waits until the ledger has committed a completed checkpoint.
+func (r *run) awaitCommit(p *pipeline, checkpoint uint64) {
+	r.t.Helper()
+	r.await(func() string {
+		return unless(r.ledger.committed(p.job, r.alive(p).Parallelism, checkpoint), "the checkpoint is not committed")
+	})
+}
+
+// absorb passes the new entries of the ledger to the oracle.
+func (r *run) absorb(p *pipeline) {
+	r.t.Helper()
+	for _, b := range r.ledger.with(p.program.Output, func(a *account) (all []batch) {
+		all, a.batches = a.batches, nil
+		return all
+	}) {
+		r.must(r.oracle.enter(b, p.read, r.reads))
+	}
+}
+
+// offer gives the source some more records to read, and returns their ids unless it is bounded.
+func (r *run) offer(p *pipeline) (ids []int64) {
+	n := 10 + r.rand.IntN(20)
+	if r.bounded {
+		r.ledger.account(p.program.Output).valve.allow(n)
+		return nil
+	}
+	records := r.oracle.produce(p.program.Input, n)
+	r.source.add(p.program.Input, records)
+	for _, rec := range records {
+		ids = append(ids, rec.ID)
+		r.oracle.optional[rec.ID] = r.reads == atMostOnce
+	}
+	return ids
+}
+
+// written returns how many records have reached the sinks of a pipeline.
+func (r *run) written(p *pipeline) int {
+	return r.ledger.with(p.program.Output, func(a *account) int { return a.written })
+}
+
+// send returns when new records have reached the sinks. No checkpoint has them yet.
+func (r *run) send(p *pipeline) (ids []int64) {
+	r.t.Helper()
+	before, valve := r.written(p), r.ledger.account(p.program.Output).valve
+	ids = r.offer(p)
+	again := time.Now().Add(time.Second)
+	r.await(func() string {
+		if r.written(p) > before && valve.allow(0) == 0 {
+			return ""
+		}
+		if r.alive(p); r.reads == atMostOnce && time.Now().After(again) { // they were sent on a dead connection
+			ids, again = r.offer(p), time.Now().Add(time.Second)
+		}
+		return "the source has not read its new records"
+	})
+	return ids
+}
+
+// advance returns when a committed checkpoint has new records, and all earlier ones.
+func (r *run) advance(p *pipeline) {
+	r.t.Helper()
+	r.send(p)
+	if r.reads == atMostOnce { // the source is connected now, so it must not lose the next ones
+		for _, id := range r.offer(p) {
+			delete(r.oracle.optional, id)
+		}
+	}
+	r.await(func() string {
+		if r.checkpoint(p); r.bounded {
+			return ""
+		}
+		ids := r.oracle.unread(p.program.Input, p.read)
+		return unless(len(ids) == 0, "the source has not read "+some(ids)+" of "+p.program.Input)
+	})
+}
+
+// finish ends a job with all its results published. A bounded source reads its whole input first.
+func (r *run) finish(p *pipeline) {
+	r.t.Helper()
+	if !r.bounded {
+		r.operate(p, r.api().Stop, api.StopRequest{Drain: true})
+		r.awaitEnd(p, api.StateFinished)
+		return
+	}
+	valve := r.ledger.account(p.program.Output).valve
+	valve.allow(3 * boundedRecords)
+	r.awaitEnd(p, api.StateFinished)
+	valve.allow(-valve.allow(0))
+	if ids := r.oracle.unread(p.program.Input, p.read); len(ids) > 0 {
+		r.fail("the source has ended without %s of %s", some(ids), p.program.Input)
+	}
+}
+
+// unpublished returns the ids that an output lacks. It fails the run if the output has a record that
+// it must not have.
+func (r *run) unpublished(output string) (missing []int64) {
+	r.t.Helper()
+	if r.sink == nil {
+		return nil
+	}
+	r.await(func() string {
+		published, err := r.sink.published(output)
+		if err != nil {
+			return fmt.Sprintf("%s can't be read: %v", output, err)
+		}
+		missing, err = r.oracle.compare(output, published, r.adapter)
+		r.must(err)
+		return ""
+	})
+	return missing
+}
+
+// verify compares an output with the oracle. With complete it waits for all its records.
+func (r *run) verify(output string, complete bool) {
+	r.t.Helper()
+	r.await(func() string {
+		missing := r.unpublished(output)
+		return unless(!complete || len(missing) == 0, output+" lacks "+some(missing)+" of completed checkpoints")
+	})
+}

@@ -1,0 +1,239 @@
+package conformance
+
+import (
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/parquet-go/parquet-go"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/file"
+	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/objstore/s3"
+)
+
+// place is a folder or a bucket, with a subfolder for each target.
+type place struct {
+	path  string // for the connector
+	dir   string // where the test finds the files
+	put   func(name string, content []byte)
+	proxy *servers.Proxy
+}
+
+// fileAdapters returns an adapter for each mode of the sources and the sinks in one kind of place.
+func fileAdapters(prefix string, open func(t *testing.T, id string) place, without map[string]string) (all []adapter) {
+	for _, kind := range []string{"lines", "csv", "parquet"} {
+		for _, mode := range []string{"", "-roll", "-subfolders", "-roll-subfolders"} {
+			roll, subfolders := strings.Contains(mode, "roll"), strings.Contains(mode, "subfolders")
+			all = append(all, adapter{
+				name: prefix + "file-sink-" + kind + mode, packages: []string{"file"}, holdsBack: roll, without: without,
+				open: func(t *testing.T, id string) *system { return openFileSink(open(t, id), kind, roll, subfolders) },
+			})
+		}
+		for _, mode := range []string{"", "-watch"} {
+			all = append(all, adapter{
+				name: prefix + "file-source-" + kind + mode, packages: []string{"file"}, bounded: mode == "", without: without,
+				open: func(t *testing.T, id string) *system { return openFileSource(t, open(t, id), kind, mode != "") },
+			})
+		}
+	}
+	return all
+}
+
+func openFolder(t *testing.T, _ string) place {
+	dir, draft := t.TempDir(), filepath.Join(t.TempDir(), "draft")
+	return place{path: dir, dir: dir, put: func(name string, content []byte) {
+		path := filepath.Join(dir, name)
+		check(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o777), os.WriteFile(draft, content, 0o666), os.Rename(draft, path)))
+	}}
+}
+
+// bucketProxies has the proxy of each bucket. A process has one endpoint of S3, so an outage of one
+// run would otherwise hit all.
+var bucketProxies sync.Map
+
+// startBucketRouter returns the URL of an endpoint that passes each request to the proxy of its
+// bucket.
+func startBucketRouter(t *testing.T) string {
+	router := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			bucket, _, _ := strings.Cut(r.In.URL.Path[1:], "/")
+			if p, ok := bucketProxies.Load(bucket); ok {
+				r.Out.URL.Scheme, r.Out.URL.Host = "http", p.(*servers.Proxy).Address()
+			}
+		},
+		Transport:    &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16},
+		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
+	})
+	t.Cleanup(router.Close)
+	return router.URL
+}
+
+func s3Adapters(owner *testing.T) []adapter {
+	start := sync.OnceValue(func() *servers.S3 { return servers.StartS3(owner) })
+	return fileAdapters("s3-", func(t *testing.T, bucket string) place {
+		server := start()
+		check(t, os.MkdirAll(server.Bucket(bucket), 0o777))
+		proxy := servers.NewProxy(t, strings.TrimPrefix(server.Endpoint, "http://"))
+		bucketProxies.Store(bucket, proxy)
+		store, err := s3.New(s3.Options{Endpoint: server.Endpoint}).Open("s3://" + bucket)
+		check(t, err)
+		return place{path: "s3://" + bucket, dir: server.Bucket(bucket), proxy: proxy, put: func(name string, content []byte) {
+			check(t, objstore.Put(t.Context(), store, name, bytes.NewReader(content)))
+		}}
+	}, because("the keys of a store are those of the TaskManager's process, not a secret of the job", "password"))
+}
+
+func openFileSink(at place, kind string, roll, subfolders bool) *system {
+	var opts []file.SinkOption
+	if roll {
+		opts = append(opts, file.RollInterval(time.Hour))
+	}
+	known := map[string][]record{} // by path, size and time
+	return &system{
+		proxy: at.proxy,
+		write: func(b build, in *weir.Stream[record]) {
+			first, other := fileSink[record](kind, at.path+"/"+b.target, opts), fileSink[renamed](kind, at.path+"/"+b.target, opts)
+			if subfolders {
+				first.In(func(r record) string { return fmt.Sprint("part=", r.ID%2) })
+				other.In(func(r renamed) string { return fmt.Sprint("part=", r.ID%2) })
+			}
+			b.toEither(in, first, other)
+		},
+		published: func(target string) (all []record, err error) {
+			root := filepath.Join(at.dir, target)
+			err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+				switch {
+				case path == root && errors.Is(err, fs.ErrNotExist):
+					return nil
+				case err != nil:
+					return err
+				case d.Name()[0] == '.' && d.IsDir():
+					return fs.SkipDir
+				case d.Name()[0] == '.' || d.IsDir():
+					return nil
+				}
+				info, err := d.Info()
+				if err != nil {
+					return err
+				}
+				key := fmt.Sprint(path, info.Size(), info.ModTime())
+				if known[key] == nil {
+					known[key], err = readFile(kind, path)
+				}
+				all = append(all, known[key]...)
+				return err
+			})
+			return all, err
+		},
+	}
+}
+
+func fileSink[T any](kind, dir string, opts []file.SinkOption) *file.SinkOf[T] {
+	switch kind {
+	case "csv":
+		return file.CSVSink[T](dir, opts...)
+	case "parquet":
+		return file.ParquetSink[T](dir, opts...)
+	}
+	return file.RecordSink(dir, format.JSON[T](), opts...)
+}
+
+// readFile reads a published file, without the connector's code.
+func readFile(kind, path string) (all []record, err error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	switch kind {
+	case "csv":
+		rows, err := csv.NewReader(bytes.NewReader(content)).ReadAll()
+		if err != nil || len(rows) == 0 || len(rows[0]) != 2 || rows[0][0] != "id" {
+			return nil, errors.Join(err, fmt.Errorf("%s is not a table with the names of its columns", path))
+		}
+		for _, row := range rows[1:] {
+			id, _ := strconv.ParseInt(row[0], 10, 64) // the oracle notices a wrong number
+			amount, _ := strconv.ParseInt(row[1], 10, 64)
+			all = append(all, record{id, amount})
+		}
+	case "parquet":
+		rows, err := parquet.Read[either](bytes.NewReader(content), int64(len(content)))
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", path, err)
+		}
+		for _, row := range rows {
+			all = append(all, row.record())
+		}
+	default:
+		for line := range bytes.Lines(content) {
+			all = append(all, parse(line))
+		}
+	}
+	return all, nil
+}
+
+func openFileSource(t *testing.T, at place, kind string, watch bool) *system {
+	opts := []file.Option{file.SplitSize(4 << 10)}
+	if watch {
+		opts = append(opts, file.Watch(50*time.Millisecond))
+	}
+	files := 0
+	return &system{
+		proxy: at.proxy,
+		add: func(target string, records []record) {
+			for part := range slices.Chunk(records, len(records)/3+1) {
+				files++
+				at.put(fmt.Sprintf("%s/%d.%s", target, files, kind), fileOf(t, kind, part))
+			}
+		},
+		read: func(b build) *weir.Stream[record] {
+			pattern := at.path + "/" + b.target + "/*"
+			return b.fromEither(fileSource[record](kind, pattern, opts), fileSource[reordered](kind, pattern, opts))
+		},
+	}
+}
+
+func fileSource[T any](kind, pattern string, opts []file.Option) *file.Source[T] {
+	switch kind {
+	case "csv":
+		return file.CSV[T](pattern, opts...)
+	case "parquet":
+		return file.Parquet[T](pattern, opts...)
+	}
+	return file.Records(format.JSON[T](), pattern, opts...)
+}
+
+// fileOf returns the content of a file with the records.
+func fileOf(t *testing.T, kind string, records []record) []byte {
+	var b bytes.Buffer
+	switch kind {
+	case "csv":
+		b.WriteString("id,amount\n")
+		for _, r := range records {
+			fmt.Fprintf(&b, "%d,%d\n", r.ID, r.Amount)
+		}
+	case "parquet":
+		check(t, parquet.Write(&b, records, parquet.MaxRowsPerRowGroup(100)))
+	default:
+		for _, r := range records {
+			fmt.Fprintf(&b, "%s\n", r.json())
+		}
+	}
+	return b.Bytes()
+}

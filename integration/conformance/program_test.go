@@ -1,0 +1,361 @@
+package conformance
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/task"
+)
+
+// record is a record of the first program. Its amount is amountOf(ID).
+type record struct {
+	ID     int64 `json:"id" csv:"id" parquet:"id" sql:"id"`
+	Amount int64 `json:"amount" csv:"amount" parquet:"amount" sql:"amount"`
+}
+
+func amountOf(id int64) int64 { return 7*id + 1 }
+
+// renamed is the other type of a sink's records. It has the amount in another field and column.
+type renamed struct {
+	ID    int64 `json:"id" csv:"id" parquet:"id" sql:"id"`
+	Cents int64 `json:"cents" csv:"cents" parquet:"cents" sql:"cents"`
+}
+
+// reordered is the other type of a source's records. It has other fields for the same columns.
+type reordered struct {
+	Cents  int64 `json:"amount" csv:"amount" parquet:"amount" sql:"amount"`
+	Number int64 `json:"id" csv:"id" parquet:"id" sql:"id"`
+}
+
+// either can hold what was written from a record, or from a renamed.
+type either struct {
+	ID     int64 `json:"id" parquet:"id"`
+	Amount int64 `json:"amount" parquet:"amount"`
+	Cents  int64 `json:"cents" parquet:"cents"`
+}
+
+func (e either) record() record { return record{e.ID, e.Amount + e.Cents} }
+
+// parse returns the record in a JSON object of either type. Other text gives a record with a wrong
+// amount.
+func parse(text []byte) record {
+	var e either
+	if json.Unmarshal(text, &e) != nil {
+		return record{ID: -1}
+	}
+	return e.record()
+}
+
+func (r record) json() []byte {
+	b, _ := json.Marshal(r) // integers can't fail
+	return b
+}
+
+// program is a version of the job. It is the job's only argument.
+type program struct {
+	Input     string // target of the source
+	Output    string // target of the sink, and the name of the job's results in the ledger
+	UID       string // of the connector under test
+	OtherType bool
+	Broken    bool // it fails at its first barrier
+}
+
+func (p program) args() []string {
+	b, _ := json.Marshal(p) // strings and booleans can't fail
+	return []string{string(b)}
+}
+
+// build is what an adapter needs to declare its connector.
+type build struct {
+	env       *weir.Env
+	uid       string
+	target    string
+	password  string // from Env.Secret
+	otherType bool
+	valve     *valve // nil unless the source is bounded
+}
+
+// from declares a source with one type of records.
+func (b build) from[T any](source operator.Source[T], convert func(T) record) *weir.Stream[record] {
+	if b.valve != nil {
+		source = throttled[T]{source, b.valve}
+	}
+	return b.env.From(b.uid, source).Map("read", convert)
+}
+
+// fromEither declares the source with the program's type of records.
+func (b build) fromEither(first operator.Source[record], other operator.Source[reordered]) *weir.Stream[record] {
+	if b.otherType {
+		return b.from(other, func(r reordered) record { return record{r.Number, r.Cents} })
+	}
+	return b.from(first, func(r record) record { return r })
+}
+
+// toEither declares the sink with the program's type of records.
+func (b build) toEither(in *weir.Stream[record], first operator.Sink[record], other operator.Sink[renamed]) {
+	if b.otherType {
+		in.Map("rename", func(r record) renamed { return renamed{r.ID, r.Amount} }).To(b.uid, other)
+	} else {
+		in.To(b.uid, first)
+	}
+}
+
+// programOf is minicluster.Options.ProgramOf.
+func (r *run) programOf(args []string) (*task.Program, error) {
+	var p program
+	if err := json.Unmarshal([]byte(args[0]), &p); err != nil {
+		return nil, err
+	}
+	_, newProgram, err := weir.ProgramFor(args, os.Getenv, func(env *weir.Env) error {
+		tested := build{env: env, uid: p.UID, otherType: p.OtherType, password: env.Secret(r.id)}
+		source := tested
+		if r.sink != nil {
+			source = build{env: env, uid: "feed"}
+		}
+		if source.target = p.Input; r.bounded {
+			source.valve = r.ledger.account(p.Output).valve
+		}
+		in := r.source.read(source)
+		in.To("ledger", ledgerSink{r.ledger, p}) // before the sink, so that it is called first
+		if tested.target = p.Output; r.sink != nil {
+			r.sink.write(tested, in)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return newProgram()
+}
+
+// valve limits how many records a bounded source reads, so that its job lasts as long as the steps.
+type valve struct {
+	mu   sync.Mutex
+	left int
+}
+
+// allow lets n more records pass, and returns how many may pass now.
+func (v *valve) allow(n int) int {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.left += n
+	return v.left
+}
+
+// throttled is a source behind a valve.
+type throttled[T any] struct {
+	operator.Source[T]
+	valve *valve
+}
+
+func (s throttled[T]) Bounded() bool { return true }
+
+func (s throttled[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], error) {
+	r, err := s.Source.NewReader(c)
+	return &throttledReader[T]{Reader: r, valve: s.valve}, err
+}
+
+type throttledReader[T any] struct {
+	operator.Reader[T]
+	valve *valve
+	rests bool // the next poll leaves the records to the other subtasks
+}
+
+func (r *throttledReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
+	r.valve.mu.Lock()
+	defer r.valve.mu.Unlock()
+	n := min(r.valve.left, cap(b.Values))
+	if r.valve.left < boundedRecords {
+		n = min(n, 9)
+	}
+	if n == 0 || r.rests {
+		r.rests = false
+		return operator.Polled{Status: operator.PollWait, Wake: 15 * time.Millisecond}, nil
+	}
+	few := *b
+	few.Values = b.Values[:0:n]
+	p, err := r.Reader.Poll(&few)
+	few.Values = append(b.Values[:0], few.Values...)
+	*b = few
+	r.valve.left -= len(b.Values)
+	r.rests = len(b.Values) > 0 && r.valve.left < boundedRecords
+	return p, err
+}
+
+// ledger has what the completed checkpoints of a run's jobs have read.
+type ledger struct {
+	mu       sync.Mutex
+	accounts map[string]*account // by program.Output
+	batches  int                 // the last batch.Number
+	entered  map[int]bool        // by batch.Number
+	commits  map[subtask]stream.CheckpointID
+}
+
+type subtask struct {
+	job   job.ID
+	index int
+}
+
+// account is the part of the ledger for one program.Output. ledger.mu guards it.
+type account struct {
+	valve   *valve
+	written int     // records that have reached the ledger's sink, committed or not
+	batches []batch // committed, and not yet taken by the oracle
+
+	holdAt  moment
+	holding int // subtasks that wait at holdAt
+	release chan struct{}
+}
+
+// moment is a call of the ledger's sink at which subtasks can be held.
+type moment int
+
+const (
+	never   moment = iota
+	barrier        // subtask 0 has not prepared the checkpoint
+	commit         // the checkpoint has completed, and no subtask has committed it
+)
+
+// batch has the records of one subtask between two barriers.
+type batch struct {
+	Number        int
+	Checkpoint    uint64
+	Input, Output string
+	Records       []record
+}
+
+func (l *ledger) account(output string) *account {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.accounts[output] == nil {
+		l.accounts[output] = &account{valve: new(valve)}
+	}
+	return l.accounts[output]
+}
+
+// with calls f with an account, under the ledger's lock.
+func (l *ledger) with[T any](output string, f func(a *account) T) T {
+	a := l.account(output)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return f(a)
+}
+
+// hold makes subtasks wait at a moment, until release is called or their attempt ends.
+func (l *ledger) hold(output string, at moment) (release func()) {
+	return l.with(output, func(a *account) func() {
+		c := make(chan struct{})
+		a.holdAt, a.holding, a.release = at, 0, c
+		return func() { close(c) }
+	})
+}
+
+// holdNoMore lets later calls pass. The subtasks that are held stay so.
+func (l *ledger) holdNoMore(output string) {
+	l.with(output, func(a *account) bool { a.holdAt = never; return true })
+}
+
+// pass returns when a subtask may continue at a moment.
+func (l *ledger) pass(ctx context.Context, output string, at moment) error {
+	release := l.with(output, func(a *account) chan struct{} {
+		if a.holdAt != at {
+			return nil
+		}
+		a.holding++
+		return a.release
+	})
+	if release == nil {
+		return nil
+	}
+	select {
+	case <-release:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// committed reports whether all subtasks of a job have committed a checkpoint, or a later one.
+func (l *ledger) committed(id job.ID, parallelism int, checkpoint uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range parallelism {
+		if uint64(l.commits[subtask{id, i}]) < checkpoint {
+			return false
+		}
+	}
+	return true
+}
+
+type ledgerSink struct {
+	*ledger
+	program program
+}
+
+func (s ledgerSink) NewWriter(setup *operator.Setup) (operator.Writer[record], error) {
+	return &ledgerWriter{ledgerSink: s, setup: setup, pending: setup.SplitList[batch]("batches")}, nil
+}
+
+type ledgerWriter struct {
+	ledgerSink
+	setup   *operator.Setup
+	records []record
+	last    stream.CheckpointID // the newest that was committed
+	pending *operator.OperatorList[batch]
+}
+
+func (w *ledgerWriter) Write(r record) error {
+	w.records = append(w.records, r)
+	w.with(w.program.Output, func(a *account) int { a.written++; return a.written })
+	return nil
+}
+
+func (w *ledgerWriter) Prepare(id stream.CheckpointID) error {
+	if w.program.Broken {
+		return operator.Fatal(errors.New("this version of the program is broken"))
+	}
+	if w.setup.Subtask() == 0 {
+		if err := w.pass(w.setup.Runtime().Context, w.program.Output, barrier); err != nil {
+			return err
+		}
+	}
+	if len(w.records) > 0 {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.batches++
+		w.pending.Append(batch{w.batches, uint64(id), w.program.Input, w.program.Output, w.records})
+		w.records = nil
+	}
+	return nil
+}
+
+func (w *ledgerWriter) Commit(id stream.CheckpointID) error {
+	rt := w.setup.Runtime()
+	if id > w.last { // a repeated notification is not held
+		if err := w.pass(rt.Context, w.program.Output, commit); err != nil {
+			return err
+		}
+		w.last = id
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pending.Set(slices.DeleteFunc(slices.Clone(w.pending.Get()), func(b batch) bool {
+		due := b.Checkpoint <= uint64(id)
+		if due && !w.entered[b.Number] {
+			w.entered[b.Number] = true
+			w.accounts[b.Output].batches = append(w.accounts[b.Output].batches, b)
+		}
+		return due
+	}))
+	w.commits[subtask{job.ID(rt.JobID), rt.Subtask}] = w.last
+	return nil
+}

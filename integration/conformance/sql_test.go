@@ -1,0 +1,110 @@
+package conformance
+
+import (
+	"database/sql"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/mysql"
+	"github.com/weirstream/weir/connectors/postgres"
+	"github.com/weirstream/weir/connectors/sqltable"
+	"github.com/weirstream/weir/integration/servers"
+)
+
+// dialect is a kind of database server.
+type dialect struct {
+	name     string // of its package
+	start    func(testing.TB) *servers.SQL
+	database func(address string) sqltable.Database
+	// Statements with the user's name, and for alterUser the password.
+	createUser []string
+	alterUser  string
+}
+
+var dialects = []dialect{
+	{"postgres", servers.StartPostgres, postgres.Database, []string{"CREATE USER %s SUPERUSER"}, "ALTER USER %s PASSWORD '%s'"},
+	{"mysql", servers.StartMariaDB, mysql.Database, []string{"CREATE USER %s", "GRANT ALL ON weir.* TO %s"}, "ALTER USER %s IDENTIFIED BY '%s'"},
+}
+
+func sqlAdapters(owner *testing.T) (all []adapter) {
+	for _, d := range dialects {
+		start := sync.OnceValue(func() *servers.SQL { return d.start(owner) })
+		for _, mode := range []string{"insert", "upsert", "scan"} {
+			all = append(all, adapter{
+				name: d.name + "-" + mode, packages: []string{"sqltable", d.name}, replaces: mode == "upsert", bounded: mode == "scan",
+				open: func(t *testing.T, id string) *system { return openSQL(t, d, start(), id, mode) },
+			})
+		}
+	}
+	return all
+}
+
+var loopbackAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *system {
+	connector, err := server.Database(servers.SQLLogin).Connector()
+	check(t, err)
+	admin := sql.OpenDB(connector)
+	t.Cleanup(func() { admin.Close() })
+	exec := func(statement string, args ...any) {
+		_, err := admin.Exec(fmt.Sprintf(statement, args...))
+		check(t, err)
+	}
+	for _, statement := range d.createUser {
+		exec(statement, user)
+	}
+	proxy, _ := server.Far(t, servers.SQLLogin)
+	database := func(b build) sqltable.Database {
+		return d.database(loopbackAddress.ReplaceAllString(server.Address(user+":"+b.password), proxy.Address()))
+	}
+	key, opts := " PRIMARY KEY", []sqltable.SinkOption{sqltable.Upsert("id")}
+	if mode == "insert" {
+		key, opts = "", nil
+	}
+	s := &system{
+		proxy:       proxy,
+		setPassword: func(password string) { exec(d.alterUser, user, password) },
+		create: func(table string) {
+			exec("CREATE TABLE %s (id BIGINT NOT NULL%s, amount BIGINT, cents BIGINT)", table, key)
+		},
+	}
+	if mode == "scan" {
+		s.add = func(table string, records []record) {
+			var rows []string
+			for _, r := range records {
+				rows = append(rows, fmt.Sprintf("(%d, %d)", r.ID, r.Amount))
+			}
+			exec("INSERT INTO %s (id, amount) VALUES %s", table, strings.Join(rows, ", "))
+		}
+		s.read = func(b build) *weir.Stream[record] {
+			db, rows := database(b), sqltable.SplitRows(50)
+			return b.fromEither(sqltable.Scan[record](db, b.target, rows), sqltable.Scan[reordered](db, b.target, rows))
+		}
+		return s
+	}
+	s.write = func(b build, in *weir.Stream[record]) {
+		b.toEither(in, sqltable.Sink[record](database(b), b.target, opts...), sqltable.Sink[renamed](database(b), b.target, opts...))
+	}
+	s.published = func(table string) ([]record, error) { return selectAll(admin, table) }
+	return s
+}
+
+func selectAll(db *sql.DB, table string) (all []record, err error) {
+	rows, err := db.Query("SELECT id, COALESCE(amount, cents, 0) FROM " + table)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var r record
+		if err := rows.Scan(&r.ID, &r.Amount); err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, rows.Err()
+}

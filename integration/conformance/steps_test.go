@@ -1,0 +1,469 @@
+package conformance
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
+)
+
+// step is something that happens to a job. It begins when a committed checkpoint has all records
+// that were read, and it leaves a job running.
+type step struct {
+	name string
+	take func(r *run)
+}
+
+var steps = []step{
+	{"kill", (*run).killBetweenCheckpoints},
+	{"kill-at-barrier", func(r *run) { r.killAt(barrier) }},
+	{"kill-at-commit", func(r *run) { r.killAt(commit) }},
+	{"rescale", (*run).rescale},
+	{"type", (*run).upgradeType},
+	{"uid", (*run).upgradeMappedUID},
+	{"uid-dropped", (*run).upgradeDroppedUID},
+	{"target", (*run).upgradeTarget},
+	{"stateless", (*run).upgradeStateless},
+	{"rollback", (*run).rollBack},
+	{"stop", (*run).stopAndStart},
+	{"no-claim", func(r *run) { r.restore(api.RestoreNoClaim) }},
+	{"claim", func(r *run) { r.restore(api.RestoreClaim) }},
+	{"legacy", func(r *run) { r.restore(api.RestoreLegacy) }},
+	{"type-from-savepoint", (*run).restoreOtherType},
+	{"uid-from-savepoint", (*run).restoreOtherUID},
+	{"older-savepoint", (*run).restoreOlder},
+	{"fork", (*run).fork},
+	{"same-job-id", (*run).sameJobID},
+	{"quiet", (*run).quiet},
+	{"outage", (*run).outage},
+	{"password", (*run).newPassword},
+}
+
+// kill ends a TaskManager of the job, and waits until the job runs again.
+func (r *run) kill() {
+	r.t.Helper()
+	before := r.awaitRunning(r.main)
+	subtasks := before.Vertices[0].Subtasks
+	victim := subtasks[r.rand.IntN(len(subtasks))].TaskManagerID
+	for i := range r.members {
+		if r.cluster.TaskManagerID(i) == victim {
+			r.must(r.cluster.StopTaskManager(i))
+		}
+	}
+	r.must(r.cluster.AddTaskManager())
+	r.members++
+	r.await(func() string { return unless(r.alive(r.main).Restarts > before.Restarts, "the job has not restarted") })
+	r.awaitRunning(r.main)
+}
+
+// killBetweenCheckpoints restores a checkpoint that is committed, while the sinks have later records.
+func (r *run) killBetweenCheckpoints() {
+	r.send(r.main)
+	r.kill()
+}
+
+// hold sends records, calls request for a checkpoint, and returns when the ledger holds that at the
+// given moment.
+func (r *run) hold(at moment, request func()) (release func()) {
+	r.t.Helper()
+	r.checkpoint(r.main) // a job that has just started has not committed its snapshot yet
+	r.send(r.main)
+	output, subtasks := r.main.program.Output, r.alive(r.main).Parallelism
+	if at == barrier {
+		subtasks = 1
+	}
+	release = r.ledger.hold(output, at)
+	request()
+	r.await(func() string {
+		r.alive(r.main)
+		return unless(r.ledger.with(output, func(a *account) bool { return a.holding >= subtasks }),
+			"the checkpoint has not reached the ledger")
+	})
+	r.ledger.holdNoMore(output)
+	return release
+}
+
+func (r *run) killAt(at moment) {
+	defer r.hold(at, func() { r.requestCheckpoint(r.main) })()
+	r.kill()
+}
+
+func (r *run) rescale() {
+	r.send(r.main)
+	now := r.alive(r.main).Parallelism
+	r.operate(r.main, r.api().Rescale, api.RescaleRequest{Parallelism: 1 + (now+r.rand.IntN(maxParallelism-1))%maxParallelism})
+}
+
+// runUpgrade performs an upgrade to its end. It calls started once the new job runs, unless the
+// upgrade ends earlier.
+func (r *run) runUpgrade(next program, request api.UpgradeRequest, started func(id job.ID)) *api.Upgrade {
+	r.t.Helper()
+	request.Args, request.Settings = next.args(), r.anyParallelism()
+	u, err := r.api().Upgrade(r.ctx, r.main.job, request)
+	r.must(err)
+	r.await(func() string {
+		u, err = r.api().UpgradeStatus(r.ctx, u.ID)
+		r.must(err)
+		if id := job.ID(u.NewJob); u.Phase == api.UpgradeStart && started != nil && running(r.describe(id)) {
+			started(id)
+			started = nil
+		}
+		return unless(u.Ended(), "the upgrade is in the phase "+u.Phase)
+	})
+	r.absorb(r.main)
+	r.main.job = job.ID(u.Job)
+	return u
+}
+
+// hurry requests the first checkpoint of an upgrade's new job, for which the cluster would wait.
+func (r *run) hurry(id job.ID) {
+	_, _ = r.api().Checkpoint(r.ctx, id, api.CheckpointRequest{}) // the upgrade reports a job that has ended
+}
+
+// upgrade replaces the program. The stop of the old job must publish all its results.
+func (r *run) upgrade(next program, request api.UpgradeRequest) {
+	r.t.Helper()
+	if u := r.runUpgrade(next, request, r.hurry); u.Phase != api.UpgradeCompleted {
+		r.fail("the upgrade is %s: %v", u.Phase, u.Error)
+	}
+	output := r.main.program.Output
+	r.main.program = next
+	r.verify(output, true)
+}
+
+func (r *run) upgradeType() {
+	r.send(r.main)
+	next := r.main.program
+	next.OtherType = !next.OtherType
+	r.upgrade(next, api.UpgradeRequest{})
+}
+
+// upgradeMappedUID gives the connector another uid, and its state with it.
+func (r *run) upgradeMappedUID() {
+	r.send(r.main)
+	next := r.main.program
+	next.UID = r.newName("uid")
+	r.upgrade(next, api.UpgradeRequest{
+		Restore: api.Restore{MapUIDs: map[string]string{r.main.program.UID: next.UID}}, BlueGreen: r.rand.IntN(2) == 0,
+	})
+}
+
+// prepareToLeave precedes a step that abandons the state of the connector, or its target. A sink gets
+// records that only the stop can publish. A bounded source shows first that it has skipped nothing.
+func (r *run) prepareToLeave() {
+	switch {
+	case r.sink != nil:
+		r.send(r.main)
+	case r.bounded:
+		r.finish(r.main)
+		r.main.read = progress{}
+		r.submit(r.main, "", api.Restore{})
+		r.advance(r.main)
+	}
+}
+
+// forget tells the oracle that the source has lost its state. The new job must not have committed
+// any record yet.
+func (r *run) forget() {
+	if !r.adapter.consumes {
+		r.main.read = progress{}
+	}
+}
+
+// upgradeForgetting is an upgrade after which the source reads its input again.
+func (r *run) upgradeForgetting(next program, request api.UpgradeRequest) {
+	r.t.Helper()
+	r.forget() // the old job has nothing left to commit
+	r.upgrade(next, request)
+}
+
+// upgradeDroppedUID gives the connector another uid, and drops its state with -n.
+func (r *run) upgradeDroppedUID() {
+	r.prepareToLeave()
+	next, request := r.main.program, api.UpgradeRequest{Restore: api.Restore{AllowNonRestored: true}}
+	if next.UID = r.newName("uid"); r.sink != nil {
+		r.upgrade(next, request)
+	} else {
+		r.upgradeForgetting(next, request)
+	}
+}
+
+func (r *run) upgradeStateless() {
+	r.prepareToLeave()
+	next, request := r.main.program, api.UpgradeRequest{Mode: api.ModeStateless}
+	if r.sink == nil {
+		r.upgradeForgetting(next, request)
+		return
+	}
+	next.Input = r.newInput() // the same records again could hide a loss
+	r.upgrade(next, request)
+}
+
+// upgradeTarget names another folder, topic, table, queue or URL. The old one is no longer used.
+func (r *run) upgradeTarget() {
+	r.prepareToLeave()
+	old, next := r.main.program, r.main.program
+	if r.sink != nil {
+		next.Output = r.newOutput()
+	} else {
+		next.Input = r.newInput()
+	}
+	r.upgrade(next, api.UpgradeRequest{})
+	if !r.bounded {
+		r.offer(&pipeline{program: old})
+	}
+}
+
+// rollBack upgrades to a program that processes records, and fails before its first checkpoint.
+func (r *run) rollBack() {
+	r.send(r.main)
+	next := r.main.program
+	next.Broken = true
+	u := r.runUpgrade(next, api.UpgradeRequest{}, func(id job.ID) {
+		before := r.written(r.main)
+		r.offer(r.main)
+		r.await(func() string {
+			return unless(r.written(r.main) > before || !running(r.describe(id)), "the new program has read nothing")
+		})
+		r.hurry(id)
+	})
+	if u.Phase != api.UpgradeFailed || u.Job == u.OldJob {
+		r.fail("the upgrade was not rolled back: it is %s: %v", u.Phase, u.Error)
+	}
+}
+
+// stop stops the job, which must publish all its results.
+func (r *run) stop() {
+	r.t.Helper()
+	r.operate(r.main, r.api().Stop, api.StopRequest{})
+	r.awaitEnd(r.main, api.StateFinished)
+	r.verify(r.main.program.Output, true)
+}
+
+func (r *run) stopAndStart() {
+	r.send(r.main)
+	r.stop()
+	r.must(r.start(r.main.program, api.Restore{}))
+}
+
+// savepoint takes a savepoint in a random format.
+func (r *run) savepoint() *api.OperationResult {
+	r.t.Helper()
+	format := []string{api.FormatCanonical, api.FormatNative}[r.rand.IntN(2)]
+	return r.operate(r.main, r.api().Savepoint, api.SavepointRequest{FormatType: format})
+}
+
+// cancelBeforeCommit cancels the job after a savepoint with results that are not published.
+func (r *run) cancelBeforeCommit() (path string) {
+	r.t.Helper()
+	defer r.hold(commit, func() { path = r.savepoint().Location })()
+	r.must(r.api().Cancel(r.ctx, r.main.job))
+	r.awaitEnd(r.main, api.StateCanceled)
+	return path
+}
+
+// restore continues from a savepoint, and then from the new job's first checkpoint. By then it must
+// not need a savepoint that it has not claimed.
+func (r *run) restore(mode string) {
+	path := r.cancelBeforeCommit()
+	r.must(r.start(r.main.program, api.Restore{Path: path, Mode: mode}))
+	r.checkpoint(r.main)
+	if mode == api.RestoreNoClaim {
+		r.must(os.RemoveAll(path))
+	}
+	r.send(r.main)
+	r.kill()
+}
+
+// restoreOrRefuse continues from a savepoint with the program next. If that is refused, the present
+// program must be able to continue.
+func (r *run) restoreOrRefuse(next program, from api.Restore) (accepted bool) {
+	r.t.Helper()
+	err := r.start(next, from)
+	if err != nil {
+		r.t.Logf("%s is refused: %v", r.step, err)
+		r.must(r.start(r.main.program, api.Restore{Path: from.Path}))
+	}
+	return err == nil
+}
+
+// restoreOtherType gives unpublished results to a program with another type of records.
+func (r *run) restoreOtherType() {
+	path, next := r.cancelBeforeCommit(), r.main.program
+	next.OtherType = !next.OtherType
+	r.restoreOrRefuse(next, api.Restore{Path: path})
+}
+
+// restoreOtherUID asks to drop the connector's state, although a sink has unpublished results there.
+func (r *run) restoreOtherUID() {
+	next := r.main.program
+	next.UID = r.newName("uid")
+	if r.sink != nil {
+		if r.restoreOrRefuse(next, api.Restore{Path: r.cancelBeforeCommit(), AllowNonRestored: true}) {
+			r.checkpoint(r.main)
+			r.verify(next.Output, true)
+		}
+		return
+	}
+	r.prepareToLeave()
+	path := r.savepoint().Location
+	r.stop()
+	r.must(r.start(next, api.Restore{Path: path, AllowNonRestored: true}))
+	r.forget()
+}
+
+// restoreOlder goes back to a savepoint after which the job has published more. Those records are
+// read and published again, and so may be the results that were waiting in the savepoint.
+func (r *run) restoreOlder() {
+	r.send(r.main)
+	older := r.savepoint()
+	r.awaitCommit(r.main, older.CheckpointID)
+	r.absorb(r.main)
+	read := maps.Clone(r.main.read)
+	var waiting []int64
+	if r.adapter.holdsBack {
+		waiting = r.unpublished(r.main.program.Output)
+	}
+	r.advance(r.main)
+	r.advance(r.main)
+	r.stop()
+	for _, id := range waiting {
+		r.oracle.expect(r.main.program.Output, id, bounds{0, 1})
+	}
+	r.main.read = read
+	r.must(r.start(r.main.program, api.Restore{Path: older.Location}))
+}
+
+// fork runs a second job, with a target of its own, from a savepoint that the first job is slow to
+// commit. The first job's target must get each record once. The second one's gets the results that
+// were waiting in the savepoint, and its own.
+func (r *run) fork() {
+	var path string
+	output := r.main.program.Output
+	release := r.hold(commit, func() { path = r.savepoint().Location })
+	second := &pipeline{program: r.main.program}
+	second.program.Output = r.newOutput()
+	said := r.submit(second, "", api.Restore{Path: path})
+	r.awaitCommit(second, r.operate(second, r.api().Checkpoint, api.CheckpointRequest{}).CheckpointID)
+	r.absorb(r.main) // the second job has committed the savepoint to the ledger
+	before := r.unpublished(output)
+	second.read = maps.Clone(r.main.read)
+	r.advance(second)
+	r.finish(second)
+	release()
+	r.checkpoint(r.main)
+	r.checkpoint(r.main) // its barrier follows the sink's commit of the first
+	var waiting []int64
+	if r.adapter.holdsBack {
+		waiting = r.unpublished(output)
+	}
+	for _, id := range before {
+		if slices.Contains(waiting, id) {
+			r.oracle.expect(second.program.Output, id, bounds{1, 1})
+		} else {
+			r.oracle.expect(second.program.Output, id, bounds{0, 1})
+		}
+	}
+	r.verify(second.program.Output, true)
+	said = append(said, r.events(second.job)...)
+	if len(waiting) > 0 && !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, second.program.Output) }) {
+		r.fail("the second job has published waiting results, and no warning or event names their folder")
+	}
+}
+
+// sameJobID runs the job twice with an id that the client has chosen, each time on a new cluster and
+// without state, as a scheduler does every night.
+func (r *run) sameJobID() {
+	id := fmt.Sprintf("%016x%016x", r.rand.Uint64(), r.rand.Uint64())
+	for range 2 {
+		if r.sink == nil && r.bounded {
+			r.finish(r.main)
+		} else {
+			r.stop()
+		}
+		r.newCluster()
+		clear(r.ledger.commits) // no job runs
+		r.main.program.Input = r.newInput()
+		r.submit(r.main, id, api.Restore{})
+		r.advance(r.main)
+		r.advance(r.main)
+	}
+}
+
+// quiet lets a job go without records: over checkpoints, the loss of its idle connections, and a new
+// leader. The sinks have records from before that. At last the job restores a checkpoint without any.
+func (r *run) quiet() {
+	r.send(r.main)
+	r.must(r.cluster.ReplaceJobManager())
+	r.await(func() string {
+		_, err := r.api().Job(r.ctx, r.main.job)
+		return unless(err == nil, fmt.Sprint("the new leader does not have the job: ", err))
+	})
+	for range 3 {
+		r.checkpoint(r.main)
+	}
+	if p := r.system.proxy; p != nil {
+		p.Cut(true)
+		p.Heal()
+	}
+	r.checkpoint(r.main)
+	r.kill()
+}
+
+// provoke offers records and requests checkpoints until the job has noticed a fault, or has shown that
+// it does not need its server for them.
+func (r *run) provoke(noticed func() bool) {
+	r.t.Helper()
+	restarts, before := r.alive(r.main).Restarts, r.written(r.main)
+	r.offer(r.main)
+	trigger := ""
+	r.await(func() string {
+		j := r.alive(r.main)
+		if j.Restarts > restarts || noticed() || r.sink == nil && r.written(r.main) > before {
+			return ""
+		}
+		if trigger == "" && r.written(r.main) > before {
+			trigger = r.requestCheckpoint(r.main)
+		}
+		return "the job neither continues nor restarts"
+	})
+}
+
+// outageLength is how long a server refuses connections.
+const outageLength = 700 * time.Millisecond
+
+// outage loses the requests or the responses of the connector, and then refuses its connections.
+func (r *run) outage() {
+	p := r.system.proxy
+	if p == nil {
+		r.fail("the adapter has no proxy, and does not declare why")
+	}
+	held, requests := p.Held(), r.rand.IntN(2) == 0
+	p.Silence(requests, !requests)
+	r.provoke(func() bool { return p.Held() > held })
+	p.Cut(true)
+	<-time.After(outageLength)
+	p.Heal()
+}
+
+// newPassword changes the password at the server and ends the connections. The job gets the password
+// only after it has failed without it.
+func (r *run) newPassword() {
+	if r.system.setPassword == nil {
+		r.fail("the adapter has no password, and does not declare why")
+	}
+	r.changePassword()
+	r.system.proxy.Cut(true)
+	r.system.proxy.Heal()
+	r.provoke(func() bool { return false })
+	r.writeSecret()
+	r.advance(r.main)
+	for _, text := range r.events(r.main.job) {
+		r.checkNoPassword(text)
+	}
+}
