@@ -165,7 +165,7 @@ func (t *Task) Waits() (all []*weirpb.Wait) {
 		all[0].Call = callNames[c]
 	}
 	if blocked != nil {
-		t.rt.Attention.Store(true)
+		t.attend() // a turn that finds Attention raised relies on a wake-up
 	}
 	for _, s := range m.servers {
 		switch lasts := s.err != "" && now.Sub(s.since) >= waitAfter; {
