@@ -40,6 +40,7 @@ type adapter struct {
 
 	bounded  bool // the source reads what its input has at the start, and ends
 	consumes bool // the source's input no longer has the records that were read
+	tied     bool // the source's state belongs to one target, so a program with another one is refused
 
 	holdsBack bool // the sink's results may wait over checkpoints, until the job stops
 	replaces  bool // a record replaces the sink's earlier one with the same id
@@ -89,13 +90,25 @@ func because(reason string, steps ...string) map[string]string {
 
 // inProcess returns the adapters that need no installed server.
 func inProcess() []adapter {
-	return slices.Concat(generatorAdapters(), fileAdapters("", openFolder, withoutServer), walAdapters(), pushAdapters())
+	return slices.Concat(generatorAdapters(), fileAdapters("file", folderModes(), openFolder, withoutServer), walAdapters(), pushAdapters())
 }
 
 // withServers returns the other adapters. Each server starts when the first run needs it, and ends
 // with t.
 func withServers(t *testing.T) []adapter {
 	return slices.Concat(kafkaAdapters(t), rabbitAdapters(t), sqlAdapters(t), s3Adapters(t))
+}
+
+// shared returns a function that starts a server at its first call. The server ends with owner.
+func shared[S any](owner *testing.T, start func(testing.TB) *S) func(*testing.T) *S {
+	var once sync.Once
+	var server *S
+	return func(t *testing.T) *S {
+		if once.Do(func() { server = start(owner) }); server == nil {
+			t.Fatal("the server has not started")
+		}
+		return server
+	}
 }
 
 func TestInProcess(t *testing.T) { runAll(t, inProcess()) }
@@ -127,7 +140,7 @@ func TestEveryConnectorHasAnAdapter(t *testing.T) {
 	for _, a := range slices.Concat(inProcess(), withServers(t)) {
 		tested = append(tested, a.packages...)
 		for name, reason := range a.without {
-			if reason == "" || !slices.ContainsFunc(steps, func(s step) bool { return s.name == name }) {
+			if reason == "" || !slices.ContainsFunc(slices.Concat(steps, openSteps), func(s step) bool { return s.name == name }) {
 				t.Errorf("adapter %s leaves out %q, which needs to be a step and to have a reason", a.name, name)
 			}
 		}

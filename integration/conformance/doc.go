@@ -15,8 +15,8 @@
 // ledger. The ledger can also block a barrier or a commit, so that a fault hits a chosen moment. Jobs
 // take no checkpoints by themselves: the steps request them.
 //
-//	go test ./integration/conformance                  # the connectors that need no server
-//	go test -tags servers ./integration/conformance    # all
+//	go test ./integration/conformance                           # the connectors that need no server
+//	go test -tags servers ./integration/conformance -servers    # all
 //	go test ./integration/conformance -timeout 0 -seed 2 -seeds 50
 //	go test ./integration/conformance -v -run /parquet-roll$ -steps stateless,fork -patience 10s
 //
@@ -25,4 +25,6 @@
 //
 // Read adapter_test.go, steps_test.go and oracle_test.go, then program_test.go and driver_test.go.
 // The other files have the adapters.
+//
+// This package is not for import.
 package conformance

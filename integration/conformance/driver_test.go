@@ -91,12 +91,13 @@ func (r *run) takeSteps() {
 	r.rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	if *chosen != "" {
 		order = nil
+		all := slices.Concat(steps, openSteps)
 		for name := range strings.SplitSeq(*chosen, ",") {
-			i := slices.IndexFunc(steps, func(s step) bool { return s.name == name })
+			i := slices.IndexFunc(all, func(s step) bool { return s.name == name })
 			if i < 0 {
 				r.t.Fatalf("there is no step %q", name)
 			}
-			order = append(order, steps[i])
+			order = append(order, all[i])
 		}
 	}
 	r.advance(r.main)
@@ -119,15 +120,17 @@ func (r *run) takeSteps() {
 	}
 }
 
-// fail ends the run, and shows the last failures of its job.
+// fail ends the run, and shows the last events of its job.
 func (r *run) fail(format string, args ...any) {
 	r.t.Helper()
 	text := fmt.Sprintf("step %s: %s", r.step, fmt.Sprintf(format, args...))
 	if r.main != nil && r.cluster != nil {
 		if j, err := r.api().Job(r.ctx, r.main.job); err == nil {
 			text += fmt.Sprintf("\nthe job of %+v is %s", r.main.program, j.State)
-			for _, f := range j.Failures[:min(len(j.Failures), 3)] {
-				text += fmt.Sprintf("\n%s has failed: %.600s", f.Task, f.Cause)
+		}
+		if all, err := r.api().Events(r.ctx, r.main.job, 0, 10_000); err == nil {
+			for _, e := range all.Events[max(0, len(all.Events)-15):] {
+				text += fmt.Sprintf("\n%s %s: %.600s", e.Time.Format("15:04:05.000"), e.Type, e.Text)
 			}
 		}
 	}
@@ -258,8 +261,8 @@ func (r *run) submit(p *pipeline, id string, from api.Restore) []string {
 	return s.Warnings
 }
 
-// start continues the ended job with the program next. It returns the error of a request that is
-// refused.
+// start continues the ended job with the program next. It returns an error if that is refused: by the
+// JobManager, or by a sink that fails immediately and leaves its results in the snapshot.
 func (r *run) start(next program, from api.Restore) error {
 	r.t.Helper()
 	s, err := r.api().StartAgain(r.ctx, r.main.job, api.StartRequest{
@@ -269,7 +272,17 @@ func (r *run) start(next program, from api.Restore) error {
 		return err
 	}
 	r.must(err)
-	r.main.job, r.main.program = job.ID(s.JobID), next
+	r.main.job = job.ID(s.JobID)
+	var j *api.Job
+	r.await(func() string {
+		j = r.describe(r.main.job)
+		return unless(running(j) || api.Terminal(j.State), "not all subtasks run")
+	})
+	if j.State == api.StateFailed && strings.Contains(j.LastFailure.Cause, "stay in the snapshot") {
+		r.awaitEnd(r.main, api.StateFailed)
+		return errors.New(j.LastFailure.Cause)
+	}
+	r.main.program = next
 	r.awaitRunning(r.main)
 	return nil
 }
@@ -441,10 +454,12 @@ func (r *run) send(p *pipeline) (ids []int64) {
 	ids = r.offer(p)
 	again := time.Now().Add(time.Second)
 	r.await(func() string {
-		if r.written(p) > before && valve.allow(0) == 0 {
+		passed := valve.allow(0) == 0
+		if passed && r.written(p) > before {
 			return ""
 		}
-		if r.alive(p); r.reads == atMostOnce && time.Now().After(again) { // they were sent on a dead connection
+		// They may have been sent on a dead connection, or have passed the valve for an attempt that failed.
+		if r.alive(p); (r.reads == atMostOnce || r.bounded && passed) && time.Now().After(again) {
 			ids, again = r.offer(p), time.Now().Add(time.Second)
 		}
 		return "the source has not read its new records"
@@ -470,10 +485,11 @@ func (r *run) advance(p *pipeline) {
 	})
 }
 
-// finish ends a job with all its results published. A bounded source reads its whole input first.
+// finish ends a job with all its results published. A bounded source under test reads its whole
+// input first.
 func (r *run) finish(p *pipeline) {
 	r.t.Helper()
-	if !r.bounded {
+	if !r.adapter.bounded {
 		r.operate(p, r.api().Stop, api.StopRequest{Drain: true})
 		r.awaitEnd(p, api.StateFinished)
 		return

@@ -2,9 +2,11 @@ package conformance
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -36,22 +38,37 @@ type place struct {
 	proxy *servers.Proxy
 }
 
-// fileAdapters returns an adapter for each mode of the sources and the sinks in one kind of place.
-func fileAdapters(prefix string, open func(t *testing.T, id string) place, without map[string]string) (all []adapter) {
-	for _, kind := range []string{"lines", "csv", "parquet"} {
-		for _, mode := range []string{"", "-roll", "-subfolders", "-roll-subfolders"} {
-			roll, subfolders := strings.Contains(mode, "roll"), strings.Contains(mode, "subfolders")
-			all = append(all, adapter{
-				name: prefix + "file-sink-" + kind + mode, packages: []string{"file"}, holdsBack: roll, without: without,
-				open: func(t *testing.T, id string) *system { return openFileSink(open(t, id), kind, roll, subfolders) },
-			})
+// folderModes combines each format with each option that changes the state of a source or a sink.
+func folderModes() (all []string) {
+	for _, kind := range []string{"lines", "gzip", "csv", "parquet"} {
+		for _, mode := range []string{"sink-%s", "sink-%s-roll", "sink-%s-subfolders", "sink-%s-roll-subfolders", "source-%s", "source-%s-watch"} {
+			all = append(all, fmt.Sprintf(mode, kind))
 		}
-		for _, mode := range []string{"", "-watch"} {
-			all = append(all, adapter{
-				name: prefix + "file-source-" + kind + mode, packages: []string{"file"}, bounded: mode == "", without: without,
-				open: func(t *testing.T, id string) *system { return openFileSource(t, open(t, id), kind, mode != "") },
-			})
-		}
+	}
+	return all
+}
+
+// bucketModes has each format and each option, in fewer combinations than folderModes.
+var bucketModes = []string{
+	"sink-lines", "sink-gzip-roll", "sink-csv-roll-subfolders", "sink-parquet-subfolders", "sink-parquet-roll",
+	"source-lines-watch", "source-gzip", "source-csv", "source-parquet-watch",
+}
+
+// fileAdapters returns an adapter for each of the modes in one kind of place.
+func fileAdapters(prefix string, modes []string, open func(t *testing.T, id string) place, without map[string]string) (all []adapter) {
+	for _, mode := range modes {
+		words := strings.Split(mode, "-")
+		kind, has := words[1], func(word string) bool { return slices.Contains(words, word) }
+		all = append(all, adapter{
+			name: prefix + "-" + mode, packages: []string{"file"}, without: without,
+			holdsBack: has("roll"), bounded: has("source") && !has("watch"),
+			open: func(t *testing.T, id string) *system {
+				if has("source") {
+					return openFileSource(t, open(t, id), kind, has("watch"))
+				}
+				return openFileSink(open(t, id), kind, has("roll"), has("subfolders"))
+			},
+		})
 	}
 	return all
 }
@@ -86,9 +103,9 @@ func startBucketRouter(t *testing.T) string {
 }
 
 func s3Adapters(owner *testing.T) []adapter {
-	start := sync.OnceValue(func() *servers.S3 { return servers.StartS3(owner) })
-	return fileAdapters("s3-", func(t *testing.T, bucket string) place {
-		server := start()
+	start := shared(owner, func(t testing.TB) *servers.S3 { return servers.StartS3(t, "unused") })
+	return fileAdapters("s3", bucketModes, func(t *testing.T, bucket string) place {
+		server := start(t)
 		check(t, os.MkdirAll(server.Bucket(bucket), 0o777))
 		proxy := servers.NewProxy(t, strings.TrimPrefix(server.Endpoint, "http://"))
 		bucketProxies.Store(bucket, proxy)
@@ -151,6 +168,8 @@ func fileSink[T any](kind, dir string, opts []file.SinkOption) *file.SinkOf[T] {
 		return file.CSVSink[T](dir, opts...)
 	case "parquet":
 		return file.ParquetSink[T](dir, opts...)
+	case "gzip":
+		opts = append(slices.Clip(opts), file.Compress(file.Gzip))
 	}
 	return file.RecordSink(dir, format.JSON[T](), opts...)
 }
@@ -158,6 +177,12 @@ func fileSink[T any](kind, dir string, opts []file.SinkOption) *file.SinkOf[T] {
 // readFile reads a published file, without the connector's code.
 func readFile(kind, path string) (all []record, err error) {
 	content, err := os.ReadFile(path)
+	if err == nil && kind == "gzip" {
+		var r io.Reader
+		if r, err = gzip.NewReader(bytes.NewReader(content)); err == nil {
+			content, err = io.ReadAll(r)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -195,11 +220,12 @@ func openFileSource(t *testing.T, at place, kind string, watch bool) *system {
 	}
 	files := 0
 	return &system{
-		proxy: at.proxy,
+		proxy:  at.proxy,
+		create: func(target string) { at.put(target+"/_SUCCESS", nil) }, // a leftover, which is not read
 		add: func(target string, records []record) {
 			for part := range slices.Chunk(records, len(records)/3+1) {
 				files++
-				at.put(fmt.Sprintf("%s/%d.%s", target, files, kind), fileOf(t, kind, part))
+				at.put(fmt.Sprintf("%s/%d.%s", target, files, strings.Replace(kind, "gzip", "gz", 1)), fileOf(t, kind, part))
 			}
 		},
 		read: func(b build) *weir.Stream[record] {
@@ -230,6 +256,10 @@ func fileOf(t *testing.T, kind string, records []record) []byte {
 		}
 	case "parquet":
 		check(t, parquet.Write(&b, records, parquet.MaxRowsPerRowGroup(100)))
+	case "gzip":
+		w := gzip.NewWriter(&b)
+		_, err := w.Write(fileOf(t, "lines", records))
+		check(t, errors.Join(err, w.Close()))
 	default:
 		for _, r := range records {
 			fmt.Fprintf(&b, "%s\n", r.json())

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,10 +19,10 @@ import (
 )
 
 func kafkaAdapters(owner *testing.T) []adapter {
-	start := sync.OnceValue(func() *servers.Kafka { return servers.StartKafka(owner) })
+	start := shared(owner, func(t testing.TB) *servers.Kafka { return servers.StartKafka(t) })
 	sink := func(opts ...kafka.SinkOption) func(*testing.T, string) *system {
 		return func(t *testing.T, id string) *system {
-			k := openKafka(t, start(), id)
+			k := openKafka(t, start(t), id)
 			k.system.published = k.consume
 			k.write = func(b build, in *weir.Stream[record]) {
 				all := append([]kafka.SinkOption{kafka.Brokers(k.server.Login), kafka.Topics(b.target), k.login(b)}, opts...)
@@ -32,18 +31,26 @@ func kafkaAdapters(owner *testing.T) []adapter {
 			return &k.system
 		}
 	}
-	source := func(t *testing.T, id string) *system {
-		k := openKafka(t, start(), id)
-		k.add = k.produce
-		k.read = func(b build) *weir.Stream[record] {
-			all := []kafka.SourceOption{kafka.Brokers(k.server.Login), kafka.Topics(b.target), k.login(b)}
-			return b.fromEither(kafka.Source(format.JSON[record](), all...), kafka.Source(format.JSON[reordered](), all...))
+	source := func(pattern bool, opts ...kafka.SourceOption) func(*testing.T, string) *system {
+		return func(t *testing.T, id string) *system {
+			k := openKafka(t, start(t), id)
+			k.add = k.produce
+			k.read = func(b build) *weir.Stream[record] {
+				var topics kafka.SourceOption = kafka.Topics(b.target)
+				if pattern {
+					topics = kafka.Pattern("^" + b.target + "$")
+				}
+				all := append([]kafka.SourceOption{kafka.Brokers(k.server.Login), topics, k.login(b)}, opts...)
+				return b.fromEither(kafka.Source(format.JSON[record](), all...), kafka.Source(format.JSON[reordered](), all...))
+			}
+			return &k.system
 		}
-		return &k.system
 	}
 	packages := []string{"kafka"}
 	return []adapter{
-		{name: "kafka-source", packages: packages, open: source},
+		{name: "kafka-source", packages: packages, open: source(false)},
+		{name: "kafka-source-pattern", packages: packages, open: source(true)},
+		{name: "kafka-source-until-latest", packages: packages, bounded: true, open: source(false, kafka.UntilLatest())},
 		{name: "kafka-sink", packages: packages, guarantee: atLeastOnce, open: sink()},
 		{name: "kafka-sink-exactly-once", packages: packages, open: sink(kafka.ExactlyOnce())},
 	}

@@ -3,7 +3,6 @@ package conformance
 import (
 	"fmt"
 	"net/url"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,10 +15,10 @@ import (
 )
 
 func rabbitAdapters(owner *testing.T) []adapter {
-	start := sync.OnceValue(func() *servers.RabbitMQ { return servers.StartRabbitMQ(owner) })
+	start := shared(owner, servers.StartRabbitMQ)
 	source := func(kind string, opts ...rabbitmq.SourceOption) func(*testing.T, string) *system {
 		return func(t *testing.T, id string) *system {
-			r := openRabbit(t, start(), id, kind)
+			r := openRabbit(t, start(t), id, kind)
 			r.add = r.publish
 			r.read = func(b build) *weir.Stream[record] {
 				all := append([]rabbitmq.SourceOption{r.login(b), rabbitmq.Queues(queuesOf(b.target)...)}, opts...)
@@ -29,7 +28,7 @@ func rabbitAdapters(owner *testing.T) []adapter {
 		}
 	}
 	sink := func(t *testing.T, id string) *system {
-		r := openRabbit(t, start(), id, "classic")
+		r := openRabbit(t, start(t), id, "classic")
 		r.published = r.take
 		r.write = func(b build, in *weir.Stream[record]) {
 			to := rabbitmq.ToQueue(queuesOf(b.target)[0])

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/weirstream/weir"
@@ -32,11 +31,12 @@ var dialects = []dialect{
 
 func sqlAdapters(owner *testing.T) (all []adapter) {
 	for _, d := range dialects {
-		start := sync.OnceValue(func() *servers.SQL { return d.start(owner) })
+		start := shared(owner, d.start)
 		for _, mode := range []string{"insert", "upsert", "scan"} {
 			all = append(all, adapter{
-				name: d.name + "-" + mode, packages: []string{"sqltable", d.name}, replaces: mode == "upsert", bounded: mode == "scan",
-				open: func(t *testing.T, id string) *system { return openSQL(t, d, start(), id, mode) },
+				name: d.name + "-" + mode, packages: []string{"sqltable", d.name}, replaces: mode == "upsert",
+				bounded: mode == "scan", tied: mode == "scan",
+				open: func(t *testing.T, id string) *system { return openSQL(t, d, start(t), id, mode) },
 			})
 		}
 	}

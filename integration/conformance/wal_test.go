@@ -17,7 +17,7 @@ func walAdapters() []adapter {
 		name: "wal", packages: []string{"wal"},
 		without: because("connections belong to the wal.Target, such as that of sqltable", "outage", "password"),
 		open: func(*testing.T, string) *system {
-			d := &memoryDatabase{tables: map[string][]record{}, batches: map[string]bool{}}
+			d := &memoryDatabase{tables: map[string][]record{}, tableOf: map[string]string{}, batches: map[[2]string]bool{}}
 			return &system{
 				write: func(b build, in *weir.Stream[record]) {
 					b.toEither(in, walSink(d, b.target, func(r record) record { return r }),
@@ -33,16 +33,21 @@ func walAdapters() []adapter {
 	}}
 }
 
-// memoryDatabase has tables, and the ids of the batches that were written to any of them.
+// memoryDatabase has tables, and the ids of the batches that were written to each.
 type memoryDatabase struct {
 	mu      sync.Mutex
 	tables  map[string][]record
-	batches map[string]bool
+	tableOf map[string]string  // by wal.Batch.Job
+	batches map[[2]string]bool // by table and wal.Batch.ID
 }
 
 func walSink[T any](d *memoryDatabase, table string, row func(T) record) operator.Sink[T] {
-	return wal.Sink(func(*operator.Setup) (wal.Target[T], error) { return memoryTable[T]{d, table, row}, nil },
-		wal.FileSize(256))
+	return wal.Sink(func(s *operator.Setup) (wal.Target[T], error) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.tableOf[s.Runtime().RunID] = table
+		return memoryTable[T]{d, table, row}, nil
+	}, wal.FileSize(256))
 }
 
 type memoryTable[T any] struct {
@@ -51,10 +56,16 @@ type memoryTable[T any] struct {
 	row  func(T) record
 }
 
+// has reports whether a batch is in this table, or in that of the job that has prepared it. The table
+// of a third job does not count: that one may have been started from a savepoint, as a test.
+func (t memoryTable[T]) has(b wal.Batch) bool {
+	return t.batches[[2]string{t.name, b.ID}] || t.batches[[2]string{t.tableOf[b.Job], b.ID}]
+}
+
 func (t memoryTable[T]) Committed(_ context.Context, b wal.Batch) (bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.batches[b.ID], nil
+	return t.has(b), nil
 }
 
 func (t memoryTable[T]) Write(_ context.Context, b wal.Batch, records iter.Seq2[T, error]) error {
@@ -67,9 +78,9 @@ func (t memoryTable[T]) Write(_ context.Context, b wal.Batch, records iter.Seq2[
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.batches[b.ID] {
+	if t.has(b) {
 		return wal.ErrWritten
 	}
-	t.tables[t.name], t.batches[b.ID] = append(t.tables[t.name], rows...), true
+	t.tables[t.name], t.batches[[2]string{t.name, b.ID}] = append(t.tables[t.name], rows...), true
 	return nil
 }
