@@ -208,11 +208,8 @@ func TestSourceWithFinishedReaders(t *testing.T) {
 func TestSourceOfAnotherKindFailsByName(t *testing.T) {
 	sample, folder := relocated(t, "connectors")
 	from, report := importInto(t, sample, sumOfFiles("consumer", folder), Options{})
-	if from == nil {
-		t.Fatal(report)
-	}
-	if cause := weirtest.Run(t, sumOfFiles("consumer", folder), weirtest.From(from)).WaitFailed(); !strings.Contains(cause, "has read Kafka, but this one reads files") {
-		t.Error(cause)
+	if from != nil || !strings.Contains(report, `of the connector "file"`) {
+		t.Error(report)
 	}
 	from, report = importInto(t, sample, func(env *weir.Env) error {
 		env.From("files", weirtest.NewFeed[string](t)).Discard("out")
