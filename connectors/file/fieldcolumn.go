@@ -283,11 +283,10 @@ func (c *cursor) open(g parquet.RowGroup, row int64) (err error) {
 }
 
 // peek returns the next value, or io.EOF. It is valid until the call after it was taken.
-func (c *cursor) peek() (_ *parquet.Value, err error) {
+func (c *cursor) peek() (*parquet.Value, error) {
 	for c.next == len(c.buffer) {
 		if c.reader == nil {
-			parquet.Release(c.page)
-			if c.page, err = c.pages.ReadPage(); err != nil {
+			if err := nextPage(c.pages, &c.page); err != nil {
 				return nil, err
 			}
 			c.reader = c.page.Values()

@@ -63,6 +63,15 @@ func pagesAt(chunk parquet.ColumnChunk, row int64) (pages parquet.Pages, skip in
 	return pages, row - index.FirstRowIndex(page), pages.SeekToRow(index.FirstRowIndex(page))
 }
 
+// nextPage releases a page and replaces it with the next one. The page is nil if the library panics,
+// so that it is not released twice.
+func nextPage(pages parquet.Pages, page *parquet.Page) (err error) {
+	parquet.Release(*page)
+	*page = nil
+	*page, err = pages.ReadPage()
+	return err
+}
+
 // limit returns how many of the next rows, at least one, can be read without much memory. Strings
 // are copied from their pages, so a batch takes them from one page only.
 func (c *flatColumn) limit(rows int) (int, error) {
@@ -115,8 +124,7 @@ func (c *flatColumn) take(rows int) (levels []byte, from, to int) {
 // load reads pages until there is a row to read. It returns io.EOF after the last one.
 func (c *flatColumn) load() (err error) {
 	for c.left == 0 {
-		parquet.Release(c.page)
-		if c.page, err = c.pages.ReadPage(); err != nil {
+		if err := nextPage(c.pages, &c.page); err != nil {
 			return err
 		}
 		c.left, c.levels, c.next = int(c.page.NumRows()), nil, 0

@@ -52,7 +52,9 @@ func newRandomType(rnd *rand.Rand, depth int, isField bool) (r randomType) {
 	case kind == 1:
 		item := newRandomType(rnd, depth-1, false)
 		r = randomType{typ: reflect.SliceOf(item.typ), spec: []any{"list", item.spec}}
-		if isField && (item.typ.Kind() == reflect.Pointer || rnd.IntN(2) == 0) {
+		// DuckDB takes a repeated group with one field for a list of that field.
+		single := item.typ.Kind() == reflect.Struct && item.typ.NumField() == 1
+		if isField && (item.typ.Kind() == reflect.Pointer || single || rnd.IntN(2) == 0) {
 			r.options = ",list"
 		}
 	default:

@@ -64,11 +64,21 @@ func setterOf(field, column parquet.Type, goType reflect.Type) setter {
 		return field.AssignValue
 	case field.Kind() == parquet.Double && column.Kind() == parquet.Float:
 		return func(f reflect.Value, v parquet.Value) error { f.SetFloat(float64(v.Float())); return nil }
+	case goType.Kind() == reflect.Array && logical(field) == nil && column.Kind() == parquet.ByteArray:
+		return setArray // DuckDB has no bytes of a fixed length
 	case field.Kind() != column.Kind() || logical(field) != nil && isDecimal(field):
 		return nil
 	case field.Kind() == parquet.ByteArray, field.Kind() == parquet.FixedLenByteArray && field.Length() == column.Length():
 		return field.AssignValue
 	}
+	return nil
+}
+
+func setArray(f reflect.Value, v parquet.Value) error {
+	if n := len(v.ByteArray()); n != f.Len() {
+		return fmt.Errorf("has a value of %d bytes, and its field has %d: give the field the type []byte", n, f.Len())
+	}
+	copy(f.Bytes(), v.ByteArray())
 	return nil
 }
 

@@ -85,7 +85,7 @@ def main() -> None:
                 use_dictionary=rnd.choice([False, True]),
                 use_compliant_nested_type=rnd.choice([False, True]),
                 row_group_size=rnd.choice([30, 1000]),
-                data_page_size=rnd.choice([50, 1 << 20]),
+                data_page_size=rnd.choice([700, 1 << 20]),  # with fewer bytes, pyarrow writes empty pages
                 write_batch_size=7,
             )
 
