@@ -103,6 +103,9 @@ func testDeliveryLimit(t *testing.T, s *servers.RabbitMQ) {
 	}, weirtest.Setting("restart-strategy.exponential-delay.max-backoff", "100 ms"), frequentCheckpoints,
 		weirtest.Capture("out", &got))
 	j.AwaitCaptured("out", messages)
+	// The results may come from the job's state, before the server has delivered their messages again.
+	until(t, "the server has delivered all messages", func() bool { return readyMessages(t, s, "limited") == 0 })
+	j.AwaitCheckpoint(2)
 	if _, r := j.Stop(); r.Restarts < failures {
 		t.Errorf("%d restarts", r.Restarts)
 	}
