@@ -89,7 +89,8 @@ func (c *compactor) open() {
 	slices.SortStableFunc(c.held, func(a, b batch) int { return cmp.Compare(a.Begun, b.Begun) }) // they may come from several subtasks
 	c.older = len(c.held)
 	if c.foreign {
-		rt.Warn(c.w.setup.UID(), "results were waiting in the snapshot that the job was started from; this job publishes them in its folder "+c.w.config.dir)
+		rt.Warn(c.w.setup.UID(), "results were waiting in the snapshot that the job was started from; this job publishes them in its folder "+c.w.config.dir+
+			". If the snapshot's job has published them there since, they are there twice")
 	}
 	if c.holds = c.every > 0 && (isRemote(c.w.config.dir) || c.w.ending != nil); c.holds {
 		c.w.config.interval, c.w.config.roll = 0, batchSize

@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -68,7 +69,7 @@ func (w *files) in(folder string) (*output, error) {
 	o := w.outputs[folder]
 	if o == nil {
 		if err := w.allows(folder); err != nil {
-			return nil, operator.Fatal(fmt.Errorf("write files: %.100q can't be a folder below the sink's: %w", folder, err))
+			return nil, poison.OfRecord(operator.Fatal(fmt.Errorf("write files: %.100q can't be a folder below the sink's: %w", folder, err)))
 		}
 		if err := w.makeRoom(); err != nil {
 			return nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -116,7 +117,7 @@ func (w *rowWriter) writeRow(p unsafe.Pointer) error {
 	}
 	if err := w.shred(&t.batch, p, 0); err != nil {
 		t.batch.dropUnfinished()
-		return operator.Fatal(err)
+		return poison.OfRecord(operator.Fatal(err))
 	}
 	if t.batch.rows++; t.batch.rows < rowsPerBatch && t.batch.bytes < bytesPerBatch {
 		return nil

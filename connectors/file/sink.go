@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/format/record"
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -162,8 +163,11 @@ func (w *writer[T]) Write(v T) (err error) {
 			return err
 		}
 	}
-	if o.buf, err = w.appendTo(o.buf, v); err != nil || len(o.buf) < bufferSize {
-		return err
+	if o.buf, err = w.appendTo(o.buf, v); err != nil {
+		return poison.OfRecord(err)
+	}
+	if len(o.buf) < bufferSize {
+		return nil
 	}
 	if err := w.flush(o); err != nil || o.size < w.config.roll {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -44,8 +45,8 @@ func (w *writer[T]) Write(v T) error {
 		err = w.check()
 	}
 	if err != nil {
-		return operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: correct the table or the program, "+
-			"or drop the record: weir start %s finds it, and weir skip %[3]s drops it", w.sink.table, err, w.target.pool.rt.JobID))
+		return poison.OfRecord(operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: correct the table or the program, "+
+			"or drop the record: weir start %s finds it, and then prints the command that skips it", w.sink.table, err, w.target.pool.rt.JobID)))
 	}
 	return w.logWriter.Write(w.record)
 }

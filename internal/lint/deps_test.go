@@ -74,7 +74,7 @@ const policy = `
 	statebackend/table < savepoint;
 
 	# The identity of a record that makes a job fail, and the files that hold such records.
-	proto/metapb, statebackend/objstore < internal/poison < taskmanager, taskmanager/task, jobmanager/execgraph, jobmanager/submission, jobmanager/history, jobmanager/rest;
+	proto/metapb, statebackend/objstore < internal/poison < connectors, taskmanager, taskmanager/task, jobmanager/execgraph, jobmanager/submission, jobmanager/history, jobmanager/rest;
 
 	# The contract with user code.
 	statebackend/table, codec, internal/job < operator;

@@ -1,6 +1,7 @@
 package poison
 
 import (
+	"errors"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -18,6 +19,17 @@ const (
 	// MaxTrace is the size in bytes of the longest trace. It has room for a path of 4 KiB.
 	MaxTrace = 6 << 10
 )
+
+// OfRecord marks an error of a sink's Write as one of the record that was passed. Other errors of a
+// sink that buffers may be those of earlier records, so no record can be skipped for them.
+func OfRecord(err error) error { return recordError{err} }
+
+// IsOfRecord reports whether OfRecord has marked err.
+func IsOfRecord(err error) bool { return errors.As(err, new(recordError)) }
+
+type recordError struct{ error }
+
+func (e recordError) Unwrap() error { return e.error }
 
 // TraceOf returns the trace of the records that r leads to.
 func TraceOf(r *metapb.SourceRecord) string {

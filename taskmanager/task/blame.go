@@ -33,6 +33,8 @@ func (t *Task) blame(f *Failure) *metapb.FailedRecord {
 			return nil
 		}
 		kind, w.UID, w.Trace = metapb.FailedRecord_KIND_PANIC, f.UID, cmp.Or(w.written, w.Trace, "no record was being processed")
+	case poison.IsOfRecord(err):
+		w.UID, w.Trace = f.UID, cmp.Or(w.written, w.Trace)
 	default:
 		w.UID = f.UID
 	}

@@ -53,7 +53,8 @@ type careful struct {
 type work struct {
 	poison.Work
 	// written is the trace of the record that a buffering sink of Weir is writing. These sinks run
-	// code of the program only for the present record, so a panic is caused by it.
+	// code of the program only for the present record, so a panic is caused by it, and so is an error
+	// that poison.OfRecord has marked.
 	written string
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/file"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -250,6 +251,12 @@ func TestRecordIsNamed(t *testing.T) {
 		{name: "registry away", source: undecodable(operator.ErrAway), want: "none"},
 		{name: "read error", source: numbers{decode: failsAt}, want: "none"},
 		{name: "server away", build: func(in ints) ints { return in.FlatMap("f", failsWith(operator.ErrAway)) }, want: "none"},
+		{name: "record that a sink of Weir refuses", build: func(in ints) ints {
+			in.To("f", file.Sink(t.TempDir(), func(dst []byte, _ int) []byte { return dst }).In(func(v int) string {
+				return map[bool]string{true: ".."}[failsAt(v) != nil]
+			}))
+			return nil
+		}, want: `KIND_ERROR in f, key "", value "43": in number 43 raw 43`},
 	} {
 		t.Run(c.name, c.run)
 	}
