@@ -192,7 +192,8 @@ func (database) Immediate() string { return "SET CONSTRAINTS ALL IMMEDIATE" }
 func (database) Interval(text string) (time.Duration, error) {
 	var v pgtype.Interval
 	if err := v.Scan(text); err != nil {
-		return 0, fmt.Errorf("%q is neither a number of nanoseconds nor an interval in the IntervalStyle postgres", text)
+		return 0, fmt.Errorf("%q is neither a number of nanoseconds nor an interval in the IntervalStyle postgres; "+
+			"if the server has another style, add IntervalStyle=postgres to the address", text)
 	}
 	const day = 24 * 3600 * 1e6 // in microseconds
 	if v.Months != 0 {

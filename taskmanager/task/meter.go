@@ -100,8 +100,14 @@ func (m *meter) sleeps(t *Task) {
 	m.publish(t)
 }
 
-// wakes is called after the loop has slept.
-func (m *meter) wakes(t *Task) { m.to(busy, t.o.Now()) }
+// wakes is called after the loop has slept. It publishes the change at once, because Counters would
+// count a long call as idle time, and later take that back.
+func (m *meter) wakes(t *Task) {
+	m.to(busy, t.o.Now())
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.shared.spent, m.shared.mark, m.shared.doing = m.own.spent, m.own.mark, busy
+}
 
 // to ends the present activity and begins another.
 func (m *meter) to(next activity, now time.Time) {

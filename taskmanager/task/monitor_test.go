@@ -37,7 +37,8 @@ func (s blockedSink) Commit(stream.CheckpointID) error {
 	return nil
 }
 
-// A subtask that Waits has found in a blocked sink still polls its source when that is due.
+// A subtask in a blocked sink counts as busy. After Waits has found it there, it still polls its source
+// when that is due.
 func TestPollAfterBlockedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, f, s := newRig(t), &feed{}, blockedSink{make(chan struct{})}
@@ -52,6 +53,11 @@ func TestPollAfterBlockedCommit(t *testing.T) {
 		r.inject(1, stream.CheckpointBarrier)
 		r.completed(1, false)
 		task.Waits()
+		before := task.Counters()
+		time.Sleep(time.Minute)
+		if c := task.Counters(); c.BusyMs-before.BusyMs != 60_000 || c.IdleMs != before.IdleMs {
+			t.Errorf("a minute in Commit has changed the counters from %v to %v", before, c)
+		}
 		close(s.release)
 		f.put(0, 1)
 		time.Sleep(time.Minute)
