@@ -77,8 +77,11 @@ func (m *JobManager) submit(ctx context.Context, s Submission, r lineage.Request
 			return api.Submitted{}, err
 		}
 	}
-	warnings, release, err := d.startFrom(ctx, s.Restore, rec, g)
-	if warnings = append(warnings, beside...); err == nil {
+	warnings, losses, release, err := d.startFrom(ctx, s.Restore, rec, g)
+	if err == nil && r.Chosen && r.Snapshot == "" {
+		losses, err = d.checkWithoutState(ctx, job.ID(r.After), rec)
+	}
+	if warnings = slices.Concat(warnings, losses, beside); err == nil {
 		err = m.submissions.StorePlan(s, rec)
 	}
 	if err != nil {
@@ -104,6 +107,7 @@ func (m *JobManager) submit(ctx context.Context, s Submission, r lineage.Request
 	if err != nil || a.Existing != "" {
 		return existingJobResponse(a, rec), err
 	}
+	d.logLosses(s.ID, losses)
 	for _, w := range []string{a.Warning, d.oldTaskManagersWarning(s.Plan), m.submissions.EncryptionWarning(s.Plan)} {
 		if w != "" {
 			warnings = append(warnings, w)

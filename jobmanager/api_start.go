@@ -120,6 +120,18 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	}
 	c = report.View()
 	c.From, c.Params = rec.RestoreFrom, history.ParamNames(p.Plan)
+	var losses []string
+	if r.WithoutState {
+		losses, err = d.checkWithoutState(ctx, id, rec)
+	} else if src != nil && c.Possible {
+		losses, err = d.checkWaiting(ctx, src, rec, g.Plan)
+	}
+	c.Warnings = append(c.Warnings, losses...)
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		c.Possible, c.Problems, c.Hints = false, append(c.Problems, e.Code+": "+e.Error()), append(c.Hints, e.Hints...)
+	} else if err != nil {
+		return api.StartCheck{}, err
+	}
 	if src == nil {
 		return c, nil
 	}

@@ -221,7 +221,7 @@ func (a API) planUpgrade(
 	}
 	u.Record, u.Notes = rec, append(p.notes, lineage.RollbackWarnings(before, p.Plan)...)
 	if err = a.m.submissions.StorePlan(p.Submission, rec); err == nil && old.Result != nil {
-		_, err = d.checkReplaced(ctx, u, old, rec)
+		_, err = d.checkReplaced(ctx, old, rec, u.WithoutState)
 	}
 	return p.release, err
 }

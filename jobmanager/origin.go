@@ -18,32 +18,31 @@ import (
 // keep it.
 
 // startFrom validates the snapshot that a new job starts from, stores it in rec as the job's
-// origin, and protects it from deletion. The caller must call release, even after an error.
+// origin, and protects it from deletion. The caller must call release, even after an error. The
+// losses are those of checkWaiting.
 func (d *Dispatcher) startFrom(
 	ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph,
-) (warnings []string, release func(), err error) {
+) (warnings, losses []string, release func(), err error) {
 	release = func() {}
 	if r.Path != "" {
 		r.Path = d.manager.resolve(r.Path, rec)
 		if release, err = d.hold(ctx, job.ID(rec.JobId), r.Path); err != nil {
-			return nil, func() {}, err
+			return nil, nil, func() {}, err
 		}
 	}
 	src, warnings, err := d.manager.submissions.Restore(ctx, r, rec, g)
 	if err != nil || src == nil {
-		return nil, release, err
+		return nil, nil, release, err
 	}
 	// Resolve the path again. If a symbolic link was being replaced during the first call of
 	// resolve, the link was not followed, and the wrong path is protected from deletion.
 	if d.manager.resolve(r.Path, rec) != r.Path {
-		return nil, release, api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED",
+		return nil, nil, release, api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED",
 			r.Path+" has changed while it was read", "try again")
 	}
-	dropped, err := d.checkWaiting(ctx, src, rec, g.Plan)
-	if err != nil {
-		return nil, release, err
+	if losses, err = d.checkWaiting(ctx, src, rec, g.Plan); err != nil {
+		return nil, nil, release, err
 	}
-	warnings = append(warnings, dropped...)
 	owner, more, err := d.checkOwnership(ctx, src, rec)
 	if err == nil && owner != "" {
 		err = d.pin(ctx, owner, src, job.ID(rec.JobId))
@@ -51,7 +50,7 @@ func (d *Dispatcher) startFrom(
 	if err == nil { // check after pinning, so that the owner can't delete files in between
 		err = src.CheckFiles(ctx, rec)
 	}
-	return append(warnings, more...), release, err
+	return append(warnings, more...), losses, release, err
 }
 
 // resolve returns the folder of the snapshot at path, with symbolic links resolved. It does not

@@ -239,6 +239,7 @@ func (g *upgrader) prepare(rec *metapb.JobRecord) (*metapb.JobRecord, *job.Graph
 // already protects that snapshot from deletion.
 func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 	rec := proto.CloneOf(a.Record)
+	var losses []string
 	if !rec.Standby {
 		var graph *job.Graph
 		var err error
@@ -252,27 +253,29 @@ func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 		// If the old job ended before the upgrade began, nothing protects its snapshot yet.
 		if g.u.OldEnded {
 			var release func()
-			warnings, release, err = g.d.startFrom(ctx, a.Restore, rec, graph)
+			warnings, losses, release, err = g.d.startFrom(ctx, a.Restore, rec, graph)
 			defer release()
 		} else {
 			_, warnings, err = g.d.manager.submissions.Restore(ctx, a.Restore, rec, graph)
 		}
 		if err == nil && rec.JobId == g.u.NewJob && (g.u.WithoutState || !g.u.OldEnded) { // startFrom has checked the rest
-			var dropped []string
-			dropped, err = g.d.checkReplaced(ctx, g.u, g.jobs.Old, a.Record)
-			warnings = append(warnings, dropped...)
+			losses, err = g.d.checkReplaced(ctx, g.jobs.Old, a.Record, g.u.WithoutState)
 		}
 		if err != nil {
 			return err
 		}
-		for _, w := range warnings {
+		for _, w := range append(warnings, losses...) {
 			if w = "warning: " + w; rec.JobId == g.u.NewJob && !slices.Contains(a.Upgrade.Notes, w) {
 				a.Upgrade.Notes = append(a.Upgrade.Notes, w)
 			}
 		}
 	}
 	rec.SubmittedAtMs = time.Now().UnixMilli()
-	return g.persist(ctx, a.Upgrade, rec, rec)
+	if err := g.persist(ctx, a.Upgrade, rec, rec); err != nil {
+		return err
+	}
+	g.d.logLosses(job.ID(rec.JobId), losses)
+	return nil
 }
 
 // check verifies that the new program can restore the old job's newest snapshot. It returns
@@ -281,7 +284,7 @@ func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bo
 	g.d.post(func(d *Dispatcher) { d.prefetchBinary(job.ID(g.u.OldJob), next.BinarySha256) })
 	// The stop is checked again when it has happened. To refuse now spares the job a rollback.
 	if !aligned || !g.d.stopPublishes(g.jobs.Old) {
-		if _, err := g.d.checkReplaced(ctx, g.u, g.jobs.Old, next); err != nil {
+		if _, err := g.d.checkReplaced(ctx, g.jobs.Old, next, g.u.WithoutState); err != nil {
 			return nil, err
 		}
 	}
@@ -417,7 +420,7 @@ func (g *upgrader) promote(ctx context.Context, from api.Restore) error {
 	if _, _, err := g.compare(ctx, lineage.Adapted(from, standby.Accepted()), standby.Accepted(), false); err != nil {
 		return err
 	}
-	if _, err := g.d.checkReplaced(ctx, g.u, g.jobs.Old, standby.Accepted()); err != nil {
+	if _, err := g.d.checkReplaced(ctx, g.jobs.Old, standby.Accepted(), g.u.WithoutState); err != nil {
 		return err
 	}
 	return standby.Promote(ctx, from.Path)

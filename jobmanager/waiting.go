@@ -4,6 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
@@ -16,56 +22,81 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// A snapshot may hold results that only a later checkpoint publishes. A job that does not restore
-// their sink may not replace the job that has them, unless the user accepts the loss.
+// A snapshot may hold results that are not published: they wait for a later checkpoint, or its job
+// has ended before their commit. A job that does not restore their sink may not replace the job that
+// has them, unless the user accepts the loss. If only the sink's target knows whether the commit has
+// happened, the job starts with a warning. The checks return such warnings as losses.
 
-// checkWaiting checks the start of the job next from src. It refuses if the job of src has ended
-// without publishing results that next drops. If that job runs, or is not known here, it may publish
-// them itself, so there is only a warning.
+// checkWaiting checks the start of the job next from src. If the job of src runs, or is not known
+// here, it may publish the results itself, so there are only warnings.
 func (d *Dispatcher) checkWaiting(
 	ctx context.Context, src *submission.SnapshotSource, next *metapb.JobRecord, plan *metapb.Plan,
-) (warnings []string, _ error) {
+) (losses []string, _ error) {
 	m := src.Metadata
-	uids := statecheck.Unpublished(m, plan)
-	if len(uids) == 0 {
+	dropped := statecheck.DroppedOutput(m, plan)
+	if len(dropped) == 0 {
 		return nil, nil
 	}
 	old, err := d.status(ctx, job.ID(m.JobId))
-	if errors.Is(err, ErrNoJob) || err == nil && old.Result == nil {
-		return []string{fmt.Sprintf("results of sink %q are waiting in the snapshot and are dropped: "+
-			"they are lost unless job %s publishes them", uids[0], m.JobId)}, nil
-	}
-	if err != nil {
+	known := !errors.Is(err, ErrNoJob)
+	switch {
+	case known && err != nil:
 		return nil, err
-	}
-	if old.Result.State == api.StateFinished && d.stopPublishes(old.JobState) {
+	case known && old.Result != nil && old.Result.State == api.StateFinished && d.stopPublishes(old.JobState):
 		return nil, nil
+	case known && old.Result != nil:
+		return giveUp(old.JobState, src.Path, withoutCommitted(ctx, old.JobState, src, dropped), next)
 	}
-	return giveUp(m.JobId, uids, next)
+	for _, uid := range sinksOf(dropped, func(o statecheck.Output) bool { return o.Checkpoint == 0 }) {
+		losses = append(losses, fmt.Sprintf("results of sink %q are waiting in the snapshot and are dropped: "+
+			"they are lost unless job %s publishes them", uid, m.JobId))
+	}
+	if !known {
+		for _, uid := range sinksOf(dropped, func(o statecheck.Output) bool { return o.Checkpoint > 0 && fateOf(o) != published }) {
+			losses = append(losses, mayBeLost(m.JobId, uid, src.Path, next))
+		}
+	}
+	return losses, nil
 }
 
-// checkReplaced checks that the job next of the upgrade u can replace old, if the newest snapshot of
-// old is its last one.
+// checkReplaced checks that the job next can replace old, if the newest snapshot of old is its last
+// one.
 func (d *Dispatcher) checkReplaced(
-	ctx context.Context, u *metapb.Upgrade, old *ha.JobState, next *metapb.JobRecord,
-) (warnings []string, _ error) {
+	ctx context.Context, old *ha.JobState, next *metapb.JobRecord, withoutState bool,
+) (losses []string, _ error) {
 	from, err := lineage.LastState(old)
-	if err != nil || from.Path == "" || !u.WithoutState && !next.AllowNonRestored {
+	if err != nil || from.Path == "" || !withoutState && !next.AllowNonRestored {
 		return nil, nil
 	}
 	src, err := submission.ReadSnapshot(ctx, from.Path, next.UidMap)
 	if err != nil && submission.SnapshotError(err).Code == "SNAPSHOT_UNREADABLE" && !acceptsLoss(next) {
 		return nil, submission.SnapshotError(err)
 	} else if err != nil {
-		return nil, nil // a stateless upgrade is the way out of a lost or damaged snapshot
+		return nil, nil // a start without state is the way out of a lost or damaged snapshot
 	}
 	var plan *metapb.Plan
-	if !u.WithoutState {
+	if !withoutState {
 		if plan, err = d.manager.submissions.LoadPlan(next); err != nil {
 			return nil, err
 		}
 	}
-	return giveUp(u.OldJob, statecheck.Unpublished(src.Metadata, plan), next)
+	return giveUp(old, from.Path, statecheck.DroppedOutput(src.Metadata, plan), next)
+}
+
+// checkWithoutState checks the start of the job next, without state, after the ended job id.
+func (d *Dispatcher) checkWithoutState(ctx context.Context, id job.ID, next *metapb.JobRecord) (losses []string, _ error) {
+	old, err := d.status(ctx, id)
+	if err != nil || old.Result == nil {
+		return nil, err
+	}
+	return d.checkReplaced(ctx, old.JobState, next, true)
+}
+
+// logLosses adds the losses to the events of a job that has been accepted.
+func (d *Dispatcher) logLosses(id job.ID, losses []string) {
+	for _, text := range losses {
+		d.events.Append(id, api.Event{Time: time.Now().UTC(), Type: api.EventWarning, Text: text})
+	}
 }
 
 // stopPublishes reports whether the program of a job publishes waiting results when it is stopped.
@@ -80,16 +111,106 @@ func acceptsLoss(rec *metapb.JobRecord) bool {
 	return err == nil && settings.Setting(config.AcceptLoss.Key) == "true"
 }
 
-// giveUp refuses to drop the waiting results of the sinks uids of the job old, unless next accepts it.
-func giveUp(old string, uids []string, next *metapb.JobRecord) (warnings []string, _ error) {
-	for _, uid := range uids {
-		what := fmt.Sprintf("job %s has results that sink %q has not published yet", old, uid)
+// withoutCommitted removes from dropped the prepared results of src that a later snapshot of its job
+// old no longer has. A sink forgets results only when it has published them.
+func withoutCommitted(
+	ctx context.Context, old *ha.JobState, src *submission.SnapshotSource, dropped []statecheck.Output,
+) []statecheck.Output {
+	from, err := lineage.LastState(old)
+	if err != nil || from.Path == "" {
+		return dropped
+	}
+	last, err := submission.ReadSnapshot(ctx, from.Path, nil)
+	if err != nil || last.Metadata.CheckpointId <= src.Metadata.CheckpointId {
+		return dropped
+	}
+	left := statecheck.DroppedOutput(last.Metadata, nil)
+	return slices.DeleteFunc(dropped, func(o statecheck.Output) bool {
+		return o.Checkpoint > 0 && !slices.ContainsFunc(left, func(l statecheck.Output) bool { return l.Checkpoint == o.Checkpoint })
+	})
+}
+
+// fate is what is known of a sink's results.
+type fate int
+
+const (
+	unknown fate = iota
+	published
+	unpublished
+)
+
+// fateOf looks for the file of a file sink. The JobManager need not see its folder, and a consumer may
+// have removed a published file, so a missing file proves nothing.
+func fateOf(o statecheck.Output) fate {
+	if o.Checkpoint == 0 {
+		return unpublished
+	}
+	if !filepath.IsAbs(o.Finished) {
+		return unknown
+	}
+	// A commit creates one name before it removes the other, so they are read in this order.
+	_, draft := os.Lstat(o.Unfinished)
+	switch _, err := os.Lstat(o.Finished); {
+	case err == nil:
+		return published
+	case draft == nil && errors.Is(err, fs.ErrNotExist):
+		return unpublished
+	}
+	return unknown
+}
+
+// fateIn returns what becomes of results in a snapshot of the job old, if no other job restores them.
+func fateIn(old *ha.JobState, o statecheck.Output) fate {
+	if o.Checkpoint > 0 && (old.Result == nil || old.Result.State == api.StateFinished) {
+		return published // a job finishes only after its last commit
+	}
+	f := fateOf(o)
+	if n := len(old.Failures); f == unknown && n > 0 && old.Failures[n-1].Fatal {
+		line, _, _ := strings.Cut(old.Failures[n-1].Cause, "\n") // see task.Failure.Error
+		if strings.HasPrefix(line, fmt.Sprintf("operator %q, ", o.UID)) && strings.Contains(line, ": commit chk-") {
+			return unpublished
+		}
+	}
+	return f
+}
+
+// sinksOf returns the uids of the sinks with results that match.
+func sinksOf(all []statecheck.Output, match func(statecheck.Output) bool) (uids []string) {
+	for _, o := range all {
+		if !slices.Contains(uids, o.UID) && match(o) {
+			uids = append(uids, o.UID)
+		}
+	}
+	return uids
+}
+
+// giveUp refuses to drop results that the job old has not published, unless next accepts it. path is
+// the snapshot that has them.
+func giveUp(old *ha.JobState, path string, dropped []statecheck.Output, next *metapb.JobRecord) (losses []string, _ error) {
+	id := old.Record.JobId
+	lost := sinksOf(dropped, func(o statecheck.Output) bool { return fateIn(old, o) == unpublished })
+	for _, uid := range lost {
+		what := fmt.Sprintf("job %s has results that sink %q has not published yet", id, uid)
 		if !acceptsLoss(next) {
 			return nil, api.NewError(api.ErrConflict, "RESULTS_WAITING", what+", and the new job would not restore them",
-				"keep the sink and its state for one upgrade; the next one publishes them:  weir upgrade "+old+" PROGRAM --mode last-state",
+				"keep the sink and its state for one upgrade; the next one publishes them:  weir upgrade "+id+" PROGRAM --mode last-state",
 				"or give them up:  -D "+config.AcceptLoss.Key+"=true")
 		}
-		warnings = append(warnings, what+"; they are given up")
+		losses = append(losses, what+"; they are given up")
 	}
-	return warnings, nil
+	for _, uid := range sinksOf(dropped, func(o statecheck.Output) bool { return fateIn(old, o) == unknown }) {
+		if !slices.Contains(lost, uid) {
+			losses = append(losses, mayBeLost(id, uid, path, next))
+		}
+	}
+	return losses, nil
+}
+
+// mayBeLost returns the warning for prepared results of which only the sink's target knows the fate.
+func mayBeLost(old, uid, path string, next *metapb.JobRecord) string {
+	return fmt.Sprintf("the last results of sink %[1]q are lost if job %[2]s has ended before it has published them, "+
+		"because the new job does not restore them: look for them in the sink's target. If they are missing, "+
+		"cancel the new job before it publishes anything, and restore the sink:  weir cancel %[3]s;  "+
+		"weir start %[3]s -s %[4]s --map-uid %[1]s=UID  (if the program lacks the sink:  weir run -s %[4]s OLD_PROGRAM)",
+		uid, old, next.JobId, path)
 }

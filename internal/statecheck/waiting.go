@@ -7,40 +7,63 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Unpublished returns the uids of the sinks in m with waiting results that a job of plan would never
-// publish. Results wait if the commit of m does not publish them, as with file.RollInterval. They are
-// output, so AllowNonRestored does not cover them. plan is nil for a job that starts without state.
-func Unpublished(m *metapb.CheckpointMetadata, plan *metapb.Plan) (uids []string) {
-	for _, op := range m.Operators {
-		dropped := func(sub *metapb.SubtaskSnapshot) bool {
-			return slices.ContainsFunc(sub.OperatorStates, func(st *metapb.OperatorState) bool {
-				return waits(sub, st) && !takes(plan, op.Uid, st)
-			})
-		}
-		if slices.ContainsFunc(op.Subtasks, dropped) {
-			uids = append(uids, op.Uid)
-		}
-	}
-	return uids
+// Output is an entry of a sink's state that stands for results. Results are not state that may be
+// dropped, so AllowNonRestored does not cover them.
+type Output struct {
+	UID string // of the sink
+	// Checkpoint is the checkpoint whose commit publishes the results. It is 0 if they wait for a
+	// later one, as with file.RollInterval.
+	Checkpoint uint64
+	// Unfinished and Finished are the names of a file before and after its commit. Only the file
+	// sink has them.
+	Unfinished, Finished string
 }
 
-// waits reports whether st is a state of the file sink with waiting results: batches in task-owned
-// files, or a file that still grows. Both states are the same in all releases.
-func waits(sub *metapb.SubtaskSnapshot, st *metapb.OperatorState) bool {
-	if st.Name != "pending" {
-		return st.Name == "held" && len(st.Entries) > 0 && len(sub.Owned) > 0
+// DroppedOutput returns the results in m that a job of plan would not restore. plan is nil for a job
+// that starts without state.
+func DroppedOutput(m *metapb.CheckpointMetadata, plan *metapb.Plan) (all []Output) {
+	for _, op := range m.Operators {
+		for _, sub := range op.Subtasks {
+			for _, st := range sub.OperatorStates {
+				if !takes(plan, op.Uid, st) {
+					all = append(all, outputIn(op.Uid, sub, st)...)
+				}
+			}
+		}
 	}
-	type file struct {
-		Unfinished string
-		Growing    bool
+	return all
+}
+
+// outputIn returns the results in st. It knows the states of the file sink ("held", "pending"), of
+// package wal ("pending") and of the Kafka sink ("transactions"), which are the same in all releases.
+func outputIn(uid string, sub *metapb.SubtaskSnapshot, st *metapb.OperatorState) (all []Output) {
+	if st.Name == "held" && len(st.Entries) > 0 && len(sub.Owned) > 0 {
+		return []Output{{UID: uid}}
 	}
-	c, _ := codec.For[file]() // can't fail for this type
+	if st.Name != "pending" && st.Name != "transactions" {
+		return nil
+	}
+	type entry struct {
+		Unfinished, Finished string
+		Checkpoint           uint64
+		Growing              bool
+	}
+	c, _ := codec.For[entry]() // can't fail for this type
 	move, err := c.From(st.Schema)
-	return err == nil && move != nil && slices.ContainsFunc(st.Entries, func(b []byte) bool {
+	if err != nil || move == nil {
+		return nil
+	}
+	for _, b := range st.Entries {
 		b, _, _ = move(nil, b) // a damaged entry does not decode
-		f, err := codec.Whole(c, b)
-		return err == nil && f.Growing && f.Unfinished != ""
-	})
+		switch e, err := codec.Whole(c, b); {
+		case err != nil:
+		case e.Growing && e.Unfinished != "":
+			all = append(all, Output{UID: uid})
+		case e.Checkpoint > 0:
+			all = append(all, Output{uid, e.Checkpoint, e.Unfinished, e.Finished})
+		}
+	}
+	return all
 }
 
 // takes reports whether the operator uid of plan restores all of st.
