@@ -140,7 +140,7 @@ func TestEveryConnectorHasAnAdapter(t *testing.T) {
 	for _, a := range slices.Concat(inProcess(), withServers(t)) {
 		tested = append(tested, a.packages...)
 		for name, reason := range a.without {
-			if reason == "" || !slices.ContainsFunc(slices.Concat(steps, openSteps), func(s step) bool { return s.name == name }) {
+			if reason == "" || !slices.ContainsFunc(steps, func(s step) bool { return s.name == name }) {
 				t.Errorf("adapter %s leaves out %q, which needs to be a step and to have a reason", a.name, name)
 			}
 		}

@@ -13,10 +13,10 @@
 // checkpoints have read. A source is tested without another sink, and a sink behind the generator.
 // After each step the oracle compares the ledger with the input, and the sink's targets with the
 // ledger. The ledger can also block a barrier or a commit, so that a fault hits a chosen moment. Jobs
-// take no checkpoints by themselves: the steps request them.
+// take no periodic checkpoints: the steps request them.
 //
 //	go test ./integration/conformance                           # the connectors that need no server
-//	go test -tags servers ./integration/conformance -servers    # all
+//	go test -tags servers ./integration/conformance             # all
 //	go test ./integration/conformance -timeout 0 -seed 2 -seeds 50
 //	go test ./integration/conformance -v -run /parquet-roll$ -steps stateless,fork -patience 10s
 //

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -54,6 +55,7 @@ type run struct {
 	upload  string
 	main    *pipeline
 	step    string
+	warned  []string // by the last start
 }
 
 // pipeline is a job and those that continue it.
@@ -77,6 +79,9 @@ func newRun(t *testing.T, a adapter, seed uint64) *run {
 	if r.system.write != nil {
 		r.source, r.sink, r.bounded, r.reads = openGenerator(), r.system, true, exactlyOnce
 	}
+	if r.sink == nil {
+		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit"))
+	}
 	r.changePassword()
 	r.writeSecret()
 	r.main = &pipeline{program: program{Input: r.newInput(), Output: r.newOutput(), UID: r.newName("uid")}, read: progress{}}
@@ -91,13 +96,12 @@ func (r *run) takeSteps() {
 	r.rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	if *chosen != "" {
 		order = nil
-		all := slices.Concat(steps, openSteps)
 		for name := range strings.SplitSeq(*chosen, ",") {
-			i := slices.IndexFunc(all, func(s step) bool { return s.name == name })
+			i := slices.IndexFunc(steps, func(s step) bool { return s.name == name })
 			if i < 0 {
 				r.t.Fatalf("there is no step %q", name)
 			}
-			order = append(order, all[i])
+			order = append(order, steps[i])
 		}
 	}
 	r.advance(r.main)
@@ -265,14 +269,14 @@ func (r *run) submit(p *pipeline, id string, from api.Restore) []string {
 // JobManager, or by a sink that fails immediately and leaves its results in the snapshot.
 func (r *run) start(next program, from api.Restore) error {
 	r.t.Helper()
-	s, err := r.api().StartAgain(r.ctx, r.main.job, api.StartRequest{
-		Args: next.args(), Settings: r.anyParallelism(), Restore: from,
-	})
+	request := api.StartRequest{Args: next.args(), Settings: r.anyParallelism(), Restore: from}
+	s, err := r.api().StartAgain(r.ctx, r.main.job, request)
 	if errors.Is(err, api.ErrIncompatible) || errors.Is(err, api.ErrConflict) {
+		r.checkDryRun(request, err)
 		return err
 	}
 	r.must(err)
-	r.main.job = job.ID(s.JobID)
+	r.main.job, r.warned = job.ID(s.JobID), s.Warnings
 	var j *api.Job
 	r.await(func() string {
 		j = r.describe(r.main.job)
@@ -280,11 +284,26 @@ func (r *run) start(next program, from api.Restore) error {
 	})
 	if j.State == api.StateFailed && strings.Contains(j.LastFailure.Cause, "stay in the snapshot") {
 		r.awaitEnd(r.main, api.StateFailed)
+		request = api.StartRequest{WithoutState: true}
+		if _, err = r.api().StartAgain(r.ctx, r.main.job, request); !errors.Is(err, api.ErrConflict) {
+			r.fail("a start without state drops the results of the failed commit: %v", err)
+		}
+		r.checkDryRun(request, err)
 		return errors.New(j.LastFailure.Cause)
 	}
 	r.main.program = next
 	r.awaitRunning(r.main)
 	return nil
+}
+
+// checkDryRun requires that the check of a request shows why it was refused.
+func (r *run) checkDryRun(request api.StartRequest, refusal error) {
+	r.t.Helper()
+	c, err := r.api().CheckStart(r.ctx, r.main.job, request)
+	r.must(err)
+	if c.Possible || !strings.Contains(strings.Join(c.Problems, "\n"), refusal.Error()) {
+		r.fail("the dry run has the problems %q, and the start was refused with: %v", c.Problems, refusal)
+	}
 }
 
 // describe returns a job. No failure may show a password.
@@ -418,9 +437,16 @@ func (r *run) awaitCommit(p *pipeline, checkpoint uint64) {
 // absorb passes the new entries of the ledger to the oracle.
 func (r *run) absorb(p *pipeline) {
 	r.t.Helper()
-	for _, b := range r.ledger.with(p.program.Output, func(a *account) (all []batch) {
-		all, a.batches = a.batches, nil
-		return all
+	r.absorbUpTo(p, math.MaxUint64)
+}
+
+// absorbUpTo is absorb for the entries of a checkpoint and earlier ones.
+func (r *run) absorbUpTo(p *pipeline, checkpoint uint64) {
+	r.t.Helper()
+	for _, b := range r.ledger.with(p.program.Output, func(a *account) []batch {
+		all := a.batches
+		a.batches = slices.DeleteFunc(slices.Clone(all), func(b batch) bool { return b.Checkpoint <= checkpoint })
+		return slices.DeleteFunc(all, func(b batch) bool { return b.Checkpoint > checkpoint })
 	}) {
 		r.must(r.oracle.enter(b, p.read, r.reads))
 	}

@@ -211,9 +211,16 @@ type account struct {
 	written int     // records that have reached the ledger's sink, committed or not
 	batches []batch // committed, and not yet taken by the oracle
 
-	holdAt  moment
-	holding int // subtasks that wait at holdAt
-	release chan struct{}
+	holdAt   moment
+	held     map[uint64]*held // by checkpoint
+	released context.Context  // done when the hold has ended for all checkpoints
+}
+
+// held has the subtasks that wait at a moment of one checkpoint.
+type held struct {
+	subtasks int
+	released <-chan struct{}
+	release  context.CancelFunc
 }
 
 // moment is a call of the ledger's sink at which subtasks can be held.
@@ -250,13 +257,30 @@ func (l *ledger) with[T any](output string, f func(a *account) T) T {
 	return f(a)
 }
 
-// hold makes subtasks wait at a moment, until release is called or their attempt ends.
+// hold makes subtasks wait at a moment of each checkpoint, until release is called or their attempt
+// ends.
 func (l *ledger) hold(output string, at moment) (release func()) {
+	all, release := context.WithCancel(context.Background())
 	return l.with(output, func(a *account) func() {
-		c := make(chan struct{})
-		a.holdAt, a.holding, a.release = at, 0, c
-		return func() { close(c) }
+		a.holdAt, a.released, a.held = at, all, map[uint64]*held{}
+		return release
 	})
+}
+
+// holding returns how many subtasks have been held, by checkpoint.
+func (l *ledger) holding(output string) map[uint64]int {
+	return l.with(output, func(a *account) map[uint64]int {
+		counts := map[uint64]int{}
+		for id, h := range a.held {
+			counts[id] = h.subtasks
+		}
+		return counts
+	})
+}
+
+// letPass ends the hold for one of the checkpoints that holding has returned.
+func (l *ledger) letPass(output string, checkpoint uint64) {
+	l.with(output, func(a *account) context.CancelFunc { return a.held[checkpoint].release })()
 }
 
 // holdNoMore lets later calls pass. The subtasks that are held stay so.
@@ -264,20 +288,26 @@ func (l *ledger) holdNoMore(output string) {
 	l.with(output, func(a *account) bool { a.holdAt = never; return true })
 }
 
-// pass returns when a subtask may continue at a moment.
-func (l *ledger) pass(ctx context.Context, output string, at moment) error {
-	release := l.with(output, func(a *account) chan struct{} {
+// pass returns when a subtask may continue at a moment of a checkpoint.
+func (l *ledger) pass(ctx context.Context, output string, at moment, id stream.CheckpointID) error {
+	h := l.with(output, func(a *account) *held {
 		if a.holdAt != at {
 			return nil
 		}
-		a.holding++
-		return a.release
+		h := a.held[uint64(id)]
+		if h == nil {
+			released, release := context.WithCancel(a.released)
+			h = &held{released: released.Done(), release: release}
+			a.held[uint64(id)] = h
+		}
+		h.subtasks++
+		return h
 	})
-	if release == nil {
+	if h == nil {
 		return nil
 	}
 	select {
-	case <-release:
+	case <-h.released:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -307,10 +337,11 @@ func (s ledgerSink) NewWriter(setup *operator.Setup) (operator.Writer[record], e
 
 type ledgerWriter struct {
 	ledgerSink
-	setup   *operator.Setup
-	records []record
-	last    stream.CheckpointID // the newest that was committed
-	pending *operator.OperatorList[batch]
+	setup    *operator.Setup
+	records  []record
+	prepared bool                // this attempt has prepared a checkpoint
+	last     stream.CheckpointID // the newest that was committed
+	pending  *operator.OperatorList[batch]
 }
 
 func (w *ledgerWriter) Write(r record) error {
@@ -323,8 +354,8 @@ func (w *ledgerWriter) Prepare(id stream.CheckpointID) error {
 	if w.program.Broken {
 		return operator.Fatal(errors.New("this version of the program is broken"))
 	}
-	if w.setup.Subtask() == 0 {
-		if err := w.pass(w.setup.Runtime().Context, w.program.Output, barrier); err != nil {
+	if w.prepared = true; w.setup.Subtask() == 0 {
+		if err := w.pass(w.setup.Runtime().Context, w.program.Output, barrier, id); err != nil {
 			return err
 		}
 	}
@@ -340,12 +371,12 @@ func (w *ledgerWriter) Prepare(id stream.CheckpointID) error {
 
 func (w *ledgerWriter) Commit(id stream.CheckpointID) error {
 	rt := w.setup.Runtime()
-	if id > w.last { // a repeated notification is not held
-		if err := w.pass(rt.Context, w.program.Output, commit); err != nil {
+	if w.prepared && id > w.last { // neither a restored checkpoint nor a repeated notification is held
+		if err := w.pass(rt.Context, w.program.Output, commit, id); err != nil {
 			return err
 		}
-		w.last = id
 	}
+	w.last = max(w.last, id)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pending.Set(slices.DeleteFunc(slices.Clone(w.pending.Get()), func(b batch) bool {

@@ -34,21 +34,15 @@ var steps = []step{
 	{"no-claim", func(r *run) { r.restore(api.RestoreNoClaim) }},
 	{"claim", func(r *run) { r.restore(api.RestoreClaim) }},
 	{"legacy", func(r *run) { r.restore(api.RestoreLegacy) }},
+	{"type-from-savepoint", (*run).restoreOtherType},
+	{"uid-from-savepoint", (*run).restoreOtherUID},
+	{"uid-before-commit", (*run).dropBeforeCommit},
 	{"older-savepoint", (*run).restoreOlder},
 	{"fork", (*run).fork},
 	{"same-job-id", (*run).sameJobID},
 	{"quiet", (*run).quiet},
 	{"outage", (*run).outage},
 	{"password", (*run).newPassword},
-}
-
-// openSteps fail for some sinks, so they are taken only if the flag -steps names them.
-var openSteps = []step{
-	// Package wal writes zero for a renamed field, and -n drops the results that a sink holds back.
-	{"type-from-savepoint", (*run).restoreOtherType},
-	{"uid-from-savepoint", func(r *run) { r.restoreOtherUID(r.cancelAfterCommit) }},
-	// The JobManager does not know that the commit is missing, so -n drops the prepared results.
-	{"uid-before-commit", func(r *run) { r.restoreOtherUID(r.cancelBeforeCommit) }},
 }
 
 // kill ends a TaskManager of the job, and waits until the job runs again.
@@ -81,28 +75,43 @@ func (r *run) killBetweenCheckpoints() {
 }
 
 // hold sends records, calls request for a checkpoint, and returns when the ledger holds that at the
-// given moment.
-func (r *run) hold(at moment, request func()) (release func()) {
+// given moment. With commit, it also returns the result of the request.
+func (r *run) hold(at moment, request func(*pipeline) (trigger string)) (result *api.OperationResult, release func()) {
 	r.t.Helper()
 	r.checkpoint(r.main) // a job that has just started has not committed its snapshot yet
 	r.send(r.main)
-	output, subtasks := r.main.program.Output, r.alive(r.main).Parallelism
-	if at == barrier {
-		subtasks = 1
-	}
+	output, before := r.main.program.Output, r.alive(r.main)
 	release = r.ledger.hold(output, at)
-	request()
+	defer r.ledger.holdNoMore(output)
+	trigger := request(r.main)
 	r.await(func() string {
-		r.alive(r.main)
-		return unless(r.ledger.with(output, func(a *account) bool { return a.holding >= subtasks }),
-			"the checkpoint has not reached the ledger")
+		restarted := r.alive(r.main).Restarts > before.Restarts
+		holding := r.ledger.holding(output)
+		if at == barrier {
+			return unless(len(holding) > 0, "no barrier has reached the ledger")
+		}
+		o, err := r.api().Operation(r.ctx, r.main.job, trigger)
+		r.must(err)
+		var ended bool
+		result, ended, err = o.Ended()
+		r.must(err)
+		// A job also takes checkpoints by itself, such as at the end of a careful replay. The commit of
+		// one would block the barrier of the request. A commit that was held before the request's
+		// checkpoint had completed is another one's.
+		for id := range holding {
+			if ended && id < result.CheckpointID || !ended && o.Progress.Subtasks > 0 {
+				r.ledger.letPass(output, id)
+			}
+		}
+		return unless(ended && (restarted || holding[result.CheckpointID] >= before.Parallelism),
+			"the commit has not reached the ledger")
 	})
-	r.ledger.holdNoMore(output)
-	return release
+	return result, release
 }
 
 func (r *run) killAt(at moment) {
-	defer r.hold(at, func() { r.requestCheckpoint(r.main) })()
+	_, release := r.hold(at, r.requestCheckpoint)
+	defer release()
 	r.kill()
 }
 
@@ -272,20 +281,30 @@ func (r *run) stopAndStart() {
 	r.must(r.start(r.main.program, api.Restore{}))
 }
 
-// savepoint takes a savepoint in a random format.
-func (r *run) savepoint() *api.OperationResult {
+// requestSavepoint requests a savepoint in a random format.
+func (r *run) requestSavepoint(p *pipeline) (trigger string) {
 	r.t.Helper()
 	format := []string{api.FormatCanonical, api.FormatNative}[r.rand.IntN(2)]
-	return r.operate(r.main, r.api().Savepoint, api.SavepointRequest{FormatType: format})
+	trigger, err := r.api().Savepoint(r.ctx, p.job, api.SavepointRequest{FormatType: format})
+	r.must(err)
+	return trigger
+}
+
+func (r *run) savepoint() *api.OperationResult {
+	r.t.Helper()
+	result, err := r.outcome(r.main, r.requestSavepoint(r.main))
+	r.must(err)
+	return result
 }
 
 // cancelBeforeCommit cancels the job after a savepoint with results that are not published.
 func (r *run) cancelBeforeCommit() (path string) {
 	r.t.Helper()
-	defer r.hold(commit, func() { path = r.savepoint().Location })()
+	savepoint, release := r.hold(commit, r.requestSavepoint)
+	defer release()
 	r.must(r.api().Cancel(r.ctx, r.main.job))
 	r.awaitEnd(r.main, api.StateCanceled)
-	return path
+	return savepoint.Location
 }
 
 // cancelAfterCommit cancels the job after a savepoint with new results. Only those that the sink
@@ -333,15 +352,17 @@ func (r *run) restoreOtherType() {
 	r.restoreOrRefuse(next, api.Restore{Path: path})
 }
 
-// restoreOtherUID asks to drop the connector's state. A sink has unpublished results in the savepoint
-// that cancel returns.
-func (r *run) restoreOtherUID(cancel func() (path string)) {
+// restoreOtherUID asks to drop the connector's state. That must be possible unless a sink holds
+// results back.
+func (r *run) restoreOtherUID() {
 	next := r.main.program
 	next.UID = r.newName("uid")
 	if r.sink != nil {
-		if r.restoreOrRefuse(next, api.Restore{Path: cancel(), AllowNonRestored: true}) {
+		if r.restoreOrRefuse(next, api.Restore{Path: r.cancelAfterCommit(), AllowNonRestored: true}) {
 			r.checkpoint(r.main)
 			r.verify(next.Output, true)
+		} else if !r.adapter.holdsBack {
+			r.fail("the start was refused, although all results are published")
 		}
 		return
 	}
@@ -352,13 +373,36 @@ func (r *run) restoreOtherUID(cancel func() (path string)) {
 	r.forget()
 }
 
+// dropBeforeCommit asks to drop the state of a sink whose last commit has not happened. Unless that is
+// refused, the results must be published, or a warning and an event must say how to publish them.
+func (r *run) dropBeforeCommit() {
+	path, old, next := r.cancelBeforeCommit(), r.main.program, r.main.program
+	next.UID = r.newName("uid")
+	if !r.restoreOrRefuse(next, api.Restore{Path: path, AllowNonRestored: true}) {
+		return
+	}
+	advice := fmt.Sprintf("weir cancel %[1]s;  weir start %[1]s -s %s --map-uid %s=UID", r.main.job, path, old.UID)
+	advises := func(text string) bool { return strings.Contains(text, advice) }
+	if !slices.ContainsFunc(r.warned, advises) {
+		r.checkpoint(r.main)
+		r.verify(next.Output, true)
+		return
+	}
+	r.await(func() string {
+		return unless(slices.ContainsFunc(r.events(r.main.job), advises), "no event has the warning")
+	})
+	r.must(r.api().Cancel(r.ctx, r.main.job))
+	r.awaitEnd(r.main, api.StateCanceled)
+	r.must(r.start(next, api.Restore{Path: path, MapUIDs: map[string]string{old.UID: next.UID}}))
+}
+
 // restoreOlder goes back to a savepoint after which the job has published more. Those records are
 // read and published again, and so may be the results that were waiting in the savepoint.
 func (r *run) restoreOlder() {
 	r.send(r.main)
 	older := r.savepoint()
 	r.awaitCommit(r.main, older.CheckpointID)
-	r.absorb(r.main)
+	r.absorbUpTo(r.main, older.CheckpointID)
 	read := maps.Clone(r.main.read)
 	var waiting []int64
 	if r.adapter.holdsBack {
@@ -378,12 +422,11 @@ func (r *run) restoreOlder() {
 // commit. The first job's target must get each record once. The second one's gets the results that
 // were waiting in the savepoint, and its own.
 func (r *run) fork() {
-	var path string
 	output := r.main.program.Output
-	release := r.hold(commit, func() { path = r.savepoint().Location })
+	savepoint, release := r.hold(commit, r.requestSavepoint)
 	second := &pipeline{program: r.main.program}
 	second.program.Output = r.newOutput()
-	said := r.submit(second, "", api.Restore{Path: path})
+	said := r.submit(second, "", api.Restore{Path: savepoint.Location})
 	r.awaitCommit(second, r.operate(second, r.api().Checkpoint, api.CheckpointRequest{}).CheckpointID)
 	r.absorb(r.main) // the second job has committed the savepoint to the ledger
 	before := r.unpublished(output)
@@ -405,10 +448,11 @@ func (r *run) fork() {
 		}
 	}
 	r.verify(second.program.Output, true)
-	said = append(said, r.events(second.job)...)
-	if len(waiting) > 0 && !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, second.program.Output) }) {
-		r.fail("the second job has published waiting results, and no warning or event names their folder")
-	}
+	names := func(s string) bool { return strings.Contains(s, second.program.Output) }
+	r.await(func() string { // events are written in the background
+		return unless(len(waiting) == 0 || slices.ContainsFunc(append(r.events(second.job), said...), names),
+			"the second job has published waiting results, and no warning or event names their folder")
+	})
 }
 
 // sameJobID runs the job twice with an id that the client has chosen, each time on a new cluster and
