@@ -93,10 +93,11 @@ func inProcess() []adapter {
 	return slices.Concat(generatorAdapters(), fileAdapters("file", folderModes(), openFolder, withoutServer), walAdapters(), pushAdapters())
 }
 
-// withServers returns the other adapters. Each server starts when the first run needs it, and ends
-// with t.
-func withServers(t *testing.T) []adapter {
-	return slices.Concat(kafkaAdapters(t), rabbitAdapters(t), sqlAdapters(t), s3Adapters(t))
+// withServers returns the other adapters, in groups that run one after the other: beside the other
+// runs, RabbitMQ needs minutes to start on a small machine. Each server starts when the first run
+// needs it, and ends with t.
+func withServers(t *testing.T) [][]adapter {
+	return [][]adapter{rabbitAdapters(t), slices.Concat(kafkaAdapters(t), sqlAdapters(t), s3Adapters(t))}
 }
 
 // shared returns a function that starts a server at its first call. The server ends with owner.
@@ -137,7 +138,7 @@ var notConnectors = []string{"format", "handshake", "internal", "persisted"}
 // TestEveryConnectorHasAnAdapter also checks that adapters declare only steps that exist.
 func TestEveryConnectorHasAnAdapter(t *testing.T) {
 	tested := slices.Clone(notConnectors)
-	for _, a := range slices.Concat(inProcess(), withServers(t)) {
+	for _, a := range slices.Concat(append(withServers(t), inProcess())...) {
 		tested = append(tested, a.packages...)
 		for name, reason := range a.without {
 			if reason == "" || !slices.ContainsFunc(steps, func(s step) bool { return s.name == name }) {

@@ -11,5 +11,7 @@ import (
 func TestWithServers(t *testing.T) {
 	servers.Login(t)
 	t.Setenv("AWS_ENDPOINT_URL", startBucketRouter(t))
-	runAll(t, withServers(t))
+	for _, group := range withServers(t) {
+		runAll(t, group)
+	}
 }
