@@ -319,6 +319,7 @@ type scriptedTM struct {
 	log      []string
 	job      string // job id of the last worker started
 	planSum  []byte // the plan hash of that worker
+	runID    string // of the last deployment
 	workers  map[uint64]bool
 	jobs     map[uint64]string         // job id by worker id
 	deployed map[uint64]*weirpb.Deploy // by incarnation
@@ -582,7 +583,7 @@ func (tm *scriptedTM) subtasks(m *weirpb.ToSubtasks) {
 		if c.Stopped {
 			tm.note("deploy stopped")
 		}
-		tm.deployed[c.Incarnation] = c
+		tm.deployed[c.Incarnation], tm.runID = c, c.RunId
 		for _, s := range c.Subtasks {
 			tm.status(c, s.Subtask, weirpb.SubtaskStatus_STATE_INITIALIZING)
 			tm.status(c, s.Subtask, weirpb.SubtaskStatus_STATE_RUNNING)
