@@ -88,6 +88,37 @@ func TestNoCredentials(t *testing.T) {
 	}
 }
 
+// TestCheckName checks which names the file sink is told to refuse before a checkpoint contains
+// them. The store's own folder counts towards the limits, and no request is sent.
+func TestCheckName(t *testing.T) {
+	setenv(t, "AZURE_STORAGE_SAS_TOKEN=sv=1&sig=secret")
+	client := newClient(account{endpoint: "http://127.0.0.1:1/weir"})
+	client.options.Transport.(*http.Client).Transport = transport(func(r *http.Request) (*http.Response, error) {
+		t.Errorf("request %s %s", r.Method, r.URL.Path)
+		return nil, io.EOF
+	})
+	s, err := client.open("az://weir/out")
+	if err != nil {
+		t.Fatal(err)
+	}
+	checker, ok := objstore.Store(s).(interface{ CheckName(string) error })
+	if !ok {
+		t.Fatalf("%T lacks the method that the file sink looks for", s)
+	}
+	deepest := strings.Repeat("a/", maxSegments-2) + "a"
+	longest := strings.Repeat(strings.Repeat("a", 99)+"/", 10) + strings.Repeat("a", maxKey-1000-len("out/"))
+	for name, want := range map[string]string{
+		"shop=Acme_Inc/part-0.csv": "", "city=São Paulo/part-0.csv": "", deepest: "", longest: "",
+		"shop=Acme_Inc./part-0.csv": "end with a dot", "part-0.": "end with a dot",
+		"a/" + deepest: "segments", longest + "a": "characters", "../a": "begins with a dot",
+	} {
+		err := checker.CheckName(name)
+		if want == "" && err != nil || want != "" && (!errors.Is(err, objstore.ErrName) || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%.40q: %v, want %q", name, err, want)
+		}
+	}
+}
+
 // TestBlocks checks the size that the docs promise, and the lengths of block ids.
 func TestBlocks(t *testing.T) {
 	var size int64

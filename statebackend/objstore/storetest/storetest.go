@@ -31,6 +31,7 @@ func Run(t *testing.T, open func(t *testing.T) objstore.Store) {
 		{"list by prefix", lists},
 		{"folders come and go", folders},
 		{"import", imports},
+		{"names with spaces, punctuation and other scripts", wideNames},
 		{"bad names are refused", badNames},
 		{"a cancelled context does nothing", cancelled},
 		{"an open reader outlives delete", outlives},
@@ -280,6 +281,33 @@ func imports(t *testing.T, s objstore.Store) {
 	if err := objstore.Import(t.Context(), s, objstore.LocalFile{Path: local, Sum: crc32.Checksum([]byte("content"), crc32.MakeTable(crc32.Castagnoli))}, "a/b/e"); err != nil {
 		t.Error(err)
 	}
+}
+
+// wideNames uses the characters of a name that a URL, a signature or an XML listing must escape.
+func wideNames(t *testing.T, s objstore.Store) {
+	const folder = "city=São Paulo (d'Oeste & 東京)/"
+	all := []string{folder + "a b+c@d,e~f"}
+	put(t, s, all[0], []byte(all[0]))
+	if stager, ok := s.(objstore.Stager); ok {
+		all = append(all, folder+"é +'&")
+		token := stage(t, stager, all[1], []byte(all[1]))
+		if found, _ := staged(t, stager, folder); !slices.Equal(found, all[1:]) {
+			t.Fatalf("%q are staged, want %q", found, all[1:])
+		}
+		if err := stager.Publish(t.Context(), token); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want(t, s, folder, all...)
+	for _, name := range all {
+		if got, err := objstore.Get(t.Context(), s, name, 1<<10); err != nil || string(got) != name {
+			t.Errorf("%q has %q: %v", name, got, err)
+		}
+	}
+	if err := s.Delete(t.Context(), all...); err != nil {
+		t.Fatal(err)
+	}
+	want(t, s, "")
 }
 
 func badNames(t *testing.T, s objstore.Store) {
