@@ -10,6 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -75,8 +76,8 @@ func refuses[T any](t *testing.T, v T, want string) {
 	s := ParquetSink[T](t.TempDir())
 	err := s.err
 	if err == nil {
-		if err = oneWriter(t, s).Write(v); !operator.IsFatal(err) {
-			t.Errorf("%+v: the error is not fatal: %v", v, err)
+		if err = oneWriter(t, s).Write(v); !operator.IsFatal(err) || !poison.IsOfRecord(err) {
+			t.Errorf("%+v: the error is not fatal, or does not blame the record: %v", v, err)
 		}
 	}
 	if err == nil || !strings.Contains(err.Error(), want) {

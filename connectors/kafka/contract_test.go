@@ -23,6 +23,7 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/kafka"
+	blame "github.com/weirstream/weir/internal/poison" // an example declares poison
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/weirtest"
 )
@@ -343,5 +344,30 @@ func TestRegistryRefuses(t *testing.T) {
 	j.AwaitCaptured("out", 1)
 	if j.Cancel(); !slices.Equal(got, []order{{"a"}}) {
 		t.Errorf("read %v", got)
+	}
+}
+
+// exposedSink is a sink whose writer a test calls itself, to see its errors.
+type exposedSink struct {
+	*kafka.SinkOf[string]
+	w weir.Writer[string]
+}
+
+func (s *exposedSink) NewWriter(setup *weir.Setup) (_ weir.Writer[string], err error) {
+	s.w, err = s.SinkOf.NewWriter(setup)
+	return s.w, err
+}
+
+// The error for a record that can't be written blames that record, so that it can be skipped.
+func TestUnwritableRecordIsBlamed(t *testing.T) {
+	sink := &exposedSink{SinkOf: kafka.RecordSink(func(topic string, r *kafka.Record) error {
+		r.Topic, r.Time = topic, time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
+		return nil
+	}, kafka.Brokers(start(t, 1, "out").brokers()...))}
+	weirtest.Sink(t, sink)
+	for topic, want := range map[string]string{"": "has no topic", "out": "has the time"} {
+		if err := sink.w.Write(topic); !operator.IsFatal(err) || !blame.IsOfRecord(err) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want a fatal error of the record with %q", err, want)
+		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -266,10 +267,10 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 		return w.session.formatError(err)
 	}
 	if w.record.Topic == "" {
-		return operator.Fatal(errors.New("the record has no topic; add kafka.Topics, or have the function of kafka.RecordSink set one"))
+		return poison.OfRecord(operator.Fatal(errors.New("the record has no topic; add kafka.Topics, or have the function of kafka.RecordSink set one")))
 	}
 	if at := w.record.Time; !at.IsZero() && (at.Before(firstTime) || at.After(lastTime)) {
-		return operator.Fatal(fmt.Errorf("a record for topic %s has the time %v; the client library writes those from 1678 to 2262", w.record.Topic, at.UTC()))
+		return poison.OfRecord(operator.Fatal(fmt.Errorf("a record for topic %s has the time %v; the client library writes those from 1678 to 2262", w.record.Topic, at.UTC())))
 	}
 	if w.record.Topic != w.learned {
 		w.learned, w.limit = w.record.Topic, w.limits.of(w.session.ctx, client, w.record.Topic)

@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -78,7 +79,7 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 		s.create(t, table, "id BIGINT, v "+x.column)
 		a := must(startAttempt(t, sqltable.RowSink(s.Database(servers.SQLLogin), table, []string{"id", "v"},
 			func(dst []any, r Row) []any { return append(dst, r.ID, []any{x.bad, x.good}[r.ID]) }), &memoryFiles{}, attemptID{table, 1, 0, 1}))
-		if err := a.w.Write(row(0)); !operator.IsFatal(err) || !strings.Contains(err.Error(), "column v: ") {
+		if err := a.w.Write(row(0)); !operator.IsFatal(err) || !poison.IsOfRecord(err) || !strings.Contains(err.Error(), "column v: ") {
 			t.Errorf("%v into %s: %v", x.bad, x.column, err)
 		}
 		a.snapshot(1, row(1))
@@ -89,7 +90,7 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 	s.create(t, "widened", plainColumns)
 	a := must(startAttempt(t, sqltable.Sink[Row](s.Database(servers.SQLLogin), "widened"), &memoryFiles{}, attemptID{"widened", 1, 0, 1}))
 	long := Row{ID: 1, Name: strings.Repeat("x", 41)}
-	sqlErrorHas(t, a.w.Write(long), "column name: ", "weir skip")
+	sqlErrorHas(t, a.w.Write(long), "column name: ", "weir start widened finds it")
 	s.create(t, "widened", "id BIGINT, name TEXT, note TEXT")
 	a.snapshot(1, long)
 	a.mustCommit(1)

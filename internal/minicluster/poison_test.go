@@ -187,6 +187,31 @@ func TestSkipOfFailedJob(t *testing.T) {
 	})
 }
 
+// TestSkipOfUnwritableRecord checks that a record that a buffering sink refuses is named and can be
+// skipped.
+func TestSkipOfUnwritableRecord(t *testing.T) {
+	dir := t.TempDir()
+	withJob(t, func(env *weir.Env) error {
+		in := env.From("in", generator.Range(inputs, func(i uint64) uint64 { return i }, generator.Rate(100)))
+		in.To("out", sums{})
+		in.Map("folder", func(v uint64) string {
+			if v == bad {
+				return "../outside"
+			}
+			return "inside"
+		}).To("files", file.LineSink(dir).In(func(folder string) string { return folder }))
+		return nil
+	}, nil, func(c *cluster) {
+		c.ends(api.StateFailed)
+		c.startAgain()
+		c.ends(api.StateFailed)
+		_, err := c.skip(c.named().ID)
+		c.must(err)
+		c.startAgain()
+		c.finishesWithout(bad)
+	})
+}
+
 // TestNoSkipWithoutAFolder checks that a record is not dropped if it could not be kept.
 func TestNoSkipWithoutAFolder(t *testing.T) {
 	withJob(t, checked(panicsAtBad), nil, func(c *cluster) {
