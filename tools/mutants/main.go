@@ -110,10 +110,11 @@ var failed = regexp.MustCompile(`(?m)^\s*--- FAIL: (\S+)`)
 // all pass. A mutant that does not compile is an error.
 func finds(overlay string, t Test, through []string) (string, error) {
 	args := append(slices.Clone(through), "go", "test", "-overlay="+overlay, "-vet=off", "-short", "-timeout=4m", "-failfast")
+	args = append(args, t.Package)
 	if t.Run != "" {
-		args = append(args, "-run="+t.Run)
+		args = append(args, strings.Fields("-run="+t.Run)...)
 	}
-	out, err := exec.Command(args[0], append(args[1:], t.Package)...).CombinedOutput()
+	out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 	text := string(out)
 	switch {
 	case err == nil:

@@ -26,7 +26,7 @@ type Mutant struct {
 // Test is a package's tests, or some of them.
 type Test struct {
 	Package string
-	Run     string // as for go test; "" = all
+	Run     string // as for go test, and after a space the flags of the tests; "" = all
 }
 
 // Tier of the proof that t belongs to.
@@ -34,7 +34,7 @@ func (t Test) Tier() string {
 	switch t.Package {
 	case "./integration/sim", "./integration/sim/lineages":
 		return "T1"
-	case "./integration/local", "./internal/minicluster":
+	case "./integration/local", "./integration/conformance", "./internal/minicluster":
 		return "T2"
 	case "./statebackend/backend":
 		return "T3"
