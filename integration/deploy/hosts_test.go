@@ -25,6 +25,8 @@ type site struct {
 	shared string
 	admin  *servers.Host
 	hosts  []*servers.Host
+	// transcript has the output of the page's sections. It is logged last, so that it does not hide a failure.
+	transcript []string
 }
 
 // TestHosts runs the commands of docs/deploy/hosts.md verbatim, and logs the measurements that the
@@ -94,6 +96,7 @@ func newSite(t *testing.T) *site {
 	harness.MustRun(t, "install", "-d", s.shared)
 	s.admin, s.hosts = servers.Hosts(t, 3, s.shared)
 	t.Cleanup(func() {
+		t.Log(strings.Join(s.transcript, "\n"))
 		for i := 0; t.Failed() && i < len(s.hosts); i++ {
 			t.Logf("journal of %s: %v", s.hosts[i].Address, s.try(s.hosts[i], "journalctl -o cat -n 30 -u 'weir-*'"))
 		}
@@ -129,7 +132,7 @@ func (s *site) must(h *servers.Host, script string) string {
 func (s *site) runSection(name string) (lines int) {
 	s.t.Helper()
 	script := harness.DocScript(s.t, "deploy/hosts.md", name)
-	s.t.Logf("%s\n%s", name, s.must(s.admin, "exec 2>&1; set -a\n"+script+"export -p >variables"))
+	s.transcript = append(s.transcript, name, s.must(s.admin, "exec 2>&1; set -a\n"+script+"export -p >variables"))
 	return strings.Count(script, "\n")
 }
 
