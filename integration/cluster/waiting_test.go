@@ -17,6 +17,8 @@ import (
 func TestWaitingResults(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
+	// The checkpoint is kept for its results.
+	const deletesOnCancellation = "execution.checkpointing.externalized-checkpoint-retention=DELETE_ON_CANCELLATION"
 	program := harness.Trouble(t)
 	args := func(folder string, more ...string) []string {
 		return harness.Numbering{Output: filepath.Join(c.Dir, folder), N: 1 << 30}.Args(500, append(more, "--roll", "1h")...)
@@ -31,7 +33,7 @@ func TestWaitingResults(t *testing.T) {
 		c.Must("cancel", id)
 		return c.Describe(id).LastCheckpoint.Path
 	}
-	id := c.Submit(slices.Concat(harness.FastRecovery, []string{program}, args("first"))...)
+	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-D", deletesOnCancellation, program}, args("first"))...)
 	checkpoint := cancelled(id)
 	other := args("second", "--sink", "other")
 	for _, command := range [][]string{

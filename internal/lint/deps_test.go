@@ -119,7 +119,7 @@ const policy = `
 	NONE < connectors/persisted < internal/position;
 	internal/handover, proto/metapb, codec < internal/position < connectors, weir, savepoint;
 	# compatibility of a snapshot with a program, for the JobManager and weir check
-	codec, internal/job, coordinator/restore, internal/config < internal/statecheck < jobmanager, cmd/weir;
+	codec, internal/job, coordinator/restore, internal/config < internal/statecheck < jobmanager, jobmanager/jobmaster, cmd/weir;
 	# Its report is a response of the REST API, too.
 	client/api < internal/statecheck;
 	# So are descriptions of snapshots, whose JSON form is that of weir snapshot.

@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/retention"
@@ -57,7 +58,32 @@ func (m *Master) persistResult(r *metapb.JobResult) {
 	r.Restarts = uint32(m.graph.Restarts())
 	r.Following = m.following()
 	r.Retain = m.state.Intent.GetRetain() && !r.Following
+	if r.State == api.StateCanceled && m.settings.DeletesOnCancellation() && !r.Retain && !r.Following {
+		if uid := m.waitingSink(); uid != "" {
+			r.Retain = true
+			m.logEvent(api.Event{Type: api.EventWarning, Text: fmt.Sprintf("the newest checkpoint is kept despite DELETE_ON_CANCELLATION, "+
+				"because sink %q has not published its results yet; weir start %s publishes them", uid, m.id)})
+		}
+	}
 	m.writeResult(r, 0)
+}
+
+// waitingSink returns the uid of a sink whose results wait in the job's newest snapshot for a later
+// checkpoint, or "".
+func (m *Master) waitingSink() string {
+	newest := m.coord.NewestMetadata()
+	if newest == nil && m.source != nil {
+		newest = m.source.Metadata
+	}
+	if newest == nil {
+		return ""
+	}
+	for _, o := range statecheck.DroppedOutput(newest, nil) {
+		if o.Checkpoint == 0 {
+			return o.UID
+		}
+	}
+	return ""
 }
 
 func (m *Master) writeResult(r *metapb.JobResult, after time.Duration) {
