@@ -7,6 +7,7 @@ import (
 	"iter"
 	"os"
 
+	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -58,7 +59,7 @@ func (s *inlineOnly) URL() string { return s.url }
 
 // Create implements objstore.Store.
 func (s *inlineOnly) Create(_ context.Context, name string) (objstore.Writer, error) {
-	return nil, fmt.Errorf("write %s: %w", name, errInlineOnly)
+	return nil, operator.Fatal(fmt.Errorf("write %s: %w", name, errInlineOnly))
 }
 
 // ImportFile implements objstore.Importer. f is a run over the limit.
