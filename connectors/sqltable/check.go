@@ -80,12 +80,16 @@ func (c *column) content(v reflect.Value, array bool) error {
 	}
 	switch k := v.Kind(); {
 	case k == reflect.Invalid:
+	case kind == dialect.JSON && marshals(v): // only some drivers call the method
 	case k == reflect.String:
 		return c.text(v.String(), kind)
 	case k == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
 		b := v.Bytes()
 		if kind == dialect.Text || kind == dialect.JSON && len(b) > 0 {
 			return c.text(string(b), kind)
+		}
+		if kind == dialect.UUID && len(b) < 16 { // the driver of PostgreSQL would add zeros
+			return fmt.Errorf("%d bytes are not a UUID; use a pointer for NULL", len(b))
 		}
 		return c.length(len(b))
 	case kind == dialect.JSON && (k == reflect.Struct || k == reflect.Map || k == reflect.Slice):
@@ -109,6 +113,13 @@ func (c *column) content(v reflect.Value, array bool) error {
 		return c.number(v)
 	}
 	return nil
+}
+
+// marshals reports whether v is a text or bytes with its own form in JSON.
+func marshals(v reflect.Value) bool {
+	t := v.Type()
+	return (t.Kind() == reflect.String || t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8) &&
+		t != reflect.TypeFor[json.RawMessage]() && reflect.PointerTo(t).Implements(reflect.TypeFor[json.Marshaler]())
 }
 
 func (c *column) length(n int) error {

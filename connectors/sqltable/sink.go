@@ -127,7 +127,9 @@ func (s *sink[T]) open(setup *operator.Setup) (*target[T], error) {
 		insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
 		fence:  fence{pool: p, table: s.config.fence, target: hashOf(s.table), job: cmp.Or(rt.RunID, rt.JobID), operator: setup.UID(), epoch: int64(rt.Incarnation)},
 	}
-	t.insert.zone = s.config.zone
+	if s.fields == nil { // other records have their dates when they enter the log
+		t.insert.zone = s.config.zone
+	}
 	if err := t.open(rt.Context, rt.Subtask); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

@@ -42,6 +42,7 @@ func (w *writer[T]) Write(v T) error {
 		if err := w.target.describe(w.target.pool.rt.Context); err != nil {
 			return fmt.Errorf("write to table %s: %w", w.sink.table, err)
 		}
+		w.record = v // check has changed it
 		err = w.check()
 	}
 	if err != nil {
@@ -54,11 +55,11 @@ func (w *writer[T]) Write(v T) error {
 // check checks w.record. The log does not keep the zones of times, so check also replaces the times
 // for DATE columns by their dates.
 func (w *writer[T]) check() error {
-	columns, zoned := w.target.insert.described, w.sink.config.zone != nil
+	columns, zone := w.target.insert.described, w.sink.config.zone
 	for i, f := range w.fields {
 		c := &columns[i]
-		if c.Kind == dialect.Date && !zoned {
-			setDays(f, nil)
+		if c.Kind == dialect.Date {
+			setDays(f, zone)
 		}
 		if err := c.check(f); err != nil {
 			return err
@@ -74,7 +75,7 @@ func (w *writer[T]) check() error {
 	for i, v := range w.row {
 		c := &columns[i]
 		err := c.check(reflect.ValueOf(v))
-		if err == nil && c.Kind == dialect.Date && !zoned {
+		if err == nil && c.Kind == dialect.Date && zone == nil {
 			err = w.keepsDay(i)
 		}
 		if err != nil {

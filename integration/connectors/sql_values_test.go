@@ -66,6 +66,7 @@ func (s *server) testDates(t *testing.T) {
 	}{
 		{midnight.Add(time.Minute), nil, "2026-03-09"},
 		{midnight.UTC(), berlin, "2026-03-10"},
+		{midnight, time.FixedZone("west", -5*60*60), "2026-03-09"},
 		{midnight.Add(time.Minute).UTC(), berlin, "2026-03-10"},
 		{time.Date(2026, 3, 29, 1, 0, 0, 0, beirut), nil, "2026-03-29"}, // this day has no 0:00
 		{midnight, nil, "2026-03-10"},
