@@ -44,6 +44,9 @@ type adapter struct {
 
 	holdsBack bool // the sink's results may wait over checkpoints, until the job stops
 	replaces  bool // a record replaces the sink's earlier one with the same id
+	// callsLate is set if a subtask first calls the server with its first record. If that call is
+	// refused in a job's first attempt, the job fails, even if other subtasks were let in.
+	callsLate bool
 
 	// without has the steps that do not apply, each with the reason.
 	without map[string]string
@@ -58,6 +61,9 @@ type system struct {
 	// A source has these.
 	read func(b build) *weir.Stream[record]
 	add  func(target string, records []record)
+	// connectionChanges counts the connections that have begun or ended. A source that reads at most
+	// once has it.
+	connectionChanges func() int
 
 	// A sink has these. published returns all that a reader of the target can see. After an error it
 	// is called again.

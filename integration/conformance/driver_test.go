@@ -497,16 +497,30 @@ func (r *run) send(p *pipeline) (ids []int64) {
 func (r *run) advance(p *pipeline) {
 	r.t.Helper()
 	r.send(p)
-	if r.reads == atMostOnce { // the source is connected now, so it must not lose the next ones
-		for _, id := range r.offer(p) {
+	var promised []int64
+	var changes int
+	promise := func() { // the source is connected now, so it must not lose the next records
+		changes, promised = r.source.connectionChanges(), r.offer(p)
+		for _, id := range promised {
 			delete(r.oracle.optional, id)
 		}
+	}
+	if r.reads == atMostOnce {
+		promise()
 	}
 	r.await(func() string {
 		if r.checkpoint(p); r.bounded {
 			return ""
 		}
 		ids := r.oracle.unread(p.program.Input, p.read)
+		if len(ids) > 0 && r.reads == atMostOnce && r.source.connectionChanges() != changes {
+			r.t.Logf("%s: a connection has begun or ended late, so records may be lost", r.step)
+			for _, id := range promised {
+				r.oracle.optional[id] = true
+			}
+			r.send(p)
+			promise()
+		}
 		return unless(len(ids) == 0, "the source has not read "+some(ids)+" of "+p.program.Input)
 	})
 }

@@ -40,7 +40,7 @@ func pushAdapters() []adapter {
 			name: "websocket", packages: packages, guarantee: atMostOnce, consumes: true,
 			without: except(withOneType, withoutReplay), open: events("ws", false),
 		},
-		{name: "webhook", packages: packages, guarantee: atLeastOnce, open: openWebhook},
+		{name: "webhook", packages: packages, guarantee: atLeastOnce, callsLate: true, open: openWebhook},
 		{
 			name: "socket", packages: []string{"socket"}, guarantee: atMostOnce, consumes: true,
 			without: except(withOneType, withoutReplay, because("the protocol has no login", "password")), open: openSocket,
@@ -50,16 +50,17 @@ func pushAdapters() []adapter {
 
 // logs is the state of a server: records by target, and a password.
 type logs struct {
-	mu       sync.Mutex
-	records  map[string][]record
-	sent     map[string]int // by target: the records that broadcast has sent
-	listener map[string]int // by target: the number of the newest connection
-	changed  chan struct{}  // closed at the next change
-	password string
+	mu        sync.Mutex
+	records   map[string][]record
+	sent      map[string]int   // by target: the records that broadcast has sent
+	listeners map[string][]int // by target: the numbers of the open connections, the newest last
+	turnover  int              // the number of connections that have begun or ended
+	changed   chan struct{}    // closed at the next change
+	password  string
 }
 
 func newLogs() *logs {
-	return &logs{records: map[string][]record{}, sent: map[string]int{}, listener: map[string]int{}, changed: make(chan struct{})}
+	return &logs{records: map[string][]record{}, sent: map[string]int{}, listeners: map[string][]int{}, changed: make(chan struct{})}
 }
 
 func (l *logs) change(f func()) {
@@ -75,6 +76,12 @@ func (l *logs) add(target string, records []record) {
 }
 
 func (l *logs) setPassword(password string) { l.change(func() { l.password = password }) }
+
+func (l *logs) connectionChanges() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.turnover
+}
 
 // follow sends what next returns, which is called under the lock, until ctx is done or send fails.
 func (l *logs) follow(ctx context.Context, next func() []record, send func(record) error) {
@@ -95,12 +102,20 @@ func (l *logs) follow(ctx context.Context, next func() []record, send func(recor
 	}
 }
 
-// broadcast sends each record of a target once, to the newest connection.
+// broadcast sends each record of a target once, to the newest open connection. That may be one of
+// an attempt that has ended, whose request has arrived late.
 func (l *logs) broadcast(ctx context.Context, target string, send func(record) error) {
 	var number int
-	l.change(func() { l.listener[target]++; number = l.listener[target] })
+	l.change(func() {
+		l.turnover++
+		number, l.listeners[target] = l.turnover, append(l.listeners[target], l.turnover)
+	})
+	defer l.change(func() {
+		l.turnover++
+		l.listeners[target] = slices.DeleteFunc(l.listeners[target], func(n int) bool { return n == number })
+	})
 	l.follow(ctx, func() (records []record) {
-		if l.listener[target] == number {
+		if slices.Max(l.listeners[target]) == number {
 			records, l.sent[target] = l.records[target][l.sent[target]:], len(l.records[target])
 		}
 		return records
@@ -171,7 +186,8 @@ func openEvents(t *testing.T, scheme string, tokenInURL bool) *system {
 		handle, paths = l.serveWebSocket, []string{""}
 	}
 	proxy := l.serve(t, handle)
-	return &system{proxy: proxy, add: l.add, setPassword: l.setPassword, read: func(b build) *weir.Stream[record] {
+	s := &system{proxy: proxy, add: l.add, setPassword: l.setPassword, connectionChanges: l.connectionChanges}
+	s.read = func(b build) *weir.Stream[record] {
 		query, opts := "", []weirhttp.Option{weirhttp.Header("Authorization", "Bearer "+b.password)}
 		if tokenInURL {
 			query, opts = "?token="+b.password, nil
@@ -181,7 +197,8 @@ func openEvents(t *testing.T, scheme string, tokenInURL bool) *system {
 			urls = append(urls, scheme+"://"+proxy.Address()+"/"+b.target+path+query)
 		}
 		return b.from(weirhttp.Events(urls, opts...), func(e weirhttp.Event) record { return parse([]byte(e.Data)) })
-	}}
+	}
+	return s
 }
 
 func openWebhook(t *testing.T, _ string) *system {
@@ -216,7 +233,7 @@ func openWebhook(t *testing.T, _ string) *system {
 func openSocket(t *testing.T, _ string) *system {
 	l := newLogs()
 	var addresses sync.Map
-	s := &system{add: l.add, read: func(b build) *weir.Stream[record] {
+	s := &system{add: l.add, connectionChanges: l.connectionChanges, read: func(b build) *weir.Stream[record] {
 		address, _ := addresses.Load(b.target)
 		return b.from(socket.Lines([]string{address.(string)}, socket.Reconnect()), func(line string) record { return parse([]byte(line)) })
 	}}
@@ -230,7 +247,12 @@ func openSocket(t *testing.T, _ string) *system {
 			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 				go func() {
 					defer conn.Close()
-					l.broadcast(t.Context(), target, func(r record) error {
+					ctx, cancel := context.WithCancel(t.Context())
+					go func() {
+						defer cancel()
+						_, _ = io.Copy(io.Discard, conn) // it returns when the connection ends
+					}()
+					l.broadcast(ctx, target, func(r record) error {
 						_, err := conn.Write(append(r.json(), '\n'))
 						return err
 					})
