@@ -121,7 +121,7 @@ const policy = `
 	# compatibility of a snapshot with a program, for the JobManager and weir check
 	codec, internal/job, coordinator/restore, internal/config < internal/statecheck < jobmanager, jobmanager/jobmaster, cmd/weir;
 	# Its report is a response of the REST API, too.
-	client/api < internal/statecheck;
+	client/api, internal/position < internal/statecheck;
 	# So are descriptions of snapshots, whose JSON form is that of weir snapshot.
 	savepoint < client, jobmanager/rest;
 	# The JobManager starts jobs from snapshots of other jobs, and copies completed checkpoints into savepoints.
