@@ -100,8 +100,8 @@ func (m *meter) sleeps(t *Task) {
 	m.publish(t)
 }
 
-// wakes is called after the loop has slept. It publishes the change at once, because Counters would
-// count a long call as idle time, and later take that back.
+// wakes is called after the loop has slept. It publishes the change immediately, because Counters
+// would count a long call as idle time, and later take that back.
 func (m *meter) wakes(t *Task) {
 	m.to(busy, t.o.Now())
 	m.mu.Lock()
