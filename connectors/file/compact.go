@@ -232,7 +232,7 @@ func (c *compactor) start() {
 	to.config.interval, to.config.roll = 0, c.roll
 	write := c.w.replay(to)
 	ctx, stop := context.WithCancel(c.w.setup.Runtime().Context)
-	m := &merge{to: to, batches: c.held, older: c.older, parquet: c.w.ending != nil, stop: stop, over: make(chan struct{})}
+	m := &merge{to: to, batches: c.held, older: c.older, parquet: c.w.parquet, stop: stop, over: make(chan struct{})}
 	var reads []func() ([]byte, error)
 	for _, b := range m.batches {
 		reads = append(reads, c.owned.Getter(b.File))

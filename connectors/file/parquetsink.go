@@ -59,7 +59,7 @@ func ParquetSink[T any](dir string, opts ...SinkOption) *SinkOf[T] {
 		rows, s.err = newRowWriter(reflect.TypeFor[T](), s.config.values)
 	}
 	s.writer = func(f *files, in func(T) string) operator.Writer[T] {
-		f.replay = replayRows
+		f.parquet, f.replay = true, replayRows
 		return &parquetWriter[T]{rowWriter: rows.to(f), folder: in}
 	}
 	return s

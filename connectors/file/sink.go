@@ -211,6 +211,7 @@ type files struct {
 	outputs map[string]*output // by folder
 	last    *output            // the output that was written last; at first that of config.dir
 	ended   bool               // the input has ended
+	parquet bool               // the files are Parquet files
 	// ending is called before an output is finished. It may be nil.
 	ending func(*output) error
 	// replay returns a function that writes sections, which are buffers that flush has held back,

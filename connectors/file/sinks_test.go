@@ -108,7 +108,7 @@ func TestBadSinks(t *testing.T) {
 		}
 	}
 	remote := &files{config: sinkConfig{dir: "s3://bucket/sales"}, last: &output{}, outputs: map[string]*output{}}
-	if _, err := remote.in("city=Zürich"); !operator.IsFatal(err) {
+	if _, err := remote.in("city=Z*"); !operator.IsFatal(err) {
 		t.Errorf("a name that the store does not allow is accepted: %v", err)
 	}
 }
