@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -207,7 +208,7 @@ func (w *writer[T]) Write(v T) error {
 // connection.
 func short(what, text string) error {
 	if len(text) > 255 {
-		return operator.Fatal(fmt.Errorf("the %s of a record has %d bytes, RabbitMQ has room for 255: %.40s…", what, len(text), text))
+		return poison.OfRecord(operator.Fatal(fmt.Errorf("the %s of a record has %d bytes, RabbitMQ has room for 255: %.40s…", what, len(text), text)))
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ const policy = `
 	NONE < internal/handover < connectors, internal/flink/convert;
 	# The formats of splits, so that snapshots are shown and edited without the connectors' clients.
 	NONE < connectors/persisted < internal/position;
-	internal/handover, proto/metapb, codec < internal/position < connectors, weir, savepoint, internal/statecheck;
+	internal/handover, proto/metapb, codec < internal/position < connectors, weir, savepoint;
 	# compatibility of a snapshot with a program, for the JobManager and weir check
 	codec, internal/job, coordinator/restore, internal/config < internal/statecheck < jobmanager, jobmanager/jobmaster, cmd/weir;
 	# Its report is a response of the REST API, too.
