@@ -48,7 +48,11 @@ func (c *Coordinator) deployed(now time.Time, e Deployed, effects []Effect) []Ef
 		invariants.Check("I5", uint64(e.Restored) == d.Pointer.CheckpointId,
 			"restored checkpoint %d, the newest completed is %d", e.Restored, d.Pointer.CheckpointId)
 	}
-	return c.assign(now, e.Graph, e.Executions, e.StateIDs, e.NextStateID, deployed, effects)
+	effects = c.assign(now, e.Graph, e.Executions, e.StateIDs, e.NextStateID, deployed, effects)
+	for _, x := range e.Executions {
+		c.member(x).restores = e.Restored
+	}
+	return effects
 }
 
 // newestUsable returns the newest completed checkpoint that is not damaged, or nil. Recovery starts
@@ -119,7 +123,7 @@ func (c *Coordinator) assign(
 		// The job was rescaled, so the sinks' uncommitted transactions have moved to other
 		// subtasks.
 		for i := range c.members {
-			c.members[i].committed = 0
+			c.members[i].committed, c.members[i].restored = 0, 0
 		}
 	}
 	for _, e := range executions {
@@ -172,11 +176,27 @@ func (c *Coordinator) subtaskRunning(e job.Execution, effects []Effect) []Effect
 	if m == nil || m.status != deployed {
 		return effects
 	}
-	m.status = running
+	m.status, m.restored = running, m.restores
 	if c.phase == PhaseCommitting {
 		effects = c.notify([]job.Execution{e}, effects)
 	}
 	return effects
+}
+
+// CommittedBy returns, by uid, the newest checkpoint that all subtasks of an operator are known to
+// have committed. It has the operators that commit, if the job has been deployed or adopted.
+func (c *Coordinator) CommittedBy() map[string]uint64 {
+	all := map[string]uint64{}
+	for _, m := range c.members {
+		id := uint64(max(m.committed, m.restored))
+		for _, i := range c.graph.Vertices[m.execution.Subtask.Vertex].Operators {
+			op := c.graph.Plan.Operators[i]
+			if least, ok := all[op.Uid]; op.Commits && (!ok || id < least) {
+				all[op.Uid] = id
+			}
+		}
+	}
+	return all
 }
 
 func (c *Coordinator) attemptsLost(now time.Time, e AttemptsLost, effects []Effect) []Effect {

@@ -98,6 +98,9 @@ type member struct {
 	status    memberStatus
 	role      role
 	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
+	// restores is the checkpoint that the execution was deployed with. An execution commits that
+	// checkpoint before it runs, and then it is restored.
+	restores, restored stream.CheckpointID
 }
 
 type memberStatus uint8

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -24,8 +23,9 @@ import (
 
 // A snapshot may hold results that are not published: they wait for a later checkpoint, or its job
 // has ended before their commit. A job that does not restore their sink may not replace the job that
-// has them, unless the user accepts the loss. If only the sink's target knows whether the commit has
-// happened, the job starts with a warning. The checks return such warnings as losses.
+// has them, unless the user accepts the loss. If the cluster has no record of the commits, because
+// the job has run elsewhere or ended under an earlier release, the new job starts with a warning.
+// The checks return such warnings as losses.
 
 // checkWaiting checks the start of the job next from src. If the job of src runs, or is not known
 // here, it may publish the results itself, so there are only warnings.
@@ -45,7 +45,7 @@ func (d *Dispatcher) checkWaiting(
 	case known && old.Result != nil && old.Result.State == api.StateFinished && d.stopPublishes(old.JobState):
 		return nil, nil
 	case known && old.Result != nil:
-		return giveUp(old.JobState, src.Path, withoutCommitted(ctx, old.JobState, src, dropped), next)
+		return giveUp(old.JobState, src.Path, dropped, next)
 	}
 	for _, uid := range sinksOf(dropped, func(o statecheck.Output) bool { return o.Checkpoint == 0 }) {
 		losses = append(losses, fmt.Sprintf("results of sink %q are waiting in the snapshot and are dropped: "+
@@ -80,7 +80,12 @@ func (d *Dispatcher) checkReplaced(
 			return nil, err
 		}
 	}
-	return giveUp(old, from.Path, statecheck.DroppedOutput(src.Metadata, plan), next)
+	dropped := statecheck.DroppedOutput(src.Metadata, plan)
+	// The snapshot may be the one that old was started from, and its own job may have committed it.
+	if owner, err := d.status(ctx, job.ID(src.Metadata.JobId)); err == nil && owner.Result != nil {
+		dropped = slices.DeleteFunc(dropped, func(o statecheck.Output) bool { return fateIn(owner.JobState, o) == published })
+	}
+	return giveUp(old, from.Path, dropped, next)
 }
 
 // checkWithoutState checks the start of the job next, without state, after the ended job id.
@@ -109,25 +114,6 @@ func (d *Dispatcher) stopPublishes(s *ha.JobState) bool {
 func acceptsLoss(rec *metapb.JobRecord) bool {
 	settings, err := submission.SettingsOfRecord(rec)
 	return err == nil && settings.Setting(config.AcceptLoss.Key) == "true"
-}
-
-// withoutCommitted removes from dropped the prepared results of src that a later snapshot of its job
-// old no longer has. A sink forgets results only when it has published them.
-func withoutCommitted(
-	ctx context.Context, old *ha.JobState, src *submission.SnapshotSource, dropped []statecheck.Output,
-) []statecheck.Output {
-	from, err := lineage.LastState(old)
-	if err != nil || from.Path == "" {
-		return dropped
-	}
-	last, err := submission.ReadSnapshot(ctx, from.Path, nil)
-	if err != nil || last.Metadata.CheckpointId <= src.Metadata.CheckpointId {
-		return dropped
-	}
-	left := statecheck.DroppedOutput(last.Metadata, nil)
-	return slices.DeleteFunc(dropped, func(o statecheck.Output) bool {
-		return o.Checkpoint > 0 && !slices.ContainsFunc(left, func(l statecheck.Output) bool { return l.Checkpoint == o.Checkpoint })
-	})
 }
 
 // fate is what is known of a sink's results.
@@ -164,12 +150,13 @@ func fateIn(old *ha.JobState, o statecheck.Output) fate {
 	if o.Checkpoint > 0 && (old.Result == nil || old.Result.State == api.StateFinished) {
 		return published // a job finishes only after its last commit
 	}
+	committed, known := old.Result.GetCommitted()[o.UID]
+	if o.Checkpoint > 0 && o.Checkpoint <= committed {
+		return published
+	}
 	f := fateOf(o)
-	if n := len(old.Failures); f == unknown && n > 0 && old.Failures[n-1].Fatal {
-		line, _, _ := strings.Cut(old.Failures[n-1].Cause, "\n") // see task.Failure.Error
-		if strings.HasPrefix(line, fmt.Sprintf("operator %q, ", o.UID)) && strings.Contains(line, ": commit chk-") {
-			return unpublished
-		}
+	if f == unknown && known {
+		return unpublished // as far as the job has seen; a start that restores them finds out
 	}
 	return f
 }

@@ -55,7 +55,6 @@ type run struct {
 	upload  string
 	main    *pipeline
 	step    string
-	warned  []string // by the last start
 }
 
 // pipeline is a job and those that continue it.
@@ -276,7 +275,7 @@ func (r *run) start(next program, from api.Restore) error {
 		return err
 	}
 	r.must(err)
-	r.main.job, r.warned = job.ID(s.JobID), s.Warnings
+	r.main.job = job.ID(s.JobID)
 	var j *api.Job
 	r.await(func() string {
 		j = r.describe(r.main.job)

@@ -374,26 +374,14 @@ func (r *run) restoreOtherUID() {
 }
 
 // dropBeforeCommit asks to drop the state of a sink whose last commit has not happened. Unless that is
-// refused, the results must be published, or a warning and an event must say how to publish them.
+// refused, the results must be published.
 func (r *run) dropBeforeCommit() {
-	path, old, next := r.cancelBeforeCommit(), r.main.program, r.main.program
+	path, next := r.cancelBeforeCommit(), r.main.program
 	next.UID = r.newName("uid")
-	if !r.restoreOrRefuse(next, api.Restore{Path: path, AllowNonRestored: true}) {
-		return
-	}
-	advice := fmt.Sprintf("weir cancel %[1]s;  weir start %[1]s -s %s --map-uid %s=UID", r.main.job, path, old.UID)
-	advises := func(text string) bool { return strings.Contains(text, advice) }
-	if !slices.ContainsFunc(r.warned, advises) {
+	if r.restoreOrRefuse(next, api.Restore{Path: path, AllowNonRestored: true}) {
 		r.checkpoint(r.main)
 		r.verify(next.Output, true)
-		return
 	}
-	r.await(func() string {
-		return unless(slices.ContainsFunc(r.events(r.main.job), advises), "no event has the warning")
-	})
-	r.must(r.api().Cancel(r.ctx, r.main.job))
-	r.awaitEnd(r.main, api.StateCanceled)
-	r.must(r.start(next, api.Restore{Path: path, MapUIDs: map[string]string{old.UID: next.UID}}))
 }
 
 // restoreOlder goes back to a savepoint after which the job has published more. Those records are

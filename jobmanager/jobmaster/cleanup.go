@@ -57,6 +57,9 @@ func (m *Master) persistResult(r *metapb.JobResult) {
 	r.DurationMs = r.EndedAtMs - m.record.SubmittedAtMs
 	r.Restarts = uint32(m.graph.Restarts())
 	r.Following = m.following()
+	if r.State != api.StateFinished {
+		r.Committed = m.coord.CommittedBy()
+	}
 	r.Retain = m.state.Intent.GetRetain() && !r.Following
 	if r.State == api.StateCanceled && m.settings.DeletesOnCancellation() && !r.Retain && !r.Following {
 		if uid := m.waitingSink(); uid != "" {

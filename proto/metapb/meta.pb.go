@@ -4079,17 +4079,20 @@ func (x *Intent) GetRetain() bool {
 // JobResult is the terminal state of a job, and is stored at jobs/{id}/result. It is persisted
 // before any clean-up, and the state never changes afterwards.
 type JobResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"` // FINISHED, FAILED or CANCELED
-	DurationMs    int64                  `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
-	Results       []*Result              `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
-	ClosingLine   string                 `protobuf:"bytes,4,opt,name=closing_line,json=closingLine,proto3" json:"closing_line,omitempty"` // Plan.closing_line with its placeholders replaced
-	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
-	EndedAtMs     int64                  `protobuf:"varint,6,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
-	Restarts      uint32                 `protobuf:"varint,7,opt,name=restarts,proto3" json:"restarts,omitempty"`
-	Cleaned       bool                   `protobuf:"varint,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`     // clean-up is done
-	Retain        bool                   `protobuf:"varint,10,opt,name=retain,proto3" json:"retain,omitempty"`      // as in Intent
-	Following     bool                   `protobuf:"varint,9,opt,name=following,proto3" json:"following,omitempty"` // the job ended before the switch of a blue/green upgrade, and published nothing
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	State       string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"` // FINISHED, FAILED or CANCELED
+	DurationMs  int64                  `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	Results     []*Result              `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
+	ClosingLine string                 `protobuf:"bytes,4,opt,name=closing_line,json=closingLine,proto3" json:"closing_line,omitempty"` // Plan.closing_line with its placeholders replaced
+	Failure     string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	EndedAtMs   int64                  `protobuf:"varint,6,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	Restarts    uint32                 `protobuf:"varint,7,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	Cleaned     bool                   `protobuf:"varint,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`     // clean-up is done
+	Retain      bool                   `protobuf:"varint,10,opt,name=retain,proto3" json:"retain,omitempty"`      // as in Intent
+	Following   bool                   `protobuf:"varint,9,opt,name=following,proto3" json:"following,omitempty"` // the job ended before the switch of a blue/green upgrade, and published nothing
+	// For each operator with Operator.commits, by uid: the newest checkpoint that all its subtasks are
+	// known to have committed. Empty for a FINISHED job, and before release 0.3.
+	Committed     map[string]uint64 `protobuf:"bytes,11,rep,name=committed,proto3" json:"committed,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4192,6 +4195,13 @@ func (x *JobResult) GetFollowing() bool {
 		return x.Following
 	}
 	return false
+}
+
+func (x *JobResult) GetCommitted() map[string]uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return nil
 }
 
 // ClusterRecord is stored at the key "cluster". Its incarnation is a random id; epochs are
@@ -4922,7 +4932,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vKIND_CANCEL\x10\x01\x12\r\n" +
 	"\tKIND_STOP\x10\x02\x12\x12\n" +
 	"\x0eKIND_SAVEPOINT\x10\x03\x12\x10\n" +
-	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\xbb\x02\n" +
+	"\fKIND_RESCALE\x10\x04J\x04\b\x04\x10\x05\"\xbf\x03\n" +
 	"\tJobResult\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
@@ -4935,7 +4945,11 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\acleaned\x18\b \x01(\bR\acleaned\x12\x16\n" +
 	"\x06retain\x18\n" +
 	" \x01(\bR\x06retain\x12\x1c\n" +
-	"\tfollowing\x18\t \x01(\bR\tfollowing\"Z\n" +
+	"\tfollowing\x18\t \x01(\bR\tfollowing\x12D\n" +
+	"\tcommitted\x18\v \x03(\v2&.weir.meta.v1.JobResult.CommittedEntryR\tcommitted\x1a<\n" +
+	"\x0eCommittedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"Z\n" +
 	"\rClusterRecord\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpochJ\x04\b\x02\x10\x03\"r\n" +
@@ -5012,7 +5026,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -5061,6 +5075,7 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*Exclusion)(nil),            // 44: weir.meta.v1.Exclusion
 	(*Upload)(nil),               // 45: weir.meta.v1.Upload
 	(*LeaderRecord)(nil),         // 46: weir.meta.v1.LeaderRecord
+	nil,                          // 47: weir.meta.v1.JobResult.CommittedEntry
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	10, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -5111,13 +5126,14 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	37, // 45: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
 	7,  // 46: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
 	23, // 47: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	44, // 48: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	44, // 49: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	47, // 48: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	44, // 49: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	44, // 50: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -5137,7 +5153,7 @@ func file_proto_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
