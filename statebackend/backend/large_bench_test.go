@@ -22,8 +22,8 @@ func newLarge(b *testing.B) *longLists {
 	return l
 }
 
-// BenchmarkLarge has the workloads of docs/state.md, with a checkpoint for every 250,000 records.
-// The flag -scale multiplies their sizes.
+// BenchmarkLarge has the workloads of docs/reference/large-state.md, with a checkpoint for every
+// 250,000 records. The flag -scale multiplies their sizes.
 func BenchmarkLarge(b *testing.B) {
 	const every = 250_000
 	lists := func(keys int) func(l *longLists) {

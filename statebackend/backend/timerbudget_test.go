@@ -199,7 +199,7 @@ func TestRemovedTimersFreeMemory(t *testing.T) {
 }
 
 // BenchmarkBeyondBudget writes b.N entries with a budget of 4 MiB, takes a checkpoint, and reads or fires
-// all of them. docs/state.md has its results.
+// all of them. docs/reference/large-state.md has its results.
 func BenchmarkBeyondBudget(b *testing.B) {
 	run := func(name string, f func(b *testing.B, j *timerJob, n uint64)) {
 		b.Run(name, func(b *testing.B) {
