@@ -4,8 +4,8 @@
 //	import _ "github.com/weirstream/weir/stores/azure"
 //
 // Locations are az://container/path, or abfss://container@account.dfs.core.windows.net/path and the
-// other forms of Flink. docs/stores.md has the settings and the credentials. The package reads the
-// environment when the first location is opened.
+// other forms of Flink. docs/stores/azure.md has the settings and the credentials. The package
+// reads the environment when the first location is opened.
 //
 // # Implementation
 //

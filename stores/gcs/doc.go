@@ -5,8 +5,8 @@
 //
 // Then the program can keep snapshots in gs://bucket/path, and read and write files there. It uses
 // Application Default Credentials, which it looks for when it first sends a request. The setting
-// gs.endpoint or the variable STORAGE_EMULATOR_HOST names another server. docs/stores.md describes
-// permissions and buckets.
+// gs.endpoint or the variable STORAGE_EMULATOR_HOST names another server. docs/stores/gcs.md
+// describes permissions and buckets.
 //
 // # Implementation
 //

@@ -172,7 +172,7 @@ func commitEvery(t *testing.T, l *leadership, interval, d time.Duration) {
 }
 
 // TestRequestsPerHour bounds the requests that the HA store and the restore guard of two
-// JobManagers make. docs/stores.md has the measured figures.
+// JobManagers make. docs/stores/cost.md has the measured figures.
 func TestRequestsPerHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBucket()
