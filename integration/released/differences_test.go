@@ -18,7 +18,7 @@ type difference struct {
 }
 
 // differences may have only changes that docs/compatibility.md allows. A corrected wrong result must
-// be listed there, too.
+// be listed in docs/upgrading-weir.md.
 var differences = []difference{
 	// A struct may get new fields, so its literals must name them.
 	{"65fb166/window/window_test.go", `\{(\d+), (\d+), (-?\d+)\}`, "{Size: $1, Slide: $2, Offset: $3}"},

@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the rule of which releases work together: a process serves its own minor version and the two before it.
-// docs/compatibility.md has the order of an upgrade that follows from it.
+// docs/upgrading-weir.md has the order of an upgrade that follows from it.
 
 // minorsServed is how many minor versions before its own a process serves.
 const minorsServed = 2
