@@ -29,8 +29,8 @@ type site struct {
 	transcript []string
 }
 
-// TestHosts runs the commands of docs/deploy/hosts.md verbatim, and logs the measurements that the
-// page quotes. It checks that the job writes each of its numbers exactly once.
+// TestHosts runs the commands of docs/deploy/hosts.md verbatim, and logs the times of the
+// recoveries. It checks that the job writes each of its numbers exactly once.
 func TestHosts(t *testing.T) {
 	s := newSite(t)
 	began := time.Now()
