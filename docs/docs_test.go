@@ -109,6 +109,35 @@ func anchors(text string) (all []string) {
 	return all
 }
 
+// TestIndex checks that index.md links to every page.
+func TestIndex(t *testing.T) {
+	index := read(t, "index.md")
+	for page := range pages(t) {
+		if page != "index.md" && page != "../README.md" && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("index.md has no link to %s", page)
+		}
+	}
+}
+
+// TestEarlierReleases checks that notes on earlier releases stand only in upgrading-weir.md, so that
+// the other pages describe the present one.
+func TestEarlierReleases(t *testing.T) {
+	// A number that a unit follows, as in "of 0.5 s", is no version.
+	note := regexp.MustCompile(`\b(?:Weir|release|version|of|with|[Ss]ince)\s0\.[1-9](?:[.,:;)]|\s\||\s[a-z]{2})` +
+		`|(?:earlier|older)\srelease|a\srelease\s(?:that|without)`)
+	exempt := []string{
+		"upgrading-weir.md",
+		"compatibility.md", // says which versions work together
+		"configuration.md", // repeats the help of the settings
+		"dev/proof.md",     // names the releases that are simulated
+	}
+	for page, text := range pages(t) {
+		if m := note.FindString(text); m != "" && !slices.Contains(exempt, page) {
+			t.Errorf("%s: move the note with %q to upgrading-weir.md, and name its release", page, m)
+		}
+	}
+}
+
 // TestCitedTests checks that each test that a page names exists. A command with a stale name in
 // -run would pass without testing anything.
 func TestCitedTests(t *testing.T) {
