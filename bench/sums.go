@@ -48,7 +48,7 @@ func (w *sumWriter[T]) slow() {
 }
 
 // Write implements weir.Writer. It logs the first result of an attempt; recovery.py and
-// rescale.py read that line.
+// upgrade.py read that line.
 func (w *sumWriter[T]) Write(v T) error {
 	if !w.begun {
 		w.begun = true
@@ -69,7 +69,7 @@ func (w *sumWriter[T]) Snapshot(stream.CheckpointID) error {
 	return nil
 }
 
-// Close implements operator.Closer. rescale.py measures the time from this log line to the
+// Close implements operator.Closer. upgrade.py measures the time from the logged barrier to the
 // first results of the new subtasks.
 func (w *sumWriter[T]) Close() error {
 	if w.begun {
