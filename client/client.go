@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/network"
 )
@@ -288,7 +289,8 @@ type body struct {
 // do sends a request and decodes the response into the value that into points to. While the cluster
 // is unavailable, do retries with exponential backoff until Options.Wait is over.
 func (c *Client) do(ctx context.Context, method, path string, b *body, into any) error {
-	start, pause, lastNotice := time.Now(), minRetryPause, ""
+	start, lastNotice := time.Now(), ""
+	retry := backoff.Backoff{Initial: minRetryPause, Max: maxRetryPause}
 	for try := 0; ; try++ {
 		responded, err := c.try(ctx, method, path, b, into, try)
 		awaitsToken := c.awaitsToken(err)
@@ -310,19 +312,16 @@ func (c *Client) do(ctx context.Context, method, path string, b *body, into any)
 		if !responded && !untried {
 			wait = min(wait, firstContactWait)
 		}
-		if !awaitsToken && time.Since(start)+pause > wait {
+		if !awaitsToken && time.Since(start)+retry.Peek() > wait {
 			return err
 		}
 		if line := err.Error(); c.opts.Notice != nil && line != lastNotice && try > 2 {
 			lastNotice = line
 			c.opts.Notice(line + "; trying again")
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := retry.Wait(ctx); err != nil {
+			return err
 		}
-		pause = min(2*pause, maxRetryPause)
 	}
 }
 

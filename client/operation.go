@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 // Operation identifies an operation of the cluster; see api.Operation. The operation continues even
@@ -127,7 +128,7 @@ const (
 func (c *Client) Watch(
 	ctx context.Context, o Operation, onProgress func(api.OperationProgress),
 ) (*api.OperationResult, error) {
-	pause, lastNotice := minPollInterval, ""
+	poll, lastNotice := backoff.Backoff{Initial: minPollInterval, Max: maxPollInterval, Multiplier: 1.5}, ""
 	for {
 		now, err := c.Look(ctx, o)
 		switch {
@@ -149,12 +150,9 @@ func (c *Client) Watch(
 				onProgress(now.Progress)
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := poll.Wait(ctx); err != nil {
+			return nil, err
 		}
-		pause = min(pause*3/2, maxPollInterval)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -50,21 +51,22 @@ var errSilent = errors.New("JobManager silent")
 // connectForever maintains a stream to the current leader until ctx is done. It logs an error only
 // if it differs from the last error for the same address.
 func (t *TaskManager) connectForever(ctx context.Context) {
-	wait := firstReconnectPause
+	retry := backoff.Backoff{Initial: firstReconnectPause, Max: maxReconnectPause}
+	if t.cfg.Locate != nil {
+		retry.Max = maxLocatePause
+	}
 	logged := map[string]string{} // last error by address
 	speaks := map[string]bool{}   // see explainTLS
-	all, maxPause := t.cfg.JobManagers, maxReconnectPause
+	all := t.cfg.JobManagers
 	for i := 0; ctx.Err() == nil; i++ {
 		if t.cfg.Locate != nil {
-			maxPause = maxLocatePause
 			leader, err := t.cfg.Locate(ctx)
 			if err != nil {
 				if text := err.Error(); text != logged[""] && ctx.Err() == nil {
 					t.log.Warn("the leading JobManager is not found; trying again until it is", "cause", err)
 					logged[""] = text
 				}
-				loop.Pause(ctx, wait)
-				wait = min(2*wait, maxPause)
+				loop.Pause(ctx, retry.Next())
 				continue
 			}
 			all = []string{leader}
@@ -82,7 +84,7 @@ func (t *TaskManager) connectForever(ctx context.Context) {
 			return
 		}
 		if registered {
-			wait = firstReconnectPause
+			retry.Reset()
 			clear(logged)
 		}
 		err = t.explainTLS(ctx, address, err, speaks)
@@ -91,13 +93,12 @@ func (t *TaskManager) connectForever(ctx context.Context) {
 				"cause", err)
 			logged[address] = text
 		}
-		allTried := (i+1)%len(all) == 0
-		if !allTried && !registered {
-			continue // another one may lead
-		}
-		loop.Pause(ctx, wait)
-		if allTried {
-			wait = min(2*wait, maxPause)
+		// After a failed attempt the next address is tried immediately, because it may be the leader.
+		switch allTried := (i+1)%len(all) == 0; {
+		case allTried:
+			loop.Pause(ctx, retry.Next())
+		case registered:
+			loop.Pause(ctx, retry.Peek())
 		}
 	}
 }

@@ -167,7 +167,7 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 // TaskManager's state. If the parameter once is true, it prints the current state without waiting.
 func (c *cli) watchDrain(ctx context.Context, list func(context.Context) ([]api.TaskManager, error), id string,
 	once bool) error {
-	lastMessage, pause := "", minPollInterval
+	poll, lastMessage := pollBackoff(), ""
 	for {
 		all, err := list(ctx)
 		switch {
@@ -202,12 +202,9 @@ func (c *cli) watchDrain(ctx context.Context, list func(context.Context) ([]api.
 			lastMessage = line
 			c.say(line)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := poll.Wait(ctx); err != nil {
+			return err
 		}
-		pause = min(pause*3/2, maxPollInterval)
 	}
 }
 

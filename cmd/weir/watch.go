@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/daemon"
 )
@@ -21,6 +22,11 @@ const (
 	// checkpoints.
 	checkpointReportInterval = 10 * time.Second
 )
+
+// pollBackoff returns the pauses between the polls of a command that waits.
+func pollBackoff() backoff.Backoff {
+	return backoff.Backoff{Initial: minPollInterval, Max: maxPollInterval, Multiplier: 1.5}
+}
 
 // interruptible returns a context that is cancelled by Ctrl-C or SIGTERM. These signals end only
 // the command, not the job or operation that it is watching.
@@ -38,7 +44,7 @@ func (c *cli) detach(id string) error {
 // watch polls a job and passes it to visit, until visit returns true or an error. If no JobManager
 // responds, it keeps polling until there is a new leader.
 func (c *cli) watch(ctx context.Context, cl *client.Client, id string, visit func(*api.Job) (bool, error)) error {
-	pause, lastMessage := minPollInterval, ""
+	poll, lastMessage := pollBackoff(), ""
 	for {
 		j, err := cl.Job(ctx, id)
 		switch {
@@ -57,12 +63,9 @@ func (c *cli) watch(ctx context.Context, cl *client.Client, id string, visit fun
 				return err
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := poll.Wait(ctx); err != nil {
+			return err
 		}
-		pause = min(pause*3/2, maxPollInterval)
 	}
 }
 

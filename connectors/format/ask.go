@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/weirstream/weir/connectors/format/record"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -33,7 +34,8 @@ func ask[T any](r *registry, what string, patient bool, f func(ctx context.Conte
 	if patient {
 		missing = begin.Add(registryLag)
 	}
-	for pause := registryPause; ; pause *= 2 {
+	retry := backoff.Backoff{Initial: registryPause, Max: registryBusy}
+	for {
 		ctx, cancel := context.WithDeadline(context.Background(), until)
 		v, err := f(ctx)
 		cancel()
@@ -41,7 +43,7 @@ func ask[T any](r *registry, what string, patient bool, f func(ctx context.Conte
 			r.worked.Store(true)
 			return v, nil
 		}
-		wait := pause
+		wait := retry.Next()
 		var busy *busyError
 		switch status := statusOf(err); {
 		case errors.As(err, &busy):

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -207,7 +208,8 @@ func (r *reader) follow(f *followed) {
 	if isWebSocket(f.address.url) {
 		read = r.socket
 	}
-	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
+	retry := backoff.Backoff{Initial: pauseFirst, Max: maxPause}
+	for {
 		before, began := f.Last, time.Now()
 		f.opened, f.events = time.Time{}, 0
 		over, err := read(f)
@@ -227,18 +229,16 @@ func (r *reader) follow(f *followed) {
 			return
 		}
 		if f.Last != before || time.Since(began) > maxPause { // a long connection also counts as progress, because events may have no ids
-			pause = pauseFirst
+			retry.Reset()
 		}
 		if err != nil { // a server that ends each connection after a while is not down
 			f.split.Connected.Store(false)
 			r.outages.Note(r.c, f.address.name, err)
 		}
-		wait := max(pause, f.retry, after)
+		wait := max(retry.Next(), f.retry, after)
 		r.c.Log.Info("a stream of events has ended; connecting again", "url", f.URL, "after", f.Last, "cause", err, "in", wait)
-		select {
-		case <-r.ctx.Done():
+		if backoff.Sleep(r.ctx, wait) != nil {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -120,9 +121,10 @@ func (p *poster[T]) flush() error {
 	rt, uid := p.setup.Runtime(), p.setup.UID()
 	end := time.Now().Add(postTime)
 	var refuses time.Time // when the receiver has first refused the job itself
-	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
+	retry := backoff.Backoff{Initial: pauseFirst, Max: maxPause}
+	for retried := false; ; retried = true {
 		err := hide(p.post(rt.Context, end))
-		if err != nil || pause > pauseFirst {
+		if err != nil || retried {
 			rt.Waiting(uid, p.to.shown, err)
 		}
 		if err == nil {
@@ -146,17 +148,15 @@ func (p *poster[T]) flush() error {
 			return err
 		}
 		if refused && no.after > 0 {
-			pause = max(pause, no.after)
-			end = time.Now().Add(pause + postTime)
+			retry.Raise(no.after)
+			end = time.Now().Add(retry.Peek() + postTime)
 			rt.Log.Warn("a webhook asks to retry later", "url", p.to.shown, "for", no.after, "cause", err)
 		}
-		if time.Now().Add(pause).After(end) {
+		if time.Now().Add(retry.Peek()).After(end) {
 			return fmt.Errorf("no success in %v: %w", postTime, err)
 		}
-		select {
-		case <-rt.Context.Done():
+		if retry.Wait(rt.Context) != nil {
 			return err
-		case <-time.After(pause):
 		}
 	}
 }

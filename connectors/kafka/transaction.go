@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -129,9 +130,9 @@ func (t *transactions) start(s *session) error {
 // repeats this until the transaction timeout has passed: an unreachable broker can't list its
 // transactions, and an attempt that counts as lost may still run for a while.
 func (t *transactions) sweep(ctx context.Context, keep map[string]bool) {
-	const seldom = time.Minute
+	poll := backoff.Backoff{Initial: time.Second, Max: time.Minute}
 	logged := false
-	for begun, pause := time.Now(), time.Second; time.Since(begun) < t.config.timeout; pause = min(2*pause, seldom) {
+	for begun := time.Now(); time.Since(begun) < t.config.timeout; {
 		n, err := t.ender.abort(ctx, func(name string) bool { return !keep[name] && t.names.leftover(name) })
 		if ctx.Err() != nil {
 			return
@@ -147,7 +148,7 @@ func (t *transactions) sweep(ctx context.Context, keep map[string]bool) {
 		select {
 		case <-t.closing:
 			return
-		case <-time.After(pause):
+		case <-time.After(poll.Next()):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/operator"
 )
@@ -64,7 +65,8 @@ var connections atomic.Uint64
 
 // run reads until ctx is done, or until an error that the reader must handle.
 func (c *consumer) run(ctx context.Context) {
-	for pause := reconnectFirst; ctx.Err() == nil && c.room.Wait(ctx); pause = min(2*pause, maxReconnectPause) {
+	retry := backoff.Backoff{Initial: reconnectFirst, Max: maxReconnectPause}
+	for ctx.Err() == nil && c.room.Wait(ctx) {
 		began := time.Now()
 		err := c.consume(ctx)
 		if ctx.Err() != nil {
@@ -75,13 +77,12 @@ func (c *consumer) run(ctx context.Context) {
 			return
 		}
 		if time.Since(began) > maxReconnectPause {
-			pause = reconnectFirst
+			retry.Reset()
 		}
 		c.report(err)
-		c.c.Log.Warn("the connection to RabbitMQ is lost; the source connects again", "queue", c.queue, "error", err, "in", pause)
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
+		c.c.Log.Warn("the connection to RabbitMQ is lost; the source connects again", "queue", c.queue, "error", err, "in", retry.Peek())
+		if retry.Wait(ctx) != nil {
+			return
 		}
 	}
 }

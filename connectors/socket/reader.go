@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -170,7 +171,8 @@ const (
 // follow reads an address until its input has ended.
 func (r *reader) follow(split *pushed.Split) {
 	address := split.Name
-	for pause := pauseFirst; ; pause = min(2*pause, maxPause) {
+	retry := backoff.Backoff{Initial: pauseFirst, Max: maxPause}
+	for {
 		lines, err := r.read(split)
 		if r.ctx.Err() != nil {
 			return
@@ -185,13 +187,11 @@ func (r *reader) follow(split *pushed.Split) {
 			return
 		}
 		if lines > 0 {
-			pause = pauseFirst
+			retry.Reset()
 		}
-		r.c.Log.Info("a connection has ended; connecting again", "address", address, "lines", lines, "cause", err, "in", pause)
-		select {
-		case <-r.ctx.Done():
+		r.c.Log.Info("a connection has ended; connecting again", "address", address, "lines", lines, "cause", err, "in", retry.Peek())
+		if retry.Wait(r.ctx) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

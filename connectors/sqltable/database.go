@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/operator"
 )
@@ -274,7 +274,8 @@ func (e singleLine) Error() string {
 // set with Patience.
 func (p *pool) retry(ctx context.Context, f func() error) error {
 	begun := time.Now()
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	retry := backoff.Backoff{Initial: firstPause, Max: lastPause}
+	for {
 		err := f()
 		p.report(err)
 		if _, final := errors.AsType[finalError](err); final || err == nil || ctx.Err() != nil || p.fault(err) != Passing {
@@ -286,10 +287,9 @@ func (p *pool) retry(ctx context.Context, f func() error) error {
 		if p.rt != nil {
 			p.rt.Log.Info("a query or transaction has failed; it is tried again", "error", singleLine{err}, "for", p.patience)
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(pause/2 + rand.N(pause/2)): // random, so that two conflicting transactions do not meet again
+		// The jitter keeps two conflicting transactions from meeting again.
+		if err := backoff.Sleep(ctx, backoff.Jitter(retry.Next())); err != nil {
+			return err
 		}
 	}
 }

@@ -19,6 +19,8 @@ const policy = `
 	# Connections that detect lost hosts, folders for unix sockets, free ports, and an in-memory network.
 	NONE < internal/network < connectors, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, coordinator/ha/etcdha;
 	internal/network < internal/minicluster, internal/demo, integration, client, cmd/weir, jobmanager/session;
+	# Growing pauses between retries and polls.
+	NONE < internal/backoff < client, connectors, operator/requests, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, jobmanager/taskmanagers;
 	# Certificates of processes, and tokens of people.
 	NONE < internal/identity < client, cmd/weir, integration, jobmanager, jobmanager/jobmaster, jobmanager/rest, taskmanager;
 	# Requests for the logs and profiles of processes, and their responses.

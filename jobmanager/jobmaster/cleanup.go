@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/execgraph"
@@ -142,7 +143,7 @@ func (m *Master) maybeCleaned() {
 	}
 	folder := m.cleanedUp.Folder
 	m.cleanedUp = nil
-	m.cleanUp(&leftovers{folder: folder, pause: cleanUpRetry})
+	m.cleanUp(&leftovers{folder: folder, retry: backoff.Backoff{Initial: cleanUpRetry, Max: cleanUpRetryMax}})
 }
 
 // cleanUpRetry is the initial delay before a failed clean-up is retried. It doubles with each
@@ -154,9 +155,9 @@ const (
 
 // leftovers is the progress of deleting the remaining files of an ended job.
 type leftovers struct {
-	folder  bool          // nothing in the checkpoint folder is to be kept
-	deleted bool          // the files are gone, but that is not persisted yet
-	pause   time.Duration // delay before the next retry
+	folder  bool            // nothing in the checkpoint folder is to be kept
+	deleted bool            // the files are gone, but that is not persisted yet
+	retry   backoff.Backoff // delays between attempts
 }
 
 // cleanUp deletes the job's remaining files, and then marks the job as cleaned up in the HA store.
@@ -216,10 +217,10 @@ func (m *Master) cleaned(l *leftovers, r *metapb.JobResult, err error) {
 	case errors.Is(err, ha.ErrConflict): // the job's metadata was deleted
 		m.log.Warn("the ended job is cleaned up, but its HA metadata has been deleted", "cause", err)
 	default:
-		m.log.Warn("the ended job is not cleaned up yet; trying again", "in", l.pause, "cause", err)
+		pause := l.retry.Next()
+		m.log.Warn("the ended job is not cleaned up yet; trying again", "in", pause, "cause", err)
 		m.checkFenced(err)
-		m.loop.After(l.pause, func(m *Master) { m.cleanUp(l) })
-		l.pause = min(2*l.pause, cleanUpRetryMax)
+		m.loop.After(pause, func(m *Master) { m.cleanUp(l) })
 		return
 	}
 	m.state.Result = r

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 // These constants bound the interval between checks of a disconnected TaskManager's port. The
@@ -69,9 +71,9 @@ func (SetTimer) livenessEffect()  {}
 // missingTaskManager is the state of a disconnected TaskManager.
 type missingTaskManager struct {
 	Disconnected
-	deadline  time.Time // when it is declared lost
-	nextCheck time.Time // zero if a check is pending or the port is blocked
-	interval  time.Duration
+	deadline  time.Time       // when it is declared lost
+	nextCheck time.Time       // zero if a check is pending or the port is blocked
+	interval  backoff.Backoff // between port checks
 }
 
 // Liveness tracks the TaskManagers that are missing.
@@ -95,7 +97,8 @@ func (c *Liveness) Step(now time.Time, e LivenessEvent, effects []LivenessEffect
 			return append(effects, Lost{e.TaskManager, e.Reason})
 		}
 		c.missing[e.TaskManager] = &missingTaskManager{
-			Disconnected: e, deadline: now.Add(c.timeout), interval: minCheckInterval,
+			Disconnected: e, deadline: now.Add(c.timeout),
+			interval: backoff.Backoff{Initial: minCheckInterval, Max: maxCheckInterval},
 		}
 		effects = append(effects, Missing{e.TaskManager})
 		if !e.Blocked {
@@ -111,7 +114,7 @@ func (c *Liveness) Step(now time.Time, e LivenessEvent, effects []LivenessEffect
 			delete(c.missing, e.TaskManager)
 			effects = append(effects, Lost{e.TaskManager, a.Reason + ", and its process has ended"})
 		default:
-			a.nextCheck, a.interval = now.Add(a.interval), min(2*a.interval, maxCheckInterval)
+			a.nextCheck = now.Add(a.interval.Next())
 		}
 	case Tick:
 	default:

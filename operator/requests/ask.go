@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 var errPanic = errors.New("panic")
@@ -17,17 +19,16 @@ func (r *Requests[T, B]) ask(it *item[T, B]) {
 		ctx, cancel = context.WithTimeoutCause(ctx, o.Timeout, fmt.Errorf("the request took longer than %v", o.Timeout))
 		defer cancel()
 	}
-	attempt, pause := 1, o.Backoff
+	attempt, retry := 1, backoff.Backoff{Initial: o.Backoff, Max: o.MaxBackoff}
 	for {
 		it.err = r.once(ctx, it)
 		if it.err == nil || ctx.Err() != nil || attempt >= o.Attempts {
 			break
 		}
-		if !sleep(ctx, pause) {
+		if retry.Wait(ctx) != nil {
 			break
 		}
 		attempt++
-		pause = min(2*pause, max(o.MaxBackoff, o.Backoff))
 	}
 	if it.err != nil {
 		it.results = it.results[:0]
@@ -89,16 +90,4 @@ func (r *Requests[T, B]) once(ctx context.Context, it *item[T, B]) error {
 		it.results = append(it.results[:0], many...)
 	}
 	return nil
-}
-
-// sleep waits for d. It returns false if ctx ended earlier.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

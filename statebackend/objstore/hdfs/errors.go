@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 // refusal is an error that a NameNode or DataNode has returned.
@@ -109,7 +111,8 @@ const (
 // insist calls f until it succeeds or its error is definite, for at most limit.
 func insist(ctx context.Context, limit time.Duration, f func() error) error {
 	late := time.Now().Add(limit)
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	retry := backoff.Backoff{Initial: firstPause, Max: maxPause}
+	for {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
@@ -117,10 +120,8 @@ func insist(ctx context.Context, limit time.Duration, f func() error) error {
 		if err == nil || definite(err) || time.Now().After(late) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		if cause := retry.Wait(ctx); cause != nil {
+			return fmt.Errorf("%w: %w", cause, err)
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/colinmarc/hdfs/v2"
 	"github.com/colinmarc/hdfs/v2/hadoopconf"
 	krb "github.com/jcmturner/gokrb5/v8/client"
+
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 // rpc accesses a file system by the protocol of Hadoop's own clients, as far as the library
@@ -319,15 +321,14 @@ func (u *rpcUpload) Write(p []byte) (int, error) {
 
 func (u *rpcUpload) close(ctx context.Context) error {
 	late := time.Now().Add(u.r.limit.response)
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	retry := backoff.Backoff{Initial: firstPause, Max: maxPause}
+	for {
 		err := u.f.Close()
 		if !hdfs.IsErrReplicating(err) || time.Now().After(late) {
 			return u.r.done(u.s, err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), u.r.done(u.s, nil))
+		if cause := retry.Wait(ctx); cause != nil {
+			return errors.Join(cause, u.r.done(u.s, nil))
 		}
 	}
 }

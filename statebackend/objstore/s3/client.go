@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -25,6 +24,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/network"
 )
 
@@ -175,12 +175,14 @@ func (c *Client) options(o *sdk.Options) {
 // pause returns the pause after an attempt, counted from 1. Only half of it is random: with the
 // SDK's pauses, which may all be short, a request could end before a server has restarted.
 func pause(attempt int, err error) (time.Duration, error) {
-	d := firstPause
+	b := backoff.Backoff{Initial: firstPause, Max: maxPause}
 	if status := statusOf(causeOf(err)); status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
-		d = slowPause
+		b.Initial = slowPause
 	}
-	d = min(d<<min(attempt-1, 10), maxPause)
-	return d/2 + rand.N(d/2), nil
+	for range attempt - 1 { // the SDK passes only the number of the attempt
+		b.Next()
+	}
+	return backoff.Jitter(b.Next()), nil
 }
 
 // regionOf returns the region of a bucket, or the default region if it is unknown.
