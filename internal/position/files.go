@@ -41,7 +41,7 @@ import (
 // NB: persisted; a new layout takes a new format number.
 const FilesFormat = 3
 
-// The first bytes of the element of an enumerator's state that has the files found by file.Watch.
+// Format bytes of the element in an enumerator's state that lists the files found by file.Watch.
 const (
 	FoundFormat      = 0x82
 	FoundNamesFormat = 0x81
@@ -51,14 +51,16 @@ const (
 type Listed struct {
 	Pattern  string // as the program has it
 	Absolute string // as it was resolved
-	// One of its files, by which a moved folder is recognized. Path is "" if none is known.
+	// Path, Size and Modified describe one of the matching files, which is used to recognize a
+	// folder that was moved. Path is "" if no file is known.
 	Path           string
 	Size, Modified int64
 }
 
-// EncodeListed returns the element of an enumerator's state that has the listed patterns. It has the
-// layout of FoundNamesFormat, which earlier releases ignore without Watch, so that an upgrade can be
-// undone. Each pattern is three paths, which share no prefix, and no real path begins with a zero byte:
+// EncodeListed encodes the listed patterns as an element of an enumerator's state. It uses the
+// layout of FoundNamesFormat, which earlier releases ignore without Watch, so an upgrade can be
+// rolled back. Each pattern is stored as three paths without prefix compression. They begin with a
+// zero byte, which no real path does:
 //
 //	0, then Pattern
 //	0, then Absolute
@@ -143,17 +145,17 @@ func EncodeRanges(ranges []Range) []byte {
 	return b
 }
 
-// AppendPath appends the difference between path and the previous path.
-func AppendPath(b []byte, before, path string) []byte {
+// AppendPath appends path, omitting the prefix that it shares with the previous path.
+func AppendPath(b []byte, previous, path string) []byte {
 	shared := 0
-	for shared < min(len(before), len(path)) && before[shared] == path[shared] {
+	for shared < min(len(previous), len(path)) && previous[shared] == path[shared] {
 		shared++
 	}
 	return appendText(binary.AppendUvarint(b, uint64(shared)), path[shared:])
 }
 
-// maxPath limits the length of a path, in bytes. It is more than any file system allows (4096 on
-// Linux), and so small that a damaged split can't exhaust the memory.
+// maxPath limits the length of a path, in bytes. It exceeds what any file system allows (4096 on
+// Linux), yet keeps a damaged split from exhausting the memory.
 const maxPath = 1 << 16
 
 // ErrRanges means that bytes were not written by EncodeRanges.
@@ -205,7 +207,7 @@ func (d *FileDecoder) Count() int64 {
 	return int64(v)
 }
 
-// IsFound reports whether an element of an enumerator's state has the files that were found.
+// IsFound reports whether an element of an enumerator's state lists the files that were found.
 func IsFound(b []byte) bool { return len(b) > 0 && (b[0] == FoundFormat || b[0] == FoundNamesFormat) }
 
 func showFiles(b []byte, _ bool) any {
@@ -242,7 +244,8 @@ func showFiles(b []byte, _ bool) any {
 	return all
 }
 
-// unitOf returns the unit of the places in an undivided file. The split does not tell the format.
+// unitOf returns the unit of offsets in an undivided file. It is guessed from the extension,
+// because a split does not record the file's format.
 func unitOf(name string) string {
 	switch strings.ToLower(path.Ext(name)) {
 	case ".gz", ".gzip", ".zst", ".zstd":
@@ -255,22 +258,22 @@ func unitOf(name string) string {
 	return "byte of CSV, or row of Parquet"
 }
 
-func moveFiles(s *source, to Target) error {
-	if to.byTime() {
+func moveFiles(s *source, target Target) error {
+	if target.byTime() {
 		return errNoTime
 	}
 	splits, files := map[*entry][]Range{}, map[string][]*Range{}
 	for _, e := range slices.Concat(s.splits, s.state) {
-		ranges, _ := DecodeRanges(e.b) // the files that were found have none
+		ranges, _ := DecodeRanges(e.b) // the list of found files has no ranges
 		for i := range ranges {
 			splits[e], files[ranges[i].Path] = ranges, append(files[ranges[i].Path], &ranges[i])
 		}
 	}
-	chosen, err := choose(slices.Sorted(maps.Keys(files)), to, func(p string) []string { return []string{p, "file " + p} })
+	chosen, err := selectSplits(slices.Sorted(maps.Keys(files)), target, func(p string) []string { return []string{p, "file " + p} })
 	if err != nil {
 		return err
 	}
-	if err := s.moveInFile(files[chosen[0]], to.Offset); err != nil {
+	if err := s.moveInFile(files[chosen[0]], target.Offset); err != nil {
 		return fmt.Errorf("file %q %w", chosen[0], err)
 	}
 	for e, ranges := range splits {
@@ -280,7 +283,7 @@ func moveFiles(s *source, to Target) error {
 	return nil
 }
 
-// moveInFile moves the unread ranges of one file. Those before offset become empty.
+// moveInFile moves the unread ranges of one file to offset. Ranges that end before it become empty.
 func (s *source) moveInFile(ranges []*Range, offset int64) error {
 	slices.SortFunc(ranges, func(a, b *Range) int { return cmp.Compare(a.Next, b.Next) })
 	first, at := *ranges[0], ranges[0].Next
@@ -304,7 +307,7 @@ func (s *source) moveInFile(ranges []*Range, offset int64) error {
 			r.Next, r.Aligned = offset, offset == 0
 		}
 	}
-	s.back = offset < first.Next
+	s.rewound = offset < first.Next
 	s.changed("%q: from offset %d to the first record that begins at or after byte %d", first.Path, first.Next, offset)
 	return nil
 }

@@ -65,15 +65,16 @@ func showSpan(b []byte, _ bool) any {
 	return shownRecords{s.name(), s.Next, s.End}
 }
 
-// piece is a span in the state.
+// piece is a span together with the entry of the state that holds it.
 type piece struct {
 	Span
 	*entry
 }
 
-// moveSpans moves the beginning of a run of adjacent spans. Each subtask has begun with one run.
-func moveSpans(s *source, to Target) error {
-	if to.byTime() {
+// moveSpans moves the start of a sequence of adjacent spans. Each subtask is initially assigned one
+// such sequence.
+func moveSpans(s *source, target Target) error {
+	if target.byTime() {
 		return errNoTime
 	}
 	var pieces []piece
@@ -89,7 +90,7 @@ func moveSpans(s *source, to Target) error {
 		}
 		runs[len(runs)-1] = append(runs[len(runs)-1], p)
 	}
-	chosen, err := choose(runs, to, func(run []piece) (names []string) {
+	chosen, err := selectSplits(runs, target, func(run []piece) (names []string) {
 		for _, p := range run {
 			names = append(names, p.name())
 		}
@@ -98,14 +99,14 @@ func moveSpans(s *source, to Target) error {
 	if err != nil {
 		return err
 	}
-	run, offset, low := chosen[0], uint64(to.Offset), uint64(0)
+	run, offset, low := chosen[0], uint64(target.Offset), uint64(0)
 	if i := slices.IndexFunc(pieces, func(p piece) bool { return p.entry == run[0].entry }); i > 0 {
 		low = pieces[i-1].End
 	}
 	if end := run[len(run)-1].End; offset < low || offset >= end {
 		return fmt.Errorf("split %s can continue at records %d to %d, and %d is not one of them", run[0].name(), low, end-1, offset)
 	}
-	s.back = offset < run[0].Next
+	s.rewound = offset < run[0].Next
 	s.changed("from record %d to record %d", run[0].Next, offset)
 	for ; run[0].End <= offset; run = run[1:] {
 		run[0].removed, run[1].Share = true, run[1].Share+run[0].Share
@@ -170,8 +171,8 @@ func DecodeStripe(b []byte) (Stripe, error) {
 	return s, nil
 }
 
-// from returns the first record of the stripe that is not before record n. It may be beyond End.
-func (s Stripe) from(n uint64) uint64 {
+// firstAtOrAfter returns the first record of the stripe that is at least n. It may be beyond End.
+func (s Stripe) firstAtOrAfter(n uint64) uint64 {
 	round := uint64(s.Length) * uint64(s.Stripes)
 	block := n/round*round + uint64(s.K)*uint64(s.Length)
 	if n >= block+uint64(s.Length) {
@@ -185,14 +186,14 @@ func showStripe(b []byte, _ bool) any {
 	return shownRecords{fmt.Sprintf("%d of %d", s.K+1, s.Stripes), s.Next, s.End}
 }
 
-// moveStripes moves all stripes, because they take the records in turn.
-func moveStripes(s *source, to Target) error {
+// moveStripes moves all stripes together, because their records are interleaved.
+func moveStripes(s *source, target Target) error {
 	first, _ := DecodeStripe(s.splits[0].b) // source.connector has decoded all
-	offset := uint64(to.Offset)
+	offset := uint64(target.Offset)
 	switch {
-	case to.byTime():
+	case target.byTime():
 		return errNoTime
-	case to.Split != "":
+	case target.Split != "":
 		return errors.New("the splits of an interleaved generator are moved together; leave out --split")
 	case offset >= first.End:
 		return fmt.Errorf("it has records 0 to %d, and %d is not one of them", first.End-1, offset)
@@ -200,8 +201,8 @@ func moveStripes(s *source, to Target) error {
 	left := uint64(0) // number of stripes with records from offset on
 	for _, e := range s.splits {
 		stripe, _ := DecodeStripe(e.b)
-		next := stripe.from(offset)
-		s.back, stripe.Next = s.back || next < stripe.Next, next
+		next := stripe.firstAtOrAfter(offset)
+		s.rewound, stripe.Next = s.rewound || next < stripe.Next, next
 		if e.b, e.removed = stripe.Encode(), next >= stripe.End; !e.removed {
 			left++
 		}
@@ -213,8 +214,8 @@ func moveStripes(s *source, to Target) error {
 	return nil
 }
 
-// Layout of the split of a slice in a snapshot: 25 bytes, big endian. There is none after the last
-// record: a source that has ended with a split counts as drained.
+// Layout of the split of a slice in a snapshot: 25 bytes, big endian. The split is removed after
+// the last record, because a source that ends with a split left counts as drained.
 //
 //	0      format, 'S', which no split of package generator begins with
 //	1…8    number of records that have been read

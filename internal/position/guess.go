@@ -10,9 +10,10 @@ import (
 	"github.com/weirstream/weir/internal/handover"
 )
 
-// The snapshots of release 0.2 and earlier, and imported ones, do not name connectors, and a split of
-// another connector may look like one of ours. So a connector is recognized by the whole state of a
-// source: all splits must decode, and the enumerator's state must be the one that goes with them.
+// guesses recognizes the connector in snapshots that do not name it: those of release 0.2 and
+// earlier, and imported ones. A single split of another connector may look like a built-in one, so
+// each predicate checks the whole state of a source: all splits must decode, and the enumerator's
+// state must be consistent with them.
 //
 // NB: frozen; a new connector or format needs nothing here.
 var guesses = map[string]func(*source) bool{
@@ -68,14 +69,14 @@ func ownsFiles(s *source) bool {
 func ownsSpans(s *source) bool {
 	return s.enumerator == nil && len(s.splits) > 0 && every(s.splits, func(b []byte) bool {
 		span, err := DecodeSpan(b)
-		return err == nil && span.End <= math.MaxInt64 && span.Share > 1e-30 // an integer would be less
+		return err == nil && span.End <= math.MaxInt64 && span.Share > 1e-30 // an integer read as a float64 would be smaller
 	})
 }
 
 func ownsStripes(s *source) bool {
 	return s.enumerator == nil && len(s.splits) > 0 && every(s.splits, func(b []byte) bool {
 		stripe, err := DecodeStripe(b)
-		return err == nil && stripe.Length == 512 && stripe.Stripes%8 == 0 // as all releases make them
+		return err == nil && stripe.Length == 512 && stripe.Stripes%8 == 0 // the values that all releases use
 	})
 }
 
@@ -114,7 +115,7 @@ func ownsTable(s *source) bool {
 func ownsSlice(s *source) bool {
 	return s.enumerator == nil && len(s.splits) == 1 && every(s.splits, func(b []byte) bool {
 		slice, ok := DecodeSlice(b)
-		return ok && slice.Next < slice.All && slice.All < 1<<48 // text would be more
+		return ok && slice.Next < slice.All && slice.All < 1<<48 // text read as a uint64 would be larger
 	})
 }
 

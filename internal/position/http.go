@@ -4,8 +4,8 @@ import (
 	"github.com/weirstream/weir/codec"
 )
 
-// events has the fields of the split of package http. That package has its own type, because it is
-// the example for connectors outside of this module.
+// events mirrors the split of package http. That package declares its own type, because it serves
+// as the example for connectors outside of this module.
 type events struct {
 	URL    string `json:"split"`
 	Last   string `json:"last-event-id,omitempty"`
@@ -22,7 +22,8 @@ func decodeWhole[T any](b []byte) (v T, ok bool) {
 	return v, err == nil
 }
 
-// decodeEvents also reads the first layout, which has the whole URL and no Sum.
+// decodeEvents decodes a split of package http. It also accepts the original layout, which has the
+// whole URL and no Sum.
 func decodeEvents(b []byte) (events, bool) {
 	if e, ok := decodeWhole[events](b); ok {
 		return e, e.Sum != ""

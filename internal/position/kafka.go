@@ -38,9 +38,9 @@ type Partition struct {
 	SkipTo, From, Until int64
 }
 
-// Unresolved is Partition.SkipTo after a move to the time From; Next is 0 then. The reader asks the
-// broker for the offset. A reader of an earlier release gets there too, by skipping records from the
-// beginning of the partition.
+// Unresolved is the value of Partition.SkipTo after a move by time. From then holds the time, Next
+// is 0, and the reader asks the broker for the offset. A reader of an earlier release reaches the
+// same record by skipping from the beginning of the partition.
 const Unresolved = math.MaxInt64
 
 // Encode returns p as a split.
@@ -99,7 +99,8 @@ func DecodePartition(b []byte) (p Partition, err error) {
 
 func (p Partition) name() string { return fmt.Sprintf("%s/%d", p.Topic, p.Number) }
 
-// names returns the spellings of Weir, Kafka's tools and Flink, and the topic for all its partitions.
+// names returns the names that select p: its spellings in Weir, in Kafka's tools and in Flink, and
+// the topic, which selects all of its partitions.
 func (p Partition) names() []string {
 	return []string{
 		p.name(), fmt.Sprintf("topic %s, partition %d", p.Topic, p.Number),
@@ -147,9 +148,9 @@ func shownTime(ms int64) time.Time {
 	return time.UnixMilli(min(max(ms, 0), year10000-1)).UTC()
 }
 
-// moveKafka leaves it to the reader to check the offset or to resolve the time. It does both for a
-// partition without a leader epoch.
-func moveKafka(s *source, to Target) error {
+// moveKafka moves partitions without contacting a broker. It clears their leader epochs, which
+// makes the reader validate the offset or resolve the time.
+func moveKafka(s *source, target Target) error {
 	var all []Partition
 	unread := map[string]*entry{}
 	for _, e := range s.state {
@@ -165,7 +166,7 @@ func moveKafka(s *source, to Target) error {
 		p, _ := DecodePartition(e.b)
 		unread[p.name()] = e
 	}
-	chosen, err := choose(all, to, Partition.names)
+	chosen, err := selectSplits(all, target, Partition.names)
 	for _, p := range chosen {
 		e := unread[p.name()]
 		if e == nil {
@@ -177,16 +178,16 @@ func moveKafka(s *source, to Target) error {
 			was = shownTime(p.From).Format(time.RFC3339Nano)
 		}
 		switch {
-		case to.byTime():
-			s.back = true
-			p.Next, p.SkipTo, p.From = 0, Unresolved, max(0, to.Time.Add(time.Millisecond-1).UnixMilli())
+		case target.byTime():
+			s.rewound = true
+			p.Next, p.SkipTo, p.From = 0, Unresolved, max(0, target.Time.Add(time.Millisecond-1).UnixMilli())
 			s.changed("%s: from %s to the first record at or after %s, or to its end if there is none when the job starts",
 				p.name(), was, shownTime(p.From).Format(time.RFC3339Nano))
-		case p.End >= 0 && to.Offset > p.End:
-			return fmt.Errorf("the bounded source reads partition %s up to offset %d, and %d is beyond that", p.name(), p.End, to.Offset)
+		case p.End >= 0 && target.Offset > p.End:
+			return fmt.Errorf("the bounded source reads partition %s up to offset %d, and %d is beyond that", p.name(), p.End, target.Offset)
 		default:
-			s.back = to.Offset < p.Next || p.SkipTo > 0
-			p.Next, p.SkipTo, p.From = to.Offset, 0, 0
+			s.rewound = target.Offset < p.Next || p.SkipTo > 0
+			p.Next, p.SkipTo, p.From = target.Offset, 0, 0
 			s.changed("%s: from %s to offset %d", p.name(), was, p.Next)
 		}
 		p.Epoch = -1

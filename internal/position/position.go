@@ -27,7 +27,7 @@ const enumeratorSuffix = "#splits"
 //
 // NB: persisted.
 const (
-	Unnamed     = "unnamed" // the source does not tell
+	Unnamed     = "unnamed" // the source does not name its connector
 	Kafka       = "kafka"
 	Files       = "file"
 	Generator   = "generator"
@@ -38,14 +38,15 @@ const (
 	Events      = "http" // package http spells it out, as a connector outside of this module does
 	Socket      = "socket"
 
-	imported = "import" // only guessed
+	imported = "import" // never stored; only guess returns it
 )
 
 // connector describes the state of one kind of source.
 type connector struct {
 	input string // what it reads, for messages
-	// decodes reports whether an entry of the readers or the enumerator is in a known format. A newer
-	// release may have written it, or a source that embeds one of ours and has its own splits.
+	// decodes reports whether an entry of the readers or the enumerator is in a known format. It
+	// may not be if a newer release wrote it, or a source that embeds a built-in one but has its
+	// own splits.
 	decodes func(entry []byte) bool
 	show    func(entry []byte, inEnumerator bool) any
 	// move is nil if the positions can't be moved.
@@ -75,7 +76,7 @@ type source struct {
 
 	// The results of a move.
 	changes []string
-	back    bool // records may be read again
+	rewound bool // records may be read again
 }
 
 // entry is an element of a list of splits.
@@ -111,7 +112,7 @@ func entriesOf(op *metapb.OperatorSnapshot) (all []*entry) {
 	return all
 }
 
-// connector returns the connector that has written s, or nil if it is not one of ours.
+// connector returns the built-in connector that wrote s, or nil if there is none.
 func (s *source) connector() *connector {
 	name := s.readers.GetConnector()
 	if name == "" {
@@ -128,9 +129,9 @@ func every(entries []*entry, ok func([]byte) bool) bool {
 	return !slices.ContainsFunc(entries, func(e *entry) bool { return !ok(e.b) })
 }
 
-// Shower returns a function that decodes the entries of kind STATE_KIND_SPLIT_LIST of operator uid,
-// which is a source or its enumerator, into values for JSON. The function returns false if the
-// connector is not one of ours.
+// Shower returns a function that decodes a split of operator uid into a value for JSON. The
+// operator is a source or its enumerator, and a split is an entry of a state of kind
+// STATE_KIND_SPLIT_LIST. The function returns false if the connector is not a built-in one.
 func Shower(m *metapb.CheckpointMetadata, uid string) func(entry []byte) (any, bool) {
 	c := sourceOf(m, uid).connector()
 	return func(entry []byte) (any, bool) {
@@ -141,29 +142,30 @@ func Shower(m *metapb.CheckpointMetadata, uid string) func(entry []byte) (any, b
 	}
 }
 
-// note is shown for an entry of an enumerator that is no position.
+// note is shown in place of an enumerator's entry that holds no position.
 type note struct {
 	Note string `json:"note"`
 }
 
 // Target is a new position.
 type Target struct {
-	Split  string // as it is shown; "" means the only split, or all splits for a time
+	Split  string // the name as shown; "" selects the only split, or all splits if Time is set
 	Offset int64
 	Time   time.Time // if it is not zero, it replaces Offset
 }
 
 func (t Target) byTime() bool { return !t.Time.IsZero() }
 
-// Move changes m so that source uid continues at a new position. It returns what it has changed, in
-// lines that the user must be shown. After an error m must be discarded.
+// Move changes m so that source uid continues at target. It returns a description of the changes,
+// which the caller must show to the user. After an error m must be discarded.
 //
-// If records may be read again, Move clears the watermarks, which would make them late. It does so
-// for all operators, because a snapshot does not tell which ones are downstream of the source. A
-// final watermark stays: a job must not start with it if windows have fired at the end of time.
-func Move(m *metapb.CheckpointMetadata, uid string, to Target) (changes []string, err error) {
+// If records may be read again, Move clears the watermarks, because those records would otherwise
+// be late. It does so for all operators, because a snapshot does not record which ones are
+// downstream of the source. A final watermark is kept: it marks a snapshot whose windows have fired
+// at the end of time, from which a job must not start.
+func Move(m *metapb.CheckpointMetadata, uid string, target Target) (changes []string, err error) {
 	s := sourceOf(m, uid)
-	if err := s.move(to); err != nil {
+	if err := s.move(target); err != nil {
 		return nil, fmt.Errorf("can't move the position of %q: %w", uid, err)
 	}
 	all := slices.Concat(s.splits, s.state)
@@ -175,7 +177,7 @@ func Move(m *metapb.CheckpointMetadata, uid string, to Target) (changes []string
 			e.list.Entries = append(e.list.Entries, e.b)
 		}
 	}
-	if !s.back {
+	if !s.rewound {
 		return s.changes, nil
 	}
 	s.changed("records that are read again are processed again: state and sinks are not rewound")
@@ -185,7 +187,7 @@ func Move(m *metapb.CheckpointMetadata, uid string, to Target) (changes []string
 	return s.changes, nil
 }
 
-func (s *source) move(to Target) error {
+func (s *source) move(target Target) error {
 	c := s.connector()
 	inFlight := func(sub *metapb.SubtaskSnapshot) bool { return len(sub.ChannelStates) > 0 }
 	switch {
@@ -199,10 +201,10 @@ func (s *source) move(to Target) error {
 		return fmt.Errorf("it reads %s; only positions in Kafka, RabbitMQ streams, files and generators can be moved", c.input)
 	case slices.ContainsFunc(s.readers.GetSubtasks(), inFlight):
 		return errors.New("some of its splits are in flight in this unaligned checkpoint; edit a savepoint or another checkpoint")
-	case !to.byTime() && to.Offset < 0:
-		return fmt.Errorf("offset %d is negative", to.Offset)
+	case !target.byTime() && target.Offset < 0:
+		return fmt.Errorf("offset %d is negative", target.Offset)
 	}
-	return c.move(s, to)
+	return c.move(s, target)
 }
 
 func (s *source) changed(format string, args ...any) {
@@ -220,13 +222,13 @@ func clearWatermarks(m *metapb.CheckpointMetadata) (cleared bool) {
 	return cleared
 }
 
-// choose returns the splits that to is for. names returns the name with which a split is shown,
-// followed by others that select it.
-func choose[S any](all []S, to Target, names func(S) []string) (chosen []S, err error) {
+// selectSplits returns the splits that target names. The function names returns a split's display
+// name, followed by its aliases.
+func selectSplits[S any](all []S, target Target, names func(S) []string) (chosen []S, err error) {
 	var shown []string
 	for _, s := range all {
 		n := names(s)
-		if shown = append(shown, strconv.Quote(n[0])); to.Split == "" || slices.Contains(n, to.Split) {
+		if shown = append(shown, strconv.Quote(n[0])); target.Split == "" || slices.Contains(n, target.Split) {
 			chosen = append(chosen, s)
 		}
 	}
@@ -238,14 +240,14 @@ func choose[S any](all []S, to Target, names func(S) []string) (chosen []S, err 
 	case len(all) == 0:
 		return nil, errors.New("it has read all its input, so it has no split left to read")
 	case len(chosen) == 0:
-		return nil, fmt.Errorf("it has no split %q left to read; give --split one of %s", to.Split, list)
-	case len(chosen) > 1 && !to.byTime():
+		return nil, fmt.Errorf("it has no split %q left to read; give --split one of %s", target.Split, list)
+	case len(chosen) > 1 && !target.byTime():
 		return nil, fmt.Errorf("an offset belongs to one split; give --split one of %s", list)
 	}
 	return chosen, nil
 }
 
-// errNoTime is the error for a time in an input that has none.
+// errNoTime is returned for a move by time in an input whose records have no timestamps.
 var errNoTime = errors.New("its records can't be found by time; give --offset")
 
 func showAddress(b []byte, _ bool) any { return map[string]string{"split": string(b)} }

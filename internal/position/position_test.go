@@ -47,7 +47,7 @@ func partition(number int32, known bool, next int64) []byte {
 	return Partition{Topic: "t", Number: number, Known: known, Next: next, Epoch: 3, End: -1}.Encode()
 }
 
-// topic has one partition in a reader and one that is not assigned.
+// topic returns a snapshot with two partitions: one that a reader has, and one that is unassigned.
 func topic() *metapb.CheckpointMetadata {
 	return snapshotOf([][]byte{partition(0, false, 50)}, [][]byte{{}, partition(0, true, 0), partition(1, false, 7)})
 }

@@ -93,9 +93,9 @@ func showQueue(b []byte, inEnumerator bool) any {
 	return shown
 }
 
-func moveQueues(s *source, to Target) error {
-	chosen, err := choose(s.splits, to, func(e *entry) []string {
-		q, _ := DecodeQueue(e.b) // ownsQueues has decoded all
+func moveQueues(s *source, target Target) error {
+	chosen, err := selectSplits(s.splits, target, func(e *entry) []string {
+		q, _ := DecodeQueue(e.b) // source.connector has checked that all splits decode
 		return []string{q.Name, "stream " + q.Name}
 	})
 	for _, e := range chosen {
@@ -103,13 +103,13 @@ func moveQueues(s *source, to Target) error {
 		if !q.isStream() {
 			return fmt.Errorf("queue %q is not a stream, or the job has read nothing from it; only streams have positions", q.Name)
 		}
-		if to.byTime() {
-			s.back, q.Offset, q.Since = true, 0, max(1, to.Time.Unix())
+		if target.byTime() {
+			s.rewound, q.Offset, q.Since = true, 0, max(1, target.Time.Unix())
 			s.changed("%q: to the messages that the server has received since %s, or to its end if there are none when the job starts",
 				q.Name, shownTime(q.Since*1000).Format(time.RFC3339))
 		} else {
-			s.changed("%q: from offset %d to offset %d", q.Name, q.Offset, to.Offset)
-			s.back, q.Offset, q.Since = to.Offset < q.Offset || q.Since > 0, to.Offset, 0
+			s.changed("%q: from offset %d to offset %d", q.Name, q.Offset, target.Offset)
+			s.rewound, q.Offset, q.Since = target.Offset < q.Offset || q.Since > 0, target.Offset, 0
 		}
 		q.Moved = true
 		e.b = q.Encode()

@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// secrets has what Env.Secret has returned in this process, oldest first. A position that is made of
-// a URL has the name of a secret in place of its value, so it neither shows it nor changes with it.
+// secrets holds the values that Env.Secret has returned in this process, oldest first. A position
+// that contains a URL stores the name of a secret instead of its value, so that the position
+// neither reveals the secret nor changes when the secret is rotated.
 var secrets struct {
 	sync.Mutex
 	all []secret
@@ -18,10 +19,10 @@ var secrets struct {
 type secret struct{ name, value string }
 
 const (
-	// maxSecrets limits the values that are kept of secrets that change often.
+	// maxSecrets limits the number of values that are kept, in case secrets are rotated often.
 	maxSecrets = 256
-	// longSecret is the length in bytes from which a secret is found inside of a word. A shorter one
-	// may be there by chance.
+	// longSecret is the minimum length, in bytes, of a secret that is also matched inside a word. A
+	// shorter one could occur there by chance.
 	longSecret = 8
 )
 
@@ -38,9 +39,9 @@ func NoteSecret(name, value string) {
 	secrets.all = append(all[max(0, len(all)+1-maxSecrets):], s)
 }
 
-// ReplaceSecrets returns text with the result of by in place of each secret, which may be escaped as
-// in a URL.
-func ReplaceSecrets(text string, by func(name string) string) string {
+// ReplaceSecrets replaces each secret in text with replacement(name). It also matches the
+// URL-escaped forms of a secret.
+func ReplaceSecrets(text string, replacement func(name string) string) string {
 	secrets.Lock()
 	all := secrets.all
 	secrets.Unlock()
@@ -65,13 +66,13 @@ func ReplaceSecrets(text string, by func(name string) string) string {
 			at++
 			continue
 		}
-		b.WriteString(by(forms[i].name))
+		b.WriteString(replacement(forms[i].name))
 		at += len(forms[i].value)
 	}
 	return b.String()
 }
 
-// inWord reports whether text has a letter or digit of ASCII at i.
+// inWord reports whether text[i] is an ASCII letter or digit.
 func inWord(text string, i int) bool {
 	if i < 0 || i >= len(text) {
 		return false

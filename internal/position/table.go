@@ -42,8 +42,8 @@ type Keys struct {
 	Table  string // "" in format 1
 	Column string
 	More   []string // the columns after the first, if the key has several
-	// From and Until are values as the driver returns them, in a []any if the key has several
-	// columns; nil: none.
+	// From and Until are values as the driver returns them, or nil if there is no bound. If the key
+	// has several columns, each is a []any.
 	From, Until any
 	// Assigned is set for the state of an enumerator that has assigned everything. Only Table is
 	// valid then.
