@@ -11,19 +11,19 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// Diff calls f for each entry that q selects and in which the snapshots at from and to differ. It
-// ignores q.Limit. If the type of a state's keys or its kind has changed, all of its old entries are
-// removed and all new ones added.
-func Diff(ctx context.Context, from, to string, q api.EntryQuery, f func(api.EntryChange) error) error {
+// Diff compares the snapshots at oldPath and newPath, and calls f for each differing entry that q
+// selects. It ignores q.Limit. If the kind or the key type of a state has changed, all of its old
+// entries are reported as removed and all new ones as added.
+func Diff(ctx context.Context, oldPath, newPath string, q api.EntryQuery, f func(api.EntryChange) error) error {
 	if q.Key != "" && q.Operator == "" {
 		return api.NewError(api.ErrInvalid, "NO_OPERATOR", "a key needs an operator, because each has its own type of keys")
 	}
-	a, err := savepoint.Open(ctx, from)
+	a, err := savepoint.Open(ctx, oldPath)
 	if err != nil {
 		return err
 	}
 	defer a.Close()
-	b, err := savepoint.Open(ctx, to)
+	b, err := savepoint.Open(ctx, newPath)
 	if err != nil {
 		return err
 	}
@@ -45,16 +45,16 @@ type differ struct {
 	report   func(api.EntryChange) error
 }
 
-// pass has states that are compared in one scan of both snapshots. Those that both have are in the
-// same order in each.
+// pass is a set of states that are compared in one scan of both snapshots. The states that occur in
+// both snapshots have the same relative order in each.
 type pass struct {
 	from, to []*state
-	rank     map[*state]int // from 1, the same for matching states; 0 for a state without a match
-	last     uint32         // the highest id of a matching state in to
+	rank     map[*state]int // position from 1, equal for matching states; 0 if a state has no match
+	last     uint32         // the highest id of a matching state in the second snapshot
 }
 
-// passes divides the states into passes. There is only one, unless the snapshots are of different
-// jobs that have given their ids to the states in another order.
+// passes divides the states into passes. One pass is enough, unless the snapshots are from
+// different jobs that assigned their state ids in a different order.
 func (d differ) passes() []*pass {
 	all := []*pass{{rank: map[*state]int{}}}
 	for _, a := range d.from.states(d.q.State) {
@@ -110,8 +110,8 @@ func (d differ) keyed(ctx context.Context) error {
 	return nil
 }
 
-// join is a merge join of the entries. It ends when a scanner fails, so that the rest of the other
-// one is not reported as changes.
+// join merge-joins the entries of two scanners and reports the differences. It stops when one
+// scanner fails, so that the remaining entries of the other are not reported as changes.
 func (d differ) join(p *pass, from, to *scanner) error {
 	var a, b entry
 	hasA, hasB := from.nextLive(&a), to.nextLive(&b)

@@ -3,9 +3,10 @@
 // savepoint in which one key or the position of a source is changed. The command and the REST API
 // share it, so its results and errors are those of package api.
 //
-// Comparisons are about what a program would read. The parallelism, the ids of states, the runs, the
-// schema that a value is stored in and the time of its last write don't count, and an entry whose TTL
-// had expired when its snapshot was taken is absent, whether or not the backend has removed it yet.
+// Snapshots are compared by what a program would read from them. Parallelism, state ids, the
+// division into runs, the schema that a value is stored in and the time of its last write are
+// ignored. An entry whose TTL had expired when its snapshot was taken counts as absent, whether or
+// not the backend has removed it yet.
 //
 // Keyed state is streamed: memory holds one block of each run of a subtask, and values up to maxWhole.
 // The package starts no goroutine and keeps no state.

@@ -41,19 +41,20 @@ type Edited struct {
 	Original, Savepoint savepoint.Description
 	Changes             []api.EntryChange // of a key
 	More                int64             // number of further entries that were deleted
-	Moves               []string          // what has happened to the splits of a source
+	Moves               []string          // describes the changes to the splits of a source
 }
 
-// Write writes the snapshot at from with the edit as a savepoint to the folder to. In-flight records
-// and the pending transactions of sinks are kept.
-func (e Edit) Write(ctx context.Context, from, to string) (Edited, error) {
-	s, err := savepoint.Open(ctx, from)
+// Write applies the edit to the snapshot at src, and writes the result as a savepoint to the folder
+// dst. In-flight records and the pending transactions of sinks are kept.
+func (e Edit) Write(ctx context.Context, src, dst string) (Edited, error) {
+	s, err := savepoint.Open(ctx, src)
 	if err != nil {
 		return Edited{}, err
 	}
 	defer s.Close()
-	// The owner of a snapshot deletes its folder, and a job the folder above its checkpoints.
-	if at, err := objstore.Locate(to); err == nil && strings.HasPrefix(at+"/", strings.TrimSuffix(s.Base(), "/")+"/") {
+	// A savepoint within the original's folder would be deleted with the original. For a
+	// checkpoint, that folder is the one that holds all checkpoints of the job.
+	if at, err := objstore.Locate(dst); err == nil && strings.HasPrefix(at+"/", strings.TrimSuffix(s.Base(), "/")+"/") {
 		return Edited{}, fmt.Errorf("%w: %s is within the original's folder %s; name a folder outside of it", savepoint.ErrTarget, at, s.Base())
 	}
 	if _, err := selectOperators(api.EntryQuery{Operator: e.Operator, State: e.State}, s); err != nil {
@@ -77,7 +78,7 @@ func (e Edit) Write(ctx context.Context, from, to string) (Edited, error) {
 		return Edited{}, err
 	}
 	w.Original = s.Describe()
-	w.Savepoint, err = savepoint.Transform(ctx, from, to, rawsnapshot.Change(w.patch).(savepoint.Change))
+	w.Savepoint, err = savepoint.Transform(ctx, src, dst, rawsnapshot.Change(w.patch).(savepoint.Change))
 	return w.Edited, err
 }
 
@@ -113,7 +114,8 @@ func (w *editor) notFound() error {
 	return api.NewError(api.ErrNotFound, "KEY_NOT_FOUND", what, hints...)
 }
 
-// check refuses edits that don't fit the kind of st, or would leave a part of a window or a join.
+// check refuses an edit that does not fit the kind of st, or that would change only a part of the
+// state of a window or a join.
 func (w *editor) check(st *state) error {
 	kind := st.current.Kind
 	windows := slices.ContainsFunc(w.op.states(""), func(st *state) bool {
@@ -204,7 +206,8 @@ func (w *editor) set(st *state, key, mapKey []byte) error {
 	return nil
 }
 
-// noteSet turns the removal of the old value, if there is one, into a change.
+// noteSet records that value was set. If the removal of an old value has been recorded, the two are
+// reported as one change.
 func (w *editor) noteSet(at api.EntryPlace, value string) {
 	c := api.EntryChange{Operator: w.Operator, Change: savepoint.Added, EntryPlace: at, To: value}
 	if len(w.Changes) > 0 {
@@ -235,7 +238,8 @@ func (w *editor) broadcast(st *metapb.OperatorState) error {
 	} else if w.MapKey != "" {
 		return refuse("state %q is a broadcast state: name the entry with --key alone", st.Name)
 	}
-	// The key goes through the encoder so that it may be typed in any form that is valid for its type.
+	// Encoding and decoding the key normalizes it, so the user may type any form that its type
+	// accepts.
 	key, added := "", [][]byte(nil)
 	if w.Value != nil {
 		b, err := w.encodePair(st.Schema)
@@ -245,7 +249,7 @@ func (w *editor) broadcast(st *metapb.OperatorState) error {
 		key, _ = broadcastEntry(st.Schema, b)
 		added = append(added, b)
 	}
-	for _, e := range w.op.withKey(st.Name, cmp.Or(key, w.Key)) {
+	for _, e := range w.op.broadcastEntries(st.Name, cmp.Or(key, w.Key)) {
 		key = e.MapKey
 		w.Changes = append(w.Changes, api.EntryChange{Operator: w.Operator, Change: savepoint.Removed, EntryPlace: e.EntryPlace, From: e.Value})
 	}
@@ -278,9 +282,9 @@ func (w *editor) encodePair(schema []byte) ([]byte, error) {
 	return encode(jsonText(w.Key))
 }
 
-// replaceEntry replaces the entry with that key in a broadcast state by added. Only the first subtask
-// that lists the state keeps entries, as in the snapshots that jobs take.
-func replaceEntry(op *metapb.OperatorSnapshot, name, key string, added [][]byte) {
+// replaceEntry removes key from the broadcast state with that name, and appends the entries in
+// replacement. It stores all entries in the first subtask that lists the state, as a job does.
+func replaceEntry(op *metapb.OperatorSnapshot, name, key string, replacement [][]byte) {
 	var first *metapb.OperatorState
 	var kept [][]byte
 	for _, sub := range op.Subtasks {
@@ -296,5 +300,5 @@ func replaceEntry(op *metapb.OperatorSnapshot, name, key string, added [][]byte)
 	first.Entries = append(slices.DeleteFunc(kept, func(b []byte) bool {
 		k, _ := broadcastEntry(first.Schema, b)
 		return k == key
-	}), added...)
+	}), replacement...)
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// editable returns a job whose keys "a" and testKeys[10], which are in one key group, have all kinds
-// of state, stored by an earlier program.
+// editable returns a job in which the keys "a" and testKeys[10] have all kinds of state, written by
+// an earlier program. Both keys are in the same key group.
 func editable(t *testing.T) (*job, taken) {
 	j := newJob(t, rand.New(rand.NewPCG(2, 2)), t.TempDir())
 	for _, key := range []string{"a", testKeys[10]} {
@@ -79,7 +79,7 @@ func TestEdit(t *testing.T) {
 	}
 }
 
-// TestEditStartsTTL checks that a backend keeps what was set for one TTL from the time of the edit.
+// TestEditStartsTTL checks that the TTL of an edited value starts at the time of the edit.
 func TestEditStartsTTL(t *testing.T) {
 	j, s := editable(t)
 	first, second := filepath.Join(t.TempDir(), "1"), filepath.Join(t.TempDir(), "2")

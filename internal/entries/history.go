@@ -17,14 +17,14 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// These limit what is listed of a key in one state.
+// Limits for the entries that are listed for one key in one state.
 const (
 	maxListed      = 1000
 	maxListedBytes = 1 << 20
 )
 
-// Below returns the snapshots below a folder, for History. Those that a job has taken come first, and
-// then the others in the order in which they were written, if the storage tells it.
+// Below lists the snapshots below a folder, for History. Snapshots that a job has taken come first.
+// The others follow in the order in which they were written, if the store reports it.
 func Below(ctx context.Context, folder string) ([]api.Snapshot, error) {
 	listed, err := savepoint.List(ctx, folder)
 	folders, _ := savepoint.Folders(ctx, folder) // only for the order
@@ -42,9 +42,9 @@ func Below(ctx context.Context, folder string) ([]api.Snapshot, error) {
 	return all, err
 }
 
-// History calls f with the state of q.Key in each of the snapshots. It begins with the newest, which
-// a running job is about to delete. A snapshot that can't be read has a Problem, but it is an error if
-// q fits none of those that can.
+// History calls f with the state of q.Key in each of the snapshots, newest first, because a running
+// job may soon delete its newest checkpoint. An unreadable snapshot is reported with a Problem.
+// History returns an error if q does not apply to any of the readable ones.
 func History(ctx context.Context, snapshots []api.Snapshot, q api.EntryQuery, f func(api.KeyVersion) error) error {
 	snapshots = slices.SortedStableFunc(slices.Values(snapshots), func(a, b api.Snapshot) int {
 		// An edited snapshot has the time and the checkpoint of its original, but is a savepoint.
@@ -53,7 +53,7 @@ func History(ctx context.Context, snapshots []api.Snapshot, q api.EntryQuery, f 
 	})
 	var (
 		newer   *keyState
-		pending []api.KeyVersion // that of newer, whose Changed is not known yet, and those with a Problem
+		pending []api.KeyVersion // not yet reported: the version of newer (Changed is still unknown), then failed ones
 		misfit  error
 	)
 	flush := func() (err error) {
@@ -111,7 +111,7 @@ func readKeyAt(ctx context.Context, path string, q api.EntryQuery) (*keyState, e
 	o := openOperator(s, q.Operator)
 	k := &keyState{states: map[string]*keyEntries{}}
 	states := o.states(q.State)
-	k.unkeyed = o.withKey(q.State, q.Key)
+	k.unkeyed = o.broadcastEntries(q.State, q.Key)
 	if len(states) == 0 {
 		if len(o.broadcasts(q.State)) == 0 {
 			return nil, api.NewError(api.ErrInvalid, "NO_KEYS", fmt.Sprintf("the selected state of operator %q has no keys", o.Uid),
@@ -138,12 +138,12 @@ type keyState struct {
 	unkeyed []api.KeyEntry
 }
 
-// keyEntries has the first entries of a key in one state.
+// keyEntries holds the entries of a key in one state, up to maxListed and maxListedBytes.
 type keyEntries struct {
 	first []entry
 	bytes int
-	more  int64     // number of the others
-	rest  hash.Hash // their digest
+	more  int64     // number of entries beyond the limits
+	rest  hash.Hash // digest of those entries
 }
 
 func (k *keyState) add(e *entry) {
@@ -163,7 +163,7 @@ func (k *keyState) add(e *entry) {
 	in.first, in.bytes = append(in.first, own), in.bytes+len(own.key)+len(own.payload)
 }
 
-// list returns the entries by the name of their state, and the number of those that are left out.
+// list returns the entries, sorted by the name of their state, and the number of omitted entries.
 func (k *keyState) list() (all []api.KeyEntry, more int64) {
 	all = []api.KeyEntry{}
 	for _, name := range slices.Sorted(maps.Keys(k.states)) {

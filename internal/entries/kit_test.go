@@ -25,7 +25,7 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// ok returns v of a call that must not fail.
+// ok returns the result of a call that must not fail.
 func ok[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -33,7 +33,8 @@ func ok[T any](v T, err error) T {
 	return v
 }
 
-// account is the type of the state "account" in the first program, and wider in the second.
+// account is the type of the state "account" in the first program. The second program uses a wider
+// type.
 type account struct {
 	Cents int32
 	Tags  map[string]bool
@@ -272,7 +273,7 @@ func (j *job) change(r *rand.Rand, n int) {
 	}
 }
 
-// taken is a snapshot with the state that it must have.
+// taken is a snapshot together with its expected contents.
 type taken struct {
 	path  string
 	now   int64
@@ -282,7 +283,7 @@ type taken struct {
 
 func (s taken) state() map[place]string { return s.model.at(s.now, s.wide) }
 
-// checkpoint takes a checkpoint, which also has the operators in more. They must be sorted.
+// checkpoint takes a checkpoint, and adds the given operators to it, which must be sorted.
 func (j *job) checkpoint(more ...*metapb.OperatorSnapshot) taken {
 	j.id++
 	op := &metapb.OperatorSnapshot{Uid: "op", Parallelism: uint32(len(j.subtasks)), KeySchema: stringKeys.Schema()}

@@ -13,9 +13,9 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// Largest returns the q.Limit keys with the most bytes in one of the states that q selects, largest
-// first. It counts what is stored, also if that has expired. After an error it returns the largest of
-// the keys that it has read.
+// Largest returns the q.Limit largest keys in the states that q selects, largest first. A key is
+// measured separately in each state, by its stored bytes, including expired entries. After an error
+// Largest returns the largest of the keys that it has read so far.
 func Largest(ctx context.Context, path string, q api.EntryQuery) ([]api.KeySize, error) {
 	s, err := savepoint.Open(ctx, path)
 	if err != nil {
@@ -48,8 +48,8 @@ type keySize struct {
 	bytes, entries int64
 }
 
-// compare orders keys by size. Among equals the first by name is the greater, so that the result does
-// not depend on the order of reading.
+// compare orders keys by size. Ties are broken by operator, state and key, in reverse, so that the
+// result does not depend on the order of reading.
 func (k keySize) compare(other keySize) int {
 	if k.bytes != other.bytes {
 		return cmp.Compare(k.bytes, other.bytes)
@@ -63,8 +63,9 @@ type ranking struct {
 	keys  []keySize
 }
 
-// read offers all keys of s. The entries of a key follow one another, except for timers, which are
-// sorted by time. Those are summed for one key group at a time.
+// read sums the entries of each key in s, and offers the sums to the ranking. The entries of a key
+// are adjacent, except for timers, which are sorted by time and are therefore summed in a map, one
+// key group at a time.
 func (r *ranking) read(s *scanner) {
 	var sum keySize
 	timers, group := map[string]keySize{}, -1

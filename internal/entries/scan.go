@@ -21,7 +21,8 @@ import (
 const (
 	// prefixLen is the length of the key group and the state id at the front of a run's key.
 	prefixLen = 6
-	// timeLen is the length of the time between that prefix and the user's key of a timer.
+	// timeLen is the length of a timer's timestamp, which stands between the prefix and the user's
+	// key.
 	timeLen = 8
 	// maxWhole is the size in bytes up to which a value is decoded. Longer ones are compared by their
 	// digests, because a decoded value can take twenty times the memory.
@@ -39,7 +40,8 @@ type entry struct {
 	count    int64  // elements of a list; 1 for other kinds
 }
 
-// userKey returns the user's key of a run's key, followed by the key within a map if there is one.
+// userKey strips the prefix, and a timer's timestamp, from the key of a run. What remains is the
+// user's key, followed by the map key if there is one.
 func (st *state) userKey(key []byte) []byte {
 	if st.current.Kind == kindTimer {
 		return key[min(len(key), prefixLen+timeLen):]
@@ -55,12 +57,12 @@ type scanner struct {
 	ctx    context.Context
 	op     *operator
 	states map[uint32]*state
-	// key, if not nil, selects entries by the beginning of state.userKey. Encodings of keys are
-	// self-delimiting, so that of one key is never the beginning of another.
+	// key, if not nil, selects the entries whose state.userKey begins with it. Key encodings are
+	// self-delimiting, so no key is a prefix of another.
 	key    []byte
 	groups stream.KeyGroupRange
 
-	subtask  int // index of the one that merged reads, or of the next one if that is nil
+	subtask  int // index of the subtask being read, or of the next one if merged is nil
 	merged   *run.Merged
 	versions map[uint32]map[uint64]*version
 	read     int // entries so far
@@ -118,7 +120,7 @@ func (s *scanner) next(e *entry) bool {
 	return false
 }
 
-// nextLive is next for the entries that are live.
+// nextLive is like next, but skips the entries that are not live.
 func (s *scanner) nextLive(e *entry) bool {
 	for s.next(e) {
 		if e.live() {
@@ -128,7 +130,7 @@ func (s *scanner) nextLive(e *entry) bool {
 	return false
 }
 
-// open starts to read sub, or skips it if it has none of the key groups.
+// open starts reading sub, or skips it if it owns none of the selected key groups.
 func (s *scanner) open(sub *metapb.SubtaskSnapshot) (err error) {
 	groups, ok := s.groups.Intersect(groupsOf(sub))
 	if !ok || len(sub.Runs) == 0 {
@@ -151,7 +153,7 @@ func groupsOf(sub *metapb.SubtaskSnapshot) stream.KeyGroupRange {
 	return stream.KeyGroupRange{First: stream.KeyGroup(sub.FirstGroup), Last: stream.KeyGroup(sub.LastGroup)}
 }
 
-// decode sets e to the entry that begins with raw, and reads its other chunks.
+// decode decodes raw into e. If the value has further chunks, it consumes them too.
 func (s *scanner) decode(e *entry, raw run.Entry) (err error) {
 	id := binary.BigEndian.Uint32(raw.Key[2:])
 	*e = entry{st: s.states[id], versions: s.versions[id], key: raw.Key, count: 1}
@@ -177,8 +179,9 @@ func (s *scanner) decode(e *entry, raw run.Entry) (err error) {
 	return s.merged.Err()
 }
 
-// listLength returns the number of elements of a list. If partial, payload is only its first chunk,
-// and of a list in pieces only those in that chunk are counted.
+// listLength returns the number of elements of a list. If partial is set, payload is only the first
+// chunk of the value; for a list that is stored in pieces, only the pieces in that chunk are
+// counted.
 func listLength(head statebackend.Envelope, payload []byte, partial bool) (n int64, err error) {
 	var few [2]statebackend.ListPiece
 	pieces, err := statebackend.SplitList(few[:0], head, payload)
@@ -191,7 +194,7 @@ func listLength(head statebackend.Envelope, payload []byte, partial bool) (n int
 	return n, err
 }
 
-// close closes the files, and returns the error that has ended the entries.
+// close closes the files, and returns the error that stopped the scan, if any.
 func (s *scanner) close() error {
 	if s.merged != nil {
 		s.err, s.merged = errors.Join(s.err, s.merged.Close()), nil

@@ -31,7 +31,7 @@ type operator struct {
 	*metapb.OperatorSnapshot
 	snapshot *savepoint.Snapshot
 	keyed    map[string]*state
-	unkeyed  map[string]*metapb.OperatorState // that of the first subtask which lists it
+	unkeyed  map[string]*metapb.OperatorState // by name, from the first subtask that lists the state
 }
 
 // state is a keyed state.
@@ -40,7 +40,7 @@ type state struct {
 	name    string
 	id      uint32
 	current *metapb.Schema // of the program that wrote the snapshot
-	expired int64          // what was written until this time, in ms since 1970, has expired
+	expired int64          // entries written at or before this time (ms since 1970) have expired
 }
 
 // version is one of the schemas in which a subtask has stored the values of a state.
@@ -110,8 +110,8 @@ func selectOperators(q api.EntryQuery, snapshots ...*savepoint.Snapshot) ([]stri
 	return slices.Sorted(maps.Keys(selected)), nil
 }
 
-// states returns the keyed state with that name, or all for "", in the order of their entries within
-// a key group.
+// states returns the keyed state with that name, or all keyed states if name is "". They are sorted
+// by id, which is the order of their entries within a key group.
 func (o *operator) states(name string) (all []*state) {
 	for _, st := range o.keyed {
 		if name == "" || st.name == name {
@@ -152,8 +152,8 @@ func description(s codec.Schema) string {
 	return info.Description
 }
 
-// readKey returns the encoding of a key that a user has typed. It extends codec.Schema.ReadKey by
-// strings in the quotes of JSON, so that every key can be typed as it is shown.
+// readKey encodes a key that a user has typed. It accepts what codec.Schema.ReadKey does, and also
+// quoted JSON strings, so that every key can be typed as it is shown.
 func readKey(s codec.Schema, text string) ([]byte, error) {
 	if len(s) == 0 {
 		return nil, api.NewError(api.ErrInvalid, "BAD_KEY", "the snapshot records no type of keys for this operator")
@@ -171,7 +171,7 @@ func readKey(s codec.Schema, text string) ([]byte, error) {
 	return key, nil
 }
 
-// unquote returns the content of text if that is a string of JSON.
+// unquote decodes text if it is a JSON string.
 func unquote(text string) (s string, ok bool) {
 	ok = strings.HasPrefix(text, `"`) && json.Unmarshal([]byte(text), &s) == nil
 	return s, ok

@@ -15,16 +15,17 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// items returns the elements of an operator state in all subtasks. Those of a broadcast state and the
-// splits of a source have a MapKey. later is as in entry.value.
-func (o *operator) items(name string, later codec.Schema) (all []api.KeyEntry) {
+// items returns the elements of an operator state in all subtasks. MapKey is set for the entries of
+// a broadcast state and the splits of a source. If target is not nil, the elements are converted to
+// that schema.
+func (o *operator) items(name string, target codec.Schema) (all []api.KeyEntry) {
 	split := position.Shower(o.snapshot.Metadata(), o.Uid)
 	for _, sub := range o.Subtasks {
 		for _, st := range sub.OperatorStates {
 			if st.Name != name {
 				continue
 			}
-			schema := (&version{shown: st.Schema}).as(later)
+			schema := (&version{shown: st.Schema}).schemaFor(target)
 			for _, b := range st.Entries {
 				e := api.KeyEntry{EntryPlace: api.EntryPlace{State: name}}
 				if st.Kind == kindBroadcast {
@@ -56,8 +57,9 @@ func broadcastEntry(schema codec.Schema, b []byte) (key, value string) {
 	return "", jsonText(v)
 }
 
-// typedAs reports whether text is a way to type the key that is shown as this JSON.
-func typedAs(shown, text string) bool {
+// keyMatches reports whether text, which a user has typed, denotes the key whose JSON form is
+// shown.
+func keyMatches(shown, text string) bool {
 	if s, ok := unquote(shown); ok {
 		if quoted, ok := unquote(text); ok {
 			text = quoted
@@ -68,16 +70,17 @@ func typedAs(shown, text string) bool {
 	return json.Compact(&compact, []byte(text)) == nil && unescapeHTML.Replace(compact.String()) == shown
 }
 
-// withKey returns the elements that have this key in the broadcast state with that name, or in all
-// for "".
-func (o *operator) withKey(name, key string) (all []api.KeyEntry) {
+// broadcastEntries returns the entries for key in the broadcast state with that name, or in all
+// broadcast states if name is "".
+func (o *operator) broadcastEntries(name, key string) (all []api.KeyEntry) {
 	for _, st := range o.broadcasts(name) {
-		all = append(all, slices.DeleteFunc(o.items(st, nil), func(e api.KeyEntry) bool { return !typedAs(e.MapKey, key) })...)
+		all = append(all, slices.DeleteFunc(o.items(st, nil), func(e api.KeyEntry) bool { return !keyMatches(e.MapKey, key) })...)
 	}
 	return all
 }
 
-// broadcasts returns the sorted names of the broadcast states, or only name if that is not "".
+// broadcasts returns the sorted names of the broadcast states. If name is not "", it returns at
+// most that one.
 func (o *operator) broadcasts(name string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(o.unkeyed)), func(st string) bool {
 		return o.unkeyed[st].Kind != kindBroadcast || name != "" && st != name
@@ -93,7 +96,7 @@ func (d differ) unkeyed(ctx context.Context) error {
 			continue
 		}
 		for _, c := range d.changedItems(name) {
-			if d.q.Key != "" && !typedAs(c.MapKey, d.q.Key) {
+			if d.q.Key != "" && !keyMatches(c.MapKey, d.q.Key) {
 				continue
 			}
 			if err := cmp.Or(context.Cause(ctx), d.report(c)); err != nil {
@@ -108,7 +111,7 @@ func (d differ) changedItems(name string) (all []api.EntryChange) {
 	from, to := d.from.items(name, nil), d.to.items(name, nil)
 	was, is := from, to // in the schema of the newer snapshot
 	if a, b := d.from.unkeyed[name].GetSchema(), d.to.unkeyed[name].GetSchema(); len(a) > 0 && len(b) > 0 {
-		backwards := d.to.before(d.from)
+		backwards := d.to.takenBefore(d.from)
 		if c, _ := codec.Compatible(b, a); backwards && c == codec.Migrate {
 			is = d.to.items(name, a)
 		} else if c, _ := codec.Compatible(a, b); !backwards && c == codec.Migrate {
@@ -116,11 +119,11 @@ func (d differ) changedItems(name string) (all []api.EntryChange) {
 		}
 	}
 	removed := map[string]int{} // index in all, by MapKey
-	for _, e := range without(from, was, is) {
+	for _, e := range subtract(from, was, is) {
 		removed[e.MapKey] = len(all)
 		all = append(all, api.EntryChange{Operator: d.to.Uid, Change: savepoint.Removed, EntryPlace: e.EntryPlace, From: e.Value})
 	}
-	for _, e := range without(to, is, was) {
+	for _, e := range subtract(to, is, was) {
 		if i, ok := removed[e.MapKey]; ok && e.MapKey != "" {
 			all[i].Change, all[i].To = savepoint.Changed, e.Value
 			delete(removed, e.MapKey)
@@ -131,14 +134,14 @@ func (d differ) changedItems(name string) (all []api.EntryChange) {
 	return all
 }
 
-// without returns the elements of shown whose counterpart in own has no equal in others. Each of
-// others is used once.
-func without(shown, own, others []api.KeyEntry) (rest []api.KeyEntry) {
+// subtract computes the multiset difference a − b. It returns each remaining element a[i] in its
+// display form, shown[i].
+func subtract(shown, a, b []api.KeyEntry) (rest []api.KeyEntry) {
 	counts := map[api.KeyEntry]int{}
-	for _, e := range others {
+	for _, e := range b {
 		counts[e]++
 	}
-	for i, e := range own {
+	for i, e := range a {
 		if counts[e]--; counts[e] < 0 {
 			rest = append(rest, shown[i])
 		}

@@ -56,21 +56,21 @@ func (e *entry) text() string {
 	return jsonText(e.value(nil))
 }
 
-// value decodes the value as codec.Schema.Show does, without the elements of a list that have expired.
-// If later is not nil, the value is converted as a program with that schema would do it. What can't be
-// decoded is returned as hexadecimal text.
-func (e *entry) value(later codec.Schema) any {
+// value decodes the value as codec.Schema.Show does, but omits the expired elements of a list. If
+// target is not nil, the value is converted as a program with that schema would convert it. A value
+// that can't be decoded is returned as hexadecimal text.
+func (e *entry) value(target codec.Schema) any {
 	switch {
 	case e.size > maxWhole:
 		return fmt.Sprintf("a value of %d bytes with the SHA-256 %x", e.size, e.payload)
 	case e.st.current.Kind != kindList:
-		return show(e.versions[e.head.Schema].as(later), e.payload)
+		return show(e.versions[e.head.Schema].schemaFor(target), e.payload)
 	}
 	pieces, _ := statebackend.SplitList(nil, e.head, e.payload) // scanner.decode has checked it
 	all := []any{}
 	for _, p := range pieces {
 		version := e.versions[p.Schema]
-		schema := version.as(later)
+		schema := version.schemaFor(target)
 		for range min(p.Count, maxWhole) { // elements may have no bytes
 			v, n, err := schema.Show(p.Elements)
 			if err != nil {
@@ -85,20 +85,20 @@ func (e *entry) value(later codec.Schema) any {
 	return all
 }
 
-// as returns the schema that shows values of v, converted to later if that is not nil. It returns
-// nil if v is.
-func (v *version) as(later codec.Schema) codec.Schema {
+// schemaFor returns the schema with which to show values of version v. If target is not nil, that
+// schema converts them to target. It returns nil if v is nil.
+func (v *version) schemaFor(target codec.Schema) codec.Schema {
 	switch {
 	case v == nil:
 		return nil
-	case later == nil:
+	case target == nil:
 		return v.shown
 	}
-	return codec.History(v.shown, later)
+	return codec.History(v.shown, target)
 }
 
-// sameValue reports whether two entries of matching states have the same value. One that was only
-// converted to the schema of the newer snapshot is the same.
+// sameValue reports whether two entries of matching states have the same value. A conversion to the
+// schema of the newer snapshot does not count as a change.
 func sameValue(a, b *entry) bool {
 	if a.st.current.Kind == kindTimer {
 		return true
@@ -108,20 +108,20 @@ func sameValue(a, b *entry) bool {
 		bytes.Equal(a.payload, b.payload) && statebackend.SameLayout(x.stored, y.stored) {
 		return true
 	}
-	if b.st.op.before(a.st.op) {
+	if b.st.op.takenBefore(a.st.op) {
 		a, b = b, a
 	}
-	var later codec.Schema
+	var target codec.Schema
 	if !bytes.Equal(a.st.current.Schema, b.st.current.Schema) {
-		later = b.st.current.Schema
+		target = b.st.current.Schema
 	}
 	now := b.value(nil)
 	// Values that can't be converted may still look the same, as after a change from int64 to int32.
-	return reflect.DeepEqual(a.value(later), now) || later != nil && reflect.DeepEqual(a.value(nil), now)
+	return reflect.DeepEqual(a.value(target), now) || target != nil && reflect.DeepEqual(a.value(nil), now)
 }
 
-// before reports whether the snapshot of o was taken before that of other.
-func (o *operator) before(other *operator) bool {
+// takenBefore reports whether the snapshot of o was taken before the snapshot of other.
+func (o *operator) takenBefore(other *operator) bool {
 	return o.snapshot.Metadata().TriggeredAtMs < other.snapshot.Metadata().TriggeredAtMs
 }
 
@@ -133,7 +133,8 @@ func show(schema codec.Schema, b []byte) any {
 	return hex.EncodeToString(b)
 }
 
-// unescapeHTML undoes the escapes that package json adds for HTML, also in methods MarshalJSON.
+// unescapeHTML undoes the HTML escaping of package json, which also applies to the output of
+// MarshalJSON methods.
 var unescapeHTML = strings.NewReplacer(`\\`, `\\`, `\u003c`, "<", `\u003e`, ">", `\u0026`, "&")
 
 // jsonText returns a result of show as JSON. It escapes all characters that are not graphic, so that
