@@ -14,7 +14,8 @@ import (
 	"github.com/weirstream/weir/window"
 )
 
-// part is a part of an entry. Its encoding is that of its columns, one after the other.
+// part identifies a component of an entry, such as its key or its value. A part is encoded as the
+// concatenation of its columns.
 type part uint8
 
 const (
@@ -28,7 +29,7 @@ const (
 	parts
 )
 
-// entry has the encodings of the parts.
+// entry holds the encoding of each part.
 type entry [parts][]byte
 
 // column is a column of a table.
@@ -36,9 +37,9 @@ type column struct {
 	name string
 	part part
 	l    *layout.Type // a result of table.plain
-	// derive computes a column of derivedPart from the one with the index from.
+	// derive computes a derived column from its source column, whose index is source.
 	derive func(any) any
-	from   int
+	source int
 }
 
 // Names of columns that are not fields.
@@ -48,7 +49,7 @@ const (
 	writtenColumn = "written_at"
 )
 
-// Texts of layouts that only tables have.
+// Values of layout.Type.Text for types that exist only in tables.
 const (
 	millisText  = "a time in ms" // an int64
 	nothingText = "nothing"      // a value without bytes; its cell is true, because Parquet has no empty group
@@ -60,20 +61,20 @@ const (
 	someTimes = "some"
 )
 
-// table has the columns of a state.
+// table maps a state to columns.
 type table struct {
 	*state
 	columns []column
 	leaves  map[*layout.Type]*leaf
 	// undated leaves out the times of the elements of a list with a TTL.
 	undated bool
-	// unlisted is set for an import of a table that no manifest describes, and zoneless for one that
-	// may be from an export, whose times have no zone.
+	// unlisted is set when a table without a manifest entry is imported. zoneless is set when the
+	// table may come from an export, so that its times must not have a zone.
 	unlisted, zoneless bool
-	id                 []byte // the buffer of identity
+	id                 []byte // scratch buffer of the method identity
 }
 
-// newTable returns the table of a state. times is as Table.Times.
+// newTable returns the table of a state. times is a value of Table.Times.
 func newTable(s *state, times string) (*table, error) {
 	t := &table{state: s, leaves: map[*layout.Type]*leaf{}, undated: times == "" && s.ttl}
 	key, mapKey, value, err := s.layouts()
@@ -105,11 +106,12 @@ func newTable(s *state, times string) (*table, error) {
 	return t, nil
 }
 
-// addPosition adds the position in the last column as JSON, or null if its connector is unknown.
+// addPosition adds a derived column that shows the split in the last column as JSON. Its cells are
+// null if the connector is unknown.
 func (t *table) addPosition() {
 	t.add(derivedPart, "position", scalar("*string"))
 	c := &t.columns[len(t.columns)-1]
-	c.from, c.derive = len(t.columns)-2, func(entry any) any {
+	c.source, c.derive = len(t.columns)-2, func(entry any) any {
 		shown, ok := t.position(entry.([]byte))
 		if text, err := json.Marshal(shown); ok && err == nil {
 			return string(text)
@@ -118,7 +120,8 @@ func (t *table) addPosition() {
 	}
 }
 
-// layouts parses the schemas of s. The entries of a broadcast state have a key, too.
+// layouts parses the schemas of s. For a broadcast state, it splits the entry's type into key and
+// value.
 func (s *state) layouts() (key, mapKey, value *layout.Type, err error) {
 	parse := func(schema codec.Schema) (l *layout.Type) {
 		if err != nil || len(schema) == 0 {
@@ -164,8 +167,9 @@ func scalar(text string) *layout.Type {
 
 func millis() *layout.Type { return &layout.Type{Kind: layout.Int, Size: 8, Text: millisText} }
 
-// addWindow adds the start and the end of a pane in place of its map key, which is one of the two.
-// It reports false for other states, and for sessions, whose panes keep their keys when they merge.
+// addWindow adds columns for the start and the end of a pane. One of them is the pane's map key,
+// and the other is derived from it. It returns false for states without panes, and for sessions,
+// whose panes keep their map keys when they merge.
 func (t *table) addWindow() bool {
 	l, ok, err := windowing.ParseShape(t.shape)
 	if !ok || err != nil || l.Assigner.Kind() == window.Sessions || l.Assigner.Kind() == window.Whole ||
@@ -173,14 +177,14 @@ func (t *table) addWindow() bool {
 		return false
 	}
 	g, start, end := l.Assigner.Grid(), mapKeyPart, derivedPart
-	derived, from := len(t.columns)+1, len(t.columns)
+	derived, source := len(t.columns)+1, len(t.columns)
 	if l.Sliced {
-		start, end, derived, from = end, start, from, derived
+		start, end, derived, source = end, start, source, derived
 	}
 	t.add(start, "window_start", millis())
 	t.add(end, "window_end", millis())
 	var spans []window.Span
-	t.columns[derived].from, t.columns[derived].derive = from, func(v any) any {
+	t.columns[derived].source, t.columns[derived].derive = source, func(v any) any {
 		at := window.Clamp(v.(int64))
 		if l.Sliced {
 			return g.Slice(at - 1).Start
@@ -194,7 +198,7 @@ func (t *table) addWindow() bool {
 	return true
 }
 
-// flatten adds a column for each field of a struct, or else one with that name.
+// flatten adds a column for each field if l is a struct, and otherwise a single column called name.
 func (t *table) flatten(p part, name, prefix string, l *layout.Type) {
 	for l.Kind == layout.Named && l.Elem != nil {
 		l = l.Elem
@@ -211,7 +215,7 @@ func (t *table) flatten(p part, name, prefix string, l *layout.Type) {
 }
 
 func (t *table) add(p part, name string, l *layout.Type) {
-	name = unused(name, t.names())
+	name = uniqueName(name, t.names())
 	t.columns = append(t.columns, column{name: name, part: p, l: t.plain(l, name)})
 }
 
@@ -222,9 +226,9 @@ func (t *table) names() (all []string) {
 	return all
 }
 
-// unused returns name, with a number if it is taken. Case does not count, because it does not in
-// DuckDB and in some file systems.
-func unused(name string, taken []string) string {
+// uniqueName returns name, with a numeric suffix if it is taken. Names are compared without regard
+// to case, as DuckDB and some file systems do.
+func uniqueName(name string, taken []string) string {
 	free := name
 	for n := 2; slices.ContainsFunc(taken, func(s string) bool { return strings.EqualFold(s, free) }); n++ {
 		free = fmt.Sprintf("%s_%d", name, n)
@@ -232,8 +236,9 @@ func unused(name string, taken []string) string {
 	return free
 }
 
-// plain returns a layout with the same encoding as l that has only what both formats can hold:
-// leaves, lists, maps, structs with fields, and pointers to these. path names it in messages.
+// plain returns a layout with the same encoding as l that uses only the types that both formats
+// support: leaves, lists, maps, non-empty structs, and pointers to these. path identifies l in
+// messages.
 func (t *table) plain(l *layout.Type, path string) *layout.Type {
 	p := *l
 	switch {
@@ -254,7 +259,7 @@ func (t *table) plain(l *layout.Type, path string) *layout.Type {
 		var names []string
 		p.Fields = nil
 		for _, f := range l.Fields {
-			if name := unused(f.Name, names); f.Type.MinSize() > 0 {
+			if name := uniqueName(f.Name, names); f.Type.MinSize() > 0 {
 				names, p.Fields = append(names, name), append(p.Fields, layout.Field{Name: name, Type: t.plain(f.Type, path+"."+name)})
 			}
 		}

@@ -33,7 +33,7 @@ const (
 
 // rowWriter writes a table in one format.
 type rowWriter interface {
-	// write writes the cells of an entry with about size bytes.
+	// write writes one row. size is the approximate size of its entry in bytes.
 	write(cells []any, size int) error
 	close() error
 }
@@ -52,10 +52,10 @@ type exporter struct {
 	hasRest bool // this export has written restFolder
 }
 
-// Export writes the chosen states of the snapshot at from as tables to the folder to, which must be
-// new or empty. After an error it deletes them.
-func Export(ctx context.Context, from, to string, format Format, choice Selection) (_ *Manifest, err error) {
-	s, err := savepoint.Open(ctx, from)
+// Export writes the chosen states of the snapshot at src as tables to the folder dst, which must be
+// new or empty. After an error it deletes the files that it has written.
+func Export(ctx context.Context, src, dst string, format Format, choice Selection) (_ *Manifest, err error) {
+	s, err := savepoint.Open(ctx, src)
 	if err != nil {
 		return nil, err
 	}
@@ -63,20 +63,20 @@ func Export(ctx context.Context, from, to string, format Format, choice Selectio
 	m := s.Metadata()
 	states, err := statesOf(m)
 	if err == nil {
-		states, err = choice.of(states)
+		states, err = choice.filter(states)
 	}
-	if err = errors.Join(err, outside(s.Folder(), to)); err != nil {
+	if err = errors.Join(err, checkOutside(s.Folder(), dst)); err != nil {
 		return nil, err
 	}
-	_, absent := os.Stat(to)
-	store, err := objstore.Parse(to)
+	_, absent := os.Stat(dst)
+	store, err := objstore.Parse(dst)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", savepoint.ErrTarget, err)
 	}
 	defer objstore.Close(store) // each file is durable once it is committed
 	for o, err := range objstore.Browse(store).List(ctx, "") {
 		if err == nil && o.Name != "" {
-			err = fmt.Errorf("%w: %s holds %q; name a new or empty folder", savepoint.ErrTarget, to, o.Name)
+			err = fmt.Errorf("%w: %s holds %q; name a new or empty folder", savepoint.ErrTarget, dst, o.Name)
 		}
 		if err != nil {
 			return nil, err
@@ -85,10 +85,10 @@ func Export(ctx context.Context, from, to string, format Format, choice Selectio
 	x := &exporter{ctx: ctx, s: s, store: store, format: format, manifest: &Manifest{
 		Version: manifestVersion, Snapshot: s.Folder(), JobID: m.JobId, Checkpoint: m.CheckpointId, Whole: choice.all(), Tables: []Table{},
 	}}
-	switch err := x.export(states, to); {
+	switch err := x.export(states, dst); {
 	case errors.Is(err, objstore.ErrExists), errors.Is(err, savepoint.ErrTarget):
 		return nil, errors.Join(fmt.Errorf("%w: another process may be writing to %s; name a new or empty folder: %w",
-			savepoint.ErrTarget, to, err), x.undo(false))
+			savepoint.ErrTarget, dst, err), x.undo(false))
 	case err != nil:
 		return nil, errors.Join(fmt.Errorf("export %s: %w", s.Folder(), err), x.undo(absent != nil))
 	}
@@ -97,12 +97,12 @@ func Export(ctx context.Context, from, to string, format Format, choice Selectio
 
 func (x *exporter) export(states []*state, to string) error {
 	for _, s := range states {
-		if err := x.state(s); err != nil {
+		if err := x.writeState(s); err != nil {
 			return fmt.Errorf("%v: %w", s, err)
 		}
 	}
 	if x.manifest.Whole {
-		if err := x.rest(states, objstore.Join(to, restFolder)); err != nil {
+		if err := x.writeRest(states, objstore.Join(to, restFolder)); err != nil {
 			return err
 		}
 		x.hasRest = true
@@ -114,8 +114,8 @@ func (x *exporter) export(states []*state, to string) error {
 	return objstore.Put(x.ctx, x.store, manifestFile, bytes.NewReader(append(b, '\n')))
 }
 
-// undo deletes what was written, and the folder if it is fresh.
-func (x *exporter) undo(fresh bool) error {
+// undo deletes the files that this export has written, and also the folder if removeFolder is set.
+func (x *exporter) undo(removeFolder bool) error {
 	ctx := context.WithoutCancel(x.ctx)
 	names := x.written
 	if x.hasRest {
@@ -126,14 +126,14 @@ func (x *exporter) undo(fresh bool) error {
 		}
 	}
 	err := x.store.Delete(ctx, names...)
-	if err == nil && fresh {
+	if err == nil && removeFolder {
 		_ = objstore.RemoveFolder(x.store) // fails if another process writes there
 	}
 	return err
 }
 
-// rest writes the snapshot without the entries of its keyed states.
-func (x *exporter) rest(states []*state, to string) error {
+// writeRest writes a copy of the snapshot without the entries of its keyed states.
+func (x *exporter) writeRest(states []*state, to string) error {
 	w, err := derive(x.ctx, x.s, to)
 	if err != nil {
 		return err
@@ -149,57 +149,59 @@ func (x *exporter) rest(states []*state, to string) error {
 	return err
 }
 
-// state writes the table of s, and one for each older schema whose values can't be converted.
-func (x *exporter) state(s *state) error {
+// writeState writes the table of s, and a further table for each older schema whose values can't be
+// converted.
+func (x *exporter) writeState(s *state) error {
 	movers, older, err := s.movers(time.Now().UnixMilli())
 	if err != nil {
 		return err
 	}
-	if err := x.table(&scan{state: s, movers: movers, older: older}, Table{}); err != nil {
+	if err := x.writeTable(&scan{state: s, movers: movers, older: older}, Table{}); err != nil {
 		return err
 	}
 	for _, ordinal := range older {
-		if err := x.table(&scan{state: s.withSchema(ordinal), movers: movers, older: older, own: true}, Table{Schema: &ordinal}); err != nil {
+		if err := x.writeTable(&scan{state: s.withSchema(ordinal), movers: movers, older: older, isOlder: true}, Table{Schema: &ordinal}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Errors that make table begin again.
+// Errors after which writeTable starts over.
 var (
 	errForms = errors.New("a column needs another type")
 	errTimes = errors.New("the column of times needs another type")
 )
 
-// restartRows is the number of rows up to which a table is begun again as soon as a value does not
-// fit its column. After that the remaining rows are read first, so that the time stays linear.
+// restartRows limits the cost of starting over. Within this many rows, a value that does not fit
+// its column restarts the table immediately. Beyond that, the remaining rows are scanned first to
+// find all such values, so that the total time stays linear.
 const restartRows = 4096
 
-// table writes a table. It assumes the usual types for the columns, and begins again if it finds
-// values that need others.
-func (x *exporter) table(sc *scan, about Table) error {
+// writeTable writes a table. It starts with the default type for each column, and starts over if a
+// value needs a different type.
+func (x *exporter) writeTable(sc *scan, meta Table) error {
 	name := stem(sc.state)
-	if about.Schema != nil {
-		name += fmt.Sprintf(".schema%d", *about.Schema)
+	if meta.Schema != nil {
+		name += fmt.Sprintf(".schema%d", *meta.Schema)
 	}
-	name = unused(name, x.stems)
+	name = uniqueName(name, x.stems)
 	x.stems = append(x.stems, name)
-	about.Operator, about.State, about.File = sc.uid, sc.name, name+"."+string(x.format)
+	meta.Operator, meta.State, meta.File = sc.uid, sc.name, name+"."+string(x.format)
 	if sc.ttl {
 		sc.times = allTimes
 	}
 	t, err := newTable(sc.state, sc.times)
 	for err == nil {
-		switch about.Rows, err = x.write(t, sc, about.File); {
+		switch meta.Rows, err = x.write(t, sc, meta.File); {
 		case errors.Is(err, errForms):
 			err = nil
 		case errors.Is(err, errTimes):
 			sc.times = someTimes
 			t, err = newTable(sc.state, sc.times)
 		case err == nil:
-			if about.Times, about.Windows = sc.times, sc.windows; about.Rows > 0 || !sc.own {
-				x.manifest.Tables = append(x.manifest.Tables, t.describe(about))
+			if meta.Times, meta.Windows = sc.times, sc.windows; meta.Rows > 0 || !sc.isOlder {
+				x.manifest.Tables = append(x.manifest.Tables, t.addColumns(meta))
 			}
 			return nil
 		}
@@ -207,23 +209,24 @@ func (x *exporter) table(sc *scan, about Table) error {
 	return err
 }
 
-// describe completes about with the columns, and with what an import must know of their values.
-func (t *table) describe(about Table) Table {
-	about.Columns, about.Digits = t.names(), map[string]int{}
+// addColumns adds the columns to a table's manifest entry, together with the details of their
+// encoding that an import needs.
+func (t *table) addColumns(meta Table) Table {
+	meta.Columns, meta.Digits = t.names(), map[string]int{}
 	for l, f := range t.leaves {
 		if f.form(l) == asNumber {
-			about.Numbers = append(about.Numbers, f.path)
+			meta.Numbers = append(meta.Numbers, f.path)
 		}
 		if f.binary {
-			about.Binary = append(about.Binary, f.path)
+			meta.Binary = append(meta.Binary, f.path)
 		}
 		if f.digits > 0 {
-			about.Digits[f.path] = f.digits
+			meta.Digits[f.path] = f.digits
 		}
 	}
-	slices.Sort(about.Binary)
-	slices.Sort(about.Numbers)
-	return about
+	slices.Sort(meta.Binary)
+	slices.Sort(meta.Numbers)
+	return meta
 }
 
 // rowLayout returns the columns as a struct.
@@ -235,7 +238,8 @@ func (t *table) rowLayout() *layout.Type {
 	return layout.StructOf(fields)
 }
 
-// write makes one attempt to write a table. That of an older schema is left out if it has no rows.
+// write makes one attempt to write a table. The table of an older schema is omitted if it has no
+// rows.
 func (x *exporter) write(t *table, sc *scan, file string) (rows int64, _ error) {
 	out, err := x.store.Create(x.ctx, file)
 	if err != nil {
@@ -261,7 +265,7 @@ func (x *exporter) write(t *table, sc *scan, file string) (rows int64, _ error) 
 	if err == nil && d.changed {
 		err = errForms
 	}
-	if err != nil || rows == 0 && sc.own {
+	if err != nil || rows == 0 && sc.isOlder {
 		return 0, err
 	}
 	if err := w.close(); err != nil {
@@ -273,8 +277,8 @@ func (x *exporter) write(t *table, sc *scan, file string) (rows int64, _ error) 
 	return rows, err
 }
 
-// decode sets cells to the columns of e, whose key is followed by its map key. Without keyed state,
-// a key is followed by its value.
+// decode decodes e into cells. For keyed state, e[keyPart] holds the key followed by the map key.
+// For a broadcast state, e[valuePart] holds the key followed by the value.
 func (t *table) decode(d *decoder, e entry, cells []any) error {
 	for i, c := range t.columns {
 		p := c.part
@@ -298,7 +302,7 @@ func (t *table) decode(d *decoder, e entry, cells []any) error {
 	}
 	for i, c := range t.columns {
 		if c.derive != nil && d.err == nil {
-			cells[i] = c.derive(cells[c.from])
+			cells[i] = c.derive(cells[c.source])
 			if f := t.leaves[c.l]; f != nil && f.note(c.l, cells[i]) {
 				d.changed = true
 			}
@@ -312,7 +316,7 @@ type scan struct {
 	*state
 	movers  []map[uint64]codec.Mover
 	older   []uint32
-	own     bool   // the table is that of an older schema
+	isOlder bool   // the table holds the values of one older schema
 	times   string // as Table.Times
 	windows uint64 // as Table.Windows
 
@@ -322,7 +326,7 @@ type scan struct {
 
 func (sc *scan) entries(ctx context.Context, s *savepoint.Snapshot, f func(entry) error) error {
 	if sc.keyed() {
-		return stored(ctx, s, sc.state, func(subtask int, key, value []byte) error { return sc.stored(subtask, key, value, f) })
+		return scanKeyed(ctx, s, sc.state, func(subtask int, key, value []byte) error { return sc.visit(subtask, key, value, f) })
 	}
 	r, err := s.Operator(sc.uid)
 	if err != nil {
@@ -335,7 +339,7 @@ func (sc *scan) entries(ctx context.Context, s *savepoint.Snapshot, f func(entry
 		} else if subtask != last {
 			last, index = subtask, 0
 		}
-		if err := f(entry{valuePart: value, subtaskPart: word(nil, int64(subtask)), indexPart: word(nil, int64(index))}); err != nil {
+		if err := f(entry{valuePart: value, subtaskPart: appendInt64(nil, int64(subtask)), indexPart: appendInt64(nil, int64(index))}); err != nil {
 			return err
 		}
 		index++
@@ -343,9 +347,9 @@ func (sc *scan) entries(ctx context.Context, s *savepoint.Snapshot, f func(entry
 	return nil
 }
 
-// stored calls f for each entry of a keyed state. key follows the state's id, and value begins with
-// an envelope.
-func stored(ctx context.Context, s *savepoint.Snapshot, st *state, f func(subtask int, key, value []byte) error) error {
+// scanKeyed calls f for each entry of a keyed state. It passes the key without key group and state
+// id, and the value with its envelope.
+func scanKeyed(ctx context.Context, s *savepoint.Snapshot, st *state, f func(subtask int, key, value []byte) error) error {
 	for i, sub := range st.op.Subtasks {
 		groups := stream.KeyGroupRange{First: stream.KeyGroup(sub.FirstGroup), Last: stream.KeyGroup(sub.LastGroup)}
 		entries, err := rawsnapshot.Entries(ctx, s, sub, groups)
@@ -377,42 +381,44 @@ func stored(ctx context.Context, s *savepoint.Snapshot, st *state, f func(subtas
 // keyPrefix is the length of the key group and the state id at the front of a key in a run.
 const keyPrefix = 6
 
-// word appends the encoding of an int64 as a value.
-func word(dst []byte, i int64) []byte { return binary.LittleEndian.AppendUint64(dst, uint64(i)) }
+// appendInt64 appends i in the encoding of values.
+func appendInt64(dst []byte, i int64) []byte { return binary.LittleEndian.AppendUint64(dst, uint64(i)) }
 
-// stored passes an entry of a run to f, unless it belongs to another table of the state.
-func (sc *scan) stored(subtask int, key, value []byte, f func(entry) error) error {
+// visit decodes an entry of a run and passes it to f, unless it belongs to another table of the
+// same state.
+func (sc *scan) visit(subtask int, key, value []byte, f func(entry) error) error {
 	head, payload, err := statebackend.DecodeEnvelope(value)
 	timer := sc.kind == metapb.StateKind_STATE_KIND_TIMER
 	if err == nil && (head.Kind != uint8(sc.kind) || head.Compressed || timer && len(key) < 8) {
 		err = codec.ErrMalformed
 	}
-	mine := true
+	inTable := true
 	if err == nil && !timer {
-		payload, mine, err = sc.convert(sc.movers[subtask], head, payload)
+		payload, inTable, err = sc.convert(sc.movers[subtask], head, payload)
 	}
-	if errors.Is(err, ErrRefused) || err == nil && !mine {
+	if errors.Is(err, ErrRefused) || err == nil && !inTable {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("the entry with the key %.64x: %w: %w", key, savepoint.ErrDamaged, err)
 	}
 	switch sc.time = sc.time[:0]; {
 	case timer:
-		sc.time, key = word(sc.time, int64(binary.BigEndian.Uint64(key)^1<<63)), key[8:]
+		sc.time, key = appendInt64(sc.time, int64(binary.BigEndian.Uint64(key)^1<<63)), key[8:]
 	case sc.times == someTimes && head.HasTime:
-		sc.time = word(append(sc.time, 1), head.Time)
+		sc.time = appendInt64(append(sc.time, 1), head.Time)
 	case sc.times == someTimes:
 		sc.time = append(sc.time, 0)
 	case head.HasTime != (sc.times == allTimes):
 		return errTimes
 	default:
-		sc.time = word(sc.time, head.Time)
+		sc.time = appendInt64(sc.time, head.Time)
 	}
 	return f(entry{keyPart: key, valuePart: payload, timePart: sc.time})
 }
 
-// convert returns a payload in the schema of the table. mine is false if it belongs to another one.
-func (sc *scan) convert(movers map[uint64]codec.Mover, head statebackend.Envelope, payload []byte) (_ []byte, mine bool, err error) {
+// convert converts a payload to the schema of the table. inTable is false if the entry belongs to
+// another table of the same state.
+func (sc *scan) convert(movers map[uint64]codec.Mover, head statebackend.Envelope, payload []byte) (_ []byte, inTable bool, err error) {
 	sc.pieces, sc.value = append(sc.pieces[:0], statebackend.ListPiece{Schema: head.Schema, Count: 1, Elements: payload}), sc.value[:0]
 	if sc.kind == metapb.StateKind_STATE_KIND_LIST {
 		if sc.pieces, err = statebackend.SplitList(sc.pieces[:0], head, payload); err != nil {
@@ -432,8 +438,8 @@ func (sc *scan) convert(movers map[uint64]codec.Mover, head statebackend.Envelop
 		case !convertible && head.Pieces:
 			return nil, false, refuse("a list has new elements after some of an older version, which only the program can convert: " +
 				"let the job read its lists and set them again, or choose other states with --operator and --state")
-		case !convertible || sc.own:
-			return payload, sc.own && !convertible && p.Schema == uint64(sc.ordinal), nil
+		case !convertible || sc.isOlder:
+			return payload, sc.isOlder && !convertible && p.Schema == uint64(sc.ordinal), nil
 		case move == nil:
 			sc.value = append(sc.value, p.Elements...)
 			continue

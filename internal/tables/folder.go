@@ -45,25 +45,27 @@ type Table struct {
 	File     string   `json:"file"`
 	Rows     int64    `json:"rows"`
 	Columns  []string `json:"columns"`
-	// Schema is the ordinal of an older schema, if the table has the values that only the program can
-	// convert from it. The state's other values are in a table without one.
+	// Schema is set if the table holds values in an older schema that only the program can convert.
+	// It is the ordinal of that schema. The state's other values are in a table without Schema.
 	Schema *uint32 `json:"schema,omitempty"`
 	// Times tells which entries have the time of their last write: "all", "some", or "" for none.
 	Times string `json:"times,omitempty"`
-	// Binary has the paths of the strings that are written as bytes.
+	// Binary lists the paths of the string fields that are written as bytes.
 	Binary []string `json:"binary,omitempty"`
-	// Numbers has the paths of the times that are written as numbers of ms.
+	// Numbers lists the paths of the time fields that are written as integer milliseconds.
 	Numbers []string `json:"numbers,omitempty"`
-	// Digits has the number of digits that times need for fractions of a second, by their paths.
+	// Digits maps the path of a time field to the number of fractional digits that its values need.
 	Digits map[string]int `json:"digits,omitempty"`
-	// Windows is the sum of table.identity over the rows, which does not depend on their order.
+	// Windows is a checksum of linked state: the sum of table.identity over all rows. It does not
+	// depend on the order of the rows.
 	Windows uint64 `json:"windows,omitempty,string"`
 }
 
 // maxName is the greatest length of a uid or the name of a state in a file name, in bytes.
 const maxName = 80
 
-// stem returns the name of a state's file without the extension. Different states may get the same.
+// stem returns the name of a state's file without the extension. Different states may have the same
+// stem.
 func stem(s *state) string {
 	safe := func(name string) string {
 		name = strings.Map(func(r rune) rune {
@@ -91,8 +93,9 @@ func stemOf(file string) string {
 	return first
 }
 
-// isTable reports whether a name is that of a table. CSV and Excel are not read, but they must not
-// be passed over either: they may have the changes that were meant.
+// isTable reports whether name has the extension of a table. This includes CSV and Excel: they
+// can't be imported, but must be refused rather than ignored, because they may hold the user's
+// changes.
 func isTable(name string) bool {
 	return slices.Contains([]string{".parquet", ".pq", ".jsonl", ".ndjson", ".json", ".csv", ".tsv", ".xlsx"}, strings.ToLower(path.Ext(name)))
 }
@@ -115,7 +118,8 @@ func Is(ctx context.Context, location string) bool {
 	return err == nil || errors.Is(err, ErrRefused)
 }
 
-// openFolder opens a folder with tables, or that of one table.
+// openFolder opens a folder of tables. If location names a single table, it opens the enclosing
+// folder.
 func openFolder(ctx context.Context, location string) (_ *folder, err error) {
 	f := &folder{}
 	if f.at, err = objstore.Locate(location); err != nil {
@@ -193,9 +197,10 @@ func (f *folder) mayBeTable(ctx context.Context, file string) bool {
 	return isParquet(r)
 }
 
-// skipOthers leaves out the files that can't be meant as one of the tables with these stems, or as a
-// part of one, such as notes and scripts. Each of the remaining files is read or refused.
-func (f *folder) skipOthers(ctx context.Context, stems []string) {
+// dropUnrelated removes unrelated files, such as notes and scripts, from f.files. It keeps a file
+// that may be a table, or whose name begins with one of the stems. Each remaining file is later
+// either read or refused.
+func (f *folder) dropUnrelated(ctx context.Context, stems []string) {
 	f.files = slices.DeleteFunc(f.files, func(file string) bool {
 		named := func(stem string) bool { return strings.HasPrefix(strings.ToLower(file), strings.ToLower(stem)) }
 		return f.single == "" && !slices.ContainsFunc(stems, named) && !f.mayBeTable(ctx, file)
@@ -248,9 +253,10 @@ func isParquet(r io.ReaderAt) bool {
 	return objstore.ReadFull(r, magic[:], 0) == nil && string(magic[:]) == parquetMagic
 }
 
-// outside returns an error if the location to is in the folder of a snapshot, which must not be changed.
-func outside(snapshot, to string) error {
-	at, err := objstore.Locate(to)
+// checkOutside returns an error if dst is within the folder of a snapshot, which must not be
+// changed.
+func checkOutside(snapshot, dst string) error {
+	at, err := objstore.Locate(dst)
 	if err == nil && strings.HasPrefix(objstore.Identity(at)+"/", objstore.Identity(snapshot)+"/") {
 		err = fmt.Errorf("%w: %s is in the snapshot %s; name a folder outside of it", savepoint.ErrTarget, at, snapshot)
 	}

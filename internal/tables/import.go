@@ -17,11 +17,11 @@ import (
 // Options are the options of Import.
 type Options struct {
 	Selection
-	// Base is the snapshot from which the other states are taken. For an export it must be the
-	// original or a copy of it, and the manifest has the default.
+	// Base is the snapshot that supplies the states that are not imported. For an export it must be
+	// the original or a copy of it, and defaults to the location in the manifest.
 	Base string
-	// Plan is that of the program, for a seed: one file, or a folder without a manifest. Base comes
-	// first.
+	// Plan is the program's plan. It is needed to seed a new job from a single file, or from a
+	// folder without a manifest. Base takes precedence over it.
 	Plan *metapb.Plan
 }
 
@@ -31,7 +31,8 @@ type Result struct {
 	// Base is the snapshot that the other states are from; "" if there are none.
 	Base   string     `json:"base,omitempty"`
 	Tables []Imported `json:"tables"`
-	// Original describes the snapshot that the savepoint takes the place of; it is nil for a seed.
+	// Original describes the snapshot that the new savepoint replaces. It is nil if the import
+	// seeds a new job.
 	Original *savepoint.Description `json:"-"`
 }
 
@@ -49,7 +50,7 @@ type Imported struct {
 type input struct {
 	*state
 	files []string
-	about *Table // nil if it is not from an export
+	meta  *Table // nil if it is not from an export
 }
 
 // importer is the state of a call of Import.
@@ -63,16 +64,16 @@ type importer struct {
 	result Result
 }
 
-// Import writes a savepoint to the folder to from the tables at from: an export, a folder of other
-// tables, or one file. After an error the folder has no _metadata.
-func Import(ctx context.Context, from, to string, o Options) (*Result, error) {
-	f, err := openFolder(ctx, from)
+// Import reads the tables at src and writes a savepoint to the folder dst. src is an export, a
+// folder of other tables, or a single file. After an error dst has no _metadata.
+func Import(ctx context.Context, src, dst string, o Options) (*Result, error) {
+	f, err := openFolder(ctx, src)
 	if err != nil {
 		return nil, err
 	}
 	defer f.close()
 	if f.manifest != nil {
-		if err := outside(f.manifest.Snapshot, to); err != nil {
+		if err := checkOutside(f.manifest.Snapshot, dst); err != nil {
 			return nil, err
 		}
 	}
@@ -82,21 +83,22 @@ func Import(ctx context.Context, from, to string, o Options) (*Result, error) {
 			_ = im.base.Close() // it was only read
 		}
 	}()
-	find := im.exported
+	find := im.exportedInputs
 	if f.manifest == nil || f.single != "" && o.Plan != nil && o.Base == "" {
-		find = im.foreign
+		find = im.foreignInputs
 	}
 	inputs, err := find()
 	if err != nil {
 		return nil, err
 	}
-	if err := im.write(inputs, to); err != nil {
+	if err := im.write(inputs, dst); err != nil {
 		return nil, err
 	}
 	return &im.result, nil
 }
 
-// openBase opens the snapshot that has what the tables do not, and returns its states.
+// openBase opens the base snapshot, which supplies everything that is not in the tables, and
+// returns its states.
 func (im *importer) openBase(at string) (_ []*state, err error) {
 	open := savepoint.Open
 	if at != im.Base && at == objstore.Join(im.f.at, restFolder) {
@@ -115,8 +117,8 @@ func openRest(ctx context.Context, at string) (*savepoint.Snapshot, error) {
 	return s.(*savepoint.Snapshot), err
 }
 
-// original opens the base of an export, and returns its states.
-func (im *importer) original() ([]*state, error) {
+// openOriginal opens the base of an export, and returns its states.
+func (im *importer) openOriginal() ([]*state, error) {
 	m := im.f.manifest
 	if m.Whole && im.all() && im.Base == "" {
 		all, err := im.openBase(objstore.Join(im.f.at, restFolder))
@@ -152,15 +154,15 @@ func (im *importer) original() ([]*state, error) {
 	return all, nil
 }
 
-// exported returns the chosen tables of an export.
-func (im *importer) exported() (inputs []input, _ error) {
+// exportedInputs returns the chosen tables of an export.
+func (im *importer) exportedInputs() (inputs []input, _ error) {
 	m := im.f.manifest
 	var listed []*state
 	var stems []string
 	for _, t := range m.Tables {
 		listed, stems = append(listed, &state{uid: t.Operator, name: t.State}), append(stems, stemOf(t.File))
 	}
-	im.f.skipOthers(im.ctx, stems)
+	im.f.dropUnrelated(im.ctx, stems)
 	for _, file := range im.f.files {
 		i := slices.IndexFunc(m.Tables, func(t Table) bool { return stemOf(t.File) == stemOf(file) })
 		switch {
@@ -170,14 +172,14 @@ func (im *importer) exported() (inputs []input, _ error) {
 			return nil, refuse("%q in %s is no table of the export: move it over the table that it replaces, or out of the folder", file, im.f.at)
 		}
 	}
-	chosen, err := im.of(listed)
+	chosen, err := im.filter(listed)
 	if err != nil {
 		return nil, err
 	}
 	if im.f.single != "" && (im.all() || slices.ContainsFunc(chosen, func(s *state) bool { return s.uid != chosen[0].uid || s.name != chosen[0].name })) {
 		return nil, refuse("say which state %q is for, with --operator and --state", im.f.single)
 	}
-	all, err := im.original()
+	all, err := im.openOriginal()
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +202,7 @@ func (im *importer) exported() (inputs []input, _ error) {
 // input finds the state and the files of a table of the export.
 func (im *importer) input(t *Table, all []*state) (in input, err error) {
 	i := slices.IndexFunc(all, func(s *state) bool { return s.uid == t.Operator && s.name == t.State })
-	if in.about = t; i >= 0 {
+	if in.meta = t; i >= 0 {
 		if in.state = all[i]; t.Schema != nil {
 			in.state = all[i].withSchema(*t.Schema)
 		}
@@ -208,7 +210,8 @@ func (im *importer) input(t *Table, all []*state) (in input, err error) {
 	if in.state == nil {
 		return in, refuse("%s lacks the state %q of operator %q, or the schema of %q", im.base.Folder(), t.State, t.Operator, t.File)
 	}
-	// A single file stands for the state's current table, unless it is that of an older schema.
+	// A single file replaces the state's current table, unless it has the name of an older schema's
+	// table.
 	older := func(t Table) bool { return t.Schema != nil && stemOf(t.File) == stemOf(im.f.single) }
 	if im.f.single != "" && (older(*t) || t.Schema == nil && !slices.ContainsFunc(im.f.manifest.Tables, older)) {
 		in.files = []string{im.f.single}
@@ -219,9 +222,10 @@ func (im *importer) input(t *Table, all []*state) (in input, err error) {
 	return in, err
 }
 
-// foreign returns tables that have no manifest. If one state is chosen, all files are its table.
-// Otherwise they must have the names that an export would give them.
-func (im *importer) foreign() (inputs []input, err error) {
+// foreignInputs returns the tables to import without a manifest. If exactly one state is chosen,
+// all files belong to its table. Otherwise the files must have the names that an export would give
+// them.
+func (im *importer) foreignInputs() (inputs []input, err error) {
 	var all []*state
 	switch {
 	case im.Base != "":
@@ -235,19 +239,19 @@ func (im *importer) foreign() (inputs []input, err error) {
 		return nil, refuse("%s has no %s, so it is no complete export: name the program to seed a new job, "+
 			"or with --base the snapshot whose state the table replaces", im.f.at, manifestFile)
 	}
-	chosen, err := im.of(all)
+	chosen, err := im.filter(all)
 	if err != nil {
 		return nil, err
 	}
-	var about *Table
+	var meta *Table
 	if m := im.f.manifest; m != nil { // a file of an export seeds a new job
 		im.f.files = []string{im.f.single}
 		if i := slices.IndexFunc(m.Tables, func(t Table) bool { return stemOf(t.File) == stemOf(im.f.single) }); i >= 0 {
-			about = &m.Tables[i]
+			meta = &m.Tables[i]
 		}
 	}
 	if len(chosen) == 1 && !im.all() {
-		inputs = []input{{chosen[0], im.f.files, about}}
+		inputs = []input{{chosen[0], im.f.files, meta}}
 		return inputs, checkLinked(inputs, all)
 	}
 	var stems []string
@@ -258,11 +262,11 @@ func (im *importer) foreign() (inputs []input, err error) {
 		} else if len(files) > 0 && slices.Contains(stems, stem(s)) {
 			return nil, refuse("%q could be for several states: choose one with --operator and --state", files[0])
 		} else if len(files) > 0 {
-			inputs = append(inputs, input{s, files, about})
+			inputs = append(inputs, input{s, files, meta})
 		}
 		stems = append(stems, stem(s))
 	}
-	im.f.skipOthers(im.ctx, stems)
+	im.f.dropUnrelated(im.ctx, stems)
 	for _, file := range im.f.files {
 		if !slices.Contains(stems, stemOf(file)) {
 			return nil, refuse("say which state %q is for: choose one with --operator and --state, or name the file as one of %q, with .parquet or .jsonl", file, stems)
@@ -271,14 +275,14 @@ func (im *importer) foreign() (inputs []input, err error) {
 	return inputs, checkLinked(inputs, all)
 }
 
-// duplicate is the error of savepoint.Writer for an entry that was put twice.
+// duplicate is the error that savepoint.Writer returns for an entry that was put twice.
 type duplicate struct{ uid, state, key string }
 
 func (d duplicate) Error() string {
 	return fmt.Sprintf("state %q of operator %q has the key %.64x twice", d.state, d.uid, d.key)
 }
 
-// derive begins a savepoint with the contents of s.
+// derive starts a new savepoint that initially has the contents of s.
 func derive(ctx context.Context, s *savepoint.Snapshot, to string) (*savepoint.Writer, error) {
 	w, err := rawsnapshot.Derive(ctx, s, to, rawsnapshot.RestMarker)
 	return w.(*savepoint.Writer), err
@@ -288,7 +292,7 @@ func (im *importer) write(inputs []input, to string) (err error) {
 	var w *savepoint.Writer
 	if im.base == nil {
 		w, err = savepoint.Create(im.ctx, to, im.Plan.Name)
-	} else if err = outside(im.base.Folder(), to); err == nil {
+	} else if err = checkOutside(im.base.Folder(), to); err == nil {
 		w, err = derive(im.ctx, im.base, to)
 	}
 	if err != nil {
@@ -314,7 +318,7 @@ func (im *importer) write(inputs []input, to string) (err error) {
 	}
 	d, err := w.Finish()
 	if dup, ok := errors.AsType[duplicate](err); ok {
-		return cmp.Or(im.locate(inputs, dup), err)
+		return cmp.Or(im.findDuplicate(inputs, dup), err)
 	}
 	im.result.Location = d.Location
 	return err

@@ -46,8 +46,8 @@ func addLedger[V any](users *weir.Keyed[string, payment], of func(payment) V, op
 	}).Print()
 }
 
-// run runs a program until it has read all payments, fresh of them for the first time. It returns
-// a savepoint or, with end, its sorted output.
+// run runs a program until it has read all payments. The parameter fresh is the number of payments
+// that no earlier run has read. It returns a savepoint or, if end is set, the sorted output.
 func run(t *testing.T, program func(*weir.Env) error, from *weirtest.Savepoint, all []payment, fresh int, end bool, sinks ...string,
 ) (saved *weirtest.Savepoint, output []string) {
 	feed := weirtest.NewFeed(t, all...)
@@ -117,7 +117,8 @@ func TestJobContinues(t *testing.T) {
 	}
 }
 
-// checkWindows changes the tables of windows in dir, the export of from. Only values may change.
+// checkWindows edits the exported tables of windows in dir, and checks that only their values may
+// change.
 func checkWindows(t *testing.T, from, dir string) {
 	const pane = `{"key":"user0","window_start":"1970-01-01T00:00:00.020Z","window_end":"1970-01-01T00:00:00.030Z","value":2}` + "\n"
 	for _, c := range [][3]string{

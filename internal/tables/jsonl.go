@@ -49,20 +49,20 @@ func (w *jsonWriter) append(b []byte, l *layout.Type, v any) []byte {
 			for i, f := range l.Fields {
 				b = append(w.append(append(quote(b, f.Name), ':'), f.Type, v[i]), ',')
 			}
-			return closed(b, '}')
+			return closeComposite(b, '}')
 		}
 		b = append(b, '[')
 		for _, e := range v {
 			b = append(w.append(b, l.Elem, e), ',')
 		}
-		return closed(b, ']')
+		return closeComposite(b, ']')
 	case dynamic.Map:
 		b = append(b, '[')
 		for _, p := range v {
 			b = w.append(append(b, `{"key":`...), l.Key, p.Key)
 			b = append(w.append(append(b, `,"value":`...), l.Elem, p.Value), "},"...)
 		}
-		return closed(b, ']')
+		return closeComposite(b, ']')
 	case bool:
 		return strconv.AppendBool(b, v)
 	case uint64:
@@ -88,15 +88,16 @@ func (w *jsonWriter) append(b []byte, l *layout.Type, v any) []byte {
 	return quote(b, w.escape)
 }
 
-// closed ends a list or an object, in place of its last comma.
-func closed(b []byte, end byte) []byte { return append(bytes.TrimSuffix(b, []byte{','}), end) }
+// closeComposite appends the closing bracket of a list or an object, replacing a trailing comma.
+func closeComposite(b []byte, end byte) []byte { return append(bytes.TrimSuffix(b, []byte{','}), end) }
 
 func quote[S string | []byte](b []byte, s S) []byte {
 	b, _ = jsontext.AppendQuote(b, s) // s is UTF-8
 	return b
 }
 
-// appendFloat appends a number that other programs take for a float, too: 1.0 and -0.0.
+// appendFloat appends f with a decimal point or an exponent (1.0, -0.0), so that other programs
+// infer a float.
 func appendFloat(b []byte, f float64, bits int) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return quote(b, strconv.FormatFloat(f, 'g', -1, 64))

@@ -61,7 +61,7 @@ func contents(t testing.TB, path string) (lines []string) {
 	m := proto.CloneOf(s.Metadata())
 	for _, st := range must(statesOf(m)) {
 		if st.keyed() {
-			check(t, stored(t.Context(), s, st, func(subtask int, key, value []byte) error {
+			check(t, scanKeyed(t.Context(), s, st, func(subtask int, key, value []byte) error {
 				lines = append(lines, fmt.Sprintf("%v, %d: %x = %x", st, subtask, key, value))
 				return nil
 			}))

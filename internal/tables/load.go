@@ -21,8 +21,8 @@ import (
 // load puts the rows of a table into the savepoint.
 func (im *importer) load(in input, o *savepoint.OperatorWriter) error {
 	report := Imported{Operator: in.uid, State: in.name, Files: in.files}
-	if in.about != nil {
-		report.Exported = &in.about.Rows
+	if in.meta != nil {
+		report.Exported = &in.meta.Rows
 	}
 	list := operatorList{state: in.state, rows: map[string]place{}}
 	var windows uint64
@@ -40,7 +40,7 @@ func (im *importer) load(in input, o *savepoint.OperatorWriter) error {
 	if err != nil {
 		return err
 	}
-	if in.about != nil && windows != in.about.Windows {
+	if in.meta != nil && windows != in.meta.Windows {
 		return refuse("table %q: rows were added or removed, or their keys, windows or times changed, but %v is only a part of "+
 			"its windows or join: change only values here, and remove a key with weir snapshot edit --delete", in.files[0], in.state)
 	}
@@ -48,8 +48,9 @@ func (im *importer) load(in input, o *savepoint.OperatorWriter) error {
 	return list.put(o)
 }
 
-// locate reads the tables of a state again, and names the rows with a duplicate key.
-func (im *importer) locate(inputs []input, d duplicate) error {
+// findDuplicate rereads the tables of a state, and returns an error that names the two rows with
+// the duplicate key.
+func (im *importer) findDuplicate(inputs []input, d duplicate) error {
 	var first *place
 	var key []byte
 	for _, in := range inputs {
@@ -63,7 +64,7 @@ func (im *importer) locate(inputs []input, d duplicate) error {
 			if key = append(append(key, r.entry[keyPart]...), r.entry[mapKeyPart]...); string(key) != d.key {
 				return nil
 			} else if first != nil {
-				return r.again(*first)
+				return r.duplicateError(*first)
 			}
 			first = new(r.place)
 			return nil
@@ -75,7 +76,8 @@ func (im *importer) locate(inputs []input, d duplicate) error {
 	return nil
 }
 
-// place is the place of a row. Rows are counted from 1; those of JSON are lines.
+// place is the location of a row. Rows are counted from 1; in JSON lines, the row is the line
+// number.
 type place struct {
 	file string
 	row  int64
@@ -140,18 +142,19 @@ func (im *importer) readFile(r *rows, f func(*rows) error) error {
 	return r.checkDigits()
 }
 
-// prepare makes the table. One that is not from an export need not have the times of a TTL.
+// prepare sets up the table and its encoders. A table that is not from an export may omit the write
+// times of a state with a TTL.
 func (r *rows) prepare(names []string) (err error) {
-	about, times := cmp.Or(r.in.about, &Table{}), ""
-	if about.Times != "" || r.in.about == nil && r.in.ttl && dynamic.IndexOf(writtenColumn, names) >= 0 {
+	meta, times := cmp.Or(r.in.meta, &Table{}), ""
+	if meta.Times != "" || r.in.meta == nil && r.in.ttl && dynamic.IndexOf(writtenColumn, names) >= 0 {
 		times = someTimes // any row may have null
 	}
 	if r.table, err = newTable(r.in.state, times); err != nil {
 		return err
 	}
-	r.unlisted, r.zoneless = r.in.about == nil, r.in.about != nil || !r.seed
+	r.unlisted, r.zoneless = r.in.meta == nil, r.in.meta != nil || !r.seed
 	for _, f := range r.leaves {
-		f.binary, f.noDate = slices.Contains(about.Binary, f.path), slices.Contains(about.Numbers, f.path)
+		f.binary, f.noDate = slices.Contains(meta.Binary, f.path), slices.Contains(meta.Numbers, f.path)
 	}
 	for _, c := range r.columns {
 		e := dynamic.EncoderOf(c.l, r.keyed() && c.part <= mapKeyPart)
@@ -206,22 +209,22 @@ func (r *rows) encode() (err error) {
 		if c.part != derivedPart || r.from[i] < 0 {
 			continue
 		}
-		of := r.columns[c.from] // the only column of its part
-		d := decoder{rest: e[of.part], key: of.part == mapKeyPart}
-		want := c.derive(d.decode(of.l))
+		source := r.columns[c.source] // it is the only column of its part
+		d := decoder{rest: e[source.part], key: source.part == mapKeyPart}
+		want := c.derive(d.decode(source.l))
 		e[derivedPart], err = r.encoders[i].Append(e[derivedPart][:0], r.cells[r.from[i]])
 		if d = (decoder{rest: e[derivedPart]}); err != nil || d.decode(c.l) != want {
 			hint := "change both, or leave it out"
 			if r.position != nil {
 				hint = "move a source with weir snapshot edit"
 			}
-			return refuse("row %d, column %q: it is computed from the column %q, and no longer matches it: %s", r.row, c.name, of.name, hint)
+			return refuse("row %d, column %q: it is computed from the column %q, and no longer matches it: %s", r.row, c.name, source.name, hint)
 		}
 	}
 	return nil
 }
 
-// time returns the time of the entry as savepoint.OperatorWriter.PutEncoded wants it.
+// time returns the timestamp to pass to savepoint.OperatorWriter.PutEncoded.
 func (r *rows) time() int64 {
 	switch b := r.entry[timePart]; {
 	case len(b) >= 8:
@@ -232,8 +235,8 @@ func (r *rows) time() int64 {
 	return math.MinInt64
 }
 
-// again returns the error for a row whose key the row at first has, too.
-func (r *rows) again(first place) error {
+// duplicateError returns the error for the current row, which repeats the key of an earlier one.
+func (r *rows) duplicateError(first place) error {
 	var names, values []string
 	for i, c := range r.columns {
 		if c.part <= mapKeyPart || c.part == subtaskPart || c.part == indexPart || r.kind == metapb.StateKind_STATE_KIND_TIMER {
@@ -244,13 +247,13 @@ func (r *rows) again(first place) error {
 		r.row, strings.Join(names, ", "), strings.Join(values, ", "), first.row, first.file)
 }
 
-// checkDigits refuses times that have fewer digits than they had in the export. DuckDB cuts all
-// values of a column to microseconds as soon as an expression mixes it with a TIMESTAMP.
+// checkDigits refuses times that have fewer fractional digits than in the export. DuckDB truncates
+// a whole column to microseconds as soon as an expression mixes it with a TIMESTAMP.
 func (r *rows) checkDigits() error {
 	for _, f := range slices.SortedFunc(maps.Values(r.leaves), func(a, b *leaf) int { return cmp.Compare(a.path, b.path) }) {
-		if r.in.about != nil && f.seen && f.digits < r.in.about.Digits[f.path] {
+		if r.in.meta != nil && f.seen && f.digits < r.in.meta.Digits[f.path] {
 			return refuse("column %q: its times had %d digits after the second and now have %d, so they may have been cut: "+
-				"keep the type TIMESTAMP_NS, or text with all digits", f.path, r.in.about.Digits[f.path], f.digits)
+				"keep the type TIMESTAMP_NS, or text with all digits", f.path, r.in.meta.Digits[f.path], f.digits)
 		}
 	}
 	return nil
@@ -272,7 +275,7 @@ func (l *operatorList) add(r *rows) error {
 	e := &r.entry
 	id := string(slices.Concat(e[keyPart], e[subtaskPart], e[indexPart]))
 	if first, ok := l.rows[id]; ok {
-		return r.again(first)
+		return r.duplicateError(first)
 	}
 	l.rows[id] = r.place
 	added := listEntry{bytes: slices.Concat(e[keyPart], e[valuePart])}

@@ -18,7 +18,8 @@ import (
 // parquetMagic is the beginning of a Parquet file.
 const parquetMagic = "PAR1"
 
-// assembler is a part of a file's schema, whatever table the file is for.
+// assembler rebuilds the nested values of one node of a Parquet schema from its leaf columns. It
+// depends only on the file's schema, not on the state that is imported.
 type assembler struct {
 	*parquet.Column
 	parts []*assembler
@@ -33,7 +34,7 @@ type assembler struct {
 	values  []parquet.Value // in buffer, not yet used
 	err     error           // io.EOF after the last page
 
-	leaves []*assembler // below it, or itself
+	leaves []*assembler // the leaves below this node, or the node itself if it is a leaf
 }
 
 func newAssembler(c *parquet.Column, inList bool) *assembler {
@@ -42,7 +43,8 @@ func newAssembler(c *parquet.Column, inList bool) *assembler {
 		a.convert, a.leaves = converter(c.Type()), []*assembler{a}
 		return a
 	}
-	// Early writers repeat the element itself, and give it one of these names.
+	// Legacy writers have no group around a list's element: they repeat the element itself, under
+	// one of these names.
 	wrapsElement := inList && len(c.Columns()) == 1 && c.Name() != "array" && !strings.HasSuffix(c.Name(), "_tuple")
 	wrapsList := c.Depth() > 0 && !wrapsElement && len(c.Columns()) == 1 && c.Columns()[0].Repeated()
 	names := &dynamic.Names{Type: "a struct"}
@@ -183,7 +185,7 @@ func converter(t parquet.Type) func(parquet.Value) any {
 	return func(parquet.Value) any { return unknown }
 }
 
-// finite refuses the numbers that stand for infinity in DuckDB.
+// finite returns s, or a dynamic.Raw with an error if v is one of DuckDB's infinite timestamps.
 func finite(v parquet.Value, s stamp) any {
 	if i := v.Int64(); i == 1<<63-1 || i <= -(1<<63-1) {
 		return dynamic.Raw{Reason: errors.New("the time is infinite")}
@@ -226,7 +228,8 @@ func unscaled(v parquet.Value) *big.Int {
 	return i
 }
 
-// guarded calls f, and returns its error as a refusal. The library also panics on damaged files.
+// guarded calls f, and converts an error or a panic to ErrRefused. The Parquet library panics on
+// some damaged files.
 func guarded(f func() error) (err error) {
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -239,8 +242,8 @@ func guarded(f func() error) (err error) {
 	return f()
 }
 
-// readParquet calls columns with the names of the columns, and then f for each row.
-func readParquet(r io.ReaderAt, size int64, columns func(*dynamic.Names) error, f func(row int64, cells dynamic.Struct) error) error {
+// readParquet calls onColumns once with the column names, and then f for each row.
+func readParquet(r io.ReaderAt, size int64, onColumns func(*dynamic.Names) error, f func(row int64, cells dynamic.Struct) error) error {
 	var root *assembler
 	var groups []parquet.RowGroup
 	if err := guarded(func() error {
@@ -255,7 +258,7 @@ func readParquet(r io.ReaderAt, size int64, columns func(*dynamic.Names) error, 
 	}); err != nil {
 		return err
 	}
-	if err := columns(root.names); err != nil {
+	if err := onColumns(root.names); err != nil {
 		return err
 	}
 	row := int64(0)

@@ -11,8 +11,8 @@ import (
 	"github.com/weirstream/weir/internal/layout"
 )
 
-// Sizes of entries, in bytes, after which their values are passed to the library, and after which a
-// row group ends. The library holds a row group in memory.
+// Buffered rows are written to the Parquet writer after batchSize bytes of entries, and a row group
+// ends after groupSize bytes. The library holds a whole row group in memory.
 const batchSize, groupSize = 64 << 10, 32 << 20
 
 // parquetWriter writes a table as Parquet.
@@ -23,7 +23,7 @@ type parquetWriter struct {
 	batch, group int
 }
 
-// shredder is a part of the schema. It has the columns of the file from first to before end.
+// shredder splits the nested values of one node of the schema into the leaf columns [first, end).
 type shredder struct {
 	l          *layout.Type
 	form       form
@@ -34,7 +34,7 @@ type shredder struct {
 func newParquetWriter(t *table, out io.Writer) rowWriter {
 	w := &parquetWriter{}
 	root, node := w.plan(t, t.rowLayout())
-	// Plain values in pages of version 1 are what all readers know.
+	// All readers support the plain encoding and data pages of version 1.
 	w.root, w.w = root, parquet.NewGenericWriter[any](out, parquet.NewSchema("state", node), parquet.Compression(&parquet.Snappy),
 		parquet.DefaultEncoding(&parquet.Plain), parquet.DataPageVersion(1))
 	return w
@@ -110,10 +110,12 @@ type field struct {
 
 func (f field) Name() string { return f.name }
 
-// Value is only for rows that are Go values, which are not written.
+// Value implements parquet.Field. It is needed only for writing Go values, which this package never
+// does.
 func (f field) Value(reflect.Value) reflect.Value { return reflect.Value{} }
 
-// levels are those of Parquet's nested encoding. depth is the number of enclosing lists.
+// levels are the repetition and definition levels of Parquet. depth is the number of enclosing
+// lists.
 type levels struct{ repetition, definition, depth int }
 
 // shred appends v to the columns of s.
@@ -182,15 +184,15 @@ func (w *parquetWriter) write(cells []any, size int) error {
 	if w.batch += size + len(cells); w.batch < batchSize {
 		return nil
 	}
-	if err := w.pass(); err != nil || w.group < groupSize {
+	if err := w.flushRows(); err != nil || w.group < groupSize {
 		return err
 	}
 	w.group = 0
 	return w.w.Flush()
 }
 
-// pass gives the values of whole rows to the library.
-func (w *parquetWriter) pass() error {
+// flushRows writes the buffered rows to the Parquet writer.
+func (w *parquetWriter) flushRows() error {
 	w.group, w.batch = w.group+w.batch, 0
 	for i, c := range w.w.ColumnWriters() {
 		if len(w.values[i]) == 0 {
@@ -206,7 +208,7 @@ func (w *parquetWriter) pass() error {
 }
 
 func (w *parquetWriter) close() error {
-	if err := w.pass(); err != nil {
+	if err := w.flushRows(); err != nil {
 		return err
 	}
 	return w.w.Close()

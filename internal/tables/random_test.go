@@ -28,7 +28,8 @@ type dice struct{ *rand.Rand }
 
 func (d dice) of[T any](all ...T) T { return all[d.IntN(len(all))] }
 
-// choices returns a kind with the first few of these values, so that columns differ in what they need.
+// choices returns a kind that uses only the first few of these values, so that different columns
+// need different types.
 func (d dice) choices[T any](all ...T) kind {
 	c := must(codec.For[T]())
 	all = all[:1+d.IntN(len(all))]
@@ -170,7 +171,7 @@ func randomSavepoint(t testing.TB, seed uint64) string {
 			s.NamespaceSchema, mapKey = d.keys()
 		case metapb.StateKind_STATE_KIND_LIST:
 			if s.TtlMs > 0 {
-				v = kind{text: "dated(" + e.text + ")", value: func(b []byte) []byte { return e.value(word(b, times[0])) }}
+				v = kind{text: "dated(" + e.text + ")", value: func(b []byte) []byte { return e.value(appendInt64(b, times[0])) }}
 			}
 			v.value = d.list(v, 1).value
 		case metapb.StateKind_STATE_KIND_BROADCAST:

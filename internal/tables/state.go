@@ -21,7 +21,7 @@ var (
 	ErrNoState = errors.New("no such state")
 )
 
-// marked is an error that is also kind, without the text of kind.
+// marked wraps err so that errors.Is also matches kind. The message is that of err alone.
 type marked struct{ err, kind error }
 
 func (m marked) Error() string   { return m.err.Error() }
@@ -48,7 +48,7 @@ type state struct {
 	id uint32 // of a keyed state of op
 	// position decodes the entries of a source; it is nil for other states.
 	position func(entry []byte) (any, bool)
-	// histories has the schemas of a keyed state in each subtask of op.
+	// histories holds the schema history of a keyed state, for each subtask of op.
 	histories []statebackend.History
 }
 
@@ -104,7 +104,8 @@ func (s *state) readHistories() error {
 	return nil
 }
 
-// withSchema returns s for the values of another of its schemas, or nil if it has no such schema.
+// withSchema returns a copy of s whose values have the schema with that ordinal, or nil if s has no
+// such schema.
 func (s *state) withSchema(ordinal uint32) *state {
 	for _, h := range s.histories {
 		for _, c := range h.Schemas {
@@ -118,9 +119,10 @@ func (s *state) withSchema(ordinal uint32) *state {
 	return nil
 }
 
-// movers returns, for each subtask and ordinal, the conversion of stored values to s.value; nil
-// means that they need none. older has the ordinals of the schemas that have no conversion: only
-// the program has it, or the snapshot does not record the order of the schemas.
+// movers returns the functions that convert stored values to the schema s.value, by subtask and
+// ordinal. A nil function means that no conversion is needed. older lists the ordinals of the
+// schemas that can't be converted, either because only the program has the conversion or because
+// the snapshot does not record the order of the schemas.
 func (s *state) movers(now int64) (movers []map[uint64]codec.Mover, older []uint32, _ error) {
 	for i, h := range s.histories {
 		movers = append(movers, map[uint64]codec.Mover{})
@@ -161,8 +163,8 @@ type Selection struct{ Operators, States []string }
 
 func (c Selection) all() bool { return len(c.Operators)+len(c.States) == 0 }
 
-// of returns the chosen states. Each name must choose one, so that a typing mistake is noticed.
-func (c Selection) of(all []*state) (chosen []*state, _ error) {
+// filter returns the chosen states. Every name in c must match a state, so that typos are noticed.
+func (c Selection) filter(all []*state) (chosen []*state, _ error) {
 	var uids, names, has []string
 	for _, s := range all {
 		if len(c.Operators) > 0 && !slices.Contains(c.Operators, s.uid) {

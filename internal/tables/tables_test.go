@@ -201,7 +201,7 @@ func TestSeed(t *testing.T) {
 	assertRefused(t, dir, o, `table "part 3.json": row 1, column "key": the key "ann" is a duplicate of row 1 of "part 1.json"`)
 }
 
-// TestParts checks that no part of a table is passed over because of its name, or as a link.
+// TestParts checks that no file of a table is skipped because of its name, or because it is a link.
 func TestParts(t *testing.T) {
 	from := bank(t)
 	dir, seed, bob := export(t, from, JSONLines, Selection{}), t.TempDir(), fresh(t)
@@ -219,7 +219,8 @@ func TestParts(t *testing.T) {
 	assertRefused(t, seed, Options{Plan: bankPlan()}, `say which state "bank.account.jsonl.gz" is for`)
 }
 
-// TestExportIsNoSnapshot checks that neither an export nor its rest passes for a snapshot.
+// TestExportIsNoSnapshot checks that neither an export nor its restFolder is accepted as a
+// snapshot.
 func TestExportIsNoSnapshot(t *testing.T) {
 	dir, moved := export(t, bank(t), Parquet, Selection{}), fresh(t)
 	check(t, os.CopyFS(moved, os.DirFS(filepath.Join(dir, restFolder))))
@@ -235,7 +236,7 @@ func TestExportIsNoSnapshot(t *testing.T) {
 	}
 }
 
-// TestMovedTable checks that the escapes of bytes are not taken for text without the manifest.
+// TestMovedTable checks that escaped bytes are not mistaken for text when the manifest is missing.
 func TestMovedTable(t *testing.T) {
 	w := must(savepoint.Create(t.Context(), fresh(t), "bytes"))
 	check(t, must(w.Operator("o", 1).Values[string, int]("s")).Put("a\xff", 1))
@@ -254,7 +255,8 @@ func TestMovedTable(t *testing.T) {
 	}
 }
 
-// TestLateForms has the values that need other types far behind the first row.
+// TestLateForms checks values that need a different column type, but occur long after the first
+// row.
 func TestLateForms(t *testing.T) {
 	w := must(savepoint.Create(t.Context(), fresh(t), "late"))
 	timers := must(w.Operator("o", 1).Timers[string]("t"))

@@ -17,19 +17,19 @@ import (
 	"github.com/weirstream/weir/internal/layout"
 )
 
-// leaf tells about the values of a scalar in a table. They decide its type in the file, because
-// no single type holds all strings or all times.
+// leaf summarizes the values seen in a scalar field. The summary determines the field's type in the
+// file, because no single type can hold all strings or all times.
 type leaf struct {
 	path   string
-	binary bool // a string is not UTF-8
+	binary bool // some string is not UTF-8
 	// For times:
 	digits int  // the most digits of a fraction of a second: 0, 3, 6 or 9
-	far    bool // one is outside of the years of an int64 of nanoseconds
-	noDate bool // one is outside of the years 1 to 9999
-	seen   bool // there is one; set only by an import
+	far    bool // some time does not fit into an int64 of nanoseconds
+	noDate bool // some time is outside of the years 1 to 9999
+	seen   bool // at least one time was read; set only by an import
 }
 
-// form is the type of a leaf in a file, where its layout leaves a choice.
+// form is the representation of a leaf in a file, for layouts that have more than one.
 type form uint8
 
 const (
@@ -54,8 +54,9 @@ func (f *leaf) form(l *layout.Type) form {
 	return asText
 }
 
-// The years 1 to 9999 in seconds since 1970, and the seconds of an int64 of nanoseconds. DuckDB and
-// pandas use its extremes for infinity and null.
+// firstDate and endOfDates bound the years 1 to 9999, in seconds since 1970. maxNanoSeconds is the
+// largest number of seconds that is written as an int64 of nanoseconds. It leaves a margin, because
+// DuckDB and pandas reserve the extreme values for infinity and null.
 const (
 	firstDate, endOfDates = -62135596800, 253402300800
 	maxNanoSeconds        = math.MaxInt64/1_000_000_000 - 2
@@ -93,7 +94,8 @@ type decoder struct {
 	err  error
 }
 
-// maxNothings is the greatest length of a list of values without bytes, whose count no input limits.
+// maxNothings limits the length of a list of zero-size values, which the size of the input does not
+// bound.
 const maxNothings = 1 << 22
 
 func (d *decoder) fail(err error) {
@@ -239,8 +241,8 @@ var (
 	times    = newScalarCodec[time.Time]()
 )
 
-// appendTime appends a time with all nine digits, so that the texts sort. One that has no date is
-// written as @, its seconds since 1970, + and its nanoseconds.
+// appendTime appends t with nine fractional digits, so that the texts sort chronologically. A time
+// outside of the years 1 to 9999 is written as @SECONDS+NANOSECONDS since 1970.
 func appendTime(dst []byte, t time.Time) []byte {
 	if s := t.Unix(); s < firstDate || s >= endOfDates {
 		return fmt.Appendf(dst, "@%d+%d", s, t.Nanosecond())
@@ -248,22 +250,22 @@ func appendTime(dst []byte, t time.Time) []byte {
 	return t.UTC().AppendFormat(dst, "2006-01-02T15:04:05.000000000Z")
 }
 
-// stamp is a time from a file, with the number of digits that its type has for fractions of a
-// second.
+// stamp is a time that was read from a file, with the number of fractional digits of its type.
 type stamp struct {
 	time.Time
 	digits int
 }
 
-// zonedColumn is the location of the stamps of a Parquet column with a zone.
+// zonedColumn is the time.Location that marks the stamps from a Parquet column with a time zone.
 var zonedColumn = time.FixedZone("UTC", 0)
 
-// errZoned is the reason to refuse a time with a zone. As soon as an expression mixes a column with
-// a TIMESTAMPTZ such as now(), DuckDB takes all of the column's times for local ones.
+// errZoned refuses a time with a zone. As soon as an expression mixes a column with a TIMESTAMPTZ
+// such as now(), DuckDB interprets all times in that column as local times.
 var errZoned = errors.New("the time has a zone, but those of an export are in UTC without one, so the column may have been shifted: " +
 	"write times in UTC; in DuckDB, begin again with SET TimeZone = 'UTC', and cast the column to TIMESTAMP or TIMESTAMP_NS")
 
-// looksEscaped reports whether s is what appendEscaped makes of other bytes than those of s.
+// looksEscaped reports whether s contains an escape sequence and could be the output of
+// appendEscaped.
 func looksEscaped(s string) bool {
 	if !strings.Contains(s, `\x`) {
 		return false
@@ -283,8 +285,9 @@ func parseStamp(s string) (stamp, bool) {
 	return stamp{t, (digits + 2) / 3 * 3}, ok
 }
 
-// appendEscaped appends bytes as text, as DuckDB casts a BLOB to VARCHAR and back. So a column keeps
-// its meaning if DuckDB converts the table to the other format, which it would not with base64.
+// appendEscaped appends b in the text form that DuckDB uses to cast between BLOB and VARCHAR.
+// Unlike base64, this form keeps its meaning when DuckDB converts a table between Parquet and JSON
+// lines.
 func appendEscaped(dst, b []byte) []byte {
 	const digits = "0123456789ABCDEF"
 	for _, c := range b {

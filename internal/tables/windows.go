@@ -12,8 +12,9 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// link sets state.linked. The current versions of a temporal join depend on no other state, and
-// the timers of an operator without windows or a join are the user's.
+// link sets state.linked for the states of windows and joins. Two kinds of runtime state are not
+// linked: the current versions of a temporal join, which depend on no other state, and the timers
+// of an operator without windows or a join, which the user has set.
 func link(all []*state) []*state {
 	own := func(s *state) bool {
 		return s.keyed() && strings.HasPrefix(s.name, "weir.") && s.name != operator.CurrentState
@@ -26,8 +27,8 @@ func link(all []*state) []*state {
 	return all
 }
 
-// checkLinked refuses inputs that have only some of an operator's linked states. It is for tables
-// that are not put back into the snapshot that they are from.
+// checkLinked refuses inputs that contain only some of an operator's linked states. It applies to
+// tables that are imported into a snapshot other than the one that they were exported from.
 func checkLinked(inputs []input, all []*state) error {
 	for _, s := range all {
 		i := slices.IndexFunc(inputs, func(in input) bool { return in.linked && in.uid == s.uid })
@@ -39,8 +40,9 @@ func checkLinked(inputs []input, all []*state) error {
 	return nil
 }
 
-// identity returns a hash of what the other linked states know of an entry: its key, its window or
-// time, and all of a list of windows except for the accumulators. It is 0 if t is not linked.
+// identity hashes the parts of an entry that other linked states depend on: its key, its window or
+// time, and everything in a list of windows except the accumulators. It returns 0 if t is not
+// linked.
 func (t *table) identity(e *entry) uint64 {
 	if !t.linked {
 		return 0
