@@ -32,8 +32,8 @@ const (
 	Drained                 // flink stop --drain
 )
 
-// Checkpoint is a savepoint or a retained checkpoint. Errors match savepoint.ErrDamaged or, for what
-// is not supported, savepoint.ErrForeign, and name the file, the operator and the state.
+// Checkpoint is a savepoint or a retained checkpoint. Its errors name the file, the operator and
+// the state. They match savepoint.ErrDamaged, or savepoint.ErrForeign for unsupported features.
 type Checkpoint struct {
 	Folder       string
 	Version      int // of _metadata
@@ -101,8 +101,8 @@ func openMetadata(ctx context.Context, path string, o Options) (*Checkpoint, err
 // Close closes the files.
 func (c *Checkpoint) Close() error { return c.files.close() }
 
-// Operator returns the operator with this uid, or with this id in hexadecimal, or nil. An operator
-// that is found by the hash of the uid has that UID from then on.
+// Operator returns the operator with this uid or hexadecimal id, or nil. If it finds the operator
+// by the hash of the uid, it also sets the operator's UID.
 func (c *Checkpoint) Operator(uid string) *Operator {
 	id := OperatorID(uid)
 	for _, o := range c.Operators {
@@ -138,8 +138,8 @@ type Operator struct {
 	// and an operator state share it.
 	States []*State
 	Bytes  int64
-	// Unreadable is why States may be incomplete: an unknown serializer, raw state, records in
-	// flight, a changelog.
+	// Unreadable is set if States may be incomplete, because of an unknown serializer, raw state,
+	// records in flight or a changelog.
 	Unreadable error
 
 	files       *files
@@ -147,7 +147,7 @@ type Operator struct {
 	coordinator *handle
 	subtasks    []*subtask // by index
 	byName      map[stateName]*State
-	// keyedErr and listsErr are why Keyed and Entries would miss entries of the States.
+	// keyedErr and listsErr are set if Keyed and Entries, respectively, can't read all entries.
 	keyedErr, listsErr error
 }
 
@@ -169,7 +169,7 @@ const (
 	RocksDB   Layout = "rocksdb"
 )
 
-// Kind is the kind of a state. It is 0 for a keyed state whose description is out of reach.
+// Kind is the kind of a state. It is 0 for a keyed state whose description can't be read.
 type Kind uint8
 
 // Kinds of states. Those up to Timers are keyed.
@@ -200,15 +200,16 @@ type State struct {
 	Namespace *serializer.Type // of keyed state and timers
 	MapKey    *serializer.Type // of a Map or Broadcast state
 	Value     *serializer.Type // of a value, a list's element or a map's value; may be a TTL
-	// Hidden is why a subtask's types are not known; those above may then be nil. The operator is
-	// Unreadable, and that subtask's keys and values are dynamic.Raw.
+	// Hidden is set if the types of the state could not be read in some subtask. The types above
+	// may then be nil, the operator is Unreadable, and that subtask's keys and values are
+	// dynamic.Raw.
 	Hidden error
 
 	versions map[string]bool // the descriptions of its types in all subtasks
 	elements int             // of a list that is not keyed, in all subtasks
 }
 
-// Unreadable returns why some entries of s can't be decoded, as far as its types show it.
+// Unreadable returns an error if the types of s show that some of its entries can't be decoded.
 func (s *State) Unreadable() error {
 	for _, t := range []*serializer.Type{s.Namespace, s.MapKey, s.Value} {
 		if t != nil && t.Unreadable() != nil {
@@ -218,13 +219,13 @@ func (s *State) Unreadable() error {
 	return s.Hidden
 }
 
-// Entry is a part of a state. It is valid until the function that receives it returns, but its
-// decoded values may be kept. A key or value that is not supported is a dynamic.Raw, where its length
-// is known.
+// Entry is one value, map entry, list or timer of a state. It is valid until the function that
+// receives it returns, but its decoded values may be kept. An unsupported key or value is a
+// dynamic.Raw if its length is known.
 //
-// The elements of a keyed list and the pairs of a Broadcast state have no lengths. If one is not
-// supported, Value is a dynamic.Raw with the whole list or state, and RawValue and RawElements are
-// nil.
+// The elements of a keyed list and the pairs of a Broadcast state have no length prefix. If one of
+// them is unsupported, Value is a dynamic.Raw with the whole list or state, and RawValue and
+// RawElements are nil.
 type Entry struct {
 	State             *State
 	Subtask, KeyGroup int
@@ -233,7 +234,7 @@ type Entry struct {
 	Namespace         any
 	MapKey            any    // of a Map or Broadcast state, which has one Entry for each pair
 	Value             any    // of a keyed list: []any with all elements; of other lists: one element
-	RawValue          []byte // of a map's value without the null mark; of a keyed list nil
+	RawValue          []byte // excludes the null marker of a map's value; nil for a keyed list
 	RawElements       [][]byte
 	Time              int64 // of a timer
 }

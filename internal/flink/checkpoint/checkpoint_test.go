@@ -170,7 +170,7 @@ func TestOperatorByHash(t *testing.T) {
 	}
 }
 
-// TestRareForms reads what the samples lack.
+// TestRareForms reads forms of state that do not occur in the samples.
 func TestRareForms(t *testing.T) {
 	long := valueHeader("Int", "VoidNamespace", "Long")
 	seven := java(7, byte(0))
@@ -204,7 +204,7 @@ func keyIn(group, groups int) (key int) {
 }
 
 // TestUnknownSerializer checks that the states of a canonical savepoint are still shown, as bytes.
-// TestUnknownSerializer has a snapshot without a body, whose end is evident, and one with a body.
+// It tries a snapshot without a body, whose end can be inferred, and one with a body.
 func TestUnknownSerializer(t *testing.T) {
 	for _, body := range []string{"", "own"} {
 		header := append(valueHeader("Int", "VoidNamespace", "Mine"), body...)

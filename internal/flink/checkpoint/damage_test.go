@@ -16,13 +16,13 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// refusal reports whether err has a class and is harmless in a terminal.
+// refusal reports whether err is classified, and its text is safe to print in a terminal.
 func refusal(err error) bool {
 	return (errors.Is(err, savepoint.ErrDamaged) || errors.Is(err, savepoint.ErrForeign)) && !strings.ContainsFunc(err.Error(), unicode.IsControl)
 }
 
-// outcome verifies a snapshot. It returns the problems, but for the values of Kryo that the samples
-// of the heap have.
+// outcome verifies a snapshot and returns its problems. It ignores those caused by the Kryo values
+// in the heap samples.
 func outcome(t *testing.T, folder string) (v Verified, problems []error) {
 	v, err := Verify(t.Context(), folder, Options{})
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 // CoordinatorState is the name under which Describe and Show list the state of a coordinator.
 const CoordinatorState = "_coordinator"
 
-// Description has the JSON form of that of Weir's snapshots, with a few more fields. What Flink does
-// not store is null.
+// Description describes a Flink checkpoint in the same JSON form as a Weir snapshot, with a few
+// more fields. Fields that Flink does not store are null.
 type Description struct {
 	savepoint.Description
 	Engine       string                `json:"engine"` // flink
@@ -44,7 +44,7 @@ type StateDescription struct {
 	Unreadable string `json:"unreadable,omitempty"`
 }
 
-// Describe describes c by _metadata and the headers of the states.
+// Describe describes c. It uses only _metadata and the headers of the states.
 func (c *Checkpoint) Describe() Description {
 	d := Description{Engine: "flink", MasterStates: c.MasterStates, Operators: []OperatorDescription{}}
 	d.Location, d.FormatVersion, d.CheckpointID, d.MetadataBytes = c.Folder, uint32(c.Version), uint64(c.ID), c.MetadataSize

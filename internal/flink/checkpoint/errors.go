@@ -8,7 +8,7 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// fail adds to err the operator and, unless they are nil, the file and the state.
+// fail wraps err with the operator, and with the file h and the state s if they are not nil.
 func (o *Operator) fail(err error, h *handle, s *State) error {
 	if err == nil {
 		return nil
@@ -31,8 +31,8 @@ type inFile struct {
 
 func (e inFile) Unwrap() error { return e.error }
 
-// classified is an error that also matches an error of package savepoint, whose text speaks of
-// Weir's snapshots.
+// classified wraps an error so that errors.Is also matches class. The message of class is omitted,
+// because those of package savepoint refer to Weir's snapshots.
 type classified struct {
 	error
 	class error
@@ -40,8 +40,8 @@ type classified struct {
 
 func (e classified) Unwrap() []error { return []error{e.error, e.class} }
 
-// Classify adds the place to err, and makes an error of package javaio match the corresponding one
-// of package savepoint.
+// Classify prefixes err with its location. If err is an error of package javaio, the result also
+// matches the corresponding error of package savepoint.
 func Classify(err error, where string) error {
 	err = fmt.Errorf("%s: %w", where, err)
 	switch {

@@ -24,7 +24,7 @@ type files struct {
 	folder string // of _metadata
 	follow bool   // Options.FollowAbsolute
 	stores map[string]objstore.Store
-	found  map[string]string // where the folders in absolute paths are now
+	found  map[string]string // maps the folder of an absolute path to its current location
 }
 
 func newFiles(folder string, o Options) *files {
@@ -121,13 +121,13 @@ func isMissing(err error) bool {
 	return errors.Is(err, objstore.ErrNotFound) || errors.Is(err, objstore.ErrName)
 }
 
-// inJobFolder matches the end of a path into the folder of a job's checkpoints. Merged files are
-// one level deeper than others.
+// inJobFolder matches the part of a path below the checkpoint folder of a job. Merged files are one
+// level deeper than others.
 var inJobFolder = regexp.MustCompile(`/((?:shared|taskowned|chk-\d+)/(?:[^/]+/)??[^/]+)$`)
 
 // openAbsolute opens a file by the path that it had when Flink wrote it. The folders may have been
-// moved since, so the file is first looked for in the job's folder and beside _metadata. Its name
-// is a random UUID, which no other file has.
+// moved since, so it first looks in the job's folder and beside _metadata. That can't find a wrong
+// file, because file names are random UUIDs.
 func (f *files) openAbsolute(ctx context.Context, path string) (objstore.Reader, error) {
 	dir, name := splitPath(path)
 	job := objstore.Parent(f.folder)
@@ -148,7 +148,7 @@ func (f *files) openAbsolute(ctx context.Context, path string) (objstore.Reader,
 			return r, err
 		}
 	}
-	if f.follow || isOwn(location(dir), job) {
+	if f.follow || isJobSubfolder(location(dir), job) {
 		return nil, objstore.ErrNotFound
 	}
 	return nil, classified{errOutside, javaio.ErrUnsupported}
@@ -162,13 +162,13 @@ func splitPath(path string) (dir, name string) {
 	return cmp.Or(path[:slash], "/"), path[slash+1:]
 }
 
-// isOwn reports whether dir is one of the folders that Flink creates in that of a job.
-func isOwn(dir, job string) bool {
+// isJobSubfolder reports whether dir is one of the subfolders that Flink creates in a job's folder.
+func isJobSubfolder(dir, job string) bool {
 	rest, below := strings.CutPrefix(dir+"/file", job)
 	return below && inJobFolder.FindString(rest) == rest
 }
 
-// location returns the location that package objstore has for a folder of Flink.
+// location converts the URI of a folder from Flink's syntax to that of package objstore.
 func location(dir string) string {
 	scheme, rest, _ := strings.Cut(dir, ":")
 	switch scheme {
@@ -191,7 +191,7 @@ func validPath(path string, relative bool) bool {
 	return relative != (path[0] == '/' || strings.Contains(path, ":/"))
 }
 
-// with calls use with the bytes of h.
+// with opens h, passes its contents to the callback, and closes it.
 func (f *files) with(ctx context.Context, h *handle, use func(*sequence) error) error {
 	r, err := f.open(ctx, h)
 	if err != nil {

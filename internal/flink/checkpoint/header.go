@@ -16,14 +16,14 @@ type header struct {
 	release    int // for javaio.Reader.Release
 	compressed bool
 	key        *serializer.Type
-	states     []*local // by their numbers
-	// hidden is why the header can't be read to its end. A serializer's snapshot has no length, so
-	// an unknown one hides all that follows.
+	states     []*localState // by their numbers
+	// hidden is set if the header can't be read to its end. Serializer snapshots have no length
+	// prefix, so nothing after an unknown one can be read.
 	hidden error
 }
 
-// local is a state as one subtask describes it.
-type local struct {
+// localState is a state as one subtask describes it.
+type localState struct {
 	State
 	shared *State // in Operator.States
 }
@@ -50,7 +50,8 @@ func (o *Operator) refuse(err error) error {
 	return err
 }
 
-// readHeaders finds the states of o. What is not supported makes it Unreadable, and is no error.
+// readHeaders finds the states of o. An unsupported feature sets o.Unreadable instead of causing an
+// error.
 func (o *Operator) readHeaders(ctx context.Context) error {
 	o.byName = map[stateName]*State{}
 	// read passes a file to f. If f can't read it, *blocked is set to the reason.
@@ -116,7 +117,7 @@ func (o *Operator) add(h *header, file *handle) error {
 }
 
 // readState reads the description of a state. After an error it has no types.
-func readState(r *javaio.Reader) *local {
+func readState(r *javaio.Reader) *localState {
 	s := State{Name: r.UTF()}
 	backend, options, types := r.Int32(), map[string]string{}, map[string]*serializer.Type{}
 	for n := r.Count(); n > 0 && r.Err() == nil; n-- {
@@ -151,7 +152,7 @@ func readState(r *javaio.Reader) *local {
 	if r.Err() != nil {
 		s = State{Name: s.Name, Kind: s.Kind, Hidden: r.Err()}
 	}
-	return &local{State: s}
+	return &localState{State: s}
 }
 
 // setTypes reports whether the serializers fit the kind of s.
@@ -177,7 +178,8 @@ func (s *State) setTypes(namespace, key, value *serializer.Type) bool {
 	return namespace != nil || !s.Kind.Keyed()
 }
 
-// readStates reads a count and that many descriptions. It returns how many of them an error hides.
+// readStates reads a count and that many descriptions. It returns the number of descriptions that
+// an error has left unread.
 func (h *header) readStates(r *javaio.Reader, keyed bool) (unread int) {
 	for unread = int(r.Uint16()); unread > 0 && r.Err() == nil; unread-- {
 		l := readState(r)
@@ -203,7 +205,7 @@ func (h *keyedHandle) readHeader(s *sequence) error {
 			begin = at
 		}
 	}
-	r := javaio.FromStream(s.part(0, begin, false)) // the limit shows the end of a last, unknown serializer
+	r := javaio.FromStream(s.part(0, begin, false)) // the limit marks the end of a trailing unknown serializer
 	r.Release = h.release
 	if version := r.Int32(); version != 6 {
 		r.Unsupported("version %d of keyed state", version)
@@ -215,7 +217,7 @@ func (h *keyedHandle) readHeader(s *sequence) error {
 	}
 	h.key = key
 	for range h.readStates(r, true) {
-		h.states = append(h.states, &local{State: State{Name: fmt.Sprintf("#%d", len(h.states)), Hidden: h.hidden}})
+		h.states = append(h.states, &localState{State: State{Name: fmt.Sprintf("#%d", len(h.states)), Hidden: h.hidden}})
 	}
 	if r.Err() != nil && !isUnsupported(r.Err()) {
 		return cmp.Or(h.hidden, r.Err())
@@ -227,12 +229,13 @@ func (h *keyedHandle) readHeader(s *sequence) error {
 		h.layout = h.findLayout(s)
 	}
 	if h.layout != Canonical {
-		return h.hidden // only there are the entries told apart without their descriptions
+		return h.hidden // only canonical entries can be delimited without their serializers
 	}
 	return nil
 }
 
-// headerLimit returns where the data begins, which shows the end of a last, unknown serializer.
+// headerLimit returns the offset at which the data begins. It marks the end of a trailing unknown
+// serializer.
 func (h *listsHandle) headerLimit(s *sequence) int64 {
 	begin := s.size
 	for _, l := range h.lists {
@@ -267,18 +270,18 @@ func (h *listsHandle) readHeader(s *sequence) error {
 	if r.Err() != nil && !isUnsupported(r.Err()) {
 		return cmp.Or(h.hidden, r.Err())
 	}
-	described := map[string]*local{}
+	described := map[string]*localState{}
 	for _, l := range h.states {
 		described[l.Name] = l
 	}
 	if h.hidden == nil && len(h.states) != len(h.lists) {
 		return damaged("the header has %d states, and _metadata %d", len(h.states), len(h.lists))
 	}
-	var states []*local
+	var states []*localState
 	for _, list := range h.lists {
 		l := described[list.name]
 		if h.hidden != nil && (l == nil || l.Hidden != nil) {
-			l = &local{State: State{Name: list.name, Kind: list.kind, Hidden: h.hidden}}
+			l = &localState{State: State{Name: list.name, Kind: list.kind, Hidden: h.hidden}}
 		}
 		if l == nil || l.Kind != list.kind || l.Kind == Broadcast && len(list.offsets) != 1 {
 			return damaged("the header and _metadata disagree about state %q", list.name)

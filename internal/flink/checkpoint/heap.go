@@ -7,8 +7,8 @@ import (
 	"github.com/weirstream/weir/internal/flink/serializer"
 )
 
-// decode returns the next value and its bytes. A value without bytes is refused, because a wrong
-// count of such values would never meet the end of the data.
+// decode returns the next value and its bytes. It refuses zero-size values, because a damaged count
+// of them would never run into the end of the data.
 func (r *recorder) decode(t *serializer.Type) (any, []byte) {
 	r.cut()
 	v := t.Decode(r.Reader)
@@ -19,8 +19,8 @@ func (r *recorder) decode(t *serializer.Type) (any, []byte) {
 	return v, b
 }
 
-// heapGroup reads a key group in the layout of the heap. Nothing in it has a length, so unwanted
-// states are decoded, too.
+// heapGroup reads a key group in the layout of the heap backend. That layout has no length
+// prefixes, so unwanted states must be decoded, too.
 func (s *scan) heapGroup(file *sequence, h *keyedHandle, at, end int64) error {
 	if end-at < 4 || file.reader(at, at+4, false).Int32() != int32(s.group) {
 		return damaged("it does not begin with its number")
@@ -49,8 +49,9 @@ func (s *scan) heapGroup(file *sequence, h *keyedHandle, at, end int64) error {
 	return fmt.Errorf("%w, and hides all that follows it in a native snapshot of the heap: take a canonical savepoint", r.Err())
 }
 
-// emitter returns a function that passes on the entry that was read from r, if l is wanted.
-func (s *scan) emitter(r *recorder, l *local) func() {
+// emitter returns a function that emits the entry just read from r. The function does nothing if
+// the state l is not wanted.
+func (s *scan) emitter(r *recorder, l *localState) func() {
 	wanted := s.wanted[l.shared]
 	return func() {
 		if r.Err() == nil && wanted {
@@ -61,7 +62,7 @@ func (s *scan) emitter(r *recorder, l *local) func() {
 	}
 }
 
-func (s *scan) heapEntry(r *recorder, l *local, emit func()) {
+func (s *scan) heapEntry(r *recorder, l *localState, emit func()) {
 	e := s.begin(l)
 	if l.Kind == Timers {
 		e.Time = r.Int64() ^ math.MinInt64

@@ -37,7 +37,7 @@ func (o *Operator) Keyed(ctx context.Context, want func(*State) bool, f func(*En
 type groupReader interface {
 	// read passes the entries of the key group s.group to s.
 	read(ctx context.Context, s *scan) error
-	// file returns the file that an error of read is about, or nil if the error names it.
+	// file returns the file to name in errors of read, or nil if those errors already name it.
 	file() *handle
 	close()
 }
@@ -126,9 +126,9 @@ const (
 	endOfGroup   = 0xFFFF
 )
 
-// canonicalGroup calls f for the pairs of a key group. The first byte of a key may have the bit
-// stateFollows.
-func canonicalGroup(r *javaio.Reader, h *keyedHandle, f func(l *local, key, value []byte) error) error {
+// canonicalGroup calls f for the key-value pairs of a key group. The bit stateFollows is not
+// cleared in the keys that f receives.
+func canonicalGroup(r *javaio.Reader, h *keyedHandle, f func(l *localState, key, value []byte) error) error {
 	for number := r.Uint16(); number != endOfGroup && r.Err() == nil; number = r.Uint16() {
 		if int(number) >= len(h.states) {
 			r.Damaged("state number %d, of %d states", number, len(h.states))
@@ -152,8 +152,9 @@ func canonicalGroup(r *javaio.Reader, h *keyedHandle, f func(l *local, key, valu
 	return r.End()
 }
 
-// findLayout tells a checkpoint of the heap from a full one of RocksDB, which have the same tag and
-// header. The heap writes every key group, and begins it with its number.
+// findLayout distinguishes a checkpoint of the heap backend from a full RocksDB checkpoint; both
+// have the same tag and header. The heap backend writes every key group, and prefixes each with its
+// number.
 func (h *keyedHandle) findLayout(s *sequence) Layout {
 	at, end := h.bounds(h.count - 1)
 	group := h.first + h.count - 1
@@ -161,7 +162,7 @@ func (h *keyedHandle) findLayout(s *sequence) Layout {
 		return Canonical
 	}
 	// A canonical key group may begin with four zeros, too.
-	skip := func(*local, []byte, []byte) error { return nil }
+	skip := func(*localState, []byte, []byte) error { return nil }
 	if group == 0 && canonicalGroup(s.reader(at, end, h.compressed), h, skip) == nil {
 		return Canonical
 	}

@@ -14,7 +14,8 @@ import (
 // hashCode returns the hashCode that Java defines for the key of an entry.
 type hashCode func(e *Entry) uint32
 
-// hashCodeOf returns nil for keys whose hash code is the user's code, or needs their fields' types.
+// hashCodeOf returns the hash function for keys of type t. It returns nil if the hash code is
+// user-defined, or depends on the types of the key's fields.
 func hashCodeOf(t *serializer.Type) hashCode {
 	if t == nil {
 		return nil
@@ -57,7 +58,7 @@ func keyGroupOf(hashCode uint32, groups int) int {
 	binary.LittleEndian.PutUint32(b[:], hashCode)
 	h := int32(murmur3.Sum32(b[:]))
 	if h < 0 {
-		h = max(0, -h) // the least int32 has no opposite
+		h = max(0, -h) // negating math.MinInt32 overflows
 	}
 	return int(h) % groups
 }

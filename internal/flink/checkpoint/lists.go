@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// checkOffsets fails unless the elements are within the file, and the first follows the header.
-// It finds the ends of the lists.
+// checkOffsets checks that all elements are within the file and that the first one directly follows
+// the header. It also sets the end offset of each list.
 func (h *listsHandle) checkOffsets(s *sequence, headerEnd int64) error {
 	begins := []int64{s.size}
 	for _, l := range h.lists {
@@ -51,7 +51,7 @@ func (o *Operator) Entries(ctx context.Context, s *State, f func(*Entry) error) 
 		if h == nil {
 			continue
 		}
-		i := slices.IndexFunc(h.states, func(l *local) bool { return l.shared == s })
+		i := slices.IndexFunc(h.states, func(l *localState) bool { return l.shared == s })
 		if i < 0 || len(h.lists[i].offsets) == 0 {
 			continue
 		}
@@ -76,8 +76,8 @@ func (s *scan) elements(file *sequence, h *listsHandle, i int) error {
 		}
 		reason := l.Hidden
 		if l.Kind == Broadcast && reason == nil {
-			// The first pass only checks, so that no pairs precede the bytes of a state that can't
-			// be decoded.
+			// The first pass emits nothing. If the state can't be decoded, it is emitted as raw
+			// bytes, and no pairs may have been emitted before that.
 			reason = s.pairs(file.record(at, end, h.compressed), l, func() error { return nil })
 			if reason == nil {
 				return s.pairs(file.record(at, end, h.compressed), l, s.emit)
@@ -96,7 +96,7 @@ func (s *scan) elements(file *sequence, h *listsHandle, i int) error {
 			e.Value, e.RawValue = dynamic.Raw{Bytes: b, Reason: reason}, b
 		default:
 			e.RawValue = b
-			e.Value, err = s.whole(l.Value, b)
+			e.Value, err = s.decodeAll(l.Value, b)
 		}
 		if err == nil {
 			err = s.emit()
@@ -109,7 +109,7 @@ func (s *scan) elements(file *sequence, h *listsHandle, i int) error {
 }
 
 // pairs reads one copy of a broadcast state.
-func (s *scan) pairs(r *recorder, l *local, emit func() error) error {
+func (s *scan) pairs(r *recorder, l *localState, emit func() error) error {
 	for n := r.Count(); n > 0 && r.Err() == nil; n-- {
 		e := s.begin(l)
 		e.MapKey, _ = r.decode(l.MapKey)

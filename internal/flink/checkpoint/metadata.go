@@ -61,7 +61,7 @@ type subtask struct {
 type keyedHandle struct {
 	layout       Layout // empty until the header is read, if the tag does not tell
 	first, count int
-	stream       *handle // of RocksDB only the header
+	stream       *handle // for RocksDB, it holds only the header
 	offsets      []int64 // of each key group in stream
 	files        []rocksFile
 	header
@@ -141,7 +141,7 @@ func (p parser) each(f func()) {
 	}
 }
 
-// header returns the header of a handle before it is read.
+// header returns an empty header for the release of Flink that wrote _metadata.
 func (p parser) header() header {
 	if p.version < 5 {
 		return header{release: 1}

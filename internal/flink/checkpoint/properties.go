@@ -14,7 +14,7 @@ const (
 	javaString    = 0x74
 	javaEndBlock  = 0x78
 	javaEnum      = 0x7E
-	// javaFirstHandle is the number by which a reference names the first thing in a stream.
+	// javaFirstHandle is the handle of the first object in a stream.
 	javaFirstHandle = 0x7E0000
 )
 

@@ -12,17 +12,17 @@ import (
 // scan decodes the entries of one subtask, and passes them to f.
 type scan struct {
 	f       func(*Entry) error
-	stopped error // that f has returned
+	stopped error // the error that f has returned
 	wanted  map[*State]bool
 
 	subtask       int
 	group, groups int // the current key group, and the maximum parallelism
 	key           *serializer.Type
 	hash          hashCode // of the keys; nil if Java does not define it
-	state         *State   // that is being decoded, for errors
+	state         *State   // the state being decoded, for errors
 
 	// last is the state of the previous pair, and lastWanted its entry in wanted.
-	last       *local
+	last       *localState
 	lastWanted bool
 
 	entry Entry
@@ -36,8 +36,8 @@ func (s *scan) setKey(t *serializer.Type) {
 	}
 }
 
-// begin returns the empty entry that emit passes on.
-func (s *scan) begin(l *local) *Entry {
+// begin resets the current entry for the state l, and returns it for the caller to fill in.
+func (s *scan) begin(l *localState) *Entry {
 	s.state = l.shared
 	s.entry = Entry{State: l.shared, Subtask: s.subtask, KeyGroup: s.group}
 	return &s.entry
@@ -57,7 +57,7 @@ func (s *scan) prefixLength() int {
 }
 
 // pair decodes a key and a value in the form that canonical savepoints and RocksDB have.
-func (s *scan) pair(l *local, key, value []byte) error {
+func (s *scan) pair(l *localState, key, value []byte) error {
 	if l != s.last {
 		s.last, s.lastWanted = l, s.wanted[l.shared]
 	}
@@ -96,7 +96,7 @@ func (s *scan) pair(l *local, key, value []byte) error {
 }
 
 // compositeKey decodes the key, the namespace, and the time of a timer or the key in a map.
-func (s *scan) compositeKey(l *local, b []byte) error {
+func (s *scan) compositeKey(l *localState, b []byte) error {
 	e, r := &s.entry, &s.r
 	r.Reset(b)
 	if l.Kind == Timers {
@@ -126,13 +126,13 @@ func (s *scan) compositeKey(l *local, b []byte) error {
 		return r.End()
 	}
 	var err error
-	e.MapKey, err = s.whole(l.MapKey, b[r.Offset():])
+	e.MapKey, err = s.decodeAll(l.MapKey, b[r.Offset():])
 	return err
 }
 
-// rawKey handles the error of decoding the key at the beginning of b. The key's end is known only
-// if nothing but a namespace of a fixed length follows. Otherwise RawKey is nil.
-func (s *scan) rawKey(l *local, b []byte) (err error) {
+// rawKey handles a failure to decode the key at the beginning of b. The end of the key is known
+// only if the key is followed by just a fixed-length namespace. Otherwise RawKey is nil.
+func (s *scan) rawKey(l *localState, b []byte) (err error) {
 	e, reason := &s.entry, s.r.Err()
 	if !isUnsupported(reason) {
 		return reason
@@ -151,7 +151,7 @@ func (s *scan) rawKey(l *local, b []byte) (err error) {
 		return nil
 	}
 	e.Key, e.RawKey = dynamic.Raw{Bytes: b[:end], Reason: reason}, b[:end]
-	e.Namespace, err = s.whole(l.Namespace, b[end:])
+	e.Namespace, err = s.decodeAll(l.Namespace, b[end:])
 	return err
 }
 
@@ -165,7 +165,7 @@ func readLength(r *javaio.Reader, n int64) {
 	}
 }
 
-func (s *scan) value(l *local, b []byte) (err error) {
+func (s *scan) value(l *localState, b []byte) (err error) {
 	e := &s.entry
 	switch l.Kind {
 	case Timers:
@@ -179,10 +179,11 @@ func (s *scan) value(l *local, b []byte) (err error) {
 		if len(b) == 0 || b[0] > 1 {
 			return damaged("the mark for null is missing")
 		}
-		// RocksDB serializes a null after its mark, if the serializer can.
+		// After the null marker, the RocksDB backend also serializes the null itself if the
+		// serializer supports that.
 		if b[0] == 1 {
 			if len(b) > 1 {
-				v, err := s.whole(l.Value, b[1:])
+				v, err := s.decodeAll(l.Value, b[1:])
 				if _, raw := v.(dynamic.Raw); err != nil || v != nil && !raw {
 					return damaged("a value follows the mark for null")
 				}
@@ -192,12 +193,12 @@ func (s *scan) value(l *local, b []byte) (err error) {
 		b = b[1:]
 	}
 	e.RawValue = b
-	e.Value, err = s.whole(l.Value, b)
+	e.Value, err = s.decodeAll(l.Value, b)
 	return err
 }
 
-// whole decodes a value that has all of b.
-func (s *scan) whole(t *serializer.Type, b []byte) (any, error) {
+// decodeAll decodes a value that must occupy all of b.
+func (s *scan) decodeAll(t *serializer.Type, b []byte) (any, error) {
 	s.r.Reset(b)
 	v := t.Decode(&s.r)
 	if err := s.r.End(); !isUnsupported(err) {

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// A sequence doubles its requests from minRequest, which holds most headers, to maxRequest,
-	// which hides the latency of an object store.
+	// A sequence doubles the size of its reads from minRequest to maxRequest. The former holds most
+	// headers, and the latter amortizes the latency of an object store.
 	minRequest = 16 << 10
 	maxRequest = 4 << 20
 	// snappyIdentifier begins a stream in snappy's framing format, and may be repeated in it.
 	snappyIdentifier = "\xff\x06\x00\x00sNaPpY"
 )
 
-// sequence reads the parts of a file, with few requests if they come in ascending order. Only the
-// part that was asked for last may be read.
+// sequence reads byte ranges ("parts") of a file through a readahead buffer, so that parts in
+// ascending order need few requests. Only the most recently returned part may be read.
 type sequence struct {
 	ctx      context.Context
 	file     io.ReaderAt
@@ -37,10 +37,10 @@ func newSequence(ctx context.Context, file objstore.Reader) *sequence {
 	return &sequence{ctx: ctx, file: file, size: file.Size()}
 }
 
-// from returns the file from a byte to its end.
+// from returns the part from the offset at to the end of the file.
 func (s *sequence) from(at int64) io.Reader { return s.part(at, s.size, false) }
 
-// part returns the bytes from at to end, which must be within the file.
+// part returns a reader of the range [at, end), which must be within the file.
 func (s *sequence) part(at, end int64, compressed bool) io.Reader {
 	s.at, s.end = at, end
 	if !compressed {
@@ -100,8 +100,8 @@ func (i inflated) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// recorder is a Reader that can return the bytes of what it has decoded, for layouts in which
-// nothing has a length.
+// recorder is a Reader that retains the bytes that it has consumed. It provides the raw form of
+// values in layouts without length prefixes.
 type recorder struct {
 	*javaio.Reader
 	src    io.Reader

@@ -11,7 +11,7 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// Shown is an entry in the JSON form of those of Weir's snapshots.
+// Shown is an entry in the same JSON form as an entry of a Weir snapshot.
 type Shown struct {
 	savepoint.Shown
 	Namespace any `json:"namespace,omitempty"` // such as a window
@@ -24,7 +24,7 @@ var errOwnLayout = errors.New("only the coordinator's own code knows the layout"
 func (o *Operator) Show(ctx context.Context, state, key string, f func(Shown) error) error {
 	want := func(s *State) bool { return state == "" || s.Name == state }
 	show := func(e *Entry) error {
-		if key != "" && !reads(dynamic.Show(e.Key), key) {
+		if key != "" && !keyMatches(dynamic.Show(e.Key), key) {
 			return nil
 		}
 		return f(e.shown())
@@ -90,8 +90,8 @@ func orNull(v any) any {
 	return dynamic.Show(v)
 }
 
-// reads reports whether text is the key: a string as it is, or anything as JSON.
-func reads(key any, text string) bool {
+// keyMatches reports whether text denotes key: either as its JSON form or, for a string, unquoted.
+func keyMatches(key any, text string) bool {
 	b, err := json.Marshal(key)
 	if err != nil {
 		return false

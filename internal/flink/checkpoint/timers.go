@@ -26,8 +26,8 @@ func (h *keyedHandle) readTimersHeader(file *sequence) error {
 		}
 	}
 	s := &scan{}
-	return s.timerServices(file.record(at, end, false), h, func(name string, key, namespace *serializer.Type) *local {
-		l := &local{State: State{Name: name, Kind: Timers, Namespace: namespace}}
+	return s.timerServices(file.record(at, end, false), h, func(name string, key, namespace *serializer.Type) *localState {
+		l := &localState{State: State{Name: name, Kind: Timers, Namespace: namespace}}
 		h.key, h.states = key, append(h.states, l)
 		return l
 	})
@@ -35,19 +35,19 @@ func (h *keyedHandle) readTimersHeader(file *sequence) error {
 
 // rawTimers reads a key group of raw keyed state.
 func (s *scan) rawTimers(r *recorder, h *keyedHandle) error {
-	return s.timerServices(r, h, func(name string, _, namespace *serializer.Type) *local {
-		i := slices.IndexFunc(h.states, func(l *local) bool { return l.Name == name })
+	return s.timerServices(r, h, func(name string, _, namespace *serializer.Type) *localState {
+		i := slices.IndexFunc(h.states, func(l *localState) bool { return l.Name == name })
 		if i < 0 {
 			r.Damaged("the first key group lacks the timers %q", name)
 			return nil
 		}
-		return &local{State: State{Namespace: namespace}, shared: h.states[i].shared}
+		return &localState{State: State{Namespace: namespace}, shared: h.states[i].shared}
 	})
 }
 
-// timerServices reads the timers of a key group. state returns the state for some of them, by the
-// name that it has in the other layouts.
-func (s *scan) timerServices(r *recorder, h *keyedHandle, state func(name string, key, namespace *serializer.Type) *local) error {
+// timerServices reads the timers of a key group. It calls lookup to get the state for each set of
+// timers, passing the name that the state has in the other layouts.
+func (s *scan) timerServices(r *recorder, h *keyedHandle, lookup func(name string, key, namespace *serializer.Type) *localState) error {
 	r.Release = h.release
 	if string(r.Take(len(rawTimersMagic))) != rawTimersMagic {
 		r.Damaged("no timers begin here")
@@ -65,7 +65,7 @@ func (s *scan) timerServices(r *recorder, h *keyedHandle, state func(name string
 			if r.Err() != nil {
 				break
 			}
-			l := state(prefix+service, key, namespace)
+			l := lookup(prefix+service, key, namespace)
 			if l == nil {
 				break
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// Verified is the result of Verify. Its problems match savepoint.ErrForeign if they are parts that
-// can't be checked, and their errors name the operator and the file.
+// Verified is the result of Verify. Each problem names the operator and the file. A problem that
+// matches savepoint.ErrForeign is a part that could not be checked.
 type Verified struct {
 	savepoint.Verified
 	Entries int64
@@ -62,7 +62,8 @@ func (v *Verified) operator(ctx context.Context, o *Operator) {
 		report(0, o.Unreadable)
 		v.states(ctx, o, reported, report)
 	}
-	// Some files hold no entries, or more than entries.
+	// Read the remaining files to their ends, because decoding the entries does not cover all
+	// bytes.
 	for _, h := range o.handles {
 		if reported[h] {
 			continue
@@ -75,7 +76,7 @@ func (v *Verified) operator(ctx context.Context, o *Operator) {
 	}
 }
 
-// states decodes all entries of o, and adds the files that this reads to their ends to done.
+// states decodes all entries of o. It adds the files that it has read completely to done.
 func (v *Verified) states(ctx context.Context, o *Operator, done map[*handle]bool, report func(subtask int, err error)) {
 	all := map[*State]bool{}
 	for _, s := range o.States {

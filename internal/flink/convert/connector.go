@@ -18,8 +18,9 @@ const (
 )
 
 // convertConnector converts or checks the states of a source or sink, and passes each to
-// p.converted. It does nothing for other operators. p.to is nil if the program lacks the operator,
-// as it does for the committer of a sink. It is called before any keyed state is written.
+// p.converted. It does nothing for other operators. p.to is nil if the program has no such
+// operator, which is normal for the committer of a sink. It is called before any keyed state is
+// written.
 func convertConnector(ctx context.Context, p *pair) error {
 	if p.to != nil && p.to.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE {
 		return convertSource(ctx, p)
@@ -27,7 +28,7 @@ func convertConnector(ctx context.Context, p *pair) error {
 	if p.to != nil && p.hasPosition() {
 		return fmt.Errorf("it is a source in Flink, but not in the program: give the uid to the program's source")
 	}
-	if s := p.flinkState(asyncState); s != nil { // here, because -n must not drop its records
+	if s := p.flinkState(asyncState); s != nil { // checked here, so that -n can't drop its records
 		if err := checkAsync(ctx, p, s); err != nil {
 			return err
 		}
@@ -50,7 +51,7 @@ func (p *pair) hasPosition() bool {
 	return p.flinkState(readerState) != nil || p.flinkState(consumerState) != nil
 }
 
-// startOver is the way out for a source whose position can't be converted.
+// startOver is the advice in errors about a source whose position can't be converted.
 const startOver = "give the program's source another uid and a start of its own, and import with -n"
 
 // convertSource writes the position of a source as the state of the program's enumerator.

@@ -25,7 +25,8 @@ func littleInt32(r *javaio.Reader) int { return int(int32(bits.ReverseBytes32(ui
 type fileSplit struct {
 	path                 string
 	offset, length, size int64
-	// The reader continues at the byte resume, or at offset if that is -1, and skips records there.
+	// The reader seeks to the byte offset resume, or to the start of the split if resume is -1. It
+	// then skips the given number of records.
 	resume, records int64
 }
 
@@ -84,8 +85,8 @@ func readFiles(enumerator versioned, splits []versioned, warn func(string, ...an
 	return files, detail, nil
 }
 
-// restOfFile joins the splits of one file. It reports false unless they are the whole file, of
-// which nothing or a number of lines was read.
+// restOfFile merges the splits of one file. It returns false unless they cover the whole file, and
+// either nothing has been read or the progress is a count of lines from the start.
 func restOfFile(parts []fileSplit) (f handover.File, ok bool) {
 	f = handover.File{Path: parts[0].path, Size: parts[0].size, Lines: parts[0].records}
 	var length int64
@@ -151,7 +152,7 @@ func readURI(r *javaio.Reader) string {
 	return name
 }
 
-// sourcePath returns a path of Flink as the file source spells it.
+// sourcePath converts a path from Flink's syntax to that of the file source.
 func sourcePath(r *javaio.Reader, flink string) string {
 	name := strings.TrimPrefix(flink, "file:")
 	switch _, object, remote := strings.Cut(name, "://"); {

@@ -19,7 +19,7 @@ const (
 	latestOffset    = -1
 	earliestOffset  = -2
 	committedOffset = -3
-	noOffset        = math.MinInt64 // as an end: there is none
+	noOffset        = math.MinInt64 // as an end offset: the split is unbounded
 )
 
 type topicPartition struct {
@@ -84,13 +84,13 @@ func readKafkaEnumerator(v versioned) (all []kafkaSplit, err error) {
 		all = append(all, s)
 	}
 	if v.version > 1 {
-		r.Bool() // whether the first look has ended; if not, there are no partitions
+		r.Bool() // whether the initial discovery has finished; if not, there are no partitions
 	}
 	return all, r.End()
 }
 
-// readKafka returns the position of a KafkaSource. The offsets of its coordinator are those of the
-// first start, so they count only for partitions that no reader has got.
+// readKafka returns the position of a KafkaSource. The coordinator holds only the initial offsets,
+// so they are used only for partitions that have not been assigned to a reader.
 func readKafka(enumerator versioned, readers []versioned, warn func(string, ...any)) (*handover.Kafka, string, error) {
 	other := func(err error) error {
 		return fmt.Errorf("it is that of neither a KafkaSource nor a FileSource (%w): %s", err, startOver)
@@ -188,9 +188,9 @@ func readConsumer(ctx context.Context, p *pair, state *checkpoint.State) (*hando
 	return kafkaPosition(splits, p.warn)
 }
 
-// readConsumerOffset reads a KafkaTopicPartition in the form of Kryo 2, and the offset of the last
-// record. Kryo's bytes don't describe themselves, but the class stores its own hash code, which
-// shows that they were understood.
+// readConsumerOffset reads a KafkaTopicPartition in the encoding of Kryo 2, and the offset of the
+// last record. Kryo's encoding is not self-describing, but the class stores its own hash code,
+// which verifies that the fields were decoded correctly.
 func readConsumerOffset(b []byte) (kafkaSplit, error) {
 	r := javaio.FromBytes(b)
 	zigzag := func() int32 { v := readVarint(r); return int32(v>>1) ^ -int32(v&1) }
@@ -231,8 +231,8 @@ func readVarint(r *javaio.Reader) (v uint32) {
 	return 0
 }
 
-// readKryoTopic reads a string of ASCII. It either has a mark on its last byte, or begins with its
-// length plus 1, of which the first byte has 6 bits.
+// readKryoTopic reads an ASCII string in Kryo's encoding. Either the top bit of its last byte is
+// set, or it is prefixed with its length plus 1, of which the first byte holds 6 bits.
 func readKryoTopic(r *javaio.Reader) string {
 	c := r.Uint8()
 	if c >= 0x80 {

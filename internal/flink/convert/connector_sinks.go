@@ -21,9 +21,9 @@ const (
 	committerMagic = 0xb91f252c
 )
 
-// checkSink refuses the states of a sink that has results which only Flink can publish. The
-// program's sink needs none of them, and the names of its files and transactions differ from
-// Flink's.
+// checkSink refuses a sink with pending results, which only Flink can publish. Otherwise the sink's
+// states are dropped: the program's sink does not need them, and its files and transactions have
+// different names than Flink's.
 func checkSink(ctx context.Context, p *pair) error {
 	for _, s := range p.from.States {
 		var detail string
@@ -38,7 +38,7 @@ func checkSink(ctx context.Context, p *pair) error {
 		case s.Name == "remaining_compact_commit_raw_state", s.Name == "remaining_requests_raw_state":
 			detail, err = checkCompactor(ctx, p, s)
 		case s.Value != nil && strings.Contains(s.Value.Class, ".TwoPhaseCommitSinkFunction$"):
-			detail, err = p.settled("transactions")
+			detail, err = p.checkCommitted("transactions")
 		case s.Name == "max-part-counter" && p.flinkState("bucket-states") != nil, strings.HasPrefix(s.Name, "next-transactional-id-hint"):
 			detail = "the program's sink has names of its own"
 		default:
@@ -52,9 +52,10 @@ func checkSink(ctx context.Context, p *pair) error {
 	return nil
 }
 
-// settled returns an error unless Flink has committed what is pending in its checkpoint. Flink
-// writes _metadata before that commit, so only the local files that states name can show a failure.
-func (p *pair) settled(what string, states ...versioned) (detail string, err error) {
+// checkCommitted returns an error unless Flink can be assumed to have committed what is pending in
+// the checkpoint. Flink writes _metadata before it commits, so the only evidence of a failed commit
+// is a pending local file that still exists.
+func (p *pair) checkCommitted(what string, states ...versioned) (detail string, err error) {
 	if p.c.Ending != checkpoint.Stopped && !p.assumeStopped {
 		return "", fmt.Errorf("the sink has %s pending, and the savepoint does not show that flink stop took it: if the job ran on, its later results "+
 			"would be doubled, and if it failed, these may be lost; use flink stop, or pass --assume-stopped if you did", what)
@@ -69,7 +70,7 @@ func (p *pair) settled(what string, states ...versioned) (detail string, err err
 	}
 	if len(hidden) > 0 {
 		return "", fmt.Errorf("the FileSink has not committed %s: %s; restore the Flink job from this savepoint, which commits them, and stop it again",
-			counted(len(hidden), "pending file"), someOf(hidden))
+			counted(len(hidden), "pending file"), abbreviate(hidden))
 	}
 	if p.assumeStopped {
 		return "assumed to be committed", nil
@@ -88,13 +89,13 @@ func checkCommitter(ctx context.Context, p *pair, s *checkpoint.State) (string, 
 	pending := 0
 	for _, v := range all {
 		n, err := countCommits(v)
-		if err != nil { // another layout; the same rule holds for whatever it has
-			return p.settled("transactions or files", all...)
+		if err != nil { // an unknown layout: assume that something is pending
+			return p.checkCommitted("transactions or files", all...)
 		}
 		pending += n
 	}
 	if pending > 0 {
-		return p.settled(counted(pending, "commit")+" of transactions or files", all...)
+		return p.checkCommitted(counted(pending, "commit")+" of transactions or files", all...)
 	}
 	if p.c.Ending != checkpoint.Stopped && !p.assumeStopped {
 		p.warn("if the Flink job ran on after the savepoint, the program writes its later results again")
@@ -137,7 +138,7 @@ func countCommits(v versioned) (n int, err error) {
 func checkCompactor(ctx context.Context, p *pair, s *checkpoint.State) (string, error) {
 	all, err := versionedEntries(ctx, p, s)
 	for _, v := range all {
-		if bytes.Contains(v.data, []byte("/.")) { // in every file system's form, a file has its hidden path
+		if bytes.Contains(v.data, []byte("/.")) { // on every file system, the state contains the file's hidden path
 			return "", errors.New("the FileSink has files that wait for their compaction, and only Flink can publish them: " +
 				"restore the Flink job with disableCompact, and stop it again after two checkpoints")
 		}
@@ -172,16 +173,16 @@ func checkWriters(ctx context.Context, p *pair, s *checkpoint.State) (string, er
 	}
 	if len(hidden) > 0 {
 		return "", fmt.Errorf("the FileSink has records in %s that only Flink's restore publishes: %s; restore the Flink job with "+
-			"OnCheckpointRollingPolicy and stop it again, or cut each local file to that length and rename it", counted(len(hidden), "hidden file"), someOf(hidden))
+			"OnCheckpointRollingPolicy and stop it again, or cut each local file to that length and rename it", counted(len(hidden), "hidden file"), abbreviate(hidden))
 	}
 	if len(waiting) > 0 {
-		return p.settled("files", waiting...)
+		return p.checkCommitted("files", waiting...)
 	}
 	return "all records are written", nil
 }
 
-// someOf returns the first names for a message.
-func someOf(names []string) string {
+// abbreviate joins the first few names for a message, and counts the rest.
+func abbreviate(names []string) string {
 	const most = 10
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -192,8 +193,8 @@ func someOf(names []string) string {
 // emptyAsyncWriter is the state of an AsyncSinkWriter without buffered requests.
 const emptyAsyncWriter = "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00"
 
-// isKafkaWriter reports whether v is the state of KafkaSink's writer. It has the prefix of the
-// transactional ids and, from version 2, the transactions that the committer has too.
+// isKafkaWriter reports whether v is the state of KafkaSink's writer. That state holds the prefix
+// of the transactional ids and, from version 2, a copy of the committer's transactions.
 func isKafkaWriter(v versioned) bool {
 	r := javaio.FromBytes(v.data)
 	if r.UTF(); v.version == 2 {
@@ -206,7 +207,8 @@ func isKafkaWriter(v versioned) bool {
 	return (v.version == 1 || v.version == 2) && r.End() == nil
 }
 
-// hiddenFile is a file that a FileSink is writing. Only its folder is known unless it is local.
+// hiddenFile is an in-progress file of a FileSink. For a file that is not local, only folder is
+// known.
 type hiddenFile struct {
 	folder       string
 	path, target string
@@ -220,7 +222,8 @@ func (f *hiddenFile) String() string {
 	return fmt.Sprintf("%.300q (%d bytes, to become %.300q)", f.path, f.length, f.target)
 }
 
-// published reports whether the user has published the file, as Flink would.
+// published reports whether the user has already truncated and renamed the file, as Flink's restore
+// would.
 func (f *hiddenFile) published() bool {
 	info, err := os.Stat(f.target)
 	_, gone := os.Stat(f.path)

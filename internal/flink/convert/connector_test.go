@@ -20,7 +20,7 @@ import (
 	"github.com/weirstream/weir/weirtest"
 )
 
-// sampleFolder is FOLDER of Operators.java.
+// sampleFolder is the value of the constant FOLDER in Operators.java.
 var sampleFolder = "/tmp/" + strings.Repeat("x", 195)
 
 // relocated returns a copy of a sample whose paths lead into a new folder, which has its input.
@@ -53,7 +53,7 @@ func createFile(t *testing.T, path string, content []byte) {
 	}
 }
 
-// sumOfFiles is the twin of the job "connectors". uid is that of its source.
+// sumOfFiles is the Weir counterpart of the Flink job "connectors". uid is the uid of its source.
 func sumOfFiles(uid, folder string) func(*weir.Env) error {
 	return func(env *weir.Env) error {
 		env.From(uid, file.Lines(folder+"/in")).
@@ -139,7 +139,8 @@ func TestFailedCommitIsRefused(t *testing.T) {
 	}
 }
 
-// TestStatesOfSinksAreKnown gives the names in Flink's classes to a state with a hidden file.
+// TestStatesOfSinksAreKnown checks the names of sink states that the samples lack, by giving them
+// to states that the samples have.
 func TestStatesOfSinksAreKnown(t *testing.T) {
 	for _, name := range []string{"remaining_compact_commit_raw_state", "remaining_requests_raw_state"} {
 		p := sampleOperator(t, "unfinished", "Sink Committer: pending")

@@ -50,15 +50,15 @@ type importer struct {
 
 	w       *savepoint.Writer // nil if nothing is written
 	outputs []*writer
-	fatal   error // the first error of the disk or the store, which is no refusal
+	fatal   error // the first I/O error; unlike a refusal, it ends the import
 	table   *table
 }
 
-// Import converts the checkpoint of Flink at from to a savepoint in the folder to, from which the
-// program with that plan can start. If state can't be converted, the result has the reasons, and
-// nothing is written. An error means that files could not be read or written.
-func Import(ctx context.Context, from, to string, plan *metapb.Plan, o Options, hooks ...Hook) (_ *Result, err error) {
-	c, err := checkpoint.Open(ctx, from, checkpoint.Options{FollowAbsolute: o.FollowAbsolute})
+// Import converts the Flink checkpoint at src to a savepoint in the folder dst, from which the
+// program with that plan can start. If some state can't be converted, the result lists the reasons,
+// and nothing is written. An error means that files could not be read or written.
+func Import(ctx context.Context, src, dst string, plan *metapb.Plan, o Options, hooks ...Hook) (_ *Result, err error) {
+	c, err := checkpoint.Open(ctx, src, checkpoint.Options{FollowAbsolute: o.FollowAbsolute})
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Import(ctx context.Context, from, to string, plan *metapb.Plan, o Options, 
 		return im.table.refuseAll(err), nil
 	}
 	if !o.Check {
-		if im.w, err = savepoint.Create(ctx, to, plan.Name); err != nil {
+		if im.w, err = savepoint.Create(ctx, dst, plan.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -130,7 +130,7 @@ func (im *importer) prepare(hooks []Hook) ([]*conversion, error) {
 	return all, nil
 }
 
-// match returns the operators of the program by their counterparts in Flink.
+// match maps each operator of Flink to its counterpart in the program.
 func (im *importer) match() (map[*checkpoint.Operator]*metapb.Operator, error) {
 	if problem, hint := statecheck.CheckMapping(im.plan, im.MapUIDs); problem != "" {
 		return nil, fmt.Errorf("%s; %s", problem, hint)
@@ -156,15 +156,16 @@ func (im *importer) match() (map[*checkpoint.Operator]*metapb.Operator, error) {
 	return targets, nil
 }
 
-// checkStateMapping returns an error unless Flink has the state old, and the program the state name.
-// old is compared whole, because both the uid and the name of the state may contain colons.
-func checkStateMapping(all []*conversion, old, name string) error {
+// checkStateMapping checks one --map-state option: Flink must have the state source, given as
+// UID:NAME, and the program must declare the state target. source is not split at the colon,
+// because both the uid and the name may contain colons.
+func checkStateMapping(all []*conversion, source, target string) error {
 	for _, c := range all {
-		if c.to == nil || !slices.ContainsFunc(c.from.States, func(s *checkpoint.State) bool { return c.to.Uid+":"+s.Name == old }) {
+		if c.to == nil || !slices.ContainsFunc(c.from.States, func(s *checkpoint.State) bool { return c.to.Uid+":"+s.Name == source }) {
 			continue
 		}
-		if declaredState(c.to, name) == nil {
-			return fmt.Errorf("operator %q of the program declares no state %q", c.to.Uid, name)
+		if declaredState(c.to, target) == nil {
+			return fmt.Errorf("operator %q of the program declares no state %q", c.to.Uid, target)
 		}
 		return nil
 	}
@@ -191,9 +192,9 @@ func (im *importer) convert(all []*conversion) error {
 	return im.fatal
 }
 
-// keep records an error of the disk or the store. It ends the import, even if the code that gets it
-// takes it for a refusal.
-func (im *importer) keep(err error) error {
+// recordFatal records an I/O error and returns it. The error ends the import, even if a caller
+// mistakes it for a refusal.
+func (im *importer) recordFatal(err error) error {
 	if im.fatal == nil {
 		im.fatal = err
 	}

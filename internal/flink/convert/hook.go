@@ -15,7 +15,7 @@ import (
 	"github.com/weirstream/weir/internal/statecheck"
 )
 
-// timeLen is the length of the time before a serialized value with a TTL, in bytes.
+// timeLen is the size in bytes of the timestamp that precedes a serialized value with a TTL.
 const timeLen = 8
 
 // Hook is a user's function that converts the values of a state.
@@ -42,7 +42,7 @@ func NewHook[K, Old, New any](uid, state string, f func(K, Old) (New, error)) Ho
 		if err := cmp.Or(keyErr, oldErr, err); err != nil {
 			return err
 		}
-		keys.e.AllowDrop = true // the key that is written is not the function's
+		keys.e.AllowDrop = true // the function only reads the key, so dropped fields are not lost
 		_, wantsRaw := any(new(Old)).(*[]byte)
 		if !wantsRaw {
 			h.old = olds.e
@@ -106,7 +106,7 @@ func (h Hook) attach(all []*conversion, types *codec.Types) error {
 	}
 	c := all[i]
 	if c.from.Unreadable != nil {
-		return nil // the operator is refused for that
+		return nil // the operator is refused anyway
 	}
 	i = slices.IndexFunc(c.from.States, func(s *checkpoint.State) bool { return s.Name == h.state && s.Kind != checkpoint.Timers })
 	switch {
@@ -167,7 +167,7 @@ func (h *hook) convert(e *checkpoint.Entry) (any, error) {
 	return converted, nil
 }
 
-// convertOne converts a value or an element. It keeps its time for the TTL.
+// convertOne converts a value or a list element, and preserves its TTL timestamp.
 func (h *hook) convertOne(s *checkpoint.State, key, value any, raw []byte) (any, error) {
 	var written []byte
 	if hasTTL(s) && len(raw) >= timeLen {
@@ -193,7 +193,8 @@ func (h *hook) convertList(key, value any, raw []byte) (any, error) {
 	return splitEncoded(b, h.result.Elem)
 }
 
-// convertCopy converts a whole copy of a broadcast state, whose pairs can't be told apart.
+// convertCopy converts a subtask's whole copy of a broadcast state. It is used if the pairs can't
+// be decoded separately.
 func (h *hook) convertCopy(raw dynamic.Raw) (pairs dynamic.Map, err error) {
 	if h.result.Kind != layout.Map {
 		return nil, fmt.Errorf("its entries can't be told apart (%v): "+
@@ -210,7 +211,8 @@ func (h *hook) convertCopy(raw dynamic.Raw) (pairs dynamic.Map, err error) {
 	return pairs, err
 }
 
-// splitEncoded returns the parts of an encoded slice or map. An element has a part for each layout.
+// splitEncoded splits an encoded slice or map into its encoded parts. The caller passes one layout
+// for the elements of a slice, or two for the keys and values of a map.
 func splitEncoded(b []byte, layouts ...*layout.Type) (parts []any, err error) {
 	count, at := binary.Uvarint(b)
 	for range count {

@@ -169,8 +169,8 @@ func TestUnknownEndingIsRefused(t *testing.T) {
 	}
 }
 
-// TestEqualKeysAcrossSpills gives two keys that become equal to different states, with many spills
-// between them.
+// TestEqualKeysAcrossSpills checks that two keys that convert to the same key are detected, even in
+// different states and with many spills between them.
 func TestEqualKeysAcrossSpills(t *testing.T) {
 	_, plan := generate(t, 1, 1000)
 	to := plan.Operators[0]

@@ -32,7 +32,8 @@ type stateID struct {
 
 func idOf(s *checkpoint.State) stateID { return stateID{s.Name, s.Kind} }
 
-// newConversion returns the conversion of from. to is nil if the program lacks the operator.
+// newConversion returns the conversion of a Flink operator to its counterpart in the program, which
+// is nil if there is none.
 func (im *importer) newConversion(from *checkpoint.Operator, to *metapb.Operator) *conversion {
 	c := &conversion{im: im, hooks: map[string]*hook{}, done: map[stateID]bool{}}
 	c.pair = pair{
@@ -43,7 +44,7 @@ func (im *importer) newConversion(from *checkpoint.Operator, to *metapb.Operator
 	return c
 }
 
-// row returns the operator's part of the table.
+// row returns the operator's row in the report.
 func (c *conversion) row() *statecheck.Operator { return c.im.table.rowFor(c.from, c.to) }
 
 // name returns the name of the operator for messages.
@@ -95,9 +96,9 @@ func (c *conversion) begin() error {
 	return c.refuse(err)
 }
 
-// checkReadable returns an error if a part of the operator's state can't be read. Only state behind
-// an unknown serializer may be dropped, with its operator. Records in flight never may, because they
-// are input of other operators.
+// checkReadable returns an error if a part of the operator's state can't be read. The one exception
+// is state with an unknown serializer, which may be dropped together with its operator. Records in
+// flight may never be dropped, because they are the input of other operators.
 func (c *conversion) checkReadable() error {
 	err := c.from.Unreadable
 	if !slices.ContainsFunc(c.from.States, func(s *checkpoint.State) bool { return s.Hidden != nil && errors.Is(err, s.Hidden) }) {
@@ -125,7 +126,8 @@ func (c *conversion) checkFinished() error {
 		return fmt.Errorf("%s, and would run again if the program has it under another uid; if it does not, use -n", what)
 	case c.to == nil:
 	case !all && from.HasCoordinator && c.flinkState(readerState) != nil:
-		// A reader finishes only without splits, so the coordinator and the others have all that is left.
+		// A reader finishes only when it has no splits, so all remaining splits are in the
+		// coordinator or in the other readers.
 	case all || from.Key != nil || c.to.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE:
 		return fmt.Errorf("%s, and would run again in the program: import a savepoint from before that; "+
 			"or remove the operator from the program, and use -n", what)
@@ -133,7 +135,7 @@ func (c *conversion) checkFinished() error {
 	return nil
 }
 
-// finish converts the states that begin has left.
+// finish converts the states that begin has not handled.
 func (c *conversion) finish() error {
 	if c.to != nil {
 		if err := convertWindows(c.im.ctx, &c.pair); err != nil {
@@ -149,7 +151,7 @@ func (c *conversion) finish() error {
 			return c.readFailed(err)
 		}
 		if len(state) > 0 {
-			c.undeclared(&checkpoint.State{Name: "(coordinator)"})
+			c.reportUndeclared(&checkpoint.State{Name: "(coordinator)"})
 		}
 	}
 	for _, w := range c.im.outputs {
@@ -160,8 +162,8 @@ func (c *conversion) finish() error {
 	return nil
 }
 
-// refuse marks the operator as incompatible for the reason err, which may be nil. It returns the
-// errors that end the import instead.
+// refuse marks the operator as incompatible because of err, and returns nil. If err is nil, it does
+// nothing. Errors that end the whole import, such as damage or an I/O error, are returned instead.
 func (c *conversion) refuse(err error) error {
 	if err == nil {
 		return nil
@@ -177,12 +179,13 @@ func (c *conversion) refuse(err error) error {
 	c.refused = true
 	c.im.table.refusedFor(err)
 	for _, w := range c.im.outputs {
-		c.im.keep(w.origins.Close())
+		c.im.recordFatal(w.origins.Close())
 	}
 	return c.im.fatal
 }
 
-// readFailed is refuse for an error of package checkpoint.
+// readFailed handles an error of package checkpoint: it refuses the operator if a feature is
+// unsupported, and returns any other error.
 func (c *conversion) readFailed(err error) error {
 	if errors.Is(err, savepoint.ErrForeign) {
 		return c.refuse(err)
@@ -190,8 +193,8 @@ func (c *conversion) readFailed(err error) error {
 	return err
 }
 
-// undeclared reports a state with entries that the program lacks.
-func (c *conversion) undeclared(s *checkpoint.State) {
+// reportUndeclared reports a non-empty state that the program does not declare.
+func (c *conversion) reportUndeclared(s *checkpoint.State) {
 	verdict := statecheck.Dropped
 	if !c.im.AllowNonRestored {
 		verdict, c.im.table.refused = statecheck.Unmapped, true

@@ -20,11 +20,12 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// originMemory is the memory of writer.origins in bytes. One operator at a time uses it.
+// originMemory is the memory budget of writer.origins in bytes. Only one operator uses it at a
+// time.
 const originMemory = 24 << 20
 
-// hashLen is the length of the hash before a key in writer.origins. It makes the first bytes of keys
-// differ, which the sorter compares fastest.
+// hashLen is the length of the hash that prefixes each key in writer.origins. The sorter is fastest
+// if keys differ in their first bytes.
 const hashLen = 4
 
 // writer implements output for one operator of the program.
@@ -37,9 +38,11 @@ type writer struct {
 	keys        *dynamic.Encoder          // nil until the first keyed entry
 	states      map[string]*encoders
 
-	// origins has a record for each keyed entry. Its key is a hash of the key, the key, the index of
-	// the state (4 bytes) and the map's key. Its value is the length of the key as a uvarint, and the
-	// key as Flink has serialized it. Keys are prefix-free, so the records of a key become adjacent.
+	// origins is used to detect distinct Flink keys that convert to the same key. It has one record
+	// for each keyed entry. The record's key consists of a hash of the converted key, that key, the
+	// index of the state (4 bytes) and the map key. Its value is the length of the converted key as
+	// a uvarint, followed by the key as Flink serialized it. Keys are prefix-free, so sorting makes
+	// the records of a key adjacent.
 	origins extsort.Sorter
 
 	key, mapKey, value, record []byte // scratch
@@ -187,11 +190,12 @@ func (w *writer) add(s *encoders, e *checkpoint.Entry, at int64) error {
 	if err == nil && w.out != nil && !w.im.table.refused {
 		err = w.out.PutEncoded(s.Name, w.key, w.mapKey, w.value, at)
 	}
-	return w.im.keep(err)
+	return w.im.recordFatal(err)
 }
 
-// checkKeys returns an error if two keys of Flink have become equal, even in different states, or if
-// a state has got an entry twice. It covers the entries since the last call.
+// checkKeys returns an error if two Flink keys have converted to the same key, even in different
+// states, or if a state has received the same entry twice. It checks the entries that were added
+// since the last call.
 func (w *writer) checkKeys() (err error) {
 	w.key, w.mapKey, w.value, w.record = nil, nil, nil, nil // a long list may have made them large
 	var previous, origin []byte
@@ -214,7 +218,7 @@ func (w *writer) checkKeys() (err error) {
 		}
 		previous, origin = append(previous[:0], it.Key...), append(origin[:0], it.Value[n:]...)
 	}
-	return cmp.Or(w.im.keep(errors.Join(it.Err(), w.origins.Close())), err)
+	return cmp.Or(w.im.recordFatal(errors.Join(it.Err(), w.origins.Close())), err)
 }
 
 // flinkKey returns a serialized key of Flink for a message.
@@ -233,11 +237,14 @@ func shownKey(s codec.Schema, b []byte) string {
 	return dynamic.Quote(key)
 }
 
-func (w *writer) entries(state string, entries [][]byte) error { return w.divide(state, entries, nil) }
+func (w *writer) entries(state string, entries [][]byte) error {
+	return w.distribute(state, entries, nil)
+}
 
-// divide writes an operator state. subtasks has the subtask of each entry, where it stays if the job
-// starts with the same parallelism. If it is nil, the entries are dealt out in turn.
-func (w *writer) divide(state string, entries [][]byte, subtasks []int) error {
+// distribute writes an operator state. Entry i goes to the subtask subtasks[i], where it stays if
+// the job starts with the same parallelism. If subtasks is nil, the entries are distributed
+// round-robin.
+func (w *writer) distribute(state string, entries [][]byte, subtasks []int) error {
 	s, err := w.state(state)
 	if err != nil {
 		return err
@@ -260,13 +267,13 @@ func (w *writer) divide(state string, entries [][]byte, subtasks []int) error {
 	}
 	for i, share := range shares {
 		if err := w.out.Entries(i, state, s.Kind, share...); err != nil {
-			return w.im.keep(err)
+			return w.im.recordFatal(err)
 		}
 	}
 	return nil
 }
 
-// describe adds the states that were written, and the changes to their fields, to the table.
+// describe adds the states that were written, and the changes to their fields, to the report.
 func (w *writer) describe() {
 	row := w.im.table.rowFor(w.from, w.to)
 	if w.keys != nil && len(w.keys.Dropped()) > 0 {

@@ -25,18 +25,19 @@ type pair struct {
 	from *checkpoint.Operator
 	to   *metapb.Operator
 	plan *metapb.Plan
-	// output returns the output of to, or of a hidden part of it, such as UID#splits.
+	// output returns the output for an operator of the program, or for one of its hidden parts,
+	// such as UID#splits.
 	output func(to *metapb.Operator) output
 	// value returns the value of e after the user's Convert for its state, if there is one.
 	value func(e *checkpoint.Entry) (any, error)
-	// declared returns the state of to with the name of s, or with the name that the user has mapped
-	// it to, or nil.
+	// declared returns the program's state that corresponds to s, by name or by --map-state, or
+	// nil.
 	declared func(s *checkpoint.State) *metapb.State
-	// converted reports that a state of Flink was written to a state of to, for the table. If state
-	// is "", it was not needed, and detail says why.
+	// converted records in the report that a Flink state was written to the program's state with
+	// the given name. An empty name means that the state was not needed, and detail says why.
 	converted func(from *checkpoint.State, state, detail string)
 	warn      func(format string, args ...any)
-	// assumeStopped is the user's word that the job has not run on after the checkpoint, and that
-	// its pending transactions and files were committed.
+	// assumeStopped is set if the user asserts that the job did not continue after the checkpoint,
+	// and that its pending transactions and files were committed.
 	assumeStopped bool
 }

@@ -18,7 +18,7 @@ import (
 // reservedPrefix is the beginning of the names of the runtime's states.
 const reservedPrefix = "weir."
 
-// counterparts has the states that Flink and Weir both declare for their users, by Flink's names.
+// counterparts maps the names of the states that Flink declares implicitly to their names in Weir.
 var counterparts = map[string]string{
 	"_op_state":                           "value",
 	"_timer_state/event_user-timers":      "weir.event-timers",
@@ -42,8 +42,8 @@ var stateKinds = map[checkpoint.Kind]metapb.StateKind{
 	checkpoint.Broadcast:   metapb.StateKind_STATE_KIND_BROADCAST,
 }
 
-// sampleSize is the number of entries of each state that are still converted after a refusal. That
-// finds most other problems for the table, without the time that all entries would take.
+// sampleSize is the number of entries of each state that are still converted after a refusal. A
+// sample finds most other problems for the report, without the cost of converting all entries.
 const sampleSize = 1000
 
 // errEnough ends a scan early.
@@ -53,7 +53,7 @@ var errEnough = errors.New("no more entries are needed")
 type transfer struct {
 	from    *checkpoint.State
 	to      *metapb.State // nil if the program lacks the state
-	problem error         // why entries of from can't be written to to
+	problem error         // why the entries can't be converted
 	entries int           // how many were read
 	closed  bool          // no more entries are needed
 }
@@ -66,7 +66,7 @@ func (c *conversion) target(s *checkpoint.State) *metapb.State {
 	return cmp.Or(declaredState(c.to, s.Name), declaredState(c.to, counterparts[s.Name]))
 }
 
-// mismatch returns why the declaration of to does not fit s, or nil.
+// mismatch returns an error if the program's declaration of a state does not fit the Flink state s.
 func (c *conversion) mismatch(s *checkpoint.State, to *metapb.State) error {
 	kind, timers := stateKinds[s.Kind], s.Kind == checkpoint.Timers
 	switch ns := s.Namespace; {
@@ -115,7 +115,7 @@ func (c *conversion) convertStates() error {
 	}
 	if c.to == nil && c.im.AllowNonRestored && errors.Is(err, savepoint.ErrForeign) {
 		for _, t := range all {
-			c.undeclared(t.from) // it is not known which of them are empty
+			c.reportUndeclared(t.from) // it is not known which of them are empty
 		}
 		return nil
 	}
@@ -134,8 +134,8 @@ func (c *conversion) convertStates() error {
 	return nil
 }
 
-// take counts an entry of t, and reports whether it is to be converted.
-func (c *conversion) take(t *transfer) bool {
+// admit counts an entry of t, and reports whether it should be converted.
+func (c *conversion) admit(t *transfer) bool {
 	t.entries++
 	t.closed = t.to == nil || t.problem != nil || c.im.table.refused && !c.im.Check && t.entries > sampleSize
 	if t.problem != nil || t.to == nil && !c.im.AllowNonRestored {
@@ -157,7 +157,7 @@ func (c *conversion) convertKeyed(all map[stateID]*transfer) error {
 		if t.closed || isEmptyList(e) {
 			return nil
 		}
-		if c.take(t) {
+		if c.admit(t) {
 			if w == nil {
 				w = c.writer(c.to)
 			}
@@ -172,11 +172,11 @@ func (c *conversion) convertKeyed(all map[stateID]*transfer) error {
 		}
 		return c.im.fatal
 	})
-	return c.scanned(err)
+	return c.scanError(err)
 }
 
-// scanned returns the error that has ended a scan, unless it was ended on purpose.
-func (c *conversion) scanned(err error) error {
+// scanError returns the error that ended a scan, ignoring errEnough.
+func (c *conversion) scanError(err error) error {
 	if errors.Is(err, errEnough) {
 		err = nil
 	}
@@ -200,12 +200,12 @@ func (c *conversion) putKeyed(w *writer, t *transfer, e *checkpoint.Entry) error
 	return w.put(t.to.Name, e, e.MapKey, v)
 }
 
-// report adds the result of t to the table.
+// report records the result of t in the row of its state.
 func (c *conversion) report(t *transfer) {
 	switch {
 	case t.entries == 0 && (t.to == nil || t.problem != nil):
 	case t.to == nil:
-		c.undeclared(t.from)
+		c.reportUndeclared(t.from)
 	case t.problem != nil:
 		c.record(t.from, t.to.Name, "")
 		s := namedRow(c.row(), t.to.Name)

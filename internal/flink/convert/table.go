@@ -24,7 +24,7 @@ type Result struct {
 	Location string `json:"location,omitempty"` // of the savepoint; "" if none was written
 }
 
-// table collects the result.
+// table builds the report of an import, which has a row for each operator and each state.
 type table struct {
 	report  *statecheck.Report
 	program map[string]*statecheck.Operator // by uid
@@ -45,7 +45,7 @@ func newTable(c *checkpoint.Checkpoint, plan *metapb.Plan) *table {
 	return t
 }
 
-// rowFor returns the row of the operator to, which gets state of from. to may be nil.
+// rowFor returns the row for a Flink operator and its counterpart in the program, which may be nil.
 func (t *table) rowFor(from *checkpoint.Operator, to *metapb.Operator) *statecheck.Operator {
 	row := t.absent[from]
 	if to != nil {
@@ -66,7 +66,8 @@ func (t *table) rowFor(from *checkpoint.Operator, to *metapb.Operator) *stateche
 	return row
 }
 
-// namedRow returns the row of a state of the program. It is valid until another is added.
+// namedRow returns the row of a state of the program. The pointer is valid until another row is
+// added.
 func namedRow(op *statecheck.Operator, name string) *statecheck.State {
 	i := slices.IndexFunc(op.States, func(s statecheck.State) bool { return s.Name == name })
 	if i < 0 {
@@ -144,7 +145,7 @@ func (t *table) refuseAll(reason error) *Result {
 	return &Result{Report: t.report}
 }
 
-// suggest adds the hints for state that nothing in the program takes.
+// suggest adds hints for Flink state that has no counterpart in the program.
 func (t *table) suggest(all []*conversion) {
 	found := false
 	for _, c := range all {
@@ -153,7 +154,7 @@ func (t *table) suggest(all []*conversion) {
 			row = t.program[c.to.Uid]
 		}
 		if c.to == nil && c.hasPosition() && c.im.AllowNonRestored {
-			for _, uid := range c.alike(all) {
+			for _, uid := range c.similarOperators(all) {
 				t.warn("-n drops the position of Flink's source %q, and the program's source %q has none, so records that are in the imported "+
 					"state may be processed again, or others skipped: if they are the same source, pass --map-uid %[1]s=%[2]s", c.name(), uid)
 			}
@@ -184,7 +185,7 @@ func (t *table) suggest(all []*conversion) {
 
 // suggestOperator adds the hints for an operator that the program lacks.
 func (t *table) suggestOperator(c *conversion, all []*conversion) {
-	row, uids := t.absent[c.from], c.alike(all)
+	row, uids := t.absent[c.from], c.similarOperators(all)
 	if uid := t.closest(c); len(uids) == 0 && uid != "" {
 		uids = []string{uid}
 	}
@@ -196,9 +197,10 @@ func (t *table) suggestOperator(c *conversion, all []*conversion) {
 	}
 }
 
-// alike returns the uids of the program's sources, windows or interval joins that get no state, if c
-// is one of the same kind. The names of their states differ from Flink's.
-func (c *conversion) alike(all []*conversion) (uids []string) {
+// similarOperators returns candidates for --map-uid if c is a source, a window or an interval join:
+// the uids of the program's operators of the same kind that receive no state. These operators can't
+// be matched by the names of their states, which differ from Flink's.
+func (c *conversion) similarOperators(all []*conversion) (uids []string) {
 	for _, op := range c.plan.Operators {
 		same := false
 		switch {
@@ -217,8 +219,8 @@ func (c *conversion) alike(all []*conversion) (uids []string) {
 	return uids
 }
 
-// closest returns the uid of an operator of the program that gets no state and declares all states
-// that c has left over, or "".
+// closest returns the uid of an operator of the program that receives no state and declares all
+// unmapped states of c, or "".
 func (t *table) closest(c *conversion) string {
 	for _, op := range c.plan.Operators {
 		lacks := func(s statecheck.State) bool {

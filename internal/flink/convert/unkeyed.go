@@ -18,7 +18,7 @@ func (c *conversion) convertUnkeyed(t *transfer) error {
 	var subtasks []int // of each element
 	copies := &broadcast{}
 	err := c.from.Entries(c.im.ctx, t.from, func(e *checkpoint.Entry) error {
-		if !c.take(t) {
+		if !c.admit(t) {
 			return errEnough
 		}
 		s, err := c.writer(c.to).state(t.to.Name)
@@ -35,7 +35,7 @@ func (c *conversion) convertUnkeyed(t *transfer) error {
 		}
 		return nil
 	})
-	if err = c.scanned(err); err != nil || t.closed || t.entries == 0 {
+	if err = c.scanError(err); err != nil || t.closed || t.entries == 0 {
 		return err
 	}
 	w := c.writer(c.to)
@@ -43,7 +43,7 @@ func (c *conversion) convertUnkeyed(t *transfer) error {
 		if w.parallelism != c.from.Parallelism {
 			subtasks = nil
 		}
-		t.problem = w.divide(t.to.Name, elements, subtasks)
+		t.problem = w.distribute(t.to.Name, elements, subtasks)
 		return c.im.fatal
 	}
 	if differ := copies.compare(c.from.Parallelism - c.from.Finished); differ != "" {
@@ -89,7 +89,7 @@ func (c *conversion) addPairs(copies *broadcast, s *encoders, e *checkpoint.Entr
 	}
 	for _, p := range pairs {
 		if f, ok := p.Key.(float64); ok && f == 0 {
-			p.Key = 0.0 // a Go map takes -0 and 0 for the same key
+			p.Key = 0.0 // -0 and 0 are the same key in a Go map
 		}
 		entry, err := s.values.Append(nil, dynamic.Struct{Values: []any{p.Key, p.Value}}) // an operator.BroadcastEntry
 		if err == nil {
@@ -152,7 +152,8 @@ func (b *broadcast) endCopy() {
 	}
 }
 
-// compare returns how the copies of that many subtasks differ, or "" if they are equal.
+// compare describes how the copies differ, or returns "" if they are equal. subtasks is the number
+// of copies to expect.
 func (b *broadcast) compare(subtasks int) string {
 	if b.endCopy(); b.differ == "" && b.count < subtasks {
 		return fmt.Sprintf("the copies of %d of its %d subtasks are empty", subtasks-b.count, subtasks)

@@ -71,8 +71,9 @@ func inWindow(s *checkpoint.State) bool {
 	return s.Namespace != nil && (s.Namespace.Kind == serializer.Window || strings.Contains(s.Namespace.Class, ".GlobalWindow$"))
 }
 
-// byKey passes the entries of each key to add, with the same S, and then calls done for the key.
-// It keeps the keys of one key group in memory, because their entries come in any order.
+// byKey groups entries by key. It calls add for each entry, with an S that all entries of the key
+// share, and then done once for each key. It buffers one key group in memory, because the entries
+// within a group come in any order.
 func byKey[S any](ctx context.Context, p *pair, want func(*checkpoint.State) bool,
 	add func(*S, *checkpoint.Entry) error, done func(*S, *checkpoint.Entry) error,
 ) error {
@@ -82,7 +83,7 @@ func byKey[S any](ctx context.Context, p *pair, want func(*checkpoint.State) boo
 		state   S
 	}
 	var keys []*key
-	var group checkpoint.Entry // has the subtask and the key group of keys
+	var group checkpoint.Entry // the subtask and the key group of the buffered keys
 	index := map[string]*key{}
 	flush := func() error {
 		for _, k := range keys {
@@ -95,7 +96,7 @@ func byKey[S any](ctx context.Context, p *pair, want func(*checkpoint.State) boo
 		clear(index)
 		return nil
 	}
-	var failed error // not an error of the entry at which Keyed stops
+	var failed error // an error of flush, which must not be attributed to the current entry
 	err := p.from.Keyed(ctx, want, func(e *checkpoint.Entry) error {
 		if group.KeyGroup != e.KeyGroup {
 			if failed = flush(); failed != nil {
@@ -123,7 +124,7 @@ type windowConverter struct {
 	out      output
 	layout   windowing.Layout
 	contents *checkpoint.State
-	// targets has the states of Flink that are converted, each with the program's state for it.
+	// targets maps each Flink state that is converted to the name of the program's state.
 	targets map[*checkpoint.State]string
 	panes   bool // the program keeps the contents apart from the list of a key's windows
 	paired  bool // the program's windows have two streams
@@ -135,21 +136,23 @@ type windowConverter struct {
 	subtasks map[int]*progress
 }
 
-// progress is what the windows of one of Flink's subtasks show about its time. Each subtask has a
-// watermark and a clock of its own.
+// progress holds the bounds on a Flink subtask's watermark that can be inferred from its windows.
+// Each subtask has its own watermark and clock.
 type progress struct {
-	// fired is the last ms of the latest window that has fired. The watermark was no earlier.
+	// fired is the last ms of the latest window that has fired. The watermark was at least fired.
 	fired int64
-	// due is the earliest timer that ends or removes a window. The watermark was earlier.
+	// due is the earliest pending timer that ends or removes a window. The watermark was less than
+	// due.
 	due int64
-	// For sliding windows; see checkSlide.
-	earliest, lonely int64
+	// For sliding windows, earliest is the start of the earliest window, and lastIsolated the start
+	// of the latest window without a neighbor; see checkSlide.
+	earliest, lastIsolated int64
 }
 
 // progressOf returns the progress of the subtask that has e.
 func (w *windowConverter) progressOf(e *checkpoint.Entry) *progress {
 	if w.subtasks[e.Subtask] == nil {
-		w.subtasks[e.Subtask] = &progress{fired: window.NoTimer, due: window.All.End, earliest: window.All.End, lonely: window.All.Start}
+		w.subtasks[e.Subtask] = &progress{fired: window.NoTimer, due: window.All.End, earliest: window.All.End, lastIsolated: window.All.Start}
 	}
 	return w.subtasks[e.Subtask]
 }
@@ -157,7 +160,7 @@ func (w *windowConverter) progressOf(e *checkpoint.Entry) *progress {
 // windowKey collects the windows of a key.
 type windowKey struct {
 	windows map[window.Span]*flinkWindow
-	// stored has, for each session, the window under which Flink keeps its contents.
+	// stored maps each session to the window under which Flink keeps its contents.
 	stored map[window.Span]window.Span
 }
 
@@ -204,7 +207,7 @@ func (w *windowConverter) matchAssigner() error {
 	return nil
 }
 
-// add takes an entry of one of the targets.
+// add adds an entry of one of the states in w.targets to the windows of its key.
 func (w *windowConverter) add(k *windowKey, e *checkpoint.Entry) error {
 	if k.windows == nil {
 		k.windows = map[window.Span]*flinkWindow{}
@@ -256,7 +259,7 @@ func spanOf(v any) (w window.Span, ok bool) {
 	return window.Span{Start: start, End: end}, okStart && okEnd
 }
 
-// addSessions takes the list of a key's sessions.
+// addSessions records the list of a key's sessions.
 func (k *windowKey) addSessions(v any) error {
 	list, _ := v.([]any)
 	k.stored = map[window.Span]window.Span{}
@@ -298,7 +301,7 @@ func (k *windowKey) sessions() error {
 	return nil
 }
 
-// writeKey writes all that is left of a key's windows.
+// writeKey writes the parts of a key's windows that have not been written yet.
 func (w *windowConverter) writeKey(k *windowKey, e *checkpoint.Entry) error {
 	merging := w.layout.Assigner.Kind() == window.Sessions
 	if merging {
@@ -343,8 +346,8 @@ func (w *windowConverter) checkSpan(span window.Span) error {
 		span, millis(span.End-span.Start), w.layout.Assigner.Shape())
 }
 
-// writeWindow writes the entries of a window in the states that are maps, or else puts its
-// accumulator into o.
+// writeWindow writes a window's entries to the program's map states, and sets the accumulator in o
+// for programs that keep it in the key's list of windows.
 func (w *windowConverter) writeWindow(e *checkpoint.Entry, o *windowing.Open, f *flinkWindow) (err error) {
 	switch o.Full, o.Acc = f.full, f.contents; {
 	case !f.full:
@@ -379,8 +382,9 @@ func (w *windowConverter) writeKeyState(e *checkpoint.Entry, s windowing.KeyStat
 	return err
 }
 
-// checkSlide notes the windows of a key that have no neighbor. If windows overlap by half or more,
-// each record is in two that follow each other, so only the earliest of a subtask can be alone.
+// checkSlide records the windows of a key that have no neighbor. If windows overlap by half or
+// more, each record is in two consecutive windows, so only the earliest window of a subtask can be
+// isolated. finish refuses any other isolated window, because it shows that Flink's slide differs.
 func (w *windowConverter) checkSlide(open []windowing.Open, p *progress) {
 	if !w.overlaps() {
 		return
@@ -391,7 +395,7 @@ func (w *windowConverter) checkSlide(open []windowing.Open, p *progress) {
 		if i > 0 && g.NextEnd(open[i-1].End) == o.End || i+1 < len(open) && g.NextEnd(o.End) == open[i+1].End {
 			w.adjacent = true
 		} else {
-			p.lonely = max(p.lonely, o.Start)
+			p.lastIsolated = max(p.lastIsolated, o.Start)
 		}
 	}
 }
@@ -401,9 +405,10 @@ func (w *windowConverter) overlaps() bool {
 	return w.layout.Assigner.Kind() == window.Aligned && g.Size >= 2*g.Slide
 }
 
-// writeWatermark gives the operator the watermark of Flink's most advanced subtask. Keys move between
-// subtasks, so all get the same one. A lower one is no safer: the program would take a window that
-// has fired for one that still has its timer, and not emit its updates.
+// writeWatermark gives the operator the watermark of Flink's most advanced subtask. All subtasks
+// get the same watermark, because keys move between them. A lower one would not be safer: the
+// program would treat a window that has fired as still waiting for its timer, and would not emit
+// its updates.
 func (w *windowConverter) writeWatermark() error {
 	at, due, reached := window.NoTimer, window.All.End, 0
 	for _, p := range w.subtasks {
@@ -433,7 +438,7 @@ func (w *windowConverter) writeWatermark() error {
 func (w *windowConverter) finish() error {
 	a := w.layout.Assigner
 	for _, p := range w.subtasks {
-		if p.lonely > p.earliest {
+		if p.lastIsolated > p.earliest {
 			return fmt.Errorf("records of Flink are missing in some of the program's %s, so its windows begin less often: declare the same slide", a.Shape())
 		}
 	}

@@ -61,7 +61,7 @@ func (w *windowConverter) writesEarly() bool {
 	return w.panes && w.layout.Assigner.Kind() != window.Sessions
 }
 
-// addContents takes the accumulator or the elements of a window.
+// addContents writes or buffers the accumulator or the elements of a window.
 func (w *windowConverter) addContents(f *flinkWindow, span window.Span, e *checkpoint.Entry) error {
 	v, err := w.value(e)
 	if err != nil {
@@ -80,7 +80,7 @@ func (w *windowConverter) addContents(f *flinkWindow, span window.Span, e *check
 // writeContents writes the panes of a window.
 func (w *windowConverter) writeContents(e *checkpoint.Entry, span window.Span, v any) (err error) {
 	list, ok := v.([]any)
-	if w.contents.Kind != checkpoint.List || !ok { // put explains a value that could not be decoded
+	if w.contents.Kind != checkpoint.List || !ok { // put reports the error for an undecodable value
 		return w.out.put(operator.PanesState, e, w.layout.Pane(span), v)
 	}
 	var panes [2][]any
@@ -117,8 +117,8 @@ func fieldsOf(v any, class string) ([]any, bool) {
 	return s.Values, s.Names != nil && s.Names.Type == class && len(s.Values) == 2
 }
 
-// positional returns one of the structs in the states of windows and joins as a value of package
-// dynamic. The fields of embedded structs take their place, as in a schema.
+// positional converts a Go struct from the state of a window or a join to a dynamic.Struct.
+// Embedded structs are flattened, as in a schema.
 func positional(v any) (s dynamic.Struct) {
 	for field, value := range reflect.ValueOf(v).Fields() {
 		if field.Anonymous {
@@ -130,7 +130,7 @@ func positional(v any) (s dynamic.Struct) {
 	return s
 }
 
-// undecoded returns the error for a value that lacks the form of Flink's class.
+// undecoded returns the error for a value that is not an instance of the expected Flink class.
 func undecoded(v any, class string) error {
 	if raw, ok := v.(dynamic.Raw); ok {
 		return raw.Reason

@@ -61,8 +61,9 @@ func convertJoin(ctx context.Context, p *pair) error {
 	return nil
 }
 
-// uncheckedBounds returns a note for the state of each side whose timers don't show its end of the
-// interval: it has no records, or they wait for none that are later.
+// uncheckedBounds returns a note, by state, for each bound of the interval that the timers can't
+// confirm. That is the case if the side has no records, or if its records don't wait for later
+// ones.
 func uncheckedBounds(b joining.Bounds, left, right bool) map[string]string {
 	notes := map[string]string{}
 	if !left || b.High <= 0 {
@@ -106,8 +107,9 @@ func (k *joinKey) add(p *pair, e *checkpoint.Entry) error {
 	return nil
 }
 
-// write writes the buckets of a side. Flink keeps a record until the last time that it can meet,
-// and at least until its own, so the timers show the ends of the interval that are not negative.
+// write writes the buckets of one side. Flink keeps a record until the last time at which it can be
+// joined, but at least until its own timestamp. The timers therefore reveal how long a side waits
+// for later records, which write compares with the program's interval.
 func (s *joinSide) write(out output, e *checkpoint.Entry, b joining.Bounds, right bool) error {
 	name, keep := "left", max(0, b.High)
 	if right {

@@ -30,7 +30,8 @@ func millis(ms int64) time.Duration {
 }
 
 // matchTrigger compares the states of Flink's trigger with the program's trigger. Flink registers
-// them with the first record, so a missing one is noticed only in timers.
+// these states only with the first record, so a missing state is no error here; the method timers
+// detects it.
 func (w *windowConverter) matchTrigger() error {
 	trigger := w.layout.Trigger
 	if trigger == continuousProcessTrigger && !w.layout.Assigner.InProcessingTime() && w.layout.Assigner.Kind() != window.Whole {
@@ -59,16 +60,17 @@ func (w *windowConverter) matchTrigger() error {
 	return nil
 }
 
-// otherTrigger returns the error for a window that the program's trigger would not have left so.
+// otherTrigger returns the error for a window whose state the program's trigger could not have
+// produced.
 func (w *windowConverter) otherTrigger(why string) error {
 	return fmt.Errorf("%s, so Flink's trigger differs from the program's %s: declare the same trigger", why, w.layout.Trigger)
 }
 
-// timers returns a window with the times that the program needs for it.
+// timers converts the timers of a Flink window to those of the program's window.
 //
-// Flink has one timer for each time. The one that removes a window is at its last ms plus the
-// lateness, so it may be the trigger's too. A window that is kept for lateness and has no timer at
-// its last ms has fired.
+// Flink deduplicates timers by time. The cleanup timer is at the window's last ms plus the
+// lateness, so without lateness it is also the trigger's timer. A window that is kept for lateness
+// and has no timer at its last ms has fired.
 func (w *windowConverter) timers(span window.Span, f *flinkWindow, p *progress) (windowing.Open, error) {
 	o := windowing.Open{Span: span, Event: window.NoTimer, Process: window.NoTimer, Clean: window.NoTimer}
 	slices.Sort(f.event)
@@ -129,11 +131,12 @@ func (w *windowConverter) cleanTime(span window.Span, f *flinkWindow) (int64, er
 	return clean, nil
 }
 
-// triggerTimers returns the timers of the program's trigger. Flink's timers are sorted, and include
-// the one that removes the window if that is at its last ms.
+// triggerTimers returns the timers of the program's trigger. event and process are Flink's timers,
+// sorted. They include the cleanup timer if it is at the window's last ms.
 func (w *windowConverter) triggerTimers(span window.Span, event, process []int64) (onEvent, onProcess int64, err error) {
 	last, trigger := span.MaxTime(), w.layout.Trigger
-	// early returns the timers that are not at the end. The global window of Flink ends 1 ms later.
+	// early counts the timers that are not at the window's end. Flink's global window ends 1 ms
+	// later than Weir's.
 	early := func(timers []int64) int {
 		n := len(timers)
 		if slices.Contains(timers, last) || span == window.All && slices.Contains(timers, span.End) {
@@ -158,7 +161,7 @@ func (w *windowConverter) triggerTimers(span window.Span, event, process []int64
 		onProcess = first(process)
 	case continuousProcessTrigger:
 		onProcess, processesFit = first(process), true
-	case userTrigger: // Flink also asks a trigger at the timer that removes the window
+	case userTrigger: // Flink also calls the trigger for the cleanup timer
 		onEvent, onProcess = first(event), first(process)
 		if early(event) > 1 || early(process) > 1 || early(event) == 1 && len(event) > 1 && w.lateness > 0 {
 			return 0, 0, errors.New("its trigger has several timers of one clock, but a window.Rule has only one: take a savepoint when each window has one")

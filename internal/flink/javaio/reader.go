@@ -27,16 +27,17 @@ const (
 	MaxLength = 256 << 20
 	// MaxDepth is the limit for the nesting of types and of values.
 	MaxDepth = 100
-	// minRead is the least that is requested from a stream at a time.
+	// minRead is the minimum size of a read from a stream, in bytes.
 	minRead = 64 << 10
 )
 
 // Reader reads from a slice or a stream. After the first error all methods return zero values, so
 // it is enough to call Err at the end, and in the condition of each loop.
 type Reader struct {
-	// Release is the major version of the Flink that wrote the data: 1 for a _metadata up to version
-	// 4, and 2 for later ones. Set it before reading the snapshot of a serializer. While it is 0, all
-	// values of Kryo are refused, because the releases write the same snapshot but different values.
+	// Release is the major version of the Flink that wrote the data: 1 for a _metadata up to
+	// version 4, and 2 for later ones. Set it before reading the snapshot of a serializer. If it is
+	// 0, all Kryo values are refused, because both releases write the same snapshot but encode
+	// values differently.
 	Release int
 
 	buf    []byte // received and not yet consumed
@@ -55,7 +56,8 @@ func FromStream(src io.Reader) *Reader { return &Reader{src: src} }
 // Reset makes r a Reader of b.
 func (r *Reader) Reset(b []byte) { *r = Reader{buf: b} }
 
-// Inner returns a Reader of b, which r has just returned. It continues r's offsets and nesting.
+// Inner returns a Reader of b, which must be the bytes that were last read from r. The new Reader
+// inherits the offset and the nesting depth of r.
 func (r *Reader) Inner(b []byte) *Reader {
 	return &Reader{buf: b, offset: r.offset - int64(len(b)), depth: r.depth, Release: r.Release, err: r.err}
 }
@@ -66,7 +68,7 @@ func (r *Reader) Err() error { return r.err }
 // Offset returns the number of bytes that were consumed.
 func (r *Reader) Offset() int64 { return r.offset }
 
-// Fail sets the error, unless there is one.
+// Fail records err, unless r has already failed.
 func (r *Reader) Fail(err error) {
 	if r.err == nil && err != nil {
 		r.err, r.buf, r.src = err, nil, nil
@@ -168,8 +170,8 @@ func (r *Reader) Bool() bool {
 	return b == 1
 }
 
-// Count reads an int that is the number of the following elements. Do not allocate by it: append
-// the elements, and stop at an error.
+// Count reads an int that gives the number of elements that follow. The count is untrusted, so
+// callers must not preallocate by it: they append the elements, and stop at the first error.
 func (r *Reader) Count() int {
 	n := int(r.Int32())
 	if n < 0 || n > MaxLength {
@@ -233,5 +235,5 @@ func (r *Reader) Enter() bool {
 	return r.err == nil
 }
 
-// Leave ends what Enter has begun.
+// Leave ends the nested type or value that Enter began.
 func (r *Reader) Leave() { r.depth-- }

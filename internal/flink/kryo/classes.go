@@ -10,8 +10,9 @@ import (
 	"github.com/weirstream/weir/internal/dynamic"
 )
 
-// Flink gives fixed numbers to the classes of chill, and counts those of the job from the next one.
-// The numbers between builtIn and chill belong to Scala, if that is on the class path.
+// Kryo identifies a registered class by a number. Flink registers the classes of the chill library
+// from firstChill on, and the job's classes from firstRegistered on. The numbers between builtIn
+// and chill belong to Scala's classes, if Scala is on the class path.
 const (
 	firstChill      = 73
 	firstRegistered = 85
@@ -23,7 +24,7 @@ var builtIn = []string{
 	"java.lang.Character", "java.lang.Short", "java.lang.Long", "java.lang.Double",
 }
 
-// boxed has the classes with which the primitives share their numbers and serializers.
+// boxed maps each primitive type to its wrapper class, whose number and serializer it shares.
 var boxed = map[string]string{
 	"int": "java.lang.Integer", "float": "java.lang.Float", "boolean": "java.lang.Boolean", "byte": "java.lang.Byte",
 	"char": "java.lang.Character", "short": "java.lang.Short", "long": "java.lang.Long", "double": "java.lang.Double",
@@ -41,8 +42,8 @@ func predefined(class string) bool {
 	return slices.Contains(builtIn, class) || slices.Contains(chill, class) || boxed[class] != ""
 }
 
-// mayExtend reports whether class, which is one of classes, may be super or a subtype of it. It
-// says yes for a class of the JDK that it does not know, which may be any interface.
+// mayExtend reports whether class, which must be a key of classes, may be super or a subtype of it.
+// It returns true if super is an unknown JDK class, because that could be any interface.
 func mayExtend(class, super string) bool {
 	const unmodifiable = "java.util.Collections$Unmodifiable"
 	switch {
@@ -61,7 +62,7 @@ func mayExtend(class, super string) bool {
 // class tells how to read the objects of a Java class.
 type class struct {
 	read  func(*decoder) any
-	boxed bool // a boxed primitive, to which there are no references
+	boxed bool // a boxed primitive; Kryo never writes references to these
 }
 
 // classes has all classes that can be decoded, by their names.
@@ -115,7 +116,8 @@ func array(element func(*decoder) any) func(*decoder) any {
 	return func(d *decoder) any { return repeat(d, d.count(d.length()), func() any { return element(d) }) }
 }
 
-// arrayOfFinal returns the reader of an array of a final class, which the elements don't name.
+// arrayOfFinal returns the reader of an array of a final class. Its elements are written without
+// their class.
 func arrayOfFinal(class string) func(*decoder) any {
 	return array(func(d *decoder) any { return d.object(class, true) })
 }

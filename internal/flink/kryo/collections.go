@@ -2,7 +2,7 @@ package kryo
 
 import "github.com/weirstream/weir/internal/dynamic"
 
-// layout has the ways in which the serializers of collections and maps differ.
+// layout distinguishes the encodings of collections and maps.
 type layout uint8
 
 const (
@@ -44,8 +44,8 @@ func defineCollections() {
 	define(func(*decoder) any { return dynamic.Struct{} }, "", reverseOrder)
 }
 
-// comparator skips the comparator of a sorted collection. One of the job is refused like any other
-// class of the job, because its length is unknown.
+// comparator skips the comparator of a sorted collection. A user-defined comparator is refused like
+// any other user-defined class, because the length of its encoding is unknown.
 func (d *decoder) comparator(l layout) {
 	if l != sorted {
 		return
@@ -57,7 +57,7 @@ func (d *decoder) comparator(l layout) {
 	}
 }
 
-// elements reads a collection. Kryo 5 names the class only once if all elements have the same.
+// elements reads a collection. If all elements have the same class, Kryo 5 writes it only once.
 func (d *decoder) elements(l layout) []any {
 	if !d.v5 {
 		d.comparator(l)

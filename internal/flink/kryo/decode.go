@@ -2,14 +2,15 @@ package kryo
 
 import "github.com/weirstream/weir/internal/flink/javaio"
 
-// decoder has the state of one value. Kryo forgets names and objects between values.
+// decoder holds the state for decoding one value. Kryo resets its tables of class names and objects
+// between values.
 type decoder struct {
 	input
 	s       *Snapshot
 	names   []string // the classes that the value has named
 	objects []object // the targets of references
 	start   int64    // the offset of the value
-	extra   int64    // the bytes that references and runs of nulls stand for
+	extra   int64    // the bytes added by expanding references and runs of nulls
 }
 
 // object is a value that references can point to.
@@ -117,8 +118,8 @@ func (d *decoder) reference(class string, i int) any {
 	return nil
 }
 
-// expand accounts for n bytes that the value stands for but does not contain, and reports whether
-// that is within the limit. Without one, a few nested references would stand for terabytes.
+// expand adds n bytes to the expanded size of the value, and reports whether it is still within the
+// limit. Without a limit, a few nested references could expand to terabytes.
 func (d *decoder) expand(n int64) bool {
 	const free, factor = 4 << 20, 256
 	size := d.Offset() - d.start
@@ -134,7 +135,7 @@ func field[T any](d *decoder, class string) T {
 	return v
 }
 
-// repeat reads n elements. Each must consume a byte at least.
+// repeat reads n elements. Each call of read must consume at least one byte.
 func repeat[T any](d *decoder, n int, read func() T) []T {
 	all := make([]T, 0, min(n, 64))
 	for ; n > 0 && d.Err() == nil; n-- {

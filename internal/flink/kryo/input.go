@@ -25,7 +25,8 @@ func (in input) fixed(n int) uint64 {
 	return v
 }
 
-// uvarlong reads 7 bits a byte, low bits first. A ninth byte has 8 bits.
+// uvarlong reads a varint with 7 bits in each byte, low bits first. A ninth byte contributes all 8
+// bits.
 func (in input) uvarlong() int64 {
 	var v int64
 	for shift := 0; shift < 56; shift += 7 {
@@ -43,7 +44,8 @@ func (in input) varlong() int64 {
 	return int64(uint64(v)>>1) ^ -(v & 1)
 }
 
-// uvarint reads an int that was expected to be positive, but may be negative.
+// uvarint reads an int in the encoding that is optimized for positive values. The result may still
+// be negative.
 func (in input) uvarint() int {
 	v := in.uvarlong()
 	if uint64(v) > math.MaxUint32 {
@@ -70,8 +72,8 @@ func (in input) limited(n int) int {
 	return n
 }
 
-// count converts a length that is stored plus one. Its zero, for null, does not occur, because the
-// marker of references stands for null.
+// count decodes a length that is stored plus one. A stored zero would mean null, and is invalid
+// here, because a null is already encoded in the reference marker.
 func (in input) count(stored int) int {
 	if stored == 0 {
 		in.Damaged("an object in Kryo is null after its marker")
@@ -89,8 +91,8 @@ func (in input) flagged(first byte) int {
 	return in.limited(n)
 }
 
-// text reads a string: ASCII with the top bit set in its last byte, or a length and then each UTF-16
-// code unit in the manner of UTF-8.
+// text reads a string in one of two forms: ASCII with the top bit set in the last byte, or a length
+// followed by UTF-16 code units, each encoded like a UTF-8 character.
 func (in input) text() string {
 	first := in.Uint8()
 	if first < 0x80 {

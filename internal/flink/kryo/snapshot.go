@@ -26,9 +26,9 @@ type Snapshot struct {
 	Class string // the declared Java class of the values
 
 	release    int             // of Flink
-	registered []string        // the classes with numbers from firstRegistered, as far as they are certain
-	custom     map[string]bool // the classes that have a serializer of the job
-	defaults   []string        // the JDK's classes for which, with their subclasses, the job has one
+	registered []string        // the classes numbered from firstRegistered, up to the first uncertain number
+	custom     map[string]bool // the classes for which the job has registered a serializer
+	defaults   []string        // JDK classes with a default serializer of the job, which subclasses inherit
 }
 
 const (
@@ -44,7 +44,7 @@ const (
 )
 
 // ReadSnapshot reads the body of a KryoSerializerSnapshot. It never returns nil. The snapshot does
-// not tell the version of Kryo, so r.Release must.
+// not record the version of Kryo, so the caller must set r.Release.
 func ReadSnapshot(r *javaio.Reader, version int32) *Snapshot {
 	s := &Snapshot{release: r.Release, custom: map[string]bool{}}
 	if version != snapshotVersion {
@@ -68,8 +68,8 @@ func ReadSnapshot(r *javaio.Reader, version int32) *Snapshot {
 // maxDefaults bounds the work for each value, which is compared with all default serializers.
 const maxDefaults = 200
 
-// readRegistrations reads the registered classes and numbers them as Flink does: in order, but
-// skipping those that have a number already and keep their serializer.
+// readRegistrations reads the registered classes and numbers them in order, as Flink does. A class
+// that already has a number and keeps its default serializer is skipped.
 func (s *Snapshot) readRegistrations(r *javaio.Reader) {
 	certain, foreignCode := true, false
 	readTable(r, func(class string, registration []byte) {
@@ -117,7 +117,7 @@ func readTable(r *javaio.Reader, f func(name string, value []byte)) {
 	}
 }
 
-// isJDK reports whether a class is one of the JDK, or an array of such or of primitives.
+// isJDK reports whether class is a JDK class, or an array of JDK classes or primitives.
 func isJDK(class string) bool {
 	element := strings.TrimLeft(class, "[")
 	return strings.HasPrefix(class, "java.") || element != class && (len(element) == 1 || strings.HasPrefix(element, "Ljava."))
@@ -132,7 +132,7 @@ func (s *Snapshot) overridden(class string) bool {
 		slices.ContainsFunc(s.defaults, func(super string) bool { return mayExtend(class, super) })
 }
 
-// Unreadable returns why no value can be decoded, as far as the snapshot alone shows it.
+// Unreadable returns an error if the snapshot alone shows that no value can be decoded.
 func (s *Snapshot) Unreadable() error {
 	if !isJDK(s.Class) || classes[s.Class] != nil {
 		return s.check(s.Class)

@@ -40,18 +40,19 @@ const (
 	maxOffset  = 18 * 3600
 )
 
-// within returns v, and fails unless it is in [least, most].
-func (d *decoder) within(v, least, most int) int {
-	if v < least || v > most {
-		d.Damaged("a part of a time in Kryo is %d, not between %d and %d", v, least, most)
-		return least
+// within returns v, and fails unless it is in [lo, hi].
+func (d *decoder) within(v, lo, hi int) int {
+	if v < lo || v > hi {
+		d.Damaged("a part of a time in Kryo is %d, not between %d and %d", v, lo, hi)
+		return lo
 	}
 	return v
 }
 
 func (d *decoder) nanos(v int) int64 { return int64(d.within(v, 0, 999_999_999)) }
 
-// timestamp reads milliseconds and the nanoseconds of the second, which replace its fraction.
+// timestamp reads a java.sql.Timestamp: milliseconds since 1970, and then nanoseconds that replace
+// the fraction of the second.
 func (d *decoder) timestamp() any {
 	seconds := time.UnixMilli(d.uvarlong()).Unix()
 	return time.Unix(seconds, d.nanos(d.uvarint())).UTC()
@@ -109,7 +110,7 @@ func (d *decoder) localDate() time.Time {
 func (d *decoder) localTime() time.Duration {
 	var hms [3]int
 	var nanos int
-	if d.v5 { // a complemented part is the last that is not zero
+	if d.v5 { // trailing zeros are omitted, and the last part written is then complemented
 		last := false
 		for i := 0; i < len(hms) && !last; i++ {
 			hms[i] = int(int8(d.Uint8()))
@@ -185,8 +186,8 @@ var (
 	regions   sync.Map // *time.Location by id
 )
 
-// inZone returns the time at which the clocks of a zone show local. If they show it twice, it is the
-// earlier one, as after Flink's own restore: Kryo 5 does not store the offset.
+// inZone interprets local as a wall-clock time in the zone id. Kryo 5 does not store the offset, so
+// an ambiguous time resolves to the earlier instant, as it does when Flink restores it.
 func (d *decoder) inZone(local time.Time, id string) time.Time {
 	at := func(offset int) time.Time {
 		if offset == 0 {

@@ -41,12 +41,12 @@ func readAvro(r *javaio.Reader, version int32) *Type {
 	}
 	p := avroParser{r: r, named: map[string]*Type{}}
 	t := p.parse(schema, "")
-	return newType("Avro<"+t.text+">", t.decode).like(t)
+	return newType("Avro<"+t.text+">", t.decode).inherit(t)
 }
 
 // avroParser converts a schema from JSON.
 type avroParser struct {
-	r     *javaio.Reader   // takes the errors and counts the nesting
+	r     *javaio.Reader   // records errors and tracks the nesting depth
 	named map[string]*Type // references to records, enums and fixed types, by their full names
 }
 
@@ -147,7 +147,7 @@ func (p *avroParser) defineNamed(o jsonObject, namespace string) *Type {
 	} else if namespace != "" {
 		name = namespace + "." + name
 	}
-	if len(name) > maxText { // each name inside it would repeat the namespace
+	if len(name) > maxText { // every nested name would repeat the long namespace
 		p.r.Damaged("an Avro schema has a name of %d bytes", len(name))
 	}
 	// A record may refer to itself. References are described by the name alone.
@@ -171,15 +171,15 @@ func (p *avroParser) defineNamed(o jsonObject, namespace string) *Type {
 			names.Fields = append(names.Fields, jsonObject(field).text("name"))
 			fields = append(fields, p.parse(field["type"], namespace))
 		}
-		t = dense(structure(names, fieldsOf(names, fields), fields), fields)
+		t = limitExpansion(structure(names, fieldsOf(names, fields), fields), fields)
 	}
-	reference.like(t)
+	reference.inherit(t)
 	t.label, reference.label = reference.text, reference.text
 	return t
 }
 
-// union returns the type of a union. With more than one branch besides null, its values are structs
-// with a field for each of those, because the value alone may not tell the branch.
+// union returns the type of a union. If it has several branches besides null, its values are
+// structs with one field for each of them, because a value alone may not identify its branch.
 func (p *avroParser) union(schemas []any, namespace string) *Type {
 	names, parts := &dynamic.Names{Type: "union"}, []*Type{}
 	var fieldOf []int // by the index of a branch; -1 for null
@@ -232,8 +232,8 @@ func fixedAvro(o jsonObject, name string) *Type {
 	return newType(simpleName(name), func(r *javaio.Reader) any { return bytes.Clone(r.Take(size)) })
 }
 
-// logicalAvro returns the logical type that o puts on a primitive one, or nil. Avro's specification
-// has readers ignore one that they do not know.
+// logicalAvro returns the logical type with which o annotates a primitive type, or nil. Avro's
+// specification requires readers to ignore unknown logical types.
 func logicalAvro(o jsonObject) *Type {
 	logical, scale := o.text("logicalType"), o.number("scale")
 	var decode decoder
@@ -263,7 +263,8 @@ func logicalAvro(o jsonObject) *Type {
 	return newType(logical, decode)
 }
 
-// decodeUUID returns the text as it is unless a UUID would give the same text back.
+// decodeUUID returns a dynamic.UUID if the text is a UUID in canonical form, and otherwise the
+// text.
 func decodeUUID(r *javaio.Reader) any {
 	s := utf8Text(r, r.Blob())
 	b, _ := hex.DecodeString(strings.ReplaceAll(s, "-", ""))

@@ -7,13 +7,15 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// binaryData is a row or an array in the binary format of Flink's SQL. It is little-endian, and has
-// a header with a bit for each null, a slot for each value, and then the longer contents.
+// binaryData is a row or an array in the binary format of Flink SQL. It is little-endian, and
+// consists of a header with a null bit for each value, a fixed-size slot for each value, and a
+// variable-length part.
 type binaryData struct {
-	r    *javaio.Reader // takes the errors
+	r    *javaio.Reader // records errors
 	data []byte
-	// unclaimed is the number of bytes after the slots that no slot has claimed. Without this limit,
-	// slots that share their contents could stand for any amount of memory.
+	// unclaimed is the number of bytes of the variable-length part that no slot has referred to
+	// yet. Without this limit, slots that refer to the same bytes could expand to any amount of
+	// memory.
 	unclaimed int
 }
 
@@ -24,7 +26,7 @@ type column struct {
 	get   func(b *binaryData, slot []byte) any
 }
 
-// claim returns a part of the contents.
+// claim returns bytes of the variable-length part, and deducts them from b.unclaimed.
 func (b *binaryData) claim(offset, size uint32) []byte {
 	if int64(size) > int64(b.unclaimed) || int64(offset)+int64(size) > int64(len(b.data)) {
 		b.r.Damaged("a binary row or array of %d bytes has no room for %d bytes at %d", len(b.data), size, offset)
@@ -56,7 +58,7 @@ func (b *binaryData) timestamp(slot []byte) any {
 	return timestamp(b.r, int64(binary.LittleEndian.Uint64(ms)), binary.LittleEndian.Uint32(slot))
 }
 
-// isNull returns a bit of the header, counted from the lowest one of the first byte.
+// isNull returns bit i of the header. Bit 0 is the lowest bit of the first byte.
 func (b *binaryData) isNull(i int) bool { return b.data[i/8]&(1<<(i%8)) != 0 }
 
 // container is the type of a row, an array or a map in the binary format.
@@ -65,12 +67,12 @@ type container struct {
 	parse func(r *javaio.Reader, data []byte) any
 }
 
-// framed returns the type of containers that follow their length.
+// framed returns the type of a container that is prefixed with its length.
 func (c container) framed() *Type {
 	return newType(c.text, func(r *javaio.Reader) any { return c.parse(r, r.Blob()) }, c.Type)
 }
 
-// nested returns the type of containers inside another.
+// nested returns the column for a container within another container.
 func (c container) nested() *column {
 	return &column{c.Type, 8, func(b *binaryData, slot []byte) any {
 		if !b.r.Enter() {

@@ -8,9 +8,9 @@ import (
 const (
 	// maxReserved limits the elements for which memory is allocated before they are read.
 	maxReserved = 256
-	// maxHollow limits the values without a byte in a struct and in a collection. Otherwise a short
-	// input could stand for any amount of memory.
-	maxHollow = 16
+	// maxZeroSize limits the number of zero-size values in a struct or a collection. Otherwise a
+	// short input could expand to any amount of memory.
+	maxZeroSize = 16
 )
 
 // appendElements reads n elements.
@@ -20,8 +20,8 @@ func appendElements(all []any, r *javaio.Reader, n int, elem decoder) []any {
 	}
 	for ; n > 0 && r.Err() == nil; n-- {
 		start := r.Offset()
-		if all = append(all, elem(r)); r.Offset() == start && len(all) > maxHollow {
-			r.Unsupported("a collection of more than %d elements without bytes", maxHollow)
+		if all = append(all, elem(r)); r.Offset() == start && len(all) > maxZeroSize {
+			r.Unsupported("a collection of more than %d elements without bytes", maxZeroSize)
 		}
 	}
 	return all
@@ -32,10 +32,11 @@ func listOf(elem decoder) decoder {
 	return func(r *javaio.Reader) any { return appendElements(nil, r, r.Count(), elem) }
 }
 
-// flagged returns a decoder of a boolean, which is followed by a value unless it equals null.
-func flagged(null bool, value decoder) decoder {
+// flagged returns a decoder of a nullable value that is prefixed with a boolean. The value is null,
+// and has no further bytes, if the boolean equals nullFlag.
+func flagged(nullFlag bool, value decoder) decoder {
 	return func(r *javaio.Reader) any {
-		if r.Bool() == null {
+		if r.Bool() == nullFlag {
 			return nil
 		}
 		return value(r)

@@ -11,16 +11,16 @@ import (
 
 // composite describes a subclass of CompositeTypeSerializerSnapshot.
 type composite struct {
-	newest int32 // of the outer versions
+	newest int32 // the newest supported version of the outer snapshot
 	parts  int   // the number of nested serializers
 	build  func(outer, []*Type) *Type
 	extras func(*javaio.Reader, *outer) // reads what precedes the nested serializers, if anything
 }
 
-// anyNumber is a value of composite.parts.
+// anyNumber in composite.parts allows any number of nested serializers.
 const anyNumber = -1
 
-// outer is what a composite snapshot has besides the nested serializers.
+// outer holds the fields of a composite snapshot other than its nested serializers.
 type outer struct {
 	version int32
 	text    string
@@ -30,8 +30,8 @@ type outer struct {
 
 func readOuterText(r *javaio.Reader, o *outer) { o.text = r.UTF() }
 
-// flagSince returns the reader of a flag that was false before a version, true in it, and is stored
-// after it.
+// flagSince returns the reader of a flag that Flink introduced in the given version. The flag is
+// false in earlier versions, true in that version, and stored explicitly in later ones.
 func flagSince(version int32) func(*javaio.Reader, *outer) {
 	return func(r *javaio.Reader, o *outer) { o.flag = o.version == version || o.version > version && r.Bool() }
 }
@@ -73,10 +73,10 @@ var composites = map[string]composite{
 	scala + "TraversableSerializerSnapshot":     {2, 1, traversable, readOuterText},
 }
 
-// unchanged returns the type inside a serializer that adds no bytes.
+// unchanged returns the nested type of a wrapping serializer that adds no bytes of its own.
 func unchanged(_ outer, parts []*Type) *Type { return parts[0] }
 
-// rawValue returns the type of the values that SQL keeps in the bytes of another serializer.
+// rawValue returns the SQL type RAW: a value of another serializer, prefixed with its length.
 func rawValue(_ outer, parts []*Type) *Type {
 	return generic("RAW", func(r *javaio.Reader) any {
 		inner := r.Inner(r.Blob())
@@ -101,18 +101,20 @@ func fieldsOf(names *dynamic.Names, fields []*Type) decoder {
 	}
 }
 
-// allowance is the number of structs that a value with bytes pays for.
+// allowance is the number of structs and zero-size values that are permitted for each value that
+// consumes input.
 const allowance = 8
 
-// dense returns t, whose values consist of the fields, unless they are mostly nesting or have no
-// bytes. Avro's records can double in size with each level of a short schema.
-func dense(t *Type, fields []*Type) *Type {
+// limitExpansion returns t, a struct with these fields, unless decoding it would allocate much
+// while consuming little input. In that case it returns an unreadable type. Avro's records can
+// double in size with each level of a short schema.
+func limitExpansion(t *Type, fields []*Type) *Type {
 	cost := 1
 	for _, f := range fields {
 		cost = max(cost+f.excess-allowance, -math.MaxInt16)
 	}
-	if cost > maxHollow {
-		return opaque(t.text, unsupported("a type with more than %d parts without bytes", maxHollow))
+	if cost > maxZeroSize {
+		return opaque(t.text, unsupported("a type with more than %d parts without bytes", maxZeroSize))
 	}
 	t.excess = cost + allowance
 	return t
@@ -120,17 +122,17 @@ func dense(t *Type, fields []*Type) *Type {
 
 func tuple(_ outer, fields []*Type) *Type {
 	t := generic("Tuple", fieldsOf(nil, fields), fields...)
-	// Flink takes a tuple with a field of length 0 for one of variable length.
+	// Flink treats a tuple as variable-length if one of its fields has length 0.
 	if !slices.ContainsFunc(fields, func(f *Type) bool { return f.Length == 0 }) {
 		t.sized(0, fields...)
 	}
-	return dense(t, fields)
+	return limitExpansion(t, fields)
 }
 
 // rowKinds has the names of the kinds of rows, by their numbers.
 var rowKinds = [...]any{"INSERT", "UPDATE_BEFORE", "UPDATE_AFTER", "DELETE"}
 
-// rowShape makes the values of a type of rows.
+// rowShape holds the field names of a row type, for rows of kind INSERT and for all other kinds.
 type rowShape struct{ insert, other *dynamic.Names }
 
 // newRowShape returns the shape of rows with n fields. Their names may be nil.
@@ -146,8 +148,8 @@ func newRowShape(n int, names []string) rowShape {
 	return s
 }
 
-// value returns a row. A kind other than INSERT is one more field, so that it is not dropped
-// unnoticed.
+// value returns a row. A kind other than INSERT becomes an additional field, so that it is not
+// dropped unnoticed.
 func (s rowShape) value(kind byte, values []any) any {
 	if kind == 0 {
 		return dynamic.Struct{Names: s.insert, Values: values}
@@ -192,7 +194,7 @@ func nullable(o outer, parts []*Type) *Type {
 	return t
 }
 
-// oneOf returns a type whose values have one of two fields, as the tag before it tells.
+// oneOf returns a type with two alternatives. A tag byte before each value selects one of them.
 func oneOf(names *dynamic.Names, tags [2]byte, parts []*Type) *Type {
 	return generic(names.Type, func(r *javaio.Reader) any {
 		tag := r.Uint8()
@@ -224,7 +226,8 @@ func either(_ outer, parts []*Type) *Type { return oneOf(eitherNames, [2]byte{1,
 // taggedUnion returns the type of the records in the windows of a join or a coGroup.
 func taggedUnion(_ outer, parts []*Type) *Type { return oneOf(unionNames, [2]byte{1, 2}, parts) }
 
-// expiring returns the type of a value with a time to live. The first part is that of the time.
+// expiring returns the type of a value with a TTL. parts[0] is the type of the timestamp, and
+// parts[1] the type of the value.
 func expiring(_ outer, parts []*Type) *Type {
 	value := parts[1]
 	return generic("TTL", func(r *javaio.Reader) any {

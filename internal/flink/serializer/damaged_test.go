@@ -136,7 +136,8 @@ func TestScala(t *testing.T) {
 	}
 }
 
-// check decodes any input, and demands a value that can be shown or one of the two errors.
+// check decodes arbitrary input. The result must be a value that can be shown, ErrDamaged or
+// ErrUnsupported.
 func check(t *testing.T, snapshot, value []byte) error {
 	typ, v, err := decode(snapshot, value)
 	text := fmt.Sprint(typ, typ.Unreadable(), err)

@@ -33,8 +33,8 @@ const (
 // object is an instance of a Java class, as data. No code of the class is needed to read it.
 type object struct {
 	class string
-	// fields has an int for an int, a string for a string or an enum, and an *object for an object.
-	// Other primitive fields are left out.
+	// fields maps the name of a field to an int, to a string for strings and enums, or to an
+	// *object. Fields of other primitive types are omitted.
 	fields map[string]any
 	// items has the elements of an array, or the objects that the class wrote itself, such as the
 	// elements of an ArrayList.
@@ -59,8 +59,8 @@ type javaClass struct {
 	name   string
 	flags  byte
 	fields []javaField
-	// lineage has the class and those of its ancestors that have data, the oldest first. It is nil
-	// until the description is complete.
+	// lineage lists the classes that write data for an instance, from the topmost superclass down
+	// to this class. It is nil until the description is complete.
 	lineage []*javaClass
 }
 
@@ -172,7 +172,8 @@ func (s *objectStream) describe() *javaClass {
 	return c
 }
 
-// blocks reads what a class has written itself, and appends the objects in it.
+// blocks reads the data that a class has written with its own methods, and appends the objects in
+// it to items.
 func (s *objectStream) blocks(items []any) []any {
 	for tag := s.Uint8(); tag != tagEndOfBlocks && s.Err() == nil; tag = s.Uint8() {
 		switch tag {

@@ -9,7 +9,7 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// tableMagic begins what LinkedOptionalMapSerializer writes.
+// tableMagic is the magic number of LinkedOptionalMapSerializer.
 const tableMagic = 0x4F2C69A3D70
 
 // Flags that begin the value of a POJO.
@@ -20,8 +20,8 @@ const (
 	pojoRegistered = 8
 )
 
-// classField is one more field that an instance of a subclass has, with the name of its class.
-// Subclasses with the same fields could not be told apart without it.
+// classField is an extra field that holds the class name of an instance of a subclass. Without it,
+// subclasses with the same fields would be indistinguishable.
 const classField = "java_class"
 
 // pojo decodes the values of a POJO or a Java record.
@@ -76,8 +76,8 @@ func readTable(r *javaio.Reader) (names []string, types []*Type) {
 	return names, types
 }
 
-// readFramed reads a snapshot after its length. One of an unknown class is skipped, and only values
-// that need it are refused.
+// readFramed reads a snapshot that is prefixed with its length. A snapshot of an unknown class is
+// skipped, and only the values that need it are refused.
 func readFramed(r *javaio.Reader) *Type {
 	inner := r.Inner(r.Blob())
 	t := readSnapshot(inner)

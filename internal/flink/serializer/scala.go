@@ -30,8 +30,8 @@ func option(_ outer, parts []*Type) *Type {
 	}, parts...)
 }
 
-// collectionClass finds the class of a collection in the source code of its builder, which is all
-// that the snapshot has.
+// collectionClass extracts the class of a collection from the source code of its builder. The
+// snapshot records the class nowhere else.
 var collectionClass = regexp.MustCompile(`CanBuildFrom\[(?:\w+\.)*(\w+)`)
 
 // traversable returns the type of a collection of Scala.

@@ -66,20 +66,20 @@ func newSimpleTypes() map[string]Type {
 	return all
 }
 
-// nothing returns a type whose only value has no bytes.
+// nothing returns a type with a single value, whose encoding is empty.
 func nothing(text string, value any) *Type {
 	t := newType(text, func(*javaio.Reader) any { return value }).sized(0)
 	t.excess = allowance + 1
 	return t
 }
 
-// marker returns a type whose only value is a byte without meaning.
+// marker returns a type with a single value, which is encoded as one dummy byte.
 func marker(text string) *Type {
 	var empty any = dynamic.Struct{}
 	return newType(text, func(r *javaio.Reader) any { r.Uint8(); return empty }).sized(1)
 }
 
-// enum returns a type whose values are indexes of names.
+// enum returns a type whose values are stored as indexes into names.
 func enum(class string, names []string) *Type {
 	values := make([]any, len(names))
 	for i, name := range names {
@@ -164,7 +164,7 @@ func readText(r *javaio.Reader, n int) string {
 	return r.Text(units)
 }
 
-// maxNumber limits the bytes of a number, because the time to print it grows faster than its size.
+// maxNumber limits the size of a big number in bytes, because printing one takes superlinear time.
 const maxNumber = 64 << 10
 
 // twosComplement converts b, which has its most significant byte first.

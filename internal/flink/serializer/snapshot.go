@@ -25,9 +25,9 @@ const (
 	nestedMagic    = 1333245
 )
 
-// Read reads a serializer as the headers of states contain it: a version and a snapshot. It never
-// returns nil. A snapshot has no length, so r fails at one of an unknown class unless its end is
-// evident. In that case only its values are refused.
+// Read reads a serializer from the header of a state: a version, followed by a snapshot. It never
+// returns nil. Snapshots have no length prefix, so an unknown class makes r fail, unless the end of
+// its snapshot can be inferred. In that case only its values are refused.
 func Read(r *javaio.Reader) *Type {
 	if version := r.Int32(); version != 2 {
 		r.Unsupported("version %d of the format of serializers", version)
@@ -35,7 +35,8 @@ func Read(r *javaio.Reader) *Type {
 	return readSnapshot(r)
 }
 
-// ReadBare is like Read for a snapshot without a version before it, as timers in raw state have.
+// ReadBare is like Read, but expects no version before the snapshot. Timers in raw state use this
+// form.
 func ReadBare(r *javaio.Reader) *Type { return readSnapshot(r) }
 
 // readSnapshot reads the class of a snapshot, its version and its body.
@@ -49,7 +50,7 @@ func readSnapshot(r *javaio.Reader) *Type {
 	if r.Err() != nil {
 		t = failed(r)
 	}
-	if t.Class == "" { // a wrapper that leaves the bytes as they are keeps the class inside it
+	if t.Class == "" { // a transparent wrapper keeps the class of the nested snapshot
 		t.Class = class
 	}
 	return t
@@ -111,7 +112,7 @@ func readKryo(r *javaio.Reader, version int32) *Type {
 // readComposite reads the body of a CompositeTypeSerializerSnapshot.
 func readComposite(r *javaio.Reader, class string, version int32, c composite) *Type {
 	o := outer{version: version}
-	if version == 3 { // before, the two versions were one
+	if version == 3 { // earlier versions have no separate outer version
 		if magic := r.Int32(); magic != compositeMagic {
 			r.Damaged("the snapshot %q begins with %#x", class, magic)
 		}

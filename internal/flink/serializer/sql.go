@@ -27,7 +27,7 @@ func readSQL(r *javaio.Reader, class string, known func(oldest, newest int32) bo
 		for n := r.Count(); n > 0 && r.Err() == nil; n-- {
 			fields = append(fields, types.of(readObject(r)))
 		}
-		readNested(r) // the logical types say more
+		readNested(r) // the serializers; the logical types are more precise
 		return binaryRow(nil, fields).framed()
 	case class == "BinaryRowDataSerializer$BinaryRowDataSerializerSnapshot" && known(3, 3):
 		return newType(fmt.Sprintf("BinaryRowData of %d fields", r.Int32()), decodeBytes) // it has no types
@@ -64,7 +64,7 @@ func readSQL(r *javaio.Reader, class string, known func(oldest, newest int32) bo
 	return nil
 }
 
-// timestamp converts milliseconds and the nanoseconds of the last one.
+// timestamp converts milliseconds since 1970, plus nanoseconds within the millisecond.
 func timestamp(r *javaio.Reader, ms int64, ns uint32) any {
 	if ns >= 1e6 {
 		r.Damaged("a millisecond with %d nanoseconds", ns)
@@ -139,7 +139,8 @@ func (s sqlTypes) row(list *object) *column {
 
 // scalarColumn returns the column for a subclass of LogicalType without parts, or nil.
 func scalarColumn(class string, o *object) *column {
-	// fixed returns a column whose values are in their slots. They are passed on with their sign.
+	// fixed returns a column whose values are stored in the slot itself. They are sign-extended and
+	// passed to convert.
 	fixed := func(text string, size int, convert func(*javaio.Reader, int64) any) *column {
 		return &column{newType(text, nil), size, func(b *binaryData, slot []byte) any {
 			var word int64

@@ -45,8 +45,9 @@ type Type struct {
 	text       string
 	unreadable error
 	label      string // the name of a named type of Avro
-	// excess is the number of structs and of values without bytes in each value, less the allowance
-	// for its other parts, plus one allowance. So it is 0 for a type that is neither. See dense.
+	// excess measures how much decoding allocates beyond the input that it consumes. Each struct
+	// and each zero-size part of a value adds 1, and each other part subtracts allowance. The sum
+	// is offset by one allowance, so that excess is 0 for an ordinary scalar. See limitExpansion.
 	excess int
 }
 
@@ -57,7 +58,7 @@ type decoder func(r *javaio.Reader) any
 // with javaio.ErrUnsupported. Several goroutines may call it.
 func (t *Type) Decode(r *javaio.Reader) any { return t.decode(r) }
 
-// Unreadable returns why some values of t can't be decoded, as far as the type alone shows it.
+// Unreadable returns an error if the type alone shows that some of its values can't be decoded.
 func (t *Type) Unreadable() error { return t.unreadable }
 
 // String describes the type for people, such as Order{id long; items List<String>}.
@@ -117,7 +118,7 @@ func unsupported(format string, args ...any) error {
 	return fmt.Errorf("%s is %w", fmt.Sprintf(format, args...), javaio.ErrUnsupported)
 }
 
-// failed returns the type that stands for a snapshot at which r has failed.
+// failed returns a placeholder for a snapshot that r has failed to read.
 func failed(r *javaio.Reader) *Type { return opaque("?", r.Err()) }
 
 // as sets the kind of t and its parts.
@@ -126,8 +127,8 @@ func (t *Type) as(kind Kind, key, elem *Type) *Type {
 	return t
 }
 
-// like makes t, which has the values of other, as readable and as dense as that.
-func (t *Type) like(other *Type) *Type {
+// inherit copies the unreadable error and the excess of other to t, which is an alias of it.
+func (t *Type) inherit(other *Type) *Type {
 	t.unreadable, t.excess = other.unreadable, other.excess
 	return t
 }
@@ -149,7 +150,7 @@ func simpleName(class string) string {
 	return printable(class[strings.LastIndexAny(strings.TrimRight(class, ".$"), ".$")+1:])
 }
 
-// printable returns s, in quotes if a terminal would not show it as it is.
+// printable returns s, quoted if it contains characters that need escaping.
 func printable(s string) string {
 	if quoted := strconv.Quote(s); len(quoted) != len(s)+2 {
 		return quoted

@@ -6,10 +6,10 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// skipUnknown returns a type without readable values for a snapshot of an unknown class, if the
-// snapshot's end is evident. Otherwise r fails. Users write their snapshots mostly as subclasses of
-// Flink's simple and composite ones, and their states can be converted from bytes only if the header
-// can be read.
+// skipUnknown skips a snapshot of an unknown class, and returns a type whose values are unreadable.
+// It fails r if the end of the snapshot can't be inferred. Skipping matters because a state can be
+// converted from its raw bytes only if its header can be read. It usually succeeds, because most
+// custom snapshots extend Flink's simple or composite ones.
 func skipUnknown(r *javaio.Reader, class string, version int32) *Type {
 	t := opaque(simpleName(strings.TrimSuffix(class, "Snapshot")), unsupported("the serializer %.300q", class))
 	ahead := javaio.FromBytes(r.Peek(16))
@@ -24,8 +24,8 @@ func skipUnknown(r *javaio.Reader, class string, version int32) *Type {
 	return t
 }
 
-// listsEnd reports whether r is at what follows the last list in the header of operator state: the
-// number of broadcast states, and their descriptions.
+// listsEnd reports whether r is positioned after the last list state in the header of operator
+// state. The number of broadcast states and their descriptions follow there.
 func listsEnd(r *javaio.Reader) bool {
 	if r.Uint16() == 0 {
 		return r.End() == nil
@@ -33,8 +33,8 @@ func listsEnd(r *javaio.Reader) bool {
 	return headerContinues(r)
 }
 
-// headerContinues reports whether r is at what follows a serializer in the header of states: the
-// role of the next serializer, or the description of the next state.
+// headerContinues reports whether r is positioned after a serializer in a header. Either the role
+// of the next serializer or the description of the next state follows there.
 func headerContinues(r *javaio.Reader) bool {
 	isRole := func(s string) bool {
 		return s == "KEY_SERIALIZER" || s == "VALUE_SERIALIZER" || s == "NAMESPACE_SERIALIZER"

@@ -21,14 +21,14 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// handle is the place of a block. Its size does not include the trailer.
+// handle is the offset and the size of a block. The size does not include the trailer.
 type handle struct{ offset, size uint64 }
 
-// trailerSize is the size of the type of compression and the checksum that follow each block.
+// trailerSize is the size of the trailer of each block: a compression type and a checksum.
 const trailerSize = 5
 
-// blockReader reads blocks of a table in ascending order. The longer it does, the more it reads
-// ahead: a block has 4 KiB by default, and each read may be a request to an object store.
+// blockReader reads the blocks of a table in ascending order. Its readahead grows with each read,
+// because a block has only 4 KiB by default and each read may be a request to an object store.
 type blockReader struct {
 	t        *Table
 	maxAhead uint64
@@ -36,7 +36,7 @@ type blockReader struct {
 	next     uint64 // the end of the last block
 	offset   uint64 // of buf in the file
 	buf      []byte
-	plain    []byte // the last block that was compressed
+	plain    []byte // buffer for the decompressed block
 }
 
 // raw returns a block and its trailer as they are stored.
@@ -139,15 +139,15 @@ const (
 	compressionZstd
 )
 
-// maxRatio has the most bytes that one compressed byte can stand for.
+// maxRatio is the highest possible compression ratio of each type of compression.
 var maxRatio = map[byte]uint64{compressionSnappy: 32, compressionLZ4: 256, compressionLZ4HC: 256, compressionZstd: 1 << 15}
 
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true))
 })
 
-// decompress returns the contents of a block, in buf if they fit. A compressed block begins with
-// their size.
+// decompress decompresses a block, reusing buf if it is large enough. A compressed block begins
+// with its uncompressed size.
 func decompress(buf, block []byte, kind byte) ([]byte, error) {
 	size, skip := binary.Uvarint(block)
 	// No block is empty, and the LZ4 library crashes if it is given a nil buffer.

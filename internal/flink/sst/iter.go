@@ -64,7 +64,8 @@ func parseKey(b []byte) (k internalKey, ok bool) {
 	return internalKey{b[:n:n], binary.LittleEndian.Uint64(b[n:]) >> 8, b[n]}, true
 }
 
-// before reports whether k sorts before o: by the user's key, and then the latest first.
+// before reports whether k sorts before o: by user key ascending, then by sequence number
+// descending.
 func (k *internalKey) before(o *internalKey) bool {
 	c := bytes.Compare(k.user, o.user)
 	return c < 0 || c == 0 && k.seq > o.seq
@@ -73,7 +74,7 @@ func (k *internalKey) before(o *internalKey) bool {
 // indexFormat tells how the entries of an index differ from those of other blocks.
 type indexFormat struct {
 	userKeys  bool // keys have no sequence number and kind
-	deltas    bool // values have no length, and most have only the difference from the size before
+	deltas    bool // values have no length, and most are the size delta to the previous block
 	firstKeys bool // a value ends with the first key of its block
 }
 
@@ -199,7 +200,7 @@ type cursor struct {
 	levels []level // the index, a partition of it if it has any, and a block of data
 	key    internalKey
 	value  []byte
-	last   []byte // the memory of the key before
+	last   []byte // buffer for the previous user key
 }
 
 // level is the current block at one depth of a table.
@@ -225,7 +226,7 @@ func newCursor(t *Table, maxAhead uint64) (*cursor, error) {
 	return c, nil
 }
 
-// step moves the level i to its next entry. A target that is not nil skips the keys before it.
+// step moves level i to its next entry. If target is not nil, it skips the keys before target.
 func (c *cursor) step(i int, target []byte) (ok bool, err error) {
 	l := &c.levels[i]
 	for {
@@ -236,7 +237,7 @@ func (c *cursor) step(i int, target []byte) (ok bool, err error) {
 			return false, l.err
 		}
 		parentTarget := target
-		if l.entries != nil { // the parent has been sought already
+		if l.entries != nil { // the parent has already done its seek
 			parentTarget = nil
 		}
 		if ok, err := c.step(i-1, parentTarget); !ok {
@@ -254,8 +255,8 @@ func (c *cursor) step(i int, target []byte) (ok bool, err error) {
 	}
 }
 
-// next moves to the next entry, and reports whether there is one. In the first call, a target that
-// is not nil skips the keys before it.
+// next moves to the next entry, and reports whether there is one. The first call may pass a target
+// to skip the keys before it.
 func (c *cursor) next(target []byte) (ok bool, err error) {
 	c.last = append(c.last[:0], c.key.user...)
 	first, previous := c.key.user == nil, internalKey{user: c.last, seq: c.key.seq}

@@ -30,12 +30,12 @@ type manifest struct {
 
 var tableName = regexp.MustCompile(`(\d+)\.sst\W*$`)
 
-// ApplyManifest reads the MANIFEST file of a database, and completes and returns all its tables. It
-// must be called before Scan: only the MANIFEST has the bounds of range deletions, and the column
-// families and sequence numbers of ingested files.
+// ApplyManifest reads the MANIFEST file of a database, adds its metadata to the tables, and returns
+// them. It must be called before Scan: only the MANIFEST has the bounds of range deletions, and the
+// column families and sequence numbers of ingested files.
 //
-// It fails unless the tables are exactly those that the MANIFEST lists. A checkpoint of RocksDB has
-// no others, so a surplus table means that the MANIFEST has lost its end.
+// It fails unless the tables are exactly those that the MANIFEST lists. A RocksDB checkpoint
+// contains no other tables, so an unlisted one means that the MANIFEST is truncated.
 func ApplyManifest(name string, r io.Reader, tables []*Table) ([]*Table, error) {
 	m := manifest{families: map[uint64]string{0: "default"}, files: map[uint64]*file{}}
 	if err := m.read(r); err != nil {

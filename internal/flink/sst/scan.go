@@ -11,24 +11,25 @@ import (
 	"github.com/weirstream/weir/internal/flink/javaio"
 )
 
-// Limits for reading ahead, for all tables of a scan together and for each.
+// Limits for readahead, in bytes: for a whole scan, and for each of its tables.
 const (
 	maxAheadTotal = 16 << 20
 	maxAhead      = 1 << 20
 )
 
-// Scan calls f for the live entries in [from, to) of the tables of one column family, in order. A
-// nil to means no limit. Merge operands are joined by commas, as in Flink's lists. The slices are
-// valid until f returns, and an error of f is returned as it is.
+// Scan calls f, in key order, for the live entries of one column family whose keys are in [start,
+// end). A nil end means no upper bound. Merge operands are joined by commas, as in Flink's lists.
+// The slices are valid until f returns, and an error of f is returned unchanged.
 //
-// It seeks to from, and holds blocks only of those tables whose range has the current key.
-func Scan(ctx context.Context, tables []*Table, from, to []byte, f func(key, value []byte) error) error {
-	s := scan{from: from, to: to, cursors: queue[*cursor]{less: func(a, b *cursor) bool { return a.key.before(&b.key) }}}
+// Scan seeks to start, and keeps blocks in memory only for the tables whose range contains the
+// current key.
+func Scan(ctx context.Context, tables []*Table, start, end []byte, f func(key, value []byte) error) error {
+	s := scan{from: start, to: end, cursors: queue[*cursor]{less: func(a, b *cursor) bool { return a.key.before(&b.key) }}}
 	for _, t := range tables {
 		if t.file == nil {
 			return inFile(t.name, errors.New("it can't be scanned before sst.ApplyManifest"))
 		}
-		if bytes.Compare(t.file.to, from) > 0 && s.inRange(t.file.from) {
+		if bytes.Compare(t.file.to, start) > 0 && s.inRange(t.file.from) {
 			s.waiting = append(s.waiting, t)
 		}
 	}
@@ -59,7 +60,7 @@ func Scan(ctx context.Context, tables []*Table, from, to []byte, f func(key, val
 	}
 }
 
-// scan has the tables of a Scan.
+// scan is the state of a call of Scan.
 type scan struct {
 	from, to []byte
 	waiting  []*Table // not yet reached, by their first keys
@@ -91,20 +92,20 @@ func (s *scan) openTables() error {
 	return nil
 }
 
-// merger makes values of the entries of each key, which it gets with the latest first.
+// merger combines the entries of each key into one value. It receives them newest first.
 type merger struct {
 	emit    func(key, value []byte) error
 	started bool
 	key     []byte
 	seq     uint64 // of the last entry
 	done    bool   // the remaining entries of key are hidden
-	// reversed has the parts of the value so far, from its last byte to its first, since each entry
-	// goes before those that were added earlier.
+	// reversed holds the value so far with its bytes reversed, because each older operand must be
+	// prepended to it.
 	reversed []byte
 	parts    int
 }
 
-// add takes the current entry of c, which a range deletion may have deleted.
+// add merges the current entry of c. deleted tells whether a range deletion covers it.
 func (m *merger) add(c *cursor, deleted bool) error {
 	if !m.started || !bytes.Equal(c.key.user, m.key) {
 		if err := m.finish(); err != nil {
@@ -163,9 +164,10 @@ type deletions struct {
 	reached queue[tombstone] // the latest first
 }
 
-// newDeletions cuts each tombstone to the bounds of its table. A compaction may write the whole
-// tombstone into several tables, and later ones may apply one part and reset the sequence numbers of
-// the surviving keys to zero. The other tables must not delete those.
+// newDeletions collects the range tombstones, and truncates each to the bounds of its table. This
+// is necessary because a compaction may write the same untruncated tombstone into several tables. A
+// later compaction may apply one of the copies and reset the sequence numbers of the surviving keys
+// to zero, and the other copies must not delete those keys.
 func newDeletions(tables []*Table) *deletions {
 	d := &deletions{reached: queue[tombstone]{less: func(a, b tombstone) bool { return a.seq > b.seq }}}
 	for _, t := range tables {

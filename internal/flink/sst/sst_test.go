@@ -146,7 +146,8 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-// TestTombstonesNeedTheirBounds shows that the sample has the case for which newDeletions cuts them.
+// TestTombstonesNeedTheirBounds shows that the sample contains a tombstone that newDeletions must
+// truncate.
 func TestTombstonesNeedTheirBounds(t *testing.T) {
 	d := find(t, "6.20/split-deletion")
 	tables, _ := d.open()

@@ -29,15 +29,15 @@ type Table struct {
 	index       handle
 	format      indexFormat
 	partitioned bool
-	ingested    bool // its keys have the sequence number 0, which stands for that of the file
+	ingested    bool // its keys are stored with sequence number 0, and use the file's instead
 	mergeOp     string
 	family      string
 	tombstones  []tombstone
 
 	file *file // what the MANIFEST says, or nil before ApplyManifest
 
-	// cached is the index. The garbage collector may drop it, so that successive scans seldom read
-	// it again, and yet the indexes of hundreds of files do not stay in memory.
+	// cached is a weak pointer to the index. Successive scans can usually reuse it, but the indexes
+	// of hundreds of files do not stay in memory.
 	mu     sync.Mutex
 	cached weak.Pointer[[]byte]
 }
@@ -121,7 +121,7 @@ func (t *Table) open() error {
 	return t.readTombstones(tombstones)
 }
 
-// readFooter returns the place of the block that lists the other blocks without data.
+// readFooter returns the handle of the metaindex block, which lists the table's meta blocks.
 func (t *Table) readFooter() (metaindex handle, err error) {
 	if t.size < footerSize {
 		return handle{}, damaged("it has only %d bytes", t.size)
@@ -214,7 +214,8 @@ func (t *Table) readTombstones(h handle) error {
 	}
 	it := newBlockIter(data, indexFormat{})
 	for copied := 0; it.next(); {
-		// RocksDB does not share prefixes in this block, by which a small one could fill the memory.
+		// RocksDB uses no prefix compression in this block, so the keys can't be larger than the
+		// block. Checking that keeps a damaged block from exhausting the memory.
 		start, ok := parseKey(it.key)
 		if copied += len(it.key); !ok || start.kind != kindRangeDelete || copied > len(data) {
 			return damaged("a range deletion is malformed")
