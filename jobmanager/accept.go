@@ -64,7 +64,7 @@ func (m *JobManager) submit(ctx context.Context, s Submission, r lineage.Request
 	a, err := askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Admission, error)) {
 		var a lineage.Admission
 		d.changeLineage(func() (_ change, err error) {
-			a, err = d.lineages.table.Admit(r, d.ended)
+			a, err = d.lineages.table.Admit(r, d.jobTable.endedStates())
 			return change{}, err
 		}, func(err error) { respond(a, err) })
 	})
@@ -93,13 +93,13 @@ func (m *JobManager) submit(ctx context.Context, s Submission, r lineage.Request
 	a, err = askLeader(context.WithoutCancel(ctx), d, func(d *Dispatcher, respond func(lineage.Admission, error)) {
 		var a lineage.Admission
 		d.changeLineage(func() (_ change, err error) {
-			if f := (jobLookup{master: d.masters[s.ID], ended: d.ended[s.ID]}); f.master != nil || f.ended != nil {
-				return change{}, checkSameProgram(f.accepted(), rec)
+			switch e := d.jobTable.get(s.ID); e.phase {
+			case jobAdopting, jobRunning, jobEnded:
+				return change{}, checkSameProgram(e.accepted(), rec)
+			case jobBroken:
+				return change{}, brokenJobError(s.ID, e.cause)
 			}
-			if d.broken[s.ID] != nil {
-				return change{}, d.brokenJobError(s.ID)
-			}
-			a, err = d.lineages.table.Admit(r, d.ended)
+			a, err = d.lineages.table.Admit(r, d.jobTable.endedStates())
 			return change{lineage: a.Lineage, job: a.Record}, err
 		}, func(err error) { respond(a, err) })
 	})
@@ -276,7 +276,6 @@ func (d *Dispatcher) applyChange(c change, err error) error {
 		d.events.Append(id, api.Event{Time: time.Now().UTC(), Type: api.EventAccepted, Text: c.job.Name})
 		if err = d.startMaster(s); err != nil {
 			err = fmt.Errorf("%w: %w", errNotStarted, err)
-			d.startLater(s)
 		}
 	}
 	d.resume(c.lineage)
@@ -295,7 +294,7 @@ func (d *Dispatcher) resume(l *metapb.Lineage) {
 		d.startUpgrade(l.Id, u)
 	}
 	ended := func(l *metapb.Lineage) bool {
-		s := d.ended[job.ID(l.GetJobId())]
+		s := d.jobTable.endedState(job.ID(l.GetJobId()))
 		return s != nil && s.Result.Cleaned && l.State == ""
 	}
 	if !ended(l) {
@@ -305,7 +304,7 @@ func (d *Dispatcher) resume(l *metapb.Lineage) {
 	// still running.
 	d.lineages.queue = slices.Insert(d.lineages.queue, 0, pendingChange{func() (c change, _ error) {
 		if l := d.lineages.table[l.Id]; ended(l) {
-			c.lineage = lineage.Ended(l, d.ended[job.ID(l.JobId)])
+			c.lineage = lineage.Ended(l, d.jobTable.endedState(job.ID(l.JobId)))
 		}
 		return c, nil
 	}, func(err error) {
@@ -338,8 +337,8 @@ func (m *JobManager) awaitNewest(ctx context.Context, which func(lineage.Table) 
 // the same name causes a warning. jobName is the new job's name, which may differ from the plan's.
 func (d *Dispatcher) checkNotRunning(ctx context.Context, plan *metapb.Plan, jobName, name string) (warnings []string, _ error) {
 	return askLeader(ctx, d, func(d *Dispatcher, respond func([]string, error)) {
-		for id, m := range d.masters {
-			other := m.Plan()
+		for _, m := range d.jobTable.masters() {
+			id, other := m.ID(), m.Plan()
 			otherName := cmp.Or(m.Settings().Setting(config.Name.Key), other.Name)
 			same := other.Name == plan.Name || otherName == jobName
 			if d.lineages.table.Of(string(id)).GetInstallName() != "" || !same && otherName != name {

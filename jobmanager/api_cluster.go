@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"runtime"
-	"slices"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -88,14 +86,11 @@ type clusterView struct {
 func (d *Dispatcher) view() clusterView {
 	v := clusterView{
 		total: d.pool.Total(), free: d.pool.Free(), wanted: d.slotsWanted(), freeOn: map[string]int{},
-		standing: map[string]string{}, blocked: d.excluded.core.Exclusions().Blocked,
+		standing: map[string]string{}, blocked: d.excluded.core.Exclusions().Blocked, masters: d.jobTable.masters(),
 	}
-	for _, id := range slices.Sorted(maps.Keys(d.masters)) {
-		v.masters = append(v.masters, d.masters[id])
-	}
-	for id, s := range d.ended {
-		if !d.expired[id] {
-			v.ended = append(v.ended, d.endedView(id, s))
+	for _, e := range d.jobTable.byID {
+		if e.phase == jobEnded && !e.expired {
+			v.ended = append(v.ended, d.endedView(e))
 		}
 	}
 	for _, tm := range d.taskManagers() {

@@ -19,7 +19,7 @@ func (a API) Lineages(ctx context.Context) (api.Lineages, error) {
 		for _, id := range slices.Sorted(maps.Keys(d.lineages.table)) {
 			l := d.lineages.table[id]
 			// The job may have ended without this being persisted in the lineage yet.
-			if s := d.ended[job.ID(l.JobId)]; s != nil && l.State == "" {
+			if s := d.jobTable.endedState(job.ID(l.JobId)); s != nil && l.State == "" {
 				l = lineage.Ended(l, s)
 			}
 			all.Lineages = append(all.Lineages, api.Lineage{

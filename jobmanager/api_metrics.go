@@ -3,9 +3,7 @@ package jobmanager
 import (
 	"context"
 	"errors"
-	"maps"
 	"net"
-	"slices"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/job"
@@ -35,11 +33,11 @@ func (a API) Metrics(ctx context.Context) (*stats.JobManager, error) {
 		masters []*jobmaster.Master
 	}
 	v, err := ask(ctx, m, func(d *Dispatcher, respond func(view, error)) {
-		v := view{Cluster: &stats.Cluster{
+		v := view{masters: d.jobTable.masters(), Cluster: &stats.Cluster{
 			TaskManagers: len(d.taskManagers()), Slots: d.pool.Total(), FreeSlots: d.pool.Free(),
 			WantedSlots: d.slotsWanted(), Unreplaced: d.unreplaced(),
 		}}
-		for _, s := range d.ended {
+		for _, s := range d.jobTable.endedStates() {
 			switch s.Result.GetState() {
 			case api.StateFinished:
 				v.Finished++
@@ -48,9 +46,6 @@ func (a API) Metrics(ctx context.Context) (*stats.JobManager, error) {
 			case api.StateFailed:
 				v.Failed++
 			}
-		}
-		for _, id := range slices.Sorted(maps.Keys(d.masters)) {
-			v.masters = append(v.masters, d.masters[id])
 		}
 		respond(v, nil)
 	})
@@ -77,11 +72,12 @@ func (a API) Metrics(ctx context.Context) (*stats.JobManager, error) {
 // a new leader reports the same. An installed job is reported even after it has left the job list.
 func (d *Dispatcher) unreplaced() (all []stats.Job) {
 	var running []*metapb.JobRecord
-	for _, m := range d.masters {
+	for _, m := range d.jobTable.masters() {
 		running = append(running, m.Accepted())
 	}
-	for _, rec := range d.lineages.table.Failed(d.ended, running) {
-		if j := stats.NewJob(rec.JobId, rec.Name, rec.Config, nil); j.Installed != "" || !d.expired[job.ID(j.ID)] {
+	for _, rec := range d.lineages.table.Failed(d.jobTable.endedStates(), running) {
+		j := stats.NewJob(rec.JobId, rec.Name, rec.Config, nil)
+		if j.Installed != "" || !d.jobTable.get(job.ID(j.ID)).expired {
 			all = append(all, j)
 		}
 	}

@@ -69,7 +69,7 @@ func (d *Dispatcher) inheritedDiagnosis(s *ha.JobState) *metapb.Diagnosis {
 	if i < 1 || s.Incarnation != nil {
 		return nil
 	}
-	before := d.ended[job.ID(jobs[i-1])]
+	before := d.jobTable.endedState(job.ID(jobs[i-1]))
 	if before == nil || before.Result.State != api.StateFailed ||
 		!bytes.Equal(before.Record.BinarySha256, s.Record.BinarySha256) {
 		return nil

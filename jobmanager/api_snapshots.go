@@ -88,7 +88,7 @@ func (a API) snapshotPlaces(ctx context.Context) (known, folders []string, err e
 	}
 	all, err := ask(ctx, a.m, func(d *Dispatcher, respond func(jobs, error)) {
 		respond(jobs{
-			slices.Collect(maps.Values(d.masters)), slices.Collect(maps.Values(d.ended)),
+			d.jobTable.masters(), slices.Collect(maps.Values(d.jobTable.endedStates())),
 			slices.Collect(maps.Values(d.collector.entries)),
 		}, nil)
 	})

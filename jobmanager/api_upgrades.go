@@ -106,7 +106,7 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 	decide := func() (*api.Upgrade, error) {
 		t := d.lineages.table
 		l := t.Of(u.OldJob)
-		if d.masters[id] == nil && d.ended[id] == nil {
+		if d.jobTable.get(id).accepted() == nil {
 			return nil, fmt.Errorf("%w: %s", ErrNoJob, id)
 		}
 		if t.MayUpgrade(old, true) == nil && lineage.Unchanged(old, before, r) {

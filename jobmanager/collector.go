@@ -246,7 +246,7 @@ func (d *Dispatcher) unpin(version uint64, pins []retention.Pin) {
 		return
 	}
 	for _, p := range pins {
-		if m := d.masters[job.ID(p.Owner)]; m != nil {
+		if m := d.jobTable.get(job.ID(p.Owner)).master; m != nil {
 			m.Unpin(job.ID(p.By))
 		}
 	}
@@ -300,7 +300,7 @@ func (d *Dispatcher) snapshotUsers(ctx context.Context) (snapshotUsers, error) {
 	var masters []*jobmaster.Master
 	var upgrades []*metapb.Upgrade
 	users, err := askLeader(ctx, d, func(d *Dispatcher, respond func(snapshotUsers, error)) {
-		masters = slices.Collect(maps.Values(d.masters))
+		masters = d.jobTable.masters()
 		for _, l := range d.lineages.table {
 			if u := lineage.InProgress(l); u != nil {
 				upgrades = append(upgrades, u)
@@ -335,9 +335,9 @@ func (d *Dispatcher) idleUsers() (c retention.Cluster) {
 		c.Holds = append(c.Holds, *h)
 	}
 	c.Holds = append(c.Holds, d.lineages.table.Installed()...)
-	for _, states := range []map[job.ID]*ha.JobState{d.ended, d.unstarted, d.forgetting} {
-		for _, s := range states {
-			j, ok := withFolder(s)
+	for _, e := range d.jobTable.byID {
+		if e.master == nil {
+			j, ok := withFolder(e.state)
 			if c.Incomplete = c.Incomplete || !ok; ok {
 				c.Jobs = append(c.Jobs, j)
 			}

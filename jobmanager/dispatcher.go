@@ -52,17 +52,10 @@ type Dispatcher struct {
 	verifySlot chan done
 
 	// Owned by the loop.
-	masters       map[job.ID]*jobmaster.Master
-	adopting      map[job.ID]bool // jobs whose TaskManagers have not all reported yet
-	ended         map[job.ID]*ha.JobState
-	broken        map[job.ID]error        // persisted jobs that could not be started, and why
-	unstarted     map[job.ID]*ha.JobState // the readable HA metadata of the broken jobs
-	expired       map[job.ID]bool         // hidden from job lists, but their metadata is still needed
-	forgetting    map[job.ID]*ha.JobState // ended jobs whose HA metadata is being deleted
+	jobTable      jobTable
 	lineages      lineages
 	skips         map[string]*jobmaster.Skips // by lineage id
 	collector     collector
-	views         map[job.ID]*api.Job // final REST views of jobs that ended under this leader
 	uploads       map[string]*metapb.Upload
 	pool          taskmanagers.Pool
 	excluded      exclusions                 // drained TaskManagers and blocked hosts
@@ -86,9 +79,7 @@ type event = func(*Dispatcher)
 func newDispatcher(ctx context.Context, m *JobManager, lead ha.Leadership) (*Dispatcher, error) {
 	d := &Dispatcher{
 		manager: m, lead: lead, jobs: ha.NewJobs(m.cfg.HA, lead), log: m.log.With("epoch", uint64(lead.Epoch())),
-		masters: map[job.ID]*jobmaster.Master{}, adopting: map[job.ID]bool{}, broken: map[job.ID]error{},
-		ended: map[job.ID]*ha.JobState{}, views: map[job.ID]*api.Job{},
-		unstarted: map[job.ID]*ha.JobState{}, forgetting: map[job.ID]*ha.JobState{},
+		jobTable: jobTable{byID: map[job.ID]*jobEntry{}},
 		collector: collector{
 			busy: make(chan done, 1), entries: map[string]*metapb.Retention{}, holds: map[*retention.Hold]bool{},
 		},
@@ -191,11 +182,11 @@ func (d *Dispatcher) run(ctx context.Context) {
 	d.ctx = ctx
 	defer d.events.Close()
 	for _, s := range d.initial {
-		switch id := job.ID(s.Record.GetJobId()); {
+		switch {
 		case s.Problem != nil:
 			d.skipUnreadable(s)
 		case s.Result.GetCleaned():
-			d.ended[id] = s
+			d.jobTable.set(s.ID, &jobEntry{phase: jobEnded, state: s})
 		default: // the job is running, or its clean-up is incomplete
 			d.startOrRetry(s)
 		}
@@ -220,25 +211,13 @@ const startRetry = 10 * time.Second
 // startOrRetry starts the JobMaster of a persisted job. If that fails, it schedules a retry, and
 // requests for the job return the cause in the meantime.
 func (d *Dispatcher) startOrRetry(s *ha.JobState) {
-	id := job.ID(s.Record.JobId)
-	before := d.broken[id]
+	id, before := s.ID, d.jobTable.get(s.ID).cause
 	if err := d.startMaster(s); err != nil {
 		if before == nil || before.Error() != err.Error() {
 			d.log.Error("job cannot be taken over; trying again", "job", string(id), "in", startRetry, "cause", err)
 		}
-		if s.Result != nil {
-			// The job has ended and only its clean-up is missing. List it as ended, so that clients
-			// can see its result.
-			delete(d.broken, id)
-			delete(d.unstarted, id)
-			d.ended[id] = s
-		}
-		d.startLater(s)
 		return
 	}
-	delete(d.broken, id)
-	delete(d.unstarted, id)
-	delete(d.ended, id)
 	if before == nil {
 		return
 	}
@@ -250,17 +229,8 @@ func (d *Dispatcher) startOrRetry(s *ha.JobState) {
 	}
 }
 
-// startLater calls startOrRetry again after the delay startRetry, if the job still has no JobMaster
-// and has not been cleaned up by then.
-func (d *Dispatcher) startLater(s *ha.JobState) {
-	d.loop.After(startRetry, func(d *Dispatcher) {
-		if id := job.ID(s.Record.JobId); d.broken[id] != nil || d.ended[id] == s {
-			d.startOrRetry(s)
-		}
-	})
-}
-
-// startMaster creates and runs the JobMaster of a job. On failure it adds the job to d.broken.
+// startMaster creates and runs the JobMaster of a job. On failure it schedules startOrRetry, and
+// the job is broken in the meantime, or ended if it has a result.
 func (d *Dispatcher) startMaster(s *ha.JobState) error {
 	d.seq++
 	plan, err := d.manager.submissions.LoadPlan(s.Record)
@@ -278,14 +248,20 @@ func (d *Dispatcher) startMaster(s *ha.JobState) error {
 		m, err = jobmaster.New(o, s, plan, d.seq)
 	}
 	if err != nil {
-		d.broken[job.ID(s.Record.JobId)], d.unstarted[job.ID(s.Record.JobId)] = err, s
+		if s.Result != nil { // only the clean-up is missing, and clients should see the result
+			d.jobTable.set(s.ID, &jobEntry{phase: jobEnded, state: s})
+		} else {
+			d.jobTable.set(s.ID, &jobEntry{phase: jobBroken, state: s, cause: err})
+		}
+		d.loop.After(startRetry, func(d *Dispatcher) { d.startOrRetry(s) })
 		return err
 	}
-	d.masters[m.ID()] = m
+	phase := jobRunning
 	if m.NeedsTakeover() {
-		d.adopting[m.ID()] = true
+		phase = jobAdopting
 		d.takeover.addJob()
 	}
+	d.jobTable.set(s.ID, &jobEntry{phase: phase, master: m})
 	d.running.Go(func() { m.Run(d.ctx) })
 	return nil
 }
@@ -293,7 +269,7 @@ func (d *Dispatcher) startMaster(s *ha.JobState) error {
 // skipUnreadable marks a job as broken because its HA metadata can't be decoded. The metadata is
 // left untouched for a version that can read it, and other jobs are not affected.
 func (d *Dispatcher) skipUnreadable(s *ha.JobState) {
-	d.broken[s.ID], d.unstarted[s.ID] = s.Problem, s
+	d.jobTable.set(s.ID, &jobEntry{phase: jobBroken, state: s, cause: s.Problem})
 	d.log.Error("job cannot be taken over; leaving it untouched", "job", string(s.ID), "cause", s.Problem)
 }
 
@@ -301,12 +277,12 @@ func (d *Dispatcher) skipUnreadable(s *ha.JobState) {
 // spares) to prefetch the binaries of all jobs.
 func (d *Dispatcher) grant() {
 	for _, g := range d.pool.Grants() {
-		if m := d.masters[g.Job]; m != nil {
+		if m := d.jobTable.get(g.Job).master; m != nil {
 			m.Granted(g)
 		}
 	}
 	for _, name := range d.pool.Spares(spares) {
-		for _, m := range d.masters {
+		for _, m := range d.jobTable.masters() {
 			if tm := d.taskManager(name); tm != nil {
 				tm.Fetch(d.epoch(), m.Accepted().BinarySha256)
 			}
@@ -317,10 +293,10 @@ func (d *Dispatcher) grant() {
 // slotsWanted returns the number of slots that the cluster should have. It includes the slots of
 // jobs that can't be taken over, because their workers keep running.
 func (d *Dispatcher) slotsWanted() (n int) {
-	for _, m := range d.masters {
+	for _, m := range d.jobTable.masters() {
 		n += m.SlotsWanted()
 	}
-	for id := range d.broken {
+	for _, id := range d.jobTable.activeIn(jobBroken) {
 		n += d.pool.Held(id)
 	}
 	return n
@@ -334,16 +310,14 @@ const spares = 2
 // done is the response type of requests that only succeed or fail.
 type done = struct{}
 
-// masterEnded moves a job to d.ended and frees its slots when its JobMaster has finished. s is the
+// masterEnded marks a job as ended and frees its slots when its JobMaster has finished. s is the
 // job's final HA metadata.
 func (d *Dispatcher) masterEnded(m *jobmaster.Master, s *ha.JobState, view *api.Job) {
 	id := m.ID()
-	if d.masters[id] != m {
+	if d.jobTable.get(id).master != m {
 		return
 	}
-	delete(d.masters, id)
-	delete(d.adopting, id)
-	d.ended[id], d.views[id] = s, view
+	d.jobTable.set(id, &jobEntry{phase: jobEnded, state: s, view: view})
 	d.pool.Release(id)
 	d.grant()
 	d.resume(d.lineages.table.Of(string(id)))

@@ -41,9 +41,9 @@
 //     incarnation.
 //   - I6: a job's terminal state is persisted before any of its data is cleaned up.
 //
-// Start reading with jobmanager.go, dispatcher.go, taskmanagers.go and jobmasters.go. origin.go
-// handles the snapshots that jobs start from. The files api_*.go implement the requests of the REST
-// API.
+// Start reading with jobmanager.go, dispatcher.go, taskmanagers.go and jobmasters.go. jobtable.go
+// has the phases of a job and their transitions. origin.go handles the snapshots that jobs start
+// from. The files api_*.go implement the requests of the REST API.
 //
 // This package is not for import.
 package jobmanager

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"
@@ -29,55 +28,55 @@ func (d *Dispatcher) sweep() {
 // from job lists.
 func (d *Dispatcher) forgetOld() {
 	// A job that could not be started might need any of the binaries, so delete nothing.
-	if len(d.broken) > 0 {
+	if len(d.jobTable.activeIn(jobBroken)) > 0 {
 		return
 	}
-	var all []*ha.JobState
-	for _, s := range d.ended {
+	var all []*jobEntry
+	for _, e := range d.jobTable.byID {
 		// Only cleaned-up jobs may expire, because the clean-up needs the metadata to find the
 		// files.
-		if s.Result.Cleaned {
-			all = append(all, s)
+		if e.phase == jobEnded && e.state.Result.Cleaned {
+			e.expired = false // it is decided again below
+			all = append(all, e)
 		}
 	}
-	slices.SortFunc(all, func(a, b *ha.JobState) int { // newest first
-		return cmp.Or(cmp.Compare(b.Result.EndedAtMs, a.Result.EndedAtMs), cmp.Compare(a.Record.JobId, b.Record.JobId))
+	slices.SortFunc(all, func(a, b *jobEntry) int { // newest first
+		return cmp.Or(cmp.Compare(b.state.Result.EndedAtMs, a.state.Result.EndedAtMs), cmp.Compare(a.state.ID, b.state.ID))
 	})
 	oldest := time.Now().Add(-d.manager.cfg.RetainFor).UnixMilli()
 	users := retention.Cluster{Entries: slices.Collect(maps.Values(d.collector.entries))}
-	d.expired = map[job.ID]bool{}
-	for i, s := range all {
+	for i, e := range all {
+		s := e.state
 		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest {
 			continue
 		}
 		if j, _ := withFolder(s); d.lineages.keeps(s.Record.JobId) || j.JobState != nil && !users.Settled(j) {
-			d.expired[job.ID(s.Record.JobId)] = true
+			e.expired = true
 			continue
 		}
-		d.forget(s)
+		d.forget(e)
 	}
 }
 
 // forget deletes the binary, the HA metadata and the logs of an ended job, and removes the job from
 // its lineage. After an error, the next sweep retries.
-func (d *Dispatcher) forget(s *ha.JobState) {
-	id := job.ID(s.Record.JobId)
-	delete(d.ended, id)
+func (d *Dispatcher) forget(e *jobEntry) {
+	id, s := e.state.ID, e.state
+	d.jobTable.set(id, &jobEntry{phase: jobForgetting, state: s}) // the job no longer keeps its binary in use
 	if err := d.removeObjects(s.Record); err != nil {
 		d.log.Warn("expired job is kept: its binary can't be deleted", "job", string(id), "cause", err)
-		d.ended[id] = s
+		d.jobTable.set(id, e)
 		return
 	}
-	delete(d.views, id)
-	d.forgetting[id] = s
 	d.loop.Go("forget job", func(ctx context.Context) event {
 		err := d.jobs.Forget(ctx, id)
 		return func(d *Dispatcher) {
-			if delete(d.forgetting, id); err != nil {
+			if err != nil {
 				d.log.Warn("cannot delete the HA metadata of an expired job", "job", string(id), "cause", err)
-				d.ended[id] = s
+				d.jobTable.set(id, &jobEntry{phase: jobEnded, state: s})
 				return
 			}
+			d.jobTable.set(id, &jobEntry{phase: jobUnknown})
 			d.events.Forget(id)
 			d.changeLineage(func() (c change, _ error) {
 				if l := d.lineages.table.Of(string(id)); l != nil {
@@ -147,18 +146,13 @@ func (d *Dispatcher) objectInUse(sum []byte) bool {
 	names := func(r *metapb.JobRecord) bool {
 		return bytes.Equal(r.BinarySha256, sum) || bytes.Equal(r.PlanSha256, sum)
 	}
-	for _, m := range d.masters {
-		if names(m.Accepted()) {
-			return true
-		}
-	}
 	for _, l := range d.lineages.table {
 		if rec := lineage.InProgress(l).GetRecord(); rec != nil && names(rec) {
 			return true
 		}
 	}
-	for _, s := range d.ended {
-		if names(s.Record) {
+	for _, e := range d.jobTable.byID {
+		if rec := e.accepted(); rec != nil && names(rec) {
 			return true
 		}
 	}

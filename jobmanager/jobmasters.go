@@ -26,7 +26,7 @@ func (p masterPort) Connected(taskManager string) bool { return p.d.taskManager(
 func (p masterPort) WantSlots(id job.ID, r execgraph.RequestSlots) {
 	p.d.post(func(d *Dispatcher) {
 		d.pool.Request(id, r.Number, r.N, r.Have, r.Wanted)
-		if m := d.masters[id]; m != nil {
+		if m := d.jobTable.get(id).master; m != nil {
 			d.pool.SetJobMinor(id, weirpb.MinorOf(m.WeirVersion()))
 		}
 		d.grant()

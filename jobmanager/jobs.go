@@ -51,23 +51,23 @@ func (f jobLookup) accepted() *metapb.JobRecord {
 // findJob looks up a running or ended job in the dispatcher.
 func (m *JobManager) findJob(ctx context.Context, id job.ID) (jobLookup, error) {
 	return ask(ctx, m, func(d *Dispatcher, respond func(jobLookup, error)) {
-		f := jobLookup{master: d.masters[id], ended: d.ended[id], skips: d.skipsOf(id)}
+		e := d.jobTable.get(id)
+		f := jobLookup{master: e.master, skips: d.skipsOf(id)}
 		var err error
-		switch {
-		case d.broken[id] != nil:
-			err = d.brokenJobError(id)
-		case f.ended != nil:
-			f.view = d.endedView(id, f.ended)
-		case f.master == nil:
+		switch e.phase {
+		case jobBroken:
+			err = brokenJobError(id, e.cause)
+		case jobEnded:
+			f.ended, f.view = e.state, d.endedView(e)
+		case jobUnknown, jobForgetting:
 			err = fmt.Errorf("%w: %s", ErrNoJob, id)
 		}
 		respond(f, err)
 	})
 }
 
-// brokenJobError returns the error that clients get for a job in d.broken.
-func (d *Dispatcher) brokenJobError(id job.ID) error {
-	cause := d.broken[id]
+// brokenJobError returns the error that clients get for a broken job.
+func brokenJobError(id job.ID, cause error) error {
 	if errors.Is(cause, jobmaster.ErrStore) {
 		return fmt.Errorf("%w: %s: %w", ErrNotYet, id, cause)
 	}
@@ -169,12 +169,12 @@ func randomHex(n int) string {
 
 // endedView returns the REST view of an ended job. It uses the JobMaster's last view if the job
 // ended under this leader, and builds one from the HA metadata otherwise.
-func (d *Dispatcher) endedView(id job.ID, s *ha.JobState) *api.Job {
-	v, skips := d.views[id], d.skipsOf(id)
+func (d *Dispatcher) endedView(e *jobEntry) *api.Job {
+	s, v, skips := e.state, e.view, d.skipsOf(e.state.ID)
 	if v == nil {
 		v = history.Ended(s, time.Now())
 	}
-	v = new(*v) // other requests share the one in d.views
+	v = new(*v) // other requests share e.view
 	v.Poison, v.Skipped = diagnosis.View(skips.Named(s), false), skips.Count()
 	return v
 }

@@ -2,8 +2,6 @@ package jobmanager
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
@@ -85,8 +83,8 @@ func (d *Dispatcher) portProbed(tm *session.TaskManager, refused bool) {
 
 // notifyMissing notifies all JobMasters that the connection to a TaskManager is broken.
 func (d *Dispatcher) notifyMissing(id string) {
-	for _, jid := range slices.Sorted(maps.Keys(d.masters)) {
-		d.masters[jid].Missing(id)
+	for _, m := range d.jobTable.masters() {
+		m.Missing(id)
 	}
 }
 
@@ -97,13 +95,13 @@ func (d *Dispatcher) handleReconnect(tm *session.TaskManager) {
 	d.stepLiveness(taskmanagers.Reconnected{TaskManager: tm.ID()})
 	d.notifyMissing(tm.ID())
 	for _, w := range tm.Hello.Workers {
-		if id := job.ID(w.JobId); d.masters[id] == nil && d.broken[id] == nil {
+		if e := d.jobTable.get(job.ID(w.JobId)); e.master == nil && e.phase != jobBroken {
 			// The job no longer runs, so an earlier StopWorker command must have been lost.
 			d.stopWorker(tm, w)
 		}
 	}
-	for _, jid := range slices.Sorted(maps.Keys(d.masters)) {
-		d.masters[jid].Registered(tm)
+	for _, m := range d.jobTable.masters() {
+		m.Registered(tm)
 	}
 	d.grant()
 }

@@ -69,10 +69,11 @@ func (d *Dispatcher) awaitsTaskManagers() bool {
 // takenOver records how many subtasks of a job were adopted and how many restart. After the last
 // job it logs a summary.
 func (d *Dispatcher) takenOver(id job.ID, adopted, restarted int) {
-	if !d.adopting[id] {
+	e := d.jobTable.get(id)
+	if e.phase != jobAdopting {
 		return
 	}
-	delete(d.adopting, id)
+	d.jobTable.set(id, &jobEntry{phase: jobRunning, master: e.master})
 	d.takeover.finishJob(adopted, restarted)
 	if v := d.takeover.view(); v.Open == 0 {
 		d.log.Info("jobs taken over", "jobs", v.Jobs, "adopted", v.Adopted, "restarted", v.Restarted,

@@ -101,16 +101,18 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 	for _, w := range hello.Workers {
 		// Reserve the slots of a worker that may still be adopted. This leader may adopt it, or, if
 		// this leader can't start the job's JobMaster, a later leader may.
-		if id := job.ID(w.JobId); d.adopting[id] || d.broken[id] != nil {
+		id := job.ID(w.JobId)
+		if p := d.jobTable.get(id).phase; p == jobAdopting || p == jobBroken {
 			d.pool.Reserve(id, hello.TaskmanagerId, int(w.Slots), busySlots(jobmaster.WorkerOf(id, hello)))
 			continue
 		}
 		d.stopWorker(tm, w) // stop it before its slots go to other jobs
 	}
-	for _, id := range slices.Sorted(maps.Keys(d.adopting)) {
-		d.masters[id].Registered(tm)
+	adopting := d.jobTable.activeIn(jobAdopting)
+	for _, id := range adopting {
+		d.jobTable.get(id).master.Registered(tm)
 	}
-	d.takeover.observeLeaderless(hello.LeaderlessMs, len(d.adopting) > 0)
+	d.takeover.observeLeaderless(hello.LeaderlessMs, len(adopting) > 0)
 	d.grant()
 }
 
@@ -159,8 +161,8 @@ func (d *Dispatcher) removeTaskManager(id, reason string) {
 	d.pool.Remove(id)
 	d.manager.maxSlots.Store(int64(d.pool.MaxSlots()))
 	d.stepPlacement(taskmanagers.Gone{TaskManager: id})
-	for _, jid := range slices.Sorted(maps.Keys(d.masters)) {
-		d.masters[jid].Lost(id, reason, tm.LastHeard())
+	for _, m := range d.jobTable.masters() {
+		m.Lost(id, reason, tm.LastHeard())
 	}
 	d.grant()
 }
@@ -195,7 +197,7 @@ func (d *Dispatcher) handleMessage(tm *session.TaskManager, msg *weirpb.FromTask
 	case *weirpb.FromTaskManager_FromSubtasks:
 		id = m.FromSubtasks.JobId
 	}
-	if m := d.masters[job.ID(id)]; m != nil {
+	if m := d.jobTable.get(job.ID(id)).master; m != nil {
 		m.HandleMessage(tm, msg)
 	}
 }

@@ -64,7 +64,7 @@ func (d *Dispatcher) persistUpload(u *metapb.Upload, respond func(error)) {
 func (d *Dispatcher) deleteUpload(u *metapb.Upload, respond func(error)) {
 	delete(d.uploads, u.Id)
 	// A job that could not be started might need this binary, so keep it if there is such a job.
-	if len(d.broken) == 0 {
+	if len(d.jobTable.activeIn(jobBroken)) == 0 {
 		if err := d.removeObject(u.Sha256); err != nil {
 			d.uploads[u.Id] = u
 			respond(err)
