@@ -121,8 +121,7 @@ function Jobs({ of }: { of: JobSummary[] }) {
           text: true,
           of: (j) => (
             <>
-              <State name={j.state} /> {j["poison-record"] && <span class="bad">poison record</span>}{" "}
-              {j.waits?.[0] && <span class="bad">{j.waits[0].uid} waits</span>}
+              <State name={j.state} /> {j["poison-record"] && <span class="bad">poison record</span>}
             </>
           ),
         },
