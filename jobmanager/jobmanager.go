@@ -346,9 +346,6 @@ func (m *JobManager) campaign(ctx context.Context) (ha.Leadership, error) {
 			err = m.checkLocation(ctx)
 		}
 		if err == nil {
-			err = m.checkJobVersions(ctx)
-		}
-		if err == nil {
 			lead, err = m.cfg.HA.Campaign(ctx, proto.Clone(m.cfg.Self).(*metapb.LeaderRecord))
 		}
 		switch final := m.fatalError(err); {

@@ -14,7 +14,7 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// TestJobOfAnotherVersion checks that a program built with an unsupported version of Weir is
+// TestJobOfAnotherVersion checks that a program built with a newer version of Weir is
 // refused before anything is persisted. A program that reports no version is accepted.
 func TestJobOfAnotherVersion(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
@@ -23,7 +23,7 @@ func TestJobOfAnotherVersion(t *testing.T) {
 			version string
 			refused bool
 		}{
-			{"0.5.0", true}, {"0.3.9", false}, {"0.2.0", false}, {"0.1.9", true}, {"1.4.1", true}, {"0.4.0", false},
+			{"0.5.0", true}, {"0.3.9", false}, {"0.2.0", false}, {"0.1.9", false}, {"1.4.1", true}, {"0.4.0", false},
 			{"0.4.2-dev", false}, {"", false},
 		} {
 			plan := testPlan()
@@ -52,7 +52,7 @@ func (w *world) restartAs(version string) {
 }
 
 // TestJobOfNewerVersion checks that after a downgrade, a job that is too new is left untouched
-// until a newer JobManager leads again.
+// until a newer JobManager leads again, however much newer it is.
 func TestJobOfNewerVersion(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.restartAs("0.4.0")
@@ -66,7 +66,7 @@ func TestJobOfNewerVersion(t *testing.T) {
 			!strings.Contains(err.Error(), "0.4.0 is too new") {
 			t.Errorf("under the older JobManager: %v", err)
 		}
-		w.restartAs("0.6.0")
+		w.restartAs("2.9.0")
 		w.join("tm1")
 		w.checkpoints(1)
 	})

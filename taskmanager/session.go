@@ -245,7 +245,7 @@ func (t *TaskManager) register(
 const tooNewForFirstRelease = "; run matching versions of weir"
 
 // ErrRefused means that the leader refuses this TaskManager permanently, for example because the
-// TaskManager is too old.
+// TaskManager belongs to another cluster.
 var ErrRefused = errors.New("this TaskManager is refused by JobManager")
 
 // Defaults for a registration response that has no heartbeat settings.

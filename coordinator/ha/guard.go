@@ -50,7 +50,7 @@ const inStorage = "storage"
 
 // Refusal is an error that explains why this JobManager must not lead.
 type Refusal struct {
-	Code   string // a stable code: STORE_WENT_BACK, OTHER_CLUSTER, OTHER_STORE, VERSION_MISMATCH
+	Code   string // a stable code: STORE_WENT_BACK, OTHER_CLUSTER, OTHER_STORE
 	Reason string
 	Hints  []string
 }

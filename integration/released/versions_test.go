@@ -71,8 +71,8 @@ func TestReleasedMixed(t *testing.T) {
 	finish()
 }
 
-// TestReleasedMinors runs a released job while the daemons are upgraded to later minor versions,
-// both in the supported order and in unsupported ones.
+// TestReleasedMinors runs a released job while the daemons are upgraded to the next minor version
+// and then to a much later one, both in the supported order and in unsupported ones.
 func TestReleasedMinors(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, TaskManagers: 2, Etcd: true, Late: true})
@@ -87,14 +87,9 @@ func TestReleasedMinors(t *testing.T) {
 	}
 	id, finish := submitOldJob(c)
 	before := c.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1))
-	later, newJob := asVersion(c, harness.Weir(t), ofJob+2), asVersion(c, harness.Trouble(t), ofJob+2)
-
-	// A JobManager that is three minor versions newer than the job must refuse to start.
-	second.Program = asVersion(c, harness.Weir(t), ofJob+3)
-	second.Start(t)
-	if code := second.Await(t); code != 4 || !strings.Contains(second.Output(), "weir upgrade "+id) {
-		t.Errorf("a JobManager that is too new for the job exits with %d:\n%s", code, second.Output())
-	}
+	nextMajor := weirpb.MinorOf("1.7")
+	later := asVersion(c, harness.Weir(t), nextMajor)
+	newJob := asVersion(c, harness.Trouble(t), nextMajor)
 	harness.CheckError(t, c.Run("run", newJob), 5, "is too new", "upgrade the cluster first")
 
 	// Upgrade the JobManagers first. Programs of the new version get no slots until the
@@ -103,7 +98,7 @@ func TestReleasedMinors(t *testing.T) {
 	second.Start(t)
 	c.AwaitStandby(1, 0)
 	first.Terminate(c.T)
-	c.CheckUnharmed(before, "a leader that is two minors newer")
+	c.CheckUnharmed(before, "a leader of the next major version")
 	harness.CheckError(t, c.Run("upgrade", id, newJob, "--", "-n", "1"), 5, "gets no slots on older TaskManagers")
 	for _, p := range c.TaskManagers {
 		p.Terminate(c.T)

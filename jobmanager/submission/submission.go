@@ -55,12 +55,10 @@ func (k *Submissions) Prepare(ctx context.Context, s Submission) (*metapb.JobRec
 		return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if err := weirpb.Serves(k.Version, s.Plan.GetWeirVersion()); err != nil {
-		hints := []string{"build the job with version " + k.Version + " of the module github.com/weirstream/weir"}
-		if errors.Is(err, weirpb.ErrTooNew) {
-			hints = append(hints, "or upgrade the cluster first")
-		}
 		return nil, nil, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH",
-			"the cluster can't run the job's program: "+err.Error(), hints...)
+			"the cluster can't run the job's program: "+err.Error(),
+			"build the job with version "+k.Version+" of the module github.com/weirstream/weir",
+			"or upgrade the cluster first")
 	}
 	chosen, err := SettingsOf(k.Settings, s.Plan, s.Settings, k.Storage)
 	if err = cmp.Or(err, config.CheckContinued(s.Settings)); err != nil {

@@ -5,31 +5,25 @@ import (
 	"fmt"
 )
 
-// This file has the rule of which releases work together: a process serves its own minor version and the two before it.
-// docs/upgrading-weir.md has the order of an upgrade that follows from it.
+// This file has the rule of which releases work together: a process serves its own minor version and
+// every earlier release, because the binaries of stored jobs are stored data. docs/upgrading-weir.md
+// has the order of an upgrade that follows from it.
 
-// minorsServed is how many minor versions before its own a process serves.
-const minorsServed = 2
-
-// ProtocolVersion is the version of the control protocol that this program speaks, as JobManager, TaskManager and worker.
-// It rises at most once with a minor version, so every release that is served speaks a protocol that is.
+// ProtocolVersion is the version of the control protocol that this program speaks, as JobManager,
+// TaskManager and worker.
 const ProtocolVersion = 2
 
-// oldestProtocol is the oldest one that is served. The first that was released is 2.
-const oldestProtocol = max(ProtocolVersion-minorsServed, 2)
+// oldestProtocol is the protocol of the first release. It never rises.
+const oldestProtocol = 2
 
-// Errors of Serves and ServesPeer wrap one of these.
-var (
-	// ErrTooNew passes when the process that is to serve has been upgraded.
-	ErrTooNew = errors.New("too new")
-	// ErrTooOld does not pass.
-	ErrTooOld = errors.New("too old")
-)
+// ErrTooNew is wrapped by the errors of Serves and ServesPeer that an upgrade of the serving process
+// resolves.
+var ErrTooNew = errors.New("too new")
 
 // Minor is a minor version, such as 0.4, as a number that rises with the releases. It is 0 if the version is not known.
 type Minor int
 
-// minorsOfMajor is the distance of two major versions as Minors. No release serves another major version.
+// minorsOfMajor is the distance of two major versions as Minors.
 const minorsOfMajor = 1 << 16
 
 // MinorOf returns the minor version of a version such as "0.4.1-dev".
@@ -44,35 +38,30 @@ func MinorOf(version string) Minor {
 // String implements fmt.Stringer.
 func (m Minor) String() string { return fmt.Sprintf("%d.%d", m/minorsOfMajor-1, m%minorsOfMajor) }
 
-// oldest is the oldest minor version that m serves.
-func (m Minor) oldest() Minor { return m - min(minorsServed, m%minorsOfMajor) }
-
 // Serves reports whether a process of m serves other. If one of them is not known, it does.
 func (m Minor) Serves(other Minor) bool {
-	return m == 0 || other == 0 || m.oldest() <= other && other <= m
+	return m == 0 || other <= m
 }
 
 // Serves returns an error unless a process of the version own serves a job, a command or a process of the version other.
 func Serves(own, other string) error {
-	m, o := MinorOf(own), MinorOf(other)
-	if m.Serves(o) {
+	m := MinorOf(own)
+	if m.Serves(MinorOf(other)) {
 		return nil
 	}
-	return fmt.Errorf("weir %s is %w for weir %s, which serves %v to %v", other, mismatch(o > m), own, m.oldest(), m)
+	return fmt.Errorf("weir %s is %w for weir %s, which serves every release up to %v", other, ErrTooNew, own, m)
 }
 
 // ServesPeer is Serves for a TaskManager or worker that connects to this process, and names its protocol too.
 func ServesPeer(own, other string, protocol uint32) error {
-	if err := Serves(own, other); err != nil || oldestProtocol <= protocol && protocol <= ProtocolVersion {
+	if err := Serves(own, other); err != nil {
 		return err
 	}
-	return fmt.Errorf("control protocol %d is %w for weir %s, which serves %d to %d",
-		protocol, mismatch(protocol > ProtocolVersion), own, oldestProtocol, ProtocolVersion)
-}
-
-func mismatch(newer bool) error {
-	if newer {
-		return ErrTooNew
+	switch {
+	case protocol > ProtocolVersion:
+		return fmt.Errorf("control protocol %d is %w for weir %s, which speaks %d", protocol, ErrTooNew, own, ProtocolVersion)
+	case protocol < oldestProtocol:
+		return fmt.Errorf("control protocol %d is older than the first release of weir", protocol)
 	}
-	return ErrTooOld
+	return nil
 }
