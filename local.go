@@ -32,7 +32,7 @@ import (
 )
 
 // EnvLog is the environment variable with the log level of the runtime in local mode:
-// "debug", "info", "warn" or "error". If it is not set, only warnings of operators and
+// "debug", "info", "warn" or "error". If it is not set, only warnings, notices and
 // failures that restart the job are printed.
 const EnvLog = "WEIR_LOG"
 
@@ -79,13 +79,16 @@ func runLocal(ctx context.Context, plan *metapb.Plan, newProgram func() (*task.P
 	return r.ClosingLine, nil
 }
 
-// printingWarnings returns newProgram for programs that write the warnings of their operators to w.
+// printingWarnings returns newProgram for programs that write the warnings and notices of their operators to w.
 func printingWarnings(newProgram func() (*task.Program, error), w io.Writer) func() (*task.Program, error) {
 	return func() (*task.Program, error) {
 		p, err := newProgram()
 		if err == nil {
 			p.OnWarning = func(uid string, subtask int, text string) {
 				fmt.Fprintf(w, "warning: %s[%d]: %s\n", uid, subtask, text)
+			}
+			p.OnNotice = func(uid string, subtask int, text string) {
+				fmt.Fprintf(w, "notice: %s[%d]: %s\n", uid, subtask, text)
 			}
 		}
 		return p, err

@@ -1,7 +1,10 @@
 package weir
 
 import (
+	"fmt"
+	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -12,7 +15,8 @@ import (
 // This file finds the time with which a split begins, before the split is assigned. Only the program
 // knows the time of a record, so the enumerator passes the split's first records through the
 // operators between the source and EventTime, and discards the results. It has its own call of build,
-// so it shares no closure with a reader.
+// so it shares no closure with a reader. It does share global variables and other systems, so the job
+// names the probed functions, and warns if their results show that they remember records.
 
 // probeLink makes an instance of an operator for one probe. It passes its results to next.
 type probeLink func(p *probe, next func(any)) func(any)
@@ -20,7 +24,7 @@ type probeLink func(p *probe, next func(any)) func(any)
 // probe has the state of each operator that assigns event time, in the probe of one split.
 type probe struct {
 	keepers []*probedTime
-	arrived int              // number of records that they have got
+	arrived []any            // the records that they have got in this pass
 	rt      operator.Runtime // gets the errors of the operators
 }
 
@@ -32,9 +36,13 @@ type probedTime struct {
 // linkEventTime tells the enumerator of a source how its readers assign event time.
 func (e *Env) linkEventTime(l *task.Linker, source int, en operator.Enumerator) {
 	op := e.plan.Operators[source]
-	unrepeatable := func() { l.Setup(operator.KeyInfo{}).Counter("weir.unrepeatable-probes").Inc() }
-	if newProbe, timed := e.probesOf(source, unrepeatable); timed {
-		task.Probes(l, op.Uid, en, newProbe)
+	if probed, timed := e.probedChainOf(source); probed != nil {
+		probed.notice = l.Notice
+		probed.warn = func(text string) { l.Runtime().Warn(op.Uid, text) }
+		probed.countLoss = func() { l.Setup(operator.KeyInfo{}).Counter("weir.unrepeatable-probes").Inc() }
+		task.Probes(l, op.Uid, en, probed.newProbe)
+	} else if timed {
+		task.Probes(l, op.Uid, en, nil)
 	}
 	if f, ok := en.(interface{ FollowClock() }); ok {
 		for i, d := range e.declared {
@@ -45,15 +53,26 @@ func (e *Env) linkEventTime(l *task.Linker, source int, en operator.Enumerator) 
 	}
 }
 
-// probesOf returns the probes for the splits of a source. timed is false if its readers assign no
-// event time. newProbe is nil if they do, behind an operator that must not see a record twice.
-//
-// A function that remembers records outside of state, to drop duplicates, may drop a probed record in
-// the reader. So the record that ends a probe is passed again. If it does not arrive this time,
-// unrepeatable is called, and the functions get no more records in advance.
-func (e *Env) probesOf(source int, unrepeatable func()) (newProbe func() watermark.Probe, timed bool) {
+// probedChain is the part of a source's chain that leads to event time, in one attempt of the
+// source's enumerator.
+type probedChain struct {
+	declared []declaration
+	source   int
+	next     [][]int // by operator: the chained consumers that lead to event time
+
+	notice, warn func(text string)
+	countLoss    func() // counts a record that its reader may drop because it was probed
+
+	announced bool // notice was called
+	warned    bool // warn was called for a changed record
+	stopped   bool // the functions get no more records in advance
+}
+
+// probedChainOf returns the operators that the probes of a source run. timed is false if its readers
+// assign no event time. c is also nil if they do, behind an operator that must not see a record twice.
+func (e *Env) probedChainOf(source int) (c *probedChain, timed bool) {
 	ops := e.plan.Operators
-	next := make([][]int, len(ops)) // the chained consumers that lead to event time
+	next := make([][]int, len(ops))
 	blocked := make([]bool, len(ops))
 	for i, op := range slices.Backward(ops) {
 		from, ok := forwardedFrom(op)
@@ -65,42 +84,108 @@ func (e *Env) probesOf(source int, unrepeatable func()) (newProbe func() waterma
 	if next[source] == nil || blocked[source] {
 		return nil, next[source] != nil
 	}
-	var outputOf func(p *probe, index int) func(any)
-	outputOf = func(p *probe, index int) func(any) {
-		var all operator.FanOut[any]
-		for _, i := range next[index] {
-			all = append(all, receiverFunc[any](e.declared[i].probe(p, outputOf(p, i))))
-		}
-		return all.Receive
+	return &probedChain{declared: e.declared, source: source, next: next}, true
+}
+
+// outputOf makes instances of the operators that follow the one with the given index.
+func (c *probedChain) outputOf(p *probe, index int) func(any) {
+	var all operator.FanOut[any]
+	for _, i := range c.next[index] {
+		all = append(all, receiverFunc[any](c.declared[i].probe(p, c.outputOf(p, i))))
 	}
-	stopped := false
-	return func() watermark.Probe {
-		var p *probe
-		var emit func(any)
-		return func(record any) (floor int64, done bool) {
-			if stopped {
-				return watermark.Min, true
-			}
-			defer func() {
-				if _, err := p.rt.Err(); recover() != nil || err != nil { // the reader will report it, with the record's position
-					floor, done = watermark.Min, true
-				}
-			}()
-			if p == nil {
-				p = &probe{rt: operator.Runtime{Time: operator.NoTime}}
-				emit = outputOf(p, source)
-			}
-			emit(record)
-			if floor, done = p.result(); done {
-				before := p.arrived
-				if emit(record); p.arrived == before {
-					stopped, floor = true, watermark.Min
-					unrepeatable()
-				}
-			}
-			return floor, done
+	return all.Receive
+}
+
+// namesAfter lists the operators that follow the one with the given index.
+func (c *probedChain) namesAfter(index int) string {
+	var names []string
+	for _, i := range c.next[index] {
+		names = append(names, c.declared[i].identity.String())
+		if c.next[i] != nil {
+			names = append(names, c.namesAfter(i))
 		}
-	}, true
+	}
+	return strings.Join(names, ", ")
+}
+
+// newProbe returns the probe for one split.
+func (c *probedChain) newProbe() watermark.Probe {
+	if !c.announced {
+		c.announced = true
+		c.notice(fmt.Sprintf("the first records of each file are probed for their event time, so the source's decoder "+
+			"and these functions get them several times: %s; if one of them counts or remembers records, "+
+			"or has another side effect, give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
+	}
+	var p *probe
+	var emit func(any)
+	return func(record any) (floor int64, done bool) {
+		if c.stopped {
+			return watermark.Min, true
+		}
+		defer func() {
+			if _, err := p.rt.Err(); recover() != nil || err != nil { // the reader will report it, with the record's position
+				floor, done = watermark.Min, true
+			}
+		}()
+		if p == nil {
+			p = &probe{rt: operator.Runtime{Time: operator.NoTime}}
+			emit = c.outputOf(p, c.source)
+		}
+		p.arrived = p.arrived[:0]
+		emit(record)
+		floor, done = p.result()
+		if done {
+			c.repeat(p, emit, record)
+		}
+		if c.stopped {
+			return watermark.Min, true
+		}
+		return floor, done
+	}
+}
+
+// repeat passes the record that has ended a probe again. A function that remembers records outside of
+// state then gives the result that it will give the reader.
+//
+// If the record is dropped, probing stops, because each further probe could lose one. If the record
+// only differs, probing continues: a function may add the time or a random id, and a backfill that is
+// not probed keeps all its windows open.
+func (c *probedChain) repeat(p *probe, emit func(any), record any) {
+	first := p.arrived
+	firstText := recordsText(first)
+	p.arrived = nil
+	emit(record)
+	switch {
+	case len(p.arrived) == 0:
+		c.stopped = true
+		c.countLoss()
+		c.warn(fmt.Sprintf("a record may be missing: one of these functions dropped it when it was probed a second time: %s; "+
+			"give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
+	case !c.warned && !sameRecords(first, firstText, p.arrived):
+		c.warned = true
+		c.warn(fmt.Sprintf("the results for the first records of each file may be wrong: these functions gave another record "+
+			"when they were probed a second time: %s; unless they only read the clock, draw random numbers or change "+
+			"their input in place, give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
+	}
+}
+
+// sameRecords reports whether two passes have given equal records, which need not have a codec.
+// firstText is from before the second pass, which may have changed the first records in place. The
+// texts alone would differ in the addresses of nested pointers, and DeepEqual alone at each NaN.
+func sameRecords(first []any, firstText string, second []any) bool {
+	if recordsText(second) == firstText {
+		return true
+	}
+	return recordsText(first) == firstText && reflect.DeepEqual(first, second)
+}
+
+// recordsText prints records one by one, because package fmt follows only an outermost pointer.
+func recordsText(records []any) string {
+	var text strings.Builder
+	for _, r := range records {
+		fmt.Fprintf(&text, "%#v\n", r)
+	}
+	return text.String()
 }
 
 // result returns the lowest watermark of the operators that have had a record, and whether all of
@@ -131,7 +216,7 @@ func probeTime[T any](of timeOf[T], w Watermarks[T], maxAhead time.Duration) pro
 		p.keepers = append(p.keepers, k)
 		farthest := farthestTime(time.Now(), maxAhead)
 		return func(record any) {
-			p.arrived++
+			p.arrived = append(p.arrived, record)
 			v := record.(T)
 			var at int64
 			if of.instant != nil {

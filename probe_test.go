@@ -3,7 +3,9 @@ package weir
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -63,11 +65,12 @@ func TestProbe(t *testing.T) {
 }
 
 func probed(e *Env, records ...int64) (text string) {
-	newProbe, timed := e.probesOf(0, func() {})
-	if newProbe == nil {
+	chain, timed := e.probedChainOf(0)
+	if chain == nil {
 		return map[bool]string{false: "untimed", true: "refused"}[timed]
 	}
-	probe := newProbe()
+	chain.notice = func(string) {}
+	probe := chain.newProbe()
 	for i, v := range records {
 		floor, done := probe(v)
 		if text = strconv.FormatInt(floor, 10); floor == watermark.Min {
@@ -78,4 +81,58 @@ func probed(e *Env, records ...int64) (text string) {
 		}
 	}
 	return text + " at the end"
+}
+
+// TestRepeatedProbe checks, for each shape of record, that a function is reported exactly if it marks
+// the records that it has seen, and that probing continues in both cases.
+func TestRepeatedProbe(t *testing.T) {
+	type row struct {
+		marked bool
+		nested *bool
+		amount float64
+		at     time.Time
+	}
+	type object = map[string]any
+	buffer := make([]byte, 0, 8)
+	for name, mark := range map[string]func(in object, seen bool) any{
+		"a string":         func(_ object, seen bool) any { return fmt.Sprint(seen) },
+		"a struct":         func(_ object, seen bool) any { return row{marked: seen} },
+		"a pointer":        func(_ object, seen bool) any { return &row{marked: seen} },
+		"a nested pointer": func(_ object, seen bool) any { return []row{{nested: &seen}} },
+		"a NaN":            func(_ object, seen bool) any { return &row{marked: seen, amount: math.NaN()} },
+		"a reused buffer":  func(_ object, seen bool) any { return fmt.Append(buffer, seen) },
+		"a time zone": func(_ object, seen bool) any {
+			return row{marked: seen, at: time.Unix(1, 0).In(time.FixedZone("a", 60))}
+		},
+		"the input": func(in object, seen bool) any {
+			in["seen"] = seen
+			return in
+		},
+	} {
+		for want, remembers := range []bool{false, true} {
+			e := newEnv(nil, nil)
+			seen := map[any]bool{}
+			marked := e.FromSlice("in", []object{}).Map("mark", func(in object) any {
+				again := seen[in["id"]]
+				seen[in["id"]] = remembers
+				return mark(in, again)
+			})
+			marked.EventTime(func(any) time.Time { return time.UnixMilli(100) }, 0)
+			if err := errors.Join(e.err, e.placeOperators()); err != nil {
+				t.Fatal(err)
+			}
+			var notices, warnings []string
+			chain, _ := e.probedChainOf(0)
+			chain.notice = func(text string) { notices = append(notices, text) }
+			chain.warn = func(text string) { warnings = append(warnings, text) }
+			for id := range 3 {
+				if floor, done := chain.newProbe()(object{"id": id}); floor != 99 || !done {
+					t.Errorf("%s, remembers=%t: split %d has the floor %d", name, remembers, id, floor)
+				}
+			}
+			if len(notices) != 1 || !strings.Contains(notices[0], `: map "mark", time "mark-time";`) || len(warnings) != want {
+				t.Errorf("%s, remembers=%t: notices %q, warnings %q", name, remembers, notices, warnings)
+			}
+		}
+	}
 }

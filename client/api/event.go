@@ -54,6 +54,7 @@ const (
 	EventPoison              = "POISON"    // a careful replay has begun or ended, or a record was named
 	EventSkip                = "SKIP"      // a record is skipped
 	EventWarning             = "WARNING"   // an operator has called Runtime.Warn
+	EventNotice              = "NOTICE"    // see Job.Notices
 	EventEnded               = "ENDED"
 )
 

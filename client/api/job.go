@@ -75,6 +75,9 @@ type Job struct {
 	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.
 	// The job's events have all.
 	Warnings []Event `json:"warnings,omitempty"`
+	// Notices are facts about the job that are not faults, such as which of its functions are probed.
+	// These are the ones that this JobManager has received. The job's events have all.
+	Notices []Event `json:"notices,omitempty"`
 
 	// Careful is set while the job replays its input record by record, to find a poison record.
 	Careful bool `json:"careful-replay,omitempty"`

@@ -287,6 +287,9 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 		e := &j.Warnings[i]
 		head = append(head, []string{"warning", formatTime(e.Time) + " UTC  " + firstLine(e.Text)})
 	}
+	for i := range j.Notices {
+		head = append(head, []string{"notice", firstLine(j.Notices[i].Text)})
+	}
 	for _, text := range pausedSplits(j) {
 		head = append(head, []string{"paused", text})
 	}

@@ -106,3 +106,59 @@ func TestFilterWithMemory(t *testing.T) {
 		})
 	}
 }
+
+// TestMapWithMemory checks that a job warns exactly if probing has changed its results, and that the
+// advice keeps them right.
+func TestMapWithMemory(t *testing.T) {
+	for probed, opts := range [][]weir.Option{{weir.NoProbing}, nil} {
+		synctest.Test(t, func(t *testing.T) {
+			in := &input{dir: t.TempDir()}
+			in.write(t, []rec{{Split: 0}, {Split: 1}, {Split: 2}})
+			var seen sync.Map
+			mark := func(v rec) rec {
+				if _, old := seen.LoadOrStore(v, true); old {
+					v.Key = 1
+				}
+				return v
+			}
+			x := start(t, 2, func(env *weir.Env, sink weir.Sink[rec]) {
+				env.From("in", file.Lines(in.dir)).Map("parse", parse).Map("mark", mark).
+					EventTime(timeOf, 0, opts...).To("out", sink)
+			})
+			_, err := x.cluster.Wait(t.Context(), x.id)
+			check(t, err)
+			marked := slices.ContainsFunc(x.output("out"), func(v rec) bool { return v.Key == 1 })
+			j := x.view()
+			if marked != (probed == 1) || len(j.Warnings) != probed || len(j.Notices) != probed ||
+				marked && !strings.Contains(j.Warnings[0].Text, "weir.NoProbing") {
+				t.Errorf("records %v, warnings %+v, notices %+v", x.output("out"), j.Warnings, j.Notices)
+			}
+		})
+	}
+}
+
+// TestProbedFunctionsAreNamedOnce checks that a job names its probed functions in the attempt that first
+// probes, and in no later one.
+func TestProbedFunctionsAreNamedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := &input{dir: t.TempDir()}
+		x := start(t, 4, func(env *weir.Env, sink weir.Sink[rec]) {
+			env.From("in", file.Lines(in.dir, file.Watch(time.Second))).Map("parse", parse).
+				EventTime(timeOf, 0).Map("later", weir.Self[rec]).To("out", sink)
+		})
+		x.await("the job has a checkpoint", func() bool { return x.view().LastCheckpoint != nil })
+		if notices := x.view().Notices; len(notices) > 0 {
+			t.Errorf("before the first file: %+v", notices)
+		}
+		for round := range 3 {
+			x.cluster.KillWorker(0)
+			x.cluster.KillWorker(1)
+			in.write(t, []rec{{Split: 2 * round}, {Split: 2*round + 1}})
+			x.await("the files are read", func() bool { return len(x.output("out")) == 2*(round+1) })
+		}
+		j := x.view()
+		if len(j.Notices) != 1 || len(j.Warnings) > 0 || !strings.Contains(j.Notices[0].Text, `: map "parse", time "parse-time";`) {
+			t.Errorf("notices %+v, warnings %+v", j.Notices, j.Warnings)
+		}
+	})
+}

@@ -19,8 +19,11 @@ const (
 // with many warnings does not hide those of others. The zero value is ready to use. It is not safe
 // for concurrent use.
 type WarningLimit struct {
-	of map[string]warningCount // by uid
+	of      map[string]warningCount // by uid
+	notices map[notice]bool         // those that were admitted
 }
+
+type notice struct{ uid, text string }
 
 type warningCount struct {
 	since time.Time
@@ -28,10 +31,17 @@ type warningCount struct {
 }
 
 // Admit reports whether w is to be shown, and shortens its text. It replaces the text of the first
-// warning beyond the limit by a notice.
+// warning beyond the limit. A notice is admitted once.
 func (l *WarningLimit) Admit(now time.Time, w *weirpb.Warning) bool {
 	if l.of == nil {
 		l.of = map[string]warningCount{}
+		l.notices = map[notice]bool{}
+	}
+	if w.Notice {
+		n := notice{w.Uid, w.Text}
+		repeated := l.notices[n]
+		l.notices[n] = true
+		return !repeated
 	}
 	c := l.of[w.Uid]
 	if c.n == 0 || now.Sub(c.since) >= warningPeriod {

@@ -551,6 +551,7 @@ func (h *History) Fill(j *api.Job, pointers []*metapb.CheckpointPointer) {
 	j.Checkpoints.History = []api.Checkpoint{}
 	h.fillStates(j)
 	j.Rescales, j.Warnings = h.rescales.all, h.warnings.newest()
+	j.Notices = slices.Clone(h.warnings.notices)
 	j.Checkpoints.Summary, j.Checkpoints.Recent = h.Summary(), h.recent
 	view := func(recorded checkpoint) api.Checkpoint {
 		c := recorded.view()

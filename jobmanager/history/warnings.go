@@ -23,11 +23,12 @@ const (
 
 // warnings holds the recent warnings of a job's operators.
 type warnings struct {
-	limit  stats.WarningLimit
-	recent []api.Event // newest last
+	limit   stats.WarningLimit
+	recent  []api.Event // newest last
+	notices []api.Event
 }
 
-// Warned adds a warning to the history, and returns its entry for the event log. ok is false if the
+// Warned adds a warning or notice to the history, and returns its entry for the event log. ok is false if the
 // warning is known already, or beyond the limit of its operator.
 func (h *History) Warned(now time.Time, w *weirpb.Warning) (e api.Event, ok bool) {
 	all := &h.warnings
@@ -36,6 +37,11 @@ func (h *History) Warned(now time.Time, w *weirpb.Warning) (e api.Event, ok bool
 	same := func(o api.Event) bool { return o.Time.Equal(e.Time) && o.Text == e.Text }
 	if slices.ContainsFunc(all.recent, same) || !all.limit.Admit(now, w) {
 		return e, false
+	}
+	if w.Notice {
+		e.Type = api.EventNotice
+		all.notices = append(all.notices, e)
+		return e, true
 	}
 	e.Text = text()
 	all.recent = append(all.recent[max(0, len(all.recent)+1-knownWarnings):], e)

@@ -6201,13 +6201,14 @@ func (x *Report) GetWarnings() []*Warning {
 	return nil
 }
 
-// Warning is a call of operator.Runtime.Warn.
+// Warning is a call of operator.Runtime.Warn, or a notice of the runtime.
 type Warning struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Uid           string                 `protobuf:"bytes,1,opt,name=uid,proto3" json:"uid,omitempty"`
 	Subtask       uint32                 `protobuf:"varint,2,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	TimeNs        int64                  `protobuf:"zigzag64,3,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // since 1970; it differs for all warnings of a worker
 	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	Notice        bool                   `protobuf:"varint,5,opt,name=notice,proto3" json:"notice,omitempty"` // it is a fact about a healthy job, and is shown only once
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6268,6 +6269,13 @@ func (x *Warning) GetText() string {
 		return x.Text
 	}
 	return ""
+}
+
+func (x *Warning) GetNotice() bool {
+	if x != nil {
+		return x.Notice
+	}
+	return false
 }
 
 // Wait describes an operator that is blocked in one call, or keeps getting errors from its server.
@@ -7830,12 +7838,13 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\bsubtasks\x18\x01 \x03(\v2\x19.weir.control.v1.CountersR\bsubtasks\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x122\n" +
 	"\aprocess\x18\x03 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\x124\n" +
-	"\bwarnings\x18\x04 \x03(\v2\x18.weir.control.v1.WarningR\bwarnings\"b\n" +
+	"\bwarnings\x18\x04 \x03(\v2\x18.weir.control.v1.WarningR\bwarnings\"z\n" +
 	"\aWarning\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x18\n" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x12R\x06timeNs\x12\x12\n" +
-	"\x04text\x18\x04 \x01(\tR\x04text\"\xc6\x01\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x16\n" +
+	"\x06notice\x18\x05 \x01(\bR\x06notice\"\xc6\x01\n" +
 	"\x04Wait\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.OperatorKindR\x04kind\x12\x12\n" +

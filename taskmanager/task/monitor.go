@@ -81,11 +81,22 @@ func (m *monitor) begins(c call) {
 type warningReporter interface{ Warning(w *weirpb.Warning) }
 
 // Warn implements operator.Monitor.
-func (m *monitor) Warn(uid, text string) {
+func (m *monitor) Warn(uid, text string) { m.send(uid, &weirpb.Warning{Text: text}) }
+
+// Notice tells the user a fact about the operator that is not a fault. Each attempt may repeat it;
+// the job shows it once.
+func (l *Linker) Notice(text string) {
+	l.t.rt.Log.Info(text)
+	l.t.monitor.send(l.UID(), &weirpb.Warning{Text: text, Notice: true})
+}
+
+// send adds the origin and the time to w, and reports it.
+func (m *monitor) send(uid string, w *weirpb.Warning) {
 	if r, ok := m.t.o.Reporter.(warningReporter); ok {
-		r.Warning(&weirpb.Warning{
-			Uid: m.operator(uid).Uid, Subtask: uint32(m.t.o.Subtask.Index), TimeNs: m.t.o.Now().UnixNano(), Text: text,
-		})
+		w.Uid = m.operator(uid).Uid
+		w.Subtask = uint32(m.t.o.Subtask.Index)
+		w.TimeNs = m.t.o.Now().UnixNano()
+		r.Warning(w)
 	}
 }
 

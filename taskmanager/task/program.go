@@ -32,6 +32,8 @@ type Program struct {
 	// OnWarning, if set, is called with each warning that is sent to the JobManager, from any
 	// goroutine. Local mode prints them.
 	OnWarning func(uid string, subtask int, text string)
+	// OnNotice is OnWarning for notices.
+	OnNotice func(uid string, subtask int, text string)
 }
 
 // Operator is the code of one operator of the plan.

@@ -129,8 +129,12 @@ func (r subtaskReporter) Warning(m *weirpb.Warning) {
 	if m.Text = shown(m.Text); !r.w.warnings.admit(m) {
 		return
 	}
-	if f := r.program.OnWarning; f != nil {
-		f(m.Uid, int(m.Subtask), m.Text)
+	show := r.program.OnWarning
+	if m.Notice {
+		show = r.program.OnNotice
+	}
+	if show != nil {
+		show(m.Uid, int(m.Subtask), m.Text)
 	}
 	r.report(&weirpb.Report{Warnings: []*weirpb.Warning{m}})
 }

@@ -454,6 +454,7 @@ export interface Job {
   "last-failure": Failure | null;
   name: string;
   needs?: string[];
+  notices?: Event[];
   parallelism: number;
   params?: string[];
   "poison-record"?: PoisonRecord;
