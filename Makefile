@@ -95,7 +95,7 @@ test-deploy:
 # test-cluster runs the programs and daemons of the newest release; these are the others.
 test-releases:
 	for commit in $$(sed '$$d' integration/released/commits.txt); do \
-		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket)$$' \
+		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket|Slot)$$' \
 			./integration/released -release $$commit || exit; done
 
 # Longer runs of tests that test-all runs with small counts

@@ -14,7 +14,7 @@ import (
 )
 
 // TestReleasedCopied starts a current cluster on a copy of each release's data at another path. The
-// releases did not record their location, so the cluster must infer that it has changed.
+// releases before 0.3 did not record their location, so the cluster must infer that it has changed.
 func TestReleasedCopied(t *testing.T) {
 	t.Parallel()
 	for _, archive := range storedArchives(t) {

@@ -22,6 +22,13 @@ import (
 // its input ends.
 const everyState = "./integration/released/everystate"
 
+// tableLoad joins a stream with a table, and changeFeed reads a table of PostgreSQL. Both need 0.3 or
+// later.
+const (
+	tableLoad  = "./integration/released/tableload"
+	changeFeed = "./integration/released/changefeed"
+)
+
 // release is the released commit whose programs and daemons these tests run. The gate tests the
 // newest one, and `make test-releases` the earlier ones.
 var release = flag.String("release", Newest(), "the released `commit` whose programs are run")
@@ -29,18 +36,24 @@ var release = flag.String("release", Newest(), "the released `commit` whose prog
 // The releases of 0.1.
 const first01, last01 = "65fb166", "9f1c307"
 
+// withoutTables lists the releases that have no tables, job manifests or scheduled savepoints.
+var withoutTables = []string{first01, last01, "8c3c671"}
+
 // releaseIs reports whether the release under test is one of these.
 func releaseIs(commits ...string) bool { return slices.Contains(commits, (*release)[:7]) }
 
 // releasedBinary builds a main package from the source of a release, once for all tests, and
-// returns the path of the binary. The source of everystate is always the current one.
+// returns the path of the binary. The source of this package's jobs is always the current one.
 func releasedBinary(t testing.TB, commit, pkg string) string {
 	t.Helper()
 	requireCommit(t, commit)
 	source := harness.BuildOnce(t, filepath.Join(commit[:7], "source"), func(dir string) error {
-		program := filepath.Join(dir, everyState)
-		return errors.Join(Unpack(commit, dir), os.RemoveAll(program),
-			os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, everyState))))
+		err := Unpack(commit, dir)
+		for _, job := range []string{everyState, tableLoad, changeFeed} {
+			program := filepath.Join(dir, job)
+			err = errors.Join(err, os.RemoveAll(program), os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, job))))
+		}
+		return err
 	})
 	return harness.BuildOnce(t, filepath.Join(commit[:7], filepath.Base(pkg)), func(out string) error {
 		return Build(source, pkg, out)

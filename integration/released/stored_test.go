@@ -26,10 +26,10 @@ import (
 // because their HA metadata contains it.
 const storedDir = "/tmp/weir-stored"
 
-// store makes TestReleasedStored create the test data instead of checking it. The test then runs
-// the newest release, and archives one cluster for each entry of storedKinds:
+// store makes TestReleasedStored and TestReleasedStoredTables create the test data instead of
+// checking it. They then run the newest release, and archive its clusters:
 //
-//	go test -tags cluster -count=1 -run 'TestReleasedStored$' ./integration/released -store
+//	go test -tags cluster -count=1 -run TestReleasedStored ./integration/released -store
 //
 // Existing archives are never overwritten.
 var store = flag.Bool("store", false, "write data of the release to released/testdata/COMMIT-KIND, which must not exist")
@@ -212,8 +212,8 @@ func storedCluster(t *testing.T, program, kind, dir string) *harness.Cluster {
 	return c
 }
 
-// writeStored runs jobs on a released cluster, kills the cluster, and archives its data in dir.
-func writeStored(t *testing.T, dir, kind string) {
+// startStored starts a released cluster whose data will be archived in dir.
+func startStored(t *testing.T, dir, kind string) *harness.Cluster {
 	t.Helper()
 	if _, err := os.Stat(dir); err == nil {
 		t.Fatalf("%s already exists, and the data of a release must not be overwritten", dir)
@@ -223,6 +223,13 @@ func writeStored(t *testing.T, dir, kind string) {
 	c.JobManagers[0].Start(t)
 	c.TaskManagers[0].Start(t)
 	c.AwaitSlots(2)
+	return c
+}
+
+// writeStored runs jobs on a released cluster, kills the cluster, and archives its data in dir.
+func writeStored(t *testing.T, dir, kind string) {
+	t.Helper()
+	c := startStored(t, dir, kind)
 	program := releasedBinary(t, *release, everyState)
 	out := filepath.Join(storedDir, "results")
 	c.Must("run", program, "--", "--out", out)
@@ -269,7 +276,7 @@ func packStored(t *testing.T, archive string) {
 	w := tar.NewWriter(packed)
 	err = filepath.WalkDir(storedDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() || strings.Contains(path, "/taskmanager-0/") ||
-			strings.Contains(path, "/objects/") || e.Name() == "0.tmp" {
+			strings.Contains(path, "/objects/") || strings.Contains(path, "/_job/program-") || e.Name() == "0.tmp" {
 			return err
 		}
 		text, err := os.ReadFile(path)

@@ -13,6 +13,8 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // trouble is the package of a job that misbehaves in the way that its flags select.
@@ -31,7 +33,13 @@ func TestReleasedUpgradeCommand(t *testing.T) {
 func testUpgradeCommand(t *testing.T, commit string) {
 	t.Parallel()
 	program := releasedBinary(t, commit, trouble)
-	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 4})
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 4, Late: true})
+	if commit == last01 { // see TestReleasedCommandRefuses
+		daemon := asVersion(c, harness.Weir(t), weirpb.MinorOf("0.3"))
+		c.JobManagers[0].Program = daemon
+		c.TaskManagers[0].Program = daemon
+	}
+	c.Start()
 	c.CLI = releasedBinary(t, commit, "./cmd/weir")
 	job := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 100_000}
 	install := func(rate int, flags ...string) string {
@@ -73,6 +81,26 @@ func testUpgradeCommand(t *testing.T, commit string) {
 		all[0].Job != last {
 		t.Errorf("lineages %+v, %v", all, err)
 	}
+}
+
+// TestReleasedCommandRefuses checks the command of 0.1, which itself refuses to submit programs to a
+// cluster that is more than two minor versions newer. It must leave the job running, and its advice
+// must work with the program of 0.1.
+func TestReleasedCommandRefuses(t *testing.T) {
+	t.Parallel()
+	program := releasedBinary(t, last01, trouble)
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2})
+	job := harness.Numbering{Output: filepath.Join(c.Dir, "output"), N: 30_000}
+	id := takeover{c, program}.start(job)
+	before := c.Describe(id)
+	upgrade := slices.Concat([]string{"upgrade", id, program}, job.Args(400_000))
+	c.CLI = releasedBinary(t, last01, "./cmd/weir")
+	harness.CheckError(t, c.Run(upgrade...), 5, "use weir "+buildflags.Version())
+	c.Must("savepoint", id, filepath.Join(c.Dir, "savepoints"))
+	c.CLI = ""
+	c.CheckUnharmed(before, "the refused upgrade")
+	c.AwaitFinished(c.Must(upgrade...).LastLine())
+	harness.CheckWrittenOnce(t, job.Output, job.N)
 }
 
 // TestReleasedBlueGreen runs a blue/green upgrade of everystate from the released program to the
