@@ -69,8 +69,10 @@ func TestChecksumGolden(t *testing.T) {
 
 // TestFirstFormat: splits of format 1, which has no undivided files, can still be read.
 func TestFirstFormat(t *testing.T) {
-	b := encodeSplit(goldenRanges[:3])
-	b[0] = 1
+	b, _ := hex.DecodeString("01" +
+		"00092f6c6f67732f612d31" + "00" + "8202" + "8080808020" + "aab4deffbbe1abb42c" + "01" +
+		"080132" + "8202" + "ac02" + "ac02" + "09" + "00" +
+		"0602ff00" + "01" + "02" + "03" + "00" + "01")
 	if got, err := decodeSplit(nil, b); err != nil || !slices.Equal(got, goldenRanges[:3]) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}

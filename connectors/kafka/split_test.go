@@ -13,11 +13,12 @@ func TestSplitFormat(t *testing.T) {
 		t.Errorf("format 1 is read as %+v, %v", old, err)
 	}
 	copy(s.id[:], "0123456789abcdef")
-	if got, want := s.encode(), "\x02"+fields+"0123456789abcdef"; string(got) != want {
-		t.Errorf("%q, want %q", got, want)
+	want := "\x02" + fields + "0123456789abcdef"
+	if got, err := decodeSplit([]byte(want)); string(s.encode()) != want || got != s || err != nil {
+		t.Errorf("%q, want %q; it is read as %+v, %v", s.encode(), want, got, err)
 	}
 	s.period = period{skipTo: 301, from: 1, until: 2}
-	want := "\x03" + fields + "0123456789abcdef\xda\x04\x02\x04"
+	want = "\x03" + fields + "0123456789abcdef\xda\x04\x02\x04"
 	if got, err := decodeSplit([]byte(want)); string(s.encode()) != want || got != s || err != nil {
 		t.Errorf("%q, want %q; it is read as %+v, %v", s.encode(), want, got, err)
 	}

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/weirstream/weir/codec"
@@ -28,8 +29,13 @@ func TestFileGolden(t *testing.T) {
 	if string(file) != want {
 		t.Errorf("file %q, want %q", file, want)
 	}
-	if _, err := eachRecord([]byte(want), c, nil, func(row) bool { return true }); err != nil {
-		t.Error(err)
+	var got []row
+	_, err := eachRecord([]byte(want), c, nil, func(r row) bool {
+		got = append(got, r)
+		return true
+	})
+	if err != nil || !slices.Equal(got, []row{{"a", 1}, {"", -1}}) {
+		t.Errorf("read as %v, %v", got, err)
 	}
 }
 

@@ -180,6 +180,8 @@ const policy = `
 	# Jobs with real tasks, but without JobManager and TaskManagers, for tests of this module.
 	taskmanager/task, statebackend/backend, coordinator/restore < internal/jobtest;
 	internal/jobtest < weir;
+	# Checks the golden bytes of state, for tests of this module.
+	codec < internal/codectest;
 
 	# The API for programs. It links edges and operators, and so exchange and task.
 	client, operator, window, codec, taskmanager/exchange, taskmanager/task < weir;

@@ -187,6 +187,14 @@ func TestFormat(t *testing.T) {
 		if err != nil || string(b) != string(want) {
 			t.Errorf("%s is now\n%s\nand was (%v)\n%s", name, b, err, want)
 		}
+		var read any = new(entry)
+		if strings.HasSuffix(name, "snapshot") {
+			read = new(state)
+		}
+		check(t, decode(name, want, read))
+		if again := encode(read); string(again) != string(b) {
+			t.Errorf("%s is read as\n%s", name, again)
+		}
 		b[len(b)-2] ^= 1
 		if err := decode(name, b, new(any)); !errors.Is(err, ha.ErrDamaged) {
 			t.Errorf("%s with a flipped bit: %v", name, err)

@@ -1,0 +1,43 @@
+package rabbitmq
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// TestQueueGolden fixes the layout of format 2, with ids and a message.
+func TestQueueGolden(t *testing.T) {
+	const stored = "\x02\x06orders\x01" + "\x01\x02\x01a\x02bc" + "\x01\x01m\x01x\x01k\x0a\x04body" + "F\x01\x01hS\x01v"
+	q, err := decodeQueue([]byte(stored))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if q.name != "orders" || q.offset != -1 || q.ids["a"] == nil || q.ids["bc"] == nil || len(q.taken) != 1 {
+		t.Fatalf("read as %+v", q)
+	}
+	want := amqp.Delivery{
+		MessageId: "m", Exchange: "x", RoutingKey: "k", Timestamp: time.Unix(5, 0),
+		Body: []byte("body"), Headers: amqp.Table{"h": "v"},
+	}
+	if got := q.taken[0].delivery; !reflect.DeepEqual(got, want) {
+		t.Errorf("the message is %+v, want %+v", got, want)
+	}
+	if got := q.encode(); string(got) != stored {
+		t.Errorf("written as %q", got)
+	}
+}
+
+// TestMovedQueueGolden fixes the layout of format 3.
+func TestMovedQueueGolden(t *testing.T) {
+	const stored = "\x03\x06orders\x00\xd8\x04\x00\x00"
+	q, err := decodeQueue([]byte(stored))
+	if err != nil || q.name != "orders" || q.offset != 0 || !q.moved || q.since != 300 {
+		t.Fatalf("read as %+v, %v", q, err)
+	}
+	if got := q.encode(); string(got) != stored {
+		t.Errorf("written as %q", got)
+	}
+}

@@ -1,0 +1,19 @@
+package wal
+
+import (
+	"testing"
+
+	"github.com/weirstream/weir/internal/codectest"
+)
+
+// TestSinkStateGolden reads the elements of the states "pending" and "taken".
+func TestSinkStateGolden(t *testing.T) {
+	codectest.Golden(t,
+		"\x01\x01\apromise\x00jstruct{ID string;Checkpoint uint64;Subtask int32;Records uint64;Files []string;Job string;Operator string}",
+		"\x05batch\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x02\x01x\x01y\x03job\x03out",
+		promise{ID: "batch", Checkpoint: 2, Subtask: 3, Records: 4, Files: []string{"x", "y"}, Job: "job", Operator: "out"})
+	codectest.Golden(t,
+		"\x01\x01\x05taken\x00Bstruct{Job string;Operator string;Subtask int32;Checkpoint uint64}",
+		"\x03job\x03out\x03\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00",
+		taken{Job: "job", Operator: "out", Subtask: 3, Checkpoint: 2})
+}
