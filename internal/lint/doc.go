@@ -1,5 +1,5 @@
 // Package lint checks the rules for the source code: imports, pure packages, sizes of functions and files,
-// names and comments of packages, generated code, and names that the documents mention.
+// names and comments of packages, generated code, stored formats, and names that the documents mention.
 //
 // The tests without a build tag parse the source and never build it, so they are fast, and work
 // while some package does not compile. Those with the tag lint need the programs of `make tools`.
