@@ -127,7 +127,7 @@ func (g *upgrader) observe(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ErrNoJob) {
 		return err
 	}
-	g.jobs = lineage.Jobs{Old: old.JobState, New: next.JobState, NewRuns: next.Running}
+	g.jobs = lineage.Jobs{Old: old.JobState, New: next.JobState, OldRuns: old.Running, NewRuns: next.Running}
 	return nil
 }
 
@@ -151,6 +151,7 @@ func (g *upgrader) do(ctx context.Context, a lineage.Action) (r lineage.Result) 
 		r.Err = g.start(ctx, a)
 	case lineage.Check:
 		r.Notes, r.Err = g.check(ctx, a.Record, a.Aligned)
+		r.OriginLost = a.Origin != "" && !isWhole(ctx, a.Origin)
 	case lineage.Preload:
 		r.Cold, r.Err = g.preload(ctx, a)
 	case lineage.Promote:

@@ -475,3 +475,85 @@ func TestUpgradeAfterRescale(t *testing.T) {
 		}
 	})
 }
+
+// failOnceFromSavepoint starts secondJob from a savepoint, whose path it returns. The job fails once,
+// restarts after the given delay, and takes no checkpoint unless it is asked to.
+func (w *world) failOnceFromSavepoint(delay string) (origin string) {
+	tm := w.upgradable()
+	origin = w.stop(string(testJob))
+	must(w.submitJob(secondJob, api.Restore{Path: origin}, "execution.checkpointing.interval=10 h",
+		"restart-strategy.type=fixed-delay", "restart-strategy.fixed-delay.delay="+delay))(w.t)
+	w.until("it is deployed", func() bool { return tm.saw("deploy") == 2 })
+	tm.set(func() {
+		d := tm.deployed[2]
+		tm.status(d, d.Subtasks[0].Subtask, weirpb.SubtaskStatus_STATE_FAILED)
+	})
+	<-time.After(time.Minute) // virtual time
+	return origin
+}
+
+// TestUpgradeWithLostOrigin upgrades a job that runs again after a failure, and whose only snapshot is
+// gone, to a program that fails. The old program must run afterwards (I36).
+func TestUpgradeWithLostOrigin(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode     string
+		stuck    bool // the job completes no checkpoint
+		wantCode string
+	}{
+		"last-state":       {mode: api.ModeLastState, wantCode: "SNAPSHOT_NOT_FOUND"},
+		"stateless":        {mode: api.ModeStateless, wantCode: "UPGRADE_FAILED"},
+		"stateless, stuck": {mode: api.ModeStateless, stuck: true, wantCode: "NO_CHECKPOINT"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				origin := w.failOnceFromSavepoint("1 s")
+				must(0, os.RemoveAll(origin))(t)
+				if tm := w.tms[0]; c.stuck {
+					tm.set(func() { tm.ignores = "full" })
+				}
+				u := w.upgrade(string(secondJob), api.UpgradeRequest{Args: []string{"fail"}, Mode: c.mode})
+				if u.Error == nil || u.Error.Code != c.wantCode || !slices.Equal(w.live(), []string{u.Job}) {
+					t.Fatalf("%q run after %v", w.live(), u.Error)
+				}
+				if w.viewOf(job.ID(u.Job)).StartedFrom == nil {
+					t.Error("the old program runs without its state")
+				}
+			})
+		})
+	}
+}
+
+// TestUpgradeOfDownJobWithLostOrigin checks that a stateless upgrade replaces a job that is down and
+// whose only snapshot is gone, and warns that there is no way back.
+func TestUpgradeOfDownJobWithLostOrigin(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		origin := w.failOnceFromSavepoint("10 h")
+		must(0, os.RemoveAll(origin))(t)
+		u := w.upgrade(string(secondJob), api.UpgradeRequest{Args: []string{"good"}, Mode: api.ModeStateless})
+		if u.Phase != api.UpgradeCompleted || !strings.Contains(fmt.Sprint(u.Notes), "warning: a rollback would fail") {
+			t.Errorf("%+v", u)
+		}
+	})
+}
+
+// TestOriginLostDuringUpgrade deletes the only snapshot of a job while an upgrade cancels the job. The
+// error must name the snapshot, and nothing may start without the state.
+func TestOriginLostDuringUpgrade(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		origin := w.failOnceFromSavepoint("1 s")
+		w.store.SetFault(func(txn ha.Txn) (bool, error) {
+			if slices.ContainsFunc(txn.Puts, func(e ha.Entry) bool { return strings.HasSuffix(e.Key, "/intent") }) {
+				return false, os.RemoveAll(origin)
+			}
+			return false, nil
+		})
+		u := w.upgrade(string(secondJob), api.UpgradeRequest{Args: []string{"good"}, Mode: api.ModeLastState})
+		if u.Error == nil || u.Error.Code != "NOT_STARTED" || !strings.Contains(u.Error.Error(), origin) {
+			t.Errorf("the upgrade: %v", u.Error)
+		}
+		_, err := w.manager.API().StartAgain(t.Context(), secondJob, api.StartRequest{})
+		if code(err) != "SNAPSHOT_NOT_FOUND" || len(w.live()) > 0 {
+			t.Errorf("%q run after a start that returns %v", w.live(), err)
+		}
+	})
+}

@@ -30,8 +30,8 @@ import (
 // Jobs is the state of the jobs of an upgrade. A job that does not exist is nil.
 type Jobs struct {
 	Old, New *ha.JobState
-	// NewRuns is true while all subtasks of the new job run.
-	NewRuns bool
+	// OldRuns and NewRuns are true while all subtasks of that job run.
+	OldRuns, NewRuns bool
 }
 
 // Action is the next step of an upgrade. The zero value tells the caller to wait until something
@@ -57,6 +57,9 @@ type Action struct {
 	// Aligned, if true, makes a Check action ignore the checkpoint's in-flight records. The
 	// checkpoint that later stops the old job will not have any.
 	Aligned bool
+	// Origin, if set, is the path of a snapshot whose files a Check action looks for. The old job has
+	// started from it, and is about to be cancelled without a checkpoint of its own.
+	Origin string
 }
 
 // Kind is a kind of Action.
@@ -82,6 +85,8 @@ type Result struct {
 	// Cold is true if a Preload action has found that the new program cannot preload state. All its
 	// state is then restored when it replaces the old job.
 	Cold bool
+	// OriginLost is true if a Check action has found that the snapshot Action.Origin is not whole.
+	OriginLost bool
 }
 
 // trialPeriod is how long the new job runs before the upgrade asks it for a checkpoint. Once the
@@ -107,6 +112,7 @@ type Upgrader struct {
 	previous     Action
 	began        time.Time // when the previous action began
 	checked      []string  // messages from a successful Check action; nil until then
+	originLost   bool      // Result.OriginLost of that action
 	runningSince time.Time // since when all subtasks of the new job run
 	rounds       rounds
 	notLoaded    int // consecutive failed preloads
@@ -147,6 +153,7 @@ func (s step) applyResult(r Result) (Action, bool) {
 		return s.enterRollback(failed("the new program can't load the state: " + r.Err.Error())), true
 	case r.Err == nil && kind == Check:
 		s.checked = append([]string{}, r.Notes...)
+		s.originLost = r.OriginLost
 	case r.Err == nil && kind == Preload && s.u.Phase == metapb.Upgrade_PHASE_STANDBY && !s.u.ClientStops &&
 		s.Old.Result == nil:
 		took := s.now.Sub(s.began)
@@ -199,9 +206,10 @@ func (s step) check() Action {
 	if s.Old.Result != nil {
 		return s.enterRollback(s.oldEnded())
 	}
-	cancel := !s.u.BlueGreen && failing(s.Old) &&
-		(s.u.MayCancel == metapb.Upgrade_CANCEL_FAILING ||
-			s.u.MayCancel == metapb.Upgrade_CANCEL_WITHOUT_CHECKPOINT && !s.Old.Checkpointed())
+	if s.originLost && s.Old.Checkpointed() { // the check is repeated with that checkpoint
+		s.checked, s.originLost = nil, false
+	}
+	cancel := s.cancels()
 	if !cancel && !s.u.ClientStops {
 		o := &metapb.Operation{Kind: metapb.Operation_KIND_CHECKPOINT, TriggerId: s.trigger("check")}
 		switch found := findOperation(s.Old, o.TriggerId); {
@@ -217,9 +225,17 @@ func (s step) check() Action {
 		}
 	}
 	if s.checked == nil {
-		return Action{Kind: Check, Job: s.u.OldJob, Record: s.u.Record, Aligned: !cancel}
+		a := Action{Kind: Check, Job: s.u.OldJob, Record: s.u.Record, Aligned: !cancel}
+		if cancel && !s.Old.Checkpointed() {
+			a.Origin = s.Old.Record.RestoreFrom
+		}
+		return a
 	}
 	notes := s.checked
+	if s.originLost {
+		notes = append(slices.Clone(notes), fmt.Sprintf("warning: a rollback would fail: job %s has no checkpoint, "+
+			"and %s, from which it has started, can't be restored", s.u.OldJob, s.Old.Record.RestoreFrom))
+	}
 	if s.u.Savepoint && !cancel {
 		o := &metapb.Operation{Kind: metapb.Operation_KIND_SAVEPOINT, TriggerId: s.trigger("savepoint")}
 		switch found := findOperation(s.Old, o.TriggerId); {
@@ -247,6 +263,17 @@ func (s step) check() Action {
 	a := s.enter(metapb.Upgrade_PHASE_STOP, notes...)
 	a.Upgrade.Cancel = cancel
 	return a
+}
+
+// cancels reports whether the old job is to be cancelled instead of stopped. A job that runs again
+// after its failure, and whose origin is lost, has the only copy of its state. It must take a
+// checkpoint first, or a rollback would have nothing to start from (I36).
+func (s step) cancels() bool {
+	if s.u.BlueGreen || !failing(s.Old) || s.originLost && s.OldRuns {
+		return false
+	}
+	return s.u.MayCancel == metapb.Upgrade_CANCEL_FAILING ||
+		s.u.MayCancel == metapb.Upgrade_CANCEL_WITHOUT_CHECKPOINT && !s.Old.Checkpointed()
 }
 
 // standby returns the next action of the STANDBY phase. The new job loads one checkpoint of the old
@@ -546,7 +573,7 @@ func (s step) newEnded(when string) error {
 
 func (s step) noCheckpoint(why string) error {
 	hint := advice.Describe(s.u.OldJob).For("see why, and try again")
-	if failing(s.Old) {
+	if failing(s.Old) && !s.originLost {
 		hint = advice.UpgradeFromLastState(s.u.OldJob, "it keeps failing; to replace it from its last checkpoint")
 	}
 	return api.NewError(api.ErrUnavailable, "NO_CHECKPOINT", "the old job completes no checkpoint: "+why, hint.String())

@@ -179,12 +179,12 @@ func (w *world) checkLineage(before, l *metapb.Lineage) {
 	}
 	w.Counts["upgrades-"+strings.ToLower(strings.TrimPrefix(u.Phase.String(), "PHASE_"))]++
 	old, next := w.facts[u.OldJob], w.facts[u.NewJob]
-	ends := func(f *facts) bool {
-		return f != nil && (f.disturbed || f.output != nil && f.output.ends || w.lostOrigin(f))
-	}
+	ends := func(f *facts) bool { return f != nil && (f.disturbed || f.output != nil && f.output.ends) }
 	switch {
 	case u.Phase == metapb.Upgrade_PHASE_FAILED && next != nil && next.published && u.Code != lineage.NotStarted:
 		w.fail("I36", "upgrade %s is rolled back after %s has published", u.TriggerId, next.id)
+	case u.Cancel && u.Code == lineage.NotStarted && w.lostOrigin(old):
+		// The origin was deleted after the check, or the job was down already: see checkCancel.
 	case len(live) == 0 && !u.OldEnded && !ends(old) && !(ends(next) && next.checkpointed):
 		w.fail("I36", "upgrade %s ends as %v, and no program runs: %s", u.TriggerId, u.Phase, u.Failure)
 	case u.Phase == metapb.Upgrade_PHASE_COMPLETED && u.WithoutState && !u.OldEnded:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/jobmanager/history"
@@ -36,6 +37,26 @@ func (w *world) excused(f file) bool {
 func (w *world) lostOrigin(f *facts) bool {
 	by := w.deletedBy[file{Folder: w.real(f.from)}]
 	return !f.checkpointed && by != 0 && by != w.number
+}
+
+// checkCancel is called with each action of an upgrade. If the old job had lost its origin before the
+// check, the upgrade may cancel it only while it is down, and with a warning (I36).
+func (g *upgrader) checkCancel(a lineage.Action) {
+	old := g.facts[g.u.OldJob]
+	if a.Kind == lineage.Check {
+		g.lostBeforeCheck = g.lostOrigin(old)
+	}
+	if !g.lostBeforeCheck || old.checkpointed || g.u.Cancel || !a.Upgrade.GetCancel() {
+		return
+	}
+	warns := func(note string) bool {
+		return strings.HasPrefix(note, "warning: ") && strings.Contains(note, old.from)
+	}
+	if g.runs(old.id) {
+		g.fail("I36", "upgrade %s cancels %s, which runs and has the only copy of its state", g.u.TriggerId, old.id)
+	} else if !slices.ContainsFunc(a.Upgrade.Notes, warns) {
+		g.fail("I36", "upgrade %s cancels %s, and does not warn that %s is gone", g.u.TriggerId, old.id, old.from)
+	}
 }
 
 // inheritOracle tells the oracle that its jobs are those of an earlier site. arrived has the snapshots

@@ -90,6 +90,9 @@ type upgrader struct {
 	observed lineage.Jobs
 	since    time.Duration // when observed was read
 	unpin    func()
+
+	// For the oracle.
+	lostBeforeCheck bool // the old job had lost its origin when the last check began
 }
 
 func (l *leader) startUpgrade(id string, u *metapb.Upgrade) {
@@ -103,10 +106,12 @@ func (l *leader) startUpgrade(id string, u *metapb.Upgrade) {
 			g.since = l.now
 			g.observed.Old = l.status(u.OldJob)
 			g.observed.New = l.status(u.NewJob)
-			m := l.masters[u.NewJob]
-			g.observed.NewRuns = m != nil && m.task != nil && m.task.running && !m.task.dead
+			g.observed.OldRuns, g.observed.NewRuns = l.runs(u.OldJob), l.runs(u.NewJob)
 			a := core.Step(l.clock(), g.u, g.observed, result)
-			if result = (lineage.Result{Err: g.do(a)}); result.Err != nil {
+			g.checkCancel(a)
+			result = lineage.Result{Err: g.do(a)}
+			result.OriginLost = a.Origin != "" && !l.isWhole(a.Origin)
+			if result.Err != nil {
 				l.log("upgrade %s: action %d fails: %v", u.TriggerId, a.Kind, result.Err)
 				l.sleep(200 * time.Millisecond)
 			}
@@ -116,6 +121,18 @@ func (l *leader) startUpgrade(id string, u *metapb.Upgrade) {
 		l.resume(id)
 		l.collect()
 	})
+}
+
+// runs reports whether the subtasks of a job run.
+func (l *leader) runs(id string) bool {
+	m := l.masters[id]
+	return m != nil && m.task != nil && m.task.running && !m.task.dead
+}
+
+// isWhole reports whether there is a snapshot at the path at, with all its files.
+func (l *leader) isWhole(at string) bool {
+	s, err := l.open(at)
+	return err == nil && l.whole(s, at)
 }
 
 func (g *upgrader) do(a lineage.Action) (err error) {

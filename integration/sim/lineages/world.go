@@ -81,12 +81,12 @@ type world struct {
 }
 
 // Run simulates one seed.
-func Run(seed uint64) Result { return play(seed, false) }
+func Run(seed uint64) Result { return play(seed, false, (*world).scenario) }
 
 // Replay simulates one seed and records its trace.
-func Replay(seed uint64) Result { return play(seed, true) }
+func Replay(seed uint64) Result { return play(seed, true, (*world).scenario) }
 
-func play(seed uint64, tracing bool) (r Result) {
+func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 	sim := &simulation{
 		Result: Result{Seed: seed, Counts: map[string]int{}}, rng: rand.New(rand.NewPCG(seed, 32)), tracing: tracing,
 		now: time.Second, routines: map[*routine]bool{},
@@ -122,7 +122,7 @@ func play(seed uint64, tracing bool) (r Result) {
 		}
 	}()
 	w.lead()
-	w.spawn(&w.users, w.scenario)
+	w.spawn(&w.users, func() { scenario(w) })
 	for w.Violation == "" && slices.ContainsFunc(w.clusters, func(c *world) bool { return !c.users.dead }) {
 		w.step()
 	}
