@@ -323,6 +323,7 @@ func (d *Dispatcher) snapshotUsers(ctx context.Context) (snapshotUsers, error) {
 		users.Jobs = append(users.Jobs, retention.Job{JobState: s.JobState, Folder: m.CheckpointFolder()})
 	}
 	users.Holds = append(users.Holds, lineages.Holds(users.Jobs)...)
+	users.HeldLineages = lineages.HeldLineages(users.Jobs)
 	return users, nil
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/savepoint"
@@ -164,6 +166,26 @@ func TestIncompleteSnapshotRefused(t *testing.T) {
 			w.upgrade(string(testJob), api.UpgradeRequest{Args: []string{"later"}, Mode: api.ModeLastState}).Error)
 		if jobs := must(w.manager.API().Jobs(t.Context()))(t); len(jobs) != 1 {
 			t.Errorf("%d jobs were accepted", len(jobs)-1)
+		}
+	})
+}
+
+// TestMissingInheritedFileRefused checks that no job starts from a checkpoint that lists a deleted file
+// of an earlier job, as does a claimed one that arrives in a copy after its claim has ended.
+func TestMissingInheritedFileRefused(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		earlier := filepath.Join(w.dir, "checkpoints", "earlier")
+		must(0, os.MkdirAll(earlier+"/shared", 0o700))(t)
+		tm := w.join("tm1")
+		tm.set(func() {
+			tm.runs = []*metapb.Run{{Id: "a", BasePath: earlier, Files: []*metapb.RunFile{{Name: "shared/a", Size: 3}}}}
+		})
+		w.mustSubmit()
+		w.checkpoints(1)
+		w.cancelled()
+		_, err := w.submitJob(secondJob, api.Restore{Path: w.view().LastCheckpoint.Path})
+		if code(err) != "SNAPSHOT_DAMAGED" || !strings.Contains(err.Error(), "shared/a") {
+			t.Errorf("%s: %v", code(err), err)
 		}
 	})
 }
@@ -363,5 +385,39 @@ func TestClaimedIsDeletedLater(t *testing.T) {
 		w.until("its entry is gone", func() bool {
 			return len(must(ha.NewJobs(w.store, nil).Retentions(t.Context()))(t)) == 0
 		})
+	})
+}
+
+// TestHeldJobKeepsClaimed holds a job as on a lagging copy, which has the snapshot that the job has
+// claimed and none of its checkpoints. The snapshot must stay until a job has continued from it (I34).
+func TestHeldJobKeepsClaimed(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx, tm := t.Context(), w.upgradable()
+		path := w.stop(string(testJob))
+		inTheWay := filepath.Join(path, "_deleting") // it delays the deletion at the first site
+		must(0, os.Mkdir(inTheWay, 0o700))(t)
+		must(w.submitJob(secondJob, api.Restore{Path: path, Mode: api.RestoreClaim}))(t)
+		w.until("it is to be deleted", func() bool { return w.logged("claimed snapshots are not deleted yet") > 0 })
+		tm.set(func() { tm.silent = true })
+		<-time.After(time.Minute) // virtual time
+
+		move := lineage.Move{From: []string{w.dir}, To: w.dir}
+		must(0, w.manager.leader().jobs.Inherit(ctx, func(m *ha.Metadata) { move.Apply(time.Now(), m) }))(t)
+		w.stopManager()
+		must(0, os.Remove(inTheWay))(t)
+		must(0, os.RemoveAll(filepath.Join(w.dir, "checkpoints", string(secondJob))))(t)
+		tm.set(func() { tm.silent = false })
+		w.startManager()
+		<-time.After(time.Minute) // virtual time
+
+		a := w.manager.API()
+		if _, err := a.StartAgain(ctx, secondJob, api.StartRequest{}); code(err) != "SNAPSHOT_NOT_FOUND" {
+			t.Fatalf("a release from the missing checkpoint: %v", err)
+		}
+		started := must(a.StartAgain(ctx, secondJob, api.StartRequest{Restore: api.Restore{Path: path}}))(t)
+		w.awaitDeleted(path)
+		if w.viewOf(job.ID(started.JobID)).LastCheckpoint == nil {
+			t.Error("the snapshot is deleted before the new job has a checkpoint")
+		}
 	})
 }

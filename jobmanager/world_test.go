@@ -339,6 +339,7 @@ type scriptedTM struct {
 	refuses         stream.BarrierKind   // checkpoints of this kind are declined
 	table           []byte               // broadcast state of the operator "out"; may be nil
 	owned           []*metapb.OwnedFile  // files that the sink lists in its acks
+	runs            []*metapb.Run        // runs that it lists
 	queued          *metapb.ChannelState // in-flight records in the sink's checkpoints; may be nil
 	ignores         string               // barriers of this kind never arrive
 	args            []string             // program arguments of the last worker started
@@ -676,6 +677,7 @@ func (tm *scriptedTM) ack(d *weirpb.Deploy, s *weirpb.SubtaskRef, c *weirpb.Trig
 	if uid == "out" {
 		snapshot.Results = []*metapb.Result{{Name: "records", Value: &metapb.Result_Sum{Sum: 42}}}
 		snapshot.Owned = tm.owned
+		snapshot.Runs = tm.runs
 		if tm.queued != nil && c.Kind == uint32(stream.CheckpointBarrier) {
 			snapshot.ChannelStates = []*metapb.ChannelState{tm.queued}
 		}

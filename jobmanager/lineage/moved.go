@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -150,6 +151,24 @@ func (v Move) rewritten(f protoreflect.FieldDescriptor, value protoreflect.Value
 // Held reports whether a move has ended the job s, and no job continues it yet.
 func (t Table) Held(s *ha.JobState) bool {
 	return s.Result.GetHeld() && t.Of(s.Record.JobId).GetJobId() == s.Record.JobId
+}
+
+// HeldLineages returns the value of retention.Cluster.HeldLineages, given the cluster's jobs.
+func (t Table) HeldLineages(jobs []retention.Job) map[string]bool {
+	ids := map[string]bool{}
+	for _, j := range jobs {
+		if !t.Held(j.JobState) {
+			continue
+		}
+		l := t.Of(j.Record.JobId)
+		for _, id := range l.Jobs {
+			ids[id] = true
+		}
+		for _, p := range l.Published { // it includes jobs that have left the job history
+			ids[p.JobId] = true
+		}
+	}
+	return ids
 }
 
 func heldError(id string) error {

@@ -84,7 +84,7 @@ func Collect(c Cluster, store Store) Plan {
 			switch c.claimOn(store, path) {
 			case metapb.Retention_CLAIM_RELEASED:
 				status := store.Read(path).Status
-				return status == Deleting || status == Missing
+				return status == Deleting || status == Missing && !c.awaitsRelease(store, path)
 			case metapb.Retention_CLAIM_DELETED:
 				return true
 			}
@@ -99,6 +99,7 @@ func Collect(c Cluster, store Store) Plan {
 	}
 	for _, e := range c.Entries {
 		switch {
+		case e.Claim == metapb.Retention_CLAIM_RELEASED && c.awaitsRelease(store, e.Snapshot):
 		case e.Claim == metapb.Retention_CLAIM_RELEASED:
 			p.deleteClaimed(e, store, roots)
 		case slices.ContainsFunc(c.Jobs, func(j Job) bool { return j.Record.JobId == e.JobId }):

@@ -14,7 +14,8 @@
 // A job that restores a snapshot in CLAIM mode takes ownership of it. The claim takes effect with
 // the job's first checkpoint, and the claimed snapshot then stops being a root. Its _metadata is
 // renamed to _deleting, and each of its own files is deleted once no root references the file. So
-// Weir deletes only files that some snapshot's metadata lists.
+// Weir deletes only files that some snapshot's metadata lists. In a copy of the storage folder,
+// the deletions of a lineage wait while its job is held (held.go).
 //
 // A root may be unreadable, or missing although this cluster did not delete it. In that case all
 // folders that it may reference are kept entirely. Folders are compared by Store.Identity, because

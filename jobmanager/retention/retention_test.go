@@ -149,6 +149,18 @@ func TestRoots(t *testing.T) {
 		"an unreadable root of 0.1 whose predecessors are forgotten": {change: func(c *Cluster, s store) {
 			c.Jobs, s["/x/chk-9"] = append(c.Jobs, claimer("x", "/w/chk-8", "FAILED", "/x/chk-9")), Snapshot{}
 		}},
+		"a held job that references the files": {state: "CANCELED", change: func(c *Cluster, _ store) {
+			c.HeldLineages = map[string]bool{"c": true}
+		}},
+		"a held lineage whose earlier job is forgotten": {state: "CANCELED", change: func(c *Cluster, _ store) {
+			c.Entries = []*metapb.Retention{{JobId: "b", Claim: metapb.Retention_CLAIM_RELEASED, Snapshot: "/a/chk-1"}}
+			c.Jobs = c.Jobs[1:]
+			c.Jobs[0].Record.RestoreFolders = []string{"/b"}
+			c.HeldLineages = map[string]bool{"b": true, "c": true}
+		}},
+		"another lineage is held": {want: all, change: func(c *Cluster, _ store) {
+			c.HeldLineages = map[string]bool{"x": true}
+		}},
 		"unreadable HA metadata": {change: func(c *Cluster, _ store) { c.Incomplete = true }},
 		"no claim": {
 			change: func(c *Cluster, _ store) { c.Jobs[0].Record.RestoreMode = metapb.RestoreMode_RESTORE_MODE_LEGACY },
@@ -202,5 +214,37 @@ func TestAfterTheHistory(t *testing.T) {
 	c.Entries[slices.IndexFunc(c.Entries, func(e *metapb.Retention) bool { return e.JobId == "c" })] = disposed
 	if deleted := collect(c, s); !slices.Equal(deleted, []string{"/a/1"}) || len(s) > 0 || len(c.Entries) > 0 {
 		t.Errorf("deleted %q; left: %v, %v", deleted, s, c.Entries)
+	}
+}
+
+// TestLateArrival checks that a claimed checkpoint that is missing while its lineage is held remains a
+// root, and is deleted after the release if it has arrived.
+func TestLateArrival(t *testing.T) {
+	c, s := upgradedTwice("CANCELED")
+	c.HeldLineages = map[string]bool{"b": true, "c": true}
+	late := s["/b/chk-2"]
+	delete(s, "/b/chk-2")
+	deleted := collect(c, s)
+	s["/b/chk-2"] = late
+	if by := Find(*c, s).NeededBy("/a/chk-1", false); len(deleted) > 0 || !slices.Contains(by, "b") {
+		t.Errorf("deleted %q, needed by %q", deleted, by)
+	}
+	c.HeldLineages = nil
+	if deleted := collect(c, s); !slices.Equal(deleted, []string{"/a/2", "/a/3", "/b/4"}) {
+		t.Errorf("deleted %q after the release", deleted)
+	}
+}
+
+// TestHeldSchedule checks that an expired savepoint stays while its lineage is held.
+func TestHeldSchedule(t *testing.T) {
+	s := store{"/sp/1": {Status: Intact, ID: "1", Base: "/sp/1"}}
+	c := Cluster{Schedules: []*metapb.Schedule{{Savepoints: []*metapb.ScheduledSavepoint{
+		{JobId: "a", Path: "/sp/1", SnapshotId: "1", State: metapb.ScheduledSavepoint_STATE_EXPIRED},
+	}}}}
+	for _, held := range []bool{true, false} {
+		c.HeldLineages = map[string]bool{"a": held}
+		if p := Collect(c, s); p.Empty() != held {
+			t.Errorf("held %v: %+v", held, p)
+		}
 	}
 }

@@ -17,6 +17,8 @@ type Cluster struct {
 	Holds   []Hold
 	// Schedules lists the scheduled savepoints of each lineage that has any.
 	Schedules []*metapb.Schedule
+	// HeldLineages has the ids of all jobs, past ones too, of the lineages whose newest job is held.
+	HeldLineages map[string]bool
 	// Incomplete is set if the HA metadata of some job can't be read. Then nothing is deleted.
 	Incomplete bool
 }

@@ -14,6 +14,10 @@ import (
 
 // collectScheduled plans the next steps for the savepoints of one schedule.
 func (p *Plan) collectScheduled(c Cluster, s *metapb.Schedule, store Store, roots func() *Roots) {
+	held := func(e *metapb.ScheduledSavepoint) bool { return c.HeldLineages[e.JobId] }
+	if slices.ContainsFunc(s.Savepoints, held) {
+		return
+	}
 	var kept []*metapb.ScheduledSavepoint
 	for _, e := range s.Savepoints {
 		switch {

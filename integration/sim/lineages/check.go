@@ -18,6 +18,7 @@ type oracle struct {
 	facts     map[string]*facts // by job id; never deleted
 	installed map[string]string // the last job under each name
 	disposed  map[string]bool   // snapshots that a user has asked to delete
+	missed    map[string]bool   // paths at which package retention has found no snapshot
 	untidy    bool              // the cluster rightly keeps files on account of another site, so I35 is not checked
 }
 

@@ -89,6 +89,7 @@ func (l *leader) collectRounds() bool {
 		}
 		failed := false
 		for _, d := range plan.Deletions {
+			l.checkRecoverable(d)
 			failed = errors.Is(l.delete(d, version), errUnavailable) || failed
 		}
 		if failed {
@@ -161,6 +162,7 @@ func (l *leader) snapshotUsers() (c retention.Cluster, version int) {
 		c.Jobs = append(c.Jobs, withFolder(m.status()))
 	}
 	c.Holds = append(c.Holds, table.Holds(c.Jobs)...)
+	c.HeldLineages = table.HeldLineages(c.Jobs)
 	return c, version
 }
 

@@ -23,7 +23,7 @@
 // The oracle (check.go) tracks what the users have requested, and checks these invariants:
 //   - I33: jobs that continue each other publish each record once, and never run concurrently.
 //   - I34: every snapshot that a job can be started from is complete, and none is deleted unless a
-//     user requested or allowed that.
+//     user requested or allowed that. A held job keeps the newest whole snapshot of its lineage.
 //   - I35: at the end every file is listed by a root, and all roots can be deleted.
 //   - I36: every upgrade ends, with one of its two programs running unless something else has ended
 //     that program.

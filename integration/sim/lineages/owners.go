@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/lineage"
+	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -132,6 +133,24 @@ func (l *leader) checkHeld() {
 			return other.output == f.output && l.held(other.id)
 		}) {
 			l.fail("I56", "%s ran at the earlier site, and neither it nor a job that it continues is held", f.id)
+		}
+	}
+}
+
+// checkRecoverable checks that a deletion which the collector has planned spares the snapshot from which
+// weir recover would continue a held job, unless a user has let another job claim that snapshot.
+func (l *leader) checkRecoverable(d retention.Deletion) {
+	deleted := func(f file) bool { return f.Folder == l.real(d.Base) && slices.Contains(d.Names, f.Name) }
+	for _, id := range keys(l.jobs) {
+		if !l.held(id) {
+			continue
+		}
+		s := l.newestWhole(id)
+		if s == nil || s.offered {
+			continue
+		}
+		if s.path == l.real(d.Path) || slices.ContainsFunc(l.listed(s, s.path), deleted) {
+			l.fail("I34", "the deletion of %s destroys %s, the newest whole snapshot of the held job %s", d.Path, s.path, id)
 		}
 	}
 }

@@ -369,6 +369,19 @@ func (w *world) uninstallAll() {
 	}
 }
 
+// abandonHeld continues the jobs that are still held without state, because the deletions of their
+// lineages wait for that.
+func (w *world) abandonHeld() {
+	for _, id := range keys(w.jobs) {
+		if !w.leader.held(id) {
+			continue
+		}
+		r := startRequest{id: w.newID("j"), withoutState: true}
+		err := w.call(func(l *leader) error { return l.startAgain(id, r) })
+		w.log("the start of %s without state returns %v", id, err)
+	}
+}
+
 // finish ends all jobs, and then deletes all snapshots.
 func (w *world) finish() {
 	const long = 10 * time.Minute
@@ -383,6 +396,7 @@ func (w *world) finish() {
 	if !w.within(long, func() bool { return len(l.upgrading) == 0 }) {
 		w.fail("I36", "the upgrade of lineage %v does not end", keys(l.upgrading))
 	}
+	w.abandonHeld()
 	for _, id := range keys(l.masters) {
 		if w.chance(0.5) || w.toJob("stop", id, w.newID("j")) != nil {
 			_ = w.cancel(id) // it may have ended

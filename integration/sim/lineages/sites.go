@@ -141,9 +141,9 @@ func (t transfer) send(f file) {
 	case f.Name == "" && s != nil && t.snapshots[to.Folder] == nil:
 		c := t.copyOf(s)
 		c.deleting = s.deleting
-		// A claimed snapshot that is missing counts as deleted. And a user who deletes a checkpoint in an
-		// incomplete copy may delete files of one that arrives later.
-		c.stray = c.stray || t.torn && c.released || slices.ContainsFunc(c.files, func(f file) bool {
+		// A claimed snapshot counts as deleted once the cluster has found it missing. And a user who
+		// deletes a checkpoint in an incomplete copy may delete files of one that arrives later.
+		c.stray = c.stray || c.released && t.missed[c.path] || slices.ContainsFunc(c.files, func(f file) bool {
 			return f.Folder == "" && t.deletedBy[file{Folder: c.base(c.path), Name: f.Name}] == t.number
 		})
 		t.snapshots[c.path], t.owners[c.base(c.path)] = c, t.number

@@ -220,6 +220,7 @@ func (v *view) Read(folder string) retention.Snapshot {
 	}
 	s := v.snapshots[v.real(folder)]
 	if s == nil {
+		v.missed[v.real(folder)] = true
 		return retention.Snapshot{Status: retention.Missing}
 	}
 	found := retention.Snapshot{

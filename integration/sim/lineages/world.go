@@ -133,8 +133,10 @@ func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 func (s *simulation) newCluster(at site, set settings) *world {
 	w := &world{
 		simulation: s, settings: set, site: at, faulty: true, leader: &leader{process: process{dead: true}},
-		oracle: oracle{facts: map[string]*facts{}, installed: map[string]string{}, disposed: map[string]bool{}},
-		jobs:   map[string]*ha.JobState{}, accepted: map[string]ha.Acceptance{}, lineages: map[string]*metapb.Lineage{},
+		oracle: oracle{
+			facts: map[string]*facts{}, installed: map[string]string{}, disposed: map[string]bool{}, missed: map[string]bool{},
+		},
+		jobs: map[string]*ha.JobState{}, accepted: map[string]ha.Acceptance{}, lineages: map[string]*metapb.Lineage{},
 		retired: lineage.Table{}, entries: map[string]*metapb.Retention{}, disposals: map[string]string{},
 	}
 	s.clusters = append(s.clusters, w)
