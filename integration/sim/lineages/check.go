@@ -92,7 +92,7 @@ func (w *world) started(rec *metapb.JobRecord, in intent) {
 	}
 	f.output, f.startedAt, f.released, w.changed = &output{}, w.now, w.release, true
 	if f.origin = w.snapshots[w.real(rec.RestoreFrom)]; f.origin != nil {
-		handOver := in.upgrade && f.origin.job == in.after &&
+		handOver := in.upgrade && f.origin.job == in.after && w.owns(f.origin.base(f.origin.path)) &&
 			slices.ContainsFunc(w.operationsOf(f.origin.job), func(o *metapb.Operation) bool {
 				return o.Kind == metapb.Operation_KIND_STOP && o.Location == f.origin.path
 			})

@@ -30,3 +30,16 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 }
+
+// TestRareSeeds runs seeds with sequences that those of TestSeeds lack.
+func TestRareSeeds(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		1310: "a held job's checkpoint lacks a file, and the snapshot that it has claimed is whole",
+		2346: "an upgrade cancels a job whose origin has kept its path in a move",
+		8024: "a copy upgrades a job whose hand-over checkpoint belongs to the original",
+	} {
+		if r := Run(seed); r.Violation != "" {
+			t.Errorf("%s:\n%s", what, r.Explain())
+		}
+	}
+}

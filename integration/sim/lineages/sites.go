@@ -237,7 +237,10 @@ func (w *world) move() {
 	var moved []*snapshot
 	for _, f := range t.objects() {
 		to := file{Folder: t.path(f.Folder), Name: f.Name}
-		if w.deletedBy[f] = t.from.number; f.Name != "" {
+		if to != f {
+			w.deletedBy[f] = t.from.number
+		}
+		if f.Name != "" {
 			delete(w.files, f)
 			w.files[to], w.owners[to.Folder] = true, w.number
 			continue
