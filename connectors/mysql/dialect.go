@@ -3,9 +3,11 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -124,7 +126,7 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 		var column, typeName, charset string
 		var characters, octets, digits int64
 		var strict, utf8 bool
-		var c dialect.Column
+		c := dialect.Column{Takes: takes}
 		if err := rows.Scan(&column, &typeName, &c.Unsigned, &charset, &characters, &octets, &digits, &c.Bytes, &strict, &utf8, &c.Digits); err != nil {
 			return nil, err
 		}
@@ -146,11 +148,20 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 		case utf8 && (strings.HasSuffix(typeName, "char") || strings.HasSuffix(typeName, "text")):
 			c.Kind, c.UTF8, c.BMP, c.Characters = dialect.Text, true, charset == "utf8" || charset == "utf8mb3", characters
 		}
+		numeric := c.Kind == dialect.Integer || c.Kind == dialect.Number || typeName == "year" || typeName == "bit"
+		c.NoTimes = strict && numeric || c.Kind == dialect.JSON
 		if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, column) }); i >= 0 {
 			all[i] = c
 		}
 	}
 	return all, rows.Err()
+}
+
+// takes reports whether the driver converts values of the type of v. It has the types of package
+// sql, which also refuses some values that the driver accepts, such as a large uint64.
+func takes(v reflect.Value) bool {
+	_, err := driver.DefaultParameterConverter.ConvertValue(v.Interface())
+	return err == nil || !strings.HasPrefix(err.Error(), "unsupported type")
 }
 
 func (database) CompositeKeys(table string) (query string, args []any) {

@@ -133,7 +133,13 @@ func (d database) Columns(ctx context.Context, db *sql.DB, table string, names [
 		describe(&c, typeName, modifier)
 		// In other modes the driver does not know the types of the columns.
 		if _, known := types.TypeForOID(oid); known && !strings.Contains(d.address, "default_query_exec_mode") {
-			c.Takes = func(v reflect.Value) bool { return takes(types, oid, v.Interface()) }
+			noDurations := c.Array || slices.Contains(withoutDurations, typeName)
+			c.Takes = func(v reflect.Value) bool {
+				if noDurations && reflect.Indirect(v).Type() == reflect.TypeFor[time.Duration]() {
+					return false
+				}
+				return takes(types, oid, v.Interface())
+			}
 		}
 		if i := slices.Index(names, name); i >= 0 {
 			all[i] = c
@@ -142,9 +148,17 @@ func (d database) Columns(ctx context.Context, db *sql.DB, table string, names [
 	return all, rows.Err()
 }
 
+// If the driver has no conversion for a value with a method String, it sends that text. These types
+// of the server refuse the text of every time.Time, or of every time.Duration.
+var (
+	withoutTimes     = []string{"bool", "uuid", "inet", "bit", "int2", "int4", "int8", "numeric", "float4", "float8", "interval"}
+	withoutDurations = []string{"bool", "uuid", "inet", "bit", "date", "timestamp", "timestamptz"}
+)
+
 // describe sets the fields of c that follow from its type.
 func describe(c *dialect.Column, typeName string, modifier int64) {
 	const header = 4 // the server adds this to a modifier; a lower one means that there is none
+	c.NoTimes = slices.Contains(withoutTimes, typeName)
 	switch typeName {
 	case "bytea":
 		c.Kind = dialect.Bytes

@@ -2,6 +2,7 @@ package sqltable
 
 import (
 	"bytes"
+	"database/sql"
 	"database/sql/driver"
 	"encoding/json"
 	"errors"
@@ -27,7 +28,7 @@ type column struct {
 	// The type of the last value, and what is known about it.
 	typ    reflect.Type
 	valuer bool
-	taken  bool
+	taken  bool // Takes has accepted it, or can't judge it
 }
 
 // valueError means that a column can't hold a value.
@@ -51,7 +52,9 @@ func (c *column) check(v reflect.Value) error {
 
 func (c *column) value(v reflect.Value) error {
 	if v.IsValid() && v.Type() != c.typ {
-		c.typ, c.valuer, c.taken = v.Type(), v.Type().Implements(valuerType), c.Takes == nil
+		c.typ = v.Type()
+		c.valuer = c.typ.Implements(valuerType)
+		c.taken = c.Takes == nil || c.valuer && !sentAsValue(c.typ)
 	}
 	if v.IsValid() && c.valuer {
 		if v.Kind() == reflect.Pointer && v.IsNil() {
@@ -70,13 +73,23 @@ func (c *column) value(v reflect.Value) error {
 		return errors.New("the key is NULL, and no delete would find its row")
 	case !target.IsValid():
 		return nil
-	case !c.taken && !c.valuer:
+	case !c.taken:
 		if c.taken = c.Takes(v); !c.taken {
-			return fmt.Errorf("a %v can't be converted to its type", v.Type())
+			return errType(c.typ)
 		}
 	}
 	return c.content(v, c.Array)
 }
+
+// sentAsValue reports whether the server gets the result of Value for the driver.Valuer t. That is
+// certain only for the nullable types of package sql: a driver may prefer other methods of other
+// types, and given unwraps a duration.
+func sentAsValue(t reflect.Type) bool {
+	return t.PkgPath() == "database/sql" && t != reflect.TypeFor[sql.Null[time.Duration]]()
+}
+
+// errType returns the error for a Go type that a column can't hold.
+func errType(t reflect.Type) error { return fmt.Errorf("a %v can't be converted to its type", t) }
 
 // content checks a value that is not NULL. array is set if the column expects an array there.
 func (c *column) content(v reflect.Value, array bool) error {
@@ -87,6 +100,8 @@ func (c *column) content(v reflect.Value, array bool) error {
 	}
 	switch k := v.Kind(); {
 	case k == reflect.Invalid:
+	case k == reflect.Struct && (c.NoTimes || array) && v.Type() == timeType:
+		return errType(timeType)
 	case c.key && c.Rounds && c.rounds(v):
 		return fmt.Errorf("the column would round the key to %d digits after the point, and no delete would find its row: round the key, or give the column more digits", c.Digits)
 	case kind == dialect.JSON && marshals(v): // only some drivers call the method

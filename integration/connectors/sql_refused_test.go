@@ -64,6 +64,7 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 			{"JSONB", map[string]string{"a": "\x00"}, map[string]string{"a": `\u0000`}},
 			{"JSON", "{", `"\u0000"`},
 			{"UUID", "12", "{a0eebc99-9c0b4ef8-bb6d6bb9-bd380a11}"},
+			{"BIGINT", time.Unix(0, 0), "12"},
 			{"BIGINT NOT NULL", (*int)(nil), new(0)},
 		}...)
 	} else {

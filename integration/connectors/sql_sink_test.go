@@ -64,6 +64,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("lookup of NULL", s.testLookupOfNull)
 	t.Run("trigger", s.testTrigger)
 	t.Run("refused at write", s.testRefusedAtWrite)
+	t.Run("type matrix", s.testTypeMatrix)
 	t.Run("refused at commit", s.testRefusedAtCommit)
 	t.Run("rival upserts", s.testRivalUpserts)
 	t.Run("waiting", s.testWaiting)

@@ -101,6 +101,9 @@ type Column struct {
 	Rounds bool
 	Digits int
 
+	// NoTimes is set if the server refuses the text that the driver sends for a time.Time.
+	NoTimes bool
+
 	// Takes reports whether the driver converts values of the type of v for this column.
 	Takes func(v reflect.Value) bool
 }
