@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -52,6 +53,7 @@ type Env struct {
 	untimed   []*metapb.Operator // parallel to plan.Operators: see untimedOrigin
 	places    []string           // parallel to plan.Operators: file and line of the declaration
 	params    map[string]string
+	secrets   sync.Map                  // by name: the first value that Secret has returned
 	settings  map[string]string         // Plan.config
 	defaults  map[string]string         // Plan.defaults
 	types     codec.Types               // types named by Use
@@ -114,7 +116,18 @@ func (e *Env) Secret(name string) string {
 		e.fail(err)
 	}
 	worker.Secrets.Add(v)
+	e.secrets.LoadOrStore(name, v)
 	return v
+}
+
+// secretsChanged reports whether the file of a secret has another value than Secret has returned.
+func (e *Env) secretsChanged() bool {
+	for name, old := range e.secrets.Range {
+		if v, err := readSecret(name.(string)); err == nil && v != old {
+			return true
+		}
+	}
+	return false
 }
 
 // readSecret reads the file of a secret.
@@ -219,7 +232,10 @@ func (e *Env) finish() (*task.Program, error) {
 	if err := cmp.Or(job.ValidatePlan(e.plan), e.checkAwaited(), e.checkOrderOfChanges()); err != nil {
 		return nil, err
 	}
-	return &task.Program{Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins}, nil
+	return &task.Program{
+		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,
+		SecretsChanged: e.secretsChanged,
+	}, nil
 }
 
 func sortedSettings(m map[string]string) []*metapb.Setting {

@@ -98,13 +98,19 @@ func (r *processor[T, B]) safely(v T) (err error) {
 // writer runs the Writer of a sink in a subtask.
 type writer[T any] struct {
 	chained
-	w operator.Writer[T]
+	w      operator.Writer[T]
+	worked bool
 }
+
+// Worked reports whether the sink has taken a record.
+func (r *writer[T]) Worked() bool { return r.worked }
 
 // Receive implements operator.Receiver.
 func (r *writer[T]) Receive(v T) {
 	r.enter()
 	if err := r.w.Write(v); err != nil {
 		r.rt.Fail(err)
+		return
 	}
+	r.worked = true
 }

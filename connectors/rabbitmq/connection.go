@@ -116,7 +116,7 @@ func fatalIfPermanent(rt *operator.Runtime, err error, known bool) error {
 	switch {
 	case known || rt.Restored:
 	case refused(err):
-		return operator.Fatal(fmt.Errorf("RabbitMQ refuses: %w", err))
+		return rt.Refused(fmt.Errorf("RabbitMQ refuses: %w", err), false)
 	case notRabbitMQ(err):
 		return operator.Fatal(fmt.Errorf("the server at that address is not RabbitMQ, or only one side uses TLS: %w", err))
 	}

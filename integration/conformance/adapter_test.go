@@ -44,9 +44,6 @@ type adapter struct {
 
 	holdsBack bool // the sink's results may wait over checkpoints, until the job stops
 	replaces  bool // a record replaces the sink's earlier one with the same id
-	// callsLate is set if a subtask first calls the server with its first record. If that call is
-	// refused in a job's first attempt, the job fails, even if other subtasks were let in.
-	callsLate bool
 
 	// without has the steps that do not apply, each with the reason.
 	without map[string]string

@@ -40,7 +40,7 @@ func pushAdapters() []adapter {
 			name: "websocket", packages: packages, guarantee: atMostOnce, consumes: true,
 			without: except(withOneType, withoutReplay), open: events("ws", false),
 		},
-		{name: "webhook", packages: packages, guarantee: atLeastOnce, callsLate: true, open: openWebhook},
+		{name: "webhook", packages: packages, guarantee: atLeastOnce, open: openWebhook},
 		{
 			name: "socket", packages: []string{"socket"}, guarantee: atMostOnce, consumes: true,
 			without: except(withOneType, withoutReplay, because("the protocol has no login", "password")), open: openSocket,

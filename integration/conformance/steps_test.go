@@ -530,10 +530,6 @@ func (r *run) newPassword() {
 	if r.system.setPassword == nil {
 		r.fail("the adapter has no password, and does not declare why")
 	}
-	if r.adapter.callsLate { // so that the job is not in its first attempt
-		r.kill()
-		r.advance(r.main)
-	}
 	r.changePassword()
 	r.system.proxy.Cut(true)
 	r.system.proxy.Heal()

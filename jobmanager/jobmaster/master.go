@@ -130,6 +130,7 @@ type Master struct {
 	coordTimer    *loop.Timer
 	skipped       map[uint64]string    // last logged problem of each skipped checkpoint
 	blocked       map[string]bool      // worker addresses that refuse connections from this host
+	worked        map[string]bool      // by uid: an ack has said that the operator has worked
 	folderMoved   bool                 // the last _metadata was written to a folder that is no longer at its path
 	loadFailed    bool                 // a failure to read the checkpoints has been reported
 	pieces        session.AckAssembler // large acks that are partly received
@@ -195,7 +196,8 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		core: core, state: s, graph: core.Graph, coord: core.Coordinator,
 		skipped: map[uint64]string{}, copies: map[string]*copyProgress{}, hasResult: make(chan struct{}),
 		blocked: map[string]bool{}, phased: map[job.SubtaskID]bool{}, scaler: newAutoscaler(chosen.Autoscaling),
-		loop: loop.New(loop.Options[event]{Name: "jobmaster " + string(id)}),
+		worked: map[string]bool{},
+		loop:   loop.New(loop.Options[event]{Name: "jobmaster " + string(id)}),
 	}
 	m.manifests.retry = backoff.Backoff{Initial: manifestRetry, Max: manifestRetryMax}
 	m.history.Load(s)

@@ -86,7 +86,7 @@ func (m *Master) registered(tm *session.TaskManager) {
 	incarnations := map[job.SubtaskID]job.Incarnation{}
 	for _, s := range w.Subtasks {
 		m.recordDamage(s)
-		x, ok := statusOf(tm, s, job.Incarnation(s.Incarnation))
+		x, ok := m.statusOf(tm, s, job.Incarnation(s.Incarnation))
 		if !ok { // the subtask is deployed but has not reported a state yet
 			x.State = execgraph.Deploying
 		}
@@ -183,7 +183,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 	switch e := f.Event.(type) {
 	case *weirpb.FromSubtasks_Status:
 		m.recordDamage(e.Status)
-		if s, ok := statusOf(tm, e.Status, inc); ok {
+		if s, ok := m.statusOf(tm, e.Status, inc); ok {
 			m.core.Send(s)
 		}
 	case *weirpb.FromSubtasks_Ack:
@@ -247,6 +247,9 @@ func (m *Master) handleAck(tm *session.TaskManager, a *weirpb.CheckpointAck, inc
 			"cause", why)
 		return
 	}
+	for _, uid := range a.WorkedUids {
+		m.worked[uid] = true
+	}
 	m.replay.Acked(m.graph.Job(), id, x.Subtask, a.RecordsIn)
 	m.core.Send(coordinator.Acked{
 		ID: id, Execution: x,
@@ -277,11 +280,14 @@ var statusStates = map[weirpb.SubtaskStatus_State]execgraph.ExecutionState{
 	weirpb.SubtaskStatus_STATE_FAILED:       execgraph.TaskFailed,
 }
 
-func statusOf(tm *session.TaskManager, s *weirpb.SubtaskStatus, inc job.Incarnation) (execgraph.Status, bool) {
+// statusOf converts the status of a subtask. One whose first call is refused can't tell a wrong
+// setting from a changed password. If its operator has worked, the setting was right.
+func (m *Master) statusOf(tm *session.TaskManager, s *weirpb.SubtaskStatus, inc job.Incarnation) (execgraph.Status, bool) {
 	state, ok := statusStates[s.State]
+	retry := s.Refused && m.worked[s.FailedUid]
 	return execgraph.Status{
 		Execution: executionOf(s.Subtask, s.Attempt, inc), TaskManager: tm.ID(), State: state,
-		Failure: s.Failure, Detail: s.FailureDetail, UID: s.FailedUid, Fatal: s.Fatal, Record: s.Record,
+		Failure: s.Failure, Detail: s.FailureDetail, UID: s.FailedUid, Fatal: s.Fatal && !retry, Record: s.Record,
 	}, ok
 }
 

@@ -55,6 +55,7 @@ type Requests[T, B any] struct {
 	front, back *item[T, B]
 	records     int    // records in the queue
 	added       uint64 // records so far
+	worked      bool   // a request has succeeded
 	running     int
 	wait        *item[T, B]   // first record without a request, or nil
 	segment     int           // number of events that have left the queue
@@ -160,6 +161,9 @@ func (r *Requests[T, B]) remove(it *item[T, B]) {
 		it.next.prev = it.prev
 	}
 }
+
+// Worked reports whether a request has succeeded.
+func (r *Requests[T, B]) Worked() bool { return r.worked }
 
 // Room implements operator.Asynchronous.
 func (r *Requests[T, B]) Room() bool { return r.records < r.o.Capacity }
@@ -287,6 +291,8 @@ func (r *Requests[T, B]) emit(it *item[T, B]) {
 	}
 	if it.err != nil {
 		r.o.Failed(it.v, it.position, it.err)
+	} else {
+		r.worked = true
 	}
 	for _, b := range it.results {
 		r.o.Emit(b)

@@ -4895,7 +4895,10 @@ type SubtaskStatus struct {
 	// If FAILED: what the subtask was processing, as far as it is known; absent if the program is not
 	// at fault. If CANCELED: a KIND_HANG, if a function had run for half of the checkpoint timeout
 	// and has returned only after the cancel.
-	Record        *metapb.FailedRecord `protobuf:"bytes,13,opt,name=record,proto3" json:"record,omitempty"`
+	Record *metapb.FailedRecord `protobuf:"bytes,13,opt,name=record,proto3" json:"record,omitempty"`
+	// With fatal: another system has refused the subtask's first call. That is not fatal if an ack
+	// has listed failed_uid in worked_uids.
+	Refused       bool `protobuf:"varint,14,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5012,6 +5015,13 @@ func (x *SubtaskStatus) GetRecord() *metapb.FailedRecord {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *SubtaskStatus) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
 }
 
 type TriggerCheckpoint struct {
@@ -5597,19 +5607,22 @@ func (x *Adopted) GetLeaderEpoch() uint64 {
 }
 
 type CheckpointAck struct {
-	state         protoimpl.MessageState     `protogen:"open.v1"`
-	CheckpointId  uint64                     `protobuf:"varint,1,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`
-	Subtask       *SubtaskRef                `protobuf:"bytes,2,opt,name=subtask,proto3" json:"subtask,omitempty"`
-	Attempt       *Attempt                   `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Operators     []*metapb.OperatorSnapshot `protobuf:"bytes,4,rep,name=operators,proto3" json:"operators,omitempty"`                     // for the chain, each with its complete run list
-	StillReads    []string                   `protobuf:"bytes,5,rep,name=still_reads,json=stillReads,proto3" json:"still_reads,omitempty"` // remote objects that the live state reads; they count as references
-	Timings       *CheckpointTimings         `protobuf:"bytes,6,opt,name=timings,proto3" json:"timings,omitempty"`
-	NewBytes      uint64                     `protobuf:"varint,7,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"`             // bytes written for this checkpoint
-	ChannelBytes  uint64                     `protobuf:"varint,8,opt,name=channel_bytes,json=channelBytes,proto3" json:"channel_bytes,omitempty"` // the part of new_bytes that is in-flight records
-	RecordsIn     *uint64                    `protobuf:"varint,9,opt,name=records_in,json=recordsIn,proto3,oneof" json:"records_in,omitempty"`    // records received, or read by a source, up to the barrier
-	Unverified    bool                       `protobuf:"varint,10,opt,name=unverified,proto3" json:"unverified,omitempty"`                        // it lists restored runs that have not been read since the restore
-	PassedRecord  string                     `protobuf:"bytes,20,opt,name=passed_record,json=passedRecord,proto3" json:"passed_record,omitempty"` // Replay.named, if this source has read that record before the barrier
-	Unrepaired    string                     `protobuf:"bytes,11,opt,name=unrepaired,proto3" json:"unrepaired,omitempty"`                         // why it still lists a run of RepairRuns
+	state        protoimpl.MessageState     `protogen:"open.v1"`
+	CheckpointId uint64                     `protobuf:"varint,1,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`
+	Subtask      *SubtaskRef                `protobuf:"bytes,2,opt,name=subtask,proto3" json:"subtask,omitempty"`
+	Attempt      *Attempt                   `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Operators    []*metapb.OperatorSnapshot `protobuf:"bytes,4,rep,name=operators,proto3" json:"operators,omitempty"`                     // for the chain, each with its complete run list
+	StillReads   []string                   `protobuf:"bytes,5,rep,name=still_reads,json=stillReads,proto3" json:"still_reads,omitempty"` // remote objects that the live state reads; they count as references
+	Timings      *CheckpointTimings         `protobuf:"bytes,6,opt,name=timings,proto3" json:"timings,omitempty"`
+	NewBytes     uint64                     `protobuf:"varint,7,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"`             // bytes written for this checkpoint
+	ChannelBytes uint64                     `protobuf:"varint,8,opt,name=channel_bytes,json=channelBytes,proto3" json:"channel_bytes,omitempty"` // the part of new_bytes that is in-flight records
+	RecordsIn    *uint64                    `protobuf:"varint,9,opt,name=records_in,json=recordsIn,proto3,oneof" json:"records_in,omitempty"`    // records received, or read by a source, up to the barrier
+	Unverified   bool                       `protobuf:"varint,10,opt,name=unverified,proto3" json:"unverified,omitempty"`                        // it lists restored runs that have not been read since the restore
+	PassedRecord string                     `protobuf:"bytes,20,opt,name=passed_record,json=passedRecord,proto3" json:"passed_record,omitempty"` // Replay.named, if this source has read that record before the barrier
+	Unrepaired   string                     `protobuf:"bytes,11,opt,name=unrepaired,proto3" json:"unrepaired,omitempty"`                         // why it still lists a run of RepairRuns
+	// The operators of the chain that have completed the work for a record, so that their systems
+	// have let them in; see SubtaskStatus.refused.
+	WorkedUids    []string `protobuf:"bytes,21,rep,name=worked_uids,json=workedUids,proto3" json:"worked_uids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5726,6 +5739,13 @@ func (x *CheckpointAck) GetUnrepaired() string {
 		return x.Unrepaired
 	}
 	return ""
+}
+
+func (x *CheckpointAck) GetWorkedUids() []string {
+	if x != nil {
+		return x.WorkedUids
+	}
+	return nil
 }
 
 // RepairRuns names runs that are damaged or missing in the checkpoint storage. Subtasks that list
@@ -7715,7 +7735,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\funix_address\x18\x04 \x01(\tR\vunixAddress\x12\x18\n" +
 	"\amachine\x18\x05 \x01(\tR\amachine\x12\x1a\n" +
 	"\bvertices\x18\x06 \x03(\rR\bvertices\x12\x1a\n" +
-	"\bsubtasks\x18\a \x03(\rR\bsubtasks\"\x81\x05\n" +
+	"\bsubtasks\x18\a \x03(\rR\bsubtasks\"\x9b\x05\n" +
 	"\rSubtaskStatus\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
 	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12 \n" +
@@ -7731,7 +7751,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\vdamaged_run\x18\v \x01(\tR\n" +
 	"damagedRun\x12!\n" +
 	"\fdamaged_file\x18\f \x01(\tR\vdamagedFile\x122\n" +
-	"\x06record\x18\r \x01(\v2\x1a.weir.meta.v1.FailedRecordR\x06record\"\x83\x01\n" +
+	"\x06record\x18\r \x01(\v2\x1a.weir.meta.v1.FailedRecordR\x06record\x12\x18\n" +
+	"\arefused\x18\x0e \x01(\bR\arefused\"\x83\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STATE_INITIALIZING\x10\x01\x12\x11\n" +
@@ -7781,7 +7802,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x127\n" +
 	"\bsubtasks\x18\x03 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\bsubtasks\",\n" +
 	"\aAdopted\x12!\n" +
-	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\"\x96\x04\n" +
+	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\"\xb7\x04\n" +
 	"\rCheckpointAck\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x125\n" +
 	"\asubtask\x18\x02 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
@@ -7801,7 +7822,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\rpassed_record\x18\x14 \x01(\tR\fpassedRecord\x12\x1e\n" +
 	"\n" +
 	"unrepaired\x18\v \x01(\tR\n" +
-	"unrepairedB\r\n" +
+	"unrepaired\x12\x1f\n" +
+	"\vworked_uids\x18\x15 \x03(\tR\n" +
+	"workedUidsB\r\n" +
 	"\v_records_in\"B\n" +
 	"\n" +
 	"RepairRuns\x12 \n" +

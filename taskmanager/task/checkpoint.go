@@ -81,7 +81,7 @@ func (t *Task) checkpoint(f align.Effect) error {
 	}
 	s := &snapshot{id: id, ack: &weirpb.CheckpointAck{
 		CheckpointId: uint64(id), Subtask: t.subtask(), Attempt: t.attempt(), Operators: t.operatorSnapshots(),
-		RecordsIn: proto.Uint64(t.meter.own.in), PassedRecord: t.passed,
+		RecordsIn: proto.Uint64(t.meter.own.in), PassedRecord: t.passed, WorkedUids: t.workedUIDs(id),
 		Timings: &weirpb.CheckpointTimings{StartDelayNs: int64(f.StartDelay), AlignmentNs: int64(f.Alignment), Unaligned: f.Barrier.Unaligned, ProcessedBytes: t.processed()},
 	}}
 	if t.gate != nil { // objects of the restored checkpoint must outlive it

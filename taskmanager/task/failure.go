@@ -25,6 +25,7 @@ type Failure struct {
 	Position    string // of the source reader, or ""
 	Stack       string // of a panic, the user's frame first
 	Fatal       bool   // a restart will not help
+	Refused     bool   // with Fatal: a restart may help if the operator has worked; see refusal.go
 	Damaged     bool   // the restored snapshot can't be read
 	Err         error
 
@@ -96,19 +97,6 @@ func isUnreadable(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) && !errors.As(err, new(syscall.Errno))
 }
 
-// registryRefusal is the error of a format whose schema registry refuses the job.
-type registryRefusal interface {
-	error
-	Refusal() error
-}
-
-// refusedAfterStart reports whether a schema registry has refused a job that has run before. A format
-// does not know that, so it marks the refusal of its first request as fatal.
-func (t *Task) refusedAfterStart(err error) bool {
-	refused, ok := errors.AsType[registryRefusal](err)
-	return ok && !operator.IsFatal(t.rt.Refused(refused.Refusal(), false))
-}
-
 // failure adds the circumstances to err: the operator, the key and the source position.
 func (t *Task) failure(err error) *Failure {
 	number, ofUser := t.rt.Err()
@@ -124,8 +112,9 @@ func (t *Task) failure(err error) *Failure {
 		UID: t.uidOf(number), Err: t.adviseReload(err),
 		Subtask: t.o.Subtask.Index, Parallelism: t.vertex.Parallelism,
 	}
+	f.Fatal, f.Refused = t.classify(err)
 	// These errors come again after a restart: so does ErrBudget, because the state is as large then.
-	f.Fatal = operator.IsFatal(err) && !t.refusedAfterStart(err) || errors.Is(err, statebackend.ErrSchema) || errors.Is(err, operator.ErrKey) ||
+	f.Fatal = f.Fatal || errors.Is(err, statebackend.ErrSchema) || errors.Is(err, operator.ErrKey) ||
 		errors.Is(err, statebackend.ErrBudget) || (t.phase == initializing || restoring || ofState) && isUnreadable(err)
 	f.Damaged = (t.phase == initializing || restoring) && t.o.RestoredCheckpoint != 0 && isDamaged(err)
 	if t.backend != nil && t.o.RestoredCheckpoint != 0 && isDamaged(err) { // restored runs are read at any time

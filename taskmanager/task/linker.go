@@ -34,6 +34,7 @@ type instance struct {
 	receiver any            // Receiver[T], KeyedReceiver[T] or SomeReceiver[T]; nil for sources
 	ports    map[uint32]any // receivers of the inputs on ports other than 0
 	ended    bool           // its end-of-input hooks have run
+	work     firstWork
 
 	// Of a careful replay; see careful.go.
 	joins  bool         // see Linker.Joins

@@ -26,6 +26,8 @@ type Program struct {
 	Types *codec.Types
 	// Origins: operators ask for the source positions of records, so batches must carry them.
 	Origins bool
+	// SecretsChanged, if set, reports whether a new build would get another value for a secret.
+	SecretsChanged func() bool
 	// WatchShared, if set, is called for each output with several consumers. Its result gets every
 	// record before they do. Package weirtest uses it to detect changes to shared records.
 	WatchShared func(producer string, consumers []string) func(record any)

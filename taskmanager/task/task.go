@@ -361,6 +361,7 @@ func (t *Task) commit(id stream.CheckpointID) error {
 				return fmt.Errorf("commit %v: %w", id, err)
 			}
 		}
+		in.work.committed = max(in.work.committed, id)
 	}
 	return nil
 }
@@ -421,6 +422,7 @@ func (t *Task) status(s weirpb.SubtaskStatus_State, f *Failure) {
 	m := t.statusOf(s)
 	if f != nil {
 		m.Failure, m.FailureDetail, m.FailedUid, m.Fatal = f.Error(), f.Detail(), f.UID, f.Fatal
+		m.Refused = f.Refused
 		m.Record = f.Record
 		if f.Damaged {
 			m.DamagedCheckpoint = uint64(t.o.RestoredCheckpoint)
