@@ -31,7 +31,7 @@ func IsFatal(err error) bool {
 // if a secret has changed since the subtask has read it, or if a checkpoint has shown that any
 // subtask of the same source, sink or asynchronous operator has completed the work for a record.
 func (r *Runtime) Refused(err error, worked bool) error {
-	if worked || r.Restored || r.Incarnation > 1 {
+	if err == nil || worked || r.Restored || r.Incarnation > 1 {
 		return err
 	}
 	return Fatal(&firstRefusal{err})
