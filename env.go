@@ -32,9 +32,8 @@ import (
 )
 
 const (
-	planFormat = 1   // metapb.Plan.format_version
-	maxUID     = 100 // bytes; uids become parts of file names
-	rateParam  = "weir.rate-of"
+	maxUID    = 100 // bytes; uids become parts of file names
+	rateParam = "weir.rate-of"
 )
 
 // Env is the job that a call of build declares. It is valid during that call only.
@@ -66,7 +65,7 @@ func newEnv(args []string, lookup func(string) string) *Env {
 	return &Env{
 		args: args, lookup: lookup,
 		plan: &metapb.Plan{
-			FormatVersion: planFormat, Name: programName(), Args: args, WeirVersion: buildflags.Version(),
+			FormatVersion: job.PlanFormat, Name: programName(), Args: args, WeirVersion: buildflags.Version(),
 			InheritsSocket: true, Preloads: true, ReplaysSchemas: true, ForwardsEqualParallelism: true,
 			ReversesRenames: true, Stores: objstore.Imported(),
 		},

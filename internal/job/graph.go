@@ -247,9 +247,16 @@ func chainedTo(plan *metapb.Plan, i int) (from int, ok bool) {
 // ErrInvalidPlan is the error kind for a plan that can't run.
 var ErrInvalidPlan = errors.New("invalid plan")
 
+// PlanFormat is the value of metapb.Plan.format_version.
+const PlanFormat = 1
+
 // ValidatePlan checks a plan: there must be an operator, uids must be present and unique,
 // inputs must come from earlier operators, and results and the closing line must be valid.
 func ValidatePlan(plan *metapb.Plan) error {
+	if plan.FormatVersion > PlanFormat {
+		return fmt.Errorf("%w: the plan of program %q has format %d, and this version of Weir reads format %d; use weir %s",
+			ErrInvalidPlan, plan.Name, plan.FormatVersion, PlanFormat, plan.WeirVersion)
+	}
 	if len(plan.Operators) == 0 {
 		return fmt.Errorf("%w: program %q declares no operator; call env.From in build", ErrInvalidPlan, plan.Name)
 	}

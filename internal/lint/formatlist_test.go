@@ -250,7 +250,7 @@ var storedFormats = []storedFormat{
 
 	// Jobs and clusters.
 	{name: "the plan of a job", versions: []formatVersion{{
-		number: "1", commit: "1bf3bec3", constants: []string{"weir.planFormat"},
+		number: "1", commit: "1bf3bec3", constants: []string{"internal/job.PlanFormat"},
 		test: "internal/job.TestFrozenGraphs", file: "testdata/released/wordcount.plan",
 	}}},
 	{name: "the manifest of a job", versions: []formatVersion{{
