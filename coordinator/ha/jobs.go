@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -275,8 +276,6 @@ func (j *Jobs) Forget(ctx context.Context, id job.ID) error {
 	if err != nil {
 		return fmt.Errorf("list metadata of job %s: %w", id, err)
 	}
-	// Delete checkpoint pointers and operations first. If Forget is interrupted, the remaining keys
-	// still describe an ended job.
 	var lists, rest []string
 	for _, e := range entries {
 		field := strings.TrimPrefix(e.Key, jobKey(id, ""))
@@ -287,12 +286,37 @@ func (j *Jobs) Forget(ctx context.Context, id job.ID) error {
 			rest = append(rest, e.Key)
 		}
 	}
+	// A job that Forget has left in part can still be started again. Without its stop it would seem to
+	// have ended its input, and would start without state. So earlier transactions delete only the
+	// oldest pointers and operations, and only if the last one has no room for them.
+	sortByAge(lists, entries)
+	room := max(0, MaxOps-1-len(rest)) // one operation is needed for the sequence number
+	early := max(0, len(lists)-room)
 	t := Txn{Present: []string{jobKey(id, "result")}}
-	if err := j.deleteAll(ctx, id, "forget lists of job "+string(id), t, lists); err != nil {
+	if err := j.deleteAll(ctx, id, "forget lists of job "+string(id), t, lists[:early]); err != nil {
 		return err
 	}
-	t.Deletes = rest
+	t.Deletes = slices.Concat(lists[early:], rest)
 	return j.commitLast(ctx, id, "forget job "+string(id), t)
+}
+
+// sortByAge sorts the keys of a job's pointers and operations by their checkpoints, with the stops
+// at the end. entries is the job's metadata.
+func sortByAge(keys []string, entries []Entry) {
+	rank := map[string]uint64{}
+	for _, s := range decodeJobs(entries) {
+		for _, p := range s.Pointers {
+			rank[pointerKey(s.ID, stream.CheckpointID(p.CheckpointId))] = p.CheckpointId
+		}
+		for _, o := range s.Operations {
+			key := operationKey(s.ID, o.TriggerId)
+			rank[key] = o.CheckpointId
+			if o.Kind == metapb.Operation_KIND_STOP {
+				rank[key] += 1 << 63
+			}
+		}
+	}
+	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
 }
 
 // requireActive adds to t the conditions that the job has been accepted and has not ended. A

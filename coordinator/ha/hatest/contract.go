@@ -38,6 +38,7 @@ func Run(t *testing.T, open func(t *testing.T) Backend) {
 		"ClusterRecord":            clusterRecord,
 		"Changed":                  changed,
 		"ManyPointers":             manyPointers,
+		"InterruptedForget":        interruptedForget,
 		"OneUnreadableJob":         unreadable,
 		"LateTransaction":          lateTransaction,
 		"Disposals":                disposals,
@@ -325,6 +326,50 @@ func manyPointers(t *testing.T, b Backend) {
 	}
 	if left, err := b.List(ctx, "jobs/"); err != nil || len(left) > 0 {
 		t.Fatalf("%d keys of a forgotten job are left, %v", len(left), err)
+	}
+}
+
+// observed is a store that calls a function after each transaction.
+type observed struct {
+	ha.KV
+	committed func()
+}
+
+// Commit implements ha.KV.
+func (o observed) Commit(ctx context.Context, l ha.Leadership, t ha.Txn) error {
+	defer o.committed()
+	return o.KV.Commit(ctx, l, t)
+}
+
+// interruptedForget checks that a job keeps its stop and its newest checkpoint for as long as it
+// exists, wherever Forget is interrupted.
+func interruptedForget(t *testing.T, b Backend) {
+	l := lead(t, b, "a")
+	defer resign(t, l)
+	ctx := t.Context()
+	const newest = ha.MaxOps + 10
+	forgetting := false
+	j := ha.NewJobs(observed{b, func() {
+		if !forgetting {
+			return
+		}
+		s, err := ha.NewJobs(b, nil).Get(ctx, testJob)
+		if errors.Is(err, ha.ErrNotFound) {
+			return
+		}
+		if err != nil || len(s.Operations) != 1 || len(s.Pointers) == 0 || s.Pointers[len(s.Pointers)-1].CheckpointId != newest {
+			t.Errorf("the job has lost its stop or its newest checkpoint: %+v, %v", s, err)
+		}
+	}}, l)
+	accept(t, j)
+	err := j.PutOperation(ctx, testJob, &metapb.Operation{Kind: metapb.Operation_KIND_STOP, TriggerId: "stop", Drain: true})
+	for i := range uint64(newest) {
+		err = errors.Join(err, j.PutPointer(ctx, testJob, &metapb.CheckpointPointer{CheckpointId: i + 1}, nil))
+	}
+	err = errors.Join(err, j.PutResult(ctx, testJob, &metapb.JobResult{State: "FINISHED"}, nil))
+	forgetting = true
+	if err := errors.Join(err, j.Forget(ctx, testJob)); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -382,14 +382,13 @@ func (l *leader) keeps(id string) bool {
 		c != nil && slices.Contains(c.lineage.GetJobs(), id) && lineage.Keeps(c.lineage, id)
 }
 
-// forget deletes a job's metadata in two transactions, as ha.Jobs.Forget does.
+// forget deletes a job's metadata in one transaction, as ha.Jobs.Forget does if it has few keys.
 func (l *leader) forget(id string) {
 	l.lag()
 	if l.release {
 		l.forgottenAsReleased(id)
 	} else {
-		l.jobs[id].Pointers, l.jobs[id].Operations = nil, nil
-		l.lag()
+		l.lag() // the job's keys are listed first
 	}
 	l.log("%s is forgotten", id)
 	l.Counts["forgotten-jobs"]++
