@@ -159,8 +159,8 @@ func TestLateFirstCall(t *testing.T) {
 					if cause := j.WaitFailed(); !strings.Contains(cause, "401") {
 						t.Errorf("the job has failed with %s", cause)
 					}
-				} else if j.Wait().Restarts == 0 {
-					t.Error("the job has finished without a restart")
+				} else if restarts := j.Wait().Restarts; restarts != 1 {
+					t.Errorf("the job has finished after %d restarts, want 1", restarts)
 				}
 			})
 		}

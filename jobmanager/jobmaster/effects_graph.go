@@ -194,6 +194,7 @@ func (m *Master) deploy(f jobcore.Deploy) {
 		CheckpointDir: m.settings.CheckpointFolder(m.id), RestoredCheckpoint: restoredID, Config: m.settings.Effective,
 		Stopped: stream.BarrierKind(snapshot.Pointer.GetKind()) == stream.StopBarrier &&
 			snapshot.Pointer.GetTerminal(),
+		Terminal:    snapshot.Pointer.GetTerminal(),
 		InlineLimit: coordinator.InlineLimit(m.settings.InlineThreshold, m.settings.AllInline, len(g.Subtasks())),
 		Replay:      m.replayOf(f),
 		RunId:       m.accepted.RunId,

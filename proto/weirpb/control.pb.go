@@ -4000,7 +4000,9 @@ type Deploy struct {
 	Config             []*metapb.Setting           `protobuf:"bytes,11,rep,name=config,proto3" json:"config,omitempty"`
 	// Set if the restored checkpoint belongs to a stop whose commits must be finished. The sources
 	// then read nothing.
-	Stopped     bool    `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped bool `protobuf:"varint,12,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// Set if the restored checkpoint is the job's last, that of a stop or of the end of the input.
+	Terminal    bool    `protobuf:"varint,44,opt,name=terminal,proto3" json:"terminal,omitempty"`
 	InlineLimit uint32  `protobuf:"varint,13,opt,name=inline_limit,json=inlineLimit,proto3" json:"inline_limit,omitempty"` // size in bytes of the largest run that is sent inline in an ack
 	Replay      *Replay `protobuf:"bytes,41,opt,name=replay,proto3" json:"replay,omitempty"`                               // absent unless the job has failed at a record
 	RunId       string  `protobuf:"bytes,42,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`                    // JobRecord.run_id
@@ -4128,6 +4130,13 @@ func (x *Deploy) GetConfig() []*metapb.Setting {
 func (x *Deploy) GetStopped() bool {
 	if x != nil {
 		return x.Stopped
+	}
+	return false
+}
+
+func (x *Deploy) GetTerminal() bool {
+	if x != nil {
+		return x.Terminal
 	}
 	return false
 }
@@ -7649,7 +7658,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\"-\n" +
 	"\aAttempt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\f\n" +
-	"\x01n\x18\x02 \x01(\rR\x01n\"\xfa\x05\n" +
+	"\x01n\x18\x02 \x01(\rR\x01n\"\x96\x06\n" +
 	"\x06Deploy\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x122\n" +
 	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12A\n" +
@@ -7665,7 +7674,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x13restored_checkpoint\x18\n" +
 	" \x01(\x04R\x12restoredCheckpoint\x12-\n" +
 	"\x06config\x18\v \x03(\v2\x15.weir.meta.v1.SettingR\x06config\x12\x18\n" +
-	"\astopped\x18\f \x01(\bR\astopped\x12!\n" +
+	"\astopped\x18\f \x01(\bR\astopped\x12\x1a\n" +
+	"\bterminal\x18, \x01(\bR\bterminal\x12!\n" +
 	"\finline_limit\x18\r \x01(\rR\vinlineLimit\x12/\n" +
 	"\x06replay\x18) \x01(\v2\x17.weir.control.v1.ReplayR\x06replay\x12\x15\n" +
 	"\x06run_id\x18* \x01(\tR\x05runId\x12\x1f\n" +

@@ -158,7 +158,7 @@ func (r *rig) start(sub job.SubtaskID, restored stream.CheckpointID, from []*wei
 	task := must[*Task](r.t)(New(Options{
 		Graph: r.graph, Subtask: sub, Program: p, Attempt: job.Attempt{Epoch: 1, N: r.n},
 		Incarnation: job.Incarnation(r.n), Fabric: r.fabric, NewBackend: r.backend, StateIDs: r.stateIDs,
-		RestoredCheckpoint: restored, Restored: from, Reporter: r.reports, Store: r.store, InlineLimit: r.inline, Mode: r.mode, Stopped: r.stopped,
+		RestoredCheckpoint: restored, Restored: from, Reporter: r.reports, Store: r.store, InlineLimit: r.inline, Mode: r.mode, Stopped: r.stopped, Terminal: r.stopped,
 		ReportAt: r.reportAt,
 	}))
 	r.tasks[sub] = task

@@ -2,6 +2,7 @@ package task
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -293,6 +294,11 @@ func (t *Task) command(c Command) error {
 		t.queries = append(t.queries, c)
 		return nil
 	case Fail:
+		// After the job's last checkpoint, subtasks only commit. Another worker may have finished that, and
+		// closed its connections, before its handshake with this one was complete.
+		if t.o.Terminal && errors.As(c.Err, new(*exchange.PeerError)) {
+			return nil
+		}
 		return c.Err
 	case EndCareful:
 		t.endCareful()

@@ -137,6 +137,8 @@ type Options struct {
 	CheckpointWithin time.Duration
 	// Stopped: RestoredCheckpoint has ended the job, and only its commits are missing. Sources emit nothing.
 	Stopped bool
+	// Terminal: RestoredCheckpoint is the job's last, that of a stop or of the end of the input.
+	Terminal bool
 	// ReportAt are numbers of received records, ascending: the subtask reports its counters as soon as it has so many.
 	ReportAt []uint64
 	// Replay has the records to skip, and may ask for a careful replay; nil: neither. Such a replay

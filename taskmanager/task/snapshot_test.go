@@ -221,6 +221,26 @@ func TestPeerLost(t *testing.T) {
 	})
 }
 
+// A subtask that only has to commit the job's last checkpoint does not need other workers.
+func TestPeerLostAfterLastCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _, _ := chainRig(t)
+		r.deploy(0, nil)
+		r.inject(1, stream.StopBarrier)
+		from := r.restoredFrom(1)
+		r.stop()
+		r.stopped = true
+		r.deploy(1, from)
+		r.task("src", 0).Post(Command{Kind: Fail, Err: &exchange.PeerError{Worker: "w7", Err: errors.New("reset")}})
+		synctest.Wait()
+		r.completed(1, true)
+		r.running.Wait()
+		if s := r.reports.statuses[len(r.reports.statuses)-1]; s.State != weirpb.SubtaskStatus_STATE_FINISHED {
+			t.Errorf("status %v", s)
+		}
+	})
+}
+
 // Errors of hooks fail the attempt, and name the operator.
 func TestHookFails(t *testing.T) {
 	for _, hook := range []string{"open", "prepare", "snapshot", "commit", "end", "panic"} {

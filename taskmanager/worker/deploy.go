@@ -175,7 +175,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		Graph: g, Subtask: subtaskOf(s.Subtask), Program: program, Attempt: a,
 		Incarnation: job.Incarnation(d.Incarnation),
 		Fabric:      f, NewBackend: newBackend, StateIDs: d.StateIds, Store: store, InlineLimit: int(d.InlineLimit),
-		Mode: w.mode(), Stopped: d.Stopped,
+		Mode: w.mode(), Stopped: d.Stopped, Terminal: d.Terminal,
 		RestoredCheckpoint: stream.CheckpointID(d.RestoredCheckpoint), Restored: s.Operators, ReportAt: s.ReportAt,
 		Reporter: subtaskReporter{w.reporter(job.Incarnation(d.Incarnation)), program}, Redact: Secrets.Redact,
 		Log:   w.log.With("job", d.GetClusterId()+"/"+string(w.o.JobID)),
