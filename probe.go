@@ -2,7 +2,6 @@ package weir
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -100,7 +99,11 @@ func (c *probedChain) outputOf(p *probe, index int) func(any) {
 func (c *probedChain) namesAfter(index int) string {
 	var names []string
 	for _, i := range c.next[index] {
-		names = append(names, c.declared[i].identity.String())
+		id := c.declared[i].identity
+		if c.declared[i].timed {
+			id.verb = "event time"
+		}
+		names = append(names, id.String())
 		if c.next[i] != nil {
 			names = append(names, c.namesAfter(i))
 		}
@@ -151,41 +154,25 @@ func (c *probedChain) newProbe() watermark.Probe {
 // only differs, probing continues: a function may add the time or a random id, and a backfill that is
 // not probed keeps all its windows open.
 func (c *probedChain) repeat(p *probe, emit func(any), record any) {
-	first := p.arrived
-	firstText := recordsText(first)
-	p.arrived = nil
+	first := fingerprint(p.arrived)
+	p.arrived = p.arrived[:0]
+	same := false
+	defer func() { // also if a function panics
+		if !same && !c.stopped && !c.warned {
+			c.warned = true
+			c.warn(fmt.Sprintf("the results for the first records of each file may be wrong: these functions gave another "+
+				"result when a record was probed a second time: %s; if one of them counts or remembers records, "+
+				"give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
+		}
+	}()
 	emit(record)
-	switch {
-	case len(p.arrived) == 0:
+	same = fingerprint(p.arrived) == first
+	if len(p.arrived) == 0 {
 		c.stopped = true
 		c.countLoss()
 		c.warn(fmt.Sprintf("a record may be missing: one of these functions dropped it when it was probed a second time: %s; "+
 			"give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
-	case !c.warned && !sameRecords(first, firstText, p.arrived):
-		c.warned = true
-		c.warn(fmt.Sprintf("the results for the first records of each file may be wrong: these functions gave another record "+
-			"when they were probed a second time: %s; unless they only read the clock, draw random numbers or change "+
-			"their input in place, give EventTime the option weir.NoProbing", c.namesAfter(c.source)))
 	}
-}
-
-// sameRecords reports whether two passes have given equal records, which need not have a codec.
-// firstText is from before the second pass, which may have changed the first records in place. The
-// texts alone would differ in the addresses of nested pointers, and DeepEqual alone at each NaN.
-func sameRecords(first []any, firstText string, second []any) bool {
-	if recordsText(second) == firstText {
-		return true
-	}
-	return recordsText(first) == firstText && reflect.DeepEqual(first, second)
-}
-
-// recordsText prints records one by one, because package fmt follows only an outermost pointer.
-func recordsText(records []any) string {
-	var text strings.Builder
-	for _, r := range records {
-		fmt.Fprintf(&text, "%#v\n", r)
-	}
-	return text.String()
 }
 
 // result returns the lowest watermark of the operators that have had a record, and whether all of

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -88,21 +89,39 @@ func probed(e *Env, records ...int64) (text string) {
 func TestRepeatedProbe(t *testing.T) {
 	type row struct {
 		marked bool
-		nested *bool
+		Nested any
 		amount float64
 		at     time.Time
 	}
 	type object = map[string]any
+	flag := new(bool)
+	shared := new(struct {
+		sync.Mutex
+		Calls int
+	})
 	buffer := make([]byte, 0, 8)
 	for name, mark := range map[string]func(in object, seen bool) any{
 		"a string":         func(_ object, seen bool) any { return fmt.Sprint(seen) },
 		"a struct":         func(_ object, seen bool) any { return row{marked: seen} },
 		"a pointer":        func(_ object, seen bool) any { return &row{marked: seen} },
-		"a nested pointer": func(_ object, seen bool) any { return []row{{nested: &seen}} },
-		"a NaN":            func(_ object, seen bool) any { return &row{marked: seen, amount: math.NaN()} },
+		"a nested pointer": func(_ object, seen bool) any { return []row{{Nested: &seen}} },
+		"a NaN":            func(_ object, seen bool) any { return &row{marked: seen, amount: math.NaN(), Nested: new(1)} },
 		"a reused buffer":  func(_ object, seen bool) any { return fmt.Append(buffer, seen) },
 		"a time zone": func(_ object, seen bool) any {
 			return row{marked: seen, at: time.Unix(1, 0).In(time.FixedZone("a", 60))}
+		},
+		"a reused pointer": func(_ object, seen bool) any {
+			*flag = seen
+			return row{Nested: flag}
+		},
+		"a shared object": func(_ object, seen bool) any {
+			shared.Calls++
+			return row{marked: seen, Nested: shared}
+		},
+		"a cycle": func(_ object, seen bool) any {
+			r := &row{marked: seen}
+			r.Nested = []any{r, object{"a": r, "b": r}}
+			return r
 		},
 		"the input": func(in object, seen bool) any {
 			in["seen"] = seen
@@ -130,9 +149,32 @@ func TestRepeatedProbe(t *testing.T) {
 					t.Errorf("%s, remembers=%t: split %d has the floor %d", name, remembers, id, floor)
 				}
 			}
-			if len(notices) != 1 || !strings.Contains(notices[0], `: map "mark", time "mark-time";`) || len(warnings) != want {
+			if len(notices) != 1 || !strings.Contains(notices[0], `: map "mark", event time "mark-time";`) || len(warnings) != want {
 				t.Errorf("%s, remembers=%t: notices %q, warnings %q", name, remembers, notices, warnings)
 			}
 		}
+	}
+}
+
+// TestRepeatedProbePanics checks that a function is reported if it panics at a record that it has seen.
+func TestRepeatedProbePanics(t *testing.T) {
+	e := newEnv(nil, nil)
+	seen := false
+	e.FromSlice("in", []int64{}).Map("unique", func(v int64) int64 {
+		if seen {
+			panic("a duplicate")
+		}
+		seen = true
+		return v
+	}).EventTime(time.UnixMilli, 0)
+	if err := errors.Join(e.err, e.placeOperators()); err != nil {
+		t.Fatal(err)
+	}
+	warning := ""
+	chain, _ := e.probedChainOf(0)
+	chain.notice = func(string) {}
+	chain.warn = func(text string) { warning = text }
+	if floor, _ := chain.newProbe()(int64(1)); floor != watermark.Min || !strings.Contains(warning, "weir.NoProbing") {
+		t.Errorf("floor %d, warning %q", floor, warning)
 	}
 }

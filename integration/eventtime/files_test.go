@@ -157,7 +157,7 @@ func TestProbedFunctionsAreNamedOnce(t *testing.T) {
 			x.await("the files are read", func() bool { return len(x.output("out")) == 2*(round+1) })
 		}
 		j := x.view()
-		if len(j.Notices) != 1 || len(j.Warnings) > 0 || !strings.Contains(j.Notices[0].Text, `: map "parse", time "parse-time";`) {
+		if len(j.Notices) != 1 || len(j.Warnings) > 0 || !strings.Contains(j.Notices[0].Text, `: map "parse", event time "parse-time";`) {
 			t.Errorf("notices %+v, warnings %+v", j.Notices, j.Warnings)
 		}
 	})
