@@ -345,6 +345,20 @@ func TestWaitsForSlots(t *testing.T) {
 	}
 }
 
+// TestReportWarnings checks that a command that follows a job prints each notice and warning once.
+func TestReportWarnings(t *testing.T) {
+	var said []string
+	n := jobReporter{say: func(line string) { said = append(said, line) }}
+	j := &api.Job{State: api.StateCreated, Notices: []api.Event{{Type: api.EventNotice, Time: at(0), Text: "a"}}}
+	n.report(j, at(1))
+	j.Warnings = []api.Event{{Type: api.EventWarning, Time: at(2), Text: "c"}, {Type: api.EventWarning, Time: at(1), Text: "b"}}
+	n.report(j, at(2))
+	n.report(j, at(3))
+	if got := strings.Join(said, ", "); got != "notice: a, CREATED, warning: b, warning: c" {
+		t.Errorf("printed %q", got)
+	}
+}
+
 // TestDescribeTrouble checks that `weir describe` shows missing slots and earlier failures.
 func TestDescribeTrouble(t *testing.T) {
 	m := newFakeCluster()

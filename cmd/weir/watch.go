@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -82,11 +83,13 @@ type jobReporter struct {
 	waitingSince     time.Time       // when the job began to wait for slots; zero if it is not waiting
 	slots            api.SlotsWanted // the last reported shortage of slots
 	careful          bool
-	poison           string // the last reported lines about a poison record
+	poison           string      // the last reported lines about a poison record
+	warnings         []api.Event // the notices and warnings of the last report
 }
 
-// report prints new failures, checkpoints and state changes of j.
+// report prints new warnings, failures, checkpoints and state changes of j.
 func (n *jobReporter) report(j *api.Job, now time.Time) {
+	n.reportWarnings(j)
 	if f := j.LastFailure; f != nil && f.Time.After(n.failureTime) {
 		n.failureTime = f.Time
 		if !f.Fatal { // a fatal failure is printed later, through jobError
@@ -112,6 +115,20 @@ func (n *jobReporter) report(j *api.Job, now time.Time) {
 		n.say(stateLine(j))
 	}
 	n.reportSlots(j.Slots, now)
+}
+
+// reportWarnings prints the new notices and warnings of j, the oldest first.
+func (n *jobReporter) reportWarnings(j *api.Job) {
+	all := slices.Concat(j.Notices, j.Warnings)
+	slices.SortStableFunc(all, func(a, b api.Event) int { return a.Time.Compare(b.Time) })
+	for i := range all {
+		e := &all[i]
+		same := func(o api.Event) bool { return o.Time.Equal(e.Time) && o.Text == e.Text }
+		if !slices.ContainsFunc(n.warnings, same) {
+			n.say(strings.ToLower(e.Type) + ": " + firstLine(e.Text))
+		}
+	}
+	n.warnings = all
 }
 
 // reportPoison prints that a careful replay has begun, and the record that it has found. For a job
