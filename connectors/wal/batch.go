@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/operator"
 )
 
 // Layout of a file of a batch:
@@ -40,7 +41,8 @@ func eachRecord[T any](file []byte, c codec.Codec[T], lose func(fields []string)
 	rest := file[1+w:]
 	move, err := c.From(codec.Schema(rest[:n]))
 	if err != nil {
-		return false, fmt.Errorf("the results of a batch can't be read by this program: %w", err)
+		return false, operator.Fatal(fmt.Errorf("the results of a batch can't be read by this program: %w; they stay in the snapshot. "+
+			"Let the previous program write them before you change their type", err))
 	}
 	if move != nil {
 		if fields := codec.Dropped(rest[:n], c.Schema()); len(fields) > 0 {
