@@ -89,7 +89,9 @@ func sentAsValue(t reflect.Type) bool {
 }
 
 // errType returns the error for a Go type that a column can't hold.
-func errType(t reflect.Type) error { return fmt.Errorf("a %v can't be converted to its type", t) }
+func errType(t reflect.Type) error {
+	return fmt.Errorf("a %v can't be converted to the column's type", t)
+}
 
 // content checks a value that is not NULL. array is set if the column expects an array there.
 func (c *column) content(v reflect.Value, array bool) error {

@@ -242,3 +242,12 @@ func FuzzSplit(f *testing.F) {
 		}
 	})
 }
+
+// TestFenceGolden checks the columns of the fence table, which outlives each program.
+func TestFenceGolden(t *testing.T) {
+	const want = `CREATE TABLE IF NOT EXISTS <weir_fence> (<job> TEXT(64) NOT NULL, <operator> TEXT(100) NOT NULL, <subtask> INT NOT NULL, <checkpoint> BIGINT NOT NULL, <epoch> BIGINT NOT NULL, PRIMARY KEY (<job>, <operator>, <subtask>))`
+	f := &fence{pool: &pool{database: paper{}}, table: "weir_fence"}
+	if got := f.definition(); got != want {
+		t.Errorf("the definition has changed: %s", got)
+	}
+}

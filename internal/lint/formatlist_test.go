@@ -249,6 +249,10 @@ var storedFormats = []storedFormat{
 	}}},
 
 	// Jobs and clusters.
+	{name: "the table `weir_fence` of a SQL sink", versions: []formatVersion{{
+		commit: "e40a991f",
+		test:   "connectors/sqltable.TestFenceGolden", literal: "CREATE TABLE IF NOT EXISTS",
+	}}},
 	{name: "the plan of a job", versions: []formatVersion{{
 		number: "1", commit: "1bf3bec3", constants: []string{"internal/job.PlanFormat"},
 		test: "internal/job.TestFrozenGraphs", file: "testdata/released/wordcount.plan",
