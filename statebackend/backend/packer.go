@@ -152,19 +152,22 @@ func (h *handover) wait(ctx context.Context, p *Packer) ([]place, error) {
 	}
 }
 
-// abandon notes that nobody waits for h any more. If that is true for all parts of a pack, its
-// upload ends.
+// abandon notes that nobody waits for h any more. If that is true for all parts of a pack, it
+// cancels the upload and waits for its end. A cancelled upload may still create its object, and the
+// coordinator's last search for orphans follows the end of the attempt.
 func (p *Packer) abandon(h *handover) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if h.gone {
-		return
+	f := h.pack
+	last := false
+	if f != nil && !h.gone {
+		f.waiting--
+		last = f.waiting == 0
 	}
 	h.gone = true
-	if f := h.pack; f != nil {
-		if f.waiting--; f.waiting == 0 {
-			f.cancel()
-		}
+	p.mu.Unlock()
+	if last {
+		f.cancel()
+		<-h.done
 	}
 }
 

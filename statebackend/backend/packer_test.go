@@ -338,3 +338,47 @@ func TestLargeFilesAreNotPacked(t *testing.T) {
 		t.Errorf("%d files", len(got))
 	}
 }
+
+// stalledStore is a store whose calls of Create wait for a channel and ignore their context, as the
+// calls of a file system do.
+type stalledStore struct {
+	objstore.Store
+	resume chan struct{}
+}
+
+func (s stalledStore) Create(ctx context.Context, name string) (objstore.Writer, error) {
+	<-s.resume
+	return s.Store.Create(ctx, name)
+}
+
+// TestPackEndsWithItsSubtasks checks that the last cancelled subtask of a pack waits for the end of the
+// upload, and that the others do not.
+func TestPackEndsWithItsSubtasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := stalledStore{objstore.NewMemory("test"), make(chan struct{})}
+		ctx, cancel := context.WithCancel(t.Context())
+		var snapshots []*Snapshot
+		for _, j := range worker(t, store, "e1.n1", 3) {
+			snapshots = append(snapshots, j.freeze(50))
+		}
+		results := make(chan error, len(snapshots))
+		for _, s := range snapshots {
+			go func() {
+				_, err := s.Finish(ctx)
+				results <- err
+			}()
+		}
+		synctest.Wait()
+		cancel()
+		synctest.Wait()
+		if len(results) != 2 {
+			t.Errorf("%d of 3 snapshots have ended during the upload, want 2", len(results))
+		}
+		close(store.resume)
+		for range snapshots {
+			if err := <-results; !errors.Is(err, context.Canceled) {
+				t.Errorf("a cancelled snapshot ends with %v", err)
+			}
+		}
+	})
+}
