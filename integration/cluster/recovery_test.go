@@ -248,6 +248,7 @@ func TestRecoveryWithoutSecrets(t *testing.T) {
 		"variable": {"--", "--rate", "100", "--output-param", "TARGET"}, "password": password, "ended": {"--", "--rate", "100"},
 	} {
 		first.Submit(append([]string{"-D", "pipeline.name=" + name, "-D", "execution.checkpointing.dir=" + replica,
+			"-D", "execution.checkpointing.num-retained=200", // weir recover reads them while the jobs run
 			"-D", "execution.checkpointing.interval=200ms", harness.Trouble(t)}, args...)...)
 		first.Must("wait", name, "--for=checkpoint")
 	}
