@@ -153,14 +153,24 @@ func (w *writer[T]) Open() error {
 	return nil
 }
 
-// failed returns the error of a channel, with the server's reason if there is one.
-func (w *writer[T]) failed(what string, err error) error {
+// closeReason returns the server's reason for closing the channel after a call has failed with err,
+// or nil if there is none. The library fails calls with ErrClosed before it reports the reason.
+func (w *writer[T]) closeReason(err error) *amqp.Error {
+	if len(w.closed) == 0 && !errors.Is(err, amqp.ErrClosed) {
+		return nil
+	}
 	select {
 	case reason := <-w.closed:
-		if reason != nil {
-			err = reason
-		}
-	default:
+		return reason
+	case <-w.setup.Runtime().Context.Done():
+		return nil
+	}
+}
+
+// failed returns the error of a channel, with the server's reason if there is one.
+func (w *writer[T]) failed(what string, err error) error {
+	if reason := w.closeReason(err); reason != nil {
+		err = reason
 	}
 	err = fmt.Errorf("%s: %w", what, err)
 	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.PreconditionFailed { // because of the message, for example its length
