@@ -291,32 +291,49 @@ func (s *server) testKilledAtCommit(t *testing.T) {
 }
 
 // testDeadlock checks that the sink retries a transaction that the server aborts to resolve a
-// deadlock.
+// deadlock. PostgreSQL aborts the transaction that finds the cycle, and each looks only once in a
+// wait. So a third transaction holds the sink up until its rival waits, and the sink closes the
+// cycle.
 func (s *server) testDeadlock(t *testing.T) {
 	s.create(t, "deadlock", keyedColumns)
 	a := must(startAttempt(t, sqltable.Sink[Row](s.Database(servers.SQLLogin), "deadlock", sqltable.Upsert("id")),
 		&memoryFiles{}, attemptID{"deadlock", 1, 0, 1}))
-	a.snapshot(1, row(1), row(2))
+	a.snapshot(1, row(1), row(2), row(3))
 	a.mustCommit(1)
-	a.snapshot(2, Row{ID: 1, Name: "a"}, Row{ID: 2, Name: "b"})
-	tx, err := s.db.BeginTx(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	do := func(text string) {
+	a.snapshot(2, Row{ID: 1, Name: "a"}, Row{ID: 2, Name: "b"}, Row{ID: 3, Name: "c"})
+	do := func(tx *sql.Tx, text string) {
 		if _, err := tx.ExecContext(t.Context(), text); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
-	for id := range 50 { // InnoDB aborts the transaction with fewer changes
-		do(fmt.Sprintf("INSERT INTO deadlock (id, name) VALUES (%d, 'x')", 100+id))
+	begin := func() *sql.Tx {
+		tx, err := s.db.BeginTx(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return tx
 	}
-	do("UPDATE deadlock SET name = 'c' WHERE id = 2")
-	done := make(chan error)
+	rival, blocker := begin(), begin()
+	if s.Name == "postgres" {
+		do(rival, "SET LOCAL deadlock_timeout = '1h'")
+	}
+	for id := range 50 { // InnoDB aborts the transaction with fewer changes
+		do(rival, fmt.Sprintf("INSERT INTO deadlock (id, name) VALUES (%d, 'x')", 100+id))
+	}
+	do(blocker, "UPDATE deadlock SET name = 'x' WHERE id = 2")
+	do(rival, "UPDATE deadlock SET name = 'x' WHERE id = 3")
+	done, rivalDone := make(chan error), make(chan error)
 	go func() { done <- a.commit(2) }()
 	s.await(t, s.countTransactions(true), func(n int) bool { return n > 0 })
-	do("UPDATE deadlock SET name = 'd' WHERE id = 1")
-	if err := tx.Commit(); err != nil {
+	go func() {
+		do(rival, "UPDATE deadlock SET name = 'x' WHERE id = 1")
+		rivalDone <- rival.Commit()
+	}()
+	s.await(t, s.countTransactions(true), func(n int) bool { return n > 1 })
+	if err := blocker.Rollback(); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-rivalDone; err != nil {
 		t.Error(err)
 	}
 	if err := <-done; err != nil {
@@ -325,7 +342,7 @@ func (s *server) testDeadlock(t *testing.T) {
 	if log := strings.ToLower(a.log.String()); !strings.Contains(log, "deadlock") || !strings.Contains(log, "tried again") {
 		t.Errorf("the sink's transaction was not aborted: %s", log)
 	}
-	if got := s.read(t, "SELECT name FROM deadlock WHERE id < 100"); !slices.Equal(got, []string{"a", "b"}) {
+	if got := s.read(t, "SELECT name FROM deadlock WHERE id < 100"); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("names %q", got)
 	}
 }
