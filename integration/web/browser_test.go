@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -139,14 +140,22 @@ func (d *browser) start() {
 	}
 }
 
-// evaluate calls a JavaScript function in the page with one argument, and returns its result.
+// navigated matches Chromium's errors for a page that was replaced during a call.
+var navigated = regexp.MustCompile(`target navigated or closed|context was destroyed|Cannot find (default execution )?context`)
+
+// evaluate calls a JavaScript function in the page with one argument, and returns its result. The
+// web UI navigates by itself when JobManagers come or go; the call is then repeated in the new page.
 func evaluate[T any](t testing.TB, d *browser, function string, argument any) (result T) {
 	t.Helper()
 	b, err := json.Marshal(argument)
-	if err == nil {
-		result, err = chromedp.Run(d.tab, chromedp.Evaluate[T](fmt.Sprintf("(%s)(%s)", function, b),
-			chromedp.EvalAwaitPromise))
+	if err != nil {
+		t.Fatal(err)
 	}
+	call := chromedp.Evaluate[T](fmt.Sprintf("(%s)(%s)", function, b), chromedp.EvalAwaitPromise)
+	harness.Until(t, "the browser stays on a page", func() bool {
+		result, err = chromedp.Run(d.tab, call)
+		return err == nil || !navigated.MatchString(err.Error())
+	})
 	if err != nil {
 		t.Fatalf("evaluate %s: %v", function, err)
 	}
