@@ -66,6 +66,7 @@ func StartRabbitMQ(t testing.TB) *RabbitMQ {
 		"RABBITMQ_CONF_ENV_FILE=" + file("none.conf", ""),
 		"RABBITMQ_PID_FILE=" + r.pidFile(), "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmd,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1} +S 1:1",
+		"RABBITMQ_CTL_ERL_ARGS=+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none", // busy waiting is slow on a busy machine
 	}
 	startProcess(t, r.dir, "epmd", r.environ, filepath.Join(lib, "usr/lib/erlang/bin/epmd"), "-address", "127.0.0.1",
 		"-port", epmd)
