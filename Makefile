@@ -68,8 +68,14 @@ UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/h
 CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
 # Tests start their own binary as a job, and by default each such process would wait a second.
 export GORACE ?= atexit_sleep_ms=0
+# LARGE lists the tests that move many megabytes, which the race detector makes up to twenty times
+# as slow. Only test-all runs them with it.
+LARGE = TestColumnsAsValues TestFlagsApplyToPathOfProgram TestLargeOperatorState TestLoadingStopsAtFourFifths TestOddKeys \
+	TestParquetMemory TestParquetRollSize TestPlanIsHashedAsSubmitted TestRefusedInConstantMemory TestRestoredIsNotReadWhole \
+	TestRowLimit TestRunRestores TestShowReadsOneKeyGroup TestTimersStayWithinBudget
+test-all: LARGE =
 test-race:
-	CGO_ENABLED=1 $(TEST) -race -short $(RACE)
+	CGO_ENABLED=1 $(TEST) -race -short -skip '^($(shell echo $(LARGE) | tr ' ' '|'))$$' $(RACE)
 	$(TEST) $(CHECKPTR) $(UNSAFE)
 
 # Compiles for test-plain and test-race, so that the gate can do that while other tests wait.

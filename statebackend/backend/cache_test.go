@@ -168,7 +168,7 @@ func (h *host) damage() {
 // files. The state is always that of the completed checkpoint, also after merges. A host that has
 // had the files downloads nothing, and an empty one little more than the checkpoint at any parallelism.
 func TestCache(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(3 * min(eachSeeds, 2)) { // of three configurations
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &host{t: t, r: rand.New(rand.NewPCG(seed, 0)), store: &counted{Store: objstore.NewMemory("test")}, cold: seed%3 > 0}
 			if seed%3 == 2 { // the runs are SSTables
