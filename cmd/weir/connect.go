@@ -18,6 +18,7 @@ func (c *cli) connect() (*client.Client, error) {
 		return nil, err
 	}
 	o.Notice = c.say
+	o.HTTP = c.http
 	return client.New(o)
 }
 

@@ -5,12 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -361,28 +364,54 @@ func (c commandResult) String() string {
 	return fmt.Sprintf("exit %d\n-- stdout --\n%s-- stderr --\n%s", c.exit, c.stdout, c.stderr)
 }
 
-// weirCommand runs the weir command against the cluster m. If m is nil, no cluster responds.
-func weirCommand(t *testing.T, m *fakeCluster, environ []string, args ...string) commandResult {
+// weirCommand runs the weir command against the cluster m. If m is nil, no cluster responds. A
+// command with --timeout runs in virtual time, so its output does not depend on the machine's load.
+func weirCommand(t *testing.T, m *fakeCluster, environ []string, args ...string) (r commandResult) {
 	t.Helper()
-	return weirCommandContext(t.Context(), t, m, environ, args...)
+	if m == nil || !slices.Contains(args, "--timeout") {
+		return weirCommandContext(t.Context(), t, m, environ, args...)
+	}
+	// The first use of os/signal starts goroutines that never end. They must not be in the bubble.
+	_, stop := interruptible(t.Context())
+	stop()
+	synctest.Test(t, func(t *testing.T) {
+		inMemory := httptest.NewTestServer(t, m.handler(t))
+		r = weirCommandAt(t.Context(), t, unusedAddress, inMemory.Client(), environ, args)
+	})
+	return r
 }
 
-// weirCommandContext is like weirCommand, but cancelling ctx has the effect of Ctrl-C.
+// unusedAddress is an address at which nothing listens.
+const unusedAddress = "127.0.0.1:1"
+
+// weirCommandContext runs the weir command in real time. Cancelling ctx has the effect of Ctrl-C.
 func weirCommandContext(ctx context.Context, t *testing.T, m *fakeCluster, environ []string, args ...string) commandResult {
 	t.Helper()
-	address := "127.0.0.1:1"
+	address := unusedAddress
 	if m != nil {
-		s, err := rest.New(rest.Options{Cluster: m, Version: m.version, Tokens: m.tokens})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ts := httptest.NewServer(s)
+		ts := httptest.NewServer(m.handler(t))
 		defer ts.Close()
 		address = strings.TrimPrefix(ts.URL, "http://")
 	}
+	return weirCommandAt(ctx, t, address, nil, environ, args)
+}
+
+// handler returns the REST API of the cluster.
+func (m *fakeCluster) handler(t *testing.T) http.Handler {
+	t.Helper()
+	s, err := rest.New(rest.Options{Cluster: m, Version: m.version, Tokens: m.tokens})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// weirCommandAt runs the weir command against an address. If hc is not nil, it sends the requests.
+func weirCommandAt(ctx context.Context, t *testing.T, address string, hc *http.Client, environ, args []string) commandResult {
+	t.Helper()
 	var out, stderr strings.Builder
 	c := &cli{
-		stdin: strings.NewReader(""), stdout: &out, stderr: &stderr,
+		stdin: strings.NewReader(""), stdout: &out, stderr: &stderr, http: hc,
 		environ: append([]string{envAddress + "=" + address, "HOME=" + t.TempDir()}, environ...),
 	}
 	exit := c.run(ctx, args)

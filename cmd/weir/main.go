@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 
@@ -33,7 +34,8 @@ type cli struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	environ        []string
-	terminal       bool // stderr is a terminal, so progress bars can be drawn
+	terminal       bool         // stderr is a terminal, so progress bars can be drawn
+	http           *http.Client // sends the requests to the cluster; nil selects the default
 
 	warned []string // warnings already printed
 
