@@ -239,10 +239,15 @@ func TestDrainTaskManager(t *testing.T) {
 			full = taskManagerID(c, p)
 		}
 	}
-	timedOut := c.Run("cluster", "drain", full, "--timeout", "1s")
-	if timedOut.Code != 8 || !strings.Contains(timedOut.Stderr, "0 slots free elsewhere: waiting") {
-		t.Errorf("drain without free slots: %v", timedOut)
-	}
+	// On a busy machine the timeout can pass before the command has seen the slots.
+	var timedOut harness.Result
+	harness.Until(t, "the drain says that no slots are free", func() bool {
+		timedOut = c.Run("cluster", "drain", full, "--timeout", "1s")
+		if timedOut.Code != 8 {
+			t.Fatalf("drain without free slots: %v", timedOut)
+		}
+		return strings.Contains(timedOut.Stderr, "0 slots free elsewhere: waiting")
+	})
 	c.AwaitJob(id, "runs without a restart", func(j *api.Job) bool { return harness.IsRunning(j) && j.Restarts == 0 })
 	// Undoing the first drain frees slots, so the job can move back. The waiting job gets a slot
 	// when the second drain is undone too.
