@@ -10,6 +10,12 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 )
 
+// These are the kinds of a Wait for a store. Its Server is the store's address, and it has no UID.
+const (
+	KindCheckpointStore = "checkpoint-store"
+	KindHAStore         = "ha-store"
+)
+
 // Wait describes an operator that has been waiting for another system for some seconds: it is blocked
 // in one call, or it keeps getting errors from its server.
 type Wait struct {
@@ -23,6 +29,11 @@ type Wait struct {
 	DurationMS int64     `json:"duration"`
 	Server     string    `json:"server,omitempty"` // "" if the operator does not tell
 	Error      string    `json:"error,omitempty"`  // the last one; "" if the server just does not respond
+	// Host and TaskManager tell where the job waits. TaskManager is "" if the leader waits.
+	Host        string `json:"host,omitempty"`
+	TaskManager string `json:"taskmanager-id,omitempty"`
+	// Stack is the stack trace of a call that has lasted for 30 s, with the user's frame first.
+	Stack string `json:"stack,omitempty"`
 }
 
 // sentence says who waits for whom, since when, and why.

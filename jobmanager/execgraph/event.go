@@ -81,6 +81,9 @@ type WorkerExited struct {
 	ID          uint64
 	Reason      string
 	UserError   bool // the program is at fault
+	Stalled     bool // its start has made no progress within the deadline
+	// Unresponsive is set if the worker was killed because it has not answered pings.
+	Unresponsive bool
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID
@@ -113,6 +116,8 @@ type Status struct {
 	Failure     string
 	Detail      string
 	UID         string               // uid of the operator that failed, if known
+	Peer        uint64               // id of the worker to which a data connection has failed, or 0
+	PeerSilent  bool                 // that worker has not responded within the deadline
 	Fatal       bool                 // restarting will not help
 	Excused     bool                 // see Failure
 	Note        string               // see Failure

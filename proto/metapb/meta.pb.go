@@ -2929,6 +2929,8 @@ type FailureRecord struct {
 	Fatal         bool                   `protobuf:"varint,5,opt,name=fatal,proto3" json:"fatal,omitempty"`  // the job was not restarted after it
 	Host          string                 `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`     // the TaskManager's host
 	Others        []*FailureRecord       `protobuf:"bytes,7,rep,name=others,proto3" json:"others,omitempty"` // up to 4 further failures while the region was stopping
+	// The operator that has failed; "" if none has. It is absent in the entries of earlier releases.
+	Uid           *string `protobuf:"bytes,8,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3010,6 +3012,13 @@ func (x *FailureRecord) GetOthers() []*FailureRecord {
 		return x.Others
 	}
 	return nil
+}
+
+func (x *FailureRecord) GetUid() string {
+	if x != nil && x.Uid != nil {
+		return *x.Uid
+	}
+	return ""
 }
 
 type VertexParallelism struct {
@@ -4558,8 +4567,9 @@ func (x *Location) GetMovingFrom() []string {
 // whole.
 type Exclusions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Drained       []*Exclusion           `protobuf:"bytes,1,rep,name=drained,proto3" json:"drained,omitempty"` // TaskManagers, by id
-	Blocked       []*Exclusion           `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"` // hosts; they get tasks only if no other host has room
+	Drained       []*Exclusion           `protobuf:"bytes,1,rep,name=drained,proto3" json:"drained,omitempty"`                      // TaskManagers, by id
+	Blocked       []*Exclusion           `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`                      // hosts; they get tasks only if no other host has room
+	JobBlocks     []*JobBlock            `protobuf:"bytes,3,rep,name=job_blocks,json=jobBlocks,proto3" json:"job_blocks,omitempty"` // newest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4608,6 +4618,91 @@ func (x *Exclusions) GetBlocked() []*Exclusion {
 	return nil
 }
 
+func (x *Exclusions) GetJobBlocks() []*JobBlock {
+	if x != nil {
+		return x.JobBlocks
+	}
+	return nil
+}
+
+// JobBlock keeps one job off a host, or off one of two hosts that can't reach each other, as long as
+// other hosts have room for the job.
+type JobBlock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	JobId         string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	Locations     []*JobBlock_Location   `protobuf:"bytes,2,rep,name=locations,proto3" json:"locations,omitempty"` // one, or a pair
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs       int64                  `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobBlock) Reset() {
+	*x = JobBlock{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobBlock) ProtoMessage() {}
+
+func (x *JobBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobBlock.ProtoReflect.Descriptor instead.
+func (*JobBlock) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *JobBlock) GetJobId() string {
+	if x != nil {
+		return x.JobId
+	}
+	return ""
+}
+
+func (x *JobBlock) GetLocations() []*JobBlock_Location {
+	if x != nil {
+		return x.Locations
+	}
+	return nil
+}
+
+func (x *JobBlock) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *JobBlock) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *JobBlock) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type Exclusion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4620,7 +4715,7 @@ type Exclusion struct {
 
 func (x *Exclusion) Reset() {
 	*x = Exclusion{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4727,7 @@ func (x *Exclusion) String() string {
 func (*Exclusion) ProtoMessage() {}
 
 func (x *Exclusion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4740,7 @@ func (x *Exclusion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusion.ProtoReflect.Descriptor instead.
 func (*Exclusion) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Exclusion) GetName() string {
@@ -4692,7 +4787,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4704,7 +4799,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4717,7 +4812,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Upload) GetId() string {
@@ -4783,7 +4878,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4890,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4903,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LeaderRecord) GetRestAddress() string {
@@ -4842,6 +4937,59 @@ func (x *LeaderRecord) GetPid() uint32 {
 func (x *LeaderRecord) GetLocation() string {
 	if x != nil {
 		return x.Location
+	}
+	return ""
+}
+
+type JobBlock_Location struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Host  string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// If set, the other TaskManagers of the host are tried when no other host has room.
+	TaskmanagerId string `protobuf:"bytes,2,opt,name=taskmanager_id,json=taskmanagerId,proto3" json:"taskmanager_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobBlock_Location) Reset() {
+	*x = JobBlock_Location{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobBlock_Location) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobBlock_Location) ProtoMessage() {}
+
+func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobBlock_Location.ProtoReflect.Descriptor instead.
+func (*JobBlock_Location) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38, 0}
+}
+
+func (x *JobBlock_Location) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *JobBlock_Location) GetTaskmanagerId() string {
+	if x != nil {
+		return x.TaskmanagerId
 	}
 	return ""
 }
@@ -5100,7 +5248,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\battempts\x18\x04 \x01(\rR\battempts\x12$\n" +
 	"\x0edeployed_at_ms\x18\x05 \x01(\x03R\fdeployedAtMs\"C\n" +
 	"\bFailures\x127\n" +
-	"\bfailures\x18\x01 \x03(\v2\x1b.weir.meta.v1.FailureRecordR\bfailures\"\xd8\x01\n" +
+	"\bfailures\x18\x01 \x03(\v2\x1b.weir.meta.v1.FailureRecordR\bfailures\"\xf7\x01\n" +
 	"\rFailureRecord\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x12\n" +
 	"\x04task\x18\x02 \x01(\tR\x04task\x12\x14\n" +
@@ -5108,7 +5256,9 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x0etaskmanager_id\x18\x04 \x01(\tR\rtaskmanagerId\x12\x14\n" +
 	"\x05fatal\x18\x05 \x01(\bR\x05fatal\x12\x12\n" +
 	"\x04host\x18\x06 \x01(\tR\x04host\x123\n" +
-	"\x06others\x18\a \x03(\v2\x1b.weir.meta.v1.FailureRecordR\x06others\"M\n" +
+	"\x06others\x18\a \x03(\v2\x1b.weir.meta.v1.FailureRecordR\x06others\x12\x15\n" +
+	"\x03uid\x18\b \x01(\tH\x00R\x03uid\x88\x01\x01B\x06\n" +
+	"\x04_uid\"M\n" +
 	"\x11VertexParallelism\x12\x16\n" +
 	"\x06vertex\x18\x01 \x01(\rR\x06vertex\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\"\xbd\x03\n" +
@@ -5288,11 +5438,22 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x05paths\x18\x02 \x03(\tR\x05paths\x12\x14\n" +
 	"\x05moved\x18\x03 \x01(\bR\x05moved\x12\x1f\n" +
 	"\vmoving_from\x18\x04 \x03(\tR\n" +
-	"movingFrom\"r\n" +
+	"movingFrom\"\xa9\x01\n" +
 	"\n" +
 	"Exclusions\x121\n" +
 	"\adrained\x18\x01 \x03(\v2\x17.weir.meta.v1.ExclusionR\adrained\x121\n" +
-	"\ablocked\x18\x02 \x03(\v2\x17.weir.meta.v1.ExclusionR\ablocked\"m\n" +
+	"\ablocked\x18\x02 \x03(\v2\x17.weir.meta.v1.ExclusionR\ablocked\x125\n" +
+	"\n" +
+	"job_blocks\x18\x03 \x03(\v2\x16.weir.meta.v1.JobBlockR\tjobBlocks\"\xf5\x01\n" +
+	"\bJobBlock\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12=\n" +
+	"\tlocations\x18\x02 \x03(\v2\x1f.weir.meta.v1.JobBlock.LocationR\tlocations\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x1aE\n" +
+	"\bLocation\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12%\n" +
+	"\x0etaskmanager_id\x18\x02 \x01(\tR\rtaskmanagerId\"m\n" +
 	"\tExclusion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x19\n" +
@@ -5363,7 +5524,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -5411,10 +5572,12 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*ClusterRecord)(nil),        // 43: weir.meta.v1.ClusterRecord
 	(*Location)(nil),             // 44: weir.meta.v1.Location
 	(*Exclusions)(nil),           // 45: weir.meta.v1.Exclusions
-	(*Exclusion)(nil),            // 46: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 47: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 48: weir.meta.v1.LeaderRecord
-	nil,                          // 49: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock)(nil),             // 46: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 47: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 48: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 49: weir.meta.v1.LeaderRecord
+	nil,                          // 50: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 51: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	10, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -5466,14 +5629,16 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	38, // 46: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
 	7,  // 47: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
 	23, // 48: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	49, // 49: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	46, // 50: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	46, // 51: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	50, // 49: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	47, // 50: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	47, // 51: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	46, // 52: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	51, // 53: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -5487,13 +5652,14 @@ func file_proto_metapb_meta_proto_init() {
 		(*Result_Sum)(nil),
 		(*Result_Text)(nil),
 	}
+	file_proto_metapb_meta_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   42,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -38,11 +38,12 @@ type Diagnosis struct {
 	SpanMs   int64    `protobuf:"varint,7,opt,name=span_ms,json=spanMs,proto3" json:"span_ms,omitempty"` // time from the last failure's checkpoint to the failure
 	Counted  bool     `protobuf:"varint,8,opt,name=counted,proto3" json:"counted,omitempty"`             // the sources of that attempt have reported how far they got
 	// Records whose automatic skip is not final. Sources drop them, and no checkpoint is taken.
-	OnTrial       []*Poison `protobuf:"bytes,90,rep,name=on_trial,json=onTrial,proto3" json:"on_trial,omitempty"`
-	Doubt         bool      `protobuf:"varint,91,opt,name=doubt,proto3" json:"doubt,omitempty"`                         // a skip was taken back, so no panic is skipped until the job has passed its place
-	LastPlace     string    `protobuf:"bytes,92,opt,name=last_place,json=lastPlace,proto3" json:"last_place,omitempty"` // of the last failure, as in places
-	RanMs         int64     `protobuf:"varint,93,opt,name=ran_ms,json=ranMs,proto3" json:"ran_ms,omitempty"`            // how long its attempt had run
-	Timed         bool      `protobuf:"varint,94,opt,name=timed,proto3" json:"timed,omitempty"`                         // attempts fail after ran_ms, wherever their checkpoint is
+	OnTrial       []*Poison                `protobuf:"bytes,90,rep,name=on_trial,json=onTrial,proto3" json:"on_trial,omitempty"`
+	Doubt         bool                     `protobuf:"varint,91,opt,name=doubt,proto3" json:"doubt,omitempty"`                         // a skip was taken back, so no panic is skipped until the job has passed its place
+	LastPlace     string                   `protobuf:"bytes,92,opt,name=last_place,json=lastPlace,proto3" json:"last_place,omitempty"` // of the last failure, as in places
+	RanMs         int64                    `protobuf:"varint,93,opt,name=ran_ms,json=ranMs,proto3" json:"ran_ms,omitempty"`            // how long its attempt had run
+	Timed         bool                     `protobuf:"varint,94,opt,name=timed,proto3" json:"timed,omitempty"`                         // attempts fail after ran_ms, wherever their checkpoint is
+	Hosts         []*Diagnosis_HostFailure `protobuf:"bytes,95,rep,name=hosts,proto3" json:"hosts,omitempty"`                          // the hosts of the failures in places
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +167,13 @@ func (x *Diagnosis) GetTimed() bool {
 		return x.Timed
 	}
 	return false
+}
+
+func (x *Diagnosis) GetHosts() []*Diagnosis_HostFailure {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
 }
 
 // Poison is a record that a job fails at.
@@ -357,11 +365,63 @@ func (x *Skip) GetUnproven() bool {
 	return false
 }
 
+type Diagnosis_HostFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Place         string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
+	Host          string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Diagnosis_HostFailure) Reset() {
+	*x = Diagnosis_HostFailure{}
+	mi := &file_proto_metapb_skips_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Diagnosis_HostFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Diagnosis_HostFailure) ProtoMessage() {}
+
+func (x *Diagnosis_HostFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_skips_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Diagnosis_HostFailure.ProtoReflect.Descriptor instead.
+func (*Diagnosis_HostFailure) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_skips_proto_rawDescGZIP(), []int{0, 0}
+}
+
+func (x *Diagnosis_HostFailure) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
+func (x *Diagnosis_HostFailure) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 var File_proto_metapb_skips_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_skips_proto_rawDesc = "" +
 	"\n" +
-	"\x18proto/metapb/skips.proto\x12\fweir.meta.v1\x1a\x19proto/metapb/poison.proto\"\xfd\x02\n" +
+	"\x18proto/metapb/skips.proto\x12\fweir.meta.v1\x1a\x19proto/metapb/poison.proto\"\xf1\x03\n" +
 	"\tDiagnosis\x12\x18\n" +
 	"\acareful\x18\x01 \x01(\bR\acareful\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x12\n" +
@@ -376,7 +436,11 @@ const file_proto_metapb_skips_proto_rawDesc = "" +
 	"\n" +
 	"last_place\x18\\ \x01(\tR\tlastPlace\x12\x15\n" +
 	"\x06ran_ms\x18] \x01(\x03R\x05ranMs\x12\x14\n" +
-	"\x05timed\x18^ \x01(\bR\x05timed\"\xa6\x01\n" +
+	"\x05timed\x18^ \x01(\bR\x05timed\x129\n" +
+	"\x05hosts\x18_ \x03(\v2#.weir.meta.v1.Diagnosis.HostFailureR\x05hosts\x1a7\n" +
+	"\vHostFailure\x12\x14\n" +
+	"\x05place\x18\x01 \x01(\tR\x05place\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\"\xa6\x01\n" +
 	"\x06Poison\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.weir.meta.v1.FailedRecordR\x06record\x12\x1e\n" +
 	"\vfound_at_ms\x18\x02 \x01(\x03R\tfoundAtMs\x12\x1a\n" +
@@ -406,23 +470,25 @@ func file_proto_metapb_skips_proto_rawDescGZIP() []byte {
 	return file_proto_metapb_skips_proto_rawDescData
 }
 
-var file_proto_metapb_skips_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_proto_metapb_skips_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_proto_metapb_skips_proto_goTypes = []any{
-	(*Diagnosis)(nil),    // 0: weir.meta.v1.Diagnosis
-	(*Poison)(nil),       // 1: weir.meta.v1.Poison
-	(*Skip)(nil),         // 2: weir.meta.v1.Skip
-	(*FailedRecord)(nil), // 3: weir.meta.v1.FailedRecord
+	(*Diagnosis)(nil),             // 0: weir.meta.v1.Diagnosis
+	(*Poison)(nil),                // 1: weir.meta.v1.Poison
+	(*Skip)(nil),                  // 2: weir.meta.v1.Skip
+	(*Diagnosis_HostFailure)(nil), // 3: weir.meta.v1.Diagnosis.HostFailure
+	(*FailedRecord)(nil),          // 4: weir.meta.v1.FailedRecord
 }
 var file_proto_metapb_skips_proto_depIdxs = []int32{
 	1, // 0: weir.meta.v1.Diagnosis.named:type_name -> weir.meta.v1.Poison
 	1, // 1: weir.meta.v1.Diagnosis.on_trial:type_name -> weir.meta.v1.Poison
-	3, // 2: weir.meta.v1.Poison.record:type_name -> weir.meta.v1.FailedRecord
-	1, // 3: weir.meta.v1.Skip.poison:type_name -> weir.meta.v1.Poison
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	3, // 2: weir.meta.v1.Diagnosis.hosts:type_name -> weir.meta.v1.Diagnosis.HostFailure
+	4, // 3: weir.meta.v1.Poison.record:type_name -> weir.meta.v1.FailedRecord
+	1, // 4: weir.meta.v1.Skip.poison:type_name -> weir.meta.v1.Poison
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_skips_proto_init() }
@@ -437,7 +503,7 @@ func file_proto_metapb_skips_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_skips_proto_rawDesc), len(file_proto_metapb_skips_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

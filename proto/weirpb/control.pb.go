@@ -139,7 +139,7 @@ func (x SubtaskStatus_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SubtaskStatus_State.Descriptor instead.
 func (SubtaskStatus_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52, 0}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53, 0}
 }
 
 type FetchObjectRequest struct {
@@ -243,6 +243,7 @@ type Ask struct {
 	//	*Ask_Profile
 	//	*Ask_MakePlan
 	//	*Ask_ReadLines
+	//	*Ask_ProbeStore
 	Question      isAsk_Question `protobuf_oneof:"question"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -344,6 +345,15 @@ func (x *Ask) GetReadLines() *ReadLines {
 	return nil
 }
 
+func (x *Ask) GetProbeStore() *ProbeStore {
+	if x != nil {
+		if x, ok := x.Question.(*Ask_ProbeStore); ok {
+			return x.ProbeStore
+		}
+	}
+	return nil
+}
+
 type isAsk_Question interface {
 	isAsk_Question()
 }
@@ -368,6 +378,10 @@ type Ask_ReadLines struct {
 	ReadLines *ReadLines `protobuf:"bytes,7,opt,name=read_lines,json=readLines,proto3,oneof"`
 }
 
+type Ask_ProbeStore struct {
+	ProbeStore *ProbeStore `protobuf:"bytes,8,opt,name=probe_store,json=probeStore,proto3,oneof"`
+}
+
 func (*Ask_ListLogs) isAsk_Question() {}
 
 func (*Ask_ReadLog) isAsk_Question() {}
@@ -377,6 +391,8 @@ func (*Ask_Profile) isAsk_Question() {}
 func (*Ask_MakePlan) isAsk_Question() {}
 
 func (*Ask_ReadLines) isAsk_Question() {}
+
+func (*Ask_ProbeStore) isAsk_Question() {}
 
 // AnswerPiece is a chunk of the response to an Ask. The concatenated data has the format that the
 // request defines.
@@ -1108,6 +1124,68 @@ func (x *ProfiledOperator) GetCalls() []string {
 	return nil
 }
 
+// ProbeStore asks a TaskManager whether a job can use its checkpoint folder from that host. The
+// response is empty, or the Ask fails with the store's error.
+type ProbeStore struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	JobId         string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	Folder        string                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"` // as Deploy.checkpoint_dir
+	Config        []*metapb.Setting      `protobuf:"bytes,3,rep,name=config,proto3" json:"config,omitempty"` // as in StartWorker
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeStore) Reset() {
+	*x = ProbeStore{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeStore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeStore) ProtoMessage() {}
+
+func (x *ProbeStore) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeStore.ProtoReflect.Descriptor instead.
+func (*ProbeStore) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ProbeStore) GetJobId() string {
+	if x != nil {
+		return x.JobId
+	}
+	return ""
+}
+
+func (x *ProbeStore) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *ProbeStore) GetConfig() []*metapb.Setting {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
 // MakePlan asks a TaskManager to start a program and get its plan. The response is a ProgramPlan.
 type MakePlan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1121,7 +1199,7 @@ type MakePlan struct {
 
 func (x *MakePlan) Reset() {
 	*x = MakePlan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[15]
+	mi := &file_proto_weirpb_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1211,7 @@ func (x *MakePlan) String() string {
 func (*MakePlan) ProtoMessage() {}
 
 func (x *MakePlan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[15]
+	mi := &file_proto_weirpb_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1224,7 @@ func (x *MakePlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakePlan.ProtoReflect.Descriptor instead.
 func (*MakePlan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{15}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MakePlan) GetBinarySha256() []byte {
@@ -1191,7 +1269,7 @@ type ProgramPlan struct {
 
 func (x *ProgramPlan) Reset() {
 	*x = ProgramPlan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[16]
+	mi := &file_proto_weirpb_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1281,7 @@ func (x *ProgramPlan) String() string {
 func (*ProgramPlan) ProtoMessage() {}
 
 func (x *ProgramPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[16]
+	mi := &file_proto_weirpb_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1294,7 @@ func (x *ProgramPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramPlan.ProtoReflect.Descriptor instead.
 func (*ProgramPlan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{16}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ProgramPlan) GetPlan() []byte {
@@ -1263,7 +1341,7 @@ type FromTaskManager struct {
 
 func (x *FromTaskManager) Reset() {
 	*x = FromTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	mi := &file_proto_weirpb_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1275,7 +1353,7 @@ func (x *FromTaskManager) String() string {
 func (*FromTaskManager) ProtoMessage() {}
 
 func (x *FromTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	mi := &file_proto_weirpb_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1288,7 +1366,7 @@ func (x *FromTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromTaskManager.ProtoReflect.Descriptor instead.
 func (*FromTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{17}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FromTaskManager) GetMessage() isFromTaskManager_Message {
@@ -1401,13 +1479,14 @@ type RegisterTaskManager struct {
 	Cpus            uint32 `protobuf:"varint,17,opt,name=cpus,proto3" json:"cpus,omitempty"`                                          // CPUs of the host
 	HostMemoryBytes uint64 `protobuf:"varint,18,opt,name=host_memory_bytes,json=hostMemoryBytes,proto3" json:"host_memory_bytes,omitempty"`
 	Stopping        bool   `protobuf:"varint,19,opt,name=stopping,proto3" json:"stopping,omitempty"` // as in Heartbeat
+	Probes          bool   `protobuf:"varint,20,opt,name=probes,proto3" json:"probes,omitempty"`     // it handles ProbeStore; older releases do not
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RegisterTaskManager) Reset() {
 	*x = RegisterTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	mi := &file_proto_weirpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1498,7 @@ func (x *RegisterTaskManager) String() string {
 func (*RegisterTaskManager) ProtoMessage() {}
 
 func (x *RegisterTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	mi := &file_proto_weirpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1511,7 @@ func (x *RegisterTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterTaskManager.ProtoReflect.Descriptor instead.
 func (*RegisterTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{18}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegisterTaskManager) GetProtocolVersion() uint32 {
@@ -1568,6 +1647,13 @@ func (x *RegisterTaskManager) GetStopping() bool {
 	return false
 }
 
+func (x *RegisterTaskManager) GetProbes() bool {
+	if x != nil {
+		return x.Probes
+	}
+	return false
+}
+
 type RunningWorker struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	JobId           string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -1588,7 +1674,7 @@ type RunningWorker struct {
 
 func (x *RunningWorker) Reset() {
 	*x = RunningWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[19]
+	mi := &file_proto_weirpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1686,7 @@ func (x *RunningWorker) String() string {
 func (*RunningWorker) ProtoMessage() {}
 
 func (x *RunningWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[19]
+	mi := &file_proto_weirpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1699,7 @@ func (x *RunningWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningWorker.ProtoReflect.Descriptor instead.
 func (*RunningWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{19}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RunningWorker) GetJobId() string {
@@ -1709,14 +1795,17 @@ type Heartbeat struct {
 	Process         *Process               `protobuf:"bytes,6,opt,name=process,proto3" json:"process,omitempty"`                                         // from a TaskManager, periodically: totals including its workers
 	// Set with stopping: the TaskManager waits until its subtasks have moved away, and asks for a
 	// DrainStatus.
-	Draining      bool `protobuf:"varint,7,opt,name=draining,proto3" json:"draining,omitempty"`
+	Draining bool `protobuf:"varint,7,opt,name=draining,proto3" json:"draining,omitempty"`
+	// From a worker: the work of the runtime, such as a read of a checkpoint's file, that has made no
+	// progress for some seconds; "" = none.
+	Stalled       string `protobuf:"bytes,8,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[20]
+	mi := &file_proto_weirpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1817,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[20]
+	mi := &file_proto_weirpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1830,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{20}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Heartbeat) GetRefused() uint64 {
@@ -1786,6 +1875,13 @@ func (x *Heartbeat) GetDraining() bool {
 	return false
 }
 
+func (x *Heartbeat) GetStalled() string {
+	if x != nil {
+		return x.Stalled
+	}
+	return ""
+}
+
 // Process holds the resource metrics of a process. Counters are cumulative since its start.
 type Process struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -1817,7 +1913,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[21]
+	mi := &file_proto_weirpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1829,7 +1925,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[21]
+	mi := &file_proto_weirpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1842,7 +1938,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{21}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Process) GetCpuNs() uint64 {
@@ -1993,7 +2089,7 @@ type WorkerStarted struct {
 
 func (x *WorkerStarted) Reset() {
 	*x = WorkerStarted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[22]
+	mi := &file_proto_weirpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2101,7 @@ func (x *WorkerStarted) String() string {
 func (*WorkerStarted) ProtoMessage() {}
 
 func (x *WorkerStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[22]
+	mi := &file_proto_weirpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2114,7 @@ func (x *WorkerStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerStarted.ProtoReflect.Descriptor instead.
 func (*WorkerStarted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{22}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WorkerStarted) GetJobId() string {
@@ -2085,13 +2181,15 @@ type WorkerExited struct {
 	// The program has called os.Exit, with any code, or has crashed. It is not set if the worker was
 	// killed, or has shut down after a signal or an error of the runtime.
 	ByItself      bool `protobuf:"varint,9,opt,name=by_itself,json=byItself,proto3" json:"by_itself,omitempty"`
+	Unresponsive  bool `protobuf:"varint,10,opt,name=unresponsive,proto3" json:"unresponsive,omitempty"` // it was killed because it has not answered pings
+	Stalled       bool `protobuf:"varint,11,opt,name=stalled,proto3" json:"stalled,omitempty"`           // its start has made no progress within the deadline, for a cause on the host
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerExited) Reset() {
 	*x = WorkerExited{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[23]
+	mi := &file_proto_weirpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2201,7 @@ func (x *WorkerExited) String() string {
 func (*WorkerExited) ProtoMessage() {}
 
 func (x *WorkerExited) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[23]
+	mi := &file_proto_weirpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2214,7 @@ func (x *WorkerExited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExited.ProtoReflect.Descriptor instead.
 func (*WorkerExited) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{23}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WorkerExited) GetJobId() string {
@@ -2182,6 +2280,20 @@ func (x *WorkerExited) GetByItself() bool {
 	return false
 }
 
+func (x *WorkerExited) GetUnresponsive() bool {
+	if x != nil {
+		return x.Unresponsive
+	}
+	return false
+}
+
+func (x *WorkerExited) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
 type ToTaskManager struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	LeaderEpoch uint64                 `protobuf:"varint,1,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
@@ -2204,7 +2316,7 @@ type ToTaskManager struct {
 
 func (x *ToTaskManager) Reset() {
 	*x = ToTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[24]
+	mi := &file_proto_weirpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2328,7 @@ func (x *ToTaskManager) String() string {
 func (*ToTaskManager) ProtoMessage() {}
 
 func (x *ToTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[24]
+	mi := &file_proto_weirpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2341,7 @@ func (x *ToTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToTaskManager.ProtoReflect.Descriptor instead.
 func (*ToTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{24}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ToTaskManager) GetLeaderEpoch() uint64 {
@@ -2412,7 +2524,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[25]
+	mi := &file_proto_weirpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2536,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[25]
+	mi := &file_proto_weirpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2549,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{25}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Registered) GetClusterIncarnation() string {
@@ -2479,7 +2591,7 @@ type DrainStatus struct {
 
 func (x *DrainStatus) Reset() {
 	*x = DrainStatus{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[26]
+	mi := &file_proto_weirpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2603,7 @@ func (x *DrainStatus) String() string {
 func (*DrainStatus) ProtoMessage() {}
 
 func (x *DrainStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[26]
+	mi := &file_proto_weirpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2616,7 @@ func (x *DrainStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainStatus.ProtoReflect.Descriptor instead.
 func (*DrainStatus) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{26}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DrainStatus) GetDrained() bool {
@@ -2531,7 +2643,7 @@ type RegistrationRefused struct {
 
 func (x *RegistrationRefused) Reset() {
 	*x = RegistrationRefused{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[27]
+	mi := &file_proto_weirpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2655,7 @@ func (x *RegistrationRefused) String() string {
 func (*RegistrationRefused) ProtoMessage() {}
 
 func (x *RegistrationRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[27]
+	mi := &file_proto_weirpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2668,7 @@ func (x *RegistrationRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistrationRefused.ProtoReflect.Descriptor instead.
 func (*RegistrationRefused) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{27}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RegistrationRefused) GetReason() string {
@@ -2594,7 +2706,7 @@ type StartWorker struct {
 
 func (x *StartWorker) Reset() {
 	*x = StartWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[28]
+	mi := &file_proto_weirpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2606,7 +2718,7 @@ func (x *StartWorker) String() string {
 func (*StartWorker) ProtoMessage() {}
 
 func (x *StartWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[28]
+	mi := &file_proto_weirpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2619,7 +2731,7 @@ func (x *StartWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWorker.ProtoReflect.Descriptor instead.
 func (*StartWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{28}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StartWorker) GetJobId() string {
@@ -2711,7 +2823,7 @@ type WorkerSlots struct {
 
 func (x *WorkerSlots) Reset() {
 	*x = WorkerSlots{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[29]
+	mi := &file_proto_weirpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2723,7 +2835,7 @@ func (x *WorkerSlots) String() string {
 func (*WorkerSlots) ProtoMessage() {}
 
 func (x *WorkerSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[29]
+	mi := &file_proto_weirpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2736,7 +2848,7 @@ func (x *WorkerSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlots.ProtoReflect.Descriptor instead.
 func (*WorkerSlots) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{29}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WorkerSlots) GetJobId() string {
@@ -2764,7 +2876,7 @@ type FetchBinary struct {
 
 func (x *FetchBinary) Reset() {
 	*x = FetchBinary{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[30]
+	mi := &file_proto_weirpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2776,7 +2888,7 @@ func (x *FetchBinary) String() string {
 func (*FetchBinary) ProtoMessage() {}
 
 func (x *FetchBinary) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[30]
+	mi := &file_proto_weirpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2789,7 +2901,7 @@ func (x *FetchBinary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBinary.ProtoReflect.Descriptor instead.
 func (*FetchBinary) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{30}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FetchBinary) GetSha256() []byte {
@@ -2811,7 +2923,7 @@ type StopWorker struct {
 
 func (x *StopWorker) Reset() {
 	*x = StopWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[31]
+	mi := &file_proto_weirpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +2935,7 @@ func (x *StopWorker) String() string {
 func (*StopWorker) ProtoMessage() {}
 
 func (x *StopWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[31]
+	mi := &file_proto_weirpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +2948,7 @@ func (x *StopWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopWorker.ProtoReflect.Descriptor instead.
 func (*StopWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{31}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StopWorker) GetJobId() string {
@@ -2881,7 +2993,7 @@ type FromWorker struct {
 
 func (x *FromWorker) Reset() {
 	*x = FromWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[32]
+	mi := &file_proto_weirpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3005,7 @@ func (x *FromWorker) String() string {
 func (*FromWorker) ProtoMessage() {}
 
 func (x *FromWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[32]
+	mi := &file_proto_weirpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3018,7 @@ func (x *FromWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWorker.ProtoReflect.Descriptor instead.
 func (*FromWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{32}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FromWorker) GetMessage() isFromWorker_Message {
@@ -2979,13 +3091,14 @@ type AttachWorker struct {
 	RecordsTls      bool                   `protobuf:"varint,10,opt,name=records_tls,json=recordsTls,proto3" json:"records_tls,omitempty"` // it obeys StartWorker.records_tls; older programs do not
 	Answers         bool                   `protobuf:"varint,11,opt,name=answers,proto3" json:"answers,omitempty"`                         // it handles Ask; older programs do not
 	Replays         bool                   `protobuf:"varint,12,opt,name=replays,proto3" json:"replays,omitempty"`                         // it obeys Deploy.replay; older programs do not
+	Pings           bool                   `protobuf:"varint,13,opt,name=pings,proto3" json:"pings,omitempty"`                             // it answers each Heartbeat; older programs do not
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AttachWorker) Reset() {
 	*x = AttachWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[33]
+	mi := &file_proto_weirpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3110,7 @@ func (x *AttachWorker) String() string {
 func (*AttachWorker) ProtoMessage() {}
 
 func (x *AttachWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[33]
+	mi := &file_proto_weirpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3123,7 @@ func (x *AttachWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachWorker.ProtoReflect.Descriptor instead.
 func (*AttachWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{33}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AttachWorker) GetProtocolVersion() uint32 {
@@ -3097,6 +3210,13 @@ func (x *AttachWorker) GetReplays() bool {
 	return false
 }
 
+func (x *AttachWorker) GetPings() bool {
+	if x != nil {
+		return x.Pings
+	}
+	return false
+}
+
 type ToWorker struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	LeaderEpoch uint64                 `protobuf:"varint,1,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
@@ -3115,7 +3235,7 @@ type ToWorker struct {
 
 func (x *ToWorker) Reset() {
 	*x = ToWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[34]
+	mi := &file_proto_weirpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3247,7 @@ func (x *ToWorker) String() string {
 func (*ToWorker) ProtoMessage() {}
 
 func (x *ToWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[34]
+	mi := &file_proto_weirpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3260,7 @@ func (x *ToWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWorker.ProtoReflect.Descriptor instead.
 func (*ToWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{34}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ToWorker) GetLeaderEpoch() uint64 {
@@ -3258,14 +3378,15 @@ type WorkerAccepted struct {
 	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // this worker's share
 	// Folder for the worker's copies of the files of checkpoints. It outlives the worker, and the folders
 	// beside it are those of other workers.
-	CacheDir      string `protobuf:"bytes,4,opt,name=cache_dir,json=cacheDir,proto3" json:"cache_dir,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CacheDir           string `protobuf:"bytes,4,opt,name=cache_dir,json=cacheDir,proto3" json:"cache_dir,omitempty"`
+	HeartbeatTimeoutMs uint32 `protobuf:"varint,5,opt,name=heartbeat_timeout_ms,json=heartbeatTimeoutMs,proto3" json:"heartbeat_timeout_ms,omitempty"` // the cluster's; 0 from older TaskManagers
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *WorkerAccepted) Reset() {
 	*x = WorkerAccepted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[35]
+	mi := &file_proto_weirpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3398,7 @@ func (x *WorkerAccepted) String() string {
 func (*WorkerAccepted) ProtoMessage() {}
 
 func (x *WorkerAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[35]
+	mi := &file_proto_weirpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3411,7 @@ func (x *WorkerAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAccepted.ProtoReflect.Descriptor instead.
 func (*WorkerAccepted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{35}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WorkerAccepted) GetStart() *StartWorker {
@@ -3321,6 +3442,13 @@ func (x *WorkerAccepted) GetCacheDir() string {
 	return ""
 }
 
+func (x *WorkerAccepted) GetHeartbeatTimeoutMs() uint32 {
+	if x != nil {
+		return x.HeartbeatTimeoutMs
+	}
+	return 0
+}
+
 // WorkerMemory changes the worker's share of memory.
 type WorkerMemory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3331,7 +3459,7 @@ type WorkerMemory struct {
 
 func (x *WorkerMemory) Reset() {
 	*x = WorkerMemory{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[36]
+	mi := &file_proto_weirpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3343,7 +3471,7 @@ func (x *WorkerMemory) String() string {
 func (*WorkerMemory) ProtoMessage() {}
 
 func (x *WorkerMemory) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[36]
+	mi := &file_proto_weirpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3356,7 +3484,7 @@ func (x *WorkerMemory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMemory.ProtoReflect.Descriptor instead.
 func (*WorkerMemory) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{36}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerMemory) GetMemoryBytes() uint64 {
@@ -3374,7 +3502,7 @@ type LeaderLost struct {
 
 func (x *LeaderLost) Reset() {
 	*x = LeaderLost{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[37]
+	mi := &file_proto_weirpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3514,7 @@ func (x *LeaderLost) String() string {
 func (*LeaderLost) ProtoMessage() {}
 
 func (x *LeaderLost) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[37]
+	mi := &file_proto_weirpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3527,7 @@ func (x *LeaderLost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderLost.ProtoReflect.Descriptor instead.
 func (*LeaderLost) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{37}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 type ToSubtasks struct {
@@ -3426,7 +3554,7 @@ type ToSubtasks struct {
 
 func (x *ToSubtasks) Reset() {
 	*x = ToSubtasks{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[38]
+	mi := &file_proto_weirpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3566,7 @@ func (x *ToSubtasks) String() string {
 func (*ToSubtasks) ProtoMessage() {}
 
 func (x *ToSubtasks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[38]
+	mi := &file_proto_weirpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3579,7 @@ func (x *ToSubtasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToSubtasks.ProtoReflect.Descriptor instead.
 func (*ToSubtasks) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{38}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ToSubtasks) GetJobId() string {
@@ -3675,7 +3803,7 @@ type FromSubtasks struct {
 
 func (x *FromSubtasks) Reset() {
 	*x = FromSubtasks{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[39]
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3687,7 +3815,7 @@ func (x *FromSubtasks) String() string {
 func (*FromSubtasks) ProtoMessage() {}
 
 func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[39]
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3700,7 +3828,7 @@ func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromSubtasks.ProtoReflect.Descriptor instead.
 func (*FromSubtasks) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{39}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FromSubtasks) GetJobId() string {
@@ -3888,7 +4016,7 @@ type SubtaskRef struct {
 
 func (x *SubtaskRef) Reset() {
 	*x = SubtaskRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +4028,7 @@ func (x *SubtaskRef) String() string {
 func (*SubtaskRef) ProtoMessage() {}
 
 func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +4041,7 @@ func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskRef.ProtoReflect.Descriptor instead.
 func (*SubtaskRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SubtaskRef) GetVertex() uint32 {
@@ -3940,7 +4068,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +4080,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +4093,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Attempt) GetEpoch() uint64 {
@@ -4015,7 +4143,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4155,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4168,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Deploy) GetIncarnation() uint64 {
@@ -4188,7 +4316,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4328,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4341,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Replay) GetCareful() bool {
@@ -4267,7 +4395,7 @@ type EndCarefulReplay struct {
 
 func (x *EndCarefulReplay) Reset() {
 	*x = EndCarefulReplay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4407,7 @@ func (x *EndCarefulReplay) String() string {
 func (*EndCarefulReplay) ProtoMessage() {}
 
 func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4420,7 @@ func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCarefulReplay.ProtoReflect.Descriptor instead.
 func (*EndCarefulReplay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 // SnapshotRef names the _metadata that has the bulk of a Deploy's state: the entries of operator
@@ -4312,7 +4440,7 @@ type SnapshotRef struct {
 
 func (x *SnapshotRef) Reset() {
 	*x = SnapshotRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4452,7 @@ func (x *SnapshotRef) String() string {
 func (*SnapshotRef) ProtoMessage() {}
 
 func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4465,7 @@ func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRef.ProtoReflect.Descriptor instead.
 func (*SnapshotRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SnapshotRef) GetFolder() string {
@@ -4388,7 +4516,7 @@ type EntrySpan struct {
 
 func (x *EntrySpan) Reset() {
 	*x = EntrySpan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4528,7 @@ func (x *EntrySpan) String() string {
 func (*EntrySpan) ProtoMessage() {}
 
 func (x *EntrySpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4541,7 @@ func (x *EntrySpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySpan.ProtoReflect.Descriptor instead.
 func (*EntrySpan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *EntrySpan) GetFirst() uint64 {
@@ -4450,7 +4578,7 @@ type SubtaskDeployment struct {
 
 func (x *SubtaskDeployment) Reset() {
 	*x = SubtaskDeployment{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4462,7 +4590,7 @@ func (x *SubtaskDeployment) String() string {
 func (*SubtaskDeployment) ProtoMessage() {}
 
 func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4475,7 +4603,7 @@ func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskDeployment.ProtoReflect.Descriptor instead.
 func (*SubtaskDeployment) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SubtaskDeployment) GetSubtask() *SubtaskRef {
@@ -4519,7 +4647,7 @@ type RestoredOperator struct {
 
 func (x *RestoredOperator) Reset() {
 	*x = RestoredOperator{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4659,7 @@ func (x *RestoredOperator) String() string {
 func (*RestoredOperator) ProtoMessage() {}
 
 func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4672,7 @@ func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredOperator.ProtoReflect.Descriptor instead.
 func (*RestoredOperator) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RestoredOperator) GetUid() string {
@@ -4643,7 +4771,7 @@ type RestoredChannel struct {
 
 func (x *RestoredChannel) Reset() {
 	*x = RestoredChannel{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4783,7 @@ func (x *RestoredChannel) String() string {
 func (*RestoredChannel) ProtoMessage() {}
 
 func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4796,7 @@ func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredChannel.ProtoReflect.Descriptor instead.
 func (*RestoredChannel) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RestoredChannel) GetInput() uint32 {
@@ -4726,7 +4854,7 @@ type RestoredKeyed struct {
 
 func (x *RestoredKeyed) Reset() {
 	*x = RestoredKeyed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4738,7 +4866,7 @@ func (x *RestoredKeyed) String() string {
 func (*RestoredKeyed) ProtoMessage() {}
 
 func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4751,7 +4879,7 @@ func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredKeyed.ProtoReflect.Descriptor instead.
 func (*RestoredKeyed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RestoredKeyed) GetFirstGroup() uint32 {
@@ -4807,7 +4935,7 @@ type WorkerLocation struct {
 
 func (x *WorkerLocation) Reset() {
 	*x = WorkerLocation{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +4947,7 @@ func (x *WorkerLocation) String() string {
 func (*WorkerLocation) ProtoMessage() {}
 
 func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +4960,7 @@ func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerLocation.ProtoReflect.Descriptor instead.
 func (*WorkerLocation) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WorkerLocation) GetTaskmanagerId() string {
@@ -4907,14 +5035,15 @@ type SubtaskStatus struct {
 	Record *metapb.FailedRecord `protobuf:"bytes,13,opt,name=record,proto3" json:"record,omitempty"`
 	// With fatal: another system has refused the subtask's first call. That is not fatal if an ack
 	// has listed failed_uid in worked_uids.
-	Refused       bool `protobuf:"varint,14,opt,name=refused,proto3" json:"refused,omitempty"`
+	Refused       bool   `protobuf:"varint,14,opt,name=refused,proto3" json:"refused,omitempty"`
+	Cause         *Cause `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"` // if FAILED
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubtaskStatus) Reset() {
 	*x = SubtaskStatus{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4926,7 +5055,7 @@ func (x *SubtaskStatus) String() string {
 func (*SubtaskStatus) ProtoMessage() {}
 
 func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4939,7 +5068,7 @@ func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskStatus.ProtoReflect.Descriptor instead.
 func (*SubtaskStatus) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SubtaskStatus) GetSubtask() *SubtaskRef {
@@ -5033,6 +5162,92 @@ func (x *SubtaskStatus) GetRefused() bool {
 	return false
 }
 
+func (x *SubtaskStatus) GetCause() *Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return nil
+}
+
+// Cause has the facts about a failure that the JobManager acts on. Programs of earlier releases send
+// only a text, from which the JobManager derives the Cause when the message arrives.
+type Cause struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	PeerWorker uint64                 `protobuf:"varint,1,opt,name=peer_worker,json=peerWorker,proto3" json:"peer_worker,omitempty"` // id of the worker to which a data connection has failed, or 0
+	PeerSilent bool                   `protobuf:"varint,2,opt,name=peer_silent,json=peerSilent,proto3" json:"peer_silent,omitempty"` // that worker has not responded within the deadline
+	// The ids of the runs, and the names of the files, that a read has found damaged or missing.
+	DamagedRuns   []string `protobuf:"bytes,3,rep,name=damaged_runs,json=damagedRuns,proto3" json:"damaged_runs,omitempty"`
+	DamagedFiles  []string `protobuf:"bytes,4,rep,name=damaged_files,json=damagedFiles,proto3" json:"damaged_files,omitempty"`
+	DiskFull      bool     `protobuf:"varint,5,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // a file in the worker's data folder has found no space
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cause) Reset() {
+	*x = Cause{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cause) ProtoMessage() {}
+
+func (x *Cause) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cause.ProtoReflect.Descriptor instead.
+func (*Cause) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *Cause) GetPeerWorker() uint64 {
+	if x != nil {
+		return x.PeerWorker
+	}
+	return 0
+}
+
+func (x *Cause) GetPeerSilent() bool {
+	if x != nil {
+		return x.PeerSilent
+	}
+	return false
+}
+
+func (x *Cause) GetDamagedRuns() []string {
+	if x != nil {
+		return x.DamagedRuns
+	}
+	return nil
+}
+
+func (x *Cause) GetDamagedFiles() []string {
+	if x != nil {
+		return x.DamagedFiles
+	}
+	return nil
+}
+
+func (x *Cause) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
 type TriggerCheckpoint struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	CheckpointId       uint64                 `protobuf:"varint,1,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`
@@ -5048,7 +5263,7 @@ type TriggerCheckpoint struct {
 
 func (x *TriggerCheckpoint) Reset() {
 	*x = TriggerCheckpoint{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5060,7 +5275,7 @@ func (x *TriggerCheckpoint) String() string {
 func (*TriggerCheckpoint) ProtoMessage() {}
 
 func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5073,7 +5288,7 @@ func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerCheckpoint.ProtoReflect.Descriptor instead.
 func (*TriggerCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TriggerCheckpoint) GetCheckpointId() uint64 {
@@ -5139,7 +5354,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5366,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5379,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Preload) GetId() uint64 {
@@ -5185,13 +5400,14 @@ type Preloaded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`          // Preload.id
 	Failure       string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"` // "": the checkpoint is loaded
+	Cause         *Cause                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`     // with failure
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Preloaded) Reset() {
 	*x = Preloaded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5419,7 @@ func (x *Preloaded) String() string {
 func (*Preloaded) ProtoMessage() {}
 
 func (x *Preloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5432,7 @@ func (x *Preloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preloaded.ProtoReflect.Descriptor instead.
 func (*Preloaded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Preloaded) GetId() uint64 {
@@ -5233,6 +5449,13 @@ func (x *Preloaded) GetFailure() string {
 	return ""
 }
 
+func (x *Preloaded) GetCause() *Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return nil
+}
+
 type CheckpointCompleted struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	CheckpointId   uint64                 `protobuf:"varint,1,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`
@@ -5247,7 +5470,7 @@ type CheckpointCompleted struct {
 
 func (x *CheckpointCompleted) Reset() {
 	*x = CheckpointCompleted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5482,7 @@ func (x *CheckpointCompleted) String() string {
 func (*CheckpointCompleted) ProtoMessage() {}
 
 func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5495,7 @@ func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCompleted.ProtoReflect.Descriptor instead.
 func (*CheckpointCompleted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckpointCompleted) GetCheckpointId() uint64 {
@@ -5329,7 +5552,7 @@ type CheckpointAborted struct {
 
 func (x *CheckpointAborted) Reset() {
 	*x = CheckpointAborted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5564,7 @@ func (x *CheckpointAborted) String() string {
 func (*CheckpointAborted) ProtoMessage() {}
 
 func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5577,7 @@ func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAborted.ProtoReflect.Descriptor instead.
 func (*CheckpointAborted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckpointAborted) GetCheckpointId() uint64 {
@@ -5397,7 +5620,7 @@ type CancelAttempts struct {
 
 func (x *CancelAttempts) Reset() {
 	*x = CancelAttempts{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5409,7 +5632,7 @@ func (x *CancelAttempts) String() string {
 func (*CancelAttempts) ProtoMessage() {}
 
 func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5422,7 +5645,7 @@ func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAttempts.ProtoReflect.Descriptor instead.
 func (*CancelAttempts) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CancelAttempts) GetIncarnation() uint64 {
@@ -5465,7 +5688,7 @@ type DrainSources struct {
 
 func (x *DrainSources) Reset() {
 	*x = DrainSources{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5700,7 @@ func (x *DrainSources) String() string {
 func (*DrainSources) ProtoMessage() {}
 
 func (x *DrainSources) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5713,7 @@ func (x *DrainSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainSources.ProtoReflect.Descriptor instead.
 func (*DrainSources) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DrainSources) GetIncarnation() uint64 {
@@ -5519,7 +5742,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5754,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5767,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Adopt) GetIncarnation() uint64 {
@@ -5580,7 +5803,7 @@ type Adopted struct {
 
 func (x *Adopted) Reset() {
 	*x = Adopted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5815,7 @@ func (x *Adopted) String() string {
 func (*Adopted) ProtoMessage() {}
 
 func (x *Adopted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5828,7 @@ func (x *Adopted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopted.ProtoReflect.Descriptor instead.
 func (*Adopted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Adopted) GetLeaderEpoch() uint64 {
@@ -5638,7 +5861,7 @@ type CheckpointAck struct {
 
 func (x *CheckpointAck) Reset() {
 	*x = CheckpointAck{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5650,7 +5873,7 @@ func (x *CheckpointAck) String() string {
 func (*CheckpointAck) ProtoMessage() {}
 
 func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5663,7 +5886,7 @@ func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAck.ProtoReflect.Descriptor instead.
 func (*CheckpointAck) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CheckpointAck) GetCheckpointId() uint64 {
@@ -5769,7 +5992,7 @@ type RepairRuns struct {
 
 func (x *RepairRuns) Reset() {
 	*x = RepairRuns{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +6004,7 @@ func (x *RepairRuns) String() string {
 func (*RepairRuns) ProtoMessage() {}
 
 func (x *RepairRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +6017,7 @@ func (x *RepairRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRuns.ProtoReflect.Descriptor instead.
 func (*RepairRuns) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RepairRuns) GetIncarnation() uint64 {
@@ -5824,7 +6047,7 @@ type CheckpointAckChunk struct {
 
 func (x *CheckpointAckChunk) Reset() {
 	*x = CheckpointAckChunk{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +6059,7 @@ func (x *CheckpointAckChunk) String() string {
 func (*CheckpointAckChunk) ProtoMessage() {}
 
 func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +6072,7 @@ func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAckChunk.ProtoReflect.Descriptor instead.
 func (*CheckpointAckChunk) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CheckpointAckChunk) GetCheckpointId() uint64 {
@@ -5902,7 +6125,7 @@ type CheckpointTimings struct {
 
 func (x *CheckpointTimings) Reset() {
 	*x = CheckpointTimings{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6137,7 @@ func (x *CheckpointTimings) String() string {
 func (*CheckpointTimings) ProtoMessage() {}
 
 func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6150,7 @@ func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTimings.ProtoReflect.Descriptor instead.
 func (*CheckpointTimings) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CheckpointTimings) GetStartDelayNs() int64 {
@@ -5985,13 +6208,14 @@ type CheckpointDecline struct {
 	Subtask       *SubtaskRef            `protobuf:"bytes,2,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	Attempt       *Attempt               `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Cause         *Cause                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckpointDecline) Reset() {
 	*x = CheckpointDecline{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6227,7 @@ func (x *CheckpointDecline) String() string {
 func (*CheckpointDecline) ProtoMessage() {}
 
 func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6240,7 @@ func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecline.ProtoReflect.Descriptor instead.
 func (*CheckpointDecline) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CheckpointDecline) GetCheckpointId() uint64 {
@@ -6047,6 +6271,13 @@ func (x *CheckpointDecline) GetReason() string {
 	return ""
 }
 
+func (x *CheckpointDecline) GetCause() *Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return nil
+}
+
 type Committed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CheckpointId  uint64                 `protobuf:"varint,1,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`
@@ -6058,7 +6289,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6301,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6314,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Committed) GetCheckpointId() uint64 {
@@ -6117,7 +6348,7 @@ type InputEnded struct {
 
 func (x *InputEnded) Reset() {
 	*x = InputEnded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6129,7 +6360,7 @@ func (x *InputEnded) String() string {
 func (*InputEnded) ProtoMessage() {}
 
 func (x *InputEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6142,7 +6373,7 @@ func (x *InputEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputEnded.ProtoReflect.Descriptor instead.
 func (*InputEnded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *InputEnded) GetSubtask() *SubtaskRef {
@@ -6174,7 +6405,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6417,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6430,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Report) GetSubtasks() []*Counters {
@@ -6244,7 +6475,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6256,7 +6487,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6269,7 +6500,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Warning) GetUid() string {
@@ -6318,13 +6549,14 @@ type Wait struct {
 	// As passed to operator.Runtime.Waiting, or "".
 	Server        string `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
 	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Stack         string `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"` // of a call that has lasted for 30 s, the user's frame first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6336,7 +6568,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6349,7 +6581,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Wait) GetUid() string {
@@ -6397,6 +6629,13 @@ func (x *Wait) GetServer() string {
 func (x *Wait) GetError() string {
 	if x != nil {
 		return x.Error
+	}
+	return ""
+}
+
+func (x *Wait) GetStack() string {
+	if x != nil {
+		return x.Stack
 	}
 	return ""
 }
@@ -6460,7 +6699,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6472,7 +6711,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6485,7 +6724,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Counters) GetVertex() uint32 {
@@ -6787,7 +7026,7 @@ type IdleLoss struct {
 
 func (x *IdleLoss) Reset() {
 	*x = IdleLoss{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +7038,7 @@ func (x *IdleLoss) String() string {
 func (*IdleLoss) ProtoMessage() {}
 
 func (x *IdleLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +7051,7 @@ func (x *IdleLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
 func (*IdleLoss) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IdleLoss) GetSource() string {
@@ -6847,7 +7086,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6859,7 +7098,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6872,7 +7111,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -6899,7 +7138,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7150,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7163,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -6958,7 +7197,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6970,7 +7209,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6983,7 +7222,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -7044,13 +7283,14 @@ type StateAnswer struct {
 	Values        [][]byte               `protobuf:"bytes,3,rep,name=values,proto3" json:"values,omitempty"`
 	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`                    // why the query failed, or ""
 	TooLarge      bool                   `protobuf:"varint,5,opt,name=too_large,json=tooLarge,proto3" json:"too_large,omitempty"` // it failed because the result exceeds the limit
+	Cause         *Cause                 `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`                        // with failure
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7062,7 +7302,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7075,7 +7315,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -7113,6 +7353,13 @@ func (x *StateAnswer) GetTooLarge() bool {
 	return false
 }
 
+func (x *StateAnswer) GetCause() *Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return nil
+}
+
 // Counter, Gauge and Histogram are metrics that the program or a connector defines. If several
 // operators of a subtask have a Counter with the same name, the value is their sum.
 type Counter struct {
@@ -7126,7 +7373,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7138,7 +7385,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7151,7 +7398,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Counter) GetName() string {
@@ -7186,7 +7433,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7198,7 +7445,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7211,7 +7458,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Gauge) GetName() string {
@@ -7251,7 +7498,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +7510,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +7523,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Histogram) GetName() string {
@@ -7343,7 +7590,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x12FetchObjectRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"'\n" +
 	"\vObjectChunk\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04dataJ\x04\b\x02\x10\x03\"\xd6\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04dataJ\x04\b\x02\x10\x03\"\x96\x03\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\tR\x05jobId\x128\n" +
@@ -7352,7 +7599,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\aprofile\x18\x05 \x01(\v2\x18.weir.control.v1.ProfileH\x00R\aprofile\x128\n" +
 	"\tmake_plan\x18\x06 \x01(\v2\x19.weir.control.v1.MakePlanH\x00R\bmakePlan\x12;\n" +
 	"\n" +
-	"read_lines\x18\a \x01(\v2\x1a.weir.control.v1.ReadLinesH\x00R\treadLinesB\n" +
+	"read_lines\x18\a \x01(\v2\x1a.weir.control.v1.ReadLinesH\x00R\treadLines\x12>\n" +
+	"\vprobe_store\x18\b \x01(\v2\x1b.weir.control.v1.ProbeStoreH\x00R\n" +
+	"probeStoreB\n" +
 	"\n" +
 	"\bquestion\"s\n" +
 	"\vAnswerPiece\x12\x0e\n" +
@@ -7412,7 +7661,12 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x05R\x04from\x12\x1a\n" +
 	"\breceiver\x18\x03 \x01(\tR\breceiver\x12\x14\n" +
-	"\x05calls\x18\x04 \x03(\tR\x05calls\"\x86\x01\n" +
+	"\x05calls\x18\x04 \x03(\tR\x05calls\"j\n" +
+	"\n" +
+	"ProbeStore\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\tR\x06folder\x12-\n" +
+	"\x06config\x18\x03 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\"\x86\x01\n" +
 	"\bMakePlan\x12#\n" +
 	"\rbinary_sha256\x18\x01 \x01(\fR\fbinarySha256\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
@@ -7429,7 +7683,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eworker_started\x18\x03 \x01(\v2\x1e.weir.control.v1.WorkerStartedH\x00R\rworkerStarted\x12D\n" +
 	"\rworker_exited\x18\x04 \x01(\v2\x1d.weir.control.v1.WorkerExitedH\x00R\fworkerExited\x12D\n" +
 	"\rfrom_subtasks\x18\x05 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasksB\t\n" +
-	"\amessage\"\x8f\x05\n" +
+	"\amessage\"\xa7\x05\n" +
 	"\x13RegisterTaskManager\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -7451,7 +7705,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0fmetrics_address\x18\x10 \x01(\tR\x0emetricsAddress\x12\x12\n" +
 	"\x04cpus\x18\x11 \x01(\rR\x04cpus\x12*\n" +
 	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\x12\x1a\n" +
-	"\bstopping\x18\x13 \x01(\bR\bstopping\"\xb5\x03\n" +
+	"\bstopping\x18\x13 \x01(\bR\bstopping\x12\x16\n" +
+	"\x06probes\x18\x14 \x01(\bR\x06probes\"\xb5\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
@@ -7465,14 +7720,15 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\tcommitted\x18\n" +
 	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\x12)\n" +
 	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\"\xdc\x01\n" +
+	"\areplays\x18\f \x01(\bR\areplays\"\xf6\x01\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x1a\n" +
 	"\bstopping\x18\x03 \x01(\bR\bstopping\x12\x18\n" +
 	"\aproblem\x18\x04 \x01(\tR\aproblem\x12)\n" +
 	"\x10refused_requests\x18\x05 \x01(\x04R\x0frefusedRequests\x122\n" +
 	"\aprocess\x18\x06 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\x12\x1a\n" +
-	"\bdraining\x18\a \x01(\bR\bdrainingJ\x04\b\x01\x10\x02\"\x90\x05\n" +
+	"\bdraining\x18\a \x01(\bR\bdraining\x12\x18\n" +
+	"\astalled\x18\b \x01(\tR\astalledJ\x04\b\x01\x10\x02\"\x90\x05\n" +
 	"\aProcess\x12\x15\n" +
 	"\x06cpu_ns\x18\x01 \x01(\x04R\x05cpuNs\x12%\n" +
 	"\x0eresident_bytes\x18\x02 \x01(\x04R\rresidentBytes\x12\x1d\n" +
@@ -7509,7 +7765,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\tworker_id\x18\x04 \x01(\x04R\bworkerId\x12!\n" +
 	"\funix_address\x18\x05 \x01(\tR\vunixAddress\x12)\n" +
 	"\x10protocol_version\x18\x06 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\a \x01(\bR\areplays\"\xc8\x02\n" +
+	"\areplays\x18\a \x01(\bR\areplays\"\x86\x03\n" +
 	"\fWorkerExited\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\x04R\bworkerId\x12\x16\n" +
@@ -7520,7 +7776,10 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x05stuck\x18\x06 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\x05stuck\x12\"\n" +
 	"\rout_of_memory\x18\a \x01(\bR\voutOfMemory\x124\n" +
 	"\arecords\x18\b \x03(\v2\x1a.weir.meta.v1.FailedRecordR\arecords\x12\x1b\n" +
-	"\tby_itself\x18\t \x01(\bR\bbyItself\"\xb0\x05\n" +
+	"\tby_itself\x18\t \x01(\bR\bbyItself\x12\"\n" +
+	"\funresponsive\x18\n" +
+	" \x01(\bR\funresponsive\x12\x18\n" +
+	"\astalled\x18\v \x01(\bR\astalled\"\xb0\x05\n" +
 	"\rToTaskManager\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\x12=\n" +
 	"\n" +
@@ -7582,7 +7841,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06attach\x18\x01 \x01(\v2\x1d.weir.control.v1.AttachWorkerH\x00R\x06attach\x12D\n" +
 	"\rfrom_subtasks\x18\x02 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasks\x12:\n" +
 	"\theartbeat\x18\x03 \x01(\v2\x1a.weir.control.v1.HeartbeatH\x00R\theartbeatB\t\n" +
-	"\amessage\"\xfe\x02\n" +
+	"\amessage\"\x94\x03\n" +
 	"\fAttachWorker\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x15\n" +
@@ -7598,7 +7857,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"recordsTls\x12\x18\n" +
 	"\aanswers\x18\v \x01(\bR\aanswers\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\"\x96\x03\n" +
+	"\areplays\x18\f \x01(\bR\areplays\x12\x14\n" +
+	"\x05pings\x18\r \x01(\bR\x05pings\"\x96\x03\n" +
 	"\bToWorker\x12!\n" +
 	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\x12=\n" +
 	"\baccepted\x18\x02 \x01(\v2\x1f.weir.control.v1.WorkerAcceptedH\x00R\baccepted\x12>\n" +
@@ -7609,12 +7869,13 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\theartbeat\x18\x05 \x01(\v2\x1a.weir.control.v1.HeartbeatH\x00R\theartbeat\x127\n" +
 	"\x06memory\x18\x06 \x01(\v2\x1d.weir.control.v1.WorkerMemoryH\x00R\x06memory\x12(\n" +
 	"\x03ask\x18\a \x01(\v2\x14.weir.control.v1.AskH\x00R\x03askB\t\n" +
-	"\amessage\"\x9f\x01\n" +
+	"\amessage\"\xd1\x01\n" +
 	"\x0eWorkerAccepted\x122\n" +
 	"\x05start\x18\x01 \x01(\v2\x1c.weir.control.v1.StartWorkerR\x05start\x12\x19\n" +
 	"\bdata_dir\x18\x02 \x01(\tR\adataDir\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1b\n" +
-	"\tcache_dir\x18\x04 \x01(\tR\bcacheDir\"1\n" +
+	"\tcache_dir\x18\x04 \x01(\tR\bcacheDir\x120\n" +
+	"\x14heartbeat_timeout_ms\x18\x05 \x01(\rR\x12heartbeatTimeoutMs\"1\n" +
 	"\fWorkerMemory\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\"\f\n" +
 	"\n" +
@@ -7745,7 +8006,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\funix_address\x18\x04 \x01(\tR\vunixAddress\x12\x18\n" +
 	"\amachine\x18\x05 \x01(\tR\amachine\x12\x1a\n" +
 	"\bvertices\x18\x06 \x03(\rR\bvertices\x12\x1a\n" +
-	"\bsubtasks\x18\a \x03(\rR\bsubtasks\"\x9b\x05\n" +
+	"\bsubtasks\x18\a \x03(\rR\bsubtasks\"\xc9\x05\n" +
 	"\rSubtaskStatus\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
 	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12 \n" +
@@ -7762,7 +8023,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"damagedRun\x12!\n" +
 	"\fdamaged_file\x18\f \x01(\tR\vdamagedFile\x122\n" +
 	"\x06record\x18\r \x01(\v2\x1a.weir.meta.v1.FailedRecordR\x06record\x12\x18\n" +
-	"\arefused\x18\x0e \x01(\bR\arefused\"\x83\x01\n" +
+	"\arefused\x18\x0e \x01(\bR\arefused\x12,\n" +
+	"\x05cause\x18\x0f \x01(\v2\x16.weir.control.v1.CauseR\x05cause\"\x83\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STATE_INITIALIZING\x10\x01\x12\x11\n" +
@@ -7770,7 +8032,15 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eSTATE_FINISHED\x10\x03\x12\x12\n" +
 	"\x0eSTATE_CANCELED\x10\x04\x12\x10\n" +
 	"\fSTATE_FAILED\x10\x05J\x04\b\t\x10\n" +
-	"\"\x9a\x02\n" +
+	"\"\xae\x01\n" +
+	"\x05Cause\x12\x1f\n" +
+	"\vpeer_worker\x18\x01 \x01(\x04R\n" +
+	"peerWorker\x12\x1f\n" +
+	"\vpeer_silent\x18\x02 \x01(\bR\n" +
+	"peerSilent\x12!\n" +
+	"\fdamaged_runs\x18\x03 \x03(\tR\vdamagedRuns\x12#\n" +
+	"\rdamaged_files\x18\x04 \x03(\tR\fdamagedFiles\x12\x1b\n" +
+	"\tdisk_full\x18\x05 \x01(\bR\bdiskFull\"\x9a\x02\n" +
 	"\x11TriggerCheckpoint\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12 \n" +
@@ -7783,10 +8053,11 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x127\n" +
 	"\n" +
 	"deployment\x18\x02 \x01(\v2\x17.weir.control.v1.DeployR\n" +
-	"deployment\"5\n" +
+	"deployment\"c\n" +
 	"\tPreloaded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
-	"\afailure\x18\x02 \x01(\tR\afailure\"\xe6\x01\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12,\n" +
+	"\x05cause\x18\x03 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\"\xe6\x01\n" +
 	"\x13CheckpointCompleted\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -7853,12 +8124,13 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\basync_ns\x18\x04 \x01(\x03R\aasyncNs\x12(\n" +
 	"\x10longest_stall_ns\x18\x05 \x01(\x03R\x0elongestStallNs\x12\x1c\n" +
 	"\tunaligned\x18\x06 \x01(\bR\tunaligned\x12'\n" +
-	"\x0fprocessed_bytes\x18\a \x01(\x04R\x0eprocessedBytes\"\xbb\x01\n" +
+	"\x0fprocessed_bytes\x18\a \x01(\x04R\x0eprocessedBytes\"\xe9\x01\n" +
 	"\x11CheckpointDecline\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x125\n" +
 	"\asubtask\x18\x02 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
 	"\aattempt\x18\x03 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x9b\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12,\n" +
+	"\x05cause\x18\x05 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\"\x9b\x01\n" +
 	"\tCommitted\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x125\n" +
 	"\asubtask\x18\x02 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
@@ -7877,7 +8149,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x12R\x06timeNs\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x16\n" +
-	"\x06notice\x18\x05 \x01(\bR\x06notice\"\xc6\x01\n" +
+	"\x06notice\x18\x05 \x01(\bR\x06notice\"\xdc\x01\n" +
 	"\x04Wait\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.OperatorKindR\x04kind\x12\x12\n" +
@@ -7886,7 +8158,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\vduration_ms\x18\x05 \x01(\x04R\n" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"\xb7\v\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\"\xb7\v\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -7963,13 +8236,14 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x03uid\x18\x04 \x01(\tR\x03uid\x12\x14\n" +
 	"\x05state\x18\x05 \x01(\tR\x05state\x12\x10\n" +
 	"\x03key\x18\x06 \x01(\fR\x03key\x12\x14\n" +
-	"\x05limit\x18\a \x01(\rR\x05limit\"\x80\x01\n" +
+	"\x05limit\x18\a \x01(\rR\x05limit\"\xae\x01\n" +
 	"\vStateAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x16\n" +
 	"\x06values\x18\x03 \x03(\fR\x06values\x12\x18\n" +
 	"\afailure\x18\x04 \x01(\tR\afailure\x12\x1b\n" +
-	"\ttoo_large\x18\x05 \x01(\bR\btooLarge\"O\n" +
+	"\ttoo_large\x18\x05 \x01(\bR\btooLarge\x12,\n" +
+	"\x05cause\x18\x06 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\"O\n" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\x12\x1a\n" +
@@ -8008,7 +8282,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -8027,228 +8301,236 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*Profiled)(nil),                  // 14: weir.control.v1.Profiled
 	(*ProfiledVertex)(nil),            // 15: weir.control.v1.ProfiledVertex
 	(*ProfiledOperator)(nil),          // 16: weir.control.v1.ProfiledOperator
-	(*MakePlan)(nil),                  // 17: weir.control.v1.MakePlan
-	(*ProgramPlan)(nil),               // 18: weir.control.v1.ProgramPlan
-	(*FromTaskManager)(nil),           // 19: weir.control.v1.FromTaskManager
-	(*RegisterTaskManager)(nil),       // 20: weir.control.v1.RegisterTaskManager
-	(*RunningWorker)(nil),             // 21: weir.control.v1.RunningWorker
-	(*Heartbeat)(nil),                 // 22: weir.control.v1.Heartbeat
-	(*Process)(nil),                   // 23: weir.control.v1.Process
-	(*WorkerStarted)(nil),             // 24: weir.control.v1.WorkerStarted
-	(*WorkerExited)(nil),              // 25: weir.control.v1.WorkerExited
-	(*ToTaskManager)(nil),             // 26: weir.control.v1.ToTaskManager
-	(*Registered)(nil),                // 27: weir.control.v1.Registered
-	(*DrainStatus)(nil),               // 28: weir.control.v1.DrainStatus
-	(*RegistrationRefused)(nil),       // 29: weir.control.v1.RegistrationRefused
-	(*StartWorker)(nil),               // 30: weir.control.v1.StartWorker
-	(*WorkerSlots)(nil),               // 31: weir.control.v1.WorkerSlots
-	(*FetchBinary)(nil),               // 32: weir.control.v1.FetchBinary
-	(*StopWorker)(nil),                // 33: weir.control.v1.StopWorker
-	(*FromWorker)(nil),                // 34: weir.control.v1.FromWorker
-	(*AttachWorker)(nil),              // 35: weir.control.v1.AttachWorker
-	(*ToWorker)(nil),                  // 36: weir.control.v1.ToWorker
-	(*WorkerAccepted)(nil),            // 37: weir.control.v1.WorkerAccepted
-	(*WorkerMemory)(nil),              // 38: weir.control.v1.WorkerMemory
-	(*LeaderLost)(nil),                // 39: weir.control.v1.LeaderLost
-	(*ToSubtasks)(nil),                // 40: weir.control.v1.ToSubtasks
-	(*FromSubtasks)(nil),              // 41: weir.control.v1.FromSubtasks
-	(*SubtaskRef)(nil),                // 42: weir.control.v1.SubtaskRef
-	(*Attempt)(nil),                   // 43: weir.control.v1.Attempt
-	(*Deploy)(nil),                    // 44: weir.control.v1.Deploy
-	(*Replay)(nil),                    // 45: weir.control.v1.Replay
-	(*EndCarefulReplay)(nil),          // 46: weir.control.v1.EndCarefulReplay
-	(*SnapshotRef)(nil),               // 47: weir.control.v1.SnapshotRef
-	(*EntrySpan)(nil),                 // 48: weir.control.v1.EntrySpan
-	(*SubtaskDeployment)(nil),         // 49: weir.control.v1.SubtaskDeployment
-	(*RestoredOperator)(nil),          // 50: weir.control.v1.RestoredOperator
-	(*RestoredChannel)(nil),           // 51: weir.control.v1.RestoredChannel
-	(*RestoredKeyed)(nil),             // 52: weir.control.v1.RestoredKeyed
-	(*WorkerLocation)(nil),            // 53: weir.control.v1.WorkerLocation
-	(*SubtaskStatus)(nil),             // 54: weir.control.v1.SubtaskStatus
-	(*TriggerCheckpoint)(nil),         // 55: weir.control.v1.TriggerCheckpoint
-	(*Preload)(nil),                   // 56: weir.control.v1.Preload
-	(*Preloaded)(nil),                 // 57: weir.control.v1.Preloaded
-	(*CheckpointCompleted)(nil),       // 58: weir.control.v1.CheckpointCompleted
-	(*CheckpointAborted)(nil),         // 59: weir.control.v1.CheckpointAborted
-	(*CancelAttempts)(nil),            // 60: weir.control.v1.CancelAttempts
-	(*DrainSources)(nil),              // 61: weir.control.v1.DrainSources
-	(*Adopt)(nil),                     // 62: weir.control.v1.Adopt
-	(*Adopted)(nil),                   // 63: weir.control.v1.Adopted
-	(*CheckpointAck)(nil),             // 64: weir.control.v1.CheckpointAck
-	(*RepairRuns)(nil),                // 65: weir.control.v1.RepairRuns
-	(*CheckpointAckChunk)(nil),        // 66: weir.control.v1.CheckpointAckChunk
-	(*CheckpointTimings)(nil),         // 67: weir.control.v1.CheckpointTimings
-	(*CheckpointDecline)(nil),         // 68: weir.control.v1.CheckpointDecline
-	(*Committed)(nil),                 // 69: weir.control.v1.Committed
-	(*InputEnded)(nil),                // 70: weir.control.v1.InputEnded
-	(*Report)(nil),                    // 71: weir.control.v1.Report
-	(*Warning)(nil),                   // 72: weir.control.v1.Warning
-	(*Wait)(nil),                      // 73: weir.control.v1.Wait
-	(*Counters)(nil),                  // 74: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 75: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 76: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 77: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 78: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 79: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 80: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 81: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 82: weir.control.v1.Histogram
-	nil,                               // 83: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 84: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 85: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 86: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 87: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 88: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 89: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 90: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 91: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 92: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 93: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 94: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 95: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 96: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 97: weir.meta.v1.Schema
-	(*metapb.OperatorSnapshot)(nil),   // 98: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 99: weir.meta.v1.OperatorKind
+	(*ProbeStore)(nil),                // 17: weir.control.v1.ProbeStore
+	(*MakePlan)(nil),                  // 18: weir.control.v1.MakePlan
+	(*ProgramPlan)(nil),               // 19: weir.control.v1.ProgramPlan
+	(*FromTaskManager)(nil),           // 20: weir.control.v1.FromTaskManager
+	(*RegisterTaskManager)(nil),       // 21: weir.control.v1.RegisterTaskManager
+	(*RunningWorker)(nil),             // 22: weir.control.v1.RunningWorker
+	(*Heartbeat)(nil),                 // 23: weir.control.v1.Heartbeat
+	(*Process)(nil),                   // 24: weir.control.v1.Process
+	(*WorkerStarted)(nil),             // 25: weir.control.v1.WorkerStarted
+	(*WorkerExited)(nil),              // 26: weir.control.v1.WorkerExited
+	(*ToTaskManager)(nil),             // 27: weir.control.v1.ToTaskManager
+	(*Registered)(nil),                // 28: weir.control.v1.Registered
+	(*DrainStatus)(nil),               // 29: weir.control.v1.DrainStatus
+	(*RegistrationRefused)(nil),       // 30: weir.control.v1.RegistrationRefused
+	(*StartWorker)(nil),               // 31: weir.control.v1.StartWorker
+	(*WorkerSlots)(nil),               // 32: weir.control.v1.WorkerSlots
+	(*FetchBinary)(nil),               // 33: weir.control.v1.FetchBinary
+	(*StopWorker)(nil),                // 34: weir.control.v1.StopWorker
+	(*FromWorker)(nil),                // 35: weir.control.v1.FromWorker
+	(*AttachWorker)(nil),              // 36: weir.control.v1.AttachWorker
+	(*ToWorker)(nil),                  // 37: weir.control.v1.ToWorker
+	(*WorkerAccepted)(nil),            // 38: weir.control.v1.WorkerAccepted
+	(*WorkerMemory)(nil),              // 39: weir.control.v1.WorkerMemory
+	(*LeaderLost)(nil),                // 40: weir.control.v1.LeaderLost
+	(*ToSubtasks)(nil),                // 41: weir.control.v1.ToSubtasks
+	(*FromSubtasks)(nil),              // 42: weir.control.v1.FromSubtasks
+	(*SubtaskRef)(nil),                // 43: weir.control.v1.SubtaskRef
+	(*Attempt)(nil),                   // 44: weir.control.v1.Attempt
+	(*Deploy)(nil),                    // 45: weir.control.v1.Deploy
+	(*Replay)(nil),                    // 46: weir.control.v1.Replay
+	(*EndCarefulReplay)(nil),          // 47: weir.control.v1.EndCarefulReplay
+	(*SnapshotRef)(nil),               // 48: weir.control.v1.SnapshotRef
+	(*EntrySpan)(nil),                 // 49: weir.control.v1.EntrySpan
+	(*SubtaskDeployment)(nil),         // 50: weir.control.v1.SubtaskDeployment
+	(*RestoredOperator)(nil),          // 51: weir.control.v1.RestoredOperator
+	(*RestoredChannel)(nil),           // 52: weir.control.v1.RestoredChannel
+	(*RestoredKeyed)(nil),             // 53: weir.control.v1.RestoredKeyed
+	(*WorkerLocation)(nil),            // 54: weir.control.v1.WorkerLocation
+	(*SubtaskStatus)(nil),             // 55: weir.control.v1.SubtaskStatus
+	(*Cause)(nil),                     // 56: weir.control.v1.Cause
+	(*TriggerCheckpoint)(nil),         // 57: weir.control.v1.TriggerCheckpoint
+	(*Preload)(nil),                   // 58: weir.control.v1.Preload
+	(*Preloaded)(nil),                 // 59: weir.control.v1.Preloaded
+	(*CheckpointCompleted)(nil),       // 60: weir.control.v1.CheckpointCompleted
+	(*CheckpointAborted)(nil),         // 61: weir.control.v1.CheckpointAborted
+	(*CancelAttempts)(nil),            // 62: weir.control.v1.CancelAttempts
+	(*DrainSources)(nil),              // 63: weir.control.v1.DrainSources
+	(*Adopt)(nil),                     // 64: weir.control.v1.Adopt
+	(*Adopted)(nil),                   // 65: weir.control.v1.Adopted
+	(*CheckpointAck)(nil),             // 66: weir.control.v1.CheckpointAck
+	(*RepairRuns)(nil),                // 67: weir.control.v1.RepairRuns
+	(*CheckpointAckChunk)(nil),        // 68: weir.control.v1.CheckpointAckChunk
+	(*CheckpointTimings)(nil),         // 69: weir.control.v1.CheckpointTimings
+	(*CheckpointDecline)(nil),         // 70: weir.control.v1.CheckpointDecline
+	(*Committed)(nil),                 // 71: weir.control.v1.Committed
+	(*InputEnded)(nil),                // 72: weir.control.v1.InputEnded
+	(*Report)(nil),                    // 73: weir.control.v1.Report
+	(*Warning)(nil),                   // 74: weir.control.v1.Warning
+	(*Wait)(nil),                      // 75: weir.control.v1.Wait
+	(*Counters)(nil),                  // 76: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 77: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 78: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 79: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 80: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 81: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 82: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 83: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 84: weir.control.v1.Histogram
+	nil,                               // 85: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 86: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 87: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 88: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 89: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 90: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 91: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 92: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 93: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 94: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 95: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 96: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 97: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 98: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 99: weir.meta.v1.Schema
+	(*metapb.OperatorSnapshot)(nil),   // 100: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 101: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
 	10,  // 1: weir.control.v1.Ask.read_log:type_name -> weir.control.v1.ReadLog
 	13,  // 2: weir.control.v1.Ask.profile:type_name -> weir.control.v1.Profile
-	17,  // 3: weir.control.v1.Ask.make_plan:type_name -> weir.control.v1.MakePlan
+	18,  // 3: weir.control.v1.Ask.make_plan:type_name -> weir.control.v1.MakePlan
 	11,  // 4: weir.control.v1.Ask.read_lines:type_name -> weir.control.v1.ReadLines
-	9,   // 5: weir.control.v1.LogFiles.files:type_name -> weir.control.v1.LogFile
-	0,   // 6: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
-	15,  // 7: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
-	16,  // 8: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	84,  // 9: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
-	20,  // 10: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
-	22,  // 11: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	24,  // 12: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
-	25,  // 13: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	41,  // 14: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	21,  // 15: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
-	25,  // 16: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	54,  // 17: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	70,  // 18: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	69,  // 19: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
-	23,  // 20: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	42,  // 21: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	85,  // 22: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
-	27,  // 23: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
-	29,  // 24: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
-	22,  // 25: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	30,  // 26: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
-	33,  // 27: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
-	40,  // 28: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	31,  // 29: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
-	32,  // 30: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
-	4,   // 31: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
-	28,  // 32: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	84,  // 33: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	84,  // 34: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	86,  // 35: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
-	35,  // 36: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	41,  // 37: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	22,  // 38: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	37,  // 39: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
-	40,  // 40: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	39,  // 41: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
-	22,  // 42: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	38,  // 43: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
-	4,   // 44: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
-	30,  // 45: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	44,  // 46: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	55,  // 47: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	58,  // 48: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	59,  // 49: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	60,  // 50: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	62,  // 51: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	61,  // 52: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	76,  // 53: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	78,  // 54: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	56,  // 55: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
-	46,  // 56: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	65,  // 57: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
-	54,  // 58: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	64,  // 59: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	68,  // 60: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	69,  // 61: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	70,  // 62: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	71,  // 63: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	66,  // 64: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	63,  // 65: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	79,  // 66: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	57,  // 67: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
-	43,  // 68: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	87,  // 69: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	49,  // 70: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	53,  // 71: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	88,  // 72: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	47,  // 73: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	84,  // 74: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	45,  // 75: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	89,  // 76: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	83,  // 77: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	90,  // 78: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	91,  // 79: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	42,  // 80: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	50,  // 81: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	52,  // 82: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	92,  // 83: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	93,  // 84: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	51,  // 85: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	94,  // 86: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	48,  // 87: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	95,  // 88: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	96,  // 89: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	97,  // 90: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	42,  // 91: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 92: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 93: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	85,  // 94: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	42,  // 95: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	44,  // 96: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	43,  // 97: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	42,  // 98: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	42,  // 99: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	42,  // 100: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 101: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	98,  // 102: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	67,  // 103: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	42,  // 104: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	42,  // 105: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 106: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	42,  // 107: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 108: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	42,  // 109: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 110: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	74,  // 111: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	23,  // 112: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	72,  // 113: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	99,  // 114: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	80,  // 115: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	81,  // 116: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	82,  // 117: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	75,  // 118: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	73,  // 119: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	77,  // 120: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	42,  // 121: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	19,  // 122: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 123: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 124: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	34,  // 125: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 126: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	26,  // 127: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 128: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 129: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	36,  // 130: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 131: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	127, // [127:132] is the sub-list for method output_type
-	122, // [122:127] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	17,  // 5: weir.control.v1.Ask.probe_store:type_name -> weir.control.v1.ProbeStore
+	9,   // 6: weir.control.v1.LogFiles.files:type_name -> weir.control.v1.LogFile
+	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
+	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
+	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
+	86,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	86,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	21,  // 12: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
+	23,  // 13: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	25,  // 14: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
+	26,  // 15: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
+	42,  // 16: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	22,  // 17: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
+	26,  // 18: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
+	55,  // 19: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	72,  // 20: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	71,  // 21: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	24,  // 22: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
+	43,  // 23: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	87,  // 24: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	28,  // 25: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
+	30,  // 26: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
+	23,  // 27: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	31,  // 28: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
+	34,  // 29: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
+	41,  // 30: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	32,  // 31: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
+	33,  // 32: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
+	4,   // 33: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
+	29,  // 34: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
+	86,  // 35: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	86,  // 36: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	88,  // 37: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	36,  // 38: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
+	42,  // 39: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	23,  // 40: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	38,  // 41: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
+	41,  // 42: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	40,  // 43: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
+	23,  // 44: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	39,  // 45: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
+	4,   // 46: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
+	31,  // 47: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
+	45,  // 48: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	57,  // 49: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	60,  // 50: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	61,  // 51: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	62,  // 52: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	64,  // 53: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	63,  // 54: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	78,  // 55: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	80,  // 56: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	58,  // 57: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
+	47,  // 58: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
+	67,  // 59: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	55,  // 60: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	66,  // 61: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	70,  // 62: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	71,  // 63: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	72,  // 64: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	73,  // 65: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	68,  // 66: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	65,  // 67: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	81,  // 68: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	59,  // 69: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	44,  // 70: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	89,  // 71: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	50,  // 72: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	54,  // 73: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	90,  // 74: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	48,  // 75: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	86,  // 76: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	46,  // 77: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	91,  // 78: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	85,  // 79: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	92,  // 80: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	93,  // 81: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	43,  // 82: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	51,  // 83: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	53,  // 84: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	94,  // 85: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	95,  // 86: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	52,  // 87: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	96,  // 88: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	49,  // 89: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	97,  // 90: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	98,  // 91: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	99,  // 92: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	43,  // 93: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 94: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 95: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	87,  // 96: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	56,  // 97: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	43,  // 98: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	45,  // 99: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	56,  // 100: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	44,  // 101: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	43,  // 102: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	43,  // 103: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	43,  // 104: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 105: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	100, // 106: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	69,  // 107: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	43,  // 108: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	43,  // 109: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 110: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	56,  // 111: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	43,  // 112: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 113: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	43,  // 114: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 115: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	76,  // 116: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	24,  // 117: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	74,  // 118: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	101, // 119: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	82,  // 120: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	83,  // 121: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	84,  // 122: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	77,  // 123: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	75,  // 124: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	79,  // 125: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	43,  // 126: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	56,  // 127: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	20,  // 128: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 129: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 130: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	35,  // 131: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 132: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	27,  // 133: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 134: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 135: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	37,  // 136: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 137: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	133, // [133:138] is the sub-list for method output_type
+	128, // [128:133] is the sub-list for method input_type
+	128, // [128:128] is the sub-list for extension type_name
+	128, // [128:128] is the sub-list for extension extendee
+	0,   // [0:128] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -8262,16 +8544,17 @@ func file_proto_weirpb_control_proto_init() {
 		(*Ask_Profile)(nil),
 		(*Ask_MakePlan)(nil),
 		(*Ask_ReadLines)(nil),
+		(*Ask_ProbeStore)(nil),
 	}
 	file_proto_weirpb_control_proto_msgTypes[9].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[17].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[18].OneofWrappers = []any{
 		(*FromTaskManager_Register)(nil),
 		(*FromTaskManager_Heartbeat)(nil),
 		(*FromTaskManager_WorkerStarted)(nil),
 		(*FromTaskManager_WorkerExited)(nil),
 		(*FromTaskManager_FromSubtasks)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[24].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[25].OneofWrappers = []any{
 		(*ToTaskManager_Registered)(nil),
 		(*ToTaskManager_Refused)(nil),
 		(*ToTaskManager_Heartbeat)(nil),
@@ -8283,12 +8566,12 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToTaskManager_Ask)(nil),
 		(*ToTaskManager_DrainStatus)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[32].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[33].OneofWrappers = []any{
 		(*FromWorker_Attach)(nil),
 		(*FromWorker_FromSubtasks)(nil),
 		(*FromWorker_Heartbeat)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[34].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[35].OneofWrappers = []any{
 		(*ToWorker_Accepted)(nil),
 		(*ToWorker_ToSubtasks)(nil),
 		(*ToWorker_LeaderLost)(nil),
@@ -8296,7 +8579,7 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToWorker_Memory)(nil),
 		(*ToWorker_Ask)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[38].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[39].OneofWrappers = []any{
 		(*ToSubtasks_Deploy)(nil),
 		(*ToSubtasks_Trigger)(nil),
 		(*ToSubtasks_Completed)(nil),
@@ -8310,7 +8593,7 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToSubtasks_EndCarefulReplay)(nil),
 		(*ToSubtasks_Repair)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[39].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[40].OneofWrappers = []any{
 		(*FromSubtasks_Status)(nil),
 		(*FromSubtasks_Ack)(nil),
 		(*FromSubtasks_Decline)(nil),
@@ -8322,15 +8605,15 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Answer)(nil),
 		(*FromSubtasks_Preloaded)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[62].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[72].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[64].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   82,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
