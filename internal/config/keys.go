@@ -234,6 +234,8 @@ var (
 		"User name of the JobManagers for etcd.")
 	EtcdPasswordFile = stringKey("high-availability.etcd.password-file", "", Cluster,
 		"File with the password for etcd; it is read when the JobManager starts.")
+	EtcdLease = durationKey("high-availability.etcd.lease-duration", "3 s", Cluster,
+		"Time after which etcd deposes a leader that has not renewed its lease; in whole seconds.")
 	AdoptionTimeout = durationKey("high-availability.adoption-timeout", "6 s", Cluster,
 		"How long a new leader waits for TaskManagers to report running subtasks, before it restarts those "+
 			"that none has reported; longer than heartbeat.timeout.")
@@ -294,6 +296,9 @@ var (
 		"Time within which lost processes of a host count.")
 	BlockDuration = durationKey("jobmanager.blocklist.duration", "30 min", Cluster,
 		"How long a host is blocked.")
+	StallTimeout = durationKey("jobmanager.stall-timeout", "30 s", Cluster,
+		"Time for which a host may fail to use a store that works for others, or a deployment may make no progress, "+
+			"before the work moves elsewhere. It doubles at each repetition. User code is exempt.")
 
 	// Object stores. JobManagers send these settings to the workers.
 

@@ -2699,9 +2699,10 @@ type StartWorker struct {
 	Plan         *metapb.Plan           `protobuf:"bytes,10,opt,name=plan,proto3" json:"plan,omitempty"` // the plan that the worker must build
 	// Whether connections to workers on other hosts use TLS. Set by the TaskManager, which knows
 	// if the cluster has certificates.
-	RecordsTls    bool `protobuf:"varint,11,opt,name=records_tls,json=recordsTls,proto3" json:"records_tls,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RecordsTls     bool   `protobuf:"varint,11,opt,name=records_tls,json=recordsTls,proto3" json:"records_tls,omitempty"`
+	StallTimeoutMs uint32 `protobuf:"varint,12,opt,name=stall_timeout_ms,json=stallTimeoutMs,proto3" json:"stall_timeout_ms,omitempty"` // jobmanager.stall-timeout; 0 from older JobManagers
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StartWorker) Reset() {
@@ -2809,6 +2810,13 @@ func (x *StartWorker) GetRecordsTls() bool {
 		return x.RecordsTls
 	}
 	return false
+}
+
+func (x *StartWorker) GetStallTimeoutMs() uint32 {
+	if x != nil {
+		return x.StallTimeoutMs
+	}
+	return 0
 }
 
 // WorkerSlots changes the number of this TaskManager's slots that a job has, and with it the
@@ -7809,7 +7817,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\tno_target\x18\x02 \x01(\bR\bnoTarget\"C\n" +
 	"\x13RegistrationRefused\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05final\x18\x02 \x01(\bR\x05final\"\xf3\x02\n" +
+	"\x05final\x18\x02 \x01(\bR\x05final\"\x9d\x03\n" +
 	"\vStartWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x1b\n" +
 	"\tworker_id\x18\x02 \x01(\x04R\bworkerId\x12#\n" +
@@ -7824,7 +7832,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x04plan\x18\n" +
 	" \x01(\v2\x12.weir.meta.v1.PlanR\x04plan\x12\x1f\n" +
 	"\vrecords_tls\x18\v \x01(\bR\n" +
-	"recordsTls\":\n" +
+	"recordsTls\x12(\n" +
+	"\x10stall_timeout_ms\x18\f \x01(\rR\x0estallTimeoutMs\":\n" +
 	"\vWorkerSlots\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05slots\x18\x02 \x01(\rR\x05slots\"%\n" +
