@@ -44,6 +44,9 @@ type PeerError struct {
 	Worker   string          // the peer
 	Subtasks []job.SubtaskID // the subtasks of this worker that exchange records with it
 	Err      error
+	// Silent means that the peer has not responded within the deadline. It is false if the
+	// connection was closed or refused.
+	Silent bool
 }
 
 // Error implements error. The JobManager recognizes the text up to the colon, in the failures of
