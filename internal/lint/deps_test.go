@@ -35,6 +35,8 @@ const policy = `
 	NONE < internal/layout < codec;
 	NONE < stream, codec, internal/loop, statebackend/objstore;
 	stream < proto/metapb < proto/weirpb;
+	# The texts of earlier releases are parsed where they enter.
+	proto/weirpb < internal/oldtext < jobmanager/jobmaster;
 	# It has the rule of which releases work together.
 	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/session"
@@ -285,9 +286,11 @@ var statusStates = map[weirpb.SubtaskStatus_State]execgraph.ExecutionState{
 func (m *Master) statusOf(tm *session.TaskManager, s *weirpb.SubtaskStatus, inc job.Incarnation) (execgraph.Status, bool) {
 	state, ok := statusStates[s.State]
 	retry := s.Refused && m.worked[s.FailedUid]
+	cause := oldtext.Cause(s.Cause, s.Failure)
 	return execgraph.Status{
 		Execution: executionOf(s.Subtask, s.Attempt, inc), TaskManager: tm.ID(), State: state,
 		Failure: s.Failure, Detail: s.FailureDetail, UID: s.FailedUid, Fatal: s.Fatal && !retry, Record: s.Record,
+		Peer: cause.PeerWorker, PeerSilent: cause.PeerSilent,
 	}, ok
 }
 
