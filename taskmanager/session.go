@@ -126,7 +126,7 @@ func (t *TaskManager) runSession(ctx context.Context, address string) (registere
 	defer conn.Close()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(registerTimeout, func() {
+	late := loop.NewWatchdog(registerTimeout, func() {
 		cancel(fmt.Errorf("it does not respond within %v", registerTimeout))
 	})
 	defer late.Stop()
@@ -263,7 +263,7 @@ const registerTimeout = 2 * time.Second
 func (t *TaskManager) readSession(
 	stream grpc.BidiStreamingClient[weirpb.FromTaskManager, weirpb.ToTaskManager], s *session,
 ) error {
-	silence := time.AfterFunc(s.timeout, func() { s.cancel(fmt.Errorf("%w for %v", errSilent, s.timeout)) })
+	silence := loop.NewWatchdog(s.timeout, func() { s.cancel(fmt.Errorf("%w for %v", errSilent, s.timeout)) })
 	defer silence.Stop()
 	for {
 		m, err := stream.Recv()
@@ -273,7 +273,7 @@ func (t *TaskManager) readSession(
 			}
 			return fmt.Errorf("stream from JobManager: %w", err)
 		}
-		silence.Reset(s.timeout)
+		silence.Reset()
 		if m.GetHeartbeat() == nil {
 			t.do(func(*TaskManager) { t.execute(s, m) })
 		}

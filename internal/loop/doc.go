@@ -14,5 +14,5 @@
 //
 // Tests inside testing/synctest need not set a Clock, because time is already virtual there.
 //
-// Read loop.go, then clock.go.
+// Read loop.go, then clock.go and watchdog.go.
 package loop

@@ -277,7 +277,7 @@ func (s *Service) readFrom(
 	stream grpc.BidiStreamingServer[weirpb.FromTaskManager, weirpb.ToTaskManager],
 ) error {
 	timeout := s.o.HeartbeatTimeout
-	silence := time.AfterFunc(timeout, func() { tm.cancel(fmt.Errorf("no heartbeat for %v", timeout)) })
+	silence := loop.NewWatchdog(timeout, func() { tm.cancel(fmt.Errorf("no heartbeat for %v", timeout)) })
 	defer silence.Stop()
 	broken := make(chan error, 1)
 	go func() { // exits when the stream ends
@@ -287,7 +287,7 @@ func (s *Service) readFrom(
 				broken <- err
 				return
 			}
-			silence.Reset(timeout)
+			silence.Reset()
 			if !tm.handleMessage(l, m) {
 				broken <- errDeposed
 				return
