@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+
+	"golang.org/x/sys/unix"
 )
 
 // Limits bound the space of a log.
@@ -83,6 +85,10 @@ func (w *Writer) Write(p []byte) (int, error) {
 		return len(p), nil
 	case w.file == nil:
 		_ = w.open() // it failed before, and may work now
+	case w.deleted():
+		_ = w.file.Close()
+		w.file = nil
+		_ = w.open() // it fails until the owner of the folder has made that again
 	case w.size > 0 && w.size+int64(len(p)) > w.limits.Bytes:
 		w.rotate()
 	}
@@ -91,6 +97,12 @@ func (w *Writer) Write(p []byte) (int, error) {
 		w.size += int64(n)
 	}
 	return len(p), nil
+}
+
+// deleted reports whether the open file has no name any more.
+func (w *Writer) deleted() bool {
+	var s unix.Stat_t
+	return unix.Fstat(int(w.file.Fd()), &s) == nil && s.Nlink == 0
 }
 
 func (w *Writer) rotate() {

@@ -59,6 +59,21 @@ func OpenSocketFolder(data string) (*SocketFolder, error) {
 	return f, nil
 }
 
+// Restore makes the folder, and the link to it, again if they have been deleted. The data folder
+// must exist.
+func (f *SocketFolder) Restore() error {
+	if err := os.MkdirAll(f.Path, 0o700); err != nil {
+		return fmt.Errorf("make folder for sockets: %w", err)
+	}
+	if f.Path == f.own {
+		return nil
+	}
+	if err := os.Symlink(f.Path, f.own); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("link folder for sockets: %w", err)
+	}
+	return nil
+}
+
 // Close removes the folder with the sockets in it.
 func (f *SocketFolder) Close() error {
 	target, err := os.Readlink(f.own)
