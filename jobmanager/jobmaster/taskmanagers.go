@@ -201,6 +201,8 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		case ack != nil:
 			m.handleAck(tm, ack, inc)
 		}
+	case *weirpb.FromSubtasks_Paused:
+		m.relayPaused(tm.ID(), e.Paused)
 	case *weirpb.FromSubtasks_Adopted:
 		if e.Adopted.LeaderEpoch == m.o.Epoch {
 			m.core.Send(execgraph.Confirmed{TaskManager: tm.ID(), Incarnation: inc})

@@ -139,7 +139,7 @@ func (x SubtaskStatus_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SubtaskStatus_State.Descriptor instead.
 func (SubtaskStatus_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53, 0}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54, 0}
 }
 
 type FetchObjectRequest struct {
@@ -2182,7 +2182,7 @@ type WorkerExited struct {
 	// killed, or has shut down after a signal or an error of the runtime.
 	ByItself      bool `protobuf:"varint,9,opt,name=by_itself,json=byItself,proto3" json:"by_itself,omitempty"`
 	Unresponsive  bool `protobuf:"varint,10,opt,name=unresponsive,proto3" json:"unresponsive,omitempty"` // it was killed because it has not answered pings
-	Stalled       bool `protobuf:"varint,11,opt,name=stalled,proto3" json:"stalled,omitempty"`           // its start has made no progress within the deadline, for a cause on the host
+	Stalled       bool `protobuf:"varint,11,opt,name=stalled,proto3" json:"stalled,omitempty"`           // its start, or the disk of its folder, has made no progress within the deadline
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3555,6 +3555,7 @@ type ToSubtasks struct {
 	//	*ToSubtasks_Preload
 	//	*ToSubtasks_EndCarefulReplay
 	//	*ToSubtasks_Repair
+	//	*ToSubtasks_Paused
 	Command       isToSubtasks_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3712,6 +3713,15 @@ func (x *ToSubtasks) GetRepair() *RepairRuns {
 	return nil
 }
 
+func (x *ToSubtasks) GetPaused() *WorkerPaused {
+	if x != nil {
+		if x, ok := x.Command.(*ToSubtasks_Paused); ok {
+			return x.Paused
+		}
+	}
+	return nil
+}
+
 type isToSubtasks_Command interface {
 	isToSubtasks_Command()
 }
@@ -3764,6 +3774,10 @@ type ToSubtasks_Repair struct {
 	Repair *RepairRuns `protobuf:"bytes,14,opt,name=repair,proto3,oneof"`
 }
 
+type ToSubtasks_Paused struct {
+	Paused *WorkerPaused `protobuf:"bytes,15,opt,name=paused,proto3,oneof"`
+}
+
 func (*ToSubtasks_Deploy) isToSubtasks_Command() {}
 
 func (*ToSubtasks_Trigger) isToSubtasks_Command() {}
@@ -3788,6 +3802,56 @@ func (*ToSubtasks_EndCarefulReplay) isToSubtasks_Command() {}
 
 func (*ToSubtasks_Repair) isToSubtasks_Command() {}
 
+func (*ToSubtasks_Paused) isToSubtasks_Command() {}
+
+// WorkerPaused says that a worker does not answer pings at present. Its TaskManager repeats this
+// until the worker answers or has ended, and the JobManager relays it to the job's other workers.
+// They keep their links to it meanwhile: only the TaskManager can tell a long garbage collection
+// from a frozen process.
+type WorkerPaused struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WorkerId      uint64                 `protobuf:"varint,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerPaused) Reset() {
+	*x = WorkerPaused{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerPaused) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerPaused) ProtoMessage() {}
+
+func (x *WorkerPaused) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerPaused.ProtoReflect.Descriptor instead.
+func (*WorkerPaused) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *WorkerPaused) GetWorkerId() uint64 {
+	if x != nil {
+		return x.WorkerId
+	}
+	return 0
+}
+
 type FromSubtasks struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	JobId       string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -3804,6 +3868,7 @@ type FromSubtasks struct {
 	//	*FromSubtasks_Adopted
 	//	*FromSubtasks_Answer
 	//	*FromSubtasks_Preloaded
+	//	*FromSubtasks_Paused
 	Event         isFromSubtasks_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3811,7 +3876,7 @@ type FromSubtasks struct {
 
 func (x *FromSubtasks) Reset() {
 	*x = FromSubtasks{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +3888,7 @@ func (x *FromSubtasks) String() string {
 func (*FromSubtasks) ProtoMessage() {}
 
 func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +3901,7 @@ func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromSubtasks.ProtoReflect.Descriptor instead.
 func (*FromSubtasks) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FromSubtasks) GetJobId() string {
@@ -3950,6 +4015,15 @@ func (x *FromSubtasks) GetPreloaded() *Preloaded {
 	return nil
 }
 
+func (x *FromSubtasks) GetPaused() *WorkerPaused {
+	if x != nil {
+		if x, ok := x.Event.(*FromSubtasks_Paused); ok {
+			return x.Paused
+		}
+	}
+	return nil
+}
+
 type isFromSubtasks_Event interface {
 	isFromSubtasks_Event()
 }
@@ -3994,6 +4068,10 @@ type FromSubtasks_Preloaded struct {
 	Preloaded *Preloaded `protobuf:"bytes,13,opt,name=preloaded,proto3,oneof"`
 }
 
+type FromSubtasks_Paused struct {
+	Paused *WorkerPaused `protobuf:"bytes,14,opt,name=paused,proto3,oneof"` // from the TaskManager
+}
+
 func (*FromSubtasks_Status) isFromSubtasks_Event() {}
 
 func (*FromSubtasks_Ack) isFromSubtasks_Event() {}
@@ -4014,6 +4092,8 @@ func (*FromSubtasks_Answer) isFromSubtasks_Event() {}
 
 func (*FromSubtasks_Preloaded) isFromSubtasks_Event() {}
 
+func (*FromSubtasks_Paused) isFromSubtasks_Event() {}
+
 type SubtaskRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vertex        uint32                 `protobuf:"varint,1,opt,name=vertex,proto3" json:"vertex,omitempty"`
@@ -4024,7 +4104,7 @@ type SubtaskRef struct {
 
 func (x *SubtaskRef) Reset() {
 	*x = SubtaskRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4116,7 @@ func (x *SubtaskRef) String() string {
 func (*SubtaskRef) ProtoMessage() {}
 
 func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4129,7 @@ func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskRef.ProtoReflect.Descriptor instead.
 func (*SubtaskRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SubtaskRef) GetVertex() uint32 {
@@ -4076,7 +4156,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4168,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4181,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Attempt) GetEpoch() uint64 {
@@ -4151,7 +4231,7 @@ type Deploy struct {
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4163,7 +4243,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4176,7 +4256,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Deploy) GetIncarnation() uint64 {
@@ -4324,7 +4404,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4416,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4429,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Replay) GetCareful() bool {
@@ -4403,7 +4483,7 @@ type EndCarefulReplay struct {
 
 func (x *EndCarefulReplay) Reset() {
 	*x = EndCarefulReplay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4495,7 @@ func (x *EndCarefulReplay) String() string {
 func (*EndCarefulReplay) ProtoMessage() {}
 
 func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4508,7 @@ func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCarefulReplay.ProtoReflect.Descriptor instead.
 func (*EndCarefulReplay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 // SnapshotRef names the _metadata that has the bulk of a Deploy's state: the entries of operator
@@ -4448,7 +4528,7 @@ type SnapshotRef struct {
 
 func (x *SnapshotRef) Reset() {
 	*x = SnapshotRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4460,7 +4540,7 @@ func (x *SnapshotRef) String() string {
 func (*SnapshotRef) ProtoMessage() {}
 
 func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4473,7 +4553,7 @@ func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRef.ProtoReflect.Descriptor instead.
 func (*SnapshotRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SnapshotRef) GetFolder() string {
@@ -4524,7 +4604,7 @@ type EntrySpan struct {
 
 func (x *EntrySpan) Reset() {
 	*x = EntrySpan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4616,7 @@ func (x *EntrySpan) String() string {
 func (*EntrySpan) ProtoMessage() {}
 
 func (x *EntrySpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4629,7 @@ func (x *EntrySpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySpan.ProtoReflect.Descriptor instead.
 func (*EntrySpan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *EntrySpan) GetFirst() uint64 {
@@ -4586,7 +4666,7 @@ type SubtaskDeployment struct {
 
 func (x *SubtaskDeployment) Reset() {
 	*x = SubtaskDeployment{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4598,7 +4678,7 @@ func (x *SubtaskDeployment) String() string {
 func (*SubtaskDeployment) ProtoMessage() {}
 
 func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4611,7 +4691,7 @@ func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskDeployment.ProtoReflect.Descriptor instead.
 func (*SubtaskDeployment) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SubtaskDeployment) GetSubtask() *SubtaskRef {
@@ -4655,7 +4735,7 @@ type RestoredOperator struct {
 
 func (x *RestoredOperator) Reset() {
 	*x = RestoredOperator{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4747,7 @@ func (x *RestoredOperator) String() string {
 func (*RestoredOperator) ProtoMessage() {}
 
 func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4760,7 @@ func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredOperator.ProtoReflect.Descriptor instead.
 func (*RestoredOperator) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RestoredOperator) GetUid() string {
@@ -4779,7 +4859,7 @@ type RestoredChannel struct {
 
 func (x *RestoredChannel) Reset() {
 	*x = RestoredChannel{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +4871,7 @@ func (x *RestoredChannel) String() string {
 func (*RestoredChannel) ProtoMessage() {}
 
 func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +4884,7 @@ func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredChannel.ProtoReflect.Descriptor instead.
 func (*RestoredChannel) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RestoredChannel) GetInput() uint32 {
@@ -4862,7 +4942,7 @@ type RestoredKeyed struct {
 
 func (x *RestoredKeyed) Reset() {
 	*x = RestoredKeyed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +4954,7 @@ func (x *RestoredKeyed) String() string {
 func (*RestoredKeyed) ProtoMessage() {}
 
 func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +4967,7 @@ func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredKeyed.ProtoReflect.Descriptor instead.
 func (*RestoredKeyed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RestoredKeyed) GetFirstGroup() uint32 {
@@ -4943,7 +5023,7 @@ type WorkerLocation struct {
 
 func (x *WorkerLocation) Reset() {
 	*x = WorkerLocation{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4955,7 +5035,7 @@ func (x *WorkerLocation) String() string {
 func (*WorkerLocation) ProtoMessage() {}
 
 func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4968,7 +5048,7 @@ func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerLocation.ProtoReflect.Descriptor instead.
 func (*WorkerLocation) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WorkerLocation) GetTaskmanagerId() string {
@@ -5051,7 +5131,7 @@ type SubtaskStatus struct {
 
 func (x *SubtaskStatus) Reset() {
 	*x = SubtaskStatus{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5143,7 @@ func (x *SubtaskStatus) String() string {
 func (*SubtaskStatus) ProtoMessage() {}
 
 func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5156,7 @@ func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskStatus.ProtoReflect.Descriptor instead.
 func (*SubtaskStatus) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SubtaskStatus) GetSubtask() *SubtaskRef {
@@ -5193,7 +5273,7 @@ type Cause struct {
 
 func (x *Cause) Reset() {
 	*x = Cause{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5285,7 @@ func (x *Cause) String() string {
 func (*Cause) ProtoMessage() {}
 
 func (x *Cause) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5298,7 @@ func (x *Cause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cause.ProtoReflect.Descriptor instead.
 func (*Cause) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Cause) GetPeerWorker() uint64 {
@@ -5271,7 +5351,7 @@ type TriggerCheckpoint struct {
 
 func (x *TriggerCheckpoint) Reset() {
 	*x = TriggerCheckpoint{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5363,7 @@ func (x *TriggerCheckpoint) String() string {
 func (*TriggerCheckpoint) ProtoMessage() {}
 
 func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5376,7 @@ func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerCheckpoint.ProtoReflect.Descriptor instead.
 func (*TriggerCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TriggerCheckpoint) GetCheckpointId() uint64 {
@@ -5362,7 +5442,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5374,7 +5454,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5387,7 +5467,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Preload) GetId() uint64 {
@@ -5415,7 +5495,7 @@ type Preloaded struct {
 
 func (x *Preloaded) Reset() {
 	*x = Preloaded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5427,7 +5507,7 @@ func (x *Preloaded) String() string {
 func (*Preloaded) ProtoMessage() {}
 
 func (x *Preloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5440,7 +5520,7 @@ func (x *Preloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preloaded.ProtoReflect.Descriptor instead.
 func (*Preloaded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Preloaded) GetId() uint64 {
@@ -5478,7 +5558,7 @@ type CheckpointCompleted struct {
 
 func (x *CheckpointCompleted) Reset() {
 	*x = CheckpointCompleted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5570,7 @@ func (x *CheckpointCompleted) String() string {
 func (*CheckpointCompleted) ProtoMessage() {}
 
 func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5583,7 @@ func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCompleted.ProtoReflect.Descriptor instead.
 func (*CheckpointCompleted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckpointCompleted) GetCheckpointId() uint64 {
@@ -5560,7 +5640,7 @@ type CheckpointAborted struct {
 
 func (x *CheckpointAborted) Reset() {
 	*x = CheckpointAborted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5652,7 @@ func (x *CheckpointAborted) String() string {
 func (*CheckpointAborted) ProtoMessage() {}
 
 func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5665,7 @@ func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAborted.ProtoReflect.Descriptor instead.
 func (*CheckpointAborted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CheckpointAborted) GetCheckpointId() uint64 {
@@ -5628,7 +5708,7 @@ type CancelAttempts struct {
 
 func (x *CancelAttempts) Reset() {
 	*x = CancelAttempts{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5640,7 +5720,7 @@ func (x *CancelAttempts) String() string {
 func (*CancelAttempts) ProtoMessage() {}
 
 func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5653,7 +5733,7 @@ func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAttempts.ProtoReflect.Descriptor instead.
 func (*CancelAttempts) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelAttempts) GetIncarnation() uint64 {
@@ -5696,7 +5776,7 @@ type DrainSources struct {
 
 func (x *DrainSources) Reset() {
 	*x = DrainSources{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5788,7 @@ func (x *DrainSources) String() string {
 func (*DrainSources) ProtoMessage() {}
 
 func (x *DrainSources) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5801,7 @@ func (x *DrainSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainSources.ProtoReflect.Descriptor instead.
 func (*DrainSources) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DrainSources) GetIncarnation() uint64 {
@@ -5750,7 +5830,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5842,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5855,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Adopt) GetIncarnation() uint64 {
@@ -5811,7 +5891,7 @@ type Adopted struct {
 
 func (x *Adopted) Reset() {
 	*x = Adopted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5823,7 +5903,7 @@ func (x *Adopted) String() string {
 func (*Adopted) ProtoMessage() {}
 
 func (x *Adopted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5836,7 +5916,7 @@ func (x *Adopted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopted.ProtoReflect.Descriptor instead.
 func (*Adopted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Adopted) GetLeaderEpoch() uint64 {
@@ -5869,7 +5949,7 @@ type CheckpointAck struct {
 
 func (x *CheckpointAck) Reset() {
 	*x = CheckpointAck{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +5961,7 @@ func (x *CheckpointAck) String() string {
 func (*CheckpointAck) ProtoMessage() {}
 
 func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +5974,7 @@ func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAck.ProtoReflect.Descriptor instead.
 func (*CheckpointAck) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CheckpointAck) GetCheckpointId() uint64 {
@@ -6000,7 +6080,7 @@ type RepairRuns struct {
 
 func (x *RepairRuns) Reset() {
 	*x = RepairRuns{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6012,7 +6092,7 @@ func (x *RepairRuns) String() string {
 func (*RepairRuns) ProtoMessage() {}
 
 func (x *RepairRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6025,7 +6105,7 @@ func (x *RepairRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRuns.ProtoReflect.Descriptor instead.
 func (*RepairRuns) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RepairRuns) GetIncarnation() uint64 {
@@ -6055,7 +6135,7 @@ type CheckpointAckChunk struct {
 
 func (x *CheckpointAckChunk) Reset() {
 	*x = CheckpointAckChunk{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6067,7 +6147,7 @@ func (x *CheckpointAckChunk) String() string {
 func (*CheckpointAckChunk) ProtoMessage() {}
 
 func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6080,7 +6160,7 @@ func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAckChunk.ProtoReflect.Descriptor instead.
 func (*CheckpointAckChunk) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CheckpointAckChunk) GetCheckpointId() uint64 {
@@ -6133,7 +6213,7 @@ type CheckpointTimings struct {
 
 func (x *CheckpointTimings) Reset() {
 	*x = CheckpointTimings{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6225,7 @@ func (x *CheckpointTimings) String() string {
 func (*CheckpointTimings) ProtoMessage() {}
 
 func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6238,7 @@ func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTimings.ProtoReflect.Descriptor instead.
 func (*CheckpointTimings) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CheckpointTimings) GetStartDelayNs() int64 {
@@ -6223,7 +6303,7 @@ type CheckpointDecline struct {
 
 func (x *CheckpointDecline) Reset() {
 	*x = CheckpointDecline{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6315,7 @@ func (x *CheckpointDecline) String() string {
 func (*CheckpointDecline) ProtoMessage() {}
 
 func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6328,7 @@ func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecline.ProtoReflect.Descriptor instead.
 func (*CheckpointDecline) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CheckpointDecline) GetCheckpointId() uint64 {
@@ -6297,7 +6377,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6389,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6402,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Committed) GetCheckpointId() uint64 {
@@ -6356,7 +6436,7 @@ type InputEnded struct {
 
 func (x *InputEnded) Reset() {
 	*x = InputEnded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6448,7 @@ func (x *InputEnded) String() string {
 func (*InputEnded) ProtoMessage() {}
 
 func (x *InputEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6461,7 @@ func (x *InputEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputEnded.ProtoReflect.Descriptor instead.
 func (*InputEnded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *InputEnded) GetSubtask() *SubtaskRef {
@@ -6413,7 +6493,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6425,7 +6505,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6438,7 +6518,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Report) GetSubtasks() []*Counters {
@@ -6483,7 +6563,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6495,7 +6575,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6508,7 +6588,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Warning) GetUid() string {
@@ -6564,7 +6644,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6576,7 +6656,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6589,7 +6669,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Wait) GetUid() string {
@@ -6707,7 +6787,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6719,7 +6799,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6732,7 +6812,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Counters) GetVertex() uint32 {
@@ -7034,7 +7114,7 @@ type IdleLoss struct {
 
 func (x *IdleLoss) Reset() {
 	*x = IdleLoss{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7126,7 @@ func (x *IdleLoss) String() string {
 func (*IdleLoss) ProtoMessage() {}
 
 func (x *IdleLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7139,7 @@ func (x *IdleLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
 func (*IdleLoss) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *IdleLoss) GetSource() string {
@@ -7094,7 +7174,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7186,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7199,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -7146,7 +7226,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7238,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7251,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -7205,7 +7285,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7297,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7310,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -7298,7 +7378,7 @@ type StateAnswer struct {
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7310,7 +7390,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7403,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -7381,7 +7461,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7393,7 +7473,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7406,7 +7486,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Counter) GetName() string {
@@ -7441,7 +7521,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7453,7 +7533,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7466,7 +7546,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Gauge) GetName() string {
@@ -7506,7 +7586,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7518,7 +7598,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7531,7 +7611,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Histogram) GetName() string {
@@ -7888,7 +7968,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\fWorkerMemory\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\"\f\n" +
 	"\n" +
-	"LeaderLost\"\xf8\x05\n" +
+	"LeaderLost\"\xb1\x06\n" +
 	"\n" +
 	"ToSubtasks\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x121\n" +
@@ -7904,8 +7984,11 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	" \x01(\v2\x1b.weir.control.v1.QueryStateH\x00R\x05query\x124\n" +
 	"\apreload\x18\f \x01(\v2\x18.weir.control.v1.PreloadH\x00R\apreload\x12Q\n" +
 	"\x12end_careful_replay\x18\r \x01(\v2!.weir.control.v1.EndCarefulReplayH\x00R\x10endCarefulReplay\x125\n" +
-	"\x06repair\x18\x0e \x01(\v2\x1b.weir.control.v1.RepairRunsH\x00R\x06repairB\t\n" +
-	"\acommandJ\x04\b\v\x10\f\"\xa1\x05\n" +
+	"\x06repair\x18\x0e \x01(\v2\x1b.weir.control.v1.RepairRunsH\x00R\x06repair\x127\n" +
+	"\x06paused\x18\x0f \x01(\v2\x1d.weir.control.v1.WorkerPausedH\x00R\x06pausedB\t\n" +
+	"\acommandJ\x04\b\v\x10\f\"+\n" +
+	"\fWorkerPaused\x12\x1b\n" +
+	"\tworker_id\x18\x01 \x01(\x04R\bworkerId\"\xda\x05\n" +
 	"\fFromSubtasks\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x128\n" +
@@ -7920,7 +8003,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\aadopted\x18\n" +
 	" \x01(\v2\x18.weir.control.v1.AdoptedH\x00R\aadopted\x126\n" +
 	"\x06answer\x18\v \x01(\v2\x1c.weir.control.v1.StateAnswerH\x00R\x06answer\x12:\n" +
-	"\tpreloaded\x18\r \x01(\v2\x1a.weir.control.v1.PreloadedH\x00R\tpreloadedB\a\n" +
+	"\tpreloaded\x18\r \x01(\v2\x1a.weir.control.v1.PreloadedH\x00R\tpreloaded\x127\n" +
+	"\x06paused\x18\x0e \x01(\v2\x1d.weir.control.v1.WorkerPausedH\x00R\x06pausedB\a\n" +
 	"\x05eventJ\x04\b\b\x10\t\">\n" +
 	"\n" +
 	"SubtaskRef\x12\x16\n" +
@@ -8291,7 +8375,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -8335,66 +8419,67 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*WorkerMemory)(nil),              // 39: weir.control.v1.WorkerMemory
 	(*LeaderLost)(nil),                // 40: weir.control.v1.LeaderLost
 	(*ToSubtasks)(nil),                // 41: weir.control.v1.ToSubtasks
-	(*FromSubtasks)(nil),              // 42: weir.control.v1.FromSubtasks
-	(*SubtaskRef)(nil),                // 43: weir.control.v1.SubtaskRef
-	(*Attempt)(nil),                   // 44: weir.control.v1.Attempt
-	(*Deploy)(nil),                    // 45: weir.control.v1.Deploy
-	(*Replay)(nil),                    // 46: weir.control.v1.Replay
-	(*EndCarefulReplay)(nil),          // 47: weir.control.v1.EndCarefulReplay
-	(*SnapshotRef)(nil),               // 48: weir.control.v1.SnapshotRef
-	(*EntrySpan)(nil),                 // 49: weir.control.v1.EntrySpan
-	(*SubtaskDeployment)(nil),         // 50: weir.control.v1.SubtaskDeployment
-	(*RestoredOperator)(nil),          // 51: weir.control.v1.RestoredOperator
-	(*RestoredChannel)(nil),           // 52: weir.control.v1.RestoredChannel
-	(*RestoredKeyed)(nil),             // 53: weir.control.v1.RestoredKeyed
-	(*WorkerLocation)(nil),            // 54: weir.control.v1.WorkerLocation
-	(*SubtaskStatus)(nil),             // 55: weir.control.v1.SubtaskStatus
-	(*Cause)(nil),                     // 56: weir.control.v1.Cause
-	(*TriggerCheckpoint)(nil),         // 57: weir.control.v1.TriggerCheckpoint
-	(*Preload)(nil),                   // 58: weir.control.v1.Preload
-	(*Preloaded)(nil),                 // 59: weir.control.v1.Preloaded
-	(*CheckpointCompleted)(nil),       // 60: weir.control.v1.CheckpointCompleted
-	(*CheckpointAborted)(nil),         // 61: weir.control.v1.CheckpointAborted
-	(*CancelAttempts)(nil),            // 62: weir.control.v1.CancelAttempts
-	(*DrainSources)(nil),              // 63: weir.control.v1.DrainSources
-	(*Adopt)(nil),                     // 64: weir.control.v1.Adopt
-	(*Adopted)(nil),                   // 65: weir.control.v1.Adopted
-	(*CheckpointAck)(nil),             // 66: weir.control.v1.CheckpointAck
-	(*RepairRuns)(nil),                // 67: weir.control.v1.RepairRuns
-	(*CheckpointAckChunk)(nil),        // 68: weir.control.v1.CheckpointAckChunk
-	(*CheckpointTimings)(nil),         // 69: weir.control.v1.CheckpointTimings
-	(*CheckpointDecline)(nil),         // 70: weir.control.v1.CheckpointDecline
-	(*Committed)(nil),                 // 71: weir.control.v1.Committed
-	(*InputEnded)(nil),                // 72: weir.control.v1.InputEnded
-	(*Report)(nil),                    // 73: weir.control.v1.Report
-	(*Warning)(nil),                   // 74: weir.control.v1.Warning
-	(*Wait)(nil),                      // 75: weir.control.v1.Wait
-	(*Counters)(nil),                  // 76: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 77: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 78: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 79: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 80: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 81: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 82: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 83: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 84: weir.control.v1.Histogram
-	nil,                               // 85: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 86: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 87: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 88: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 89: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 90: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 91: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 92: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 93: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 94: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 95: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 96: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 97: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 98: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 99: weir.meta.v1.Schema
-	(*metapb.OperatorSnapshot)(nil),   // 100: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 101: weir.meta.v1.OperatorKind
+	(*WorkerPaused)(nil),              // 42: weir.control.v1.WorkerPaused
+	(*FromSubtasks)(nil),              // 43: weir.control.v1.FromSubtasks
+	(*SubtaskRef)(nil),                // 44: weir.control.v1.SubtaskRef
+	(*Attempt)(nil),                   // 45: weir.control.v1.Attempt
+	(*Deploy)(nil),                    // 46: weir.control.v1.Deploy
+	(*Replay)(nil),                    // 47: weir.control.v1.Replay
+	(*EndCarefulReplay)(nil),          // 48: weir.control.v1.EndCarefulReplay
+	(*SnapshotRef)(nil),               // 49: weir.control.v1.SnapshotRef
+	(*EntrySpan)(nil),                 // 50: weir.control.v1.EntrySpan
+	(*SubtaskDeployment)(nil),         // 51: weir.control.v1.SubtaskDeployment
+	(*RestoredOperator)(nil),          // 52: weir.control.v1.RestoredOperator
+	(*RestoredChannel)(nil),           // 53: weir.control.v1.RestoredChannel
+	(*RestoredKeyed)(nil),             // 54: weir.control.v1.RestoredKeyed
+	(*WorkerLocation)(nil),            // 55: weir.control.v1.WorkerLocation
+	(*SubtaskStatus)(nil),             // 56: weir.control.v1.SubtaskStatus
+	(*Cause)(nil),                     // 57: weir.control.v1.Cause
+	(*TriggerCheckpoint)(nil),         // 58: weir.control.v1.TriggerCheckpoint
+	(*Preload)(nil),                   // 59: weir.control.v1.Preload
+	(*Preloaded)(nil),                 // 60: weir.control.v1.Preloaded
+	(*CheckpointCompleted)(nil),       // 61: weir.control.v1.CheckpointCompleted
+	(*CheckpointAborted)(nil),         // 62: weir.control.v1.CheckpointAborted
+	(*CancelAttempts)(nil),            // 63: weir.control.v1.CancelAttempts
+	(*DrainSources)(nil),              // 64: weir.control.v1.DrainSources
+	(*Adopt)(nil),                     // 65: weir.control.v1.Adopt
+	(*Adopted)(nil),                   // 66: weir.control.v1.Adopted
+	(*CheckpointAck)(nil),             // 67: weir.control.v1.CheckpointAck
+	(*RepairRuns)(nil),                // 68: weir.control.v1.RepairRuns
+	(*CheckpointAckChunk)(nil),        // 69: weir.control.v1.CheckpointAckChunk
+	(*CheckpointTimings)(nil),         // 70: weir.control.v1.CheckpointTimings
+	(*CheckpointDecline)(nil),         // 71: weir.control.v1.CheckpointDecline
+	(*Committed)(nil),                 // 72: weir.control.v1.Committed
+	(*InputEnded)(nil),                // 73: weir.control.v1.InputEnded
+	(*Report)(nil),                    // 74: weir.control.v1.Report
+	(*Warning)(nil),                   // 75: weir.control.v1.Warning
+	(*Wait)(nil),                      // 76: weir.control.v1.Wait
+	(*Counters)(nil),                  // 77: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 78: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 79: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 80: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 81: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 82: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 83: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 84: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 85: weir.control.v1.Histogram
+	nil,                               // 86: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 87: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 88: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 89: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 90: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 91: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 92: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 93: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 94: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 95: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 96: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 97: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 98: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 99: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 100: weir.meta.v1.Schema
+	(*metapb.OperatorSnapshot)(nil),   // 101: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 102: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8407,21 +8492,21 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	86,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
-	86,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	87,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	87,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
 	21,  // 12: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
 	23,  // 13: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
 	25,  // 14: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
 	26,  // 15: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	42,  // 16: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	43,  // 16: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
 	22,  // 17: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
 	26,  // 18: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	55,  // 19: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	72,  // 20: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	71,  // 21: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	56,  // 19: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	73,  // 20: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	72,  // 21: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
 	24,  // 22: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	43,  // 23: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	87,  // 24: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	44,  // 23: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	88,  // 24: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
 	28,  // 25: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
 	30,  // 26: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
 	23,  // 27: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -8432,11 +8517,11 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	33,  // 32: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
 	4,   // 33: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
 	29,  // 34: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	86,  // 35: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	86,  // 36: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	88,  // 37: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	87,  // 35: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	87,  // 36: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	89,  // 37: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
 	36,  // 38: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	42,  // 39: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	43,  // 39: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
 	23,  // 40: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
 	38,  // 41: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
 	41,  // 42: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
@@ -8445,101 +8530,103 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	39,  // 45: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
 	4,   // 46: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
 	31,  // 47: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	45,  // 48: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	57,  // 49: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	60,  // 50: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	61,  // 51: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	62,  // 52: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	64,  // 53: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	63,  // 54: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	78,  // 55: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	80,  // 56: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	58,  // 57: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
-	47,  // 58: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	67,  // 59: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
-	55,  // 60: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	66,  // 61: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	70,  // 62: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	71,  // 63: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	72,  // 64: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	73,  // 65: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	68,  // 66: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	65,  // 67: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	81,  // 68: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	59,  // 69: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
-	44,  // 70: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	89,  // 71: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	50,  // 72: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	54,  // 73: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	90,  // 74: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	48,  // 75: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	86,  // 76: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	46,  // 77: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	91,  // 78: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	85,  // 79: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	92,  // 80: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	93,  // 81: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	43,  // 82: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	51,  // 83: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	53,  // 84: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	94,  // 85: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	95,  // 86: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	52,  // 87: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	96,  // 88: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	49,  // 89: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	97,  // 90: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	98,  // 91: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	99,  // 92: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	43,  // 93: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 94: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 95: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	87,  // 96: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	56,  // 97: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	43,  // 98: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	45,  // 99: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	56,  // 100: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	44,  // 101: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	43,  // 102: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	43,  // 103: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	43,  // 104: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 105: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	100, // 106: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	69,  // 107: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	43,  // 108: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	43,  // 109: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 110: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	56,  // 111: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	43,  // 112: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 113: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	43,  // 114: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 115: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	76,  // 116: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	24,  // 117: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	74,  // 118: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	101, // 119: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	82,  // 120: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	83,  // 121: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	84,  // 122: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	77,  // 123: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	75,  // 124: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	79,  // 125: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	43,  // 126: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	56,  // 127: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	20,  // 128: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 129: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 130: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	35,  // 131: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 132: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	27,  // 133: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 134: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 135: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	37,  // 136: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 137: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	133, // [133:138] is the sub-list for method output_type
-	128, // [128:133] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	46,  // 48: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	58,  // 49: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	61,  // 50: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	62,  // 51: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	63,  // 52: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	65,  // 53: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	64,  // 54: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	79,  // 55: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	81,  // 56: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	59,  // 57: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
+	48,  // 58: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
+	68,  // 59: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	42,  // 60: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	56,  // 61: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	67,  // 62: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	71,  // 63: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	72,  // 64: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	73,  // 65: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	74,  // 66: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	69,  // 67: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	66,  // 68: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	82,  // 69: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	60,  // 70: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	42,  // 71: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	45,  // 72: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	90,  // 73: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	51,  // 74: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	55,  // 75: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	91,  // 76: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	49,  // 77: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	87,  // 78: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	47,  // 79: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	92,  // 80: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	86,  // 81: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	93,  // 82: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	94,  // 83: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	44,  // 84: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	52,  // 85: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	54,  // 86: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	95,  // 87: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	96,  // 88: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	53,  // 89: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	97,  // 90: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	50,  // 91: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	98,  // 92: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	99,  // 93: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	100, // 94: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	44,  // 95: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 96: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 97: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	88,  // 98: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	57,  // 99: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	44,  // 100: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 101: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	57,  // 102: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	45,  // 103: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	44,  // 104: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	44,  // 105: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	44,  // 106: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 107: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	101, // 108: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	70,  // 109: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	44,  // 110: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 111: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 112: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	57,  // 113: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	44,  // 114: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 115: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	44,  // 116: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 117: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	77,  // 118: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	24,  // 119: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	75,  // 120: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	102, // 121: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	83,  // 122: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	84,  // 123: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	85,  // 124: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	78,  // 125: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	76,  // 126: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	80,  // 127: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	44,  // 128: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	57,  // 129: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	20,  // 130: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 131: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 132: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	35,  // 133: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 134: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	27,  // 135: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 136: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 137: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	37,  // 138: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 139: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	135, // [135:140] is the sub-list for method output_type
+	130, // [130:135] is the sub-list for method input_type
+	130, // [130:130] is the sub-list for extension type_name
+	130, // [130:130] is the sub-list for extension extendee
+	0,   // [0:130] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -8601,8 +8688,9 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToSubtasks_Preload)(nil),
 		(*ToSubtasks_EndCarefulReplay)(nil),
 		(*ToSubtasks_Repair)(nil),
+		(*ToSubtasks_Paused)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[40].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[41].OneofWrappers = []any{
 		(*FromSubtasks_Status)(nil),
 		(*FromSubtasks_Ack)(nil),
 		(*FromSubtasks_Decline)(nil),
@@ -8613,16 +8701,17 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Adopted)(nil),
 		(*FromSubtasks_Answer)(nil),
 		(*FromSubtasks_Preloaded)(nil),
+		(*FromSubtasks_Paused)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[64].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[74].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[65].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   84,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
