@@ -35,5 +35,8 @@
 // losses count against no host. A host is not blocked if that would leave fewer open hosts than
 // blocked ones. A block expires after PlacementConfig.Block.
 //
+// A host, or a pair of hosts, is blocked for a single job if that job fails there repeatedly or runs
+// into a deadline (jobblocks.go). The Pool keeps the job off it if the job fits elsewhere (exclude.go).
+//
 // This package is not for import.
 package taskmanagers

@@ -118,6 +118,7 @@ type Placement struct {
 	gone       map[string]time.Time         // when each drained TaskManager left the cluster
 	blocked    map[string]*metapb.Exclusion // by host
 	failures   map[string][]failure         // by host, within the window
+	jobs       map[job.ID]*jobFailures
 	timer      time.Time
 }
 
@@ -126,6 +127,11 @@ func NewPlacement(cfg PlacementConfig, now time.Time, on *metapb.Exclusions) *Pl
 	c := &Placement{
 		cfg: cfg, registered: map[string]*taskManager{}, drained: map[string]*metapb.Exclusion{},
 		gone: map[string]time.Time{}, blocked: map[string]*metapb.Exclusion{}, failures: map[string][]failure{},
+		jobs: map[job.ID]*jobFailures{},
+	}
+	for _, b := range on.GetJobBlocks() {
+		j := c.job(job.ID(b.JobId))
+		j.blocks = append(j.blocks, b)
 	}
 	for _, x := range on.GetDrained() {
 		c.drained[x.Name], c.gone[x.Name] = x, now
@@ -144,7 +150,11 @@ func (c *Placement) Exclusions() *metapb.Exclusions {
 		}
 		return all
 	}
-	return &metapb.Exclusions{Drained: list(c.drained), Blocked: list(c.blocked)}
+	all := &metapb.Exclusions{Drained: list(c.drained), Blocked: list(c.blocked)}
+	for _, id := range slices.Sorted(maps.Keys(c.jobs)) {
+		all.JobBlocks = append(all.JobBlocks, c.jobs[id].blocks...)
+	}
+	return all
 }
 
 // Standing returns the standing of a TaskManager, or Open if it is not registered.
@@ -199,6 +209,14 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 	case Unblock:
 		delete(c.blocked, e.Host)
 		delete(c.failures, e.Host)
+		c.deleteJobBlocks(func(b *metapb.JobBlock) bool { return Concerns(b, e.Host) })
+	case JobFailed:
+		c.jobFailed(now, e)
+	case JobRecovered:
+		c.jobRecovered(e)
+	case JobEnded:
+		j := c.job(e.Job)
+		j.recent, j.blocks = nil, nil
 	case PlacementTick:
 	default:
 		panic(fmt.Sprintf("weir: BUG: placement event %T", e))
@@ -217,6 +235,7 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 		c.registered[id].standing = c.standing(id)
 		effects = append(effects, Place{id, c.registered[id].standing})
 	}
+	effects = c.appendJobBlocks(effects)
 	if after := c.Exclusions(); !proto.Equal(before, after) {
 		effects = append(effects, PersistExclusions{after})
 	}
@@ -251,6 +270,7 @@ func (c *Placement) expire(now time.Time) (next time.Time) {
 			delete(c.failures, host)
 		}
 	}
+	c.deleteJobBlocks(func(b *metapb.JobBlock) bool { return over(time.UnixMilli(b.UntilMs)) })
 	for id, since := range c.gone {
 		if over(since.Add(forgetAfter)) {
 			delete(c.gone, id)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -13,11 +14,13 @@ type Pool struct {
 	managers []*manager // sorted by name
 	requests []*request // in arrival order
 	keepers  []*keeper  // in the order in which their upgrades began
+	blocks   map[job.ID][]*metapb.JobBlock
 }
 
 // manager is a TaskManager in the pool.
 type manager struct {
 	name  string
+	host  string
 	slots int
 	// free is the number of unassigned slots, even if the standing rules out using them. It can be
 	// negative (see Reserve).
@@ -48,6 +51,8 @@ type request struct {
 	runs     []string // TaskManager of each reserved slot in which subtasks already run
 	granted  bool     // the job has been sent a Grant for the current slots
 	room     int      // the last Grant.Room sent
+	// excluded has the TaskManagers that the job's blocks rule out.
+	excluded map[string]bool
 }
 
 // Grant is the response to a slot request.
@@ -57,7 +62,7 @@ type Grant struct {
 	TaskManagers []string // TaskManager of each slot; "" if not granted yet
 	Free         int      // total number of slots that the job could have
 	Leave        []string // TaskManagers that the job should move away from
-	Room         int      // free slots on Open TaskManagers, to which the job could move
+	Room         int      // free slots to which the job could move
 }
 
 // Add adds a TaskManager and its slots to the pool.
@@ -130,14 +135,23 @@ func (p *Pool) Held(id job.ID) int {
 	return 0
 }
 
-// toLeave returns the TaskManagers that are not Open and on which the job has slots.
-func (p *Pool) toLeave(r *request) (all []string) {
+// toLeave returns the TaskManagers that the job should move away from, and the number of slots to which
+// it could move. The job leaves an excluded TaskManager first, and even for an Avoided one.
+func (p *Pool) toLeave(r *request) (leave []string, room int) {
+	var excluded []string
 	for _, m := range p.managers {
-		if m.standing != Open && slices.Contains(r.slots, m.name) {
-			all = append(all, m.name)
+		switch {
+		case m.standing == Open && !r.excluded[m.name] || !slices.Contains(r.slots, m.name):
+		case r.excluded[m.name]:
+			excluded = append(excluded, m.name)
+		default:
+			leave = append(leave, m.name)
 		}
 	}
-	return all
+	if len(excluded) > 0 {
+		return excluded, p.freeFor(r)
+	}
+	return leave, p.freeOn(Open, r)
 }
 
 // resetGrants makes the next call of Grants respond again to every request that wants more slots.
@@ -260,9 +274,10 @@ func (p *Pool) grant(out []Grant, r *request) []Grant {
 	if r.number == 0 { // slots are reserved, but the job has not requested any yet
 		return out
 	}
+	p.exclude(r)
 	switch n := r.missing(); {
-	case n == 0 || n > p.freeFor(r.minor):
-	case n <= p.freeOn(Open, r.minor):
+	case n == 0 || n > p.freeFor(r):
+	case n <= p.freeOn(Open, r):
 		p.fill(r, Open)
 		r.granted = false
 	default:
@@ -270,14 +285,14 @@ func (p *Pool) grant(out []Grant, r *request) []Grant {
 		r.granted = false
 	}
 	r.measure()
-	leave, room := p.toLeave(r), p.freeOn(Open, r.minor)
+	leave, room := p.toLeave(r)
 	if r.granted && (len(leave) == 0 || r.room == room) {
 		return out
 	}
 	r.granted, r.room = true, room
 	return append(out, Grant{
 		Job: r.job, Number: r.number, TaskManagers: slices.Clone(r.slots),
-		Free: len(r.slots) - r.missing() + p.freeFor(r.minor), Leave: leave, Room: room,
+		Free: len(r.slots) - r.missing() + p.freeFor(r), Leave: leave, Room: room,
 	})
 }
 
@@ -293,7 +308,7 @@ func (p *Pool) fill(r *request, standings ...Standing) {
 		}
 		for i, tm := range r.slots {
 			if tm == "" {
-				r.take(i, p.emptiest(st, r.minor), st)
+				r.take(i, p.emptiest(st, r), st)
 			}
 		}
 	}
@@ -311,23 +326,23 @@ func (p *Pool) Spares(n int) (names []string) {
 	return names
 }
 
-// offers reports whether m has the standing st and supports jobs of the given version.
-func (m *manager) offers(st Standing, minor weirpb.Minor) bool {
-	return m.standing == st && m.minor.Serves(minor)
+// offers reports whether m has the standing st and may run the job of r.
+func (m *manager) offers(st Standing, r *request) bool {
+	return m.standing == st && m.minor.Serves(r.minor) && !r.excluded[m.name]
 }
 
 // take assigns slot i of r to m, if m is eligible and has a free slot.
 func (r *request) take(i int, m *manager, st Standing) {
-	if m != nil && m.offers(st, r.minor) && m.free > 0 {
+	if m != nil && m.offers(st, r) && m.free > 0 {
 		r.slots[i] = m.name
 		m.free--
 	}
 }
 
 // emptiest returns the eligible TaskManager with the largest fraction of free slots, or nil.
-func (p *Pool) emptiest(st Standing, minor weirpb.Minor) (best *manager) {
+func (p *Pool) emptiest(st Standing, r *request) (best *manager) {
 	for _, m := range p.managers {
-		if m.offers(st, minor) && (best == nil || m.free*best.slots > best.free*m.slots) {
+		if m.offers(st, r) && (best == nil || m.free*best.slots > best.free*m.slots) {
 			best = m
 		}
 	}
@@ -363,16 +378,16 @@ func (p *Pool) find(name string) *manager {
 }
 
 // Free returns the number of free slots that can be assigned to jobs.
-func (p *Pool) Free() int { return p.freeFor(0) }
+func (p *Pool) Free() int { return p.freeFor(&request{}) }
 
-func (p *Pool) freeFor(minor weirpb.Minor) int {
-	return p.freeOn(Open, minor) + p.freeOn(Avoided, minor)
+func (p *Pool) freeFor(r *request) int {
+	return p.freeOn(Open, r) + p.freeOn(Avoided, r)
 }
 
-func (p *Pool) freeOn(st Standing, minor weirpb.Minor) int {
+func (p *Pool) freeOn(st Standing, r *request) int {
 	n := 0
 	for _, m := range p.managers {
-		if m.offers(st, minor) {
+		if m.offers(st, r) {
 			n += max(0, m.free)
 		}
 	}
