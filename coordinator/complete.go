@@ -32,6 +32,14 @@ func (c *Coordinator) Parts(id stream.CheckpointID) []PartInfo {
 	return nil
 }
 
+// Oldest returns the oldest checkpoint in progress and when it was triggered, or zeros.
+func (c *Coordinator) Oldest() (stream.CheckpointID, time.Time) {
+	if len(c.open) == 0 {
+		return 0, time.Time{}
+	}
+	return c.open[0].id, c.open[0].triggeredAt
+}
+
 // Acks returns the number of subtasks that have acked checkpoint id, and whether that checkpoint is
 // in progress.
 func (c *Coordinator) Acks(id stream.CheckpointID) (n int, inProgress bool) {

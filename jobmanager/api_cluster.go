@@ -72,14 +72,15 @@ func (a API) Ready(ctx context.Context) []api.Check {
 
 // clusterView is a copy of the dispatcher's state, for use outside its loop.
 type clusterView struct {
-	masters  []*jobmaster.Master
-	ended    []*api.Job
-	total    int               // all slots
-	free     int               // free slots
-	wanted   int               // slots that the cluster should have
-	freeOn   map[string]int    // free slots by TaskManager id
-	standing map[string]string // placement status by TaskManager id
-	blocked  []*metapb.Exclusion
+	masters   []*jobmaster.Master
+	ended     []*api.Job
+	total     int               // all slots
+	free      int               // free slots
+	wanted    int               // slots that the cluster should have
+	freeOn    map[string]int    // free slots by TaskManager id
+	standing  map[string]string // placement status by TaskManager id
+	blocked   []*metapb.Exclusion
+	jobBlocks []*metapb.JobBlock
 }
 
 // view copies the dispatcher's state. It must be called on the loop.
@@ -87,6 +88,7 @@ func (d *Dispatcher) view() clusterView {
 	v := clusterView{
 		total: d.pool.Total(), free: d.pool.Free(), wanted: d.slotsWanted(), freeOn: map[string]int{},
 		standing: map[string]string{}, blocked: d.excluded.core.Exclusions().Blocked, masters: d.jobTable.masters(),
+		jobBlocks: d.excluded.core.ConfirmedJobBlocks(),
 	}
 	for _, e := range d.jobTable.byID {
 		if e.phase == jobEnded && !e.expired {

@@ -85,6 +85,15 @@ func (a API) Blocklist(ctx context.Context) ([]api.BlockedHost, error) {
 			Until: time.UnixMilli(x.UntilMs).UTC(),
 		})
 	}
+	for _, b := range v.jobBlocks {
+		h := api.BlockedHost{
+			Job: b.JobId, Reason: b.Reason, Since: time.UnixMilli(b.SinceMs).UTC(), Until: time.UnixMilli(b.UntilMs).UTC(),
+		}
+		for _, at := range b.Locations {
+			h.Host, h.Peer = at.Host, h.Host
+		}
+		all = append(all, h)
+	}
 	return all, nil
 }
 

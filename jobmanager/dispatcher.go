@@ -151,6 +151,7 @@ func (d *Dispatcher) masterOptions() jobmaster.Options {
 			return m.copySnapshot(ctx, from, to, t, see)
 		},
 		MaxSlots: m.submissions.MaxSlots, AwaitCollection: d.awaitCollection, WriteManifest: d.writeManifest,
+		Open: d.offers, StallTimeout: m.cfg.StallTimeout, Host: m.host(),
 	}
 }
 
@@ -293,6 +294,7 @@ func (d *Dispatcher) grant() {
 			m.Granted(g)
 		}
 	}
+	d.publishOffers()
 	for _, name := range d.pool.Spares(spares) {
 		for _, m := range d.jobTable.masters() {
 			if tm := d.taskManager(name); tm != nil {
@@ -319,6 +321,7 @@ func (d *Dispatcher) masterEnded(m *jobmaster.Master, s *ha.JobState, view *api.
 	}
 	d.jobTable.set(id, &jobEntry{phase: jobEnded, state: s, view: view})
 	d.pool.Release(id)
+	d.stepPlacement(taskmanagers.JobEnded{Job: id})
 	d.grant()
 	d.resume(d.lineages.table.Of(string(id)))
 	d.wakeUpgrade(id)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -27,6 +28,8 @@ type exclusions struct {
 	latest  *metapb.Exclusions // the next version to persist; nil if there is none
 	writing bool
 	waiting []func(error) // called once latest is persisted
+	// offers is a copy of the pool's offers that JobMasters may read.
+	offers atomic.Pointer[[]taskmanagers.Offer]
 }
 
 // loadExclusions reads the exclusions that an earlier leader persisted. A damaged entry is logged
@@ -50,6 +53,9 @@ func (d *Dispatcher) stepPlacement(e taskmanagers.PlacementEvent) {
 		switch f := f.(type) {
 		case taskmanagers.Place:
 			d.pool.Place(f.TaskManager, f.Standing)
+		case taskmanagers.BlockJob:
+			d.pool.Block(f.Job, f.Blocks)
+			d.log.Info("the hosts that are blocked for a job have changed", "job", string(f.Job), "blocks", fmt.Sprint(f.Blocks))
 		case taskmanagers.PersistExclusions:
 			x.latest = f.Exclusions
 			d.persistExclusions()
@@ -65,6 +71,25 @@ func (d *Dispatcher) stepPlacement(e taskmanagers.PlacementEvent) {
 			}
 		}
 	}
+}
+
+// publishOffers updates the result of offers.
+func (d *Dispatcher) publishOffers() {
+	all := d.pool.Offers()
+	if d.manager.cfg.Blocklist.Failures <= 0 { // no failure moves a job
+		for i := range all {
+			all[i].Free = 0
+		}
+	}
+	d.excluded.offers.Store(&all)
+}
+
+// offers returns the TaskManagers to which a job that fails could move. Any goroutine may call it.
+func (d *Dispatcher) offers() []taskmanagers.Offer {
+	if all := d.excluded.offers.Load(); all != nil {
+		return *all
+	}
+	return nil
 }
 
 func (d *Dispatcher) placementDue() {
@@ -142,7 +167,8 @@ func (d *Dispatcher) checkExclusion(change taskmanagers.PlacementEvent) error {
 			return d.notRegistered(e.TaskManager)
 		}
 	case taskmanagers.Unblock:
-		if !has(now.Blocked, e.Host) {
+		forJob := slices.ContainsFunc(now.JobBlocks, func(b *metapb.JobBlock) bool { return taskmanagers.Concerns(b, e.Host) })
+		if !forJob && !has(now.Blocked, e.Host) {
 			return api.NewError(api.ErrNotFound, "HOST_NOT_BLOCKED", fmt.Sprintf("host %.80q is not blocked", e.Host))
 		}
 	}

@@ -72,6 +72,8 @@ type Config struct {
 	// HeartbeatTimeout plus one second, because TaskManagers need that long to give up on an
 	// unresponsive leader.
 	AdoptionTimeout time.Duration
+	// StallTimeout is how long a store or a deployment may make no progress on one host; default 30 s.
+	StallTimeout time.Duration
 	// RetainJobs and RetainFor limit how many ended jobs are kept and for how long. The defaults
 	// are 100 jobs and 7 days.
 	RetainJobs int
@@ -90,6 +92,7 @@ func (c *Config) ensureDefaults() error {
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, time.Second)
 	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, 5*time.Second)
 	c.AdoptionTimeout = cmp.Or(c.AdoptionTimeout, c.HeartbeatTimeout+time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, 30*time.Second)
 	c.RetainJobs = cmp.Or(c.RetainJobs, 100)
 	c.RetainFor = cmp.Or(c.RetainFor, 7*24*time.Hour)
 	if c.Self == nil {
@@ -130,6 +133,12 @@ type JobManager struct {
 		sync.Mutex
 		leader *Dispatcher // nil while this process does not lead
 	}
+}
+
+// host returns the name under which this process is reached, or "" if it has none.
+func (m *JobManager) host() string {
+	host, _, _ := net.SplitHostPort(m.cfg.Self.RpcAddress) // local mode has no address
+	return host
 }
 
 // New validates cfg and returns a JobManager. Call Run to start it.

@@ -68,10 +68,10 @@ func (p masterPort) Ended(m *jobmaster.Master, last *ha.JobState, view *api.Job)
 	p.d.post(func(d *Dispatcher) { d.masterEnded(m, last, view) })
 }
 
-// WorkerLost implements jobmaster.Leader.
-func (p masterPort) WorkerLost(taskManager string, id job.ID) {
+// Place implements jobmaster.Leader.
+func (p masterPort) Place(e taskmanagers.PlacementEvent) {
 	p.d.post(func(d *Dispatcher) {
-		d.stepPlacement(taskmanagers.Failed{TaskManager: taskManager, Job: id})
+		d.stepPlacement(e)
 		d.grant()
 	})
 }

@@ -74,12 +74,17 @@ type DrainRequest struct {
 	Undo   bool   `json:"undo,omitempty"` // end the drain
 }
 
-// BlockedHost is a host that is blocked because processes on it were lost repeatedly.
+// BlockedHost is a host that is blocked because processes on it were lost repeatedly, or because one
+// job has failed there and works elsewhere.
 type BlockedHost struct {
 	Host   string    `json:"host"`
 	Reason string    `json:"reason"`
 	Since  time.Time `json:"since"`
 	Until  time.Time `json:"until"`
+	// Job is the id of the only job that the block holds for, or "" if it holds for all.
+	Job string `json:"job,omitempty"`
+	// Peer is a host that Host could not reach. The job may then use either of them, but not both.
+	Peer string `json:"peer,omitempty"`
 }
 
 // Worker is the process of a job on a TaskManager.

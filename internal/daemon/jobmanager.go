@@ -230,6 +230,7 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 		HeartbeatInterval: c.Settings.Get(config.HeartbeatInterval),
 		HeartbeatTimeout:  c.Settings.Get(config.HeartbeatTimeout),
 		AdoptionTimeout:   c.Settings.Get(config.AdoptionTimeout),
+		StallTimeout:      c.Settings.Get(config.StallTimeout),
 		RetainFor:         c.Settings.Get(config.HistoryAge), RetainJobs: c.Settings.Get(config.HistorySize),
 		Blocklist: taskmanagers.PlacementConfig{
 			Failures: c.Settings.Get(config.BlockFailures), Window: c.Settings.Get(config.BlockWindow),

@@ -169,6 +169,8 @@ const policy = `
 	# The search for a poison record; pure. It shows a position as sources do.
 	client/api, internal/poison, operator < jobmanager/diagnosis < jobmanager/jobmaster, jobmanager;
 	# The core of one job connects its state machines.
+	NONE < jobmanager/storecheck;
+	jobmanager/storecheck, jobmanager/taskmanagers < jobmanager/jobcore;
 	jobmanager/execgraph, jobmanager/operations, jobmanager/diagnosis, jobmanager/submission, jobmanager/history < jobmanager/jobcore < jobmanager/jobmaster;
 	# The JobMaster of one job: its loop runs all pure cores and uses the stores.
 	jobmanager/execgraph, jobmanager/taskmanagers, jobmanager/history, jobmanager/session < jobmanager/jobmaster;

@@ -55,6 +55,9 @@ type Attempt struct {
 	Region   int
 	Running  time.Time // when it began to process records; zero if it has not
 	Restarts int       // of the job
+	// TaskManager and Host tell where it has failed. Movable is set if other hosts have room for the job.
+	TaskManager, Host string
+	Movable           bool
 }
 
 // Progress reports how far the sources of the careful regions have got since their deployment.
@@ -133,6 +136,10 @@ type Restart struct{ Region int }
 // restart strategy does not apply.
 type FailOver struct{ Excused bool }
 
+// TryElsewhere moves the job off the host of a TaskManager, which shows whether that host or a record
+// is to blame.
+type TryElsewhere struct{ TaskManager string }
+
 // TakeCheckpoint asks for a checkpoint ahead of the periodic one.
 type TakeCheckpoint struct{}
 
@@ -144,6 +151,7 @@ func (Report) diagnosisEffect()         {}
 func (Explain) diagnosisEffect()        {}
 func (Excuse) diagnosisEffect()         {}
 func (Skip) diagnosisEffect()           {}
+func (TryElsewhere) diagnosisEffect()   {}
 func (Try) diagnosisEffect()            {}
 func (Restart) diagnosisEffect()        {}
 func (FailOver) diagnosisEffect()       {}
@@ -288,7 +296,7 @@ func (c *Core) endCareful(why string) {
 	if why != "" {
 		c.emit(Report{"the careful replay has ended: " + why})
 	}
-	c.state = &metapb.Diagnosis{Places: s.Places, Doubt: s.Doubt, LastPlace: s.LastPlace, RanMs: s.RanMs}
+	c.state = &metapb.Diagnosis{Places: s.Places, Hosts: s.Hosts, Doubt: s.Doubt, LastPlace: s.LastPlace, RanMs: s.RanMs}
 	for i := range c.attempts {
 		c.attempts[i].careful, c.attempts[i].exclusive = false, false
 	}

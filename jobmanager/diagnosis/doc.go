@@ -11,7 +11,8 @@
 //	careful, on trial ──a later record passes──▶ skipped, normal
 //	careful ──a skip, or a checkpoint behind the place of the failure──▶ normal
 //
-// A record that can't be decoded is named without a careful attempt.
+// A record that can't be decoded is named without a careful attempt. Any other record is named only
+// after the job has failed at the same place on two hosts, or if no other host has room.
 //
 //	core.go      events, effects and the state; read this first
 //	failure.go   failures: careful mode begins, records are named and skipped automatically

@@ -44,6 +44,10 @@ func (c *Core) failed(e Failed) {
 	automatic := c.cfg.MaxPerHour > 0 && (decode || panicked && !e.Fatal)
 	allowed := automatic && c.skipsInLastHour(e.Skips) < c.cfg.MaxPerHour
 	agreed := a.careful && c.noteSuspect(r) && !e.Stale
+	if a.careful && !decode && c.tryElsewhere(r.Uid, e.Attempt) {
+		c.emit(Excuse{}, Persist{})
+		return
+	}
 	if a.careful || decode {
 		c.name(r, e.Attempt)
 		c.emit(Explain{describe(r)})
@@ -119,6 +123,9 @@ func (c *Core) judge(records []*metapb.FailedRecord, at Attempt) {
 	for _, r := range records {
 		c.noteSuspect(r)
 	}
+	if len(records) > 0 && c.tryElsewhere("", at) {
+		return
+	}
 	i := slices.IndexFunc(records, func(r *metapb.FailedRecord) bool { return slices.Contains(earlier, identity(r)) })
 	if i >= 0 {
 		c.name(records[i], at)
@@ -142,7 +149,26 @@ func (c *Core) notePlace(place string, at Attempt) (again bool) {
 	s.Timed = s.Careful && s.Timed || place == s.LastPlace && before > 0 && c.checkpointed.After(at.Running) &&
 		ran <= longestWait && (ran-before).Abs() <= before/8+time.Second
 	s.LastPlace, s.RanMs = place, ran.Milliseconds()
+	s.Hosts = slices.DeleteFunc(s.Hosts, func(f *metapb.Diagnosis_HostFailure) bool {
+		return !slices.Contains(s.Places, f.Place) || f.Place == place && f.Host == at.Host
+	})
+	s.Hosts = append(s.Hosts[max(0, len(s.Hosts)-2*maxSuspects+1):], &metapb.Diagnosis_HostFailure{Place: place, Host: at.Host})
 	return remember(&s.Places, place)
+}
+
+// tryElsewhere moves the job if it has failed at a place on one host only, and reports whether it does.
+// No record is named then. The limit of excuses ends the tries if the move does not happen.
+func (c *Core) tryElsewhere(place string, at Attempt) bool {
+	elsewhere := slices.ContainsFunc(c.state.Hosts, func(f *metapb.Diagnosis_HostFailure) bool {
+		return f.Place == place && f.Host != at.Host
+	})
+	if elsewhere || !at.Movable || c.excused >= maxSuspects {
+		return false
+	}
+	c.excused++
+	c.emit(Report{"the job has failed only on host " + at.Host + ", and tries another one before it blames a record"},
+		TryElsewhere{at.TaskManager})
+	return true
 }
 
 // noteSuspect notes the record at which a careful attempt has failed, and reports whether an

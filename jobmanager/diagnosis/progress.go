@@ -93,7 +93,7 @@ func (c *Core) progress(e Progress) {
 
 // passed ends a careful replay that has got beyond the place of the failure.
 func (c *Core) passed() {
-	c.state.Doubt = false
+	c.state.Doubt, c.state.Hosts = false, nil
 	c.endCareful("the job has passed the place of its failure")
 }
 

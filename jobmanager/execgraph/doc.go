@@ -20,7 +20,8 @@
 //	lost.go      lost workers, lost TaskManagers and broken connections
 //	takeover.go  adoption of running executions by a new leader
 //	fail.go      failover, cancellation and termination
-//	rescale.go   changes of parallelism, and moves to other TaskManagers
+//	rescale.go   changes of parallelism
+//	move.go      moves to other TaskManagers
 //
 // This package is not for import.
 package execgraph

@@ -92,6 +92,10 @@ type WorkerExited struct {
 	Records []*metapb.FailedRecord
 }
 
+// KillWorker kills the job's worker on a TaskManager, because it can't make progress there. Its exit
+// fails the regions that run in it.
+type KillWorker struct{ TaskManager, Reason string }
+
 // SnapshotReady is the response to RestoreSnapshot. A non-empty Problem means that no snapshot is
 // usable, which fails the job. The first line of Problem is the cause, and further lines are
 // details.
@@ -183,3 +187,4 @@ func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}
 func (RescaleNow) execgraphEvent()           {}
 func (Tick) execgraphEvent()                 {}
+func (KillWorker) execgraphEvent()           {}

@@ -115,6 +115,10 @@ func (s *step) maybeStopped(r *region) {
 // one after another.
 const incidentWindow = time.Second
 
+// linkWindow is that time for failures that a link has in common with another link or a process. Each
+// region has its own connections, whose deadlines expire one after another.
+const linkWindow = 10 * time.Second
+
 // scheduleRestart sets the end of the back-off for a region that has stopped. It fails the job if
 // the failure is fatal or the restart strategy gives up.
 func (s *step) scheduleRestart(r *region) {
@@ -132,7 +136,7 @@ func (s *step) scheduleRestart(r *region) {
 			return
 		}
 		s.incident = incident{
-			number: s.incident.number + 1, step: r.failedIn, at: r.failedAt, lost: r.lost, delay: delay,
+			number: s.incident.number + 1, step: r.failedIn, at: r.failedAt, lost: r.lost, delay: delay, cause: r.cause,
 		}
 	}
 	r.incident = s.incident.number
@@ -182,7 +186,19 @@ func (s *step) joinsIncident(r *region) bool {
 	if in.number == 0 || r.incident == in.number {
 		return false
 	}
-	return r.failedIn == in.step || r.lost && in.lost && r.failedAt.Sub(in.at).Abs() < incidentWindow
+	apart := r.failedAt.Sub(in.at).Abs()
+	return r.failedIn == in.step || r.lost && in.lost && apart < incidentWindow ||
+		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
+}
+
+// endsAt reports whether link is the failure of a link with an end at which other has happened, which
+// must be the failure of a link too, or the loss of a process.
+func endsAt(link, other Failure, lost bool) bool {
+	if link.Peer == "" || other.Peer == "" && !lost {
+		return false
+	}
+	ends := []string{link.TaskManager, link.Peer}
+	return slices.Contains(ends, other.TaskManager) || slices.Contains(ends, other.Peer)
 }
 
 // failJob fails the job permanently.

@@ -125,7 +125,8 @@ type States [TaskFailed + 1]time.Time
 type Worker struct {
 	TaskManager string
 	ID          uint64
-	Ready       bool // the worker has built the program and reported its addresses
+	Ready       bool      // the worker has built the program and reported its addresses
+	Since       time.Time // until it is ready: when it was started
 	Data, Unix  string
 	Host        string
 	Machine     string // identifies the host; workers on one host connect over unix sockets
@@ -243,6 +244,7 @@ type incident struct {
 	at     time.Time
 	lost   bool          // a process was lost
 	delay  time.Duration // back-off before the restart
+	cause  Failure       // of the first region
 }
 
 // Failure describes a failure for the job history and the log.
@@ -258,6 +260,12 @@ type Failure struct {
 	Cause       string // one line
 	Detail      string // stack trace, or one line for each of several causes
 	Note        string // what is known about the record at which it happened
+	Peer        string // if a data connection has failed: the TaskManager at its other end
+	// Local is set if a link has failed, or a worker has not started or responded. Another TaskManager of
+	// the same host may then do better.
+	Local bool
+	// Stalled is set if the deadline of a link or of a worker's start has expired.
+	Stalled bool
 	// Excused is set if the restart strategy does not apply, and the region restarts immediately.
 	Excused bool
 	// Others lists subtask failures that resulted from this one, or occurred while the region was
@@ -469,6 +477,53 @@ func (g *Graph) WorkerOn(taskManager string) (Worker, bool) {
 		return Worker{}, false
 	}
 	return *w, true
+}
+
+// RunsOn reports whether a live attempt is on the TaskManager.
+func (g *Graph) RunsOn(taskManager string) bool {
+	for _, x := range g.executions {
+		if x.TaskManager == taskManager && x.State.Live() {
+			return true
+		}
+	}
+	return false
+}
+
+// DeployingSince returns the time of the oldest deployment whose subtasks do not all run yet, or zero.
+func (g *Graph) DeployingSince() (since time.Time) {
+	for _, r := range g.regions {
+		if r.phase == regionDeploying && (since.IsZero() || r.deployedAt.Before(since)) {
+			since = r.deployedAt
+		}
+	}
+	return since
+}
+
+// Location lists the subtasks of one worker.
+type Location struct {
+	Worker
+	Subtasks []job.SubtaskID
+}
+
+// Locations returns the locations for a Deploy. They follow from the slots and not from the attempts,
+// because a worker needs them for the regions that are down, too: it divides its memory among all of its
+// subtasks, and the workers of earlier releases refuse a region that is located only in part.
+func (g *Graph) Locations() (all []Location) {
+	index := map[string]int{}
+	for _, id := range g.graph.Subtasks() {
+		w := g.workers[g.TaskManagerFor(id)]
+		if w == nil {
+			continue
+		}
+		i, ok := index[w.TaskManager]
+		if !ok {
+			i = len(all)
+			index[w.TaskManager] = i
+			all = append(all, Location{Worker: *w})
+		}
+		all[i].Subtasks = append(all[i].Subtasks, id)
+	}
+	return all
 }
 
 // Slots returns the number of slots that the job has on each TaskManager.

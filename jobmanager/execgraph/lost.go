@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
@@ -79,7 +77,10 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	for _, r := range hit {
 		r.lost = true
 	}
-	f := Failure{Time: s.now, Seen: seen, TaskManager: w.TaskManager, Host: w.Host, Cause: exit.Reason}
+	f := Failure{
+		Time: s.now, Seen: seen, TaskManager: w.TaskManager, Host: w.Host, Cause: exit.Reason,
+		Local: !w.Ready || exit.Unresponsive, Stalled: exit.Stalled,
+	}
 	if len(gone) == 1 {
 		f.Subtask = &gone[0]
 	}
@@ -87,7 +88,7 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 		// Other workers often notice a lost worker first, and fail with a broken connection. In
 		// that case, make the lost worker the root cause. Don't do so if the worker was killed for
 		// ignoring its cancellation, because then it exited after the failure.
-		if r.phase == regionStopping && brokenPeer(r.cause.Cause) != 0 && len(exit.Stuck) == 0 {
+		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
 			r.cause = rootCause(f, r.cause)
 		}
 	}
@@ -96,26 +97,6 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 		s.maybeStopped(r)
 	}
 }
-
-// peerFailure is part of the failure message of a subtask whose data connection broke
-// (exchange.PeerError). The id of the worker at the other end follows it. The message has to be
-// parsed, because no release of the worker reports this id in a separate field.
-const peerFailure = "exchange records with worker "
-
-// brokenPeer parses the failure message of a subtask. It returns the id of the worker to which the
-// connection broke, or 0 if the failure has another cause.
-func brokenPeer(cause string) uint64 {
-	_, rest, _ := strings.Cut(cause, peerFailure)
-	digits, _, _ := strings.Cut(rest, ":")
-	id, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil {
-		return 0
-	}
-	return id
-}
-
-// IsPeerFailure reports whether a subtask has failed because a data connection broke.
-func IsPeerFailure(cause string) bool { return brokenPeer(cause) != 0 }
 
 // rootCause combines two failures: the root cause, and the failure that was noticed first. It
 // returns the root cause with the time of the earlier failure. The earlier failure and its

@@ -98,7 +98,8 @@ func (s *step) advanceRescale() {
 	case rescalePreparing:
 		s.prepareRescale()
 	case rescaleReady:
-		if s.anyRegionDown() { // a region is restarting anyway
+		// A region is restarting anyway, or may never come up where it is.
+		if s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0 {
 			s.change.phase = rescaleStopping
 			s.stopForRescale()
 			s.replaceGraph()
@@ -112,6 +113,7 @@ func (s *step) advanceRescale() {
 // running.
 func (s *step) prepareRescale() {
 	c := &s.change
+	s.replaceSpares()
 	if slices.Contains(c.spare, Slot{}) {
 		switch {
 		case s.now.Sub(c.since) >= s.cfg.SlotWait && c.fewer && s.useAvailableSlots():
@@ -198,12 +200,20 @@ func (s *step) rescaleNow() {
 	s.stopForRescale()
 }
 
-func (s *step) stopForRescale() {
+func (s *step) stopForRescale() { s.stopPlanned(s.change.reason(s.graph)) }
+
+// stopPlanned abandons the current round and stops all regions, without counting a failure.
+func (s *step) stopPlanned(reason string) {
+	if s.round == roundPersisting {
+		for _, r := range s.roundRegions {
+			r.planned = true // the round has counted the restart
+		}
+	}
 	s.round, s.roundRegions = roundNone, nil
 	for _, r := range s.regions {
 		if r.phase == regionDeploying || r.phase == regionRunning {
 			r.planned = true
-			s.stopRegion(r, s.change.reason(s.graph))
+			s.stopRegion(r, reason)
 		}
 	}
 }
@@ -211,7 +221,7 @@ func (s *step) stopForRescale() {
 // reason returns the message that explains why the job's subtasks are stopped.
 func (c rescaling) reason(now *job.Graph) string {
 	if c.own && c.target.Slots() == now.Slots() {
-		return "tasks of the job are being moved to another TaskManager"
+		return moveReason
 	}
 	return "the job is being rescaled"
 }
@@ -308,55 +318,6 @@ func (s *step) limitedGraph(n int) *job.Graph {
 		panic(fmt.Sprintf("weir: BUG: limit to %d slots: %v", n, err))
 	}
 	return g
-}
-
-// maybeMove moves the job off the TaskManagers that it should leave. It requests replacements for
-// the job's slots there, but only when other TaskManagers have room for all of them. Until then the
-// subtasks keep running. It reports whether the job has any slots to move.
-func (s *step) maybeMove() bool {
-	var to []int // indexes of the slots to move
-	for i, sl := range s.slots {
-		if slices.Contains(s.leave, sl.TaskManager) {
-			to = append(to, i)
-		}
-	}
-	if len(to) == 0 || len(to) > s.room || s.missingSlots() || s.round != roundNone {
-		return len(to) > 0
-	}
-	if s.allDown() { // nothing runs, so give up the slots immediately
-		for _, i := range to {
-			s.slots[i] = Slot{}
-		}
-		s.slotsMissingSince = s.now
-		s.requestSlots()
-		s.releaseWorkers()
-		return true
-	}
-	s.change = rescaling{
-		phase: rescalePreparing, target: s.graph, own: true, since: s.now, before: s.wanted,
-		spare: make([]Slot, len(to)),
-	}
-	s.requestSlots()
-	return true
-}
-
-// preferOpenSlots reorders the given slots for the next deployment, which uses the first n. Each of
-// these that is on a TaskManager that the job should leave is swapped with a later slot elsewhere,
-// if there is one. The other slots keep their index, so that their subtasks find their local state.
-func (s *step) preferOpenSlots(all []Slot, n int) []Slot {
-	n = min(n, len(all))
-	for i := range n {
-		if !slices.Contains(s.leave, all[i].TaskManager) {
-			continue
-		}
-		for j := n; j < len(all); j++ {
-			if all[j] != (Slot{}) && !slices.Contains(s.leave, all[j].TaskManager) {
-				all[i], all[j] = all[j], all[i]
-				break
-			}
-		}
-	}
-	return all
 }
 
 // maybeGrow scales up a job that runs below its desired parallelism, if more slots are free. A job

@@ -50,6 +50,10 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		s.workerStarted(e)
 	case WorkerExited:
 		s.workerExited(e)
+	case KillWorker:
+		if w := g.workers[e.TaskManager]; w != nil && s.active() {
+			s.emit(StopWorker{TaskManager: w.TaskManager, ID: w.ID, Reason: e.Reason})
+		}
 	case SnapshotReady:
 		s.snapshotReady(e)
 	case IncarnationPersisted:
@@ -205,7 +209,7 @@ func (s *step) waitsForWorkers() bool {
 
 func (s *step) startWorker(tm string, slots int) {
 	s.nextWorker++
-	s.workers[tm] = &Worker{TaskManager: tm, ID: s.nextWorker}
+	s.workers[tm] = &Worker{TaskManager: tm, ID: s.nextWorker, Since: s.now}
 	s.emit(StartWorker{TaskManager: tm, ID: s.nextWorker, Slots: slots})
 }
 
@@ -229,7 +233,7 @@ func (s *step) advance() {
 	}
 	s.advanceSlots()
 	s.advanceRescale()
-	if s.change.phase == rescaleStopping {
+	if s.change.phase == rescaleStopping || s.active() && s.moveNow() {
 		return
 	}
 	if s.round != roundNone || s.missingSlots() || s.slotsUnconfirmed || !s.active() {
@@ -453,6 +457,7 @@ func (s *step) applyStatus(e Status) bool {
 	case TaskFailed:
 		s.setExecutionState(x, TaskFailed)
 		if r.phase != regionStopping {
+			r.lost = r.lost || e.PeerSilent
 			s.failRegions([]*region{r}, s.failureOf(x, e, e.Failure), e.Fatal)
 		} else if len(r.cause.Others) < maxOtherFailures {
 			r.cause.Others = append(r.cause.Others, s.failureOf(x, e, e.Failure))
@@ -470,7 +475,21 @@ func (s *step) failureOf(x *Execution, e Status, cause string) Failure {
 	return Failure{
 		Time: s.now, Subtask: &sub, UID: e.UID, TaskManager: x.TaskManager, Host: x.Host, Cause: cause,
 		Detail: e.Detail, Note: e.Note, Excused: e.Excused,
+		Peer: s.taskManagerOf(e.Peer), Local: e.Peer != 0, Stalled: e.PeerSilent,
 	}
+}
+
+// taskManagerOf returns the TaskManager of the worker with this id, or "" if it has had no current attempt.
+func (s *step) taskManagerOf(worker uint64) string {
+	if worker == 0 {
+		return ""
+	}
+	for _, x := range s.executions {
+		if x.Worker == worker {
+			return x.TaskManager
+		}
+	}
+	return ""
 }
 
 // maybeRunning marks the region r as running if all its subtasks run. If all regions are then

@@ -167,6 +167,12 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		return r.step(ResultPersisted{
 			map[string]JobState{"FINISHED": Finished, "FAILED": Failed, "CANCELED": Canceled}[str("state")],
 		})
+	case "locations":
+		var b strings.Builder
+		for _, l := range r.g.Locations() {
+			fmt.Fprintln(&b, l.TaskManager, l.Subtasks)
+		}
+		return b.String()
 	case "show":
 		return r.show()
 	}
@@ -341,6 +347,7 @@ func parseStatus(t *testing.T, taskManager string, f []string) Status {
 	s.Attempt = job.Attempt{Epoch: 6, N: uint32(s.Incarnation)}
 	if len(f) > 2 {
 		s.Failure = strings.ReplaceAll(f[2], "_", " ")
+		fmt.Sscanf(s.Failure, "exchange records with worker %d:", &s.Peer)
 	}
 	return s
 }
@@ -366,6 +373,8 @@ func (r *transcript) status(t *testing.T, d *datadriven.TestData, str func(strin
 		e.Excused = d.HasArg("excused")
 		if d.HasArg("peer") {
 			e.Failure = "exchange records with worker " + str("peer") + ": connection reset by peer"
+			d.ScanArgs(t, "peer", &e.Peer)
+			e.PeerSilent = d.HasArg("silent")
 		}
 		if d.HasArg("old") {
 			e.Attempt.N--

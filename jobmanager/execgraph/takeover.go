@@ -196,7 +196,7 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 	for _, id := range r.Subtasks {
 		x, reason, failure := s.findReported(id)
 		switch {
-		case failure && x != nil && brokenPeer(reason) != 0:
+		case failure && x != nil && x.Peer != 0:
 			broken = append(broken, *x)
 		case reason == "" && x == nil:
 			missing = append(missing, id.String())
@@ -235,11 +235,15 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 		open, failed = true, true
 	}
 	if failed {
-		f.failure = &Failure{
-			Time: s.now, Cause: f.reason, UID: blame.UID, Detail: blame.Detail, Note: blame.Note, Excused: blame.Excused,
-		}
+		f.failure = &Failure{Time: s.now, Cause: f.reason}
 		if blame.State == TaskFailed {
-			f.failure.Subtask = &blame.Subtask
+			reported := s.takeover.toExecution(blame)
+			*f.failure = s.failureOf(&reported, blame, f.reason)
+			for tm, there := range s.takeover.registered {
+				if there.worker != nil && there.worker.ID == blame.Peer {
+					f.failure.Peer = tm
+				}
+			}
 		}
 		for _, x := range broken[:min(len(broken), maxOtherFailures)] {
 			reported := s.takeover.toExecution(x)
@@ -257,7 +261,7 @@ func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 // broke. If the other worker must have been on one of the region's TaskManagers that have not
 // registered, lostPeer returns a message that says so. Otherwise it returns "".
 func (t *takeover) lostPeer(r Region, x Status) string {
-	peer, absent := brokenPeer(x.Failure), map[string]bool{}
+	peer, absent := x.Peer, map[string]bool{}
 	for _, id := range r.Subtasks {
 		switch there := t.registered[t.taskManagerOf(id)]; {
 		case there == nil:

@@ -12,7 +12,9 @@ import (
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -28,6 +30,12 @@ type Config struct {
 	KeptOperations int
 	// MaxSlots returns the number of slots of the largest TaskManager.
 	MaxSlots func() int
+	// Open returns the TaskManagers that may get tasks. It may be nil.
+	Open func() []taskmanagers.Offer
+	// StallTimeout is storecheck.Config.Timeout. The default is 30 s.
+	StallTimeout time.Duration
+	// MayStepDown reports whether the leader would obey a storecheck.StepDown. It may be nil.
+	MayStepDown func() bool
 	// Skips returns the persisted skips of the job's lineage, and SkippedDir is the folder of their
 	// records.
 	Skips      func() []*metapb.Skip
@@ -43,6 +51,7 @@ type Core struct {
 	Coordinator *coordinator.Coordinator
 	Operations  *operations.Core
 	Diagnosis   *diagnosis.Core
+	Stores      *storecheck.Core
 
 	cfg    Config
 	state  *ha.JobState      // the HA metadata, updated after each successful write
@@ -70,6 +79,8 @@ type Core struct {
 	diagnosed  *metapb.Diagnosis // the state of the diagnosis that was written last
 	skipWrites int               // writes of skips in progress
 	afterSkips []Event           // they wait for these writes
+
+	hosts hostHealth
 }
 
 // New returns the Core of a job with the HA metadata s. The Core keeps s current, except for its
@@ -89,6 +100,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	}
 	start.ReportDeadline = now.Add(cfg.Graph.ConfirmTimeout)
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
+	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
 	c := &Core{
 		Graph: execgraph.New(cfg.Graph, start),
 		Coordinator: coordinator.New(set.CheckpointOf(cfg.Plan), coordinator.Identity{
@@ -103,7 +115,9 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 		cfg: cfg, state: s, record: s.Record, ending: s.Result.GetState(), pins: map[string][]uint64{},
 		diagnosed: s.Diagnosis,
 		stateIDs:  restore.StateIDs{IDs: s.Incarnation.GetStateIds(), Next: s.Incarnation.GetNextStateId()},
+		hosts:     hostHealth{createdAt: now, declining: map[string]bool{}},
 	}
+	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles})
 	c.Coordinator.Hold(c.Diagnosis.Holds())
 	return c, nil
 }
@@ -130,6 +144,7 @@ func (c *Core) Idle() bool { return len(c.queue) == 0 }
 func (c *Core) Step(now time.Time) []Effect {
 	event := c.queue[0]
 	c.queue, c.now, c.effects = c.queue[1:], now, nil
+	c.observe(event)
 	switch e := event.(type) {
 	case execgraph.Event:
 		for _, f := range c.Graph.Step(now, c.diagnoseFailures(e), nil) {
@@ -153,6 +168,8 @@ func (c *Core) Step(now time.Time) []Effect {
 		c.stepOperations(e)
 	case diagnosis.Event:
 		c.diagnose(e)
+	case storecheck.Event:
+		c.stepStores(e)
 	case Written:
 		e.then(e.Err)
 	case Loaded:
@@ -174,6 +191,7 @@ func (c *Core) Step(now time.Time) []Effect {
 	default:
 		panic(fmt.Sprintf("weir: BUG: a job gets the unknown event %T", event))
 	}
+	c.watchWaits()
 	c.maybeCleanUp()
 	return c.effects
 }
@@ -197,6 +215,9 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 		c.persistIncarnation(f)
 	case execgraph.Deploy:
 		c.deploy(f)
+		c.catchUpCheckpoints()
+	case execgraph.RegionFailed:
+		c.blameFailure(f)
 	case execgraph.TakenOver:
 		c.endTakeover()
 	case execgraph.Confirm:
@@ -208,6 +229,7 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 			Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs,
 			NextStateID: c.stateIDs.Next,
 		})
+		c.catchUpCheckpoints()
 	case execgraph.AttemptRunning:
 		c.Send(coordinator.SubtaskRunning{Execution: f.Execution.Execution})
 	case execgraph.AttemptsLost:
@@ -239,7 +261,7 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 		case coordinator.RestoreFrom:
 			c.Send(execgraph.SnapshotReady{Number: c.restoreRequest, Problem: c.restoreFrom(f)})
 		case coordinator.FailJob:
-			c.Send(execgraph.FailRegions{Reason: f.Reason})
+			c.checkpointsFail(f)
 		case coordinator.Finished:
 			c.finished(f)
 		case coordinator.CheckpointTaken:
@@ -256,6 +278,7 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 			c.cleanedUp = &f
 		case coordinator.Report:
 			c.diagnoseCheckpoint(f.Info)
+			c.observeCheckpoint(f.Info)
 		}
 	}
 	if _, held := c.Diagnosis.Holds(); held && c.Coordinator.Phase() == coordinator.PhaseEnding {

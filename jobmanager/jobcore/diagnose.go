@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/stream"
@@ -60,6 +61,8 @@ func (c *Core) diagnose(e diagnosis.Event) (v verdict) {
 			c.Send(execgraph.FailRegions{
 				Reason: "a checkpoint has timed out again after a function did not return", Excused: f.Excused,
 			})
+		case diagnosis.TryElsewhere:
+			c.blame(taskmanagers.JobFailed{TaskManager: f.TaskManager, Proof: "the job has failed there, and nowhere else"})
 		case diagnosis.TakeCheckpoint:
 			c.Send(coordinator.CheckpointRequested{TriggerID: "careful replay", Kind: stream.CheckpointBarrier})
 		}
@@ -155,8 +158,10 @@ func (c *Core) diagnoseFailures(event execgraph.Event) execgraph.Event {
 
 // attemptOfRegion describes the attempt of x's region for the diagnosis.
 func (c *Core) attemptOfRegion(x execgraph.Execution) diagnosis.Attempt {
+	host, fits := c.fitsElsewhere(x.TaskManager)
 	return diagnosis.Attempt{
 		Region: c.Graph.RegionOf(x.Subtask.Vertex), Running: x.States[execgraph.TaskRunning], Restarts: c.Graph.Restarts(),
+		TaskManager: x.TaskManager, Host: host, Movable: fits,
 	}
 }
 
@@ -169,6 +174,7 @@ func (c *Core) diagnoseStatus(s *execgraph.Status) {
 	if !ok || r == nil {
 		return
 	}
+	x.TaskManager = cmp.Or(x.TaskManager, s.TaskManager) // the graph has no attempts during a takeover
 	at, current := c.attemptOfRegion(x), x.Execution == s.Execution && x.State.Live()
 	if r.Kind == metapb.FailedRecord_KIND_HANG {
 		if current {
@@ -184,7 +190,7 @@ func (c *Core) diagnoseStatus(s *execgraph.Status) {
 		regions := c.state.Incarnation.GetRegions()
 		current = at.Region < len(regions) && regions[at.Region].Number == uint64(s.Incarnation)
 	}
-	if current && s.State == execgraph.TaskFailed && !execgraph.IsPeerFailure(s.Failure) {
+	if current && s.State == execgraph.TaskFailed && s.Peer == 0 {
 		v := c.diagnose(diagnosis.Failed{
 			Attempt: at, Record: r, Fatal: s.Fatal, Stale: state == execgraph.Reconciling, Skips: c.cfg.Skips(),
 		})

@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Event is an input of the Core: an Event of execgraph, coordinator, operations or diagnosis, or
+// Event is an input of the Core: an Event of one of its state machines, or
 // one of the events in this file. An event with the field Request is answered by an
 // operations.Respond with that number.
 type Event any
@@ -68,8 +68,8 @@ type Written struct {
 // Collected is the result of AwaitCollection.
 type Collected struct{}
 
-// Effect is an output of the Core: an Effect of execgraph, coordinator, operations or diagnosis, or
-// one of the effects in this file.
+// Effect is an output of the Core: an Effect of one of its state machines, a
+// taskmanagers.PlacementEvent for the blocklist, or one of the effects in this file.
 type Effect any
 
 // Write persists Value in the HA store, and retries until the outcome is known. The result is

@@ -39,6 +39,7 @@ func (m *Master) applyGraphEffect(f execgraph.Effect) {
 				JobId: string(m.id), WorkerId: f.ID, BinarySha256: m.core.Record().BinarySha256, Args: m.plan.Args,
 				Params: m.plan.Params, Config: append(slices.Clone(m.settings.Effective), m.o.StoreSettings...),
 				Slots: uint32(f.Slots), JobName: m.core.Record().Name, PlanSha256: m.core.Record().PlanSha256, Plan: m.plan,
+				StallTimeoutMs: uint32(m.o.StallTimeout.Milliseconds()),
 			}}})
 	case execgraph.StopWorker:
 		m.o.Leader.Command(f.TaskManager,
@@ -235,23 +236,15 @@ func encodeCommon(common *weirpb.Deploy) []byte {
 
 // locations returns the worker of every subtask of the job, in all regions.
 func (m *Master) locations() (all []*weirpb.WorkerLocation) {
-	byTM := map[string]*weirpb.WorkerLocation{}
-	for _, s := range m.graph.Job().Subtasks() {
-		x, _ := m.graph.Execution(s)
-		l := byTM[x.TaskManager]
-		if l == nil {
-			w, ok := m.graph.WorkerOn(x.TaskManager)
-			if !ok {
-				continue // the subtask's region is down and receives no messages
-			}
-			l = &weirpb.WorkerLocation{
-				TaskmanagerId: x.TaskManager, WorkerId: w.ID, DataAddress: w.Data, UnixAddress: w.Unix,
-				Machine: w.Machine,
-			}
-			byTM[x.TaskManager] = l
-			all = append(all, l)
+	for _, at := range m.graph.Locations() {
+		l := &weirpb.WorkerLocation{
+			TaskmanagerId: at.TaskManager, WorkerId: at.ID, DataAddress: at.Data, UnixAddress: at.Unix, Machine: at.Machine,
 		}
-		l.Vertices, l.Subtasks = append(l.Vertices, uint32(s.Vertex)), append(l.Subtasks, uint32(s.Index))
+		for _, s := range at.Subtasks {
+			l.Vertices = append(l.Vertices, uint32(s.Vertex))
+			l.Subtasks = append(l.Subtasks, uint32(s.Index))
+		}
+		all = append(all, l)
 	}
 	return all
 }

@@ -22,7 +22,9 @@ import (
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/session"
+	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -54,9 +56,8 @@ type Leader interface {
 	NeedsChanged()
 	// Ended reports that the job has ended and is cleaned up.
 	Ended(m *Master, last *ha.JobState, view *api.Job)
-	// WorkerLost reports that the job's worker on a TaskManager exited unexpectedly, for a cause
-	// that is not known to be the program's fault.
-	WorkerLost(taskManager string, id job.ID)
+	// Place tells the blocklist where the job has failed or recovered.
+	Place(taskmanagers.PlacementEvent)
 	// Deposed reports that a transaction was refused because another process is the leader.
 	Deposed()
 }
@@ -70,12 +71,16 @@ type Options struct {
 	Jobs            *ha.Jobs
 	Log             *slog.Logger
 	AdoptionTimeout time.Duration // how long TaskManagers have to report their executions
+	StallTimeout    time.Duration // see config.StallTimeout
+	Host            string        // of the leader
 	// CostlyWrites means that a transaction may be a paid request to an object store.
 	CostlyWrites bool
 	// Stores opens checkpoint folders.
 	Stores func(folder string) (objstore.Store, error)
 	// MaxSlots returns the number of slots of the largest TaskManager.
 	MaxSlots func() int
+	// Open returns the TaskManagers that may get tasks.
+	Open func() []taskmanagers.Offer
 	// StoreSettings are the cluster's object store settings, which are passed to workers.
 	StoreSettings []*metapb.Setting
 	// CopySnapshot writes a self-contained savepoint from a completed checkpoint and returns its
@@ -128,6 +133,7 @@ type Master struct {
 	requests      Requests // clients that wait for a response of the core
 	graphTimer    *loop.Timer
 	coordTimer    *loop.Timer
+	storeTimer    *loop.Timer
 	skipped       map[uint64]string    // last logged problem of each skipped checkpoint
 	blocked       map[string]bool      // worker addresses that refuse connections from this host
 	worked        map[string]bool      // by uid: an ack has said that the operator has worked
@@ -186,6 +192,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		ClusterID: o.ClusterID, Plan: plan, Settings: chosen, KeptOperations: keptOperations, MaxSlots: o.MaxSlots,
 		Graph: execgraph.Config{Epoch: o.Epoch, WorkerIDs: workerIDs, ConfirmTimeout: o.AdoptionTimeout},
 		Skips: o.Skips.active, SkippedDir: o.Skips.Folder(chosen.CheckpointDir), Diagnosis: o.Diagnosis,
+		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.mayStepDown,
 	}, s)
 	if err != nil {
 		return nil, errors.Join(err, objstore.Close(store))
@@ -270,6 +277,7 @@ func (m *Master) NeedsTakeover() bool { return m.state.Incarnation != nil && m.s
 // Run runs the JobMaster until the job has ended and is cleaned up, or until the leadership ends.
 func (m *Master) Run(ctx context.Context) {
 	m.startLoad()
+	m.post(send(storecheck.Tick{})) // the load may hang
 	m.sample()
 	m.autoscale()
 	m.loop.Run(ctx, func(e event) {
@@ -297,6 +305,10 @@ func (m *Master) apply(f jobcore.Effect) {
 		m.applyCoordEffect(f)
 	case operations.Effect:
 		m.applyOperationEffect(f)
+	case storecheck.Effect:
+		m.applyStoreEffect(f)
+	case taskmanagers.PlacementEvent:
+		m.o.Leader.Place(f)
 	case diagnosis.Report:
 		m.log.Warn("poison record", "event", f.Text)
 		m.logEvent(api.Event{Type: api.EventPoison, Text: f.Text})

@@ -135,11 +135,12 @@ func (m *Master) handleMessage(tm *session.TaskManager, msg *weirpb.FromTaskMana
 // notifies the Leader.
 func (m *Master) exitEvent(tm *session.TaskManager, w *weirpb.WorkerExited) execgraph.WorkerExited {
 	if mine, ok := m.graph.WorkerOn(tm.ID()); ok && mine.ID == w.WorkerId && !w.UserError && !w.OutOfMemory &&
-		len(w.Stuck) == 0 {
-		m.o.Leader.WorkerLost(tm.ID(), m.id)
+		!w.ByItself && len(w.Stuck) == 0 {
+		m.o.Leader.Place(taskmanagers.Failed{TaskManager: tm.ID(), Job: m.id})
 	}
 	e := execgraph.WorkerExited{
 		TaskManager: tm.ID(), ID: w.WorkerId, Reason: w.Reason, UserError: w.UserError, Records: w.Records,
+		Stalled: w.Stalled, Unresponsive: w.Unresponsive,
 	}
 	switch {
 	case len(w.Stuck) > 0:

@@ -17,7 +17,7 @@ func (m *Master) view() *api.Job {
 	j := history.FromMetadata(m.state, now)
 	if m.state.Result == nil {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.core.Careful()
-		j.Integrity, j.Waits = m.integrity(), history.Waits(m.graph, &m.recent)
+		j.Integrity, j.Waits = m.integrity(), append(m.storeWaits(), history.Waits(m.graph, &m.recent)...)
 		j.Schedule, j.Holds = m.schedule, history.Holds(m.graph, &m.recent)
 		if len(j.Waits) > 0 && j.Waits[0].Kind == api.KindSink {
 			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."

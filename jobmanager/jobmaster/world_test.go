@@ -212,7 +212,7 @@ func (j *testJob) Figures(job.ID, api.Figures)                     {}
 func (j *testJob) TakenOver(job.ID, int, int)                      {}
 func (j *testJob) NeedsChanged()                                   {}
 func (j *testJob) Ended(*jobmaster.Master, *ha.JobState, *api.Job) {}
-func (j *testJob) WorkerLost(string, job.ID)                       {}
+func (j *testJob) Place(taskmanagers.PlacementEvent)               {}
 
 func (j *testJob) WantSlots(_ job.ID, r execgraph.RequestSlots) {
 	g := taskmanagers.Grant{Number: r.Number, Free: r.N}

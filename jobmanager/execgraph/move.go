@@ -1,0 +1,98 @@
+package execgraph
+
+import "slices"
+
+// This file moves a job off the TaskManagers that are drained or blocked. A running job moves by a
+// rescale to the same parallelism, after a checkpoint. A job with a region that does not run can't take
+// that checkpoint, and moves immediately.
+
+const moveReason = "tasks of the job are being moved to another TaskManager"
+
+// toLeave returns the indexes of the slots that are on TaskManagers that the job should leave.
+func (s *step) toLeave(slots []Slot) (indexes []int) {
+	if len(s.leave) == 0 {
+		return nil
+	}
+	for i, sl := range slots {
+		if slices.Contains(s.leave, sl.TaskManager) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// allRunning reports whether the subtasks of all regions run.
+func (s *step) allRunning() bool {
+	return !slices.ContainsFunc(s.regions, func(r *region) bool { return r.phase != regionRunning })
+}
+
+// maybeMove begins the move of a running job. It requests replacements for the slots to leave, but only
+// when other TaskManagers have room for all of them. Until then the subtasks keep running. It reports
+// whether the job has any slots to move.
+func (s *step) maybeMove() bool {
+	n := len(s.toLeave(s.slots))
+	if n == 0 || n > s.room || s.missingSlots() || !s.allRunning() {
+		return n > 0
+	}
+	s.change = rescaling{
+		phase: rescalePreparing, target: s.graph, own: true, since: s.now, before: s.wanted, spare: make([]Slot, n),
+	}
+	s.requestSlots()
+	return true
+}
+
+// moveNow moves a job with a region that does not run. All regions share the slots, so it stops the
+// others first. It reports whether deployments must wait for the move.
+func (s *step) moveNow() bool {
+	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying {
+		return false
+	}
+	leaving := s.toLeave(s.slots)
+	if len(leaving) == 0 || len(leaving) > s.room || s.missingSlots() || s.allRunning() {
+		return false
+	}
+	if s.stopPlanned(moveReason); !s.allDown() {
+		return true
+	}
+	for _, i := range leaving {
+		s.slots[i] = Slot{}
+	}
+	s.slotsMissingSince = s.now
+	s.requestSlots()
+	s.releaseWorkers()
+	return true
+}
+
+// replaceSpares requests other slots for a rescale if the job should leave those that it has got, as
+// after their worker has failed to start.
+func (s *step) replaceSpares() {
+	c := &s.change
+	leaving := s.toLeave(c.spare)
+	if len(leaving) == 0 || len(leaving) > s.room {
+		return
+	}
+	for _, i := range leaving {
+		c.spare[i] = Slot{}
+	}
+	c.since = s.now
+	s.requestSlots()
+}
+
+// preferOpenSlots reorders the given slots for the next deployment, which uses the first n. Each of
+// these that is on a TaskManager that the job should leave is swapped with a later slot elsewhere,
+// if there is one. The other slots keep their index, so that their subtasks find their local state.
+func (s *step) preferOpenSlots(all []Slot, n int) []Slot {
+	n = min(n, len(all))
+	for i := range n {
+		if !slices.Contains(s.leave, all[i].TaskManager) {
+			continue
+		}
+		for j := n; j < len(all); j++ {
+			if all[j] != (Slot{}) && !slices.Contains(s.leave, all[j].TaskManager) {
+				all[i], all[j] = all[j], all[i]
+				break
+			}
+		}
+	}
+	return all
+}

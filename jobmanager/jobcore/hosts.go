@@ -1,0 +1,239 @@
+package jobcore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/coordinator"
+	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/storecheck"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
+	"github.com/weirstream/weir/stream"
+)
+
+// This file tells the blocklist which hosts may have caused the job's failures, and runs the check of
+// the checkpoint store.
+
+// hostHealth is what the Core remembers for that.
+type hostHealth struct {
+	createdAt    time.Time
+	waitingSince time.Time // the last storecheck.Waiting
+	incident     int       // the last one that was reported to the blocklist
+	// These hold until a checkpoint completes.
+	blamed    bool            // a JobFailed was emitted
+	declining map[string]bool // TaskManagers on which subtasks have declined checkpoints
+}
+
+const (
+	defaultStallTimeout = 30 * time.Second
+	// maxSpares limits the TaskManagers outside the job that probe its store.
+	maxSpares = 8
+	// storeProof is the reason for the block of a TaskManager that can't use the store.
+	storeProof = "the job can't use its checkpoint store there"
+)
+
+func (c *Core) offers() []taskmanagers.Offer {
+	if c.cfg.Open == nil {
+		return nil
+	}
+	return c.cfg.Open()
+}
+
+// fitsElsewhere returns the host of a TaskManager, and whether other hosts have room for the job.
+func (c *Core) fitsElsewhere(taskManager string) (host string, fits bool) {
+	offers := c.offers()
+	w, _ := c.Graph.WorkerOn(taskManager)
+	host = w.Host
+	if i := slices.IndexFunc(offers, func(o taskmanagers.Offer) bool { return o.TaskManager == taskManager }); i >= 0 {
+		host = offers[i].Host
+	}
+	held, room := c.Graph.Slots(), 0
+	for _, o := range offers {
+		if o.Host != host {
+			room += o.Free + held[o.TaskManager]
+		}
+	}
+	return host, room >= c.Graph.Wanted().Slots()
+}
+
+// blame reports a failure to the blocklist, unless it may come from a store that fails for all.
+func (c *Core) blame(e taskmanagers.JobFailed) {
+	if c.Stores.AtFault(e.TaskManager) && e.Peer == "" {
+		e.Local, e.Proof = true, storeProof
+	}
+	if e.Proof == "" && c.Stores.Fails(storecheck.Leader) && !c.Stores.Works(c.now) {
+		return
+	}
+	e.Job = c.state.ID
+	c.hosts.blamed = true
+	c.emit(e)
+}
+
+// blameFailure blames the host of the first failure of each incident.
+func (c *Core) blameFailure(r execgraph.RegionFailed) {
+	f := r.Failure
+	if f.Peer != "" && !f.Stalled { // a link also breaks if the subtask at its other end fails
+		if i := slices.IndexFunc(f.Others, func(o execgraph.Failure) bool { return o.Peer == "" }); i >= 0 {
+			f = f.Others[i]
+		}
+	}
+	if r.Incident <= c.hosts.incident || f.TaskManager == "" || f.Excused {
+		return
+	}
+	c.hosts.incident = r.Incident
+	e := taskmanagers.JobFailed{TaskManager: f.TaskManager, Peer: f.Peer, Local: f.Local}
+	switch {
+	case f.Stalled && f.Peer != "":
+		e.Proof = "the job's workers there can't reach each other"
+	case f.Stalled:
+		e.Proof = "the job's worker does not start there"
+	}
+	c.blame(e)
+}
+
+// observe notes what an event says about the hosts, before a state machine gets it.
+func (c *Core) observe(event Event) {
+	switch e := event.(type) {
+	case execgraph.Status:
+		x, _ := c.Graph.Execution(e.Subtask)
+		if e.State == execgraph.TaskFailed && e.Peer == 0 && !e.Fatal && x.Execution == e.Execution && x.State != execgraph.Canceling {
+			c.stepStores(storecheck.Failed{})
+		}
+	case execgraph.WorkerExited:
+		// No region fails if a worker does not start in a slot that a move or a rescale prepares.
+		if w, ok := c.Graph.WorkerOn(e.TaskManager); ok && w.ID == e.ID && !w.Ready && c.Graph.Slots()[e.TaskManager] == 0 {
+			c.blame(taskmanagers.JobFailed{TaskManager: e.TaskManager, Local: true, Proof: "the job's worker does not start there"})
+		}
+	case coordinator.Declined:
+		if _, pending := c.Coordinator.Acks(e.ID); pending {
+			x, _ := c.Graph.Execution(e.Execution.Subtask)
+			c.hosts.declining[x.TaskManager] = true
+		}
+	}
+}
+
+// observeCheckpoint notes the end of a checkpoint.
+func (c *Core) observeCheckpoint(info coordinator.Info) {
+	switch i := info.(type) {
+	case coordinator.CheckpointCompletedInfo:
+		c.stepStores(storecheck.Reset{})
+		clear(c.hosts.declining)
+		// A checkpoint may complete after its subtasks have failed.
+		if state, _ := c.Graph.State(); c.hosts.blamed && state == execgraph.Running {
+			c.hosts.blamed = false
+			c.emit(taskmanagers.JobRecovered{Job: c.state.ID, TaskManagers: slices.Sorted(maps.Keys(c.Graph.Slots()))})
+		}
+	case coordinator.CheckpointFailedInfo:
+		if i.Cause == coordinator.SubtaskRefused || i.Cause == coordinator.MetadataLost {
+			c.stepStores(storecheck.Failed{})
+		}
+	}
+}
+
+// checkpointsFail restarts the job after too many failed checkpoints, unless another leader will help.
+func (c *Core) checkpointsFail(f coordinator.FailJob) {
+	works := c.Stores.Works(c.now)
+	if works && len(c.hosts.declining) == 0 && c.Stores.Fails(storecheck.Leader) && c.mayStepDown() {
+		return
+	}
+	c.Send(execgraph.FailRegions{Reason: f.Reason})
+	for _, tm := range slices.Sorted(maps.Keys(c.hosts.declining)) {
+		switch {
+		case !works:
+		case c.Stores.Fails(tm):
+			c.blame(taskmanagers.JobFailed{TaskManager: tm, Local: true, Proof: storeProof})
+		case c.hosts.blamed || len(c.hosts.declining) > 1:
+			c.blame(taskmanagers.JobFailed{TaskManager: tm})
+		default:
+			c.blame(taskmanagers.JobFailed{TaskManager: tm, Proof: "the job's checkpoints have failed there repeatedly"})
+		}
+	}
+	clear(c.hosts.declining)
+}
+
+func (c *Core) mayStepDown() bool { return c.cfg.MayStepDown != nil && c.cfg.MayStepDown() }
+
+// stepStores passes an event to the check of the store, and acts on the effects.
+func (c *Core) stepStores(e storecheck.Event) {
+	if c.ending != "" {
+		e = storecheck.Reset{}
+	}
+	for _, effect := range c.Stores.Step(c.now, e) {
+		switch f := effect.(type) {
+		case storecheck.Lost:
+			c.leave(f)
+		case storecheck.StepDown:
+			if c.mayStepDown() {
+				c.emit(f)
+			}
+		default:
+			c.emit(f)
+		}
+	}
+}
+
+// leave takes the job off a TaskManager that can't use the store. If subtasks run there, the exit of
+// their worker is the failure that blocks it.
+func (c *Core) leave(f storecheck.Lost) {
+	switch {
+	case c.Coordinator.StateAtRisk() || c.Coordinator.FolderMissing(): // a restart might lose state (I53)
+	case c.Graph.RunsOn(f.TaskManager):
+		c.Send(execgraph.KillWorker{TaskManager: f.TaskManager, Reason: f.Reason})
+	default:
+		c.blame(taskmanagers.JobFailed{TaskManager: f.TaskManager, Local: true, Proof: storeProof})
+	}
+}
+
+// watchWaits tells the check of the store since when the job has waited for work that needs the store.
+func (c *Core) watchWaits() {
+	_, since := c.Coordinator.Oldest()
+	switch {
+	case c.Loading():
+		since = c.hosts.createdAt
+	case since.IsZero():
+		since = c.Graph.DeployingSince()
+	}
+	if !since.Equal(c.hosts.waitingSince) {
+		c.hosts.waitingSince = since
+		c.stepStores(storecheck.Waiting{Since: since})
+	}
+}
+
+// storeRoles implements storecheck.Config.Roles.
+func (c *Core) storeRoles() map[string]storecheck.Role {
+	roles := map[string]storecheck.Role{}
+	for tm := range c.Graph.Slots() {
+		roles[tm] = storecheck.Member
+	}
+	for _, id := range c.Graph.Job().Subtasks() {
+		if x, _ := c.Graph.Execution(id); x.State == execgraph.Deploying || x.State == execgraph.Initializing {
+			roles[x.TaskManager] = storecheck.Awaited
+		}
+	}
+	oldest, _ := c.Coordinator.Oldest()
+	for _, p := range c.Coordinator.Parts(oldest) {
+		if x, _ := c.Graph.Execution(p.Subtask); p.AckedAt.IsZero() && x.State.Live() {
+			roles[x.TaskManager] = storecheck.Awaited
+		}
+	}
+	spares := slices.DeleteFunc(slices.Clone(c.offers()), func(o taskmanagers.Offer) bool { return roles[o.TaskManager] != 0 })
+	slices.SortStableFunc(spares, func(a, b taskmanagers.Offer) int { return cmp.Compare(b.Free, a.Free) })
+	for _, o := range spares[:min(len(spares), maxSpares)] {
+		roles[o.TaskManager] = storecheck.Spare
+	}
+	return roles
+}
+
+// catchUpCheckpoints is called when subtasks start or are adopted. If the job has stood still, its
+// results must not wait for another interval.
+func (c *Core) catchUpCheckpoints() {
+	n, interval := len(c.state.Pointers), c.cfg.Settings.Checkpoint.Interval
+	if n == 0 || interval == 0 || c.Careful() || c.state.Pointers[n-1].Terminal {
+		return
+	}
+	if c.now.Sub(time.UnixMilli(c.state.Pointers[n-1].CompletedAtMs)) >= interval+c.cfg.StallTimeout {
+		c.Send(coordinator.CheckpointRequested{TriggerID: "overdue", Kind: stream.CheckpointBarrier, Once: true})
+	}
+}
