@@ -105,7 +105,8 @@ func (r *transcript) run(fields []string) []string {
 	}
 	has := func(key string) bool { _, ok := r.args[key]; return ok }
 	r.now = r.now.Add(time.Millisecond + r.duration("after"))
-	at := Attempt{Region: r.number("region"), Running: r.running}
+	at := Attempt{Region: r.number("region"), Running: r.running, Movable: has("room")}
+	at.TaskManager, at.Host = r.args["host"], r.args["host"]
 	id := poison.ID(r.record(r.args["at"]).Source)
 	var cleared []string
 	if has("cleared") {
