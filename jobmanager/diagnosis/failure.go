@@ -44,8 +44,9 @@ func (c *Core) failed(e Failed) {
 	automatic := c.cfg.MaxPerHour > 0 && (decode || panicked && !e.Fatal)
 	allowed := automatic && c.skipsInLastHour(e.Skips) < c.cfg.MaxPerHour
 	agreed := a.careful && c.noteSuspect(r) && !e.Stale
-	if a.careful && !decode && c.tryElsewhere(r.Uid, e.Attempt) {
-		c.emit(Excuse{}, Persist{})
+	if (a.careful || again && !e.Fatal) && !decode && c.tryElsewhere(r.Uid, e.Attempt) {
+		c.beginCareful(false, fmt.Sprintf("operator %q has failed", r.Uid))
+		c.emit(Excuse{}, Persist{}) // a sick host counts as one failure
 		return
 	}
 	if a.careful || decode {

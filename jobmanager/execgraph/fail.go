@@ -110,9 +110,8 @@ func (s *step) maybeStopped(r *region) {
 	s.scheduleRestart(r)
 }
 
-// incidentWindow is the time within which several lost processes count as one failure for the
-// restart strategy. It is needed because the processes of a host that has died are reported lost
-// one after another.
+// incidentWindow is the time within which several lost processes, or failures of several regions on
+// one host, count as one failure for the restart strategy. A fault of a host hits them one after another.
 const incidentWindow = time.Second
 
 // linkWindow is that time for failures that a link has in common with another link or a process. Each
@@ -162,7 +161,8 @@ func (s *step) restartNow(e RestartNow) {
 	}
 }
 
-// standbyRestartDelay is the delay before a standby job replaces a lost worker.
+// standbyRestartDelay is the delay before a worker without subtasks is replaced: that of a standby job,
+// or of a rescale that is being prepared.
 const standbyRestartDelay = time.Second
 
 // nextRestart returns the delay that the restart strategy sets for the next restart, or false if
@@ -187,7 +187,8 @@ func (s *step) joinsIncident(r *region) bool {
 		return false
 	}
 	apart := r.failedAt.Sub(in.at).Abs()
-	return r.failedIn == in.step || r.lost && in.lost && apart < incidentWindow ||
+	sameHost := r.cause.Host != "" && r.cause.Host == in.cause.Host
+	return r.failedIn == in.step || (r.lost && in.lost || sameHost) && apart < incidentWindow ||
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 

@@ -1,6 +1,9 @@
 package execgraph
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // This file moves a job off the TaskManagers that are drained or blocked. A running job moves by a
 // rescale to the same parallelism, after a checkpoint. A job with a region that does not run can't take
@@ -74,7 +77,7 @@ func (s *step) replaceSpares() {
 	for _, i := range leaving {
 		c.spare[i] = Slot{}
 	}
-	c.since = s.now
+	c.since, c.retryAt = s.now, time.Time{}
 	s.requestSlots()
 }
 

@@ -44,6 +44,8 @@ type rescaling struct {
 	fewer  bool       // accept fewer slots than the target needs
 	since  time.Time  // when the preparation began
 	spare  []Slot     // slots requested in addition to the current ones
+	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has failed.
+	retryAt time.Time
 	// held is true while the job still holds the slots and workers of its previous parallelism.
 	held bool
 }
@@ -134,7 +136,7 @@ func (s *step) prepareRescale() {
 	ready := true
 	for _, sl := range c.spare {
 		w := s.workers[sl.TaskManager]
-		if w == nil {
+		if w == nil && !s.now.Before(c.retryAt) {
 			s.startWorker(sl.TaskManager, 1)
 		}
 		ready = ready && w != nil && w.Ready

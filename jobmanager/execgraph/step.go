@@ -554,6 +554,7 @@ func (s *step) setTimer() {
 		switch {
 		case s.change.phase == rescalePreparing:
 			earliest(s.change.since.Add(s.cfg.SlotWait))
+			earliest(s.change.retryAt)
 		case s.change.phase == rescaleNone && min(s.free, s.wanted.Slots()) > len(s.slots):
 			earliest(s.growAt())
 		}

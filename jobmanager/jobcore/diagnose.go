@@ -161,7 +161,7 @@ func (c *Core) attemptOfRegion(x execgraph.Execution) diagnosis.Attempt {
 	host, fits := c.fitsElsewhere(x.TaskManager)
 	return diagnosis.Attempt{
 		Region: c.Graph.RegionOf(x.Subtask.Vertex), Running: x.States[execgraph.TaskRunning], Restarts: c.Graph.Restarts(),
-		TaskManager: x.TaskManager, Host: host, Movable: fits,
+		TaskManager: x.TaskManager, Host: host, Movable: fits && !c.storeFailsForAll(),
 	}
 }
 

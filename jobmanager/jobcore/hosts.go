@@ -58,12 +58,16 @@ func (c *Core) fitsElsewhere(taskManager string) (host string, fits bool) {
 	return host, room >= c.Graph.Wanted().Slots()
 }
 
+func (c *Core) storeFailsForAll() bool {
+	return c.Stores.Fails(storecheck.Leader) && !c.Stores.Works(c.now)
+}
+
 // blame reports a failure to the blocklist, unless it may come from a store that fails for all.
 func (c *Core) blame(e taskmanagers.JobFailed) {
 	if c.Stores.AtFault(e.TaskManager) && e.Peer == "" {
 		e.Local, e.Proof = true, storeProof
 	}
-	if e.Proof == "" && c.Stores.Fails(storecheck.Leader) && !c.Stores.Works(c.now) {
+	if e.Proof == "" && c.storeFailsForAll() {
 		return
 	}
 	e.Job = c.state.ID
