@@ -29,6 +29,9 @@ type Options[E any] struct {
 	Drop func(E)
 	// Clock is the time source; nil selects the system clock.
 	Clock Clock
+	// Grace limits how long Run waits for the functions started by Go after it has cancelled them; 0
+	// means no limit. Later results are not passed to Drop.
+	Grace time.Duration
 }
 
 // phase is the life cycle state of a loop:
@@ -51,6 +54,7 @@ type Loop[E any] struct {
 	capacity int
 	drop     func(E)
 	clock    Clock
+	grace    time.Duration
 	ctx      context.Context // passed to the functions started by Go
 	cancel   context.CancelFunc
 	wake     chan struct{} // capacity 1: the mailbox or the phase changed
@@ -89,7 +93,7 @@ func (t *Timer) Stop() { t.stop() }
 // New creates a loop. Events may be posted immediately; they wait until Run is called.
 func New[E any](o Options[E]) *Loop[E] {
 	l := &Loop[E]{
-		name: o.Name, capacity: o.Capacity, drop: o.Drop, clock: o.Clock,
+		name: o.Name, capacity: o.Capacity, drop: o.Drop, clock: o.Clock, grace: o.Grace,
 		wake: make(chan struct{}, 1), finished: make(chan struct{}),
 	}
 	if l.clock == nil {
@@ -126,7 +130,11 @@ func (l *Loop[E]) Run(ctx context.Context, handle func(E)) {
 			handle(e)
 		}
 	})
-	l.running.Wait()
+	if l.grace > 0 {
+		WaitFor(l.grace, l.running.Wait)
+	} else {
+		l.running.Wait()
+	}
 	l.mu.Lock()
 	left := l.mu.queue[l.mu.head:]
 	l.mu.queue, l.mu.head, l.mu.phase = nil, 0, done
