@@ -23,8 +23,9 @@ import (
 //
 // The folder is kept open, through os.Root, so that no name and no symbolic link leads out of it.
 type FS struct {
-	root atomic.Pointer[os.Root]
-	path string // absolute
+	root  atomic.Pointer[os.Root]
+	path  string     // absolute
+	calls *callWatch // nil unless OpenShared has opened the folder
 
 	mu    sync.Mutex
 	known map[string]bool // guarded by mu: folders that exist durably
@@ -92,6 +93,7 @@ func (s *FS) Path() string { return s.path }
 
 // Create implements Store.
 func (s *FS) Create(ctx context.Context, name string) (Writer, error) {
+	defer s.calls.end(s.calls.begin())
 	if err := Begin(ctx, "create", name); err != nil {
 		return nil, err
 	}
@@ -184,13 +186,16 @@ type fsWriter struct {
 	s          *FS
 	name, temp string
 	f          *os.File // nil once committed or aborted
+	size       int64
 }
 
 func (w *fsWriter) Write(p []byte) (int, error) {
 	if w.f == nil {
 		return 0, EndedError(w.name)
 	}
+	defer w.s.calls.end(w.s.calls.begin())
 	n, err := w.f.Write(p)
+	w.size += int64(n)
 	if err != nil {
 		return n, fmt.Errorf("write object %s: %w", w.name, err)
 	}
@@ -203,6 +208,9 @@ func (w *fsWriter) Commit(ctx context.Context) error {
 	}
 	if err := Begin(ctx, "commit", w.name); err != nil {
 		return err
+	}
+	if w.size <= maxWatchedSync {
+		defer w.s.calls.end(w.s.calls.begin())
 	}
 	err := w.f.Sync()
 	if cerr := w.f.Close(); err == nil {
@@ -238,6 +246,7 @@ func (w *fsWriter) Abort() error {
 // publish gives the durable file temp its final name, unless that exists, and makes the name
 // durable.
 func (s *FS) publish(temp, name string) error {
+	defer s.calls.end(s.calls.begin())
 	dir, err := s.root.Load().Open(path.Dir(name))
 	if err != nil {
 		return err
@@ -309,6 +318,7 @@ func (s *FS) linkIn(local, name string) error {
 	if err != nil {
 		return err
 	}
+	defer s.calls.end(s.calls.begin())
 	if _, err := s.root.Load().Lstat(name); err == nil {
 		return ErrExists
 	}
@@ -344,12 +354,13 @@ func (s *FS) Open(ctx context.Context, name string) (Reader, error) {
 	if err := Begin(ctx, "open", name); err != nil {
 		return nil, err
 	}
+	defer s.calls.end(s.calls.begin())
 	// Non-blocking, so that opening a FIFO in the folder does not hang.
 	f, err := s.root.Load().OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open object %s: %w", name, fsError(err))
 	}
-	r, err := newFileReader(f)
+	r, err := newFileReader(f, s.calls)
 	if err != nil {
 		return nil, fmt.Errorf("open object %s: %w", name, err)
 	}
@@ -362,15 +373,16 @@ func OpenFile(path string) (Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newFileReader(f)
+	return newFileReader(f, nil)
 }
 
 type fileReader struct {
 	*os.File
-	size int64
+	size  int64
+	calls *callWatch
 }
 
-func newFileReader(f *os.File) (Reader, error) {
+func newFileReader(f *os.File, calls *callWatch) (Reader, error) {
 	st, err := f.Stat()
 	if err == nil && !st.Mode().IsRegular() {
 		err = fmt.Errorf("%w: it is not a regular file", ErrNotFound)
@@ -379,7 +391,12 @@ func newFileReader(f *os.File) (Reader, error) {
 		f.Close()
 		return nil, err
 	}
-	return fileReader{f, st.Size()}, nil
+	return fileReader{f, st.Size(), calls}, nil
+}
+
+func (r fileReader) ReadAt(p []byte, off int64) (int, error) {
+	defer r.calls.end(r.calls.begin())
+	return r.File.ReadAt(p, off)
 }
 
 func (r fileReader) Size() int64 { return r.size }

@@ -66,9 +66,13 @@ func OpenExisting(uri string) (Store, error) {
 
 // OpenShared is like OpenExisting, for a folder that exists on another host. If it is missing on
 // this host, a file system is not mounted. So the error is not ErrNotFound, which would mean that
-// the objects are lost.
+// the objects are lost. Stalled reports calls that hang in the folder.
 func OpenShared(uri string) (Store, error) {
+	defer sharedCalls.end(sharedCalls.begin())
 	s, err := OpenExisting(uri)
+	if local, ok := s.(*FS); ok {
+		local.calls = &sharedCalls
+	}
 	if errors.Is(err, ErrNotFound) {
 		return nil, fmt.Errorf("this host has no folder %s: mount the file system that all hosts share", uri)
 	}

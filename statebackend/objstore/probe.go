@@ -65,6 +65,38 @@ func (s *FS) Probe(ctx context.Context) error {
 	return s.syncFolder(".")
 }
 
+// Touch returns an error if this host can't write durably to the store at uri, or if its folder is
+// missing. It leaves nothing behind, and List never returns what it writes.
+func Touch(ctx context.Context, uri string) error {
+	s, err := OpenShared(uri)
+	if err != nil {
+		return err
+	}
+	defer Close(s)
+	local, ok := s.(*FS)
+	if !ok {
+		return Probe(ctx, s)
+	}
+	err = local.touch()
+	if failed, ok := errors.AsType[*fs.PathError](err); ok { // its path is random
+		return fmt.Errorf("write to %s: %w", local.path, failed.Err)
+	}
+	return err
+}
+
+// touch writes a file with data, because a full disk still takes the empty files of Probe.
+func (s *FS) touch() error {
+	root, name := s.root.Load(), TempName()
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteString(name); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close(), root.Remove(name))
+}
+
 // ProbeFolder returns an error if files can't be published in a folder. The error matches
 // ErrOverwrites if the file system is the reason. newName returns names for two empty files, which
 // remain if the process dies meanwhile.
