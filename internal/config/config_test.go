@@ -205,6 +205,11 @@ func TestMistakes(t *testing.T) {
 			"execution.checkpointing.jobmanager-storage.max-state-size", "1gb",
 			"execution.checkpointing.jobmanager-storage.max-state-size (1gb) must be between 1b and 64mb: the JobManager holds it all",
 		},
+		{"jobmanager.stall-timeout", "0 s", "jobmanager.stall-timeout (0) must be more than 0"},
+		{
+			"high-availability.etcd.lease-duration", "1500 ms",
+			"high-availability.etcd.lease-duration (1500 ms) must be a whole number of seconds, and at least 1 s",
+		},
 		{
 			"heartbeat.timeout", "1 s",
 			"heartbeat.timeout (1 s) must be at least twice heartbeat.interval (1 s), and that more than 0",

@@ -108,6 +108,12 @@ func (e *Effective) check() error {
 		return fmt.Errorf("%s (%s) must be at least twice %s (%s), and that more than 0",
 			HeartbeatTimeout.Key, FormatDuration(lost), HeartbeatInterval.Key, FormatDuration(every))
 	}
+	if d := e.Get(StallTimeout); d <= 0 {
+		return fmt.Errorf("%s (%s) must be more than 0", StallTimeout.Key, FormatDuration(d))
+	}
+	if d := e.Get(EtcdLease); d < time.Second || d%time.Second != 0 {
+		return fmt.Errorf("%s (%s) must be a whole number of seconds, and at least 1 s", EtcdLease.Key, FormatDuration(d))
+	}
 	if n := e.Get(CheckpointInline); n > maxInlineThreshold {
 		return fmt.Errorf("%s (%s) is more than %s: the _metadata must stay small", CheckpointInline.Key,
 			FormatMemory(n), FormatMemory(maxInlineThreshold))
