@@ -38,6 +38,8 @@ func (t *TaskManager) responseWriter(s *session, q *weirpb.Ask) func(context.Con
 		return func(ctx context.Context, to io.Writer) error { return t.readLines(ctx, to, m.ReadLines) }
 	case *weirpb.Ask_MakePlan:
 		return t.planWriter(s, m.MakePlan)
+	case *weirpb.Ask_ProbeStore:
+		return t.probeWriter(m.ProbeStore)
 	case *weirpb.Ask_Profile:
 		return func(ctx context.Context, to io.Writer) error {
 			return inspect.WriteProfile(ctx, to, m.Profile, nil)

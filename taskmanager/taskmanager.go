@@ -57,6 +57,9 @@ type Config struct {
 	WorkerUser *WorkerUser
 	// Limits are the resource limits of each worker process; nil means no limits.
 	Limits *WorkerLimits
+	// ProbeStore returns an error if this host can't use a checkpoint folder. It may hang. It is nil in
+	// local mode.
+	ProbeStore func(context.Context, *weirpb.ProbeStore) error
 	// Dial connects to a JobManager; nil: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// AgentListener accepts the workers' control connections; nil: workers inherit them.
@@ -125,6 +128,7 @@ type TaskManager struct {
 	inherited    *inherited            // connections of workers; nil in local mode
 	presence     net.Listener          // see listenForPresence; nil in local mode
 	inspections  inspect.Requests      // pending requests to workers
+	probes       loop.Calls            // of checkpoint folders, by folder
 	binaries     *binaryCache
 	cleaning     sync.WaitGroup // goroutines that delete folders
 	cacheSweep   *loop.Timer    // until the next sweepCaches; nil: none is due

@@ -68,6 +68,8 @@ type worker struct {
 	recent      stats.Recent    // counters of its subtasks
 	measured    *weirpb.Process // last reported process stats; nil if there are none
 	graph       *job.Graph      // see graphOf
+
+	storeStall storeStall
 }
 
 type subtaskKey struct{ vertex, subtask uint32 }
@@ -406,8 +408,8 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 	r := &weirpb.RegisterTaskManager{
 		ProtocolVersion: weirpb.ProtocolVersion, Version: t.cfg.Version, TaskmanagerId: t.cfg.ID, Host: t.cfg.Host,
 		Slots: uint32(t.cfg.Slots), Pid: uint32(os.Getpid()), ClusterId: t.cfg.ClusterID, MemoryBytes: uint64(t.memory),
-		Machine: host.ID(),
-		Local:   !t.cfg.Launcher.NeedsBinary(), Exited: slices.Clone(t.exited),
+		Machine: host.ID(), Probes: t.cfg.ProbeStore != nil,
+		Local: !t.cfg.Launcher.NeedsBinary(), Exited: slices.Clone(t.exited),
 		PresenceAddress: t.presenceAddress(), Answers: true, Cpus: uint32(runtime.NumCPU()),
 		HostMemoryBytes: uint64(config.SystemMemory()), MetricsAddress: t.cfg.MetricsAddress, Stopping: t.leaving(),
 	}

@@ -64,13 +64,15 @@ func RunTaskManager(ctx context.Context, o Options, id string) error {
 		Environment: cfg.Environment, Secrets: cfg.Secrets, Logs: cfg.WorkerLogs, Planner: jobbinary.MakePlan,
 	}
 	defer launcher.Close()
+	prober := &storeProber{otherUser: cfg.WorkerUser != nil}
 	t, err := taskmanager.New(taskmanager.Config{
 		ID: id, ClusterID: cfg.ClusterID, Host: cfg.Host, Slots: cfg.Slots, JobManagers: cfg.JobManagers,
 		Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
 		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity,
 		WorkerUser: cfg.WorkerUser, Limits: cfg.Limits, DrainTimeout: cfg.DrainTimeout,
-		Cgroup:  config.MemoryCgroup(),
-		Version: buildflags.Version(), Launcher: launcher, Log: cfg.Log,
+		ProbeStore: prober.probe,
+		Cgroup:     config.MemoryCgroup(),
+		Version:    buildflags.Version(), Launcher: launcher, Log: cfg.Log,
 		MetricsAddress: advertisedAddress(cfg.Metrics.Addr(), cfg.MetricsHost),
 	})
 	if err != nil {

@@ -34,26 +34,36 @@ func Link(scheme string, configure func(*config.Effective) Opener) {
 // Use registers the object stores with these settings. It ignores settings that are not about stores. Stores
 // that are already open keep their settings.
 func Use(settings map[string]string) error {
+	openers, err := Openers(settings)
+	for scheme, open := range openers {
+		objstore.Register(scheme, open)
+	}
+	return err
+}
+
+// Openers returns the object stores with these settings, by scheme, without registering them.
+func Openers(settings map[string]string) (map[string]Opener, error) {
 	l := config.Layer{Origin: "cluster", Values: map[string]string{}}
 	for _, s := range config.StoreSettings(settings) {
 		l.Values[s.Key] = s.Value
 	}
 	e, err := config.Resolve(l)
 	if err != nil {
-		return fmt.Errorf("settings of object stores: %w", err)
+		return nil, fmt.Errorf("settings of object stores: %w", err)
 	}
 	encryption, key := e.Get(config.S3Encryption), e.Get(config.S3KMSKey)
 	if key != "" && encryption != "sse-kms" {
-		return fmt.Errorf("s3.sse.kms.key-id would not be used, because s3.sse.type is %s: set s3.sse.type=sse-kms", encryption)
+		return nil, fmt.Errorf("s3.sse.kms.key-id would not be used, because s3.sse.type is %s: set s3.sse.type=sse-kms", encryption)
 	}
-	objstore.Register("s3", s3.New(s3.Options{
+	openers := map[string]Opener{}
+	openers["s3"] = s3.New(s3.Options{
 		Endpoint: e.Get(config.S3Endpoint), Region: e.Get(config.S3Region), VirtualHosts: e.Get(config.S3PathStyle) == "false",
 		EntropyKey: e.Get(config.S3EntropyKey), EntropyDigits: e.Get(config.S3EntropyLength), SignPayloads: e.Get(config.S3Signing) == "true",
 		Encryption: encryption, KMSKey: key,
-	}).Open)
-	objstore.Register("hdfs", hdfs.New(hdfs.Options{Keytab: e.Get(config.KerberosKeytab), Principal: e.Get(config.KerberosPrincipal)}).Open)
+	}).Open
+	openers["hdfs"] = hdfs.New(hdfs.Options{Keytab: e.Get(config.KerberosKeytab), Principal: e.Get(config.KerberosPrincipal)}).Open
 	for scheme, configure := range linked {
-		objstore.Register(scheme, configure(e))
+		openers[scheme] = configure(e)
 	}
-	return nil
+	return openers, nil
 }
