@@ -22,6 +22,9 @@ func (a API) Leader(ctx context.Context) (api.Leader, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderLookupTimeout)
 	defer cancel()
 	r, epoch, err := a.m.Leader(ctx)
+	if d := a.m.leader(); d != nil && errors.Is(err, context.DeadlineExceeded) {
+		r, epoch, err = a.m.cfg.Self, d.lead.Epoch(), nil // it still has its lease, and can say what jobs wait for
+	}
 	switch {
 	case errors.Is(err, ha.ErrNotFound):
 		return api.Leader{}, api.NewError(api.ErrUnavailable, "NO_LEADER", "no JobManager leads at the moment",
@@ -47,6 +50,10 @@ func (a API) JobManagers() []string {
 
 // Ready implements rest.Cluster.
 func (a API) Ready(ctx context.Context) []api.Check {
+	folder := api.Check{Name: "high-availability.storageDir", OK: true}
+	if err := a.m.checkStorage(ctx, leaderLookupTimeout); err != nil {
+		folder.OK, folder.Detail = false, err.Error()
+	}
 	ctx, cancel := context.WithTimeout(ctx, leaderLookupTimeout)
 	defer cancel()
 	r, _, err := a.m.Leader(ctx)
@@ -62,10 +69,6 @@ func (a API) Ready(ctx context.Context) []api.Check {
 	}
 	if advice := a.m.storeProblem.Load(); store.OK && advice != nil && *advice != nil {
 		store.OK, store.Detail = !errors.Is(*advice, ha.ErrFull), (*advice).Error()
-	}
-	folder := api.Check{Name: "high-availability.storageDir", OK: true}
-	if err = a.m.objects.Ready(ctx); err != nil {
-		folder.OK, folder.Detail = false, err.Error()
 	}
 	return []api.Check{store, folder, leader}
 }

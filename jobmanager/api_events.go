@@ -21,6 +21,9 @@ func (a API) Events(ctx context.Context, id job.ID, after uint64, limit int) (*a
 	if d == nil {
 		return nil, apiError(ErrNotLeader)
 	}
+	if err := a.m.checkMount(); err != nil {
+		return nil, err
+	}
 	d.events.Flush(ctx)
 	all, err := history.ReadEvents(a.m.cfg.Storage, a.m.cfg.ClusterID, id, after, min(max(1, limit), maxEvents))
 	if err != nil {
@@ -33,6 +36,9 @@ func (a API) Events(ctx context.Context, id job.ID, after uint64, limit int) (*a
 func (a API) Recoveries(ctx context.Context, id job.ID) (*api.Recoveries, error) {
 	if !a.m.Leads() {
 		return nil, apiError(ErrNotLeader)
+	}
+	if err := a.m.checkMount(); err != nil {
+		return nil, err
 	}
 	all, err := history.ReadRecoveries(a.m.cfg.Storage, a.m.cfg.ClusterID, id)
 	if err != nil {
@@ -50,6 +56,9 @@ func (a API) Figures(ctx context.Context, id job.ID, since time.Time) (*api.Figu
 	d := a.m.leader()
 	if d == nil {
 		return nil, apiError(ErrNotLeader)
+	}
+	if err := a.m.checkMount(); err != nil {
+		return nil, err
 	}
 	d.events.Flush(ctx)
 	if oldest := time.Now().Add(-metricsRetention); since.Before(oldest) {

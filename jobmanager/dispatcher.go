@@ -31,6 +31,8 @@ import (
 type Dispatcher struct {
 	// Immutable after newDispatcher.
 	manager  *JobManager
+	ctx      context.Context         // done when the term has ended
+	end      context.CancelCauseFunc // ends the term
 	lead     ha.Leadership
 	jobs     *ha.Jobs
 	cluster  *metapb.ClusterRecord
@@ -64,12 +66,12 @@ type Dispatcher struct {
 	liveness      liveness                   // tracks TaskManagers with broken connections
 	seq           uint64                     // counts started JobMasters; part of worker ids
 	guardTimer    *loop.Timer                // fires when the restore guard is next written
+	guardWriting  bool                       // a write of the restore guard is running
 	guardDue      time.Time                  // when guardTimer fires
 	disposals     *operations.Core           // state machine for disposals and verifications of snapshots
 	requests      jobmaster.Requests         // client requests that wait for disposals
 	verifications map[string]*verifyProgress // in progress, by trigger id
 	running       sync.WaitGroup             // counts the JobMasters' goroutines
-	ctx           context.Context
 }
 
 // event is a function that runs on the dispatcher's loop. Requests, results of background work and
@@ -78,8 +80,9 @@ type event = func(*Dispatcher)
 
 // newDispatcher loads the HA metadata. It must be called after the election, when transactions of
 // the previous leader can no longer be applied.
-func newDispatcher(ctx context.Context, m *JobManager, lead ha.Leadership) (*Dispatcher, error) {
+func newDispatcher(ctx context.Context, end context.CancelCauseFunc, m *JobManager, lead ha.Leadership) (*Dispatcher, error) {
 	d := &Dispatcher{
+		ctx: ctx, end: end,
 		manager: m, lead: lead, jobs: ha.NewJobs(m.cfg.HA, lead), log: m.log.With("epoch", uint64(lead.Epoch())),
 		jobTable: jobTable{byID: map[job.ID]*jobEntry{}},
 		collector: collector{
@@ -128,7 +131,7 @@ func newDispatcher(ctx context.Context, m *JobManager, lead ha.Leadership) (*Dis
 		return nil, err
 	}
 	d.disposals = operations.New("the cluster", keptDisposals, disposals)
-	d.loop = loop.New(loop.Options[event]{Name: "dispatcher"})
+	d.loop = loop.New(loop.Options[event]{Name: "dispatcher", Grace: jobmaster.StopGrace})
 	return d, nil
 }
 
@@ -140,6 +143,7 @@ func (d *Dispatcher) masterOptions() jobmaster.Options {
 		AdoptionTimeout: m.cfg.AdoptionTimeout,
 		CostlyWrites:    ha.HasDeleteMarkers(m.cfg.Storage),
 		Stores:          m.stores,
+		Probes:          &m.probes,
 		StoreSettings:   config.StoreSettings(m.cfg.Settings),
 		RegionFailed: func(id job.ID, f execgraph.RegionFailed) {
 			d.post(func(d *Dispatcher) { d.readFailed(f.Failure.Cause) })
@@ -185,12 +189,9 @@ func (d *Dispatcher) epoch() uint64 { return uint64(d.lead.Epoch()) }
 // sweepInterval is the time between two checks for expired jobs.
 const sweepInterval = 10 * time.Minute
 
-// run starts the persisted jobs, and then runs the dispatcher's loop until ctx is done or a
-// transaction is fenced. It returns after all JobMasters have exited.
-func (d *Dispatcher) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	d.ctx = ctx
+// run starts the persisted jobs, and then runs the dispatcher's loop until the term ends.
+// It returns after all JobMasters have exited.
+func (d *Dispatcher) run() {
 	defer d.events.Close()
 	for _, s := range d.initial {
 		switch {
@@ -211,13 +212,12 @@ func (d *Dispatcher) run(ctx context.Context) {
 	d.stepOperations(operations.Loaded{})
 	d.loop.After(sweepInterval, (*Dispatcher).sweep)
 	d.scheduleGuard(guardInterval)
-	d.loop.Run(ctx, func(e event) { e(d) })
-	cancel() // a fenced transaction ends the loop without cancelling ctx
+	d.loop.Run(d.ctx, func(e event) { e(d) })
 	d.running.Wait()
 }
 
 // startRetry is the delay before retrying to start a JobMaster. Starting can fail because the store
-// with the job's plan or checkpoints is unavailable.
+// with the job's plan is unavailable.
 const startRetry = 10 * time.Second
 
 // startOrRetry starts the JobMaster of a persisted job. If that fails, it schedules a retry, and
@@ -246,7 +246,7 @@ func (d *Dispatcher) startOrRetry(s *ha.JobState) {
 // the job is broken in the meantime, or ended if it has a result.
 func (d *Dispatcher) startMaster(s *ha.JobState) error {
 	d.seq++
-	plan, err := d.manager.submissions.LoadPlan(s.Record)
+	plan, err := d.manager.loadPlan(s.Record)
 	if err != nil && !errors.Is(err, submission.ErrNoObject) {
 		err = fmt.Errorf("%w: %w", jobmaster.ErrStore, err)
 	}
@@ -334,4 +334,5 @@ func (d *Dispatcher) leadershipLost() {
 	d.log.Error("a write to the HA store was fenced: another JobManager leads, " +
 		"or the store was restored from a backup; this one stops leading")
 	d.loop.Close()
+	d.end(nil)
 }

@@ -119,6 +119,9 @@ func (d *Dispatcher) removeObject(sum []byte) error {
 	if len(sum) == 0 || d.objectInUse(sum) {
 		return nil
 	}
+	if err := d.manager.checkMount(); err != nil {
+		return err
+	}
 	other, err := d.manager.cfg.RestoreGuard.OtherCluster(context.Background())
 	if errors.Is(err, ha.ErrSlowListing) {
 		d.log.Warn("keeping an unused job binary, because another cluster may run it",

@@ -44,6 +44,7 @@ type HA interface {
 type Config struct {
 	ClusterID string // default "weir"
 	HA        HA
+	HAAddress string // for messages
 	Storage   string // high-availability.storageDir; holds binaries and plans
 	Location  string // high-availability.location; default Storage
 	// Private is the path of the checkpoint folder if only this host can access it. TaskManagers on
@@ -62,6 +63,9 @@ type Config struct {
 	// RestoreGuard detects an HA store that was restored from a backup or belongs to another
 	// cluster. It is nil if the HA metadata is kept in memory.
 	RestoreGuard *ha.RestoreGuard
+	// WatchStorage makes the process probe Storage, and leave the lead to others while that fails. It
+	// is needless if the HA store is in that folder, or if there can be no standby.
+	WatchStorage bool
 
 	// HeartbeatInterval is the time between heartbeats of a TaskManager; default 1 s.
 	HeartbeatInterval time.Duration
@@ -126,6 +130,11 @@ type JobManager struct {
 	peers        atomic.Pointer[[]string] // REST addresses of all JobManagers, as last seen
 	original     atomic.Bool              // the storage folder is known to be no copy
 	storeProblem atomic.Pointer[error]    // the last result of maintainStore
+
+	probes        loop.Calls // of the storage folder and of checkpoint folders, by folder
+	storageProbes stallMeter
+	stepDowns     stepDowns
+	background    sync.WaitGroup // goroutines of Run, including those of terms that have ended
 
 	lastPlan atomic.Pointer[cachedPlan] // the plan made for the last check or start of a job
 
@@ -207,12 +216,17 @@ func (m *JobManager) Run(ctx context.Context) error {
 			cancel(&serveError{fmt.Errorf("serve TaskManagers at %s: %w", m.cfg.RPC.Addr(), err)})
 		}
 	}()
-	defer func() { server.Stop(); <-served }()
-	var background sync.WaitGroup
-	defer background.Wait()
+	defer loop.WaitFor(stopGrace, func() {
+		server.Stop()
+		<-served
+		m.background.Wait()
+	})
 	defer cancel(nil)
-	background.Go(func() { m.pollPeers(ctx) })
-	background.Go(func() { m.maintainStore(ctx) })
+	m.background.Go(func() { m.pollPeers(ctx) })
+	m.background.Go(func() { m.maintainStore(ctx) })
+	if m.cfg.WatchStorage {
+		m.background.Go(func() { m.watchStorage(ctx) })
+	}
 	for {
 		lead, err := m.campaign(ctx)
 		if err != nil {
@@ -235,6 +249,8 @@ func (m *JobManager) Run(ctx context.Context) error {
 }
 
 const (
+	// stopGrace is how long Run waits for its goroutines, which may hang in a mount.
+	stopGrace = 10 * time.Second
 	// handshakeTimeout limits the handshake of a connection to the RPC port.
 	handshakeTimeout = 10 * time.Second
 	// maxStreams limits the concurrent gRPC streams of one connection. A TaskManager uses one for
@@ -261,17 +277,32 @@ const peerPollInterval = 5 * time.Second
 // pollPeers keeps m.peers up to date until ctx is done. Clients use the list to fail over.
 func (m *JobManager) pollPeers(ctx context.Context) {
 	for ctx.Err() == nil {
-		if all, err := m.cfg.HA.Candidates(ctx); err == nil { // on error, keep the previous list
-			var rest []string
-			for _, r := range all {
-				if r.RestAddress != "" && m.belongs(r) {
-					rest = append(rest, r.RestAddress)
-				}
-			}
-			m.peers.Store(&rest)
-		}
-		loop.Pause(ctx, peerPollInterval)
+		_ = m.readPeers(ctx) // after an error, the previous list stays
+		loop.Pause(ctx, min(peerPollInterval, m.slowAfter()))
 	}
+}
+
+// readPeers updates the lists of JobManagers from the HA store.
+func (m *JobManager) readPeers(ctx context.Context) error {
+	all, err := m.cfg.HA.Candidates(ctx)
+	if err != nil {
+		return err
+	}
+	var rest, others []string
+	for _, r := range all {
+		if !m.belongs(r) {
+			continue
+		}
+		if r.RestAddress != "" {
+			rest = append(rest, r.RestAddress)
+		}
+		if r.Process != m.cfg.Self.Process {
+			others = append(others, r.Process)
+		}
+	}
+	m.peers.Store(&rest)
+	m.stepDowns.setStandbys(others)
+	return nil
 }
 
 // upkeepInterval is the pause between two calls of the store's Upkeep.
@@ -343,20 +374,11 @@ const campaignRetry = 500 * time.Millisecond
 // this process must never lead (see fatalError).
 func (m *JobManager) campaign(ctx context.Context) (ha.Leadership, error) {
 	wctx, stop := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	defer watch.Wait()
 	defer stop()
-	watch.Go(func() { m.logLeader(wctx, m.log) })
+	m.background.Go(func() { m.logLeader(wctx, m.log) })
 	logged := ""
 	for ctx.Err() == nil {
-		var lead ha.Leadership
-		err := m.checkCluster(ctx)
-		if err == nil {
-			err = m.checkLocation(ctx)
-		}
-		if err == nil {
-			lead, err = m.cfg.HA.Campaign(ctx, proto.Clone(m.cfg.Self).(*metapb.LeaderRecord))
-		}
+		lead, err := m.campaignOnce(ctx)
 		switch final := m.fatalError(err); {
 		case err == nil:
 			return lead, nil
@@ -374,48 +396,90 @@ func (m *JobManager) campaign(ctx context.Context) (ha.Leadership, error) {
 	return nil, nil
 }
 
+// campaignOnce checks that this process may lead, and waits until it is elected or becomes unfit.
+func (m *JobManager) campaignOnce(ctx context.Context) (ha.Leadership, error) {
+	for _, check := range []func(context.Context) error{m.checkFit, m.checkCluster, m.checkLocation} {
+		if err := loop.Detach(ctx, func() error { return check(ctx) }); err != nil {
+			return nil, err
+		}
+	}
+	campaign, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	m.background.Go(func() { m.withdrawIfUnfit(campaign, cancel) })
+	return m.cfg.HA.Campaign(campaign, proto.CloneOf(m.cfg.Self))
+}
+
 // resignTimeout limits how long resigning may take. If it times out, the leadership ends when the
 // lease expires.
 const resignTimeout = 2 * time.Second
 
-// lead runs the Dispatcher until the leadership is lost or ctx is done.
-func (m *JobManager) lead(ctx context.Context, lead ha.Leadership) error {
-	d, err := newDispatcher(ctx, m, lead)
-	if err != nil {
-		rctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
-		defer cancel()
-		return errors.Join(err, m.fatalError(err), lead.Resign(rctx))
+// lead runs one term: it runs the Dispatcher until the leadership is lost, the leader steps down or ctx
+// is done, and resigns. It does not depend on the term's goroutines, which may hang in a mount. If they
+// ever continue, they are fenced like those of a leader that was frozen.
+func (m *JobManager) lead(ctx context.Context, lead ha.Leadership) (err error) {
+	term, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	m.timedStore.writes.reset()
+	result := make(chan error, 1)
+	m.background.Go(func() {
+		defer end(nil)
+		result <- m.runTerm(term, end, lead)
+	})
+	m.watchTerm(term, end, lead)
+	m.mu.Lock()
+	m.mu.leader = nil
+	m.mu.Unlock()
+	grace := jobmaster.StopGrace
+	cause, stepsDown := errors.AsType[*stepDown](context.Cause(term))
+	if stepsDown {
+		m.log.Error("stepping down, so that a standby takes over the jobs", "epoch", uint64(lead.Epoch()), "cause", cause)
+		m.stepDowns.record(cause.work)
+		grace = time.Second // the jobs have waited long enough
 	}
-	m.setLeader(d)
-	m.log.Info("leading", "epoch", lead.Epoch(), "jobs", len(d.initial))
-	lctx, cancel := context.WithCancel(ctx)
+	select {
+	case err = <-result:
+	case <-time.After(grace):
+	}
+	rctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
 	defer cancel()
-	go func() {
-		select {
-		case <-lead.Lost():
-			m.log.Warn("the leadership is lost: the lease was not renewed in time; the next leader takes over the jobs",
-				"epoch", uint64(lead.Epoch()))
-			cancel()
-		case <-lctx.Done():
-		}
-	}()
-	d.run(lctx)
-	m.setLeader(nil)
-	rctx, cancelResign := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
-	defer cancelResign()
-	// If the HA store was restored from a backup during this leadership, note that in the restore
-	// guard, a file outside the store. Do so before resigning, so that the next leader sees it.
-	final := m.fatalError(m.writeGuard(rctx, d.cluster))
 	if err := lead.Resign(rctx); err != nil && ctx.Err() == nil {
 		m.log.Warn("resign", "cause", err)
 	}
-	return final
+	if stepsDown {
+		m.yield(ctx)
+	}
+	return err
 }
 
-func (m *JobManager) setLeader(d *Dispatcher) {
+// runTerm loads the HA metadata, and runs a Dispatcher until the term ends.
+func (m *JobManager) runTerm(term context.Context, end context.CancelCauseFunc, lead ha.Leadership) error {
+	d, err := newDispatcher(term, end, m, lead)
+	if err != nil {
+		return errors.Join(err, m.fatalError(err))
+	}
+	if !m.setLeader(d) {
+		d.events.Close()
+		return nil
+	}
+	m.stepDowns.succeeded(workTakeover)
+	m.log.Info("leading", "epoch", lead.Epoch(), "jobs", len(d.initial))
+	d.run()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(term), resignTimeout)
+	defer cancel()
+	// If the HA store was restored from a backup during this leadership, note that in the restore
+	// guard, a file outside the store. Do so before resigning, so that the next leader sees it.
+	return m.fatalError(m.writeGuard(ctx, d.cluster))
+}
+
+// setLeader makes d the running Dispatcher. It returns false if its term has ended.
+func (m *JobManager) setLeader(d *Dispatcher) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if d.ctx.Err() != nil {
+		return false
+	}
 	m.mu.leader = d
+	return true
 }
 
 // leader returns the running Dispatcher, or nil if this process is not the leader.

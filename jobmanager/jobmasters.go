@@ -1,8 +1,12 @@
 package jobmanager
 
 import (
+	"context"
+	"errors"
+
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/inspect"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
@@ -18,6 +22,40 @@ var _ jobmaster.Leader = masterPort{}
 
 // Command implements jobmaster.Leader.
 func (p masterPort) Command(taskManager string, m *weirpb.ToTaskManager) { p.d.command(taskManager, m) }
+
+// ProbeStore implements jobmaster.Leader.
+func (p masterPort) ProbeStore(ctx context.Context, taskManager string, q *weirpb.ProbeStore) (problem string, known bool) {
+	tm := p.d.taskManager(taskManager)
+	if tm == nil || !tm.Hello.Probes {
+		return "", false
+	}
+	response, err := tm.Ask(ctx, p.d.epoch(), &weirpb.Ask{Question: &weirpb.Ask_ProbeStore{ProbeStore: q}})
+	if err == nil {
+		return "", response.Close() == nil
+	}
+	if e, ok := errors.AsType[*inspect.Error](err); ok && e.Code == "" { // errors of stores have no code
+		return e.Text, true
+	}
+	return "", false
+}
+
+// MayStepDown implements jobmaster.Leader.
+func (p masterPort) MayStepDown() bool { return p.d.manager.mayStepDown() }
+
+// StepDown implements jobmaster.Leader. It does not use the dispatcher's loop, which may hang.
+func (p masterPort) StepDown(id job.ID, reason string) {
+	m := p.d.manager
+	m.background.Go(func() { m.stepDown(p.d.ctx, p.d.end, &stepDown{work(id), reason}) })
+}
+
+// Checkpointed implements jobmaster.Leader.
+func (p masterPort) Checkpointed(id job.ID) {
+	p.d.manager.stepDowns.succeeded(work(id))
+	p.d.manager.stepDowns.succeeded(workHA)
+}
+
+// Waits implements jobmaster.Leader.
+func (p masterPort) Waits() []api.Wait { return p.d.manager.haWaits() }
 
 // Connected implements jobmaster.Leader.
 func (p masterPort) Connected(taskManager string) bool { return p.d.taskManager(taskManager) != nil }

@@ -26,7 +26,7 @@ func (d *Dispatcher) planOf(rec *metapb.JobRecord) *metapb.Plan {
 	if m := d.jobTable.get(job.ID(rec.JobId)).master; m != nil {
 		return m.Plan()
 	}
-	plan, err := d.manager.submissions.LoadPlan(rec)
+	plan, err := d.manager.loadPlan(rec)
 	if err != nil {
 		return nil
 	}

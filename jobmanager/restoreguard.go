@@ -96,9 +96,14 @@ const (
 func (d *Dispatcher) refreshGuard() {
 	d.guardTimer = nil
 	d.scheduleGuard(guardInterval)
-	d.loop.Go("write restore guard", func(ctx context.Context) event {
+	if d.guardWriting {
+		d.scheduleGuard(guardDelay)
+		return
+	}
+	d.guardWriting = d.loop.Go("write restore guard", func(ctx context.Context) event {
 		err := d.manager.writeGuard(ctx, d.cluster)
 		return func(d *Dispatcher) {
+			d.guardWriting = false
 			if errors.Is(err, ha.ErrFenced) || errors.As(err, new(*ha.Refusal)) {
 				d.leadershipLost()
 			}

@@ -371,8 +371,8 @@ func TestFolderUnavailableAtTakeover(t *testing.T) {
 			}
 			w.depose()
 			<-time.After(time.Minute) // virtual time
-			if _, err := w.manager.API().Job(t.Context(), testJob); mounted != (code(err) == "JOB_NOT_READY") {
-				t.Errorf("a request for the job returned %v", err)
+			if f := w.view().LastFailure; f == nil || !strings.Contains(f.Cause, "cannot be taken over yet") {
+				t.Errorf("the job's last failure is %+v", f)
 			}
 			if n := w.logged("cannot be taken over"); n != 1 {
 				t.Errorf("the log says %d times that the job cannot be taken over", n)

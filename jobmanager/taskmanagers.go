@@ -41,7 +41,7 @@ func (p sessionPort) Disconnected(tm *session.TaskManager, cause error) {
 }
 
 // Done implements session.Leader.
-func (p sessionPort) Done() <-chan struct{} { return p.d.loop.Done() }
+func (p sessionPort) Done() <-chan struct{} { return p.d.ctx.Done() }
 
 // taskManager returns a registered TaskManager, or nil. Any goroutine may call it.
 func (d *Dispatcher) taskManager(id string) *session.TaskManager {

@@ -13,23 +13,31 @@ import (
 // timedHA wraps an HA store and measures the latency and the failures of its requests.
 type timedHA struct {
 	HA
-	took     stats.Durations
-	failures atomic.Uint64
+	took      stats.Durations
+	failures  atomic.Uint64
+	responses atomic.Uint64 // counts the requests that have not failed
+	writes    stallMeter
 }
 
-// request calls the function do and records how long it took. Errors that are regular responses of
-// the store, such as ha.ErrNotFound, don't count as failures.
+// request calls the function do and records how long it took.
 func (m *timedHA) request(ctx context.Context, do func() error) error {
 	begin := time.Now()
 	err := do()
 	m.took.Add(time.Since(begin))
-	for _, response := range []error{nil, ha.ErrNotFound, ha.ErrConflict, ha.ErrFenced, ha.ErrWentBack} {
-		if errors.Is(err, response) {
-			return err
-		}
-	}
-	if !errors.Is(ctx.Err(), context.Canceled) { // cancellation by the caller is not a failure
+	if failureOf(err) == nil {
+		m.responses.Add(1)
+	} else if !errors.Is(ctx.Err(), context.Canceled) { // cancellation by the caller is not a failure
 		m.failures.Add(1)
+	}
+	return err
+}
+
+// failureOf returns err, or nil if it is a regular response of the store, such as ha.ErrNotFound.
+func failureOf(err error) error {
+	for _, response := range []error{ha.ErrNotFound, ha.ErrConflict, ha.ErrFenced, ha.ErrWentBack} {
+		if errors.Is(err, response) {
+			return nil
+		}
 	}
 	return err
 }
@@ -47,6 +55,10 @@ func (m *timedHA) List(ctx context.Context, prefix string) (all []ha.Entry, err 
 }
 
 // Commit implements ha.KV.
-func (m *timedHA) Commit(ctx context.Context, lead ha.Leadership, t ha.Txn) error {
-	return m.request(ctx, func() error { return m.HA.Commit(ctx, lead, t) })
+func (m *timedHA) Commit(ctx context.Context, lead ha.Leadership, t ha.Txn) (err error) {
+	m.writes.measure(func() error {
+		err = m.request(ctx, func() error { return m.HA.Commit(ctx, lead, t) })
+		return failureOf(err)
+	})
+	return err
 }

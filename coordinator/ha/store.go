@@ -34,6 +34,15 @@ var (
 	ErrWentBack = errors.New("the high-availability store went back to an earlier state")
 )
 
+// FullError says how to make room in a full store. It matches ErrFull.
+type FullError string
+
+// Error implements error.
+func (e FullError) Error() string { return ErrFull.Error() + ": " + string(e) }
+
+// Unwrap returns ErrFull.
+func (FullError) Unwrap() error { return ErrFull }
+
 // Entry is a key with its value. Keys are relative to the cluster's prefix.
 type Entry struct {
 	Key   string

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -61,8 +62,20 @@ type storeConfig struct {
 	Storage   string   // high-availability.storageDir
 	Etcd      []string // endpoints of an external etcd
 	Access    etcdAccess
+	Lease     time.Duration // of the leader in etcd; 0 selects the default
 	Log       *slog.Logger
 	Fatal     func(error) // called if the embedded etcd fails; must end the process
+}
+
+// address returns the address of the HA store, for messages.
+func (c storeConfig) address() string {
+	switch c.HAType {
+	case haStorage:
+		return objstore.Redact(storageha.Location(c.Storage, c.ClusterID))
+	case haEtcd:
+		return strings.Join(c.Etcd, ",")
+	}
+	return filepath.Join(c.Data, "etcd")
 }
 
 // openStore opens the configured HA store: the storage folder, an external etcd, or an embedded
@@ -72,7 +85,7 @@ func openStore(ctx context.Context, c storeConfig) (haStore, error) {
 		return openInStorage(ctx, c)
 	}
 	opts := etcdha.Options{
-		Endpoints: c.Etcd, ClusterID: c.ClusterID,
+		Endpoints: c.Etcd, ClusterID: c.ClusterID, LeaseTTL: c.Lease,
 		Fatal: func(err error) { c.Fatal(etcdFailure(c.Data, err)) },
 		TLS:   c.Access.TLS, Username: c.Access.Username, Password: c.Access.Password,
 	}

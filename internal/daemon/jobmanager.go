@@ -93,7 +93,7 @@ func prepareJobManager(o JobManagerOptions) (cfg jobManagerConfig, release func(
 	e := o.Settings
 	cfg = jobManagerConfig{Settings: e, Scaling: o.Scaling, storeConfig: storeConfig{
 		Storage: e.Get(config.StorageDir), Etcd: e.Get(config.EtcdEndpoints), ClusterID: e.Get(config.ClusterID),
-		Fatal: o.Fatal,
+		Lease: e.Get(config.EtcdLease), Fatal: o.Fatal,
 	}}
 	if cfg.Identity, err = o.openIdentity(identity.JobManager); err != nil {
 		return cfg, nil, err
@@ -225,6 +225,7 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 	m, err := jobmanager.New(jobmanager.Config{
 		ClusterID: c.ClusterID, HA: store, Storage: c.Storage, Private: private, Settings: settings,
 		Version: buildflags.Version(), RPC: c.RPC, Identity: c.Identity, Log: c.Log, Logs: filepath.Join(c.Data, logFolder),
+		HAAddress: c.address(), WatchStorage: c.HAType == haEtcd && c.Shared,
 		RestoreGuard:      guard,
 		Location:          c.Settings.Get(config.Location),
 		HeartbeatInterval: c.Settings.Get(config.HeartbeatInterval),

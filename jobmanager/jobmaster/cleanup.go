@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/retention"
@@ -25,6 +26,9 @@ const (
 	cleanUpRetry    = time.Second
 	cleanUpRetryMax = 10 * time.Minute
 )
+
+// probeGrace is how long a clean-up waits for the probes of the checkpoint folder.
+const probeGrace = 2 * time.Second
 
 // leftovers is the progress of deleting the remaining files of an ended job.
 type leftovers struct {
@@ -96,6 +100,7 @@ func (m *Master) deleteFiles(ctx context.Context, folder bool, rec *metapb.JobRe
 			return err
 		}
 	}
+	loop.WaitFor(probeGrace, m.probing.Wait) // the file of a probe would keep the folder
 	return objstore.RemoveFolder(m.store)
 }
 

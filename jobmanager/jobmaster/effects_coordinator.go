@@ -103,6 +103,7 @@ func (m *Master) commitPointer(f coordinator.CommitPointer) {
 		return func(m *Master) {
 			if o == coordinator.OK {
 				m.state.Statistics = stats
+				m.o.Leader.Checkpointed(m.id)
 			}
 			m.core.Send(coordinator.PointerCommitted{ID: f.ID, Outcome: o, Problem: problem})
 		}
@@ -223,7 +224,10 @@ func (m *Master) writeMetadata(ctx context.Context, f coordinator.WriteMetadata,
 	}
 	sum := sha256.Sum256(file)
 	result.Size, result.Digest = uint64(len(file)), sum[:]
-	switch err := objstore.Put(ctx, m.store, f.Object, bytes.NewReader(file)); {
+	err = m.storeWork.do("the write of "+f.Object, result.Size, func() error {
+		return objstore.Put(ctx, m.store, f.Object, bytes.NewReader(file))
+	})
+	switch {
 	case err == nil:
 	case errors.Is(err, objstore.ErrUnknown):
 		result.Outcome, result.Problem = coordinator.Unknown, err.Error()

@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,8 +30,8 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// Leader is the interface through which JobMasters call the JobManager's dispatcher. None of its
-// methods blocks. Calls after the leadership has ended are dropped; the next leader recovers from
+// Leader is the interface through which JobMasters call the JobManager's dispatcher. Only
+// ProbeStore blocks. Calls after the leadership has ended are dropped; the next leader recovers from
 // the HA metadata.
 type Leader interface {
 	// Command sends a message to a TaskManager under the leader's epoch. If the TaskManager is
@@ -39,6 +39,17 @@ type Leader interface {
 	Command(taskManager string, m *weirpb.ToTaskManager)
 	// Connected reports whether a TaskManager is registered.
 	Connected(taskManager string) bool
+	// ProbeStore has a TaskManager probe a checkpoint folder, and returns the store's error or "".
+	// known is false if the TaskManager has made no probe, or its response was lost.
+	ProbeStore(ctx context.Context, taskManager string, q *weirpb.ProbeStore) (problem string, known bool)
+	// MayStepDown reports whether there is a standby to which StepDown would leave the lead.
+	MayStepDown() bool
+	// StepDown ends the leadership because only this process can't use the job's checkpoint folder.
+	StepDown(id job.ID, reason string)
+	// Checkpointed reports that this process has written a checkpoint of the job to both stores.
+	Checkpointed(job.ID)
+	// Waits returns what all jobs wait for: an HA store that takes no writes.
+	Waits() []api.Wait
 	// WantSlots requests slots. The response is a call of Master.Granted.
 	WantSlots(job.ID, execgraph.RequestSlots)
 	// ReleaseSlots returns all slots of the job to the pool.
@@ -77,6 +88,8 @@ type Options struct {
 	CostlyWrites bool
 	// Stores opens checkpoint folders.
 	Stores func(folder string) (objstore.Store, error)
+	// Probes has the running probes of checkpoint folders, which may outlive the leadership.
+	Probes *loop.Calls
 	// MaxSlots returns the number of slots of the largest TaskManager.
 	MaxSlots func() int
 	// Open returns the TaskManagers that may get tasks.
@@ -111,8 +124,7 @@ type Master struct {
 	accepted *metapb.JobRecord
 	plan     *metapb.Plan
 	settings submission.Settings
-	// store is the job's checkpoint folder. It may be reopened while the checkpoints are being
-	// loaded, but never afterwards.
+	// store is the job's checkpoint folder. It is nil until the checkpoints are loaded.
 	store  objstore.Store
 	log    *slog.Logger
 	loop   *loop.Loop[event]
@@ -157,6 +169,8 @@ type Master struct {
 	copies        map[string]*copyProgress // savepoint copies in progress, by trigger id
 	standby       standby
 	manifests     manifestWrites
+	storeWork     storeWork
+	probing       sync.WaitGroup         // probes of the checkpoint folder
 	schedule      *api.SavepointSchedule // see ShowSchedule
 }
 
@@ -166,6 +180,9 @@ type event = func(*Master)
 
 // keptOperations is the number of a job's ended operations that stay in the HA store.
 const keptOperations = 16
+
+// StopGrace is how long a leader's loops wait for cancelled work, which may hang in a mount.
+const StopGrace = 5 * time.Second
 
 // ErrStore is returned when a store that holds files of the job is unavailable.
 var ErrStore = errors.New("a store that the job needs can't be used")
@@ -178,10 +195,6 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		return nil, err
 	}
 	id := job.ID(s.Record.JobId)
-	store, err := openStore(o, chosen.CheckpointFolder(id), len(s.Pointers) > 0)
-	if err != nil {
-		return nil, fmt.Errorf("%w: open the checkpoint folder: %w", ErrStore, err)
-	}
 	if o.Skips == nil {
 		o.Skips = NewSkips(o, string(id), nil)
 	}
@@ -195,16 +208,16 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.mayStepDown,
 	}, s)
 	if err != nil {
-		return nil, errors.Join(err, objstore.Close(store))
+		return nil, err
 	}
 	m := &Master{
-		o: o, id: id, accepted: s.Record, plan: plan, settings: chosen, store: store,
+		o: o, id: id, accepted: s.Record, plan: plan, settings: chosen,
 		log: o.Log.With("job", string(id), "name", s.Record.Name), secret: rand.Text(),
 		core: core, state: s, graph: core.Graph, coord: core.Coordinator,
 		skipped: map[uint64]string{}, copies: map[string]*copyProgress{}, hasResult: make(chan struct{}),
 		blocked: map[string]bool{}, phased: map[job.SubtaskID]bool{}, scaler: newAutoscaler(chosen.Autoscaling),
 		worked: map[string]bool{},
-		loop:   loop.New(loop.Options[event]{Name: "jobmaster " + string(id)}),
+		loop:   loop.New(loop.Options[event]{Name: "jobmaster " + string(id), Grace: StopGrace}),
 	}
 	m.manifests.retry = backoff.Backoff{Initial: manifestRetry, Max: manifestRetryMax}
 	m.history.Load(s)

@@ -20,36 +20,57 @@ func (m *Master) startLoad() {
 	// If the job will not run again, unreadable checkpoints are not an error.
 	lenient := m.core.Cancelled() || m.state.Result != nil
 	pointers, rec := m.state.Pointers, m.core.Record()
-	m.loop.Go("load", func(ctx context.Context) event { return m.load(ctx, pointers, rec, lenient) })
-}
-
-// load reads the job's checkpoints. If the job has none, it reads the snapshot that the job starts
-// from. It runs outside the loop. If lenient is set, unreadable checkpoints are not an error.
-func (m *Master) load(
-	ctx context.Context, pointers []*metapb.CheckpointPointer, rec *metapb.JobRecord, lenient bool,
-) event {
-	l := &loadedCheckpoints{store: m.store}
-	gone, err := l.read(ctx, pointers, lenient)
-	if err == nil && gone && !lenient {
-		// If the file system was not mounted when the folder was opened, all checkpoints appear to
-		// be missing. It may have been mounted since, on top of the folder that is open, so open
-		// the folder again.
-		if l.store, err = m.openFolder(ctx); err == nil {
-			_, err = l.read(ctx, pointers, lenient)
-		}
+	var size uint64
+	for _, p := range pointers {
+		size += p.Size
 	}
-	if err == nil && rec.RestoreFrom != "" && len(l.completed) == 0 && !lenient {
-		if l.source, err = submission.ReadSnapshot(ctx, rec.RestoreFrom, rec.UidMap); err == nil {
-			err = l.source.CheckOrigin(rec)
+	m.loop.Go("load", func(ctx context.Context) event {
+		l := new(loadedCheckpoints)
+		err := m.storeWork.do("the read of the checkpoints", size, func() error { return m.load(ctx, l, pointers, lenient) })
+		if err == nil && rec.RestoreFrom != "" && len(l.completed) == 0 && !lenient {
+			err = l.readSource(ctx, rec)
 		}
 		if err != nil {
-			err = fmt.Errorf("read the snapshot to start from: %w", err)
+			err = errors.Join(err, objstore.Close(l.store))
+			return func(m *Master) { m.retryLoad(err) }
 		}
+		return func(m *Master) { m.loaded(l) }
+	})
+}
+
+// load opens the job's checkpoint folder, and reads its checkpoints into l. It runs outside the loop. If
+// lenient is set, unreadable checkpoints are not an error.
+func (m *Master) load(ctx context.Context, l *loadedCheckpoints, pointers []*metapb.CheckpointPointer, lenient bool) error {
+	store, err := openStore(m.o, m.CheckpointFolder(), len(pointers) > 0)
+	if err != nil {
+		return fmt.Errorf("open the checkpoint folder: %w", err)
+	}
+	l.store = store
+	gone, err := l.read(ctx, pointers, lenient)
+	if err != nil || !gone || lenient {
+		return err
+	}
+	// All checkpoints are missing. They are lost only if the folder has other files.
+	for _, err := range store.List(ctx, "") {
+		if err == nil {
+			_, err = l.read(ctx, pointers, lenient) // the files may just have come back
+		}
+		return err
+	}
+	return fmt.Errorf("%s is %w, where the job has checkpoints: is its file system mounted?", m.CheckpointFolder(), errEmptyFolder)
+}
+
+var errEmptyFolder = errors.New("empty or missing")
+
+// readSource reads the snapshot that a job without checkpoints starts from.
+func (l *loadedCheckpoints) readSource(ctx context.Context, rec *metapb.JobRecord) (err error) {
+	if l.source, err = submission.ReadSnapshot(ctx, rec.RestoreFrom, rec.UidMap); err == nil {
+		err = l.source.CheckOrigin(rec)
 	}
 	if err != nil {
-		return func(m *Master) { m.retryLoad(err) }
+		return fmt.Errorf("read the snapshot to start from: %w", err)
 	}
-	return func(m *Master) { m.loaded(l) }
+	return nil
 }
 
 // read reads the _metadata file of each checkpoint in pointers. The result gone is true if pointers
@@ -81,22 +102,6 @@ func openStore(o Options, folder string, hasCheckpoints bool) (objstore.Store, e
 		return objstore.NewMemory(folder), nil
 	}
 	return o.Stores(folder)
-}
-
-// openFolder reopens the job's checkpoint folder. It returns an error if that is missing or empty.
-func (m *Master) openFolder(ctx context.Context) (objstore.Store, error) {
-	store, err := openStore(m.o, m.CheckpointFolder(), true)
-	if err != nil {
-		return nil, err
-	}
-	for _, err := range store.List(ctx, "") {
-		if err != nil {
-			return nil, errors.Join(err, objstore.Close(store))
-		}
-		return store, nil
-	}
-	return nil, errors.Join(fmt.Errorf("%s is empty or missing, where the job has checkpoints: is its file system mounted?",
-		m.CheckpointFolder()), objstore.Close(store))
 }
 
 // loadRetry is the delay before a failed load of the checkpoints is retried.

@@ -220,7 +220,7 @@ func (s *Store) Commit(ctx context.Context, lead ha.Leadership, t ha.Txn) error 
 		Commit()
 	s.commitTimeout.update(wait, err)
 	if err != nil {
-		return commitError(err)
+		return s.commitError(err)
 	}
 	if err := s.observe(before, r.Header); err != nil {
 		return err
@@ -299,12 +299,11 @@ func (s *Store) observe(before int64, h *etcdserverpb.ResponseHeader) error {
 
 // commitError classifies the error of a transaction. Unless etcd definitely refused the
 // transaction, it may have been applied, and the error wraps ha.ErrUnknown (I4).
-func commitError(err error) error {
+func (s *Store) commitError(err error) error {
 	if errors.Is(err, rpctypes.ErrNoSpace) {
 		// The transaction was not applied, but a retry succeeds once there is space. ErrUnknown
 		// makes callers retry, as they do while etcd is unavailable.
-		return fmt.Errorf("%w: %w: etcd takes no writes until there is room in it again: %w",
-			ha.ErrUnknown, ha.ErrFull, err)
+		return fmt.Errorf("%w: %w", ha.ErrUnknown, full(s.revision.Load()))
 	}
 	for _, refused := range []error{
 		rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge, rpctypes.ErrDuplicateKey,

@@ -147,6 +147,6 @@ func (s *Store) checkQuota(ctx context.Context) (advice error) {
 // full returns the error for an etcd that has reached its quota. It suggests compacting up to
 // revision.
 func full(revision int64) error {
-	return fmt.Errorf("%w: etcd has reached its quota and takes no writes. Make room:  "+
-		"etcdctl compaction %d && etcdctl defrag --cluster && etcdctl alarm disarm", ha.ErrFull, revision)
+	return ha.FullError(fmt.Sprintf("etcd has reached its quota (NOSPACE) and takes no writes. Make room:  "+
+		"etcdctl compaction %d && etcdctl defrag --cluster && etcdctl alarm disarm", revision))
 }
