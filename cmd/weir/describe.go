@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/config"
 )
@@ -33,13 +34,7 @@ JOB is a name, an id, or a unique prefix of either.`,
 			if !cmd.Flags().Changed("checkpoint") {
 				var last *api.Recovery
 				if j.LastFailure != nil && c.output != "json" && c.output != "yaml" {
-					all, err := cl.Recoveries(cmd.Context(), j.ID)
-					if err != nil && !errors.Is(err, api.ErrNotFound) { // older JobManagers lack this endpoint
-						return err
-					}
-					if len(all) > 0 {
-						last = &all[0]
-					}
+					last = lastRecovery(cmd.Context(), cl, j.ID)
 				}
 				denied, err := addPoisonData(cmd.Context(), cl, j)
 				if err != nil {
@@ -376,4 +371,19 @@ func pid(n int) string {
 		return "-"
 	}
 	return strconv.Itoa(n)
+}
+
+// recoveryTimeout is how long describe waits for the job's event log.
+const recoveryTimeout = 8 * time.Second
+
+// lastRecovery returns the newest recovery of a job, or nil. It is left out after an error: older
+// JobManagers lack the endpoint, and the log may be in the very store that the job waits for.
+func lastRecovery(ctx context.Context, cl *client.Client, id string) *api.Recovery {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	all, err := cl.Recoveries(ctx, id)
+	if err != nil || len(all) == 0 {
+		return nil
+	}
+	return &all[0]
 }
