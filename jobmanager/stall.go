@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 
@@ -83,9 +82,8 @@ func (m *JobManager) haWaits() []api.Wait {
 	if s.length < m.slowAfter() && !s.full() {
 		return nil
 	}
-	host, _, _ := net.SplitHostPort(m.cfg.Self.RpcAddress) // local mode has no address
 	w := api.Wait{
-		Kind: api.KindHAStore, Host: host, Server: m.cfg.HAAddress,
+		Kind: api.KindHAStore, Host: m.host(), Server: m.cfg.HAAddress,
 		Since: s.since.UTC(), DurationMS: time.Since(s.since).Milliseconds(),
 	}
 	if full, ok := errors.AsType[ha.FullError](s.err); ok {

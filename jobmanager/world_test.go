@@ -52,6 +52,7 @@ type world struct {
 	tms       []*scriptedTM
 	retain    time.Duration // how long ended jobs are kept; 0 = the default
 	block     taskmanagers.PlacementConfig
+	prepare   func(*JobManager) // changes the JobManager before it runs; may be nil
 	version   string            // Weir version of the JobManager
 	settings  map[string]string // cluster configuration
 	binary    []byte            // digest of the jobs' binary; nil simulates local mode
@@ -182,6 +183,9 @@ func (w *world) startManager() {
 			return storetest.New(s, *f), err
 		}
 		return faultyStore{s, w}, err
+	}
+	if w.prepare != nil {
+		w.prepare(m)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	w.manager, w.cancel, w.ended = m, cancel, make(chan error, 1)
@@ -477,6 +481,9 @@ func (tm *scriptedTM) session(ctx context.Context) {
 		tm.mu.Unlock()
 		if q := m.GetAsk(); q.GetReadLines() != nil && lines != nil {
 			go inspect.Reply(ctx, client, q.Id, lines)
+		}
+		if q := m.GetAsk(); q.GetProbeStore() != nil {
+			go inspect.Reply(ctx, client, q.Id, func(context.Context, io.Writer) error { return nil })
 		}
 		if q := m.GetAsk(); q != nil && plans != nil {
 			go inspect.Reply(ctx, client, q.Id, func(_ context.Context, w io.Writer) error {

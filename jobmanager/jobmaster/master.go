@@ -171,6 +171,7 @@ type Master struct {
 	manifests     manifestWrites
 	storeWork     storeWork
 	probing       sync.WaitGroup         // probes of the checkpoint folder
+	probed        map[string]bool        // the TaskManagers of those probes
 	schedule      *api.SavepointSchedule // see ShowSchedule
 }
 
@@ -205,7 +206,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		ClusterID: o.ClusterID, Plan: plan, Settings: chosen, KeptOperations: keptOperations, MaxSlots: o.MaxSlots,
 		Graph: execgraph.Config{Epoch: o.Epoch, WorkerIDs: workerIDs, ConfirmTimeout: o.AdoptionTimeout},
 		Skips: o.Skips.active, SkippedDir: o.Skips.Folder(chosen.CheckpointDir), Diagnosis: o.Diagnosis,
-		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.mayStepDown,
+		Open: o.Open, StallTimeout: o.StallTimeout, MayStepDown: o.Leader.MayStepDown,
 	}, s)
 	if err != nil {
 		return nil, err
@@ -216,8 +217,8 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		core: core, state: s, graph: core.Graph, coord: core.Coordinator,
 		skipped: map[uint64]string{}, copies: map[string]*copyProgress{}, hasResult: make(chan struct{}),
 		blocked: map[string]bool{}, phased: map[job.SubtaskID]bool{}, scaler: newAutoscaler(chosen.Autoscaling),
-		worked: map[string]bool{},
-		loop:   loop.New(loop.Options[event]{Name: "jobmaster " + string(id), Grace: StopGrace}),
+		worked: map[string]bool{}, probed: map[string]bool{},
+		loop: loop.New(loop.Options[event]{Name: "jobmaster " + string(id), Grace: StopGrace}),
 	}
 	m.manifests.retry = backoff.Backoff{Initial: manifestRetry, Max: manifestRetryMax}
 	m.history.Load(s)
