@@ -205,7 +205,7 @@ func TestMistakes(t *testing.T) {
 			"execution.checkpointing.jobmanager-storage.max-state-size", "1gb",
 			"execution.checkpointing.jobmanager-storage.max-state-size (1gb) must be between 1b and 64mb: the JobManager holds it all",
 		},
-		{"jobmanager.stall-timeout", "0 s", "jobmanager.stall-timeout (0) must be more than 0"},
+		{"jobmanager.stall-timeout", "0 s", "jobmanager.stall-timeout (0 ms) must be more than 0"},
 		{
 			"high-availability.etcd.lease-duration", "1500 ms",
 			"high-availability.etcd.lease-duration (1500 ms) must be a whole number of seconds, and at least 1 s",
