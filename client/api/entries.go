@@ -75,6 +75,7 @@ type KeyVersion struct {
 	Entries []KeyEntry `json:"entries"`           // empty if the key has no state
 	More    int64      `json:"more,omitempty"`    // number of further entries that are not listed
 	Problem string     `json:"problem,omitempty"` // why the key can't be read from this snapshot
+	Cause   error      `json:"-"`                 // the error behind Problem; it is not sent to clients
 }
 
 // KeyEntry is a value, a list, an entry of a map, a window or a timer of a key.

@@ -393,6 +393,7 @@ type Failure struct {
 	TaskManager string `json:"taskmanager-id"`
 	Fatal       bool   `json:"fatal"` // the failure ended the job
 	Host        string `json:"host,omitempty"`
+	Operator    string `json:"operator,omitempty"` // uid of the operator that failed, if one has
 	// Next is the next subtask failure that this one caused, or that occurred while the subtasks
 	// were being stopped. It is nil if there was none.
 	Next *Failure `json:"next,omitempty"`

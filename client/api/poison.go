@@ -20,6 +20,9 @@ type PoisonRecord struct {
 	// record can't be skipped.
 	Source   *SourceRecord `json:"source,omitempty"`
 	Untraced string        `json:"untraced,omitempty"`
+	// NotSkipped says why the record is not skipped automatically although the job has asked for
+	// that, and is "" otherwise. It is nil if an earlier release has named the record.
+	NotSkipped *string `json:"not-skipped,omitempty"`
 	// Stateful is set if the operator, or one upstream of it, has keyed state. The cause may then be
 	// what an earlier record has left there.
 	Stateful bool `json:"stateful,omitempty"`

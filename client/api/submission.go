@@ -67,7 +67,9 @@ type Error struct {
 	Kind   string   `json:"kind,omitempty"` // text of the error kind, such as ErrInvalid
 	// Advice has the parts of each hint that contains a command.
 	Advice []Hint `json:"advice,omitempty"`
-	kind   error
+	// Cause is the error that this one was made from, or nil. It is not sent to clients.
+	Cause error `json:"-"`
+	kind  error
 }
 
 // Hint is a command that helps, and what it costs.
@@ -159,6 +161,8 @@ type Submitted struct {
 	// Existing is true if no job was started because JobID already exists: it either continues the
 	// job named in the request, or is installed with the same revision.
 	Existing bool `json:"existing,omitempty"`
+	// RepeatedJobs has the ids of the newest jobs whose results the job publishes again.
+	RepeatedJobs []string `json:"repeated-jobs,omitempty"`
 }
 
 // Restore describes the snapshot that a new job starts from.

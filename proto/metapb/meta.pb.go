@@ -483,7 +483,7 @@ func (x Intent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intent_Kind.Descriptor instead.
 func (Intent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34, 0}
 }
 
 // Plan describes the program that a job binary builds, with its operators in declaration order. The
@@ -2367,7 +2367,8 @@ type JobRecord struct {
 	// Where the snapshot at restore_from was taken. Absent in the entries of earlier releases.
 	RestorePoint *SnapshotPoint `protobuf:"bytes,40,opt,name=restore_point,json=restorePoint,proto3" json:"restore_point,omitempty"`
 	// Tells the user which published results the job repeats or drops; empty if there are none.
-	RepeatWarning string `protobuf:"bytes,41,opt,name=repeat_warning,json=repeatWarning,proto3" json:"repeat_warning,omitempty"`
+	RepeatWarning string   `protobuf:"bytes,41,opt,name=repeat_warning,json=repeatWarning,proto3" json:"repeat_warning,omitempty"`
+	RepeatedJobs  []string `protobuf:"bytes,160,rep,name=repeated_jobs,json=repeatedJobs,proto3" json:"repeated_jobs,omitempty"` // of a submitted job: the ids that repeat_warning names
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2547,6 +2548,13 @@ func (x *JobRecord) GetRepeatWarning() string {
 		return x.RepeatWarning
 	}
 	return ""
+}
+
+func (x *JobRecord) GetRepeatedJobs() []string {
+	if x != nil {
+		return x.RepeatedJobs
+	}
+	return nil
 }
 
 // SnapshotPoint is the place of a snapshot in the history of a job. The fields are those of its
@@ -3773,6 +3781,7 @@ type Operation struct {
 	SnapshotId     string                 `protobuf:"bytes,61,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`    // of a scheduled savepoint: CheckpointMetadata.ID of the result
 	TakenAtMs      int64                  `protobuf:"varint,62,opt,name=taken_at_ms,json=takenAtMs,proto3" json:"taken_at_ms,omitempty"`    // of a scheduled savepoint: when its checkpoint was triggered
 	Verify         bool                   `protobuf:"varint,80,opt,name=verify,proto3" json:"verify,omitempty"`                             // for a checkpoint: verify the newest one instead
+	Suspects       *Suspects              `protobuf:"bytes,81,opt,name=suspects,proto3" json:"suspects,omitempty"`                          // with failure; absent in the entries of earlier releases
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3982,6 +3991,67 @@ func (x *Operation) GetVerify() bool {
 	return false
 }
 
+func (x *Operation) GetSuspects() *Suspects {
+	if x != nil {
+		return x.Suspects
+	}
+	return nil
+}
+
+// Suspects names the files of snapshots that a reader could not read, and that may be damaged.
+type Suspects struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Runs  []string               `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"` // Run.id; all files of such a run are suspect
+	// Names without their folder. The metadata of a checkpoint is {job id}/chk-{id}/_metadata.
+	Files         []string `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspects) Reset() {
+	*x = Suspects{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspects) ProtoMessage() {}
+
+func (x *Suspects) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspects.ProtoReflect.Descriptor instead.
+func (*Suspects) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Suspects) GetRuns() []string {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *Suspects) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
 // Verification is the result of checking the files of a snapshot.
 type Verification struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3994,7 +4064,7 @@ type Verification struct {
 
 func (x *Verification) Reset() {
 	*x = Verification{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4006,7 +4076,7 @@ func (x *Verification) String() string {
 func (*Verification) ProtoMessage() {}
 
 func (x *Verification) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4019,7 +4089,7 @@ func (x *Verification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verification.ProtoReflect.Descriptor instead.
 func (*Verification) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Verification) GetFiles() uint64 {
@@ -4057,7 +4127,7 @@ type FileProblem struct {
 
 func (x *FileProblem) Reset() {
 	*x = FileProblem{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4139,7 @@ func (x *FileProblem) String() string {
 func (*FileProblem) ProtoMessage() {}
 
 func (x *FileProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4152,7 @@ func (x *FileProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileProblem.ProtoReflect.Descriptor instead.
 func (*FileProblem) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FileProblem) GetOperator() string {
@@ -4130,7 +4200,7 @@ type OperatorParallelism struct {
 
 func (x *OperatorParallelism) Reset() {
 	*x = OperatorParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4212,7 @@ func (x *OperatorParallelism) String() string {
 func (*OperatorParallelism) ProtoMessage() {}
 
 func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4225,7 @@ func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorParallelism.ProtoReflect.Descriptor instead.
 func (*OperatorParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OperatorParallelism) GetUid() string {
@@ -4182,7 +4252,7 @@ type UIDMapping struct {
 
 func (x *UIDMapping) Reset() {
 	*x = UIDMapping{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4194,7 +4264,7 @@ func (x *UIDMapping) String() string {
 func (*UIDMapping) ProtoMessage() {}
 
 func (x *UIDMapping) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4207,7 +4277,7 @@ func (x *UIDMapping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UIDMapping.ProtoReflect.Descriptor instead.
 func (*UIDMapping) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UIDMapping) GetFrom() string {
@@ -4239,7 +4309,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4251,7 +4321,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4264,7 +4334,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Intent) GetKind() Intent_Kind {
@@ -4327,7 +4397,7 @@ type JobResult struct {
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4339,7 +4409,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4352,7 +4422,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JobResult) GetState() string {
@@ -4451,7 +4521,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4533,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4546,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClusterRecord) GetIncarnation() string {
@@ -4507,7 +4577,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4589,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4602,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Location) GetName() string {
@@ -4576,7 +4646,7 @@ type Exclusions struct {
 
 func (x *Exclusions) Reset() {
 	*x = Exclusions{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4658,7 @@ func (x *Exclusions) String() string {
 func (*Exclusions) ProtoMessage() {}
 
 func (x *Exclusions) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4671,7 @@ func (x *Exclusions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusions.ProtoReflect.Descriptor instead.
 func (*Exclusions) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Exclusions) GetDrained() []*Exclusion {
@@ -4640,7 +4710,7 @@ type JobBlock struct {
 
 func (x *JobBlock) Reset() {
 	*x = JobBlock{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +4722,7 @@ func (x *JobBlock) String() string {
 func (*JobBlock) ProtoMessage() {}
 
 func (x *JobBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +4735,7 @@ func (x *JobBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock.ProtoReflect.Descriptor instead.
 func (*JobBlock) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *JobBlock) GetJobId() string {
@@ -4715,7 +4785,7 @@ type Exclusion struct {
 
 func (x *Exclusion) Reset() {
 	*x = Exclusion{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4727,7 +4797,7 @@ func (x *Exclusion) String() string {
 func (*Exclusion) ProtoMessage() {}
 
 func (x *Exclusion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4740,7 +4810,7 @@ func (x *Exclusion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusion.ProtoReflect.Descriptor instead.
 func (*Exclusion) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Exclusion) GetName() string {
@@ -4787,7 +4857,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4869,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4882,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Upload) GetId() string {
@@ -4878,7 +4948,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4890,7 +4960,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4903,7 +4973,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LeaderRecord) GetRestAddress() string {
@@ -4952,7 +5022,7 @@ type JobBlock_Location struct {
 
 func (x *JobBlock_Location) Reset() {
 	*x = JobBlock_Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5034,7 @@ func (x *JobBlock_Location) String() string {
 func (*JobBlock_Location) ProtoMessage() {}
 
 func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5047,7 @@ func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock_Location.ProtoReflect.Descriptor instead.
 func (*JobBlock_Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39, 0}
 }
 
 func (x *JobBlock_Location) GetHost() string {
@@ -5191,7 +5261,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xd6\x06\n" +
+	"\x05value\"\xfc\x06\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -5216,7 +5286,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\astandby\x18\x15 \x01(\bR\astandby\x12\x15\n" +
 	"\x06run_id\x18\x16 \x01(\tR\x05runId\x12@\n" +
 	"\rrestore_point\x18( \x01(\v2\x1b.weir.meta.v1.SnapshotPointR\frestorePoint\x12%\n" +
-	"\x0erepeat_warning\x18) \x01(\tR\rrepeatWarningJ\x04\b\b\x10\t\"\xe1\x01\n" +
+	"\x0erepeat_warning\x18) \x01(\tR\rrepeatWarning\x12$\n" +
+	"\rrepeated_jobs\x18\xa0\x01 \x03(\tR\frepeatedJobsJ\x04\b\b\x10\t\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +
@@ -5338,7 +5409,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tunaligned\x18\x0e \x01(\bR\tunaligned\x12\x1c\n" +
 	"\tsavepoint\x18\x0f \x01(\tR\tsavepoint\x12A\n" +
 	"\x0esavepoint_type\x18\x10 \x01(\x0e2\x1a.weir.meta.v1.SnapshotTypeR\rsavepointType\x12+\n" +
-	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\xce\b\n" +
+	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\x82\t\n" +
 	"\tOperation\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x120\n" +
@@ -5367,7 +5438,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vsnapshot_id\x18= \x01(\tR\n" +
 	"snapshotId\x12\x1e\n" +
 	"\vtaken_at_ms\x18> \x01(\x03R\ttakenAtMs\x12\x16\n" +
-	"\x06verify\x18P \x01(\bR\x06verify\"\xa1\x01\n" +
+	"\x06verify\x18P \x01(\bR\x06verify\x122\n" +
+	"\bsuspects\x18Q \x01(\v2\x16.weir.meta.v1.SuspectsR\bsuspects\"\xa1\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fKIND_CHECKPOINT\x10\x01\x12\x12\n" +
@@ -5381,7 +5453,10 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11STATE_IN_PROGRESS\x10\x01\x12\x13\n" +
 	"\x0fSTATE_COMPLETED\x10\x02\x12\x10\n" +
-	"\fSTATE_FAILED\x10\x03\"o\n" +
+	"\fSTATE_FAILED\x10\x03\"4\n" +
+	"\bSuspects\x12\x12\n" +
+	"\x04runs\x18\x01 \x03(\tR\x04runs\x12\x14\n" +
+	"\x05files\x18\x02 \x03(\tR\x05files\"o\n" +
 	"\fVerification\x12\x14\n" +
 	"\x05files\x18\x01 \x01(\x04R\x05files\x125\n" +
 	"\bproblems\x18\x02 \x03(\v2\x19.weir.meta.v1.FileProblemR\bproblems\x12\x12\n" +
@@ -5524,7 +5599,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -5563,21 +5638,22 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*DamagedFile)(nil),          // 34: weir.meta.v1.DamagedFile
 	(*CheckpointRecord)(nil),     // 35: weir.meta.v1.CheckpointRecord
 	(*Operation)(nil),            // 36: weir.meta.v1.Operation
-	(*Verification)(nil),         // 37: weir.meta.v1.Verification
-	(*FileProblem)(nil),          // 38: weir.meta.v1.FileProblem
-	(*OperatorParallelism)(nil),  // 39: weir.meta.v1.OperatorParallelism
-	(*UIDMapping)(nil),           // 40: weir.meta.v1.UIDMapping
-	(*Intent)(nil),               // 41: weir.meta.v1.Intent
-	(*JobResult)(nil),            // 42: weir.meta.v1.JobResult
-	(*ClusterRecord)(nil),        // 43: weir.meta.v1.ClusterRecord
-	(*Location)(nil),             // 44: weir.meta.v1.Location
-	(*Exclusions)(nil),           // 45: weir.meta.v1.Exclusions
-	(*JobBlock)(nil),             // 46: weir.meta.v1.JobBlock
-	(*Exclusion)(nil),            // 47: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 48: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 49: weir.meta.v1.LeaderRecord
-	nil,                          // 50: weir.meta.v1.JobResult.CommittedEntry
-	(*JobBlock_Location)(nil),    // 51: weir.meta.v1.JobBlock.Location
+	(*Suspects)(nil),             // 37: weir.meta.v1.Suspects
+	(*Verification)(nil),         // 38: weir.meta.v1.Verification
+	(*FileProblem)(nil),          // 39: weir.meta.v1.FileProblem
+	(*OperatorParallelism)(nil),  // 40: weir.meta.v1.OperatorParallelism
+	(*UIDMapping)(nil),           // 41: weir.meta.v1.UIDMapping
+	(*Intent)(nil),               // 42: weir.meta.v1.Intent
+	(*JobResult)(nil),            // 43: weir.meta.v1.JobResult
+	(*ClusterRecord)(nil),        // 44: weir.meta.v1.ClusterRecord
+	(*Location)(nil),             // 45: weir.meta.v1.Location
+	(*Exclusions)(nil),           // 46: weir.meta.v1.Exclusions
+	(*JobBlock)(nil),             // 47: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 48: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 49: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 50: weir.meta.v1.LeaderRecord
+	nil,                          // 51: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 52: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	10, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -5606,8 +5682,8 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	8,  // 23: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
 	9,  // 24: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
 	4,  // 25: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
-	40, // 26: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
-	39, // 27: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	41, // 26: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
+	40, // 27: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
 	25, // 28: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
 	30, // 29: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
 	14, // 30: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
@@ -5624,21 +5700,22 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	5,  // 41: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
 	6,  // 42: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
 	3,  // 43: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
-	39, // 44: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	37, // 45: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
-	38, // 46: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
-	7,  // 47: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
-	23, // 48: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	50, // 49: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	47, // 50: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	47, // 51: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	46, // 52: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
-	51, // 53: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	40, // 44: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	38, // 45: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
+	37, // 46: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
+	39, // 47: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
+	7,  // 48: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
+	23, // 49: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
+	51, // 50: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	48, // 51: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	48, // 52: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	47, // 53: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	52, // 54: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -5659,7 +5736,7 @@ func file_proto_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -185,7 +185,9 @@ type Poison struct {
 	Region    uint32                 `protobuf:"varint,4,opt,name=region,proto3" json:"region,omitempty"`     // index of the failover region
 	// A hash of the operator and the key, if that operator or one upstream of it has keyed state, which
 	// may then be the cause. Otherwise 0.
-	State         uint64 `protobuf:"fixed64,5,opt,name=state,proto3" json:"state,omitempty"`
+	State uint64 `protobuf:"fixed64,5,opt,name=state,proto3" json:"state,omitempty"`
+	// Why the record is not skipped automatically, or "". It is absent in the entries of earlier releases.
+	NotSkipped    *string `protobuf:"bytes,6,opt,name=not_skipped,json=notSkipped,proto3,oneof" json:"not_skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,13 @@ func (x *Poison) GetState() uint64 {
 		return x.State
 	}
 	return 0
+}
+
+func (x *Poison) GetNotSkipped() string {
+	if x != nil && x.NotSkipped != nil {
+		return *x.NotSkipped
+	}
+	return ""
 }
 
 // Skip is the decision to drop a source record. It is stored at skips/{lineage}/{record id}
@@ -440,13 +449,16 @@ const file_proto_metapb_skips_proto_rawDesc = "" +
 	"\x05hosts\x18_ \x03(\v2#.weir.meta.v1.Diagnosis.HostFailureR\x05hosts\x1a7\n" +
 	"\vHostFailure\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\tR\x04host\"\xa6\x01\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\"\xdc\x01\n" +
 	"\x06Poison\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.weir.meta.v1.FailedRecordR\x06record\x12\x1e\n" +
 	"\vfound_at_ms\x18\x02 \x01(\x03R\tfoundAtMs\x12\x1a\n" +
 	"\brestarts\x18\x03 \x01(\rR\brestarts\x12\x16\n" +
 	"\x06region\x18\x04 \x01(\rR\x06region\x12\x14\n" +
-	"\x05state\x18\x05 \x01(\x06R\x05state\"\x81\x02\n" +
+	"\x05state\x18\x05 \x01(\x06R\x05state\x12$\n" +
+	"\vnot_skipped\x18\x06 \x01(\tH\x00R\n" +
+	"notSkipped\x88\x01\x01B\x0e\n" +
+	"\f_not_skipped\"\x81\x02\n" +
 	"\x04Skip\x12,\n" +
 	"\x06poison\x18\x01 \x01(\v2\x14.weir.meta.v1.PoisonR\x06poison\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x15\n" +
@@ -497,6 +509,7 @@ func file_proto_metapb_skips_proto_init() {
 		return
 	}
 	file_proto_metapb_poison_proto_init()
+	file_proto_metapb_skips_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -5260,13 +5260,12 @@ func (x *SubtaskStatus) GetCause() *Cause {
 // Cause has the facts about a failure that the JobManager acts on. Programs of earlier releases send
 // only a text, from which the JobManager derives the Cause when the message arrives.
 type Cause struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	PeerWorker uint64                 `protobuf:"varint,1,opt,name=peer_worker,json=peerWorker,proto3" json:"peer_worker,omitempty"` // id of the worker to which a data connection has failed, or 0
-	PeerSilent bool                   `protobuf:"varint,2,opt,name=peer_silent,json=peerSilent,proto3" json:"peer_silent,omitempty"` // that worker has not responded within the deadline
-	// The ids of the runs, and the names of the files, that a read has found damaged or missing.
-	DamagedRuns   []string `protobuf:"bytes,3,rep,name=damaged_runs,json=damagedRuns,proto3" json:"damaged_runs,omitempty"`
-	DamagedFiles  []string `protobuf:"bytes,4,rep,name=damaged_files,json=damagedFiles,proto3" json:"damaged_files,omitempty"`
-	DiskFull      bool     `protobuf:"varint,5,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // a file in the worker's data folder has found no space
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PeerWorker    uint64                 `protobuf:"varint,1,opt,name=peer_worker,json=peerWorker,proto3" json:"peer_worker,omitempty"` // id of the worker to which a data connection has failed, or 0
+	PeerSilent    bool                   `protobuf:"varint,2,opt,name=peer_silent,json=peerSilent,proto3" json:"peer_silent,omitempty"` // that worker has not responded within the deadline
+	Suspects      *metapb.Suspects       `protobuf:"bytes,3,opt,name=suspects,proto3" json:"suspects,omitempty"`
+	DiskFailed    bool                   `protobuf:"varint,4,opt,name=disk_failed,json=diskFailed,proto3" json:"disk_failed,omitempty"` // an operation on a file in the worker's data folder has failed
+	DiskFull      bool                   `protobuf:"varint,5,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`       // a file in the worker's data folder has found no space
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5315,18 +5314,18 @@ func (x *Cause) GetPeerSilent() bool {
 	return false
 }
 
-func (x *Cause) GetDamagedRuns() []string {
+func (x *Cause) GetSuspects() *metapb.Suspects {
 	if x != nil {
-		return x.DamagedRuns
+		return x.Suspects
 	}
 	return nil
 }
 
-func (x *Cause) GetDamagedFiles() []string {
+func (x *Cause) GetDiskFailed() bool {
 	if x != nil {
-		return x.DamagedFiles
+		return x.DiskFailed
 	}
-	return nil
+	return false
 }
 
 func (x *Cause) GetDiskFull() bool {
@@ -8125,14 +8124,15 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eSTATE_FINISHED\x10\x03\x12\x12\n" +
 	"\x0eSTATE_CANCELED\x10\x04\x12\x10\n" +
 	"\fSTATE_FAILED\x10\x05J\x04\b\t\x10\n" +
-	"\"\xae\x01\n" +
+	"\"\xbb\x01\n" +
 	"\x05Cause\x12\x1f\n" +
 	"\vpeer_worker\x18\x01 \x01(\x04R\n" +
 	"peerWorker\x12\x1f\n" +
 	"\vpeer_silent\x18\x02 \x01(\bR\n" +
-	"peerSilent\x12!\n" +
-	"\fdamaged_runs\x18\x03 \x03(\tR\vdamagedRuns\x12#\n" +
-	"\rdamaged_files\x18\x04 \x03(\tR\fdamagedFiles\x12\x1b\n" +
+	"peerSilent\x122\n" +
+	"\bsuspects\x18\x03 \x01(\v2\x16.weir.meta.v1.SuspectsR\bsuspects\x12\x1f\n" +
+	"\vdisk_failed\x18\x04 \x01(\bR\n" +
+	"diskFailed\x12\x1b\n" +
 	"\tdisk_full\x18\x05 \x01(\bR\bdiskFull\"\x9a\x02\n" +
 	"\x11TriggerCheckpoint\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12\x12\n" +
@@ -8478,8 +8478,9 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*metapb.ChannelState)(nil),       // 98: weir.meta.v1.ChannelState
 	(*metapb.Run)(nil),                // 99: weir.meta.v1.Run
 	(*metapb.Schema)(nil),             // 100: weir.meta.v1.Schema
-	(*metapb.OperatorSnapshot)(nil),   // 101: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 102: weir.meta.v1.OperatorKind
+	(*metapb.Suspects)(nil),           // 101: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 102: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 103: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8582,51 +8583,52 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	1,   // 97: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
 	88,  // 98: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
 	57,  // 99: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	44,  // 100: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 101: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	57,  // 102: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	45,  // 103: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	44,  // 104: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	44,  // 105: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	44,  // 106: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 107: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	101, // 108: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	70,  // 109: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	44,  // 110: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 111: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 112: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	57,  // 113: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	44,  // 114: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 115: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	44,  // 116: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 117: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	77,  // 118: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	24,  // 119: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	75,  // 120: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	102, // 121: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	83,  // 122: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	84,  // 123: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	85,  // 124: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	78,  // 125: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	76,  // 126: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	80,  // 127: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	44,  // 128: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	57,  // 129: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	20,  // 130: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 131: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 132: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	35,  // 133: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 134: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	27,  // 135: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 136: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 137: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	37,  // 138: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 139: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	135, // [135:140] is the sub-list for method output_type
-	130, // [130:135] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	101, // 100: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	44,  // 101: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 102: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	57,  // 103: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	45,  // 104: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	44,  // 105: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	44,  // 106: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	44,  // 107: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 108: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	102, // 109: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	70,  // 110: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	44,  // 111: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	44,  // 112: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 113: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	57,  // 114: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	44,  // 115: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 116: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	44,  // 117: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	45,  // 118: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	77,  // 119: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	24,  // 120: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	75,  // 121: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	103, // 122: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	83,  // 123: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	84,  // 124: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	85,  // 125: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	78,  // 126: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	76,  // 127: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	80,  // 128: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	44,  // 129: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	57,  // 130: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	20,  // 131: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 132: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 133: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	35,  // 134: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 135: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	27,  // 136: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 137: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 138: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	37,  // 139: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 140: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	136, // [136:141] is the sub-list for method output_type
+	131, // [131:136] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
