@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
 )
 
 // OwnedStore stores the files of Owned. The runtime provides it.
@@ -129,7 +130,8 @@ func (o *Owned) Getter(name string) func() ([]byte, error) {
 			return nil, fmt.Errorf("read task-owned file %s: %w", name, err)
 		}
 		if sum := sha256.Sum256(b); !bytes.Equal(sum[:], f.Digest) {
-			return nil, fmt.Errorf("task-owned file %s is damaged: %d bytes with digest %x, want %d with %x", name, len(b), sum, f.Size, f.Digest)
+			err := fmt.Errorf("task-owned file %s is damaged: %d bytes with digest %x, want %d with %x", name, len(b), sum, f.Size, f.Digest)
+			return nil, statebackend.Suspect("", cmp.Or(f.File, f.Name), err)
 		}
 		return b, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
 )
@@ -31,12 +32,23 @@ func (p *Problem) Error() string {
 // come from reading the disk.
 func (p *Problem) Unwrap() []error {
 	if errors.Is(p.Err, run.ErrCorrupt) || errors.Is(p.Err, objstore.ErrNotFound) {
-		return []error{ErrDamaged, p.Err}
+		return []error{ErrDamaged, p.suspect()}
 	}
 	if errors.Is(p.Err, run.ErrFormat) {
 		return []error{ErrNewer, p.Err}
 	}
+	if p.File != "" {
+		return []error{p.suspect()}
+	}
 	return []error{p.Err}
+}
+
+// suspect returns p.Err, marked with the run and the file.
+func (p *Problem) suspect() error {
+	if !p.InRun() {
+		return statebackend.Suspect("", p.File, p.Err)
+	}
+	return statebackend.Suspect(p.Run, p.File, p.Err)
 }
 
 // InRun reports whether the file belongs to keyed state. For other files, Run has a description in

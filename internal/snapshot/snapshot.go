@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
 )
@@ -63,6 +64,9 @@ func OpenFile(ctx context.Context, path, name string) (*Snapshot, error) {
 		s.Meta, err = decode(file)
 	} else if errors.Is(err, objstore.ErrNotFound) {
 		err = fmt.Errorf("%w: %s", ErrNotFound, describeFolder(ctx, store, folder))
+	}
+	if errors.Is(err, ErrDamaged) {
+		err = statebackend.Suspect("", objstore.Join(folder, name), err)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), s.Close())

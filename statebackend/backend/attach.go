@@ -47,7 +47,7 @@ func (l *List) attachRestored(ctx context.Context) (err error) {
 			files = appendFiles(files, e, e.cold)
 		}
 		if err != nil {
-			return fmt.Errorf("run %s: %w", e.run.ID, err)
+			return runError(e, err)
 		}
 	}
 	if err := eachFile(files, func(f restoredFile) error { return l.attach(ctx, f.e, f.coldFile) }); err != nil {

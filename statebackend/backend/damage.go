@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -21,6 +22,14 @@ type damage struct {
 
 func isDamage(err error) bool {
 	return errors.Is(err, run.ErrCorrupt) || errors.Is(err, run.ErrFormat) || errors.Is(err, objstore.ErrNotFound)
+}
+
+// runError adds the run to an error of reading or copying it. Damage makes the run suspect.
+func runError(e *entry, err error) error {
+	if isDamage(err) || errors.Is(err, fs.ErrNotExist) {
+		err = statebackend.Suspect(e.run.ID, "", err)
+	}
+	return fmt.Errorf("run %s: %w", e.run.ID, err)
 }
 
 // noteDamage records err, the result of reading runs, if it means that one of them is damaged, and

@@ -180,7 +180,7 @@ func (l *List) writeOlderInline(entries []*entry) (err error) {
 	for i, e := range entries {
 		if e.run.Inline != nil && i < len(entries)-1 && e.own {
 			if entries[i], err = l.writeInline(e); err != nil {
-				return fmt.Errorf("run %s: %w", e.run.ID, err)
+				return runError(e, err)
 			}
 		}
 	}

@@ -294,7 +294,7 @@ func (l *List) storeAll(ctx context.Context, entries []*entry, m *member, st *st
 	}
 	places, err := h.wait(ctx, m.p)
 	if err != nil {
-		return fmt.Errorf("run %s: %w", packed[0].e.run.ID, err)
+		return runError(packed[0].e, err)
 	}
 	for i, at := range places {
 		packed[i].e.places[packed[i].n] = at
@@ -319,7 +319,7 @@ func (l *List) unpack(ctx context.Context, entries []*entry) error {
 				continue
 			}
 			if err := l.storeFile(ctx, f); err != nil {
-				return fmt.Errorf("run %s: %w", e.run.ID, err)
+				return runError(e, err)
 			}
 			e.places[n] = place{object: f.Name}
 		}

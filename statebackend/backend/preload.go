@@ -235,7 +235,7 @@ func (s *Standby) copyRuns(ctx context.Context, runs []*entry) error {
 		case needsRewrite(e.run) && l.o.Cold:
 			r, err := l.rewrite(ctx, e, l.name())
 			if err != nil {
-				return fmt.Errorf("preload run %s: %w", e.run.ID, err)
+				return fmt.Errorf("preload %w", runError(e, err))
 			}
 			s.addCopy(e, r)
 		default:
@@ -271,7 +271,7 @@ func (s *Standby) readIndexes(runs []*entry, budget int64) error {
 			}
 			f.filtered = true
 			if _, err := cold.index(f); err != nil {
-				return fmt.Errorf("preload the index of run %s: %w", e.run.ID, err)
+				return fmt.Errorf("preload the index of %w", runError(e, err))
 			}
 		}
 	}

@@ -40,10 +40,16 @@ func (e *CorruptError) Error() string {
 	return s
 }
 
-// Unwrap makes errors.Is(err, ErrCorrupt) true.
+// Unwrap makes errors.Is(err, ErrCorrupt) true, and marks the file as suspect.
 func (e *CorruptError) Unwrap() []error {
+	corrupt := statebackend.Suspect(e.Run, e.File, ErrCorrupt)
 	if e.Err == nil {
-		return []error{ErrCorrupt}
+		return []error{corrupt}
 	}
-	return []error{ErrCorrupt, e.Err}
+	return []error{corrupt, e.Err}
+}
+
+// fileError describes a failed operation on a file of a run, and marks the file as suspect.
+func fileError(verb, run, file string, err error) error {
+	return statebackend.Suspect(run, file, fmt.Errorf("%s run %s, file %s: %w", verb, run, file, err))
 }

@@ -280,7 +280,7 @@ func (c *Cursor) readBlock(h block.Handle) ([]byte, error) {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, c.corrupt(errors.New("the file ends within a block"))
 	case err != nil:
-		return nil, fmt.Errorf("read run %s, file %s: read %d bytes at offset %d: %w", c.x.run, c.x.file, h.Length, h.Offset, err)
+		return nil, fileError("read", c.x.run, c.x.file, fmt.Errorf("read %d bytes at offset %d: %w", h.Length, h.Offset, err))
 	}
 	data, err := c.buffer.open(c.x.checksum, h)
 	if err != nil {

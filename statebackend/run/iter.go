@@ -176,7 +176,7 @@ func (it *Iter) advance() {
 				continue
 			}
 			if r, it.err = it.run.openFile(it.ctx, f, it.open); it.err != nil {
-				it.err = fmt.Errorf("open run %s, file %s: %w", it.run.ID, f.Name, it.err)
+				it.err = fileError("open", it.run.ID, f.Name, it.err)
 				return
 			}
 			it.ahead = aheadReader{Reader: r, buf: it.ahead.buf[:0], next: -1}

@@ -34,7 +34,7 @@ func (p Part) Whole() bool {
 func (p Part) Open(ctx context.Context, open Opener) (r objstore.Reader, tail []byte, err error) {
 	f := p.Run.Files[p.File]
 	if r, err = p.Run.openFile(ctx, f, open); err != nil {
-		return nil, nil, fmt.Errorf("open run %s, file %s: %w", p.Run.ID, f.Name, err)
+		return nil, nil, fileError("open", p.Run.ID, f.Name, err)
 	}
 	if tail, err = (&Table{run: p.Run.ID, file: f}).readTail(r, nil); err != nil {
 		r.Close()
@@ -64,7 +64,7 @@ func (p Part) Read(r objstore.Reader, b []byte, off int64) error {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return &CorruptError{Run: p.Run.ID, File: name, Offset: off, What: "read", Want: fmt.Sprintf("%d bytes", len(b)), Got: "an earlier end of the file"}
 	case err != nil:
-		return fmt.Errorf("copy run %s, file %s: read %d bytes at offset %d: %w", p.Run.ID, name, len(b), off, err)
+		return fileError("copy", p.Run.ID, name, fmt.Errorf("read %d bytes at offset %d: %w", len(b), off, err))
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (c *Cursor) readPlain(b plainBlock) ([]byte, error) {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, c.corrupt(errors.New("the file ends within a block"))
 	case err != nil:
-		return nil, fmt.Errorf("read run %s, file %s: read %d bytes at offset %d: %w", c.x.run, c.x.file, b.size, b.at, err)
+		return nil, fileError("read", c.x.run, c.x.file, fmt.Errorf("read %d bytes at offset %d: %w", b.size, b.at, err))
 	}
 	data, err := c.plain.open(b)
 	if err != nil {

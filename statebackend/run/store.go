@@ -50,7 +50,7 @@ func (r Run) CheckFile(ctx context.Context, n int, open Opener) error {
 	f := r.Files[n]
 	rd, err := r.openFile(ctx, f, open)
 	if err != nil {
-		return fmt.Errorf("open run %s, file %s: %w", r.ID, f.Name, err)
+		return fileError("open", r.ID, f.Name, err)
 	}
 	t, err := Open(ctx, rd, r.ID, n, f) // closes rd if it fails
 	if err != nil {
@@ -65,7 +65,7 @@ func (r Run) CheckTail(ctx context.Context, n int, open Opener) error {
 	f := r.Files[n]
 	rd, err := r.openFile(ctx, f, open)
 	if err != nil {
-		return fmt.Errorf("open run %s, file %s: %w", r.ID, f.Name, err)
+		return fileError("open", r.ID, f.Name, err)
 	}
 	b := tails.Get().(*[]byte)
 	defer tails.Put(b)
@@ -82,7 +82,7 @@ func (r Run) CopyFile(ctx context.Context, n int, open Opener, w io.Writer) erro
 	f := r.Files[n]
 	rd, err := r.openFile(ctx, f, open)
 	if err != nil {
-		return fmt.Errorf("copy run %s, file %s: %w", r.ID, f.Name, err)
+		return fileError("copy", r.ID, f.Name, err)
 	}
 	defer rd.Close()
 	return verify(ctx, r.ID, f, rd, w)
@@ -110,7 +110,7 @@ func (r Run) inlineFile() File {
 func (r Run) verifyFile(ctx context.Context, f File, open Opener) error {
 	rd, err := r.openFile(ctx, f, open)
 	if err != nil {
-		return fmt.Errorf("verify run %s, file %s: %w", r.ID, f.Name, err)
+		return fileError("verify", r.ID, f.Name, err)
 	}
 	defer rd.Close()
 	return verify(ctx, r.ID, f, rd, io.Discard)
@@ -127,18 +127,18 @@ func verify(ctx context.Context, id string, f File, r objstore.Reader, to io.Wri
 	buf := make([]byte, min(f.Size, 256<<10))
 	for off := int64(0); off < f.Size; {
 		if err := context.Cause(ctx); err != nil {
-			return fmt.Errorf("verify run %s, file %s: %w", id, f.Name, err)
+			return fileError("verify", id, f.Name, err)
 		}
 		b := buf[:min(int64(len(buf)), f.Size-off)]
 		if err := objstore.ReadFull(r, b, off); err != nil {
 			if errors.Is(err, io.ErrUnexpectedEOF) {
 				return corrupt(off, "read", fmt.Sprintf("%d bytes", len(b)), "an earlier end of the file")
 			}
-			return fmt.Errorf("verify run %s, file %s: read %d bytes at offset %d: %w", id, f.Name, len(b), off, err)
+			return fileError("verify", id, f.Name, fmt.Errorf("read %d bytes at offset %d: %w", len(b), off, err))
 		}
 		hash.Write(b)
 		if _, err := to.Write(b); err != nil {
-			return fmt.Errorf("copy run %s, file %s: %w", id, f.Name, err)
+			return fileError("copy", id, f.Name, err)
 		}
 		off += int64(len(b))
 	}

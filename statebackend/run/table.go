@@ -43,7 +43,7 @@ func Open(ctx context.Context, r objstore.Reader, id string, number int, f File)
 
 func (t *Table) open(ctx context.Context, r objstore.Reader, number int) (err error) {
 	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("open run %s, file %s: %w", t.run, t.file.Name, err)
+		return fileError("open", t.run, t.file.Name, err)
 	}
 	tail, err := t.readTail(r, nil)
 	if err != nil {
@@ -75,7 +75,7 @@ func (t *Table) readTail(r objstore.Reader, buf []byte) (tail []byte, err error)
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			return buf, t.corrupt(from, "tail", fmt.Sprintf("%d bytes", f.TailSize), "an earlier end of the file")
 		}
-		return buf, fmt.Errorf("open run %s, file %s: read its tail: %w", t.run, f.Name, err)
+		return buf, fileError("open", t.run, f.Name, fmt.Errorf("read its tail: %w", err))
 	}
 	if got := digest(tail); !bytes.Equal(got, f.TailDigest) {
 		return buf, t.corrupt(from, "digest of the tail", fmt.Sprintf("%x", f.TailDigest), fmt.Sprintf("%x", got))
@@ -119,7 +119,7 @@ func (t *Table) Close() error {
 		err = t.rd.Close()
 	}
 	if err != nil {
-		return fmt.Errorf("close run %s, file %s: %w", t.run, t.file.Name, err)
+		return fileError("close", t.run, t.file.Name, err)
 	}
 	return nil
 }
@@ -146,13 +146,13 @@ func (t *Table) guard(verb string, f func() error) (err error) {
 // that error, otherwise a CorruptError.
 func (t *Table) failed(verb string, err error) error {
 	if errors.Is(err, ErrFormat) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s run %s, file %s: %w", verb, t.run, t.file.Name, err)
+		return fileError(verb, t.run, t.file.Name, err)
 	}
 	if e := t.rd.failed.Load(); e != nil {
 		if e.short {
 			return t.corrupt(e.offset, "read", fmt.Sprintf("%d bytes", e.length), "an earlier end of the file")
 		}
-		return fmt.Errorf("%s run %s, file %s: read %d bytes at offset %d: %w", verb, t.run, t.file.Name, e.length, e.offset, e.err)
+		return fileError(verb, t.run, t.file.Name, fmt.Errorf("read %d bytes at offset %d: %w", e.length, e.offset, e.err))
 	}
 	return &CorruptError{Run: t.run, File: t.file.Name, Offset: t.rd.last.Load(), What: verb, Err: err}
 }

@@ -49,8 +49,7 @@ type PeerError struct {
 	Silent bool
 }
 
-// Error implements error. The JobManager recognizes the text up to the colon, in the failures of
-// workers of all releases (see package execgraph), so that must not change.
+// Error implements error. JobManagers of earlier releases recognize the text up to the colon.
 func (e *PeerError) Error() string {
 	return fmt.Sprintf("exchange records with worker %s: %v", e.Worker, e.Err)
 }

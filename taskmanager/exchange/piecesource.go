@@ -57,7 +57,12 @@ func (s PieceSource) open(ctx context.Context) (r objstore.Reader, offset int64,
 
 // scan reads the source from its beginning, and passes it to give in blocks of whole pieces. take returns the buffer
 // for each block; give owns it afterwards. scan compares the digest of the source before it passes the last block.
-func (s PieceSource) scan(ctx context.Context, take func() ([]byte, error), give func(pieces []byte) error) error {
+func (s PieceSource) scan(ctx context.Context, take func() ([]byte, error), give func(pieces []byte) error) (err error) {
+	defer func() {
+		if errors.Is(err, statebackend.ErrCorrupt) || errors.Is(err, objstore.ErrNotFound) {
+			err = statebackend.Suspect("", s.State.File, err)
+		}
+	}()
 	r, offset, err := s.open(ctx)
 	if err != nil {
 		return err

@@ -75,6 +75,7 @@ func History(ctx context.Context, snapshots []api.Snapshot, q api.EntryQuery, f 
 				misfit = cmp.Or(misfit, err)
 			}
 			v.Problem = problem(ctx, s.Path, err)
+			v.Cause = err
 			pending = append(pending, v)
 			continue
 		}
