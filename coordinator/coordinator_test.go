@@ -248,7 +248,7 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 	case "stop":
 		return []Event{Stop{}}
 	case "read-failed":
-		return []Event{ReadFailed{d.Input}}
+		return []Event{ReadFailed{suspects(d)}}
 	case "whole", "damaged", "unreadable":
 		problem := map[string]string{"damaged": "the file is missing", "unreadable": "timeout"}[d.Cmd]
 		return []Event{FileVerified{text(d, "file", ""), d.Cmd == "damaged", problem}}
@@ -297,7 +297,7 @@ func (h *harness) fromSubtasks(d *datadriven.TestData, id stream.CheckpointID) [
 		case "run":
 			all = append(all, SubtaskRunning{x})
 		case "decline":
-			all = append(all, Declined{id, x, cmp.Or(d.Input, "disk full")})
+			all = append(all, Declined{id, x, cmp.Or(d.Input, "disk full"), suspects(d)})
 		case "committed":
 			all = append(all, Committed{id, x})
 		case "phase":
@@ -491,4 +491,9 @@ func TestInlineLimit(t *testing.T) {
 	if got := InlineLimit(5<<20, true, 100); got != 192<<20/100 {
 		t.Errorf("all inline, of 100 subtasks: %d", got)
 	}
+}
+
+// suspects returns the arguments run and file of a failed read.
+func suspects(d *datadriven.TestData) *metapb.Suspects {
+	return &metapb.Suspects{Runs: strings.Fields(text(d, "run", "")), Files: strings.Fields(text(d, "file", ""))}
 }

@@ -204,12 +204,13 @@ type Timings struct {
 	ProcessedBytes                                   uint64 // bytes processed between the first barrier and the last
 }
 
-// Declined reports that a subtask can't take part in a checkpoint. Reason is also handled as in
+// Declined reports that a subtask can't take part in a checkpoint. Suspects is handled as in
 // ReadFailed, and that is all if ID is 0.
 type Declined struct {
 	ID        stream.CheckpointID
 	Execution job.Execution
 	Reason    string
+	Suspects  *metapb.Suspects
 }
 
 // InputEnded reports that a subtask will get no more records and has passed the end of input
@@ -283,9 +284,9 @@ type FileVerified struct {
 	Problem string
 }
 
-// ReadFailed reports the error of any reader of snapshots. It has an effect only if Problem is about
-// damage, and names a run or a file of the newest checkpoint.
-type ReadFailed struct{ Problem string }
+// ReadFailed reports the error of any reader of snapshots. It has an effect only if Suspects names
+// a run or a file of the newest checkpoint.
+type ReadFailed struct{ Suspects *metapb.Suspects }
 
 // FolderChecked is the result of CheckFolder.
 type FolderChecked struct {

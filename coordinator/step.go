@@ -199,7 +199,7 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Acked:
 		effects = c.acked(now, e, effects)
 	case Declined:
-		effects = c.suspectNamed(now, e.Reason, effects) // first, so that a rescale waits
+		effects = c.suspectNamed(now, e.Suspects, effects) // first, so that a rescale waits
 		if p := c.pendingPart(e.ID, e.Execution); p != nil {
 			effects = c.abort(now, c.find(e.ID), SubtaskRefused, c.name(e.Execution)+": "+e.Reason, effects)
 		}
@@ -231,7 +231,7 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case FileVerified:
 		effects = c.fileVerified(now, e, effects)
 	case ReadFailed:
-		effects = c.suspectNamed(now, e.Problem, effects)
+		effects = c.suspectNamed(now, e.Suspects, effects)
 	default:
 		panic(fmt.Sprintf("weir: BUG: coordinator gets unknown event %T", event))
 	}

@@ -3,10 +3,10 @@ package coordinator
 import (
 	"maps"
 	"path"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/weirstream/weir/proto/metapb"
 )
 
 // Any reader may find damage: a savepoint, a merge, a standby, another job, a request for entries.
@@ -14,30 +14,21 @@ import (
 // makes files suspect. The verification reads these first, and alone decides whether they are
 // damaged. Until then the job is protected as if they were, except that stops and rescales wait
 // instead of being refused (I53).
-//
-// Readers run in other processes and may be of other releases, so all that they have in common is
-// the text of their errors, which names the run or the file.
 
-// damageInText matches the errors of reading a damaged or missing file.
-var damageInText = regexp.MustCompile(`run \S+, file |damaged|corrupt|object not found|no such file`)
-
-// suspectNamed makes the files of the newest checkpoint suspect that the error text names, if it is
-// about damage.
-func (c *Coordinator) suspectNamed(now time.Time, text string, effects []Effect) []Effect {
+// suspectNamed makes the files of the newest checkpoint suspect that s names. s may be nil.
+func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []Effect) []Effect {
 	d := c.newestUsable()
-	if d == nil || !c.verifies() || !damageInText.MatchString(text) {
+	if d == nil || !c.verifies() || s == nil {
 		return effects
 	}
-	words := map[string]bool{}
-	for w := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune(" \n\t/,:;\"()", r) }) {
-		words[w] = true
-	}
+	ofNamedRun := func(p FilePart) bool { return slices.Contains(s.Runs, p.Run) }
 	named := storedFiles(d)
 	maps.DeleteFunc(named, func(at string, f *StoredFile) bool {
+		name := path.Base(at)
 		if at == d.metadataObject() { // every job has a file with this name
-			return !words[string(c.identity.JobID)] || !words[path.Dir(at)] || !words[path.Base(at)]
+			name = path.Join(string(c.identity.JobID), at)
 		}
-		return !words[path.Base(at)] && !slices.ContainsFunc(f.Parts, func(p FilePart) bool { return words[p.Run] })
+		return !slices.Contains(s.Files, name) && !slices.ContainsFunc(f.Parts, ofNamedRun)
 	})
 	for _, known := range c.verification.state.Damaged {
 		delete(named, known.Path)

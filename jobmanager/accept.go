@@ -122,7 +122,7 @@ func (d *Dispatcher) accept(ctx context.Context, r lineage.Request, plan *metapb
 				return change{}, brokenJobError(id, e.cause)
 			}
 			if a, err = d.lineages.table.Admit(r, d.jobTable.endedStates()); a.Record != nil {
-				a.Record.RepeatWarning = d.repeats(a.Record, plan, d.lineages.table.Continued(r), seen)
+				a.Record.RepeatWarning, a.Record.RepeatedJobs = d.repeats(a.Record, plan, d.lineages.table.Continued(r), seen)
 			}
 			return change{lineage: a.Lineage, job: a.Record}, err
 		}, func(err error) { respond(a, err) })
@@ -131,7 +131,7 @@ func (d *Dispatcher) accept(ctx context.Context, r lineage.Request, plan *metapb
 
 // acceptedResponse returns the response to the submission of the job rec. It omits empty warnings.
 func acceptedResponse(rec *metapb.JobRecord, warnings []string) api.Submitted {
-	s := api.Submitted{JobID: rec.JobId, StartedFrom: rec.RestoreFrom}
+	s := api.Submitted{JobID: rec.JobId, StartedFrom: rec.RestoreFrom, RepeatedJobs: rec.RepeatedJobs}
 	if rec.RepeatWarning != "" {
 		s.Warnings = []string{fmt.Sprintf("%s; %v", rec.RepeatWarning, advice.CancelUnintended(rec.JobId))}
 	}

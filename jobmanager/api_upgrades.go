@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -223,7 +224,7 @@ func (a API) planUpgrade(
 	for _, w := range a.diverted(ctx, old.Record, p.Plan, u.NewJob) {
 		p.notes = append(p.notes, "warning: "+w)
 	}
-	u.Record, u.Notes = rec, append(p.notes, lineage.RollbackWarnings(before, p.Plan)...)
+	u.Record, u.Notes = rec, append(p.notes, oldtext.RollbackWarnings(before, p.Plan)...)
 	if err = a.m.submissions.StorePlan(p.Submission, rec); err == nil && old.Result != nil {
 		_, err = d.checkReplaced(ctx, old, rec, u.WithoutState)
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/operations"
@@ -145,12 +144,8 @@ func (d *Dispatcher) masterOptions() jobmaster.Options {
 		Stores:          m.stores,
 		Probes:          &m.probes,
 		StoreSettings:   config.StoreSettings(m.cfg.Settings),
-		RegionFailed: func(id job.ID, f execgraph.RegionFailed) {
-			d.post(func(d *Dispatcher) { d.readFailed(f.Failure.Cause) })
-			if m.cfg.RegionFailed != nil {
-				m.cfg.RegionFailed(id, f)
-			}
-		},
+		RegionFailed:    m.cfg.RegionFailed,
+		ReadFailed:      d.shareSuspects,
 		CopySnapshot: func(ctx context.Context, from, to string, t metapb.SnapshotType, see func(done, all uint64)) (uint64, error) {
 			return m.copySnapshot(ctx, from, to, t, see)
 		},

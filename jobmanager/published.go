@@ -53,8 +53,8 @@ func (d *Dispatcher) activeStates(ctx context.Context) (all []*ha.JobState) {
 
 // repeats returns the warning about the results that the job rec repeats or drops, or "". l is the
 // lineage that it continues, or nil. seen has recent states of jobs with a JobMaster, and may
-// contain nil. It runs on the loop.
-func (d *Dispatcher) repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage, seen []*ha.JobState) string {
+// contain nil. jobs is as in lineage.Cluster.Repeats. It runs on the loop.
+func (d *Dispatcher) repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage, seen []*ha.JobState) (warning string, jobs []string) {
 	states := map[job.ID]*ha.JobState{}
 	for _, s := range seen {
 		if s != nil {
@@ -72,12 +72,12 @@ func (d *Dispatcher) repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb
 			return &ha.JobState{ID: job.ID(id), Record: e.accepted()}
 		}
 	}
-	warning := c.Repeats(rec, plan, l)
+	warning, jobs = c.Repeats(rec, plan, l)
 	if warning != "" && rec.RestoreFrom != "" && submission.Reloaded(rec) != "" {
 		warning += "; the snapshot does not know the rows that were published after it, so loading the table again does not delete them: " +
 			"if any were deleted since, empty the copies of the table and load it once more"
 	}
-	return warning
+	return warning, jobs
 }
 
 // checkRepeats returns the warning, if any, with which rec would be accepted after the job id.
@@ -85,7 +85,8 @@ func (d *Dispatcher) checkRepeats(ctx context.Context, rec *metapb.JobRecord, pl
 	seen := d.activeStates(ctx)
 	// After an error the rest of the check fails too.
 	w, _ := askLeader(ctx, d, func(d *Dispatcher, respond func(string, error)) {
-		respond(d.repeats(rec, plan, d.lineages.table.Of(string(id)), seen), nil)
+		warning, _ := d.repeats(rec, plan, d.lineages.table.Of(string(id)), seen)
+		respond(warning, nil)
 	})
 	if w == "" {
 		return nil
@@ -101,7 +102,8 @@ func (g *upgrader) announceRepeats(ctx context.Context, u *metapb.Upgrade, rec *
 		seen = slices.Concat(seen, g.d.activeStates(ctx))
 	}
 	rec.RepeatWarning, err = askLeader(ctx, g.d, func(d *Dispatcher, respond func(string, error)) {
-		respond(d.repeats(rec, plan, d.lineages.table[g.lineage], seen), nil)
+		warning, _ := d.repeats(rec, plan, d.lineages.table[g.lineage], seen)
+		respond(warning, nil)
 	})
 	if rec.RepeatWarning != "" {
 		u.Notes = append(u.Notes, "warning: "+rec.RepeatWarning)

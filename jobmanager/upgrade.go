@@ -81,7 +81,7 @@ func (g *upgrader) run(ctx context.Context) {
 			err, result.Err = result.Err, retryable(result.Err)
 		}
 		if err != nil && ctx.Err() == nil {
-			g.d.post(func(d *Dispatcher) { d.readFailed(err.Error()) })
+			g.d.readFailed(err)
 			if err.Error() != logged {
 				logged = err.Error()
 				g.d.log.Warn("a step of an upgrade has failed", "job", g.u.OldJob, "trigger", g.u.TriggerId,
@@ -398,6 +398,7 @@ func (g *upgrader) preload(ctx context.Context, a lineage.Action) (cold bool, _ 
 	if err == nil {
 		g.preloaded = last.Pointers[0].CheckpointId
 	} else if ctx.Err() == nil && !errors.Is(err, ErrEnded) && !errors.Is(err, jobmaster.ErrStopped) {
+		g.d.readFailed(err)
 		err = api.NewError(api.ErrConflict, lineage.NotLoaded, err.Error())
 	}
 	return !warm, err

@@ -2,11 +2,14 @@ package jobmanager
 
 import (
 	"context"
-	"strings"
+	"errors"
 	"sync/atomic"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/submission"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
 )
 
 // maxFileProblems limits how many problems of a damaged snapshot are persisted.
@@ -17,18 +20,30 @@ const maxFileProblems = 100
 type verifyProgress struct{ done, all atomic.Uint64 }
 
 // ReadFailed implements rest.Cluster.
-func (a API) ReadFailed(problem string) {
+func (a API) ReadFailed(err error) {
 	if d := a.m.leader(); d != nil {
-		d.post(func(d *Dispatcher) { d.readFailed(problem) })
+		d.readFailed(err)
 	}
 }
 
-// readFailed passes the error of a reader of snapshots to all jobs, because a file may be listed by
-// the checkpoints of other jobs than the one that has written it.
-func (d *Dispatcher) readFailed(problem string) {
-	for _, m := range d.jobTable.masters() {
-		m.ReadFailed(problem)
+// readFailed shares the suspects in the error of a reader of snapshots. It runs outside the loop.
+func (d *Dispatcher) readFailed(err error) {
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		err = errors.Join(err, e.Cause)
 	}
+	if s := statebackend.SuspectsOf(err); s != nil {
+		d.shareSuspects(s)
+	}
+}
+
+// shareSuspects passes s to all jobs, because a file may be listed by the checkpoints of other jobs
+// than the one that has written it. It runs outside the loop.
+func (d *Dispatcher) shareSuspects(s *metapb.Suspects) {
+	d.post(func(d *Dispatcher) {
+		for _, m := range d.jobTable.masters() {
+			m.ReadFailed(s)
+		}
+	})
 }
 
 // verify reads and checks all files of a snapshot in the background. Verifications run one at a
@@ -49,20 +64,18 @@ func (d *Dispatcher) verify(f operations.Verify) {
 		})
 		if err != nil {
 			e.Failure = toFailure(err)
+			d.readFailed(err)
 		} else {
 			e.Location, e.Bytes, e.Result = found.Location, uint64(found.Bytes), submission.VerificationResult(found,
 				maxFileProblems)
 		}
+		var problems []error
+		for _, p := range found.Problems {
+			problems = append(problems, p)
+		}
+		d.readFailed(errors.Join(problems...))
 		return func(d *Dispatcher) {
 			delete(d.verifications, f.Trigger)
-			if err != nil {
-				d.readFailed(err.Error())
-			}
-			var problems []string
-			for _, p := range found.Problems {
-				problems = append(problems, p.Error())
-			}
-			d.readFailed(strings.Join(problems, "\n"))
 			d.stepOperations(e)
 		}
 	})

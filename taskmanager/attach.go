@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"path/filepath"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -215,10 +214,12 @@ func (w *worker) forward(m *weirpb.FromSubtasks) {
 	t.agentRefused.Add(w.newlyRefused(m.GetReport()))
 	w.remember(m)
 	if s := m.GetStatus(); s.GetState() == weirpb.SubtaskStatus_STATE_FAILED {
-		t.checkDisk(s.Failure)
+		t.checkDisk(t.diskCause(s.Cause, s.Failure))
 	}
-	if reason := m.GetDecline().GetReason(); strings.Contains(reason, t.cfg.Data) { // most declines are not about a file
-		t.checkDisk(reason)
+	if d := m.GetDecline(); d != nil {
+		if cause := t.diskCause(d.Cause, d.Reason); cause.DiskFailed { // most declines are not about a file
+			t.checkDisk(cause)
+		}
 	}
 	out := &weirpb.FromTaskManager{Message: &weirpb.FromTaskManager_FromSubtasks{FromSubtasks: m}}
 	if len(m.GetReport().GetWarnings()) > 0 {

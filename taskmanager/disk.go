@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
-	"syscall"
 	"time"
 
 	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/oldtext"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // A TaskManager with a broken, full or read-only disk keeps running, but every task on it fails. So
@@ -42,21 +42,22 @@ const diskFull = "the disk of the data folder was full"
 
 // checkDisk examines the cause of a failure and starts a test of the disk. It is called before the
 // failure is reported, so that the leader knows of a full disk when it places the restarted tasks.
-func (t *TaskManager) checkDisk(cause string) {
-	if t.cfg.Launcher.NeedsBinary() && ranOutOfSpace(cause, t.cfg.Data) {
+func (t *TaskManager) checkDisk(cause *weirpb.Cause) {
+	if t.cfg.Launcher.NeedsBinary() && cause.DiskFull {
 		t.disk.fullUntil = time.Now().Add(fullFor)
 		t.setDiskProblem(cmp.Or(t.disk.problem, diskFull))
 	}
 	t.tryDisk()
 }
 
-// ranOutOfSpace reports whether cause contains an out-of-space error for a file below dir. It
-// matches text, because that is how workers of all releases send causes. A full disk under the
-// checkpoint folder or a sink does not count, since another TaskManager would fail too.
-func ranOutOfSpace(cause, dir string) bool {
-	file := regexp.QuoteMeta(filepath.Clean(dir)+string(filepath.Separator)) + `[^:\n]*`
-	return regexp.MustCompile(`(^|\s)` + file + `(: \w+)?: (` + syscall.ENOSPC.Error() + `|` + syscall.EDQUOT.Error() +
-		`)`).MatchString(cause)
+// diskCause returns the cause that a worker has sent with a failure. There is only the text if the
+// program is of an earlier release, or if its process has ended.
+func (t *TaskManager) diskCause(sent *weirpb.Cause, text string) *weirpb.Cause {
+	if sent != nil {
+		return sent
+	}
+	failed, full := oldtext.Disk(text, t.cfg.Data)
+	return &weirpb.Cause{DiskFailed: failed, DiskFull: full}
 }
 
 // tryDisk tests whether the data folder can be written to. It repeats the test until the disk is in

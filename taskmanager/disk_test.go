@@ -26,22 +26,6 @@ func TestWritable(t *testing.T) {
 	}
 }
 
-func TestRanOutOfSpace(t *testing.T) {
-	for cause, want := range map[string]bool{
-		`operator "count": evict: write /data/tm1/workers/j-1/run: no space left on device`:        true,
-		"mkdir /data/tm1/workers/j-1: disk quota exceeded":                                         true,
-		"write /data/tm1/binaries/x: copy_file_range: no space left on device":                     true,
-		"write /data/tm10/workers/j-1/run: no space left on device":                                false,
-		"write /shared/data/tm1/chk-1: no space left on device":                                    false,
-		"import /data/tm1/workers/j-1/run: write /shared/checkpoints/run: no space left on device": false,
-		"open /data/tm1/workers/j-1/run: too many open files":                                      false,
-	} {
-		if got := ranOutOfSpace(cause, "/data/tm1/"); got != want {
-			t.Errorf("%s: %v, want %v", cause, got, want)
-		}
-	}
-}
-
 // TestFullDisk lets a subtask or a checkpoint fail for lack of space, after which the test of the
 // disk succeeds. The leader must be notified of the full disk before the failure, and the disk must
 // count as full for fullFor.

@@ -248,7 +248,7 @@ func (w *worker) ended(exit Exit) {
 		w.out.Close()
 	}
 	if w.reason == "" { // the agent did not end it
-		t.checkDisk(exit.Reason)
+		t.checkDisk(t.diskCause(nil, exit.Reason))
 	}
 	m := exited(w.start, exit)
 	m.GetWorkerExited().Stuck = w.stuck

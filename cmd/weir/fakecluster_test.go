@@ -74,7 +74,7 @@ func (m *fakeCluster) Leader(context.Context) (api.Leader, error) {
 }
 func (m *fakeCluster) JobManagers() []string             { return nil }
 func (m *fakeCluster) Ready(context.Context) []api.Check { return nil }
-func (m *fakeCluster) ReadFailed(string)                 {}
+func (m *fakeCluster) ReadFailed(error)                  {}
 func (m *fakeCluster) Overview(context.Context) (api.Overview, error) {
 	return api.Overview{GOARCH: runtime.GOARCH}, nil
 }

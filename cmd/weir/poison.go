@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/oldtext"
 )
 
 const (
@@ -21,11 +22,18 @@ const (
 	carefulLine   = "careful, one record at a time, to find the record that the job fails at"
 )
 
-var (
-	lineEnd = regexp.MustCompile(`\r\n?|\n`)
-	// notAutomatic finds the reason that package diagnosis adds to the cause of a failure.
-	notAutomatic = regexp.MustCompile(`(no record is|the record is not) skipped automatically: .*`)
-)
+var lineEnd = regexp.MustCompile(`\r\n?|\n`)
+
+// whyNotSkipped returns the reason why j.Poison is not skipped automatically, or "".
+func whyNotSkipped(j *api.Job) string {
+	switch {
+	case j.Poison.NotSkipped != nil:
+		return *j.Poison.NotSkipped
+	case j.LastFailure != nil:
+		return oldtext.NotSkipped(j.LastFailure.Cause)
+	}
+	return ""
+}
 
 // addPoisonData replaces j.Poison by the version with key and content, if the token may see them.
 func addPoisonData(ctx context.Context, cl *client.Client, j *api.Job) (denied bool, err error) {
@@ -54,10 +62,8 @@ func poisonRows(j *api.Job, denied bool) (rows [][]string) {
 		if denied {
 			rows = append(rows, []string{"  content", "needs a token with the right operate, as does the key"})
 		}
-		if f := j.LastFailure; f != nil {
-			if why := notAutomatic.FindString(f.Cause); why != "" {
-				rows = append(rows, []string{"  note", printable(why)})
-			}
+		if why := whyNotSkipped(j); why != "" {
+			rows = append(rows, []string{"  note", printable(why)})
 		}
 		if p.Source == nil {
 			rows = append(rows, []string{"  can't skip", untracedLine(p)})

@@ -17,6 +17,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/internal/recovery"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -277,7 +278,10 @@ func (c *cli) sayRecovered(ctx context.Context, cl *client.Client, r *recovered,
 	}
 	c.say(fmt.Sprintf("job %q is submitted: %s; it continues from %s", name, r.Started, printable(r.Snapshot)))
 	repeats := r.Warning()
-	if slices.ContainsFunc(submitted.Warnings, func(w string) bool { return strings.Contains(w, "again what job "+r.Job+" published") }) {
+	if submitted.RepeatedJobs == nil { // JobManagers of earlier releases send only the warning
+		submitted.RepeatedJobs = oldtext.RepeatedJobs(submitted.Warnings)
+	}
+	if slices.Contains(submitted.RepeatedJobs, r.Job) {
 		repeats = "" // the cluster has held that job
 	}
 	for _, w := range slices.Concat([]string{repeats, r.Doubt}, submitted.Warnings) {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -413,12 +414,16 @@ func (s *JobState) decode(field string, b []byte) error {
 		if err := proto.Unmarshal(b, all); err != nil {
 			return err
 		}
+		addOperators(all.Failures)
 		s.Failures = all.Failures
 		return nil
 	case strings.HasPrefix(field, "operations/"):
 		op := new(metapb.Operation)
 		if err := proto.Unmarshal(b, op); err != nil {
 			return err
+		}
+		if op.Suspects == nil { // it has not failed, or an earlier release has written it
+			op.Suspects = oldtext.Suspects(op.Failure)
 		}
 		s.Operations = append(s.Operations, op)
 		return nil
@@ -431,6 +436,16 @@ func (s *JobState) decode(field string, b []byte) error {
 		return nil
 	}
 	return nil // ignore keys that a newer version has written
+}
+
+// addOperators completes the failures that an earlier release has written.
+func addOperators(failures []*metapb.FailureRecord) {
+	for _, f := range failures {
+		if uid := oldtext.Operator(f.Cause); f.Uid == nil && uid != "" {
+			f.Uid = &uid
+		}
+		addOperators(f.Others)
+	}
 }
 
 // Following reports whether the job is the new job of a blue/green upgrade and has not yet taken

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"time"
 
@@ -89,14 +90,14 @@ func (l *leader) verifyFile(f coordinator.VerifyFile) {
 
 // copyFindsDamage fails the copy of a savepoint at a damaged file.
 func (l *leader) copyFindsDamage(trigger, name string) {
-	e := operations.Copied{Trigger: trigger, Problem: fmt.Sprintf("run %s, file %[1]s: the checksum differs", name)}
+	e := operations.Copied{Trigger: trigger, Problem: "the checksum differs", Suspects: &metapb.Suspects{Files: []string{path.Base(name)}}}
 	listed := slices.Contains(l.w.store.listed[stream.CheckpointID(l.coordinator.NewestMetadata().GetCheckpointId())], name)
 	if listed && l.coordinator.Phase() <= coordinator.PhaseEnding {
 		l.w.DamagedCopies++
 		l.knownDamage = append(l.knownDamage, name)
 	}
 	if l.w.Mutant == IgnoreFailedRead {
-		e.Problem = "the copy has failed"
+		e.Suspects = nil
 	}
 	l.send(e)
 }

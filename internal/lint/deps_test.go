@@ -36,7 +36,7 @@ const policy = `
 	NONE < stream, codec, internal/loop, statebackend/objstore;
 	stream < proto/metapb < proto/weirpb;
 	# The texts of earlier releases are parsed where they enter.
-	proto/weirpb < internal/oldtext < jobmanager/jobmaster;
+	proto/metapb < internal/oldtext < coordinator/ha, jobmanager/jobmaster, taskmanager, cmd/weir;
 	# It has the rule of which releases work together.
 	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 

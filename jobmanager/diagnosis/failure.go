@@ -37,7 +37,8 @@ func (c *Core) failed(e Failed) {
 	again := c.notePlace(r.Uid, e.Attempt) || c.state.Timed
 	c.state.Counted, c.state.Hang = true, false
 	if c.judgeTrials(r.Cleared, false); c.takeBack(r) {
-		c.emit(Explain{doubtText}, Persist{})
+		c.refuseSkip(doubtText)
+		c.emit(Persist{})
 		return
 	}
 	decode, panicked := r.Kind == metapb.FailedRecord_KIND_DECODE, r.Kind == metapb.FailedRecord_KIND_PANIC
@@ -53,20 +54,21 @@ func (c *Core) failed(e Failed) {
 		c.name(r, e.Attempt)
 		c.emit(Explain{describe(r)})
 	}
+	c.setNotSkipped("")
 	switch id := poison.ID(r.Source); {
 	case !automatic, a.careful && r.Source == nil, decode && r.Source == nil:
 	case poison.IsRest(r.Source.GetSplit()):
-		c.emit(Explain{"the record is not skipped automatically: it stands for the rest of a file"})
+		c.refuseSkip("the record is not skipped automatically: it stands for the rest of a file")
 	case !decode && c.state.Doubt:
-		c.emit(Explain{doubtText})
+		c.refuseSkip(doubtText)
 	case !decode && a.careful && c.followsUnproven(r, e.Skips):
-		c.emit(Explain{unprovenText})
+		c.refuseSkip(unprovenText)
 	case !allowed:
-		c.emit(Explain{fmt.Sprintf("no record is skipped automatically: the limit of %d in an hour is reached "+
-			"(restart-strategy.skip-records.max-per-hour)", c.cfg.MaxPerHour)})
+		c.refuseSkip(fmt.Sprintf("no record is skipped automatically: the limit of %d in an hour is reached "+
+			"(restart-strategy.skip-records.max-per-hour)", c.cfg.MaxPerHour))
 	case !decode && a.careful && c.skippedForState(r, e.Skips):
-		c.emit(Explain{"the record is not skipped automatically: one was skipped for the same operator and key " +
-			"before, so the cause may be the key's state"})
+		c.refuseSkip("the record is not skipped automatically: one was skipped for the same operator and key " +
+			"before, so the cause may be the key's state")
 	case (decode || agreed) && !c.automatic[id].IsZero(): // a second skip would not work either
 	case decode:
 		c.automatic[id] = c.now
@@ -220,9 +222,22 @@ func (c *Core) name(r *metapb.FailedRecord, at Attempt) {
 	}
 	c.state.Named = &metapb.Poison{
 		Record: r, FoundAtMs: c.now.UnixMilli(), Restarts: uint32(at.Restarts), Region: uint32(at.Region),
-		State: state,
+		State: state, NotSkipped: new(""),
 	}
 	c.emit(Report{describe(r)})
+}
+
+// refuseSkip tells the user why the failure does not lead to an automatic skip.
+func (c *Core) refuseSkip(why string) {
+	c.setNotSkipped(why)
+	c.emit(Explain{why})
+}
+
+func (c *Core) setNotSkipped(why string) {
+	if p := c.state.Named; p != nil && p.GetNotSkipped() != why {
+		c.state.Named = proto.CloneOf(p) // an effect may still refer to p
+		c.state.Named.NotSkipped = &why
+	}
 }
 
 func shorten(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxText)], "") }

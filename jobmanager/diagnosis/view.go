@@ -42,8 +42,11 @@ func View(p *metapb.Poison, data bool) *api.PoisonRecord {
 // the newest job of its lineage, which has named p.
 func Advised(job string, p *metapb.Poison, data bool) *api.PoisonRecord {
 	v := View(p, data)
+	if v == nil {
+		return nil
+	}
+	v.NotSkipped = p.NotSkipped
 	switch {
-	case v == nil:
 	case v.Source != nil && poison.IsRest(v.Source.Split):
 		v.Advice = &[]api.Hint{api.Hint(advice.ContinueInCorrected(job)), api.Hint(advice.SkipRest(job, v.ID))}
 	case v.Source != nil:

@@ -314,7 +314,7 @@ func failuresOf(all []*metapb.FailureRecord) (failures []api.Failure) {
 		failures = append(failures, api.Failure{
 			Time: time.UnixMilli(f.TimeMs).UTC(), Task: f.Task, Cause: f.Cause, TaskManager: f.TaskmanagerId,
 			Fatal: f.Fatal,
-			Host:  f.Host, Next: linkFailures(failuresOf(f.Others)),
+			Host:  f.Host, Operator: f.GetUid(), Next: linkFailures(failuresOf(f.Others)),
 		})
 	}
 	return failures
@@ -324,7 +324,7 @@ func failureRecords(failures []api.Failure) (all []*metapb.FailureRecord) {
 	record := func(f *api.Failure) *metapb.FailureRecord {
 		return &metapb.FailureRecord{
 			TimeMs: f.Time.UnixMilli(), Task: f.Task, Cause: f.Cause, TaskmanagerId: f.TaskManager, Fatal: f.Fatal,
-			Host: f.Host,
+			Host: f.Host, Uid: new(f.Operator),
 		}
 	}
 	for i := range failures {
@@ -513,7 +513,9 @@ func failure(f execgraph.Failure, g *job.Graph) api.Failure {
 	case f.TaskManager != "":
 		task = allOn + f.TaskManager
 	}
-	return api.Failure{Time: f.Time.UTC(), Task: task, Cause: Cause(f), TaskManager: f.TaskManager, Host: f.Host}
+	return api.Failure{
+		Time: f.Time.UTC(), Task: task, Cause: Cause(f), TaskManager: f.TaskManager, Host: f.Host, Operator: f.UID,
+	}
 }
 
 // Failures are persisted, so their texts are truncated: to failureBytes for the root cause, and to

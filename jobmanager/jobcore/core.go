@@ -161,7 +161,7 @@ func (c *Core) Step(now time.Time) []Effect {
 		c.operate(e)
 	case operations.Copied:
 		if e.Problem != "" { // first, so that the checkpoint is still pinned
-			c.stepCoordinator(coordinator.ReadFailed{Problem: e.Problem})
+			c.stepCoordinator(coordinator.ReadFailed{Suspects: e.Suspects})
 		}
 		c.stepOperations(e)
 	case operations.Event:

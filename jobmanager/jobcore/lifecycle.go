@@ -125,7 +125,7 @@ func (c *Core) startCoordinator(completed []coordinator.Completed) job.Incarnati
 	// What the coordinator knows of damage is persisted only with the next checkpoint.
 	for _, o := range c.state.Operations {
 		if n := len(completed); n > 0 && o.Failure != "" && o.EndedAtMs >= completed[n-1].Pointer.CompletedAtMs {
-			c.stepCoordinator(coordinator.ReadFailed{Problem: o.Failure})
+			c.stepCoordinator(coordinator.ReadFailed{Suspects: o.Suspects})
 		}
 	}
 	return t.Incarnation

@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
 )
 
 // applyOperationEffect executes an effect of the state machine in package operations.
@@ -69,6 +70,7 @@ func (m *Master) copySnapshot(f operations.Copy) {
 			delete(m.copies, f.Trigger)
 			if err != nil {
 				e.Problem, e.Damaged = err.Error(), submission.IsSourceDamaged(err)
+				e.Suspects = statebackend.SuspectsOf(err)
 			}
 			m.core.Send(e)
 		}

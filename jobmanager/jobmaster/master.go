@@ -109,6 +109,8 @@ type Options struct {
 	WriteManifest func(ctx context.Context, folder objstore.Store, m *metapb.Manifest) error
 	// RegionFailed, if set, is called on the job's loop for each failure.
 	RegionFailed func(job.ID, execgraph.RegionFailed)
+	// ReadFailed, if set, is called on the job's loop with files that other jobs may list too.
+	ReadFailed func(*metapb.Suspects)
 
 	// Skips holds the skips of the job's lineage. If it is nil, the job is its own lineage.
 	Skips *Skips

@@ -154,9 +154,9 @@ func (m *Master) Withdraw(trigger, reason string) {
 	m.post(send(coordinator.StopWithdrawn{TriggerID: trigger, Reason: reason}))
 }
 
-// ReadFailed tells the job of an error of any reader of snapshots. If that is about damage to a file
-// of the job's newest checkpoint, the job verifies and repairs the file.
-func (m *Master) ReadFailed(problem string) { m.post(send(coordinator.ReadFailed{Problem: problem})) }
+// ReadFailed tells the job of files that any reader of snapshots could not read. The job verifies
+// those that its newest checkpoint lists.
+func (m *Master) ReadFailed(s *metapb.Suspects) { m.post(send(coordinator.ReadFailed{Suspects: s})) }
 
 // Status is a snapshot of a job's state, for decisions outside its JobMaster.
 type Status struct {

@@ -143,6 +143,7 @@ func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
 	switch p := m.standby.preload; {
 	case p == nil || p.id != r.Id:
 	case r.Failure != "":
+		m.shareSuspects(causeOf(r.Cause, r.Failure).Suspects)
 		m.endPreload(fmt.Errorf("preload %s on %s: %s", p.source.Path, taskManager, r.Failure))
 	default:
 		delete(p.awaited, taskManager)

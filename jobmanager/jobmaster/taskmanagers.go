@@ -6,7 +6,6 @@ import (
 
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/session"
@@ -212,6 +211,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		m.core.Send(coordinator.Declined{
 			ID:        stream.CheckpointID(e.Decline.CheckpointId),
 			Execution: executionOf(e.Decline.Subtask, e.Decline.Attempt, inc), Reason: e.Decline.Reason,
+			Suspects: causeOf(e.Decline.Cause, e.Decline.Reason).Suspects,
 		})
 	case *weirpb.FromSubtasks_Committed:
 		m.core.Send(coordinator.Committed{
@@ -226,7 +226,7 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		m.preloaded(tm.ID(), e.Preloaded)
 	case *weirpb.FromSubtasks_Answer:
 		if e.Answer.Failure != "" {
-			m.core.Send(coordinator.ReadFailed{Problem: e.Answer.Failure})
+			m.core.Send(coordinator.ReadFailed{Suspects: causeOf(e.Answer.Cause, e.Answer.Failure).Suspects})
 		}
 		m.queries.deliver(e.Answer)
 	case *weirpb.FromSubtasks_Report:
@@ -234,8 +234,10 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 	}
 }
 
-// recordDamage reports damage that an attempt found in the checkpoint from which it was restoring.
+// recordDamage reports damage that an attempt found in the checkpoint from which it was restoring,
+// and the files that it suspects.
 func (m *Master) recordDamage(s *weirpb.SubtaskStatus) {
+	m.shareSuspects(causeOf(s.Cause, s.Failure).Suspects)
 	if s.DamagedCheckpoint != 0 {
 		m.core.Send(jobcore.DamageFound{Damage: coordinator.Damage{
 			ID: streamID(s.DamagedCheckpoint), Reason: s.Failure, Run: s.DamagedRun, File: s.DamagedFile,
@@ -289,7 +291,7 @@ var statusStates = map[weirpb.SubtaskStatus_State]execgraph.ExecutionState{
 func (m *Master) statusOf(tm *session.TaskManager, s *weirpb.SubtaskStatus, inc job.Incarnation) (execgraph.Status, bool) {
 	state, ok := statusStates[s.State]
 	retry := s.Refused && m.worked[s.FailedUid]
-	cause := oldtext.Cause(s.Cause, s.Failure)
+	cause := causeOf(s.Cause, s.Failure)
 	return execgraph.Status{
 		Execution: executionOf(s.Subtask, s.Attempt, inc), TaskManager: tm.ID(), State: state,
 		Failure: s.Failure, Detail: s.FailureDetail, UID: s.FailedUid, Fatal: s.Fatal && !retry, Record: s.Record,

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -155,19 +154,4 @@ func CheckFinished(s *ha.JobState, r api.UpgradeRequest) error {
 func Rescaled(s *ha.JobState, r api.UpgradeRequest) bool {
 	typed, n := r.Settings[config.Parallelism.Key], s.Record.JobParallelism
 	return s.Result == nil && typed != "" && n != 0 && typed != fmt.Sprint(n)
-}
-
-// RollbackWarnings returns a warning for each sink that would publish results twice if the upgrade
-// were rolled back. This affects the file sink of release 0.1, which publishes an unfinished file
-// again in every job that restores the file. Such a sink is recognized by the field NoSwitch, which
-// only plans from release 0.1 set.
-func RollbackWarnings(before, next *metapb.Plan) (notes []string) {
-	growing := func(op *metapb.Operator) bool { return strings.Contains(op.NoSwitch, "file.RollInterval") }
-	for _, op := range next.Operators {
-		if growing(op) && slices.ContainsFunc(before.Operators, growing) {
-			notes = append(notes, fmt.Sprintf("warning: if this upgrade is rolled back, "+
-				"sink %q publishes its unfinished files twice; build the program with Weir 0.2 or later", op.Uid))
-		}
-	}
-	return notes
 }

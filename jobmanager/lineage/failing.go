@@ -2,8 +2,6 @@ package lineage
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/proto/metapb"
@@ -40,22 +38,12 @@ func (s step) rollbackIsFutile() bool {
 	if f == nil || s.u.WithoutState || !s.u.Cancel && !s.u.OldEnded {
 		return false
 	}
-	uid := operatorOf(f)
-	if uid != "" && slices.ContainsFunc(old, func(o *metapb.FailureRecord) bool { return operatorOf(o) == uid }) {
+	uid := f.GetUid() // "" for the end of a worker
+	if uid != "" && slices.ContainsFunc(old, func(o *metapb.FailureRecord) bool { return o.GetUid() == uid }) {
 		return true
 	}
 	if s.New.Diagnosis.GetNamed() == nil {
-		old = slices.DeleteFunc(old, func(o *metapb.FailureRecord) bool { return operatorOf(o) != uid })
+		old = slices.DeleteFunc(old, func(o *metapb.FailureRecord) bool { return o.GetUid() != uid })
 	}
 	return len(old) > 1 || len(old) == 1 && old[0].Fatal
-}
-
-// operatorOf returns the quoted uid of the operator that has failed, or "" for the end of a worker. It
-// reads the text, because programs of older releases report nothing else.
-func operatorOf(f *metapb.FailureRecord) string {
-	if rest, ok := strings.CutPrefix(f.Cause, "operator "); ok {
-		uid, _ := strconv.QuotedPrefix(rest) // "" if there is none
-		return uid
-	}
-	return ""
 }

@@ -12,10 +12,10 @@ import (
 func TestFutileRollback(t *testing.T) {
 	type failures = []*metapb.FailureRecord
 	in := func(uid string, at int64) *metapb.FailureRecord {
-		return &metapb.FailureRecord{TimeMs: at, Task: "chain[1]", Cause: `operator "` + uid + `", subtask 1 of 2: panic: bad`}
+		return &metapb.FailureRecord{TimeMs: at, Task: "chain[1]", Uid: &uid, Cause: "any wording"}
 	}
 	exit := func(tm string) *metapb.FailureRecord {
-		return &metapb.FailureRecord{TimeMs: 20, Task: "all subtasks on " + tm, Cause: "exit status 2"}
+		return &metapb.FailureRecord{TimeMs: 20, Task: "all subtasks on " + tm, Cause: `operator "a" is only in the text`}
 	}
 	fatal := in("a", 20)
 	fatal.Fatal = true

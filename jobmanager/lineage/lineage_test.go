@@ -210,19 +210,6 @@ func TestCaughtUp(t *testing.T) {
 	}
 }
 
-// TestRollbackWarnings checks that the warning about files published twice appears only if both
-// programs were built with release 0.1.
-func TestRollbackWarnings(t *testing.T) {
-	today := &metapb.Plan{Operators: []*metapb.Operator{{Uid: "out"}}}
-	released := &metapb.Plan{Operators: []*metapb.Operator{{
-		Uid: "out", NoSwitch: "with file.RollInterval it holds results back beyond its last checkpoint",
-	}}}
-	if len(RollbackWarnings(released, released)) != 1 ||
-		len(RollbackWarnings(released, today))+len(RollbackWarnings(today, today)) > 0 {
-		t.Errorf("%q, %q", RollbackWarnings(released, released), RollbackWarnings(released, today))
-	}
-}
-
 // TestHolds checks that an upgrade protects the folders of both its jobs, and no other.
 func TestHolds(t *testing.T) {
 	var jobs []retention.Job

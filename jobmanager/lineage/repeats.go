@@ -41,12 +41,13 @@ func (t Table) Continued(r Request) *metapb.Lineage {
 }
 
 // Repeats returns a warning about the published results that the job rec, with the given plan, will
-// repeat or drop, or "" (I57). l is the lineage that the job continues, or nil.
-func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage) string {
+// repeat or drop, or "" (I57). l is the lineage that the job continues, or nil. jobs has the ids
+// of the newest jobs whose results it repeats.
+func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage) (warning string, jobs []string) {
 	from := originOf(rec)
 	sinks, immediate := sinksOf(plan)
 	if len(sinks) == 0 || from == nil && l == nil {
-		return ""
+		return "", nil
 	}
 	f := c.forest()
 	own := f.find(from, l.GetId())
@@ -89,19 +90,20 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 	}
 	switch {
 	case len(from.GetMovedSources()) > 0:
-		return r.moved(own, from.MovedSources, sinks)
+		warning = r.moved(own, from.MovedSources, sinks)
 	case len(r.jobs) == 0:
-		return ""
 	case from == nil:
-		return r.text(sinks) + ", as far as the sources read the same input again: the job starts without state, " +
+		warning = r.text(sinks) + ", as far as the sources read the same input again: the job starts without state, " +
 			"so results that were pending in the state, and input that the sources skip, are dropped"
 	case len(r.jobs) > ahead && (len(r.jobs) > beside || own.lineage != l.GetId()) && l != nil:
-		return r.text(sinks) + ", as far as that goes beyond the snapshot, which is from another line of jobs; " +
+		warning = r.text(sinks) + ", as far as that goes beyond the snapshot, which is from another line of jobs; " +
 			"if the snapshot is ahead instead, the results in between may be dropped"
 	case len(r.jobs) > ahead:
-		return r.text(sinks) + ", as far as that goes beyond the snapshot"
+		warning = r.text(sinks) + ", as far as that goes beyond the snapshot"
+	default:
+		warning = r.text(sinks)
 	}
-	return r.text(sinks)
+	return warning, r.named()
 }
 
 // branch is a job in its tree. A job that the cluster knows only from snapshots has just an id.
@@ -261,17 +263,24 @@ func quoted(noun string, names []string) string {
 // namedJobs is the number of jobs that a warning names.
 const namedJobs = 3
 
+// named returns the ids of the newest jobs, oldest first.
+func (r *repetition) named() (ids []string) {
+	sorted := slices.SortedFunc(slices.Values(r.jobs), byBeginning)
+	for _, b := range sorted[max(0, len(sorted)-namedJobs):] {
+		ids = append(ids, b.JobId)
+	}
+	return ids
+}
+
 func (r *repetition) text(sinks []string) string {
 	who := quoted("sink", sinks) + " publish"
 	if len(sinks) == 1 {
 		who += "es"
 	}
-	var ids []string
+	ids := r.named()
 	count := 0
-	for i, b := range slices.SortedFunc(slices.Values(r.jobs), byBeginning) {
-		if count += 1 + int(b.Merged); i >= len(r.jobs)-namedJobs {
-			ids = append(ids, b.JobId)
-		}
+	for _, b := range r.jobs {
+		count += 1 + int(b.Merged)
 	}
 	jobs := "job " + ids[0]
 	if count > 1 {

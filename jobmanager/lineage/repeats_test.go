@@ -76,7 +76,7 @@ func (p *past) forget() {
 
 func (p *past) start(lineage string, from *metapb.SnapshotPoint) string {
 	c := Cluster{p.table, p.retired, func(id string) *ha.JobState { return p.jobs[id] }, p.planOf}
-	w := c.Repeats(&metapb.JobRecord{JobId: "new", RestorePoint: from}, p.plan, p.table[lineage])
+	w, _ := c.Repeats(&metapb.JobRecord{JobId: "new", RestorePoint: from}, p.plan, p.table[lineage])
 	return strings.NewReplacer("1970-01-01 00:", "", " UTC", "").Replace(w)
 }
 

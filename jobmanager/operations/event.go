@@ -50,6 +50,8 @@ type Copied struct {
 	Problem string // empty if the savepoint is complete
 	Damaged bool   // the problem is a damaged or missing file of the checkpoint
 	ID      string // the savepoint's id, if Copy.Identify was set
+	// Suspects has the files that the copy could not read, or is nil.
+	Suspects *metapb.Suspects
 }
 
 // RescaleReady reports that the slots and workers for a rescale are ready. Own is true if the

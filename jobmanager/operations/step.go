@@ -299,6 +299,7 @@ func (s *step) copied(e Copied) {
 			}
 			f.Reason += "; the job has stopped, and " + kept
 		}
+		o.meta.Suspects = e.Suspects
 		s.fail(o, f)
 		return
 	}
@@ -390,6 +391,9 @@ func (s *step) jobEnded(state string) {
 
 func (s *step) fail(o *operation, f Failure) {
 	o.meta.Code, o.meta.Failure, o.meta.FailureKind, o.meta.Hints = f.Code, f.Reason, f.Kind, f.Hints
+	if o.meta.Suspects == nil { // without the field, the next leader would parse the text
+		o.meta.Suspects = &metapb.Suspects{}
+	}
 	s.end(o, metapb.Operation_STATE_FAILED)
 }
 

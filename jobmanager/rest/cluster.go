@@ -28,7 +28,7 @@ type Cluster interface {
 
 	// ReadFailed passes on the error of reading a snapshot, so that running jobs repair the damaged
 	// files that it names.
-	ReadFailed(problem string)
+	ReadFailed(err error)
 
 	Overview(ctx context.Context) (api.Overview, error)
 	// Jobs returns all jobs, including those that have ended, newest submission first.

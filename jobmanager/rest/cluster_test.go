@@ -38,7 +38,7 @@ func (m *fakeCluster) JobManagers() []string {
 func (m *fakeCluster) Ready(context.Context) []api.Check        { return m.checks }
 func (m *fakeCluster) Jobs(context.Context) ([]*api.Job, error) { return m.list, m.err }
 
-func (m *fakeCluster) ReadFailed(string) {}
+func (m *fakeCluster) ReadFailed(error) {}
 
 func (m *fakeCluster) Overview(context.Context) (api.Overview, error) {
 	return api.Overview{

@@ -93,8 +93,8 @@ func (s *Server) keyHistory(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	for _, v := range h.Snapshots {
-		if v.Problem != "" {
-			s.opts.Cluster.ReadFailed(v.Path + ": " + v.Problem)
+		if v.Cause != nil {
+			s.opts.Cluster.ReadFailed(v.Cause)
 		}
 	}
 	return s.writeOK(w, r, h)

@@ -319,7 +319,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status = http.StatusForbidden
 	}
 	if full != nil && full.Code == "SNAPSHOT_DAMAGED" {
-		s.opts.Cluster.ReadFailed(strings.Join(full.Errors, "\n"))
+		s.opts.Cluster.ReadFailed(err)
 	}
 	switch {
 	case !known:

@@ -158,10 +158,13 @@ func SnapshotError(err error) *api.Error {
 	} {
 		if errors.Is(err, cause) {
 			converted.Errors = []string{err.Error()}
+			converted.Cause = err
 			return converted
 		}
 	}
-	return api.NewError(api.ErrInvalid, "SNAPSHOT_UNREADABLE", err.Error())
+	unreadable := api.NewError(api.ErrInvalid, "SNAPSHOT_UNREADABLE", err.Error())
+	unreadable.Cause = err
+	return unreadable
 }
 
 // IsSourceDamaged reports whether CopySnapshot has failed because a file of the checkpoint is damaged

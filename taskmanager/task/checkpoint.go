@@ -1,6 +1,7 @@
 package task
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -97,7 +98,7 @@ func (t *Task) checkpoint(f align.Effect) error {
 			t.copied() // Freeze has copied the remaining entries
 		}
 		if err != nil {
-			t.decline(id, fmt.Sprintf("freeze keyed state: %v", err))
+			t.decline(id, fmt.Errorf("freeze keyed state: %w", err))
 			return nil
 		}
 		if f.Barrier.Kind == stream.FullBarrier {
@@ -254,7 +255,7 @@ func (t *Task) written(c Command) error {
 		if s.aborted {
 			t.rt.Log.Warn("keyed state of an aborted checkpoint could not be written", "checkpoint", s.id, "error", c.Err)
 		} else {
-			t.giveUp(s, fmt.Sprintf("write keyed state: %v", c.Err))
+			t.giveUp(s, fmt.Errorf("write keyed state: %w", c.Err))
 		}
 		t.ackIfWhole(s)
 		return nil
@@ -269,9 +270,9 @@ func (t *Task) written(c Command) error {
 }
 
 // giveUp declines a checkpoint whose snapshot has been started.
-func (t *Task) giveUp(s *snapshot, reason string) {
+func (t *Task) giveUp(s *snapshot, err error) {
 	s.aborted = true
-	t.decline(s.id, reason)
+	t.decline(s.id, err)
 }
 
 // cancelBarrier cancels a checkpoint that will not complete.
@@ -330,7 +331,7 @@ func (t *Task) aborted(id stream.CheckpointID, reason string) {
 		t.held = nil
 	}
 	t.broadcast(stream.Event{Kind: stream.CancelBarrierEvent, Barrier: stream.Barrier{ID: id}})
-	t.decline(id, reason)
+	t.decline(id, errors.New(reason))
 }
 
 // dropAcks marks the started checkpoints from first to last as aborted, so that they are not acked. Their runs are
@@ -360,8 +361,9 @@ func (t *Task) dropAcks(first, last stream.CheckpointID) {
 	}
 }
 
-func (t *Task) decline(id stream.CheckpointID, reason string) {
+func (t *Task) decline(id stream.CheckpointID, err error) {
 	t.o.Reporter.Decline(&weirpb.CheckpointDecline{
-		CheckpointId: uint64(id), Subtask: t.subtask(), Attempt: t.attempt(), Reason: reason,
+		CheckpointId: uint64(id), Subtask: t.subtask(), Attempt: t.attempt(),
+		Reason: err.Error(), Cause: CauseOf(err, t.o.LocalDirs),
 	})
 }

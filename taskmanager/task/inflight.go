@@ -62,7 +62,7 @@ func (t *Task) checkOvertaking() error {
 	}
 	t.setAlarm()
 	if s := t.capturing; s != nil && t.gate.CaptureBytes() > t.gate.CaptureLimit() {
-		reason := fmt.Sprintf("%d bytes are in flight and a barrier is still missing", t.gate.CaptureBytes())
+		reason := fmt.Errorf("%d bytes are in flight and a barrier is still missing", t.gate.CaptureBytes())
 		t.decline(s.id, reason)
 		return t.align(align.Event{Kind: align.BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: s.id}})
 	}
@@ -240,7 +240,7 @@ func (t *Task) channelsStored(c Command) error {
 	case isDamaged(c.Err): // restored records were wrong, so the present state is wrong too
 		return &restoreError{fmt.Errorf("restore records in flight: %w", c.Err)}
 	default:
-		t.giveUp(s, fmt.Sprintf("store records in flight: %v", c.Err))
+		t.giveUp(s, fmt.Errorf("store records in flight: %w", c.Err))
 	}
 	t.ackIfWhole(s)
 	return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -48,7 +49,7 @@ const maxOwned = 1 << 30
 func (s ownedStore) Get(ctx context.Context, f *metapb.OwnedFile) ([]byte, error) {
 	b, err := s.get(ctx, f)
 	if errors.Is(err, objstore.ErrNotFound) {
-		return nil, fmt.Errorf("%w: %w", operator.ErrNotOwned, err)
+		return nil, fmt.Errorf("%w: %w", operator.ErrNotOwned, statebackend.Suspect("", cmp.Or(f.File, f.Name), err))
 	}
 	return b, err
 }

@@ -145,7 +145,9 @@ type Options struct {
 	// keeps its notes in NotesDir, unless that is "". If it is exclusive, the subtask shares Turns.
 	Replay   *weirpb.Replay
 	NotesDir string
-	Turns    *Turns
+	// LocalDirs are the worker's folders on the TaskManager's disk.
+	LocalDirs []string
+	Turns     *Turns
 	// HangAfter is how long a function must have run to be reported as hanging when a cancel ends
 	// it; 0: it never is.
 	HangAfter time.Duration

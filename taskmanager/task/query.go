@@ -21,6 +21,7 @@ func (t *Task) serveQuery() (progress bool) {
 	response := &weirpb.StateAnswer{Id: c.Query.Id}
 	if err != nil {
 		response.Failure, response.TooLarge = err.Error(), errors.Is(err, operator.ErrAnswer)
+		response.Cause = CauseOf(err, t.o.LocalDirs)
 	} else {
 		response.Keys, response.Values = a.Keys, a.Values
 	}

@@ -424,7 +424,7 @@ func (t *Task) status(s weirpb.SubtaskStatus_State, f *Failure) {
 		m.Failure, m.FailureDetail, m.FailedUid, m.Fatal = f.Error(), f.Detail(), f.UID, f.Fatal
 		m.Refused = f.Refused
 		m.Record = f.Record
-		m.Cause = CauseOf(f.Err)
+		m.Cause = CauseOf(f.Err, t.o.LocalDirs)
 		if f.Damaged {
 			m.DamagedCheckpoint = uint64(t.o.RestoredCheckpoint)
 			m.DamagedRun, m.DamagedFile = f.Damage.Run, f.Damage.File

@@ -79,19 +79,25 @@ func (w *Worker) dropWaiting(c *weirpb.CancelAttempts) {
 		if d.Incarnation != c.Incarnation {
 			return false
 		}
-		w.report(d, weirpb.SubtaskStatus_STATE_CANCELED, "")
+		w.report(d, weirpb.SubtaskStatus_STATE_CANCELED, nil)
 		return true
 	})
 }
 
 // report reports the same state for all subtasks of a deployment.
-func (w *Worker) report(d *weirpb.Deploy, state weirpb.SubtaskStatus_State, failure string) {
+func (w *Worker) report(d *weirpb.Deploy, state weirpb.SubtaskStatus_State, failure error) {
 	for _, s := range d.Subtasks {
-		w.reporter(job.Incarnation(d.Incarnation)).Status(&weirpb.SubtaskStatus{
-			Subtask: s.Subtask, Attempt: d.Attempt, Incarnation: d.Incarnation, State: state, Failure: failure,
-		})
+		m := &weirpb.SubtaskStatus{Subtask: s.Subtask, Attempt: d.Attempt, Incarnation: d.Incarnation, State: state}
+		if failure != nil {
+			m.Failure = failure.Error()
+			m.Cause = task.CauseOf(failure, w.localDirs())
+		}
+		w.reporter(job.Incarnation(d.Incarnation)).Status(m)
 	}
 }
+
+// localDirs returns the worker's folders on the TaskManager's disk.
+func (w *Worker) localDirs() []string { return []string{w.dataDir, w.cacheDir} }
 
 func (w *Worker) startDeployment(d *weirpb.Deploy) {
 	if w.deployments[job.Incarnation(d.Incarnation)] != nil {
@@ -99,7 +105,7 @@ func (w *Worker) startDeployment(d *weirpb.Deploy) {
 	}
 	dep, err := w.newDeployment(d)
 	if err != nil {
-		w.report(d, weirpb.SubtaskStatus_STATE_FAILED, err.Error())
+		w.report(d, weirpb.SubtaskStatus_STATE_FAILED, err)
 		return
 	}
 	w.deployments[dep.incarnation] = dep
@@ -182,7 +188,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		JobID: w.o.JobID, JobName: w.start.JobName, ClusterID: d.ClusterId, CheckpointWithin: w.within,
 		RunID: d.RunId, Memory: w.memory.total, AcceptLoss: d.AcceptLoss,
 		Resolve: resolve, WatermarkInterval: w.watermarks,
-		Replay: d.Replay, NotesDir: w.dataDir, Turns: w.turns, HangAfter: w.hangAfter,
+		Replay: d.Replay, NotesDir: w.dataDir, LocalDirs: w.localDirs(), Turns: w.turns, HangAfter: w.hangAfter,
 	})
 }
 

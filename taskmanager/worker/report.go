@@ -57,7 +57,7 @@ func (r reporter) Ack(a *weirpb.CheckpointAck) {
 			return cmp.Compare(proto.Size(x), proto.Size(y))
 		})
 		r.Decline(&weirpb.CheckpointDecline{
-			CheckpointId: a.CheckpointId, Subtask: a.Subtask, Attempt: a.Attempt, Reason: fmt.Sprintf(
+			CheckpointId: a.CheckpointId, Subtask: a.Subtask, Attempt: a.Attempt, Cause: &weirpb.Cause{}, Reason: fmt.Sprintf(
 				"the subtask has %d MiB of operator state, most of it in operator %q, "+
 					"and a checkpoint takes at most %d MiB from one subtask; use keyed state for data of that size",
 				(size+1<<20-1)>>20, op.Uid, weirpb.MaxMessage>>20),

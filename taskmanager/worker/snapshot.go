@@ -37,7 +37,11 @@ func resolver(d *weirpb.Deploy) func(context.Context, []*weirpb.RestoredOperator
 		}
 		read <- m
 		if err != nil {
-			return fmt.Errorf("read operator state from %s: %w", objstore.Join(ref.Folder, ref.Name), err)
+			file := objstore.Join(ref.Folder, ref.Name)
+			if errors.Is(err, statebackend.ErrCorrupt) || errors.Is(err, objstore.ErrNotFound) {
+				err = statebackend.Suspect("", file, err)
+			}
+			return fmt.Errorf("read operator state from %s: %w", file, err)
 		}
 		if err := restore.Resolve(operators, m); err != nil {
 			return fmt.Errorf("%w: %w", statebackend.ErrCorrupt, err)

@@ -43,6 +43,7 @@ func (w *Worker) preload(p *weirpb.Preload) {
 		r := &weirpb.Preloaded{Id: p.Id}
 		if err != nil {
 			r.Failure = err.Error()
+			r.Cause = task.CauseOf(err, w.localDirs())
 		}
 		w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_Preloaded{Preloaded: r}})
 	}

@@ -410,5 +410,5 @@ func (w *Worker) query(q *weirpb.QueryState) {
 			return
 		}
 	}
-	reply(&weirpb.StateAnswer{Id: q.Id, Failure: "the subtask is not running"})
+	reply(&weirpb.StateAnswer{Id: q.Id, Failure: "the subtask is not running", Cause: &weirpb.Cause{}})
 }

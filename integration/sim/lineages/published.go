@@ -45,7 +45,8 @@ func (l *leader) repeats(rec *metapb.JobRecord, continued *metapb.Lineage, seen 
 		}
 		return &ha.JobState{ID: job.ID(id), Record: m.core.Record()}
 	}
-	return c.Repeats(rec, sinkPlan, continued)
+	warning, _ := c.Repeats(rec, sinkPlan, continued)
+	return warning
 }
 
 // orEqualCheckpoint replaces a savepoint of the job s that is gone with the equal checkpoint.

@@ -1,0 +1,23 @@
+package jobmaster
+
+import (
+	"github.com/weirstream/weir/internal/oldtext"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
+)
+
+// causeOf returns the cause that a worker has sent with a failure. Programs of earlier releases send
+// only the text.
+func causeOf(sent *weirpb.Cause, text string) *weirpb.Cause {
+	if sent != nil {
+		return sent
+	}
+	return &weirpb.Cause{PeerWorker: oldtext.Peer(text), Suspects: oldtext.Suspects(text)}
+}
+
+// shareSuspects passes s, which may be nil, to all jobs including this one.
+func (m *Master) shareSuspects(s *metapb.Suspects) {
+	if s != nil && m.o.ReadFailed != nil {
+		m.o.ReadFailed(s)
+	}
+}
