@@ -136,7 +136,7 @@ const policy = `
 
 	# TaskManager. exchange connects typed edges to the receivers of operators, and stores records in flight.
 	statebackend, statebackend/objstore < taskmanager/exchange;
-	proto/weirpb, internal/job, codec, operator < taskmanager/exchange;
+	proto/weirpb, internal/job, internal/loop, codec, operator < taskmanager/exchange;
 	operator, taskmanager/align, taskmanager/exchange, internal/loop < taskmanager/task;
 	proto/weirpb, statebackend/objstore < taskmanager/task;
 	taskmanager/task, taskmanager/align, statebackend/backend < taskmanager/worker;

@@ -11,17 +11,17 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/loop"
 )
 
 const (
 	// helloTimeout bounds the wait for the hello of a worker that has connected.
 	helloTimeout = 10 * time.Second
-	// holdTimeout is how long a connection waits for its incarnation to be deployed here. The JobManager
-	// deploys to all workers within a second.
-	holdTimeout = time.Minute
-	// responseTimeout is how long the dialling end waits for the response. It is longer than the accepting end
-	// holds a connection.
-	responseTimeout = holdTimeout + 2*helloTimeout
+	// holdPings is how many ping intervals a connection waits for its incarnation to be deployed here.
+	// The refusal after that shows the dialling end that the link works.
+	holdPings = 2
+	// redialPause is the pause between two attempts to connect.
+	redialPause = 50 * time.Millisecond
 	// maxHandshakes bounds the number of connections that no fabric uses yet.
 	maxHandshakes = 1024
 	// maxOfHost bounds those from one host, so that silent connections from it do not keep out other hosts.
@@ -149,7 +149,8 @@ func (n *Network) handshake(conn net.Conn) (taken bool, err error) {
 	case why == refusedStale:
 		return refuse(nil, why, "incarnation %d has ended", h.incarnation)
 	case why != accepted:
-		return refuse(nil, why, "incarnation %d has not been deployed here within %v", h.incarnation, holdTimeout)
+		// This is not counted as a refusal. The write fails if the peer's deployment was cancelled.
+		return false, beforeHello(writeResponse(conn, nil, binding, h.nonce, why, "the incarnation is not deployed yet"))
 	case !hmac.Equal(sum, helloMAC(f.secret, greeting, body, binding)):
 		return refuse(nil, refusedSecret, "the job's secret does not match")
 	case h.worker != f.worker:
@@ -181,7 +182,7 @@ func (n *Network) handshake(conn net.Conn) (taken bool, err error) {
 
 // await waits until incarnation i is deployed here.
 func (n *Network) await(i job.Incarnation) (*Fabric, refusal) {
-	timeout := time.NewTimer(holdTimeout)
+	timeout := time.NewTimer(holdPings * n.pingInterval())
 	defer timeout.Stop()
 	for {
 		n.mu.Lock()
@@ -203,42 +204,61 @@ func (n *Network) await(i job.Incarnation) (*Fabric, refusal) {
 	}
 }
 
-// dial connects to the peer and performs the dialling end's handshake.
+// dial connects to the peer. It tries for as long as the peer responds that it is not deployed yet, and
+// until the link's timeout if there is no response.
 func (p *peer) dial() {
-	f := p.fabric
-	raw, err := p.connect(f.ctx)
+	p.mu.Lock()
+	if p.state == peerAwaited {
+		p.watchLocked()
+	}
+	p.mu.Unlock()
+	for p.ctx.Err() == nil {
+		began := time.Now()
+		err := p.dialOnce()
+		switch {
+		case err == nil:
+			return
+		case errors.Is(err, errNotDeployed):
+			p.silence.Reset()
+			err = nil
+		case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+		case time.Since(began) >= dialTimeout && !errors.Is(err, ErrRefused): // one of the ends has timed out
+		default:
+			p.fail(err)
+			return
+		}
+		p.mu.Lock()
+		p.dialErr = err
+		p.mu.Unlock()
+		loop.Pause(p.ctx, redialPause)
+	}
+}
+
+// dialOnce opens a connection, performs the dialling end's handshake, and starts the peer.
+func (p *peer) dialOnce() error {
+	f, o := p.fabric, p.fabric.network.options
+	raw, err := p.connect(p.ctx)
 	if err != nil {
-		p.fail(err)
-		return
+		return err
 	}
-	if err := raw.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
-		_ = raw.Close()
-		p.fail(fmt.Errorf("set deadline of handshake: %w", err))
-		return
-	}
-	conn, binding, err := f.network.secure(f.ctx, raw, true)
-	if err != nil {
-		_ = raw.Close()
-		p.fail(fmt.Errorf("handshake: %w", err))
-		return
-	}
-	if !p.claim(conn) {
-		_ = conn.Close() // the fabric was closed meanwhile
-		return
-	}
-	o := f.network.options
-	err = greet(conn, f.secret, binding, hello{
-		incarnation: f.incarnation, binary: o.Binary, job: string(o.Job),
-		fromWorker: f.worker, worker: p.location.Worker,
-	})
+	keep := context.AfterFunc(p.ctx, func() { _ = raw.Close() })
+	conn, binding, err := f.network.secure(p.ctx, raw, true)
 	if err == nil {
-		err = conn.SetDeadline(time.Time{})
+		err = greet(conn, f.secret, binding, hello{
+			incarnation: f.incarnation, binary: o.Binary, job: string(o.Job),
+			fromWorker: f.worker, worker: p.location.Worker,
+		})
+	}
+	keep()
+	if err == nil && !p.claim(conn) {
+		err = ErrClosed
 	}
 	if err != nil {
-		p.fail(fmt.Errorf("handshake: %w", err))
-		return
+		_ = raw.Close()
+		return fmt.Errorf("handshake: %w", err)
 	}
 	p.start(conn)
+	return nil
 }
 
 // connect opens a connection to the peer: by unix socket if it is on this host, else or if that fails by TCP.

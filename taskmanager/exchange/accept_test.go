@@ -1,7 +1,6 @@
 package exchange
 
 import (
-	"errors"
 	"io"
 	"net"
 	"syscall"
@@ -49,7 +48,7 @@ func TestAcceptContinues(t *testing.T) {
 	})
 }
 
-// TestNoGreeting: if a worker accepts a connection but sends no greeting, the peer fails after responseTimeout.
+// TestNoGreeting: if a worker accepts a connection but sends no greeting, the peer fails as silent.
 func TestNoGreeting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := &network.Memory{}
@@ -81,11 +80,11 @@ func TestNoGreeting(t *testing.T) {
 		began := time.Now()
 		newProducer(t, f, 0, stringEdge(t))
 		var lost *PeerError
-		if lost = <-f.Failed(); lost.Worker != "b" || !errors.Is(lost, lost.Err) {
+		if lost = <-f.Failed(); lost.Worker != "b" || !lost.Silent {
 			t.Errorf("failure %v", lost)
 		}
-		if d := time.Since(began); d != responseTimeout {
-			t.Errorf("failed after %v, want %v", d, responseTimeout)
+		if d := time.Since(began); d != defaultTimeout {
+			t.Errorf("failed after %v, want %v", d, defaultTimeout)
 		}
 	})
 }

@@ -614,7 +614,7 @@ func FuzzPieces(f *testing.F) {
 	})
 }
 
-// TestOtherRegions: subtasks that exchange no records with this worker need no location.
+// TestOtherRegions: only the partners of deployed subtasks need a location.
 func TestOtherRegions(t *testing.T) {
 	n, l := newNetwork(t, "a", wire{memory: &network.Memory{}})
 	g := graphOf(1, 1, hashed)
@@ -627,7 +627,10 @@ func TestOtherRegions(t *testing.T) {
 	f.Close()
 	delete(o.Locations, job.SubtaskID{Vertex: 1})
 	o.Incarnation = 2
-	if _, err := n.NewFabric(o); err == nil || !strings.Contains(err.Error(), "v1[0] has no location") {
+	if f, err = n.NewFabric(o); err != nil {
+		t.Fatalf("a region that is partly down prevents the deployment of another: %v", err)
+	}
+	if _, err := f.Output(job.SubtaskID{}, 0, pairEdge(t), nil, nil); err == nil || !strings.Contains(err.Error(), "v1[0] has no location") {
 		t.Errorf("a partner without location: %v", err)
 	}
 }

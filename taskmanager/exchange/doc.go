@@ -64,8 +64,8 @@
 // An Output belongs to the goroutine of its subtask, and so does a Gate. Wake functions are called from any
 // goroutine. They must be short, must not call back into this package, and the loop must remember the call until
 // it looks again. A Network has one accepting goroutine for each listener and one for each handshake; a Fabric has
-// a reading and a writing goroutine for each connection; a Gate that restores has one that reads ahead. All of
-// them have returned when Close returns.
+// a reading, a writing and a pinging goroutine for each connection (silence.go); a Gate that restores has one that
+// reads ahead. All of them have returned when Close returns.
 //
 // Lock order: Fabric.mu, Gate.mu, remoteLane.mu, peer.mu. Wake functions are called with none held.
 //

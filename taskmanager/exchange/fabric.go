@@ -30,8 +30,7 @@ type FabricOptions struct {
 	Incarnation job.Incarnation
 	Secret      []byte // of the job, from Deploy; the handshake proves that both ends know it
 	Graph       *job.Graph
-	// Locations has all subtasks of this worker and those that they exchange records with. Subtasks of other
-	// regions may be missing.
+	// Locations has the subtasks of the deployed regions. Other regions may be missing, wholly or in part.
 	Locations map[job.SubtaskID]Location
 	Worker    string // this worker's id, as in Locations
 	// Memory is the number of bytes for queued records; 0: NetworkOptions.Memory.
@@ -114,9 +113,6 @@ func (n *Network) NewFabric(o FabricOptions) (*Fabric, error) {
 		gates: map[job.SubtaskID]*Gate{}, opened: map[outputKey]bool{},
 		types: map[int]reflect.Type{}, peers: map[string]*peer{},
 	}
-	if err := f.checkLocations(); err != nil {
-		return nil, fmt.Errorf("open incarnation %d: %w", o.Incarnation, err)
-	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	f.memory = cmp.Or(o.Memory, n.options.Memory)
 	f.share(f.memory)
@@ -169,16 +165,10 @@ func (f *Fabric) channelsOf(e job.Edge) iter.Seq2[job.SubtaskID, job.SubtaskID] 
 	}
 }
 
-// checkLocations returns an error if a subtask of this worker exchanges records with one whose location is missing.
-func (f *Fabric) checkLocations() error {
-	for _, e := range f.graph.Edges {
-		for from, to := range f.channelsOf(e) {
-			for _, end := range [][2]job.SubtaskID{{from, to}, {to, from}} {
-				if _, known := f.locations[end[1]]; f.here(end[0]) && !known {
-					return fmt.Errorf("subtask %v has no location, but %v of this worker exchanges records with it", end[1], end[0])
-				}
-			}
-		}
+// checkPartner returns an error if the location of a subtask is missing with which sub exchanges records.
+func (f *Fabric) checkPartner(sub, partner job.SubtaskID) error {
+	if _, known := f.locations[partner]; !known {
+		return fmt.Errorf("subtask %v has no location, but %v of this worker exchanges records with it", partner, sub)
 	}
 	return nil
 }
@@ -259,6 +249,9 @@ func (f *Fabric) lanes(sub job.SubtaskID, edge int) ([]laneEnd, error) {
 	lanes := make([]laneEnd, 0, next-first)
 	for i := first; i < next; i++ {
 		to := job.SubtaskID{Vertex: e.To, Index: i}
+		if err := f.checkPartner(sub, to); err != nil {
+			return nil, err
+		}
 		if f.here(to) {
 			g, err := f.gate(to)
 			if err != nil {
@@ -316,6 +309,9 @@ func (f *Fabric) gate(sub job.SubtaskID) (*Gate, error) {
 	if g == nil {
 		g = newGate(f, sub)
 		for _, c := range g.channels {
+			if err := f.checkPartner(sub, c.from); err != nil {
+				return nil, err
+			}
 			if !f.here(c.from) {
 				c.peer = f.peerLocked(f.locations[c.from].Worker)
 				c.setCapacity(max(1, int(c.window/frameCost)))
@@ -361,7 +357,7 @@ func (f *Fabric) peerLocked(worker string) *peer {
 
 // report reports a peer's failure.
 func (f *Fabric) report(worker string, err error) {
-	e := &PeerError{Worker: worker, Subtasks: f.partners(worker), Err: err}
+	e := &PeerError{Worker: worker, Subtasks: f.partners(worker), Err: err, Silent: errors.Is(err, errSilent)}
 	f.network.options.Log.Warn("lost a worker", "incarnation", uint64(f.incarnation), "worker", worker, "error", err)
 	f.failed <- e // does not block: the buffer has room for each worker, and each fails once
 }

@@ -47,6 +47,7 @@ package exchange
 //	          than granted may be sent if a barrier that overtakes follows.
 //	4 hint    want i32 · data (the rest), from the consumer; the latest counts
 //	5 bye     nothing: the sender closes its fabric on purpose; no channel
+//	6 ping    nothing: the sender is alive; no channel
 //
 // Data and event frames run from producer to consumer, credit and hint frames the
 // other way; edge, from and to always name the channel as its producer sees it.
@@ -77,6 +78,7 @@ const (
 	creditFrame frameKind = 3
 	hintFrame   frameKind = 4
 	byeFrame    frameKind = 5
+	pingFrame   frameKind = 6
 )
 
 // Flags of a data frame: those of a piece, flagTraces and flagOrigin. NB: on the wire; never renumber.

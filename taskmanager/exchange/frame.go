@@ -149,7 +149,7 @@ func (h header) check() error {
 		return h.checkLength(4, 4)
 	case hintFrame:
 		return h.checkLength(4, 4+MaxHintBytes)
-	case byeFrame:
+	case byeFrame, pingFrame:
 		return h.checkLength(0, 0)
 	}
 	return fmt.Errorf("%w: unknown kind %d", errFrame, h.kind)

@@ -25,12 +25,15 @@ const (
 	refusedSecret    refusal = 5
 	refusedWorker    refusal = 6 // the peer is not a worker of the incarnation, or meant another worker
 	refusedSecond    refusal = 7 // a connection exists, or existed and broke
-	refusedUnknown   refusal = 8 // the incarnation was not deployed within holdTimeout
+	refusedUnknown   refusal = 8 // the incarnation is not deployed yet; the peer dials again
 	refusedMalformed refusal = 9
 )
 
 // ErrRefused marks a handshake that the accepting worker refused.
 var ErrRefused = errors.New("connection refused by the worker")
+
+// errNotDeployed is the refusal of a worker that has not opened the incarnation yet.
+var errNotDeployed = fmt.Errorf("%w for now", ErrRefused)
 
 type nonce [nonceBytes]byte
 
@@ -168,8 +171,7 @@ func writeResponse(w io.Writer, secret, binding []byte, n nonce, r refusal, reas
 	return nil
 }
 
-// greet performs the handshake of the dialling end. The accepting end may hold the connection for holdTimeout; the
-// caller sets the deadline.
+// greet performs the handshake of the dialling end.
 func greet(rw io.ReadWriter, secret, binding []byte, h hello) error {
 	if err := readPreamble(rw); err != nil {
 		return err
@@ -205,6 +207,9 @@ func readResponse(r io.Reader, secret, binding []byte, n nonce) error {
 		return fmt.Errorf("read response: %w", err)
 	}
 	status := refusal(head[0])
+	if status == refusedUnknown {
+		return fmt.Errorf("%w: %s", errNotDeployed, b[:size])
+	}
 	if status != accepted {
 		return fmt.Errorf("%w: %s (status %d)", ErrRefused, b[:size], status)
 	}

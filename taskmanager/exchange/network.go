@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weirstream/weir/internal/job"
 )
@@ -32,6 +33,8 @@ type NetworkOptions struct {
 
 	// TLS says that TCP connections use TLS (secure.go).
 	TLS bool
+	// Timeout is how long a link may be silent (silence.go); 0: 30 s.
+	Timeout time.Duration
 	// Memory is the number of bytes for queued records, in all channels together; 0: 64 MiB.
 	Memory int64
 	Log    *slog.Logger // nil: no log
@@ -70,6 +73,9 @@ type Network struct {
 func NewNetwork(o NetworkOptions) (*Network, error) {
 	if o.Memory == 0 {
 		o.Memory = defaultMemory
+	}
+	if o.Timeout == 0 {
+		o.Timeout = defaultTimeout
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -122,7 +128,6 @@ func (n *Network) Close() error {
 		return nil
 	}
 	n.closed = true
-	fabrics := slices.Collect(maps.Values(n.fabrics))
 	for conn := range n.handshakes {
 		_ = conn.Close() // no fabric uses it yet, so an error does not matter
 	}
@@ -134,11 +139,17 @@ func (n *Network) Close() error {
 			errs = append(errs, fmt.Errorf("close data listener %s: %w", l.Addr(), err))
 		}
 	}
-	for _, f := range fabrics {
+	for _, f := range n.openFabrics() {
 		f.Close()
 	}
 	n.goroutines.Wait()
 	return errors.Join(errs...)
+}
+
+func (n *Network) openFabrics() []*Fabric {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Collect(maps.Values(n.fabrics))
 }
 
 func (n *Network) isClosed() bool {

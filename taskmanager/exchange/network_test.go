@@ -80,7 +80,7 @@ func TestRefused(t *testing.T) {
 		"misaddresed": {func(h *hello) { h.worker = "c" }, "secret", `this is worker "b", not "c" (status 6)`},
 		"stranger":    {func(h *hello) { h.fromWorker = "A" }, "secret", `no connection from worker "A" is expected (status 6)`},
 		"direction":   {func(h *hello) { h.fromWorker = "b" }, "secret", "is expected (status 6)"},
-		"early":       {func(h *hello) { h.incarnation = 3 }, "secret", "incarnation 3 has not been deployed here within 1m0s (status 8)"},
+		"early":       {func(h *hello) { h.incarnation = 3 }, "secret", "the incarnation is not deployed yet"},
 		"long id":     {func(h *hello) { h.fromWorker = strings.Repeat("a", 300) }, "secret", "no hello of this protocol (status 9)"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -219,7 +219,10 @@ func TestLaterDeploy(t *testing.T) {
 					f()
 				}
 			}
-			time.Sleep(10 * time.Second)
+			time.Sleep(3 * defaultTimeout)
+			if n := networks["b"].Refused.Load(); n > 0 {
+				t.Errorf("%d connections count as refused", n)
+			}
 			if out != nil && out.Room() {
 				t.Error("there is room before the consumer exists")
 			}

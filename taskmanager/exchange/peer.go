@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -12,12 +13,13 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/loop"
 )
 
 // peerState is the phase of a peer:
 //
 //	peerAwaited → peerGreeting → peerConnected → peerLeft    it sent a bye frame
-//	     │             │              ├────────→ peerFailed  refused or broken
+//	     │             │              ├────────→ peerFailed  refused, broken or silent
 //	     └─────────────┴──────────────┴────────→ peerClosed  this worker closed the fabric
 type peerState uint8
 
@@ -35,6 +37,8 @@ type peer struct {
 	// Immutable after newPeer.
 	fabric   *Fabric
 	location Location
+	ctx      context.Context // done when the peer has ended
+	cancel   context.CancelFunc
 
 	mu   sync.Mutex
 	work *sync.Cond // there are frames to write, or the state has changed
@@ -44,6 +48,10 @@ type peer struct {
 	control []*frame // credits and hints: written before data
 	data    []*frame // data and events; those of each channel in order
 	lanes   map[laneKey]*remoteLane
+	// silence is set once: when this worker starts to dial, or has accepted the connection. There is
+	// no timeout for a peer to dial, because its deployment may be slow.
+	silence *loop.Watchdog
+	dialErr error // of the last attempt to connect, if it has not reached the peer
 }
 
 type laneKey struct{ edge, from, to int }
@@ -66,6 +74,7 @@ var errViolation = errors.New("protocol violation")
 
 func newPeer(f *Fabric, l Location) *peer {
 	p := &peer{fabric: f, location: l, lanes: map[laneKey]*remoteLane{}}
+	p.ctx, p.cancel = context.WithCancel(f.ctx)
 	p.work = sync.NewCond(&p.mu)
 	return p
 }
@@ -133,8 +142,8 @@ func (p *peer) hint(edge, from int, h Hint) {
 	p.enqueue(f)
 }
 
-// claim makes conn the peer's connection, before its handshake ends. It returns false if the peer has or had a
-// connection, or is closed.
+// claim makes conn the peer's connection. It returns false if the peer has or had a connection,
+// or is closed.
 func (p *peer) claim(conn net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,6 +165,8 @@ func (p *peer) start(conn net.Conn) {
 		return // end has closed conn
 	}
 	p.state = peerConnected
+	p.watchLocked()
+	f.goroutines.Go(p.ping)
 	f.goroutines.Go(func() { p.read(conn) })
 	f.goroutines.Go(func() { p.write(conn) })
 }
@@ -177,6 +188,10 @@ func (p *peer) end(s peerState) bool {
 		return false
 	}
 	p.state = s
+	p.cancel()
+	if p.silence != nil {
+		p.silence.Stop()
+	}
 	for _, f := range slices.Concat(p.control, p.data) {
 		f.release()
 	}
@@ -268,7 +283,7 @@ func writeFrames(conn net.Conn, buf []byte, frames []*frame) (err error) {
 // read reads frames until the connection ends. It never waits for a consumer: credit bounds the frames that can
 // arrive.
 func (p *peer) read(conn net.Conn) {
-	r := bufio.NewReaderSize(conn, readBytes)
+	r := bufio.NewReaderSize(watchedReader{conn, p.silence}, readBytes)
 	for {
 		f, h, err := readFrame(r)
 		switch {
@@ -278,6 +293,9 @@ func (p *peer) read(conn net.Conn) {
 		case err != nil:
 			p.fail(fmt.Errorf("read frame: %w", err))
 			return
+		case h.kind == pingFrame:
+			f.release()
+			continue
 		case h.kind == byeFrame:
 			f.release()
 			p.end(peerLeft)
@@ -327,7 +345,7 @@ func (p *peer) deliver(f *frame, h header) error {
 		return nil
 	}
 	g, err := p.fabric.gate(to)
-	if err != nil { // the fabric is closed, and so is this connection
+	if err != nil { // the fabric is closed, or the subtask fails when it opens its gate
 		f.release()
 		return nil
 	}

@@ -37,7 +37,7 @@ func newCertificate() (tls.Certificate, error) {
 }
 
 // secure makes conn a TLS connection if it crosses the network and NetworkOptions.TLS is set. binding is the value that the
-// MACs of the handshake cover; nil without TLS. The caller has set a deadline.
+// MACs of the handshake cover; nil without TLS. The caller bounds the time.
 func (n *Network) secure(ctx context.Context, conn net.Conn, dials bool) (c net.Conn, binding []byte, err error) {
 	if !n.options.TLS || conn.RemoteAddr().Network() != "tcp" {
 		return conn, nil, nil
