@@ -27,10 +27,8 @@ func (t *TaskManager) serveAgent() error {
 		if t.sockets, err = network.OpenSocketFolder(t.cfg.Data); err != nil {
 			return err
 		}
-		if u := t.cfg.WorkerUser; u != nil {
-			if err := u.grantAccess(t.cfg.Data, t.sockets.Path); err != nil {
-				return errors.Join(fmt.Errorf("open the data folder for user %s: %w", u.Name, err), t.sockets.Close())
-			}
+		if err := t.makeFolders(); err != nil {
+			return errors.Join(err, t.sockets.Close())
 		}
 		t.inherited = &inherited{conns: make(chan net.Conn), done: make(chan struct{})}
 		l = t.inherited
@@ -183,8 +181,10 @@ func (t *TaskManager) attached(
 		return nil, errors.New(w.reason)
 	}
 	w.phase, w.out, w.hello = workerBuilding, out, hello
+	w.silentTicks = 0
 	w.send(&weirpb.ToWorker{LeaderEpoch: t.epoch, Message: &weirpb.ToWorker_Accepted{Accepted: &weirpb.WorkerAccepted{
 		Start: w.start, DataDir: w.data, CacheDir: w.cacheDir(), MemoryBytes: uint64(w.memory()),
+		HeartbeatTimeoutMs: uint32(t.timeout.Milliseconds()),
 	}}})
 	return w, nil
 }
@@ -194,6 +194,7 @@ func (w *worker) received(m *weirpb.FromWorker) {
 	if !w.listed() {
 		return
 	}
+	w.silentTicks = 0
 	switch m := m.Message.(type) {
 	case *weirpb.FromWorker_Attach: // the second attach message, which reports that the program is built
 		w.built(m.Attach)
@@ -209,6 +210,11 @@ func (w *worker) forward(m *weirpb.FromSubtasks) {
 		t.agentRefused.Add(1)
 		w.userError = true
 		w.kill(fmt.Sprintf("worker killed: it sent a report of %s, which does not run in it", sender))
+		return
+	}
+	if w.lostFolder(m) { // the exit is reported instead of m, so that there is one failure
+		w.kill(fmt.Sprintf("worker killed: its files in the data folder %s were deleted", t.cfg.Data))
+		t.tryDisk(testSize)
 		return
 	}
 	t.agentRefused.Add(w.newlyRefused(m.GetReport()))
@@ -278,6 +284,7 @@ func (w *worker) built(a *weirpb.AttachWorker) {
 		return
 	}
 	w.phase, w.hello = workerReady, a
+	w.tm.stalls = 0
 	if w.start.RecordsTls && !a.RecordsTls {
 		w.tm.log.Warn("the job's records travel to other hosts without TLS, "+
 			"because its program was built with an older release of Weir; build it again",

@@ -15,15 +15,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // binaryCache keeps job binaries by their SHA-256.
 type binaryCache struct {
-	dir  string
-	mode os.FileMode // of the files
-	each sync.Map    // binaryName → *sync.Mutex, which prevents concurrent fetches of the same binary
-	seen sync.Map    // path → stamp of the file when its digest was last checked
+	dir     string
+	mode    os.FileMode  // of the files
+	prepare func() error // makes dir if it is missing
+	each    sync.Map     // binaryName → *transfer, which prevents concurrent fetches of the same binary
+	seen    sync.Map     // path → stamp of the file when its digest was last checked
 }
 
 // stamp holds file attributes that change with every modification. Only root can set back a file's
@@ -42,7 +44,7 @@ func stampOf(path string) (s stamp, err error) {
 // intact reports whether the binary is in the cache and still has the digest sum. The check is
 // needed because jobs run as the same user and could replace the file. Hashing takes 0.1 s, so it
 // is skipped if the file is unchanged since the last check.
-func (c *binaryCache) intact(path string, sum []byte) bool {
+func (c *binaryCache) intact(path string, sum []byte, progress io.Writer) bool {
 	now, err := stampOf(path)
 	if err != nil {
 		return false
@@ -54,7 +56,7 @@ func (c *binaryCache) intact(path string, sum []byte) bool {
 		}
 		defer f.Close()
 		hash := sha256.New()
-		if _, err := io.Copy(hash, f); err != nil || !bytes.Equal(hash.Sum(nil), sum) {
+		if _, err := io.Copy(io.MultiWriter(hash, progress), f); err != nil || !bytes.Equal(hash.Sum(nil), sum) {
 			return false
 		}
 	}
@@ -72,37 +74,77 @@ func (c *binaryCache) markVerified(path string) bool {
 	return err == nil
 }
 
-// fetchTimeout bounds the transfer of one binary (tens of MB).
-const fetchTimeout = 5 * time.Minute
+// transfer is a fetch in progress.
+type transfer struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// progress resets a watchdog whenever it is written to.
+type progress struct{ *loop.Watchdog }
+
+// Write implements io.Writer.
+func (p progress) Write(b []byte) (int, error) {
+	p.Reset()
+	return len(b), nil
+}
 
 // binaryName is the file name of a binary.
 func binaryName(sum []byte) string { return hex.EncodeToString(sum) }
 
 // fetch returns the path of the binary. It fetches the binary from the JobManager if it is not in
-// the cache.
-func (c *binaryCache) fetch(ctx context.Context, client weirpb.JobManagerServiceClient, sum []byte) (string, error) {
+// the cache. It returns a stallError if the network or the disk makes no progress for timeout.
+func (c *binaryCache) fetch(
+	ctx context.Context, client weirpb.JobManagerServiceClient, sum []byte, timeout time.Duration,
+) (string, error) {
 	if len(sum) != sha256.Size {
 		return "", fmt.Errorf("digest of %d bytes, want %d", len(sum), sha256.Size)
 	}
-	l, _ := c.each.LoadOrStore(binaryName(sum), new(sync.Mutex))
-	l.(*sync.Mutex).Lock()
-	defer l.(*sync.Mutex).Unlock()
-	path := filepath.Join(c.dir, binaryName(sum))
-	if c.intact(path, sum) {
-		return path, nil
+	own := &transfer{done: make(chan struct{})}
+	for {
+		v, busy := c.each.LoadOrStore(binaryName(sum), own)
+		if !busy {
+			break
+		}
+		other := v.(*transfer)
+		<-other.done
+		if errors.As(other.err, new(stallError)) {
+			return "", other.err
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer close(own.done)
+	defer c.each.Delete(binaryName(sum))
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	path := filepath.Join(c.dir, binaryName(sum))
+	result := make(chan error, 2)
+	p := progress{loop.NewWatchdog(timeout, func() { result <- stallError(timeout) })}
+	defer p.Stop()
+	go func() { result <- c.download(ctx, client, sum, path, p) }() // a call to a hung disk can't be cancelled
+	own.err = <-result
+	return path, own.err
+}
+
+// download stores the binary at path, unless it is there.
+func (c *binaryCache) download(
+	ctx context.Context, client weirpb.JobManagerServiceClient, sum []byte, path string, p progress,
+) error {
+	if err := c.prepare(); err != nil {
+		return err
+	}
+	if c.intact(path, sum, p) {
+		return nil
+	}
 	stream, err := client.FetchObject(ctx, &weirpb.FetchObjectRequest{Sha256: sum})
 	if err != nil {
-		return "", err
+		return err
 	}
 	f, err := os.CreateTemp(c.dir, ".fetch-*")
 	if err != nil {
-		return "", err
+		return err
 	}
 	hash := sha256.New()
-	err = receive(stream, io.MultiWriter(f, hash))
+	err = receive(stream, io.MultiWriter(f, hash, p))
 	if err == nil && !bytes.Equal(hash.Sum(nil), sum) {
 		err = fmt.Errorf("content has digest %x", hash.Sum(nil))
 	}
@@ -110,10 +152,10 @@ func (c *binaryCache) fetch(ctx context.Context, client weirpb.JobManagerService
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
-		return "", errors.Join(err, os.Remove(f.Name()))
+		return errors.Join(err, os.Remove(f.Name()))
 	}
 	c.markVerified(path)
-	return path, nil
+	return nil
 }
 
 // fetchAhead fetches a binary before a worker needs it. If that fails it is only logged:
@@ -122,9 +164,9 @@ func (t *TaskManager) fetchAhead(sum []byte) {
 	if !t.cfg.Launcher.NeedsBinary() {
 		return
 	}
-	client := t.session.client
+	client, timeout := t.session.client, t.stallTimeout()
 	t.loop.Go("fetch binary ahead", func(ctx context.Context) event {
-		_, err := t.binaries.fetch(ctx, client, sum)
+		_, err := t.binaries.fetch(ctx, client, sum, timeout)
 		return func(*TaskManager) {
 			if err != nil {
 				t.log.Info("a binary was not fetched ahead", "binary", binaryName(sum), "cause", err)

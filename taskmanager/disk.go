@@ -15,8 +15,9 @@ import (
 )
 
 // A TaskManager with a broken, full or read-only disk keeps running, but every task on it fails. So
-// the agent tests the disk after a failure and reports the result: the leader then starts tasks
-// elsewhere if it can.
+// the agent tests the disk periodically and after a failure, and reports the result: the leader
+// then starts tasks elsewhere if it can. If the loop itself hangs in the disk, as when it logs, the
+// heartbeats stop and the TaskManager is lost.
 //
 // The test can't detect a disk that is too small for a job, because it succeeds once the file that
 // did not fit is deleted. So the agent also examines the cause of the failure.
@@ -24,9 +25,8 @@ import (
 // diskHealth is the state of the data folder's disk. It is owned by the loop.
 type diskHealth struct {
 	testing   bool
-	retest    *loop.Timer // nil: no test is scheduled
-	problem   string      // "" = none
-	fullUntil time.Time   // the disk counts as full until then, even if a test succeeds
+	problem   string    // "" = none
+	fullUntil time.Time // the disk counts as full until then, even if a test succeeds
 }
 
 const (
@@ -47,7 +47,7 @@ func (t *TaskManager) checkDisk(cause *weirpb.Cause) {
 		t.disk.fullUntil = time.Now().Add(fullFor)
 		t.setDiskProblem(cmp.Or(t.disk.problem, diskFull))
 	}
-	t.tryDisk()
+	t.tryDisk(testSize)
 }
 
 // diskCause returns the cause that a worker has sent with a failure. There is only the text if the
@@ -60,23 +60,63 @@ func (t *TaskManager) diskCause(sent *weirpb.Cause, text string) *weirpb.Cause {
 	return &weirpb.Cause{DiskFailed: failed, DiskFull: full}
 }
 
-// tryDisk tests whether the data folder can be written to. It repeats the test until the disk is in
-// order.
-func (t *TaskManager) tryDisk() {
+// scheduleDiskTest tests the disk every testPause. A disk without a problem gets only one byte.
+func (t *TaskManager) scheduleDiskTest() {
+	t.loop.After(testPause, func(*TaskManager) {
+		t.scheduleDiskTest()
+		size := 1
+		if t.disk.problem != "" {
+			size = testSize
+		}
+		t.tryDisk(size)
+	})
+}
+
+// tryDisk makes the missing parts of the data folder, and tests whether size bytes can be written to it.
+func (t *TaskManager) tryDisk(size int) {
 	if t.disk.testing || t.stopping || !t.cfg.Launcher.NeedsBinary() { // local mode does not test its disk
 		return
 	}
 	t.disk.testing = true
+	var logs []string
+	for _, w := range t.workers {
+		if w.process != nil {
+			logs = append(logs, w.logDir())
+		}
+	}
+	timeout := t.stallTimeout()
 	t.loop.Go("test disk", func(context.Context) event {
-		err := writable(t.cfg.Data)
+		hung := loop.NewWatchdog(timeout, func() { t.do(func(*TaskManager) { t.diskHung(timeout) }) })
+		defer hung.Stop()
+		err := t.makeFolders()
+		if err == nil {
+			for _, dir := range logs {
+				_ = os.Mkdir(dir, 0o700) // it exists, unless the data folder was emptied
+			}
+			err = writable(t.cfg.Data, size)
+		}
 		return func(*TaskManager) { t.diskTested(err) }
 	})
 }
 
+// diskHung reports a test that does not return. It kills the workers, because they can't take the
+// checkpoint for which a drain would wait.
+func (t *TaskManager) diskHung(timeout time.Duration) {
+	if !t.disk.testing {
+		return
+	}
+	t.stalls++
+	problem := fmt.Sprintf("a write to the data folder %s has made %v", t.cfg.Data, stallError(timeout))
+	for _, w := range t.workers {
+		w.killStalled("worker killed: " + problem)
+	}
+	t.setDiskProblem(problem)
+}
+
 // writable writes a file to a folder, and removes it.
-func writable(dir string) error {
+func writable(dir string, size int) error {
 	path := filepath.Join(dir, "trial")
-	err := os.WriteFile(path, make([]byte, testSize), 0o600)
+	err := os.WriteFile(path, make([]byte, size), 0o600)
 	if removed := os.Remove(path); !errors.Is(removed, os.ErrNotExist) {
 		err = errors.Join(err, removed)
 	}
@@ -95,12 +135,6 @@ func (t *TaskManager) diskTested(err error) {
 	case time.Now().Before(t.disk.fullUntil):
 		problem = diskFull
 	}
-	if problem != "" && t.disk.retest == nil {
-		t.disk.retest = t.loop.After(testPause, func(*TaskManager) {
-			t.disk.retest = nil
-			t.tryDisk()
-		})
-	}
 	t.setDiskProblem(problem)
 }
 
@@ -108,7 +142,7 @@ func (t *TaskManager) diskTested(err error) {
 func (t *TaskManager) setDiskProblem(problem string) {
 	if problem != t.disk.problem {
 		t.disk.problem = problem
+		t.sendHeartbeat() // first, because the log is on that disk
 		t.log.Warn("the health of the disk has changed", "problem", problem)
-		t.sendHeartbeat()
 	}
 }

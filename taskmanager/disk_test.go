@@ -15,13 +15,13 @@ import (
 // TestWritable checks that the test of a disk leaves no file, and fails for a missing folder.
 func TestWritable(t *testing.T) {
 	dir := t.TempDir()
-	if err := writable(dir); err != nil {
+	if err := writable(dir, testSize); err != nil {
 		t.Error(err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("there are %v, %v", left, err)
 	}
-	if writable(filepath.Join(dir, "gone")) == nil {
+	if writable(filepath.Join(dir, "gone"), testSize) == nil {
 		t.Error("a folder that is not there can be written to")
 	}
 }

@@ -27,7 +27,7 @@ func (w *worker) connect() (*os.File, error) {
 	switch {
 	case w.inherits():
 		return t.inherited.connect(w.start.WorkerId)
-	case t.inherited != nil && !t.path:
+	case t.inherited != nil && missing(t.agentAddress()):
 		l, err := net.Listen("unix", t.agentAddress())
 		if err != nil {
 			return nil, fmt.Errorf("listen for workers of older programs: %w", err)
@@ -37,7 +37,6 @@ func (w *worker) connect() (*os.File, error) {
 				return nil, errors.Join(err, l.Close())
 			}
 		}
-		t.path = true
 		t.acceptWorkers(l)
 	}
 	return nil, nil

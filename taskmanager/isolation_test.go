@@ -2,6 +2,7 @@ package taskmanager
 
 import (
 	"crypto/sha256"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,7 +46,7 @@ func TestReplacedBinary(t *testing.T) {
 	}
 	write("program")
 	for range 2 {
-		if !c.intact(path, sum[:]) {
+		if !c.intact(path, sum[:], io.Discard) {
 			t.Fatal("the binary is there")
 		}
 	}
@@ -57,7 +58,7 @@ func TestReplacedBinary(t *testing.T) {
 	if err := os.Chtimes(path, time.Now(), st.ModTime()); err != nil {
 		t.Fatal(err)
 	}
-	if c.intact(path, sum[:]) {
+	if c.intact(path, sum[:], io.Discard) {
 		t.Error("another program would run")
 	}
 }

@@ -21,6 +21,7 @@ type Planner func(ctx context.Context, q *weirpb.MakePlan, binary string, enviro
 
 // planWriter returns a function that runs the program of q and writes its plan.
 func (t *TaskManager) planWriter(s *session, q *weirpb.MakePlan) func(context.Context, io.Writer) error {
+	timeout := t.stallTimeout()
 	return func(ctx context.Context, to io.Writer) error {
 		l, ok := t.cfg.Launcher.(*ProcessLauncher)
 		if !ok || l.Planner == nil {
@@ -28,7 +29,7 @@ func (t *TaskManager) planWriter(s *session, q *weirpb.MakePlan) func(context.Co
 				Kind: "conflict", Code: "LOCAL_MODE", Text: "a cluster in local mode runs one program only",
 			}
 		}
-		binary, err := t.binaries.fetch(ctx, s.client, q.BinarySha256)
+		binary, err := t.binaries.fetch(ctx, s.client, q.BinarySha256, timeout)
 		if err != nil {
 			return fmt.Errorf("fetch binary %x: %w", q.BinarySha256, err)
 		}

@@ -198,6 +198,7 @@ type workerProcess struct {
 	group  []string      // folders of the worker's cgroup
 
 	stdout, stderr redactedOutput
+	majorFaults    int // at the last call of activity
 
 	mu     sync.Mutex
 	reaped bool // if set, the process id may have been reused
@@ -210,15 +211,11 @@ func (p *workerProcess) PID() int { return p.cmd.Process.Pid }
 func (p *workerProcess) Memory() (total int64) {
 	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
 	for _, stat := range stats {
-		// The group is the third field after the program's name, which may contain any character.
-		// A process that has just ended has no fields.
-		b, _ := os.ReadFile(stat)
-		f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-		if len(f) < 3 || f[2] != strconv.Itoa(p.PID()) {
+		if f := statFields(stat); f == nil || f[statGroup] != strconv.Itoa(p.PID()) {
 			continue
 		}
 		var size, resident, shared int64 // in pages; shared ones are backed by files
-		b, _ = os.ReadFile(filepath.Join(filepath.Dir(stat), "statm"))
+		b, _ := os.ReadFile(filepath.Join(filepath.Dir(stat), "statm"))
 		if _, err := fmt.Sscan(string(b), &size, &resident, &shared); err == nil {
 			total += (resident - shared) * int64(os.Getpagesize())
 		}

@@ -296,7 +296,7 @@ func (t *TaskManager) registered(s *session) error {
 	}
 	t.cluster, t.epoch, t.session = s.cluster, s.epoch, s
 	t.joining, t.exited, t.reportedRefused, t.measured = nil, nil, 0, time.Time{}
-	t.interval = s.heartbeat
+	t.interval, t.timeout = s.heartbeat, s.timeout
 	t.heartbeat.Stop()
 	t.heartbeat = t.loop.After(t.interval, (*TaskManager).heartbeatDue)
 	t.log.Info("registered with JobManager", "address", s.address, "epoch", s.epoch, "slots", t.cfg.Slots)

@@ -6,10 +6,8 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -36,6 +34,8 @@ type Config struct {
 	Data       string // folder for binaries, workers, logs and sockets; the caller holds its lock
 	Memory     int64  // bytes for all workers together (taskmanager.memory.process.size)
 	MemoryPool string // TaskManagers with the same pool share Memory (see memoryPool); "": Memory is for this one alone
+	// Relock, if set, locks Data again if the file of its lock has been deleted. It is called concurrently.
+	Relock func() error
 	// Cgroup is the folder of the cgroup that limits this process's memory (see guardMemory), or "".
 	Cgroup string
 	// Isolation is how long workers run without a JobManager; 0: without limit.
@@ -120,7 +120,10 @@ type TaskManager struct {
 	pool            *memoryPool        // nil: Config.Memory is for this TaskManager alone
 	disk            diskHealth
 	memoryWarned    bool // guardMemory has logged the current shortage
-	path            bool // the agent listens at agentAddress, for older programs
+
+	timeout           time.Duration // heartbeat.timeout of the last session
+	firstStallTimeout time.Duration // of the last StartWorker; see stallTimeout
+	stalls            int           // stall timeouts that have expired since a worker was last ready
 
 	agent        *grpc.Server          // for the workers
 	agentRefused weirpb.Refusals       // connections and messages that the server in agent has refused
@@ -139,11 +142,6 @@ func New(cfg Config) (*TaskManager, error) {
 	if err := cfg.ensureDefaults(); err != nil {
 		return nil, err
 	}
-	for _, dir := range []string{"binaries", "workers", "cache", "logs"} {
-		if err := os.MkdirAll(filepath.Join(cfg.Data, dir), 0o700); err != nil {
-			return nil, fmt.Errorf("make data folder of TaskManager: %w", err)
-		}
-	}
 	t := &TaskManager{
 		cfg: cfg, log: cfg.Log.With("taskmanager", cfg.ID),
 		loop:    loop.New(loop.Options[event]{Name: "taskmanager " + cfg.ID}),
@@ -152,6 +150,10 @@ func New(cfg Config) (*TaskManager, error) {
 	}
 	if cfg.WorkerUser != nil {
 		t.binaries.mode = 0o555
+	}
+	t.binaries.prepare = t.makeFolders
+	if err := t.makeFolders(); err != nil {
+		return nil, err
 	}
 	return t, nil
 }
@@ -184,6 +186,7 @@ func (t *TaskManager) Run(ctx context.Context) error {
 	t.heartbeat = t.loop.After(t.interval, (*TaskManager).heartbeatDue)
 	t.do((*TaskManager).sweep)
 	t.do((*TaskManager).sweepCaches)
+	t.scheduleDiskTest()
 	if killsAll(t.cfg.Cgroup) {
 		t.do((*TaskManager).guardMemory)
 	}

@@ -70,6 +70,11 @@ type worker struct {
 	graph       *job.Graph      // see graphOf
 
 	storeStall storeStall
+
+	silentTicks  int  // ticks since its last message; see checkAlive
+	idleTicks    int  // those of them that count against it
+	unresponsive bool // as in WorkerExited
+	stalled      bool // as in WorkerExited
 }
 
 type subtaskKey struct{ vertex, subtask uint32 }
@@ -105,6 +110,7 @@ func (t *TaskManager) startWorker(s *weirpb.StartWorker) {
 	for _, old := range before {
 		old.kill("another worker of the job takes its place")
 	}
+	t.firstStallTimeout = time.Duration(s.StallTimeoutMs) * time.Millisecond
 	s.RecordsTls = t.cfg.Identity != nil
 	w := &worker{
 		tm: t, start: s, phase: workerFetching, statuses: map[subtaskKey]*weirpb.SubtaskStatus{},
@@ -121,9 +127,9 @@ func (t *TaskManager) startWorker(s *weirpb.StartWorker) {
 		w.maybeLaunch()
 		return
 	}
-	client := t.session.client
+	client, timeout := t.session.client, t.stallTimeout()
 	t.loop.Go("fetch binary", func(ctx context.Context) event {
-		path, err := t.binaries.fetch(ctx, client, s.BinarySha256)
+		path, err := t.binaries.fetch(ctx, client, s.BinarySha256, timeout)
 		return func(*TaskManager) { w.binaryFetched(path, err) }
 	})
 }
@@ -132,6 +138,10 @@ func (w *worker) binaryFetched(path string, err error) {
 	switch {
 	case !w.listed(): // it was stopped meanwhile
 	case err != nil:
+		if errors.As(err, new(stallError)) {
+			w.stalled = true
+			w.tm.stalls++
+		}
 		w.ended(Exit{
 			Reason:       fmt.Sprintf("fetch binary %x of job %s: %v", w.start.BinarySha256, w.start.JobId, err),
 			NeverStarted: true,
@@ -176,7 +186,7 @@ func (w *worker) launch() {
 	p, err := t.cfg.Launcher.Launch(WorkerSpec{
 		Binary: w.binary, Args: w.start.Args, Params: w.start.Params, JobID: w.start.JobId, WorkerID: w.start.WorkerId,
 		Host: t.cfg.Host, Socket: socket, Agent: t.agentAddress(),
-		Logs: filepath.Join(t.cfg.Data, "logs", w.start.JobId), Dir: w.data,
+		Logs: w.logDir(), Dir: w.data,
 		Memory: w.memory(), User: t.cfg.WorkerUser, Limits: t.cfg.Limits,
 	})
 	if err != nil {
@@ -195,11 +205,16 @@ func (w *worker) launch() {
 				w.phase, attachTimeout))
 		}
 	})
-	t.loop.Go("wait for worker", func(context.Context) event {
+	if o, ok := p.(observable); ok {
+		w.watch(o)
+	}
+	go func() { // the loop must be able to end without it; see abandonLater
 		exit := p.Wait()
-		return func(*TaskManager) { w.processEnded(exit) }
-	})
+		t.do(func(*TaskManager) { w.processEnded(exit) })
+	}()
 }
+
+func (w *worker) logDir() string { return filepath.Join(w.tm.cfg.Data, "logs", w.start.JobId) }
 
 // memory returns the worker's share of the TaskManager's memory. It is proportional to the worker's
 // slots, and capped at the worker's limit.
@@ -233,6 +248,9 @@ func (w *worker) sendMemory() {
 
 // processEnded completes exit with the cause that the agent has recorded, and reports it.
 func (w *worker) processEnded(exit Exit) {
+	if !w.listed() {
+		return
+	}
 	exit.Reason = cmp.Or(w.reason, exit.Reason)
 	exit.UserError = exit.UserError || w.userError
 	exit.OutOfMemory = exit.OutOfMemory || w.outOfMemory
@@ -251,14 +269,15 @@ func (w *worker) ended(exit Exit) {
 		t.checkDisk(t.diskCause(nil, exit.Reason))
 	}
 	m := exited(w.start, exit)
-	m.GetWorkerExited().Stuck = w.stuck
-	w.blame(m.GetWorkerExited(), exit)
+	e := m.GetWorkerExited()
+	e.Stuck, e.Unresponsive, e.Stalled = w.stuck, w.unresponsive, w.stalled
+	w.blame(e, exit)
+	t.send(m) // first, because the next steps hang if the disk does
 	t.removeFolder(w.data)
 	w.leaveCache()
 	t.log.Info("worker ended", "job", w.start.JobId, "worker", w.start.WorkerId, "reason", exit.Reason)
-	t.send(m)
 	if t.session == nil { // keep it even if m was sent during a registration: that JobManager may not be the leader
-		t.exited = append(t.exited, m.GetWorkerExited())
+		t.exited = append(t.exited, e)
 	}
 	for _, next := range t.workers {
 		if next.start.JobId == w.start.JobId {
@@ -327,6 +346,9 @@ func (w *worker) kill(reason string) {
 		return
 	}
 	w.process.Kill()
+	if p, ok := w.process.(observable); ok {
+		w.abandonLater(p)
+	}
 }
 
 func (w *worker) leaderLost() {
@@ -361,17 +383,29 @@ func (t *TaskManager) relay(epoch uint64, m *weirpb.ToSubtasks) {
 // killStuck kills the worker if cancelled subtasks of the incarnation have not returned within
 // grace: a goroutine that is stuck in user code can be ended only with its process.
 func (w *worker) killStuck(incarnation job.Incarnation, grace time.Duration) {
-	if !w.listed() {
+	if !w.listed() || w.killed && len(w.stuck) == 0 { // it was killed for another cause
 		return
 	}
+	var stuck []*weirpb.SubtaskRef
 	for _, s := range w.statuses {
 		if s.Incarnation == uint64(incarnation) && !ended(s.State) {
-			w.stuck = append(w.stuck, s.Subtask)
+			stuck = append(stuck, s.Subtask)
 		}
 	}
-	if len(w.stuck) == 0 {
+	if len(stuck) == 0 {
 		return
 	}
+	if p, ok := w.process.(observable); ok && !w.killed { // user code is not at fault if the whole process is silent
+		switch a := p.activity(); {
+		case w.paused() && a == working:
+			w.tm.loop.After(grace, func(*TaskManager) { w.killStuck(incarnation, grace) })
+			return
+		case w.paused(), a == stopped, a == blocked:
+			w.killUnresponsive(a, fmt.Sprintf("to a cancel for %v", grace))
+			return
+		}
+	}
+	w.stuck = append(w.stuck, stuck...)
 	slices.SortFunc(w.stuck, func(a, b *weirpb.SubtaskRef) int {
 		return cmp.Or(cmp.Compare(a.GetVertex(), b.GetVertex()), cmp.Compare(a.GetSubtask(), b.GetSubtask()))
 	})

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -55,4 +56,34 @@ func lockDataFolder(given, daemon string) (path string, lock *os.File, err error
 			fmt.Sprintf("data folder %s can't be written: %v", path, exit.WithoutPath(err)))
 	}
 	return path, lock, nil
+}
+
+// folderLock is the lock of a TaskManager's data folder, which may be emptied while it is in use.
+type folderLock struct {
+	mu   sync.Mutex
+	file *os.File
+}
+
+// relock makes the folder and locks it again if the file of the lock has been deleted.
+func (l *folderLock) relock() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	held, heldErr := l.file.Stat()
+	found, err := os.Stat(l.file.Name())
+	if heldErr == nil && err == nil && os.SameFile(held, found) {
+		return nil
+	}
+	_, file, err := lockDataFolder(filepath.Dir(l.file.Name()), "taskmanager")
+	if err != nil {
+		return err
+	}
+	l.file.Close()
+	l.file = file
+	return nil
+}
+
+func (l *folderLock) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.file.Close()
 }

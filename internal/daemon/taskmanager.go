@@ -30,6 +30,7 @@ type taskManagerConfig struct {
 
 	Slots     int
 	Data      string // the data folder, which exists and is locked
+	Lock      *folderLock
 	Host      string
 	ClusterID string
 	Memory    int64 // bytes
@@ -70,7 +71,7 @@ func RunTaskManager(ctx context.Context, o Options, id string) error {
 		Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
 		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity,
 		WorkerUser: cfg.WorkerUser, Limits: cfg.Limits, DrainTimeout: cfg.DrainTimeout,
-		ProbeStore: prober.probe,
+		ProbeStore: prober.probe, Relock: cfg.Lock.relock,
 		Cgroup:     config.MemoryCgroup(),
 		Version:    buildflags.Version(), Launcher: launcher, Log: cfg.Log,
 		MetricsAddress: advertisedAddress(cfg.Metrics.Addr(), cfg.MetricsHost),
@@ -163,7 +164,7 @@ func prepareTaskManager(o Options) (cfg taskManagerConfig, release func(), err e
 	if err != nil {
 		return cfg, nil, err
 	}
-	cfg.Data = data
+	cfg.Data, cfg.Lock = data, &folderLock{file: lock}
 	if memory, cpus := e.Get(config.TaskWorkerMemory), e.Get(config.TaskWorkerCPU); memory > 0 || cpus > 0 {
 		if cfg.Limits, err = taskmanager.OpenWorkerLimits(memory, cpus, data); err != nil {
 			lock.Close()
@@ -181,7 +182,7 @@ func prepareTaskManager(o Options) (cfg taskManagerConfig, release func(), err e
 	}
 	return cfg, func() { // the server closes its listener, too; closing twice is harmless
 		cfg.Metrics.Close()
-		lock.Close()
+		cfg.Lock.release()
 	}, nil
 }
 

@@ -179,7 +179,7 @@ func (w *Worker) attach(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToW
 		ProtocolVersion: weirpb.ProtocolVersion, Version: w.o.Version, JobId: hello.JobId, WorkerId: hello.WorkerId,
 		Pid: hello.Pid,
 	}
-	switch err := w.build(ready); {
+	switch err := w.build(ready, time.Duration(accepted.HeartbeatTimeoutMs)*time.Millisecond); {
 	case errors.As(err, new(planError)):
 		ready.PlanDifference = shown(err.Error())
 	case err != nil: // a problem of this host: the job may start on another one, or later
@@ -196,7 +196,7 @@ func (w *Worker) attach(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToW
 type planError struct{ error }
 
 // build builds the program and opens the network and the backends of its subtasks.
-func (w *Worker) build(ready *weirpb.AttachWorker) error {
+func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duration) error {
 	p, err := w.o.NewProgram()
 	if err != nil {
 		return planError{fmt.Errorf("build failed: %w", err)}
@@ -209,11 +209,11 @@ func (w *Worker) build(ready *weirpb.AttachWorker) error {
 	if w.network, err = exchange.NewNetwork(exchange.NetworkOptions{
 		Job: w.o.JobID, Binary: [32]byte(append(w.start.BinarySha256, make([]byte, 32)...)),
 		Machine: host.ID(), TCP: w.o.TCP, Unix: w.o.Unix, Listen: w.o.Listen, Dial: w.o.Dial,
-		Memory: w.memory.exchange, TLS: w.start.RecordsTls, Log: w.log,
+		Memory: w.memory.exchange, TLS: w.start.RecordsTls, Timeout: 2 * heartbeatTimeout, Log: w.log,
 	}); err != nil {
 		return fmt.Errorf("open the data path: %w", err)
 	}
-	ready.RecordsTls, ready.Answers, ready.Replays = w.start.RecordsTls, true, true
+	ready.RecordsTls, ready.Answers, ready.Replays, ready.Pings = w.start.RecordsTls, true, true, true
 	ready.DataAddress, ready.UnixAddress = w.network.TCPAddress(), w.network.UnixAddress()
 	c, err := config.OfSettings(w.start.Config)
 	if err != nil {
@@ -233,13 +233,23 @@ func (w *Worker) build(ready *weirpb.AttachWorker) error {
 	return err
 }
 
-// read passes the agent's messages to the loop. If the stream breaks, the worker fails.
+// read passes the agent's messages to the loop. If the stream breaks, the worker fails. It
+// handles the signs of life itself, because the loop may be in the build function or in a store.
 func (w *Worker) read(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToWorker]) {
 	for {
 		m, err := s.Recv()
 		if err != nil {
 			w.do(func(*Worker) { w.fail(fmt.Errorf("stream from the agent: %w", err)) })
 			return
+		}
+		if m.GetHeartbeat() != nil {
+			// If the queue is full, its messages serve as the answer.
+			w.out.Put(&weirpb.FromWorker{Message: &weirpb.FromWorker_Heartbeat{Heartbeat: &weirpb.Heartbeat{}}})
+			continue
+		}
+		if p := m.GetToSubtasks().GetPaused(); p != nil {
+			w.network.PeerPaused(fmt.Sprint(p.WorkerId))
+			continue
 		}
 		w.do(func(*Worker) {
 			switch c := m.Message.(type) {
