@@ -19,7 +19,8 @@ type Watchdog struct {
 
 	mu    sync.Mutex
 	timer *time.Timer
-	left  int // ticks until it expires; 0 once it has expired or was stopped
+	reset time.Time // of the last Reset
+	left  int       // ticks until it expires; 0 once it has expired or was stopped
 }
 
 // NewWatchdog calls expire once, in its own goroutine, when Reset has not been called for timeout.
@@ -36,6 +37,10 @@ func (w *Watchdog) ticked() {
 	// its turn like the goroutine that would call Reset.
 	runtime.Gosched()
 	w.mu.Lock()
+	if time.Since(w.reset) < w.tick { // Reset has overtaken this tick, and has set the timer
+		w.mu.Unlock()
+		return
+	}
 	expired := w.left == 1
 	w.left = max(0, w.left-1)
 	if w.left > 0 {
@@ -52,7 +57,7 @@ func (w *Watchdog) Reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.left > 0 {
-		w.left = watchdogTicks
+		w.left, w.reset = watchdogTicks, time.Now()
 		w.timer.Reset(w.tick)
 	}
 }
