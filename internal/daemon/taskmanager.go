@@ -72,8 +72,8 @@ func RunTaskManager(ctx context.Context, o Options, id string) error {
 		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity,
 		WorkerUser: cfg.WorkerUser, Limits: cfg.Limits, DrainTimeout: cfg.DrainTimeout,
 		ProbeStore: prober.probe, Relock: cfg.Lock.relock,
-		Cgroup:     config.MemoryCgroup(),
-		Version:    buildflags.Version(), Launcher: launcher, Log: cfg.Log,
+		Cgroup:  config.MemoryCgroup(),
+		Version: buildflags.Version(), Launcher: launcher, Log: cfg.Log,
 		MetricsAddress: advertisedAddress(cfg.Metrics.Addr(), cfg.MetricsHost),
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -74,8 +73,6 @@ type Fabric struct {
 	producers   []producers // by edge
 	failed      chan *PeerError
 	workers     map[string]Location // of all subtasks
-	ctx         context.Context     // done when the fabric is closed
-	cancel      context.CancelFunc
 	goroutines  sync.WaitGroup
 
 	stale atomic.Uint64 // frames that were dropped because they belong to another incarnation
@@ -113,11 +110,9 @@ func (n *Network) NewFabric(o FabricOptions) (*Fabric, error) {
 		gates: map[job.SubtaskID]*Gate{}, opened: map[outputKey]bool{},
 		types: map[int]reflect.Type{}, peers: map[string]*peer{},
 	}
-	f.ctx, f.cancel = context.WithCancel(context.Background())
 	f.memory = cmp.Or(o.Memory, n.options.Memory)
 	f.share(f.memory)
 	if err := n.register(f); err != nil {
-		f.cancel()
 		return nil, fmt.Errorf("open incarnation %d: %w", o.Incarnation, err)
 	}
 	return f, nil
@@ -397,7 +392,6 @@ func (f *Fabric) Close() {
 	for p := range peers {
 		p.end(peerClosed)
 	}
-	f.cancel()
 	f.network.unregister(f)
 	for _, o := range outputs {
 		o.shut()

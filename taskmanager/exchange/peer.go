@@ -74,7 +74,7 @@ var errViolation = errors.New("protocol violation")
 
 func newPeer(f *Fabric, l Location) *peer {
 	p := &peer{fabric: f, location: l, lanes: map[laneKey]*remoteLane{}}
-	p.ctx, p.cancel = context.WithCancel(f.ctx)
+	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.work = sync.NewCond(&p.mu)
 	return p
 }
