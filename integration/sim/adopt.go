@@ -1,15 +1,10 @@
 package main
 
 import (
-	"time"
-
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 )
-
-// reportWindow is how long a new leader waits for TaskManagers to report their executions.
-const reportWindow = 25 * time.Millisecond
 
 // takenOver continues the takeover once the leader knows which executions are running.
 func (l *leader) takenOver(f execgraph.TakenOver) {
@@ -28,7 +23,7 @@ func (l *leader) confirm(f execgraph.Confirm) {
 		if name := x.TaskManager; !asked[name] {
 			asked[name] = true
 			l.command(name, "continue under this leader", func(k *taskManager) {
-				if k.worker != nil {
+				if k.worker != nil && k.worker.paused <= k.w.now {
 					k.send("knows the leader", func(l *leader) {
 						l.send(execgraph.Confirmed{TaskManager: name, Incarnation: x.Incarnation})
 					})
@@ -44,7 +39,7 @@ func (l *leader) confirm(f execgraph.Confirm) {
 func (l *leader) adoptInPart() {
 	w, s := l.w, l.w.store
 	g, all := l.graph.Job(), s.read(s.metadata().Pointers)
-	if st, _ := l.graph.State(); st != execgraph.Reconciling || len(all) == 0 || g.Slots() > w.slots {
+	if st, _ := l.graph.State(); st != execgraph.Reconciling || len(all) == 0 || g.Slots() > w.slots || w.hasLinks() {
 		return
 	}
 	from, inc := all[len(all)-1], s.deployment

@@ -6,23 +6,24 @@ import (
 	"strings"
 )
 
-// Case is a compact description of a run: a seed, the input size and the faults.
+// Case is a compact description of a run: a seed, the size of the job and the faults.
 type Case struct {
 	Seed    uint64
 	Records int // number of records in each source
+	Regions int
 	Faults  []Fault
 }
 
 // CaseOf returns the case that reproduces a seed, with all its faults.
 func CaseOf(seed uint64) Case {
 	w := newWorld(Options{Seed: seed})
-	return Case{seed, w.records, w.faults}
+	return Case{seed, w.records, w.regions, w.faults}
 }
 
 // String formats c as a file for testdata/cases.
 func (c Case) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d\nrecords %d\n", c.Seed, c.Records)
+	fmt.Fprintf(&b, "seed %d\nrecords %d\nregions %d\n", c.Seed, c.Records, c.Regions)
 	for _, f := range c.Faults {
 		fmt.Fprintln(&b, f)
 	}
@@ -31,6 +32,7 @@ func (c Case) String() string {
 
 // ParseCase parses the output of Case.String. Lines that begin with # are comments.
 func ParseCase(text string) (c Case, err error) {
+	c.Regions = 1
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		switch word, rest, _ := strings.Cut(line, " "); word {
@@ -39,6 +41,8 @@ func ParseCase(text string) (c Case, err error) {
 			_, err = fmt.Sscan(rest, &c.Seed)
 		case "records":
 			_, err = fmt.Sscan(rest, &c.Records)
+		case "regions":
+			_, err = fmt.Sscan(rest, &c.Regions)
 		default:
 			var f Fault
 			f, err = parseFault(line)

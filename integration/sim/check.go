@@ -16,27 +16,26 @@ func (w *world) checkSnapshot(id stream.CheckpointID, m *metapb.CheckpointMetada
 	read, counted := 0, 0
 	for _, op := range m.Operators {
 		for i, s := range op.Subtasks {
-			var who *witness
+			who := w.store.witnessOf(s)
+			if who == nil {
+				w.fail("I10", "checkpoint %d has no ack of %s[%d]", id, op.Uid, i)
+				return
+			}
 			for _, state := range s.OperatorStates {
 				for _, e := range state.Entries {
-					switch v := w.store.blobs[string(e)].(type) {
-					case witness:
-						who = &v
-					case int:
-						w.checkSkipped(i, v)
-						read += v - w.poisonBefore(i, v)
+					if v, ok := w.store.blobs[string(e)].(int); ok {
+						source := sourceOf(who.execution.Subtask)
+						w.checkSkipped(source, v)
+						read += v - w.poisonBefore(source, v)
 					}
 				}
 			}
-			switch {
-			case who == nil:
-				w.fail("I10", "checkpoint %d has no ack of %s[%d]", id, op.Uid, i)
-			case who.id != id || who.execution.Incarnation != w.store.incarnation || who.execution.Subtask.Index != i:
+			if who.id != id || !w.store.current(who.execution) || who.execution.Subtask.Index != i {
 				w.fail("I10", "checkpoint %d of incarnation %d has for %s[%d] the ack of %v for %d",
 					id, w.store.incarnation, op.Uid, i, who.execution, who.id)
 			}
 			counted += w.countedIn(s)
-			if op.Uid == "count" {
+			if roleOf(who.execution.Subtask) == countVertex {
 				for _, c := range s.ChannelStates {
 					counted += len(w.store.rowsOf(c))
 				}
@@ -93,7 +92,7 @@ func (w *world) checkOutput() {
 		}
 	}
 	cancelled := w.store.result.GetState() != "FINISHED" // the output of a cancelled or failed job may be incomplete
-	for source := range sources {
+	for source := range w.regions * sources {
 		for seq := range w.records {
 			want := 1
 			// A source may have stopped before the record.

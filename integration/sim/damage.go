@@ -56,7 +56,7 @@ func (s *store) unmount(d time.Duration) {
 func (s *store) unmounted() bool { return s.w.now < s.mountedAt }
 
 func (l *leader) checkFolder(f coordinator.CheckFolder) {
-	l.requestEvent(0, "check folder", func() coordinator.Event {
+	l.requestObjects("check folder", func(bool) coordinator.Event {
 		missing := l.w.store.unmounted()
 		return coordinator.FolderChecked{CheckFolder: f, Missing: missing, NewestMissing: missing || f.Newest == 0}
 	})
@@ -189,7 +189,7 @@ func (s *subtask) unreadable(run *metapb.Run, name string) bool {
 	default:
 		return false
 	}
-	s.stop(execgraph.TaskFailed)
+	s.fail(execgraph.Status{Failure: s.w.newCause("a file can't be restored")})
 	return true
 }
 

@@ -35,13 +35,10 @@ const (
 	otherJob = job.ID("other")
 )
 
-// blocklist blocks a host briefly after its first failure.
-var blocklist = taskmanagers.PlacementConfig{Failures: 1, Window: time.Second, Block: 40 * time.Millisecond}
-
 func (l *leader) openDispatcher() {
 	w := l.w
 	l.dispatcher = dispatcher{
-		sessions: map[string]*session{}, liveness: taskmanagers.NewLiveness(lease),
+		sessions: map[string]*session{}, liveness: taskmanagers.NewLiveness(w.lease),
 		reconciling: w.store.deployment != nil && !w.store.over(),
 		fromMaster:  link{w: w, held: func() time.Duration { return l.paused }},
 	}
@@ -49,7 +46,7 @@ func (l *leader) openDispatcher() {
 	if w.Mutant == ForgetDrains {
 		on = nil
 	}
-	l.placement = taskmanagers.NewPlacement(blocklist, w.clock(), on)
+	l.placement = taskmanagers.NewPlacement(w.blocklist, w.clock(), on)
 	l.requestOtherSlot()
 }
 
@@ -80,7 +77,7 @@ func (l *leader) registered(s *session, r registration) {
 		return
 	}
 	l.pool.Add(r.TaskManager, l.w.slots)
-	l.place(taskmanagers.Registered{TaskManager: r.TaskManager, Host: fmt.Sprintf("host-%d", s.k.index)})
+	l.place(taskmanagers.Registered{TaskManager: r.TaskManager, Host: s.k.hostName()})
 	if r.runsOther {
 		l.adoptOther(r.TaskManager)
 	}
@@ -147,7 +144,7 @@ func (l *leader) stepLiveness(e taskmanagers.LivenessEvent) {
 
 // hasExited reports whether a TaskManager's process has ended.
 func (w *world) hasExited(name string) bool {
-	return !slices.ContainsFunc(w.hosts[:], func(k *taskManager) bool { return !k.down && k.name == name })
+	return !slices.ContainsFunc(w.hosts, func(k *taskManager) bool { return !k.down && k.name == name })
 }
 
 // wake schedules do for the time at, replacing the timer's earlier setting. The zero time cancels
@@ -180,6 +177,7 @@ func (l *leader) lost(taskManager, reason string) {
 // afterwards.
 func (l *leader) place(e taskmanagers.PlacementEvent) {
 	for _, f := range l.placement.Step(l.w.clock(), e, nil) {
+		l.w.liveness.checkPlacement(f)
 		switch f := f.(type) {
 		case taskmanagers.Place:
 			l.pool.Place(f.TaskManager, f.Standing)
@@ -264,7 +262,7 @@ func (w *world) undrain(name string) {
 		l.place(taskmanagers.Drain{TaskManager: name, Undo: true})
 		l.grant()
 	}
-	w.after(w.between(5, 15), name+" is still drained", func() { w.undrain(name) })
+	w.after(w.stretched(5, 15), name+" is still drained", func() { w.undrain(name) })
 }
 
 func drained(x *metapb.Exclusions, name string) bool {

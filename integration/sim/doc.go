@@ -8,15 +8,17 @@
 // status 1. To print a trace, use -seed N -trace, or -case FILE, or -seed N -lineages for the
 // second simulation.
 //
-// The simulated job reads records from two sources, counts them by key, and writes the counts to a
-// sink that commits with checkpoints. Rescales and lost slots change the parallelism of the count.
+// The simulated job has one to three regions (plan.go). Each reads records from two sources, counts
+// them by key, and writes the counts to a sink that commits with checkpoints. Rescales and lost
+// slots change the parallelism of the count.
 // A leader has a model of the JobMaster's I/O around the real core of the job, and a dispatcher
-// that shares the slots of three TaskManagers between this job and a second one. Odd seeds use
+// that shares the slots of the TaskManagers between this job and a second one. Odd seeds use
 // unaligned checkpoints. State is stored as run lists in a model object store, which detects a run
 // that is deleted too early. Savepoints, rescales, stops, cancels and the second job's start from a
 // checkpoint happen at random times. Some sources read in phases (phase.go).
 //
-// A run has two phases. The first injects faults (faults.go): hosts, workers, subtasks and leaders
+// Four seeds of five run in the safety mode, whose timeouts are milliseconds (timing.go). Such a
+// run has two phases. The first injects faults (faults.go): hosts, workers, subtasks and leaders
 // crash, freeze, or are replaced without noticing; messages are lost, delayed or duplicated; the
 // network is cut in one or both directions; stores fail, or succeed and report a failure. A write
 // that was sent to a store is applied even if its process dies. Files are damaged, and the folder
@@ -24,6 +26,12 @@
 // output must then equal that of a run without faults, except for poison records, which must have
 // been skipped (poison.go). None of its workers may remain. The job may fail only if it has to
 // restore a damaged checkpoint.
+//
+// The other seeds run in the liveness mode (liveness.go), with the default timeouts. After a few
+// faults that end, a host, link, worker or mount gets one that stays (peer.go, mount.go). The rest
+// of the cluster is healthy, and each region must publish results at least once a minute.
+//
+// In both modes, each failure of the job must have a cause that was injected (cause.go).
 //
 // Each step checks the invariants that it could have violated. docs/dev/proof.md lists them, each
 // with the mutant (mutant.go) that shows that the check works.

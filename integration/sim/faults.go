@@ -34,6 +34,30 @@ const (
 	Skip                           // an operator skips a record, which restarts the job without a back-off
 	DamageFile                     // file N of the newest checkpoint is damaged
 	Unmount                        // the checkpoint folder is missing for twice the time For
+
+	// The remaining kinds select the liveness mode, and are the last fault of their run. On counts the
+	// hosts that the job uses, and N selects the circumstances. These never end:
+	DeadHost        // the host crashes
+	FrozenHost      // all its processes freeze
+	CutOffHost      // it can't send, receive, or both
+	FrozenLeader    // the leader freezes
+	SilentLink      // packets between the workers of two hosts are dropped
+	SilentHost      // packets between the host's worker and all others are dropped
+	FrozenWorker    // the host's worker freezes
+	FrozenWorkers   // so does each later one, soon after its start
+	SickFunction    // a function fails at every record on this host only
+	SickMount       // the checkpoint mount of the TaskManager hangs or fails
+	SickLeaderMount // that of the leader does
+	SickHostMount   // both do
+	StartsFail      // the host's worker is killed, and no other starts there
+	StartsHang      // the same, but the starts make no progress
+
+	// Moving the job does not help against these. They end when the job has been observed.
+	SlowStore   // requests to the checkpoint store take almost the stall timeout
+	LongRestore // the job restarts, and the host needs minutes to restore its state
+	LongCall    // a call of user code takes minutes
+	StoreOutage // the checkpoint store hangs or fails for all
+	SickJob     // a function fails or ends its worker on every host
 	faultKinds
 )
 
@@ -41,6 +65,9 @@ var faultNames = [faultKinds]string{
 	"quiet", "crash-host", "crash-worker", "crash-worker-at", "fail-task", "pause-host", "isolate", "deafen",
 	"mute", "disconnect", "drain", "crash-leader", "crash-leader-at", "pause-leader", "depose", "lose", "repeat",
 	"flake", "skip", "damage-file", "unmount",
+	"dead-host", "frozen-host", "cut-off-host", "frozen-leader", "silent-link", "silent-host", "frozen-worker",
+	"frozen-workers", "sick-function", "sick-mount", "sick-leader-mount", "sick-host-mount", "starts-fail", "starts-hang",
+	"slow-store", "long-restore", "long-call", "store-outage", "sick-job",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }
@@ -108,12 +135,13 @@ func drawFaults(seed uint64, healed time.Duration) (all []Fault) {
 	return all
 }
 
-// lease is the time after which an unresponsive process is considered dead.
-const lease = 15 * time.Millisecond
-
 // inject applies the fault f.
 func (w *world) inject(f Fault) {
 	if w.store.cleaned {
+		return
+	}
+	if f.lasts() {
+		w.liveness.begin(f)
 		return
 	}
 	w.Faults[f.Kind]++
@@ -146,8 +174,8 @@ func (w *world) inject(f Fault) {
 	case CrashLeaderAt:
 		l.armed = f.N
 	case PauseLeader:
-		if l.paused = w.now + f.For; f.For > lease {
-			w.after(lease, "the lease of a frozen leader expires", func() {
+		if l.paused = w.now + f.For; f.For > w.lease {
+			w.after(w.lease, "the lease of a frozen leader expires", func() {
 				if w.leader == l && !l.dead {
 					w.LeaderChanges++
 					w.lead()
@@ -180,7 +208,9 @@ func (w *world) heal() {
 	for _, k := range w.hosts {
 		k.armed = 0
 	}
-	w.awaitRecovery(w.Completed, recovery)
+	if w.liveness == nil {
+		w.awaitRecovery(w.Completed, recovery)
+	}
 }
 
 // awaitRecovery checks that more than that many checkpoints have completed after a time.
@@ -275,14 +305,14 @@ func (k *taskManager) pause(d time.Duration) {
 func (k *taskManager) kill() {
 	if k.worker != nil {
 		k.w.WorkerCrashes++
-		k.exit(k.worker.id, "signal: killed")
+		k.exit(execgraph.WorkerExited{ID: k.worker.id, Reason: k.w.newCause("signal: killed")})
 	}
 }
 
 // failTask fails one of the worker's subtasks, which n selects.
 func (k *taskManager) failTask(n int) {
 	if p := k.worker; p != nil && len(p.subtasks) > 0 {
-		p.subtasks[n%len(p.subtasks)].stop(execgraph.TaskFailed)
+		p.subtasks[n%len(p.subtasks)].fail(execgraph.Status{Failure: k.w.newCause("a subtask fails")})
 	}
 }
 

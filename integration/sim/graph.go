@@ -38,6 +38,8 @@ func (l *leader) carryOutGraph(f execgraph.Effect) {
 		l.cancel(f)
 	case execgraph.SetTimer:
 		l.wake(&l.graphTimer, f.At, func() { l.send(execgraph.Tick{}) })
+	case execgraph.RegionFailed:
+		l.checkFailure(f)
 	case execgraph.JobTerminal:
 		if s := l.w.store; f.State != execgraph.Canceled && !s.everDamaged(s.newest()) && l.epoch == s.epoch {
 			l.w.fail("I11", "the job has failed: %s", f.Failure.Cause)
@@ -81,7 +83,7 @@ func (l *leader) deploy(f jobcore.Deploy) {
 	for _, p := range l.core.Snapshot().Subtasks {
 		parts[p.ID] = p
 	}
-	slots := l.graph.Slots()
+	slots, locations := l.graph.Slots(), l.locations(f)
 	for _, name := range slices.Sorted(maps.Keys(slots)) {
 		l.command(name, "deploy", func(k *taskManager) {
 			if k.worker != nil {
@@ -89,7 +91,9 @@ func (l *leader) deploy(f jobcore.Deploy) {
 			}
 			for _, x := range f.Executions {
 				if x.TaskManager == name {
-					k.deploy(x.Execution, deployment{g, parts[x.Subtask], from, w.fabric[f.Incarnation], f.Skips, f.Diagnosis.Careful})
+					k.deploy(x.Execution, deployment{
+						g, parts[x.Subtask], from, w.fabric[f.Incarnation], f.Skips, f.Diagnosis.Careful, locations,
+					})
 				}
 			}
 		})
@@ -133,7 +137,9 @@ func (l *leader) executionOf(id job.SubtaskID) job.Execution {
 // subtasks still runs in the job's workers (I2).
 func (l *leader) checkDeployment(f jobcore.Deploy) {
 	w := l.w
-	if n := len(l.graph.Job().Subtasks()); len(f.Executions) != n {
+	region := regionOf(f.Executions[0].Subtask)
+	counts := l.graph.Job().Vertices[job.VertexID(region)*verticesPerRegion+countVertex].Parallelism
+	if n := sources + counts + sinks; len(f.Executions) != n {
 		w.fail("I2", "incarnation %d starts %d of %d subtasks", f.Incarnation, len(f.Executions), n)
 	}
 	for _, k := range w.hosts {
@@ -142,7 +148,7 @@ func (l *leader) checkDeployment(f jobcore.Deploy) {
 			continue
 		}
 		for _, s := range k.worker.subtasks {
-			if !s.gone {
+			if !s.gone && regionOf(s.execution.Subtask) == region {
 				w.fail("I2", "incarnation %d starts while %v lives on %s", f.Incarnation, s, k.name)
 			}
 		}

@@ -23,12 +23,13 @@ import (
 // leader models a leading JobManager: its dispatcher and the job's JobMaster, which executes the
 // effects of the job's core.
 type leader struct {
-	w       *world
-	epoch   uint64
-	dead    bool
-	paused  time.Duration // the process is frozen until this time
-	armed   int           // crash points until it crashes; 0 = never
-	deposed *leader       // the previous leader, which may still believe that it leads
+	w          *world
+	epoch      uint64
+	jobManager int // index in world.jobManagers
+	dead       bool
+	paused     time.Duration // the process is frozen until this time
+	armed      int           // crash points until it crashes; 0 = never
+	deposed    *leader       // the previous leader, which may still believe that it leads
 	dispatcher
 
 	core         *jobcore.Core
@@ -40,7 +41,10 @@ type leader struct {
 	rescaleAt    time.Duration            // when the last rescale asked for its checkpoint
 	deployedAt   time.Duration
 
-	graphTimer, coordinatorTimer int
+	graphTimer, coordinatorTimer, storeTimer int
+
+	incident      int    // the last one that the execution graph has counted
+	incidentCause string // the injected cause of its first failure, or ""
 
 	triggered   stream.CheckpointID // the last triggered checkpoint
 	acked       map[stream.CheckpointID][]string
@@ -56,6 +60,7 @@ func (w *world) lead() {
 			l.deposed = old.deposed
 		}
 		old.deposed = nil
+		l.jobManager = (old.jobManager + 1) % len(w.jobManagers)
 	}
 	w.leader = l
 	w.after(w.between(0, 6), "a leader is elected", func() {
@@ -109,8 +114,8 @@ func (l *leader) openMaster() {
 	if l.core, err = jobcore.New(w.clock(), jobcore.Config{
 		ClusterID: "sim", Plan: w.plan, Settings: w.settings(), KeptOperations: keptOperations,
 		Graph: execgraph.Config{
-			Epoch: l.epoch, WorkerIDs: l.epoch << 40, CancelGrace: 5 * time.Millisecond, SlotTimeout: time.Hour,
-			ConfirmTimeout: reportWindow,
+			Epoch: l.epoch, WorkerIDs: l.epoch << 40, CancelGrace: w.cancelGrace, SlotTimeout: time.Hour,
+			ConfirmTimeout: w.reportWindow,
 		},
 		MaxSlots: func() int { return w.slots }, Skips: func() []*metapb.Skip { return l.skips },
 	}, l.metadata); err != nil {
@@ -121,6 +126,9 @@ func (l *leader) openMaster() {
 
 // settings returns the job's settings. Some of them differ from leader to leader.
 func (w *world) settings() submission.Settings {
+	if w.liveness != nil {
+		return w.defaultSettings()
+	}
 	return submission.Settings{
 		Parallelism: w.parallelism, SlotWait: 10 * time.Millisecond, SkipsPerHour: w.skipsPerHour, Fallback: "ask",
 		Checkpoint: coordinator.Config{
@@ -141,15 +149,15 @@ func (w *world) settings() submission.Settings {
 func (l *leader) takeOver() {
 	switch w := l.w; {
 	case l.gone():
-	case w.store.unmounted():
-		l.after(w.between(1, 8), "the checkpoints are read again", l.takeOver)
+	case w.store.unmounted(), max(l.mount().hangs, l.mount().fails) > w.now && len(l.metadata.Pointers) > 0:
+		l.after(w.stretched(1, 8), "the checkpoints are read again", l.takeOver)
 	default:
 		l.send(jobcore.Loaded{Completed: w.store.read(l.metadata.Pointers)})
-		if l.core.Careful() && w.phased() { // in other runs, the end of the input ends an adopted replay
+		if l.core.Careful() && (w.phased() || w.liveness != nil) { // in other runs, the end of the input ends an adopted replay
 			l.reportProgress(l.deployedAt)
 		}
 		if w.Mutant == AdoptInPart {
-			l.after(reportWindow/2, "subtasks that are gone start again by themselves", l.adoptInPart)
+			l.after(w.reportWindow/2, "subtasks that are gone start again by themselves", l.adoptInPart)
 		}
 	}
 }
@@ -319,8 +327,8 @@ func (l *leader) carryOut(effect coordinator.Effect) {
 			}
 		})
 	case coordinator.DeleteObjects:
-		l.requestEvent(0, "delete objects", func() coordinator.Event {
-			if w.chance(w.flaky) || s.unmounted() {
+		l.requestObjects("delete objects", func(ok bool) coordinator.Event {
+			if w.chance(w.flaky) || s.unmounted() || !ok {
 				return coordinator.ObjectsDeleted{Names: e.Names, Outcome: coordinator.Failed}
 			}
 			if w.Mutant != KeepObjects {
@@ -357,7 +365,10 @@ func (l *leader) carryOutRest(effect coordinator.Effect) {
 	case coordinator.Finished:
 		w.checkResults(e.Results, e.Problem)
 	case coordinator.ListObjects:
-		l.requestEvent(0, "list objects", func() coordinator.Event {
+		l.requestObjects("list objects", func(ok bool) coordinator.Event {
+			if !ok {
+				return coordinator.ObjectsListed{Outcome: coordinator.Failed}
+			}
 			return coordinator.ObjectsListed{Names: slices.Sorted(maps.Keys(w.store.objects)), Outcome: coordinator.OK}
 		})
 	case coordinator.DrainSources:
@@ -380,7 +391,10 @@ func (l *leader) carryOutRest(effect coordinator.Effect) {
 }
 
 func (l *leader) writeMetadata(e coordinator.WriteMetadata) {
-	l.requestEvent(0, "write metadata", func() coordinator.Event {
+	l.requestObjects("write metadata", func(ok bool) coordinator.Event {
+		if !ok {
+			return coordinator.MetadataWritten{ID: e.ID, Outcome: coordinator.Failed, Problem: "mount"}
+		}
 		file, err := metapb.EncodeMetadata(e.Metadata)
 		if err != nil {
 			l.w.fail("BUG", "%v", err)
@@ -435,7 +449,7 @@ func (l *leader) sendTo(x job.Execution, what string, do func(*subtask)) {
 	}
 	k := s.k
 	k.deliver(l.epoch, fmt.Sprintf("leader %d: %s to %v", l.epoch, what, x.Subtask), func() {
-		if k.worker == nil {
+		if k.worker == nil || k.worker.paused > l.w.now {
 			return
 		}
 		for _, t := range k.worker.subtasks {

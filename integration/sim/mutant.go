@@ -44,6 +44,8 @@ const (
 	VerifyNames              // the verification only checks that files exist
 	IgnoreFailedRead         // the damage that a savepoint has found is not reported
 	AnyClosesPhase           // the completion of any checkpoint closes a phase
+	NoLinkPings              // a silent link is not noticed
+	NoWorkerPings            // a frozen worker is not noticed
 	Mutants
 )
 
@@ -53,7 +55,8 @@ var mutantNames = [Mutants]string{
 	"forget-reservation", "restore-older", "run-again", "unfenced", "obey-deposed", "dead-counter", "keep-objects",
 	"ack-early", "ignore-upload-error", "delete-own", "commit-all", "roll-back", "modulo", "skip-in-flight",
 	"pin-comes-back", "slot-twice", "cancel-is-end", "forget-drains", "ignore-damage", "forget-damage",
-	"ignore-folder", "skip-early", "verify-names", "ignore-failed-read", "any-closes-phase",
+	"ignore-folder", "skip-early", "verify-names", "ignore-failed-read", "any-closes-phase", "no-link-pings",
+	"no-worker-pings",
 }
 
 // String returns the mutant's name.

@@ -211,20 +211,20 @@ func (l *leader) close(folder bool) {
 		l.grant()
 	})
 	w.loss, w.duplication, w.flaky = 0, 0, 0
-	w.awaitWorkersExit(w.now + time.Second)
+	w.awaitWorkersExit(w.now + w.stretch*time.Second)
 }
 
 // awaitWorkersExit ends the run when all workers of the ended job have exited. It fails if one
 // still runs at until (I31).
 func (w *world) awaitWorkersExit(until time.Duration) {
 	for _, k := range w.hosts {
-		if k.worker == nil {
+		if k.worker == nil || max(k.paused, k.deaf, k.mute) >= forever {
 			continue
 		}
 		if w.now >= until {
 			w.fail("I31", "the job has ended, and its worker %d still runs on %s", k.worker.id, k.name)
 		}
-		w.after(w.between(1, 5), "a worker of the job still runs", func() { w.awaitWorkersExit(until) })
+		w.after(w.stretched(1, 5), "a worker of the job still runs", func() { w.awaitWorkersExit(until) })
 		return
 	}
 	w.over = true

@@ -17,7 +17,7 @@ func (w *world) startOther() {
 	w.pinned = w.store.newest()
 	w.leader.ask(jobcore.Pin{Checkpoint: w.pinned, By: otherJob})
 	w.leader.requestOtherSlot()
-	w.after(w.between(50, 250), "the other job ends", w.endOther)
+	w.after(w.stretched(50, 250), "the other job ends", w.endOther)
 }
 
 // endOther ends the other job and releases its pin. It repeats until the run is over, because a
@@ -26,7 +26,7 @@ func (w *world) endOther() {
 	if w.over {
 		return
 	}
-	w.after(w.between(20, 60), "the other job asks again", w.endOther)
+	w.after(w.stretched(20, 60), "the other job asks again", w.endOther)
 	l := w.leader
 	if w.otherActive = false; l.leads() {
 		l.stopOther(l.otherOn)

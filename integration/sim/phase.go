@@ -15,7 +15,7 @@ type phase struct {
 	committed        stream.CheckpointID // the last checkpoint that the subtask, of any vertex, was told to commit
 }
 
-func (w *world) phased() bool { return w.Seed%8 >= 6 }
+func (w *world) phased() bool { return w.Seed%8 >= 6 && w.liveness == nil }
 
 // awaitsPhase reports whether the source waits for the end of its first phase. A restore of a checkpoint
 // from that time makes it wait again.

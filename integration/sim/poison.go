@@ -23,7 +23,7 @@ type poisonRecord struct {
 }
 
 func (p poisonRecord) sourceRecord() *metapb.SourceRecord {
-	return &metapb.SourceRecord{Source: "source", Split: fmt.Sprint(p.source), Unit: "offset", Offset: int64(p.seq)}
+	return &metapb.SourceRecord{Source: uidIn(p.source/sources, "source"), Split: fmt.Sprint(p.source), Unit: "offset", Offset: int64(p.seq)}
 }
 
 // in reports whether skips has the skip of p.
@@ -98,13 +98,13 @@ func (w *world) checkSkipped(source, position int) {
 // failAt fails the attempt at a poison record. The count knows the source record only in a careful
 // replay.
 func (s *subtask) failAt(p poisonRecord) {
-	s.failure = &metapb.FailedRecord{
+	r := &metapb.FailedRecord{
 		Kind: p.kind, Uid: s.graph.VertexUID(s.execution.Subtask.Vertex), Key: fmt.Sprint(keyOf(p.source, p.seq)),
 	}
 	if s.careful || p.kind == metapb.FailedRecord_KIND_DECODE {
-		s.failure.Source = p.sourceRecord()
+		r.Source = p.sourceRecord()
 	}
-	s.stop(execgraph.TaskFailed)
+	s.fail(execgraph.Status{Failure: s.w.newCause("a function fails"), UID: r.Uid, Record: r})
 }
 
 // watchDiagnosis models an operator who skips each record that the job names.
@@ -155,12 +155,16 @@ func (l *leader) persistSkip(f jobcore.Write, k *metapb.Skip) {
 // reportProgress tells the diagnosis how far the sources have got, until the careful replay of the
 // deployment at the time since is over.
 func (l *leader) reportProgress(since time.Duration) {
-	l.after(10*time.Millisecond, "the sources report", func() {
+	l.after(l.w.stretch*10*time.Millisecond, "the sources report", func() {
 		if l.gone() || l.deployedAt != since || !l.core.Careful() {
 			return
 		}
 		if state, _ := l.graph.State(); state == execgraph.Running {
-			l.send(diagnosis.Progress{Sources: []diagnosis.SourceProgress{{Records: 1, Idle: l.w.now - since}}})
+			var e diagnosis.Progress
+			for region := range l.w.regions {
+				e.Sources = append(e.Sources, diagnosis.SourceProgress{Region: region, Records: 1, Idle: l.w.now - since})
+			}
+			l.send(e)
 		}
 		l.reportProgress(since)
 	})

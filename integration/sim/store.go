@@ -143,19 +143,37 @@ func (s *store) putPointer(p *metapb.CheckpointPointer, m *metapb.CheckpointMeta
 }
 
 // positions returns the read positions of the sources in m.
-func (s *store) positions(m *metapb.CheckpointMetadata) (all []int) {
+func (s *store) positions(m *metapb.CheckpointMetadata) []int {
+	all := make([]int, s.w.regions*sources)
 	for _, op := range m.Operators {
 		for _, sub := range op.Subtasks {
 			for _, state := range sub.OperatorStates {
 				for _, e := range state.Entries {
 					if at, ok := s.blobs[string(e)].(int); ok {
-						all = append(all, at)
+						all[sourceOf(s.witnessOf(sub).execution.Subtask)] = at
 					}
 				}
 			}
 		}
 	}
 	return all
+}
+
+// witnessOf returns the witness in a subtask's snapshot, or nil.
+func (s *store) witnessOf(sub *metapb.SubtaskSnapshot) *witness {
+	for _, state := range sub.OperatorStates {
+		for _, e := range state.Entries {
+			if who, ok := s.blobs[string(e)].(witness); ok {
+				return &who
+			}
+		}
+	}
+	return nil
+}
+
+// current reports whether x belongs to the last persisted deployment of its region.
+func (s *store) current(x job.Execution) bool {
+	return uint64(x.Incarnation) == s.deployment.Regions[regionOf(x.Subtask)].Number
 }
 
 // deletePointers deletes checkpoint pointers, and checks that none of them is pinned.

@@ -19,8 +19,10 @@ type edge struct{ from, to job.SubtaskID }
 
 // channel is the queue of one edge between subtasks.
 type channel struct {
-	items []message
-	last  stream.CheckpointID // id of the last barrier sent
+	items  []message
+	unsent []message           // they wait for a silent link
+	reader *subtask            // nil until it is deployed
+	last   stream.CheckpointID // id of the last barrier sent
 }
 
 type message struct {
@@ -46,6 +48,11 @@ type subtask struct {
 	name           string // cached result of String
 	w              *world
 	host           *taskManager
+	worker         *worker
+	locations      map[job.SubtaskID]*worker
+	peers          []peer
+	asleep         bool          // no tick is scheduled
+	busy           time.Duration // it is in a call of user code until this time
 	execution      job.Execution
 	graph          *job.Graph
 	gone           bool
@@ -66,8 +73,8 @@ type subtask struct {
 	restored       []row    // restored in-flight rows, which are processed first
 	skips          []*metapb.Skip
 	careful        bool
-	failure        *metapb.FailedRecord // the record that it has failed at, or nil
-	repair         []string             // ids of the runs that are damaged in the store
+	failure        execgraph.Status // only the fields that describe a failure
+	repair         []string         // ids of the runs that are damaged in the store
 
 	phase      phase
 	position   int // in a source: the next record to read
@@ -90,15 +97,12 @@ func (s *subtask) String() string {
 	return s.name
 }
 
-const (
-	sourceVertex job.VertexID = iota
-	countVertex
-	sinkVertex
-)
-
 func groupOf(key int) stream.KeyGroup { return stream.GroupOf(uint64(key+1) * 0x9e3779b97f4a7c15) }
 
-func keyOf(source, seq int) int { return (source*7919 + seq*104729 + seq*seq*13) % keys }
+// keyOf returns the key of a record. Each region has its own keys.
+func keyOf(source, seq int) int {
+	return source/sources*keys + (source*7919+seq*104729+seq*seq*13)%keys
+}
 
 // restore initializes the subtask from its part of the restore plan.
 func (s *subtask) restore(from restore.Subtask) {
@@ -162,13 +166,19 @@ func (s *subtask) tick() {
 	if s.gone {
 		return
 	}
-	if k := s.host; k.paused > s.w.now {
-		s.w.after(k.paused-s.w.now, s.String(), s.tick)
+	if until := max(s.host.paused, s.worker.paused, s.busy); until > s.w.now {
+		s.w.after(until-s.w.now, s.String(), s.tick)
+		return
+	}
+	if s.asleep = s.w.inputGrows() && s.idle(); s.asleep {
 		return
 	}
 	pause := s.w.between(0, 2)
 	if s.ended {
 		pause = s.w.between(2, 10)
+	}
+	if s.ended && s.w.liveness != nil {
+		pause *= 10
 	}
 	s.w.after(pause, s.String(), s.tick)
 	if !s.running {
@@ -180,14 +190,14 @@ func (s *subtask) tick() {
 	if s.phase.finished && s.w.chance(0.02) {
 		s.reportPhase()
 	}
-	if s.execution.Incarnation == s.w.store.incarnation && s.w.store.result == nil {
+	if len(s.stillReads) > 0 && s.w.store.current(s.execution) && s.w.store.result == nil {
 		for _, name := range s.stillReads {
 			if _, there := s.w.store.objects[name]; !there && s.w.store.uploaded[name] {
 				s.w.fail("I12", "%v still reads %s, which is gone", s, name)
 			}
 		}
 	}
-	if s.execution.Subtask.Vertex == sourceVertex {
+	if roleOf(s.execution.Subtask) == sourceVertex {
 		s.produce()
 		return
 	}
@@ -215,6 +225,31 @@ func (s *subtask) tick() {
 	}
 }
 
+// idle reports whether a tick would find nothing to do. The liveness mode simulates minutes, so it
+// can't afford such ticks.
+func (s *subtask) idle() bool {
+	if !s.running {
+		return true
+	}
+	if roleOf(s.execution.Subtask) == sourceVertex {
+		return s.position == s.w.records
+	}
+	for ch, in := range s.inputs {
+		if !s.blocked[ch] && len(in.items) > 0 {
+			return false
+		}
+	}
+	return len(s.restored) == 0
+}
+
+// wake schedules a tick of an idle subtask.
+func (s *subtask) wake() {
+	if s != nil && s.asleep {
+		s.asleep = false
+		s.w.after(s.w.between(0, 2), s.String(), s.tick)
+	}
+}
+
 func (s *subtask) produce() {
 	if s.silent != 0 {
 		return
@@ -223,7 +258,11 @@ func (s *subtask) produce() {
 		if s.position == s.w.records || s.drained || s.awaitsPhase() {
 			break
 		}
-		r := row{source: s.execution.Subtask.Index, seq: s.position, key: keyOf(s.execution.Subtask.Index, s.position)}
+		source := sourceOf(s.execution.Subtask)
+		r := row{source: source, seq: s.position, key: keyOf(source, s.position)}
+		if s.failsHere(r) {
+			return
+		}
 		s.position++
 		switch p, poisoned := s.w.poisonAt(r.source, r.seq); {
 		case !poisoned:
@@ -239,7 +278,7 @@ func (s *subtask) produce() {
 		}
 		s.send(to, message{record: r})
 	}
-	if (s.position == s.w.records || s.drained) && !s.ended {
+	if (s.position == s.w.records && !s.w.inputGrows() || s.drained) && !s.ended {
 		s.ended = true
 		s.broadcast(stream.Event{Kind: stream.EndOfInputEvent})
 		s.report(coordinator.InputEnded{Execution: s.execution})
@@ -267,16 +306,19 @@ func (s *subtask) take(ch int) {
 }
 
 func (s *subtask) process(r row) {
-	if s.execution.Subtask.Vertex == sinkVertex {
+	if roleOf(s.execution.Subtask) == sinkVertex {
 		s.rows = append(s.rows, r)
 		return
 	}
-	mine := stream.RangeOf(s.execution.Subtask.Index, s.graph.Vertices[countVertex].Parallelism)
+	mine := stream.RangeOf(s.execution.Subtask.Index, s.graph.Vertices[s.execution.Subtask.Vertex].Parallelism)
 	if !mine.Contains(groupOf(r.key)) {
 		s.w.fail("I16", "%v gets key %d of group %d, its groups are %v", s, r.key, groupOf(r.key), mine)
 	}
 	if p, poisoned := s.w.poisonAt(r.source, r.seq); poisoned {
 		s.failAt(p)
+		return
+	}
+	if s.failsHere(r) {
 		return
 	}
 	s.processed++
@@ -295,7 +337,8 @@ func (s *subtask) send(to int, m message) {
 		}
 		c.last, m.since = m.event.Barrier.ID, s.w.now
 	}
-	c.items = append(c.items, m)
+	c.unsent = append(c.unsent, m)
+	s.flush(to)
 }
 
 func (s *subtask) broadcast(e stream.Event) {
@@ -315,6 +358,7 @@ func (s *subtask) align(e align.Event) {
 			s.blocked[effect.Channel] = s.w.Mutant != NoAlignment
 		case align.UnblockAll:
 			clear(s.blocked)
+			s.wake()
 		case align.Start:
 			s.start(effect.Barrier)
 		case align.Capture:
@@ -360,7 +404,7 @@ func (s *subtask) start(b stream.Barrier) {
 	}
 	s.started = b.ID
 	s.silent = 0 // a later barrier means that the stop has failed
-	if b.Kind == stream.StopBarrier && s.execution.Subtask.Vertex == sourceVertex {
+	if b.Kind == stream.StopBarrier && roleOf(s.execution.Subtask) == sourceVertex {
 		s.silent = b.ID
 	}
 	if s.crashPoint() {
@@ -383,7 +427,9 @@ func (s *subtask) start(b stream.Barrier) {
 	p.ack = s.cut(b.ID)
 	// An ack is sent when every run in it is durable, so uploads end in order.
 	s.uploaded = max(s.uploaded, s.w.now+s.w.between(0, 12))
-	s.w.after(s.uploaded-s.w.now, fmt.Sprintf("%v uploads for %d", s, b.ID), func() { s.upload(p) })
+	s.w.after(s.uploaded-s.w.now, fmt.Sprintf("%v uploads for %d", s, b.ID), func() {
+		s.access(func(ok bool) { s.upload(p, ok) })
+	})
 	if s.w.Mutant == AckEarly {
 		s.partDone(p)
 	}
@@ -399,7 +445,7 @@ func (s *subtask) cut(id stream.CheckpointID) coordinator.Acked {
 	}
 	state("who", metapb.StateKind_STATE_KIND_UNION_LIST, witness{id, x})
 	ack := coordinator.Acked{ID: id, Execution: x}
-	switch x.Subtask.Vertex {
+	switch roleOf(x.Subtask) {
 	case sourceVertex:
 		state("position", metapb.StateKind_STATE_KIND_SPLIT_LIST, s.position)
 	case countVertex:
@@ -493,6 +539,9 @@ func (s *subtask) commit(id stream.CheckpointID) {
 		}
 		if _, done := s.w.output[t.name]; !done {
 			s.w.output[t.name] = t.rows
+			if v := s.w.liveness; v != nil && len(t.rows) > 0 {
+				v.published[regionOf(s.execution.Subtask)] = s.w.now
+			}
 		}
 		return true
 	})
@@ -517,7 +566,7 @@ func (s *subtask) deliverToLeader(what string, e coordinator.Event) {
 	case s.host.mute > s.w.now:
 		s.w.after(s.host.mute-s.w.now, what, func() { s.deliverToLeader(what, e) })
 	default:
-		if old := s.w.leader.deposed; old != nil && !old.dead && s.w.now < s.w.healed && s.w.chance(0.3) {
+		if old := s.w.leader.deposed; old != nil && !old.dead && s.w.liveness == nil && s.w.now < s.w.healed && s.w.chance(0.3) {
 			old.receive(e)
 			return
 		}

@@ -30,12 +30,18 @@ type taskManager struct {
 	epoch      uint64        // highest leader epoch seen
 	worker     *worker       // nil = none
 	exited     []execgraph.WorkerExited
+	mount      mount
+	sick       bool // it is outside the healthy quorum
 	runsOther  bool // a worker of the other job runs here
 }
 
 // worker models the job's worker process.
 type worker struct {
 	id       uint64
+	host     *taskManager
+	paused   time.Duration // the process is frozen until this time
+	answered time.Duration // when it has last answered a ping of its TaskManager
+	cause    string        // why it has ended
 	phase    workerPhase
 	slots    int
 	subtasks []*subtask // the last attempt of each
@@ -49,7 +55,12 @@ const (
 	killed
 )
 
+func (k *taskManager) hostName() string { return fmt.Sprintf("host-%d", k.index) }
+
 func (k *taskManager) start() {
+	if k.has(DeadHost) {
+		return
+	}
 	k.down, k.armed, k.name = false, 0, fmt.Sprintf("tm-%d.%d", k.index, k.life)
 	k.seek()
 }
@@ -62,33 +73,31 @@ func (k *taskManager) crash() {
 	w := k.w
 	w.HostCrashes++
 	w.trace("crash of " + k.name)
-	k.end()
+	cause := w.newCause("the host has crashed")
+	k.end(cause)
 	k.down, k.runsOther, k.exited = true, false, nil
 	k.life++
-	k.session.breaks("connection reset", false)
-	w.after(w.between(10, 30), "a host is back", k.start)
+	k.session.breaks(cause, false)
+	w.after(w.stretched(10, 30), "a host is back", k.start)
 }
 
 // end ends all subtasks.
-func (k *taskManager) end() {
+func (k *taskManager) end(cause string) {
 	if k.worker != nil {
 		for _, s := range k.worker.subtasks {
 			s.gone = true
 		}
+		k.worker.breakLinks(cause)
 		k.worker = nil
 	}
 }
 
 // exit ends the worker with the given id, if it still runs, and reports that to the leader.
-func (k *taskManager) exit(id uint64, reason string, stuck ...job.SubtaskID) {
-	if k.worker == nil || k.worker.id != id {
+func (k *taskManager) exit(e execgraph.WorkerExited) {
+	if k.worker == nil || k.worker.id != e.ID {
 		return
 	}
-	k.end()
-	k.reportExit(execgraph.WorkerExited{ID: id, Reason: reason, Stuck: stuck})
-}
-
-func (k *taskManager) reportExit(e execgraph.WorkerExited) {
+	k.end(e.Reason)
 	e.TaskManager = k.name
 	if k.session == nil || k.session.up.cut {
 		k.exited = append(k.exited, e)
@@ -125,9 +134,9 @@ func (k *taskManager) isolate(d time.Duration, in, out bool) {
 // definite is passed to session.breaks.
 func (k *taskManager) startHeartbeatTimeout(definite bool) {
 	s := k.session
-	k.w.after(lease, "the heartbeat of "+k.name+" times out", func() {
+	k.w.after(k.w.lease, "the heartbeat of "+k.name+" times out", func() {
 		if s != nil && k.session == s && !k.down && !k.reachable() {
-			s.breaks("silence", definite)
+			s.breaks(k.w.newCause("silence"), definite)
 			k.leaderless()
 		}
 	})
@@ -151,7 +160,7 @@ func (k *taskManager) leaderLost() {
 // disconnect breaks the connection to the leader, and drops the messages in flight.
 func (k *taskManager) disconnect() {
 	k.connection++
-	k.session.breaks("connection reset", false)
+	k.session.breaks(k.w.newCause("connection reset"), false)
 	k.leaderless()
 }
 
@@ -159,7 +168,7 @@ func (k *taskManager) disconnect() {
 func (k *taskManager) seek() {
 	if !k.seeking {
 		k.seeking = true
-		k.w.after(k.w.between(0, 12), k.name+" looks for a leader", k.tryRegister)
+		k.w.after(k.w.stretched(0, 12), k.name+" looks for a leader", k.tryRegister)
 	}
 }
 
@@ -170,7 +179,7 @@ func (k *taskManager) tryRegister() {
 		k.seeking = false
 		return
 	case !k.reachable() || !l.leads() || l.paused > k.w.now || k.epoch > l.epoch:
-		k.w.after(k.w.between(1, 8), k.name+" still looks for a leader", k.tryRegister)
+		k.w.after(k.w.stretched(1, 8), k.name+" still looks for a leader", k.tryRegister)
 		return
 	}
 	if s := k.session; s != nil && !s.up.cut {
@@ -204,7 +213,7 @@ func (k *taskManager) inventory() registration {
 	r := registration{Registered: execgraph.Registered{TaskManager: k.name, Exited: k.exited}, runsOther: k.runsOther}
 	if p := k.worker; p != nil {
 		r.slots = p.slots
-		r.Worker = &execgraph.Worker{TaskManager: k.name, ID: p.id, Ready: p.phase == ready, Replays: true}
+		r.Worker = &execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: p.id, Ready: p.phase == ready, Replays: true}
 		for _, s := range p.subtasks {
 			r.Executions = append(r.Executions, s.status())
 		}
@@ -234,19 +243,24 @@ func (k *taskManager) arrive(life int, epoch uint64, what string, do func()) {
 // startWorker starts a worker for the job, and replaces any older one.
 func (k *taskManager) startWorker(id uint64, slots int) {
 	if k.worker != nil {
-		k.exit(k.worker.id, "another worker of the job takes its place")
+		k.exit(execgraph.WorkerExited{ID: k.worker.id, Reason: "another worker of the job takes its place"})
 	}
-	p := &worker{id: id, slots: slots}
-	k.worker = p
+	p := &worker{id: id, host: k, slots: slots, answered: k.w.now}
+	k.worker, k.w.workers[id] = p, p
 	k.w.after(k.w.between(0, 4), k.name+" has started a worker", func() {
 		switch {
 		case k.worker != p || p.phase != starting:
-		case k.w.faultChance(0.03):
-			k.exit(id, "it did not start")
+		case k.has(StartsHang):
+			k.w.after(k.w.stallTimeout, k.name+" gives up a start", func() {
+				k.exit(execgraph.WorkerExited{ID: id, Reason: k.w.newCause("its start hangs"), Stalled: true})
+			})
+		case k.w.faultChance(0.03), k.has(StartsFail):
+			k.exit(execgraph.WorkerExited{ID: id, Reason: k.w.newCause("it did not start")})
 		default:
 			p.phase = ready
+			k.infect(p)
 			k.send("a worker is ready", func(l *leader) {
-				l.send(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: k.name, ID: id, Replays: true}})
+				l.send(execgraph.WorkerStarted{Worker: execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: id, Replays: true}})
 			})
 		}
 	})
@@ -255,7 +269,7 @@ func (k *taskManager) startWorker(id uint64, slots int) {
 func (k *taskManager) stopWorker(id uint64, reason string) {
 	if p := k.worker; p != nil && p.id == id {
 		p.phase = killed
-		k.w.after(k.w.between(0, 2), k.name+" ends a worker", func() { k.exit(id, reason) })
+		k.w.after(k.w.between(0, 2), k.name+" ends a worker", func() { k.exit(execgraph.WorkerExited{ID: id, Reason: reason}) })
 	}
 }
 
@@ -270,9 +284,11 @@ func (k *taskManager) cancel(e execgraph.CancelAttempts) {
 		if s.gone || s.execution.Incarnation != e.Incarnation || s.execution.Attempt != e.Attempt {
 			continue
 		}
-		if k.w.faultChance(0.01) {
+		if k.w.faultChance(0.01) || max(s.worker.paused, s.busy) > k.w.now+e.Grace {
 			k.w.after(e.Grace, s.String()+" ignores its cancel", func() {
-				k.exit(id, "a cancel was ignored", s.execution.Subtask)
+				k.exit(execgraph.WorkerExited{
+					ID: id, Reason: k.w.newCause("a cancel was ignored"), Stuck: []job.SubtaskID{s.execution.Subtask},
+				})
 			})
 			continue
 		}
@@ -282,12 +298,13 @@ func (k *taskManager) cancel(e execgraph.CancelAttempts) {
 
 // deployment holds everything that an attempt needs to start.
 type deployment struct {
-	graph    *job.Graph
-	part     restore.Subtask
-	from     *metapb.CheckpointPointer
-	channels map[edge]*channel
-	skips    []*metapb.Skip
-	careful  bool
+	graph     *job.Graph
+	part      restore.Subtask
+	from      *metapb.CheckpointPointer
+	channels  map[edge]*channel
+	skips     []*metapb.Skip
+	careful   bool
+	locations map[job.SubtaskID]*worker
 }
 
 // deploy starts an attempt in the job's worker.
@@ -299,7 +316,10 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 		return
 	}
 	restored := stream.CheckpointID(d.from.GetCheckpointId())
-	s := &subtask{w: w, host: k, execution: x, graph: d.graph, started: restored, skips: d.skips, careful: d.careful}
+	s := &subtask{
+		w: w, host: k, worker: p, execution: x, graph: d.graph, started: restored, skips: d.skips, careful: d.careful,
+		locations: d.locations,
+	}
 	if stream.BarrierKind(d.from.GetKind()) == stream.StopBarrier {
 		s.silent = restored
 	}
@@ -318,13 +338,35 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 	s.aligner = align.New(align.Options{
 		Channels: len(s.inputs), Restored: restored, Overtakes: slices.Repeat([]bool{true}, len(s.inputs)),
 	})
-	if s.restore(d.part); s.gone {
+	if s.openLinks(); s.gone {
 		return
 	}
-	s.commit(restored) // commit the transactions that the snapshot had prepared
-	w.after(w.between(0, 5), s.String()+" runs", func() {
+	s.busy = k.mount.hangs // a system call can't be cancelled
+	s.access(func(ok bool) {
+		if !ok {
+			s.fail(execgraph.Status{Failure: w.newCause("the checkpoint folder can't be opened")})
+		}
 		if !s.gone {
+			s.open(d.part)
+		}
+	})
+}
+
+// open restores the attempt's state, and lets it run.
+func (s *subtask) open(part restore.Subtask) {
+	w := s.w
+	if s.restore(part); s.gone {
+		return
+	}
+	s.commit(s.started) // commit the transactions that the snapshot had prepared
+	takes := w.between(0, 5)
+	if s.host.has(LongRestore) {
+		takes += w.liveness.until - w.now
+	}
+	w.after(takes, s.String()+" runs", func() {
+		if !s.gone && s.worker.paused <= w.now {
 			s.running = true
+			s.wake()
 			s.reportStatus()
 		}
 	})
@@ -341,12 +383,13 @@ func (s *subtask) connect(channels map[edge]*channel) {
 		return channels[e]
 	}
 	x, g := s.execution.Subtask, s.graph
-	if x.Vertex > 0 {
+	if roleOf(x) > sourceVertex {
 		for i := range g.Vertices[x.Vertex-1].Parallelism {
 			s.inputs = append(s.inputs, get(job.SubtaskID{Vertex: x.Vertex - 1, Index: i}, x))
+			s.inputs[i].reader = s
 		}
 	}
-	if x.Vertex < sinkVertex {
+	if roleOf(x) < sinkVertex {
 		for i := range g.Vertices[x.Vertex+1].Parallelism {
 			s.outputs = append(s.outputs, get(x, job.SubtaskID{Vertex: x.Vertex + 1, Index: i}))
 		}
@@ -362,9 +405,18 @@ func (s *subtask) stop(how execgraph.ExecutionState) {
 	}
 }
 
+// fail ends the attempt with a failure.
+func (s *subtask) fail(failure execgraph.Status) {
+	if !s.gone {
+		s.failure = failure
+		s.stop(execgraph.TaskFailed)
+	}
+}
+
 // status returns the attempt's status as its agent reports it.
 func (s *subtask) status() execgraph.Status {
-	x := execgraph.Status{Execution: s.execution, TaskManager: s.host.name, State: s.end, Record: s.failure}
+	x := s.failure
+	x.Execution, x.TaskManager, x.State = s.execution, s.host.name, s.end
 	switch {
 	case s.gone:
 	case s.running:

@@ -133,7 +133,7 @@ func (s *subtask) finishCapture() {
 			return
 		}
 		c := &metapb.ChannelState{
-			FromUid: from, Distribution: distribution(x.Subtask.Vertex), Records: uint64(len(rows)),
+			FromUid: from, Distribution: distribution(roleOf(x.Subtask)), Records: uint64(len(rows)),
 		}
 		if s.w.chance(0.5) {
 			c.Pieces = s.w.store.blob(rows)
@@ -185,7 +185,7 @@ func (s *subtask) restoreChannels(channels []restore.Channel) {
 	mine := stream.RangeOf(s.execution.Subtask.Index, s.graph.Vertices[v].Parallelism)
 	for _, c := range channels {
 		for _, r := range s.w.store.rowsOf(c.State) {
-			if v == sinkVertex || mine.Contains(groupOf(r.key)) {
+			if roleOf(s.execution.Subtask) == sinkVertex || mine.Contains(groupOf(r.key)) {
 				s.restored = append(s.restored, r)
 				s.w.InFlight++
 			}

@@ -17,13 +17,13 @@ type upload struct {
 
 // upload writes the pending runs that p's ack lists. If a write fails, the checkpoint is declined
 // and the run is retried with the next one, so that no ack lists a run that is not durable.
-func (s *subtask) upload(p *pendingAck) {
+func (s *subtask) upload(p *pendingAck, writable bool) {
 	st := s.w.store
 	for len(s.pendingUploads) > 0 && s.pendingUploads[0].id <= p.id {
 		if s.crashPoint() {
 			return
 		}
-		if s.w.chance(s.w.flaky*0.2) || st.unmounted() {
+		if s.w.chance(s.w.flaky*0.2) || st.unmounted() || !writable {
 			s.w.FailedUploads++
 			if s.w.Mutant != IgnoreUploadError {
 				s.decline(p, "upload failed")

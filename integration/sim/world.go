@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/weirstream/weir/coordinator"
@@ -33,10 +34,11 @@ type Stats struct {
 	Proofs, Repairs, DamagedRestores, MissingFolders, Held      int
 	CarefulReplays, AutomaticSkips, Dropped, DamagedCopies      int
 
-	Phases  int // that were closed
-	Blocked int // hosts that were blocked
-	Zombies int // transactions of deposed leaders that were applied
-	Faults  [faultKinds]int
+	Delayed, Failures, PeerFailures, Probes, StepDowns, JobBlocks int
+	Phases                                                        int // that were closed
+	Blocked                                                       int // hosts that were blocked
+	Zombies                                                       int // transactions of deposed leaders that were applied
+	Faults                                                        [faultKinds]int
 }
 
 // Add adds g to f.
@@ -62,11 +64,11 @@ type Result struct {
 }
 
 const (
-	sources  = 2
+	sources  = 2 // in each region
 	sinks    = 2
-	hosts    = 3
+	hosts    = 3 // the liveness mode may add spare ones
 	keys     = 24
-	maxSteps = 200_000 // a run takes about 5,000
+	maxSteps = 600_000 // a run takes about 5,000
 )
 
 // world is the state of one run: the event loop, the models and the faults.
@@ -81,7 +83,11 @@ type world struct {
 	violation string
 	invariant string
 
+	timing
+	liveness     *liveness // nil in the safety mode
+	causes       int       // number of causes of failures that were injected
 	plan         *metapb.Plan
+	regions      int
 	records      int // number of records in each source
 	healed       time.Duration
 	faults       []Fault // all occur before healed
@@ -102,7 +108,9 @@ type world struct {
 
 	slots       int // slots of each TaskManager
 	store       *store
-	hosts       [hosts]*taskManager
+	hosts       []*taskManager
+	jobManagers [2]mount           // the checkpoint store as each JobManager sees it
+	workers     map[uint64]*worker // all that were ever started, by id
 	leader      *leader
 	busy        []*leader           // leaders with queued events
 	otherActive bool                // the other job should be running
@@ -162,9 +170,9 @@ func newWorld(o Options) *world {
 	w := &world{
 		Options: o, rng: rand.New(rand.NewPCG(o.Seed, 0x5eed)), hash: 14695981039346656037,
 		fabric: map[job.Incarnation]map[edge]*channel{}, output: map[string][]row{}, undrained: map[string]bool{},
-		taken: map[stream.CheckpointID]bool{},
+		taken: map[stream.CheckpointID]bool{}, workers: map[uint64]*worker{},
 	}
-	w.plan = plan()
+	w.timing, w.regions = compressed, max(1, int(o.Seed/8%4))
 	w.records = 40 + w.rng.IntN(160)
 	w.faultFree = w.rng.IntN(8) == 0
 	w.retained = 1 + w.rng.IntN(3)
@@ -177,17 +185,26 @@ func newWorld(o Options) *world {
 	if !w.faultFree {
 		w.faults = drawFaults(o.Seed, w.healed)
 	}
-	if o.Case != nil {
-		w.records, w.faults = o.Case.Records, o.Case.Faults
-		w.faultFree = len(w.faults) == 0
-		for _, f := range w.faults {
-			w.healed = max(w.healed, f.At+time.Millisecond)
-		}
+	if o.Seed%livenessEvery == livenessEvery-1 {
+		w.faults = withLastingFault(o.Seed, w.faults)
 	}
+	if o.Case != nil {
+		w.records, w.regions, w.faults = o.Case.Records, o.Case.Regions, o.Case.Faults
+	}
+	w.faultFree = len(w.faults) == 0
+	for _, f := range w.faults {
+		w.healed = max(w.healed, f.At+time.Millisecond)
+	}
+	w.plan = plan(w.regions)
 	w.slots = 1 + w.rng.IntN(2)
 	w.parallelism, w.unrepairable = 1+w.rng.IntN(3), w.rng.IntN(3) == 0
 	w.store = newStore(w)
-	w.drawPoison()
+	w.hosts = make([]*taskManager, hosts)
+	if slices.ContainsFunc(w.faults, Fault.lasts) {
+		w.enterLivenessMode()
+	} else {
+		w.drawPoison()
+	}
 	for i := range w.hosts {
 		w.hosts[i] = &taskManager{w: w, index: i}
 	}
@@ -231,30 +248,6 @@ func Run(o Options) Result {
 	return Result{Seed: o.Seed, Hash: w.hash, Violation: w.violation, Invariant: w.invariant, Stats: w.Stats}
 }
 
-// plan returns the plan of the simulated job: sources ─hash─▶ count ─rebalance─▶ sink.
-func plan() *metapb.Plan {
-	in := func(from uint32, d metapb.Distribution) []*metapb.Input {
-		return []*metapb.Input{{From: from, Distribution: d}}
-	}
-	return &metapb.Plan{FormatVersion: 1, Name: "sim", Operators: []*metapb.Operator{
-		{Uid: "source", Name: "source", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, Parallelism: sources,
-			States: []*metapb.State{
-				{Name: "who", Kind: metapb.StateKind_STATE_KIND_UNION_LIST},
-				{Name: "position", Kind: metapb.StateKind_STATE_KIND_SPLIT_LIST},
-			}},
-		{Uid: "count", Name: "count", Kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
-			Inputs: in(0, metapb.Distribution_DISTRIBUTION_HASH), States: []*metapb.State{
-				{Name: "who", Kind: metapb.StateKind_STATE_KIND_UNION_LIST},
-				{Name: "n", Kind: metapb.StateKind_STATE_KIND_VALUE},
-			}},
-		{Uid: "sink", Name: "sink", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Parallelism: sinks,
-			Inputs: in(1, metapb.Distribution_DISTRIBUTION_REBALANCE), States: []*metapb.State{
-				{Name: "who", Kind: metapb.StateKind_STATE_KIND_UNION_LIST},
-				{Name: "prepared", Kind: metapb.StateKind_STATE_KIND_SPLIT_LIST},
-			}},
-	}}
-}
-
 func (w *world) after(d time.Duration, what string, do func()) {
 	w.order++
 	w.queue.push(item{at: w.now + d, order: w.order, what: what, do: do})
@@ -266,6 +259,9 @@ func (w *world) clock() time.Time { return time.Unix(0, int64(w.now)) }
 func (w *world) between(from, to int) time.Duration {
 	return time.Duration(from)*time.Millisecond + time.Duration(w.rng.IntN((to-from)*1000))*time.Microsecond
 }
+
+// stretched is like between, for the actions of users and for polling, which keep pace with the timeouts.
+func (w *world) stretched(from, to int) time.Duration { return w.stretch * w.between(from, to) }
 
 func (w *world) chance(p float64) bool { return w.rng.Float64() < p }
 
@@ -292,28 +288,28 @@ func (w *world) fail(invariant, format string, args ...any) {
 // sometimes a stop, a cancel or the start of the other job.
 func (w *world) scheduleRequests() {
 	for i := range w.rng.IntN(4) {
-		w.after(w.between(5, 400), "a savepoint is requested", func() {
+		w.after(w.stretched(5, 400), "a savepoint is requested", func() {
 			w.requestSnapshot(fmt.Sprintf("s%d", i), metapb.Operation_KIND_SAVEPOINT, false)
 		})
 	}
-	if w.rng.IntN(3) == 0 {
+	if w.rng.IntN(3) == 0 && w.liveness == nil {
 		w.after(w.between(20, 300), "a stop is requested", func() {
 			w.requestSnapshot("stop", metapb.Operation_KIND_STOP, w.rng.IntN(3) == 0)
 		})
 	}
 	for i := range w.rng.IntN(4) {
-		w.after(w.between(5, 400), "a rescale is requested", func() {
+		w.after(w.stretched(5, 400), "a rescale is requested", func() {
 			w.requestOperation(&metapb.Operation{
 				TriggerId: fmt.Sprintf("r%d", i), Kind: metapb.Operation_KIND_RESCALE,
 				Parallelism: []*metapb.OperatorParallelism{{Uid: "count", Parallelism: uint32(1 + w.rng.IntN(3))}},
 			})
 		})
 	}
-	if w.rng.IntN(12) == 0 {
+	if w.rng.IntN(12) == 0 && w.liveness == nil {
 		w.after(w.between(20, 300), "a cancel is requested", w.cancel)
 	}
 	if w.rng.IntN(3) == 0 {
-		w.after(w.between(20, 200), "another job is started", w.startOther)
+		w.after(w.stretched(20, 200), "another job is started", w.startOther)
 	}
 }
 
@@ -334,6 +330,7 @@ func (w *world) message(k *taskManager, what string, do func()) {
 	for range times {
 		d := w.between(0, 2)
 		if w.chance(0.03) {
+			w.Delayed++
 			d += w.between(0, 40)
 		}
 		w.after(d, what, func() {

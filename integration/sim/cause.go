@@ -1,0 +1,66 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/jobmanager/execgraph"
+)
+
+// This file checks that each failure has an injected cause, and that no cause counts twice (I59).
+
+const injected = "injected #"
+
+// newCause returns a unique text for a failure that the simulator causes. The failures that follow
+// from it repeat the text.
+func (w *world) newCause(what string) string {
+	w.causes++
+	return fmt.Sprintf("%s%d: %s", injected, w.causes, what)
+}
+
+// justified reports whether the faults so far explain a failure that the cores have declared themselves.
+func (w *world) justified(cause string) bool {
+	says := func(texts ...string) bool {
+		return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(cause, text) })
+	}
+	had := func(kinds ...FaultKind) bool {
+		return slices.ContainsFunc(kinds, func(k FaultKind) bool { return w.Faults[k] > 0 })
+	}
+	sessions := had(CrashHost, PauseHost, Isolate, Deafen, Mute, Disconnect, DeadHost, FrozenHost, CutOffHost)
+	stores := had(Flake, Unmount, SickMount, SickHostMount, StoreOutage)
+	switch {
+	case says("the connection to TaskManager"):
+		return sessions
+	case says("no TaskManager has reported", "not registered with the new leader"):
+		return w.LeaderChanges > 0 && (sessions || had(PauseLeader))
+	case says("cancelled by its worker", "does not need this worker", "continues without"):
+		return w.LeaderChanges > 0 || sessions // a command of an earlier session takes effect
+	case says("checkpoints failed one after the other"):
+		return sessions || stores || w.LeaderChanges > 0 || w.LostMessages > 0 || w.Delayed > 0
+	}
+	return false
+}
+
+// checkFailure checks a failure that the current leader records. The end of the job has its own check.
+func (l *leader) checkFailure(f execgraph.RegionFailed) {
+	w := l.w
+	if l.epoch != w.store.epoch || f.GivenUp {
+		return
+	}
+	w.trace(fmt.Sprintf("failure %d, restart in %v: %s", f.Incident, f.Delay, f.Failure.Cause))
+	_, cause, _ := strings.Cut(f.Failure.Cause, injected)
+	if cause, _, _ = strings.Cut(cause, ":"); cause == "" && !w.justified(f.Failure.Cause) {
+		w.fail("I59", "no fault explains the failure: %s", f.Failure.Cause)
+	}
+	if f.Incident <= l.incident {
+		return
+	}
+	if cause != "" && cause == l.incidentCause {
+		w.fail("I59", "one fault counts as two failures: %s", f.Failure.Cause)
+	}
+	l.incident, l.incidentCause = f.Incident, cause
+	if w.Failures++; w.liveness.observes() {
+		w.liveness.countFailure(f)
+	}
+}
