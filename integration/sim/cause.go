@@ -36,6 +36,8 @@ func (w *world) justified(cause string) bool {
 		return w.LeaderChanges > 0 && (sessions || had(PauseLeader))
 	case says("cancelled by its worker", "does not need this worker", "continues without"):
 		return w.LeaderChanges > 0 || sessions // a command of an earlier session takes effect
+	case says("could not use the checkpoint store"):
+		return had(SickMount, SickHostMount)
 	case says("checkpoints failed one after the other"):
 		return sessions || stores || w.LeaderChanges > 0 || w.LostMessages > 0 || w.Delayed > 0
 	}

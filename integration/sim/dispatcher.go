@@ -77,6 +77,7 @@ func (l *leader) registered(s *session, r registration) {
 		return
 	}
 	l.pool.Add(r.TaskManager, l.w.slots)
+	l.pool.SetHost(r.TaskManager, s.k.hostName())
 	l.place(taskmanagers.Registered{TaskManager: r.TaskManager, Host: s.k.hostName()})
 	if r.runsOther {
 		l.adoptOther(r.TaskManager)
@@ -183,6 +184,9 @@ func (l *leader) place(e taskmanagers.PlacementEvent) {
 			l.pool.Place(f.TaskManager, f.Standing)
 		case taskmanagers.PersistExclusions:
 			l.write("exclusions", func() { l.w.store.exclusions = proto.CloneOf(f.Exclusions) }, func() {})
+		case taskmanagers.BlockJob:
+			l.w.JobBlocks++
+			l.pool.Block(f.Job, f.Blocks)
 		case taskmanagers.Blocked:
 			l.w.Blocked++
 		case taskmanagers.PlacementTimer:
@@ -203,10 +207,12 @@ func (l *leader) requestSlots(e execgraph.RequestSlots) {
 	})
 }
 
-// workerLost reports an unexpected worker exit to the placement core.
-func (l *leader) workerLost(name string) {
-	l.place(taskmanagers.Failed{TaskManager: name, Job: thisJob})
-	l.grant()
+// placeLater passes an event of the JobMaster to the placement core, after a delay.
+func (l *leader) placeLater(e taskmanagers.PlacementEvent) {
+	l.fromMaster.send(fmt.Sprintf("%T%+[1]v", e), func() {
+		l.place(e)
+		l.grant()
+	})
 }
 
 // grant sends the pool's new slot grants to the jobs.

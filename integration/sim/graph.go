@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -83,7 +84,7 @@ func (l *leader) deploy(f jobcore.Deploy) {
 	for _, p := range l.core.Snapshot().Subtasks {
 		parts[p.ID] = p
 	}
-	slots, locations := l.graph.Slots(), l.locations(f)
+	slots, locations := l.graph.Slots(), l.locations()
 	for _, name := range slices.Sorted(maps.Keys(slots)) {
 		l.command(name, "deploy", func(k *taskManager) {
 			if k.worker != nil {
@@ -122,7 +123,7 @@ func (l *leader) workerExited(e execgraph.WorkerExited) {
 func (l *leader) workerLostOn(e execgraph.WorkerExited) {
 	if l.runsJob() {
 		if mine, ok := l.graph.WorkerOn(e.TaskManager); ok && mine.ID == e.ID && len(e.Stuck) == 0 {
-			l.fromMaster.send("a worker was lost", func() { l.workerLost(e.TaskManager) })
+			l.placeLater(taskmanagers.Failed{TaskManager: e.TaskManager, Job: thisJob})
 		}
 	}
 }

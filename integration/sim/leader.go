@@ -14,7 +14,9 @@ import (
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
+	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
@@ -71,6 +73,7 @@ func (w *world) lead() {
 		l.epoch = w.store.epoch
 		l.openDispatcher()
 		l.openMaster()
+		l.send(storecheck.Tick{})
 		l.after(w.between(1, 8), fmt.Sprintf("leader %d has read the checkpoints", l.epoch), l.takeOver)
 	})
 	for _, k := range w.hosts {
@@ -118,6 +121,7 @@ func (l *leader) openMaster() {
 			ConfirmTimeout: w.reportWindow,
 		},
 		MaxSlots: func() int { return w.slots }, Skips: func() []*metapb.Skip { return l.skips },
+		Open: l.pool.Offers, StallTimeout: w.stallTimeout, MayStepDown: func() bool { return true },
 	}, l.metadata); err != nil {
 		panic(err)
 	}
@@ -220,6 +224,10 @@ func (l *leader) settle() {
 				l.carryOutGraph(f)
 			case coordinator.Effect:
 				l.carryOut(f)
+			case storecheck.Effect:
+				l.carryOutStores(f)
+			case taskmanagers.PlacementEvent:
+				l.placeLater(f)
 			case operations.Copy:
 				l.copy(f)
 			case operations.TakeCheckpoint:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
@@ -30,7 +31,6 @@ type liveness struct {
 	alone     bool            // the job had recovered from them, so the fault explains all that follows
 	published []time.Duration // when each region has last published a result
 	failures  int
-	stepDowns int
 }
 
 // lasts reports whether f is a fault of the liveness mode.
@@ -210,14 +210,11 @@ func (s *subtask) failsHere(r row) bool {
 		return false
 	}
 	n := s.w.liveness.fault.N
-	vertex, kind := countVertex, metapb.FailedRecord_KIND_PANIC
-	if n%3 == 0 {
-		vertex, kind = sourceVertex, metapb.FailedRecord_KIND_DECODE
-	}
+	vertex := []job.VertexID{sourceVertex, countVertex}[n/2%2]
 	switch {
 	case s.execution.Subtask.Vertex != vertex:
 	case k.has(SickFunction):
-		s.failAt(poisonRecord{r.source, r.seq, kind})
+		s.failAt(poisonRecord{r.source, r.seq, metapb.FailedRecord_KIND_PANIC})
 	case n%2 == 0:
 		s.failAt(poisonRecord{r.source, r.seq, metapb.FailedRecord_KIND_ERROR}) // which is never skipped
 	default:
@@ -268,5 +265,9 @@ func (v *liveness) checkPlacement(f taskmanagers.PlacementEffect) {
 	switch f := f.(type) {
 	case taskmanagers.Blocked:
 		v.w.fail("I60", "%v: %s is blocked for all jobs", v.fault.Kind, f.Name)
+	case taskmanagers.BlockJob:
+		if v.fault.Kind != SickJob && len(f.Blocks) > 0 && f.Blocks[0].SinceMs >= v.since.Milliseconds() {
+			v.w.fail("I60", "%v: the job moves, because %s", v.fault.Kind, f.Blocks[0].Reason)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator"
+	"github.com/weirstream/weir/jobmanager/storecheck"
 )
 
 // mount is the checkpoint store as one process sees it.
@@ -46,5 +47,42 @@ func (l *leader) mount() *mount { return &l.w.jobManagers[l.jobManager] }
 func (l *leader) requestObjects(what string, e func(ok bool) coordinator.Event) {
 	l.w.access(l.mount(), func(ok bool) {
 		l.requestEvent(0, what, func() coordinator.Event { return e(ok) })
+	})
+}
+
+// carryOutStores executes an effect of the store check.
+func (l *leader) carryOutStores(effect storecheck.Effect) {
+	switch f := effect.(type) {
+	case storecheck.SetTimer:
+		l.wake(&l.storeTimer, f.At, func() { l.send(storecheck.Tick{}) })
+	case storecheck.Probe:
+		l.probe(f.TaskManager)
+	case storecheck.StepDown:
+		l.w.StepDowns++
+		if m := l.mount(); max(m.hangs, m.fails) < forever {
+			l.w.fail("I60", "the leader steps down, although another would do no better: %s", f.Reason)
+		}
+		l.crash()
+	}
+}
+
+// probe lets a TaskManager or the leader write to the checkpoint store. It draws no random numbers, so
+// that a change of the probes' schedule does not change the rest of a run.
+func (l *leader) probe(name string) {
+	w, s, m := l.w, l.sessions[name], l.mount()
+	w.Probes++
+	var held time.Duration
+	if s != nil {
+		m, held = &s.k.mount, min(w.lease, max(0, s.down.held()-w.now, s.up.held()-w.now))
+	}
+	w.access(m, func(ok bool) {
+		e := storecheck.Probed{TaskManager: name}
+		if !ok || w.store.unmounted() {
+			e.Problem = "input/output error"
+		}
+		l.after(held+time.Millisecond, "a probe returns", func() {
+			e.Unknown = name != storecheck.Leader && (s == nil || s.up.cut)
+			l.send(e)
+		})
 	})
 }

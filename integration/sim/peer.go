@@ -7,7 +7,6 @@ import (
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
-	"github.com/weirstream/weir/jobmanager/jobcore"
 )
 
 // This file models the data links between workers, and the pings of links and workers.
@@ -23,10 +22,12 @@ type peer struct {
 func (w *world) hasLinks() bool { return w.regions > 1 || w.liveness != nil }
 
 // locations returns the workers that a Deploy names.
-func (l *leader) locations(f jobcore.Deploy) map[job.SubtaskID]*worker {
+func (l *leader) locations() map[job.SubtaskID]*worker {
 	all := map[job.SubtaskID]*worker{}
-	for _, x := range f.Executions {
-		all[x.Subtask] = l.w.workers[x.Worker]
+	for _, at := range l.graph.Locations() {
+		for _, id := range at.Subtasks {
+			all[id] = l.w.workers[at.ID]
+		}
 	}
 	return all
 }
