@@ -364,7 +364,7 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		c.triggerAt = now.Add(pause)
 	}
 	effects = c.verification.repairFailed(p, cause, reason, effects)
-	if c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
+	if cause.counts() && c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
 		c.failures = 0
 		return c.checkFolder(now, CheckFolder{Fail: fmt.Sprintf("%d checkpoints failed one after the other, %d are tolerated; the last: %v: %s",
 			c.config.TolerableFailures+1, c.config.TolerableFailures, cause, reason)}, effects)
