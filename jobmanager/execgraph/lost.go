@@ -60,7 +60,8 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		touched := r.phase == regionIdle && s.active() && s.hasSlotOn(r, w.TaskManager)
+		// The kill of a stuck worker belongs to the stop of another region. An idle one waits for the next worker.
+		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
 		// Skip regions without live attempts: thousands of workers may exit one by one.
 		if r.live > 0 {
 			for _, x := range s.executionsOf(r) {
