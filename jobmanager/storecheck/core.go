@@ -217,7 +217,11 @@ func (c *Core) probed(e Probed) {
 	case e.Unknown:
 		p.working, p.fails = span{}, span{}
 	case e.Problem != "":
+		first := p.fails.empty()
 		p.fail(c.now, e.Problem)
+		if first && p.role >= Member { // the job may fail again before the next Tick
+			c.probe(Spare, c.cfg.interval())
+		}
 	default:
 		if p.working.empty() {
 			p.working.from = c.now

@@ -135,3 +135,15 @@ func TestVerdictsFollowOutages(t *testing.T) {
 		t.Errorf("only %d processes were blamed", blamed)
 	}
 }
+
+// TestFailedProbeSeeksWitness checks that a job whose hosts all fail asks the others without waiting
+// for a Tick. Until then the store seems to fail for all, and the job restarts where it is.
+func TestFailedProbeSeeksWitness(t *testing.T) {
+	c := New(Config{Timeout: 30 * time.Second, Roles: func() map[string]Role { return roles }})
+	now := time.Unix(1000, 0)
+	c.Step(now, Failed{})
+	got := c.Step(now, Probed{TaskManager: "member", Problem: "input/output error"})
+	if want := []Effect{Probe{"spare"}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
