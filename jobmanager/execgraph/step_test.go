@@ -92,6 +92,8 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		return r.step(e)
 	case "port-closed":
 		return r.step(WorkerPortClosed{str("tm")})
+	case "kill":
+		return r.step(KillWorker{str("tm"), "it can't use the store"})
 	case "missing":
 		return r.step(TaskManagerMissing{str("tm")})
 	case "slots":

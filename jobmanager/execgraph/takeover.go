@@ -111,6 +111,10 @@ func (s *step) reconcile(e Event) bool {
 			}
 			s.checkReport(e.TaskManager)
 		}
+	case KillWorker:
+		if r := t.registered[e.TaskManager]; r != nil && r.worker != nil {
+			s.emit(StopWorker{TaskManager: e.TaskManager, ID: r.worker.ID, Reason: e.Reason})
+		}
 	case TaskManagerMissing: // it may register again in time
 		delete(t.registered, e.TaskManager)
 	case TaskManagerLost:

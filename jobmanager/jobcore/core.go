@@ -215,7 +215,7 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 		c.persistIncarnation(f)
 	case execgraph.Deploy:
 		c.deploy(f)
-		c.catchUpCheckpoints()
+		c.catchUpCheckpoints(false)
 	case execgraph.RegionFailed:
 		c.blameFailure(f)
 	case execgraph.TakenOver:
@@ -229,7 +229,7 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 			Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs,
 			NextStateID: c.stateIDs.Next,
 		})
-		c.catchUpCheckpoints()
+		c.catchUpCheckpoints(true)
 	case execgraph.AttemptRunning:
 		c.Send(coordinator.SubtaskRunning{Execution: f.Execution.Execution})
 	case execgraph.AttemptsLost:

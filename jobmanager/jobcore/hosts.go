@@ -181,12 +181,21 @@ func (c *Core) stepStores(e storecheck.Event) {
 // leave takes the job off a TaskManager that can't use the store. If subtasks run there, the exit of
 // their worker is the failure that blocks it.
 func (c *Core) leave(f storecheck.Lost) {
+	kill := execgraph.KillWorker{TaskManager: f.TaskManager, Reason: f.Reason}
+	block := taskmanagers.JobFailed{TaskManager: f.TaskManager, Local: true, Proof: storeProof}
+	persisted := c.state.Statistics.GetIntegrity()
 	switch {
+	case c.Coordinator.FolderMissing() && c.Stores.AtFault(storecheck.Leader):
+		c.blame(block) // the next leader moves the job if it finds the folder
 	case c.Coordinator.StateAtRisk() || c.Coordinator.FolderMissing(): // a restart might lose state (I53)
+	case c.Loading() && len(persisted.GetDamaged()) == 0 && !persisted.GetSuspected():
+		// No region fails before the takeover has ended, which it may do only under the next leader.
+		c.blame(block)
+		c.Send(kill)
 	case c.Graph.RunsOn(f.TaskManager):
-		c.Send(execgraph.KillWorker{TaskManager: f.TaskManager, Reason: f.Reason})
+		c.Send(kill)
 	default:
-		c.blame(taskmanagers.JobFailed{TaskManager: f.TaskManager, Local: true, Proof: storeProof})
+		c.blame(block)
 	}
 }
 
@@ -222,6 +231,11 @@ func (c *Core) storeRoles() map[string]storecheck.Role {
 			roles[x.TaskManager] = storecheck.Awaited
 		}
 	}
+	if c.Loading() { // the graph has no slots yet
+		for _, tm := range c.state.Incarnation.GetTaskmanagers() {
+			roles[tm] = storecheck.Member
+		}
+	}
 	spares := slices.DeleteFunc(slices.Clone(c.offers()), func(o taskmanagers.Offer) bool { return roles[o.TaskManager] != 0 })
 	slices.SortStableFunc(spares, func(a, b taskmanagers.Offer) int { return cmp.Compare(b.Free, a.Free) })
 	for _, o := range spares[:min(len(spares), maxSpares)] {
@@ -231,13 +245,18 @@ func (c *Core) storeRoles() map[string]storecheck.Role {
 }
 
 // catchUpCheckpoints is called when subtasks start or are adopted. If the job has stood still, its
-// results must not wait for another interval.
-func (c *Core) catchUpCheckpoints() {
+// results must not wait for another interval. A job without a checkpoint does wait after a start, because
+// its first checkpoint ends the time in which an upgrade can be rolled back.
+func (c *Core) catchUpCheckpoints(adopted bool) {
 	n, interval := len(c.state.Pointers), c.cfg.Settings.Checkpoint.Interval
-	if n == 0 || interval == 0 || c.Careful() || c.state.Pointers[n-1].Terminal {
+	if n == 0 && !adopted || interval == 0 || c.Careful() || n > 0 && c.state.Pointers[n-1].Terminal {
 		return
 	}
-	if c.now.Sub(time.UnixMilli(c.state.Pointers[n-1].CompletedAtMs)) >= interval+c.cfg.StallTimeout {
+	since := c.record.SubmittedAtMs
+	if n > 0 {
+		since = c.state.Pointers[n-1].CompletedAtMs
+	}
+	if c.now.Sub(time.UnixMilli(since)) >= interval+c.cfg.StallTimeout {
 		c.Send(coordinator.CheckpointRequested{TriggerID: "overdue", Kind: stream.CheckpointBarrier, Once: true})
 	}
 }
