@@ -18,15 +18,13 @@ func (l *leader) takenOver(f execgraph.TakenOver) {
 
 // confirm asks the workers of adopted executions to confirm that they accept this leader.
 func (l *leader) confirm(f execgraph.Confirm) {
-	asked := map[string]bool{}
+	asked := map[execgraph.Confirmed]bool{}
 	for _, x := range f.Executions {
-		if name := x.TaskManager; !asked[name] {
-			asked[name] = true
-			l.command(name, "continue under this leader", func(k *taskManager) {
+		if e := (execgraph.Confirmed{TaskManager: x.TaskManager, Incarnation: x.Incarnation}); !asked[e] {
+			asked[e] = true
+			l.command(e.TaskManager, "continue under this leader", func(k *taskManager) {
 				if k.worker != nil && k.worker.paused <= k.w.now {
-					k.send("knows the leader", func(l *leader) {
-						l.send(execgraph.Confirmed{TaskManager: name, Incarnation: x.Incarnation})
-					})
+					k.send("knows the leader", func(l *leader) { l.send(e) })
 				}
 			})
 		}

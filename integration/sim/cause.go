@@ -33,7 +33,7 @@ func (w *world) justified(cause string) bool {
 	case says("the connection to TaskManager"):
 		return sessions
 	case says("no TaskManager has reported", "not registered with the new leader"):
-		return w.LeaderChanges > 0 && (sessions || had(PauseLeader))
+		return w.LeaderChanges > 0 && (sessions || had(PauseLeader) || w.PeerFailures > 0)
 	case says("cancelled by its worker", "does not need this worker", "continues without"):
 		return w.LeaderChanges > 0 || sessions // a command of an earlier session takes effect
 	case says("could not use the checkpoint store"):

@@ -56,8 +56,8 @@ func (s *store) unmount(d time.Duration) {
 func (s *store) unmounted() bool { return s.w.now < s.mountedAt }
 
 func (l *leader) checkFolder(f coordinator.CheckFolder) {
-	l.requestObjects("check folder", func(bool) coordinator.Event {
-		missing := l.w.store.unmounted()
+	l.requestObjects("check folder", func(ok bool) coordinator.Event {
+		missing := l.w.store.unmounted() || !ok && l.mount().missing
 		return coordinator.FolderChecked{CheckFolder: f, Missing: missing, NewestMissing: missing || f.Newest == 0}
 	})
 }

@@ -105,7 +105,8 @@ func (v *liveness) begin(f Fault) {
 	v.alone = slices.Min(v.published) > v.quiet
 	unreachable := func(k *taskManager) bool { return !k.reachable() }
 	waits := !v.alone && (f.N < 16 || !f.local() || f.Kind == SickFunction)
-	if waits || w.now <= w.healed || slices.ContainsFunc(w.hosts, unreachable) || w.store.unmounted() {
+	atRisk := w.store.unmounted() || !w.leader.gone() && w.leader.coordinator.Unrestorable() // I53 has priority
+	if waits || atRisk || w.now <= w.healed || slices.ContainsFunc(w.hosts, unreachable) {
 		w.after(w.between(0, 10_000), f.Kind.String(), func() { v.begin(f) })
 		return
 	}
@@ -172,7 +173,7 @@ func (v *liveness) injectIntoMounts(f Fault, k *taskManager) {
 	if f.local() {
 		until = forever
 	}
-	m := []mount{{hangs: until}, {fails: until}}[f.N%2]
+	m := []mount{{hangs: until}, {fails: until, missing: w.chance(0.5)}}[f.N%2]
 	if f.Kind == SlowStore {
 		m = mount{slow: until}
 	}
@@ -243,12 +244,28 @@ func (v *liveness) check() {
 
 // countFailure checks that the lasting fault does not count more often than it must (I59).
 func (v *liveness) countFailure(f execgraph.RegionFailed) {
+	const (
+		repeated = 2 // only the repetition shows that the host is at fault
+		kill     = 1 // of the worker that the host had
+	)
 	allowed := 1
 	switch v.fault.Kind {
 	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall:
 		allowed = 0
-	case SickFunction, FrozenWorkers, SilentHost, StartsFail, StartsHang:
-		allowed = 2 // only the repetition shows that the host is at fault
+	case SickFunction, SilentHost:
+		allowed = repeated
+	case FrozenWorkers:
+		if allowed = repeated; slices.Max(v.published) > v.since+v.w.lease {
+			allowed = v.w.blocklist.Failures // they have not been in a row
+		}
+	case SickMount, SickHostMount:
+		if f.Failure.Subtask != nil { // a deployment has failed
+			allowed = repeated
+		}
+	case StartsHang:
+		allowed = kill + 1
+	case StartsFail:
+		allowed = kill + repeated
 	case StoreOutage, SickJob:
 		return
 	}

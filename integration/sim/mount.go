@@ -9,9 +9,10 @@ import (
 
 // mount is the checkpoint store as one process sees it.
 type mount struct {
-	hangs time.Duration // requests do not return until this time
-	fails time.Duration // requests fail until this time
-	slow  time.Duration // requests take most of the stall timeout until this time
+	hangs   time.Duration // requests do not return until this time
+	fails   time.Duration // requests fail until this time
+	missing bool          // they fail because the folder is not mounted
+	slow    time.Duration // requests take most of the stall timeout until this time
 }
 
 // delay returns how much longer than usual a request takes.

@@ -49,11 +49,11 @@ func (s Summary) String() string {
 	return fmt.Sprintf("sim: seeds=%d steps=%d faults=%s adoptions=%d restores=%d rescales=%d "+
 		"lost-messages=%d repeated-messages=%d unknown=%d leader-changes=%d zombie-writes-refused=%d "+
 		"zombie-writes-accepted=%d read-backs=%d terminal-restores=%d aborts=%d completed=%d deleted=%d "+
-		"verifications=%d repairs=%d careful-replays=%d skipped=%d violations=%d",
+		"verifications=%d repairs=%d careful-replays=%d skipped=%d failures=%d job-blocks=%d step-downs=%d violations=%d",
 		s.Seeds, s.Steps, strings.Join(faults, ","), s.Adoptions, s.Restores, s.Rescales, s.LostMessages, s.Repeated,
 		s.Unknown, s.LeaderChanges, s.Fenced, s.Zombies,
 		s.ReadBacks, s.TerminalRestores, s.Aborts, s.Completed, s.Deleted,
-		s.Proofs, s.Repairs, s.CarefulReplays, s.Dropped, len(s.Failed))
+		s.Proofs, s.Repairs, s.CarefulReplays, s.Dropped, s.Failures, s.JobBlocks, s.StepDowns, len(s.Failed))
 }
 
 // Explain describes the violation, and includes a minimized case for testdata/cases.

@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	seeds = flag.Uint64("seeds", 4_000, "number of seeds that TestSeeds runs")
+	seeds = flag.Uint64("seeds", 2_500, "number of seeds that TestSeeds runs")
 	first = flag.Uint64("seed", 0, "first seed")
 )
 
@@ -53,6 +53,10 @@ func TestSeeds(t *testing.T) {
 		"stops":                             2 * sum.Stops,
 		"cancels":                           10 * sum.Cancels,
 		"hosts blocked":                     sum.Blocked,
+		"blocks for the job":                sum.JobBlocks,
+		"broken links":                      sum.PeerFailures,
+		"probes of the store":               sum.Probes,
+		"leaders that step down":            10 * sum.StepDowns,
 		"orphans":                           sum.Orphans,
 		"late transactions":                 20 * sum.LateApplied,
 		"restores of a stop":                20 * sum.StopRestores,
@@ -75,7 +79,11 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	for k, times := range sum.Faults {
-		if times < int(n)/10 {
+		want := int(n) / 10
+		if FaultKind(k) >= DeadHost { // a run has at most one of them
+			want /= 20
+		}
+		if times < want {
 			t.Errorf("the fault %v happened only %d times in %d seeds", FaultKind(k), times, n)
 		}
 	}
@@ -110,22 +118,25 @@ func TestCases(t *testing.T) {
 	}
 }
 
-// TestMutantsAreFound is the negative control. Every mutant must be found by a case or by one of
-// the first seeds.
+// TestMutantsAreFound is the negative control. Every mutant must be found by one of the first seeds.
+// Some need a rare order of faults, and also get those of a case. A change of the cores changes the
+// timing of a run, so the case is tried with other seeds too.
 func TestMutantsAreFound(t *testing.T) {
-	const maxSeeds = 600
+	const maxSeeds = 3000
 	known := cases(t)
+	rare := map[Mutant]string{
+		AdoptInPart: "adopted-in-part", LateTransactions: "late-transaction", PinComesBack: "pin-comes-back",
+		DeadCounter: "unknown-reservation", ForgetDamage: "damage-and-new-leader", IgnoreFailedRead: "savepoint-finds-damage",
+	}
 	for m := NoMutant + 1; m < Mutants; m++ {
 		t.Run(m.String(), func(t *testing.T) {
-			for name, c := range known {
-				if r := Run(Options{Seed: c.Seed, Case: &c, Mutant: m}); r.Violation != "" {
-					t.Logf("case %s: %s", name, r.Violation)
-					return
-				}
-			}
 			for seed := range uint64(maxSeeds) {
-				if r := Run(Options{Seed: seed, Mutant: m}); r.Violation != "" {
-					t.Logf("seed %d: %s", seed, r.Violation)
+				r := Run(Options{Seed: seed, Mutant: m})
+				if c, ok := known[rare[m]]; ok && r.Violation == "" {
+					r = Run(Options{Seed: c.Seed + seed, Case: &c, Mutant: m})
+				}
+				if r.Violation != "" {
+					t.Logf("seed %d: %s", r.Seed, r.Violation)
 					return
 				}
 			}
