@@ -252,7 +252,11 @@ func (v *liveness) countFailure(f execgraph.RegionFailed) {
 	switch v.fault.Kind {
 	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall:
 		allowed = 0
-	case SickFunction, SilentHost:
+	case SickFunction:
+		if f.Failure.Excused { // the restart strategy does not count the failure that moves the job
+			allowed = repeated
+		}
+	case SilentHost:
 		allowed = repeated
 	case FrozenWorkers:
 		if allowed = repeated; slices.Max(v.published) > v.since+v.w.lease {

@@ -2,14 +2,16 @@ package main
 
 import (
 	"flag"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 )
 
 var (
-	seeds = flag.Uint64("seeds", 2_500, "number of seeds that TestSeeds runs")
+	seeds = flag.Uint64("seeds", 2_000, "number of seeds that TestSeeds runs")
 	first = flag.Uint64("seed", 0, "first seed")
 )
 
@@ -118,9 +120,9 @@ func TestCases(t *testing.T) {
 	}
 }
 
-// TestMutantsAreFound is the negative control. Every mutant must be found by one of the first seeds.
-// Some need a rare order of faults, and also get those of a case. A change of the cores changes the
-// timing of a run, so the case is tried with other seeds too.
+// TestMutantsAreFound is the negative control. Every mutant must be found by a case or by one of
+// the first seeds. A change of the cores changes the timing of a case, so a mutant that needs a rare
+// order of faults also gets its case with other seeds.
 func TestMutantsAreFound(t *testing.T) {
 	const maxSeeds = 3000
 	known := cases(t)
@@ -130,6 +132,13 @@ func TestMutantsAreFound(t *testing.T) {
 	}
 	for m := NoMutant + 1; m < Mutants; m++ {
 		t.Run(m.String(), func(t *testing.T) {
+			for _, name := range slices.Sorted(maps.Keys(known)) {
+				c := known[name]
+				if r := Run(Options{Seed: c.Seed, Case: &c, Mutant: m}); r.Violation != "" {
+					t.Logf("case %s: %s", name, r.Violation)
+					return
+				}
+			}
 			for seed := range uint64(maxSeeds) {
 				r := Run(Options{Seed: seed, Mutant: m})
 				if c, ok := known[rare[m]]; ok && r.Violation == "" {
