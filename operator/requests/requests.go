@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -71,6 +72,8 @@ type Requests[T, B any] struct {
 		items []*item[T, B]
 	}
 	taken []*item[T, B] // scratch
+	// oldest is the number of the record at the front, until its result is taken; else 0.
+	oldest atomic.Uint64
 }
 
 // item is a record in the queue, or an event of event time.
@@ -196,6 +199,29 @@ func (r *Requests[T, B]) start() {
 		r.running++
 		r.asking.Go(func() { r.ask(it) })
 	}
+	r.publishOldest()
+}
+
+func (r *Requests[T, B]) publishOldest() {
+	var n uint64
+	if r.front != nil && !r.front.done {
+		n = r.front.number
+	}
+	if r.oldest.Load() != n {
+		r.oldest.Store(n)
+	}
+}
+
+// Oldest returns a number that identifies the request at the front of the queue, or 0 if there is
+// none or it has returned. Any goroutine may call it.
+func (r *Requests[T, B]) Oldest() uint64 {
+	r.arrived.Lock()
+	defer r.arrived.Unlock()
+	n := r.oldest.Load()
+	if r.ctx.Err() != nil || slices.ContainsFunc(r.arrived.items, func(it *item[T, B]) bool { return it.number == n }) {
+		return 0
+	}
+	return n
 }
 
 // arrive passes an item with a finished request to the loop.
@@ -249,6 +275,7 @@ func (r *Requests[T, B]) take() {
 		}
 		r.taken[i] = nil
 	}
+	r.publishOldest()
 }
 
 // next returns an item that may leave the queue now, or nil.

@@ -6773,6 +6773,7 @@ type Counters struct {
 	LatestWatermark *int64       `protobuf:"zigzag64,36,opt,name=latest_watermark,json=latestWatermark,proto3,oneof" json:"latest_watermark,omitempty"` // for a source: the highest watermark of its splits
 	IdleLosses      []*IdleLoss  `protobuf:"bytes,37,rep,name=idle_losses,json=idleLosses,proto3" json:"idle_losses,omitempty"`
 	Waits           []*Wait      `protobuf:"bytes,38,rep,name=waits,proto3" json:"waits,omitempty"`
+	NamesCalls      bool         `protobuf:"varint,43,opt,name=names_calls,json=namesCalls,proto3" json:"names_calls,omitempty"`            // waits has the long calls of all operators; older programs name only sinks
 	QueuedInBytes   uint64       `protobuf:"varint,39,opt,name=queued_in_bytes,json=queuedInBytes,proto3" json:"queued_in_bytes,omitempty"` // memory of the buffers in queued_in
 	// The phase of a source's subtask; see coordinator.PhaseReported. A change is reported immediately.
 	HeldFor       []uint32 `protobuf:"varint,40,rep,packed,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
@@ -7064,6 +7065,13 @@ func (x *Counters) GetWaits() []*Wait {
 		return x.Waits
 	}
 	return nil
+}
+
+func (x *Counters) GetNamesCalls() bool {
+	if x != nil {
+		return x.NamesCalls
+	}
+	return false
 }
 
 func (x *Counters) GetQueuedInBytes() uint64 {
@@ -8252,7 +8260,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\b \x01(\tR\x05stack\"\xb7\v\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\"\xd8\v\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8302,7 +8310,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x10latest_watermark\x18$ \x01(\x12H\x01R\x0flatestWatermark\x88\x01\x01\x12:\n" +
 	"\vidle_losses\x18% \x03(\v2\x19.weir.control.v1.IdleLossR\n" +
 	"idleLosses\x12+\n" +
-	"\x05waits\x18& \x03(\v2\x15.weir.control.v1.WaitR\x05waits\x12&\n" +
+	"\x05waits\x18& \x03(\v2\x15.weir.control.v1.WaitR\x05waits\x12\x1f\n" +
+	"\vnames_calls\x18+ \x01(\bR\n" +
+	"namesCalls\x12&\n" +
 	"\x0fqueued_in_bytes\x18' \x01(\x04R\rqueuedInBytes\x12\x19\n" +
 	"\bheld_for\x18( \x03(\rR\aheldFor\x12\x16\n" +
 	"\x06loaded\x18) \x01(\bR\x06loaded\x12%\n" +

@@ -159,6 +159,7 @@ func (t *Task) prepare(id stream.CheckpointID) error {
 	}
 	t.rt.Operator = 0
 	t.doing(0, "")
+	t.monitor.begins(callPrepare)
 	if err := t.head.snapshot(); err != nil {
 		return fmt.Errorf("snapshot for %v: %w", id, err)
 	}

@@ -57,6 +57,7 @@
 // # Waits
 //
 // monitor.go passes on the warnings of operators, and finds those that are blocked or get errors from their server.
+// stack.go captures the stack of a long call, and tells the program's code from Weir's access to state.
 //
 // # Tests of operators
 //

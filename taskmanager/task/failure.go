@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 
-	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/operator"
@@ -169,12 +169,12 @@ func (t *Task) currentKey() (key string) {
 // maxFrames is the largest number of stack frames in a Failure.
 const maxFrames = 64
 
-// panicStack returns the stack of the panic that is being recovered. where is the innermost frame of user code. stack
+// panicStack returns the stack of the panic that is being recovered. where is the innermost frame of user code. text
 // begins with that frame; frames of Go and of Weir that it has called follow at the end.
-func panicStack() (where, stack string) {
+func panicStack() (where, text string) {
 	pcs := make([]uintptr, maxFrames)
 	callers := runtime.CallersFrames(pcs[:runtime.Callers(3, pcs)])
-	var all []runtime.Frame
+	var all stack
 	for {
 		f, more := callers.Next()
 		switch {
@@ -188,28 +188,10 @@ func panicStack() (where, stack string) {
 			break
 		}
 	}
-	first := -1
-	for i, f := range all {
-		if host.IsUserFunction(f.Function, f.File) {
-			first = i
-			break
-		}
-	}
-	var b strings.Builder
-	write := func(fs []runtime.Frame) {
-		for _, f := range fs {
-			fmt.Fprintf(&b, "%s\n\t%s:%d\n", f.Function, f.File, f.Line)
-		}
-	}
+	first := slices.IndexFunc(all, isUser)
 	if first < 0 {
-		write(all)
-		return "", b.String()
+		return "", all.format(0)
 	}
 	f := all[first]
-	write(all[first:])
-	if first > 0 {
-		b.WriteString("called by it:\n")
-		write(all[:first])
-	}
-	return fmt.Sprintf("%s:%d (%s)", f.File[strings.LastIndexByte(f.File, '/')+1:], f.Line, f.Function), b.String()
+	return fmt.Sprintf("%s:%d (%s)", f.File[strings.LastIndexByte(f.File, '/')+1:], f.Line, f.Function), all.format(first)
 }

@@ -219,6 +219,7 @@ func (t *Task) flushDue() (wait time.Duration) {
 
 // sleep waits for a wake-up, but not longer than wait if that is not 0.
 func (t *Task) sleep(wait time.Duration) {
+	t.monitor.begins(noCall)
 	t.meter.sleeps(t)
 	defer t.meter.wakes(t)
 	if wait <= 0 {

@@ -17,19 +17,28 @@ import (
 // and clients reconnect, in less time.
 const waitAfter = 5 * time.Second
 
+// longCall is how long a call of any operator must have lasted to be reported with its stack.
+const longCall = 30 * time.Second
+
 // call is the kind of code that the loop has called last.
 type call uint32
 
 const (
-	noCall call = iota
+	noCall call = iota // the loop sleeps, or restores state
 	callOpen
 	callWrite // any work that may pass a record to a sink
 	callPrepare
 	callCommit
 	callClose
+	callPoll
+	callTimer
+	// The remaining ones are only reported.
+	callProcess // callWrite in an operator that is not a sink
+	callRequest // the function of an asynchronous operator
+	callState   // Weir's own access to state
 )
 
-var callNames = [...]string{"", "Open", "Write", "Prepare", "Commit", "Close"}
+var callNames = [...]string{"", "Open", "Write", "Prepare", "Commit", "Close", "Poll", "OnTimer", "Process", "Request", "State"}
 
 // callOf returns the call for a reason of Task.doing.
 func callOf(reason string) call {
@@ -40,25 +49,52 @@ func callOf(reason string) call {
 		return callPrepare
 	case inCommit:
 		return callCommit
+	case inPoll:
+		return callPoll
+	case inTimer:
+		return callTimer
 	}
 	return callWrite
 }
 
-// monitor implements operator.Monitor, and finds the operators that wait for another system.
+// monitor implements operator.Monitor, and finds the operators that wait for another system or
+// are in a long call.
 //
 // The loop counts its steps: turns, batches and calls of hooks. It does nothing for single records.
 // Instead, Task.Waits raises Attention, which makes the loop end its batch before the next record.
 // So if the count stands still nevertheless, the loop is inside the work for one record.
 type monitor struct {
-	t     *Task
-	steps atomic.Uint64
-	call  atomic.Uint32
+	t         *Task
+	steps     atomic.Uint64
+	call      atomic.Uint32
+	goroutine atomic.Uint64 // the loop's
 
 	mu sync.Mutex
 	// Guarded by mu.
-	seen    uint64    // steps, as Waits has read it last
-	since   time.Time // when Waits has first read that value
-	servers []server
+	loop     watch
+	requests map[*instance]*watch // of the oldest request of each asynchronous operator
+	servers  []server
+}
+
+// watch follows a number that stays the same while one call lasts.
+type watch struct {
+	seen     uint64
+	since    time.Time     // when Waits has first read that value
+	stack    stack         // nil until the call has lasted for longCall
+	captured time.Duration // how long it had lasted when stack was captured
+}
+
+// observe returns for how long the number has been n. It calls capture after longCall, and again
+// whenever the time has doubled. 0 stands for no call.
+func (w *watch) observe(n uint64, now time.Time, capture func() stack) time.Duration {
+	if n != w.seen || n == 0 {
+		*w = watch{seen: n, since: now}
+	}
+	lasted := now.Sub(w.since)
+	if lasted >= max(longCall, 2*w.captured) {
+		w.stack, w.captured = capture(), lasted
+	}
+	return lasted
 }
 
 // server is what an operator has passed to Runtime.Waiting.
@@ -141,50 +177,105 @@ func (m *monitor) operator(uid string) *metapb.Operator {
 //go:noinline
 func runningOperator(rt *operator.Runtime) int32 { return rt.Operator }
 
-// blocked returns the sink that the loop is in, or the source that it is opening; nil if there is none.
-func (m *monitor) blocked(c call) *metapb.Operator {
+// blocked returns the call that the loop has been in for long, or nil. Sinks, and sources that are
+// being opened, usually wait for another system, so they are reported sooner.
+func (m *monitor) blocked(now time.Time, stacks *Stacks) *weirpb.Wait {
 	t := m.t
-	n := runningOperator(t.rt)
-	if c == noCall || n < 0 || int(n) >= len(t.vertex.Operators) {
+	c := call(m.call.Load())
+	if c == noCall {
 		return nil
 	}
-	op := m.operator(t.o.Graph.Plan.Operators[t.vertex.Operators[n]].Uid)
-	if op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK || op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE && c == callOpen {
-		return op
+	op := m.operator(t.UID())
+	n := runningOperator(t.rt)
+	inOperator := n >= 0 && int(n) < len(t.vertex.Operators)
+	if inOperator {
+		op = m.operator(t.o.Graph.Plan.Operators[t.vertex.Operators[n]].Uid)
 	}
-	return nil
+	sink := op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK
+	external := inOperator && (sink || op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE && c == callOpen)
+	lasted := m.loop.observe(m.steps.Load(), now, func() stack { return stacks.of(m.goroutine.Load()) })
+	if external || lasted > 0 {
+		t.attend() // a turn that finds Attention raised relies on a wake-up
+	}
+	if lasted < waitAfter || lasted < longCall && !external {
+		return nil
+	}
+	first := m.loop.stack.userFrame()
+	forRecord := c == callWrite || n > 0 && (c == callTimer || c == callPoll) // only the head has these calls
+	switch {
+	case m.loop.stack.inState():
+		c, first = callState, slices.IndexFunc(m.loop.stack, isWeir)
+	case forRecord && sink:
+		c = callWrite
+	case forRecord:
+		c = callProcess
+	}
+	w := newWait(op, m.loop.since, now)
+	w.Call, w.Stack = callNames[c], m.loop.stack.around(first)
+	return w
 }
 
-// Waits returns the operators that have been blocked in one call, or have had an error from their
-// server, for waitAfter. It must be called about once a second, from any goroutine.
-func (t *Task) Waits() (all []*weirpb.Wait) {
+// requester is an optional interface of an operator.Asynchronous; see requests.Requests.Oldest.
+type requester interface{ Oldest() uint64 }
+
+// oldestRequests returns the number of the oldest open request of each asynchronous operator.
+func (t *Task) oldestRequests() map[*instance]uint64 {
+	chain := t.linked.Load()
+	if chain == nil {
+		return nil
+	}
+	all := map[*instance]uint64{}
+	for _, in := range *chain {
+		if r, ok := in.async.(requester); ok {
+			all[in] = r.Oldest()
+		}
+	}
+	return all
+}
+
+// longRequest returns the wait for request n of an asynchronous operator, or nil if it is recent.
+func (m *monitor) longRequest(in *instance, n uint64, now time.Time, stacks *Stacks) *weirpb.Wait {
+	if m.requests == nil {
+		m.requests = map[*instance]*watch{}
+	}
+	r := cmp.Or(m.requests[in], &watch{})
+	m.requests[in] = r
+	if r.observe(n, now, func() stack { return stacks.ofRequest(m.goroutine.Load()) }) < longCall {
+		return nil
+	}
+	w := newWait(in.plan, r.since, now)
+	w.Call, w.Stack = callNames[callRequest], r.stack.around(r.stack.userFrame())
+	return w
+}
+
+// Waits returns the operators that have long been in one call, or have had an error from their
+// server for waitAfter. It must be called about once a second, from any goroutine.
+func (t *Task) Waits(stacks *Stacks) (all []*weirpb.Wait) {
 	select {
 	case <-t.returned:
 		return nil
 	default:
 	}
 	m, now := &t.monitor, t.o.Now()
-	c := call(m.call.Load())
-	blocked, steps := m.blocked(c), m.steps.Load()
+	requests := t.oldestRequests()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	switch {
-	case steps != m.seen || blocked == nil:
-		m.seen, m.since = steps, now
-	case now.Sub(m.since) >= waitAfter:
-		all = append(all, newWait(blocked, m.since, now))
-		all[0].Call = callNames[c]
+	if w := m.blocked(now, stacks); w != nil {
+		all = append(all, w)
 	}
-	if blocked != nil {
-		t.attend() // a turn that finds Attention raised relies on a wake-up
+	for in, n := range requests {
+		if w := m.longRequest(in, n, now, stacks); w != nil {
+			all = append(all, w)
+		}
 	}
 	for _, s := range m.servers {
+		i := slices.IndexFunc(all, func(w *weirpb.Wait) bool { return w.Uid == s.operator.Uid })
 		switch lasts := s.err != "" && now.Sub(s.since) >= waitAfter; {
-		case len(all) > 0 && all[0].Uid == s.operator.Uid:
-			if lasts && s.since.Before(m.since) {
-				all[0].SinceMs, all[0].DurationMs = s.since.UnixMilli(), uint64(now.Sub(s.since).Milliseconds())
+		case i >= 0:
+			if lasts && s.since.UnixMilli() < all[i].SinceMs {
+				all[i].SinceMs, all[i].DurationMs = s.since.UnixMilli(), uint64(now.Sub(s.since).Milliseconds())
 			}
-			all[0].Server, all[0].Error = s.name, s.err
+			all[i].Server, all[i].Error = s.name, s.err
 		case lasts:
 			w := newWait(s.operator, s.since, now)
 			w.Server, w.Error = s.name, s.err

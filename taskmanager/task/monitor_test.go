@@ -52,7 +52,7 @@ func TestPollAfterBlockedCommit(t *testing.T) {
 		task := r.task("src", 0)
 		r.inject(1, stream.CheckpointBarrier)
 		r.completed(1, false)
-		task.Waits()
+		task.Waits(new(Stacks))
 		before := task.Counters()
 		time.Sleep(time.Minute)
 		if c := task.Counters(); c.BusyMs-before.BusyMs != 60_000 || c.IdleMs != before.IdleMs {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -260,6 +261,7 @@ func (t *Task) cancelled() bool {
 // live links and restores the chain, and runs the loop.
 func (t *Task) live() error {
 	t.rt.Own()
+	t.monitor.goroutine.Store(host.GoroutineID())
 	if resolve := t.o.Resolve; resolve != nil {
 		t.o.Resolve = nil // it holds the state of all subtasks
 		if err := resolve(t.rt.Context, t.o.Restored); err != nil {
@@ -281,6 +283,7 @@ func (t *Task) live() error {
 // begin restores and opens the linked chain. The attempt is then running, unless it was cancelled.
 func (t *Task) begin() error {
 	t.linked.Store(&t.chain)
+	t.monitor.begins(noCall)
 	o := align.Options{Restored: t.o.RestoredCheckpoint, Mode: t.o.Mode}
 	if t.gate != nil {
 		o.Channels, o.Overtakes = t.gate.Channels(), t.gate.Overtakes()

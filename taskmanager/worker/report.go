@@ -151,12 +151,14 @@ func (w *Worker) reportCounters() {
 	}
 	p := w.process.Read()
 	p.StateLimitBytes, p.ExchangeLimitBytes = uint64(w.memory.state), uint64(w.memory.exchange)
+	var stacks task.Stacks
 	left := len(w.deployments)
 	for _, d := range w.deployments {
 		m := &weirpb.Report{Subtasks: make([]*weirpb.Counters, 0, len(d.tasks))}
 		for _, t := range d.tasks {
 			c := t.Counters()
-			c.Waits = t.Waits()
+			c.Waits = t.Waits(&stacks)
+			c.NamesCalls = true
 			p.StateBytes += c.StateBytes
 			p.ExchangeBytes += c.QueuedInBytes + uint64(c.QueuedOut)*exchange.BufferBytes
 			m.Subtasks = append(m.Subtasks, c)

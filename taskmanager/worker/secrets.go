@@ -23,6 +23,7 @@ func SecretsDir() string { return stats.SecretsDir(os.Getenv(weirpb.EnvSecrets))
 const (
 	serverBytes = 256
 	errorBytes  = 1 << 10
+	stackBytes  = 4 << 10
 )
 
 // shown returns text as it may leave the worker. A message with invalid UTF-8 could not be sent.
@@ -57,6 +58,7 @@ func redactCounters(c *weirpb.Counters) {
 	}
 	for _, w := range c.Waits { // shortened afterwards, because a part of a secret would not be found
 		w.Server, w.Error = stats.Shorten(shown(w.Server), serverBytes), stats.Shorten(shown(w.Error), errorBytes)
+		w.Stack = stats.Shorten(shown(w.Stack), stackBytes)
 	}
 }
 
