@@ -60,6 +60,14 @@ func (p masterPort) Waits() []api.Wait { return p.d.manager.haWaits() }
 // Connected implements jobmaster.Leader.
 func (p masterPort) Connected(taskManager string) bool { return p.d.taskManager(taskManager) != nil }
 
+// Host implements jobmaster.Leader.
+func (p masterPort) Host(taskManager string) string {
+	if tm := p.d.taskManager(taskManager); tm != nil {
+		return tm.Hello.Host
+	}
+	return ""
+}
+
 // WantSlots implements jobmaster.Leader.
 func (p masterPort) WantSlots(id job.ID, r execgraph.RequestSlots) {
 	p.d.post(func(d *Dispatcher) {

@@ -106,6 +106,8 @@ type OperatorLoad struct {
 	aheadMS int64
 	// behind is the name of the subtask with the lowest watermark.
 	behind string
+	// stuck is a subtask that is fully busy without moving a record, or nil.
+	stuck *Subtask
 }
 
 // Summary returns the job's entry for a list of jobs.
@@ -176,6 +178,17 @@ func (s *Subtask) LateRecords() uint64 {
 	return s.Metrics.User["weir.late-records-dropped"]
 }
 
+// kind returns the vertex's OperatorLoad.Kind.
+func (v *Vertex) kind() string {
+	switch n := len(v.Operators); {
+	case n == 0:
+		return KindTransform
+	case v.Operators[0].Kind != KindSource && v.Operators[n-1].Kind == KindSink:
+		return KindSink
+	}
+	return v.Operators[0].Kind
+}
+
 // load aggregates the metrics of the vertex's subtasks. If the job has ended, their last metrics
 // are ignored, except for the number of late records.
 func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
@@ -189,19 +202,13 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 		Operators:   v.Operators,
 		Inputs:      v.Inputs,
 		Losses:      v.Losses,
-		Kind:        KindTransform,
+		Kind:        v.kind(),
 	}
 	if l.Operators == nil {
 		l.Operators = []Operator{}
 	}
 	if l.Inputs == nil {
 		l.Inputs = []Input{}
-	}
-	if n := len(v.Operators); n > 0 {
-		l.Kind = v.Operators[0].Kind
-		if l.Kind != KindSource && v.Operators[n-1].Kind == KindSink {
-			l.Kind = KindSink
-		}
 	}
 	maxRate, latest, reported := 0.0, int64(math.MinInt64), 0
 	for i := range v.Subtasks {
@@ -229,6 +236,9 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 		l.maxBackpressured = max(l.maxBackpressured, m.BackpressuredRatio)
 		if m.BusyRatio > l.MostBusy {
 			l.MostBusy, l.Busiest = m.BusyRatio, s.Index
+		}
+		if m.BusyRatio >= saturatedRatio && rate+m.WriteRate == 0 {
+			l.stuck = s
 		}
 		l.StateBytes += m.StateBytes
 		l.ColdReadRate += m.ColdReadRate

@@ -68,7 +68,8 @@ type Job struct {
 	LastFailure *Failure  `json:"last-failure"`
 	Failures    []Failure `json:"failures"` // the last 16, newest first
 
-	// Waits lists the operators that wait for another system now: sinks first, the longest wait first.
+	// Waits lists what the job waits for now: stores, workers, operators, and then subtasks. Of the
+	// operators, sinks come first, and then the longest wait.
 	Waits []Wait `json:"waits,omitempty"`
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`

@@ -37,7 +37,7 @@ const (
 	CauseCold    = "cold-state"  // the state does not fit into memory
 	CauseSource  = "source"      // a source reads as fast as it can
 	CauseTime    = "event-time"  // a lagging split or source holds back event time
-	CauseWaiting = "waiting"     // an operator waits for another system; see Wait
+	CauseWaiting = "waiting"     // the job waits for something; see Wait
 	CauseHeld    = "held"        // sources wait until others have been read; see Hold
 	CauseFailing = "failing"     // the job keeps failing
 )
@@ -58,13 +58,14 @@ const (
 
 // findLimit finds the bottleneck of the job. That is the busiest vertex which has a backpressured
 // producer but is not backpressured itself. Without back pressure, the job reads as fast as its
-// sources can, or as fast as records arrive. A series of failures and a wait come before all that.
+// sources can, or as fast as records arrive. A wait and a series of failures come before all that.
+// The failures are first only if an operator waits for its server, as it may in each attempt.
 func (f *Flow) findLimit(failures []Failure) Limit {
 	switch {
-	case len(failures) > 0:
-		return f.failingLimit(failures)
+	case len(failures) > 0 && (len(f.Waits) == 0 || f.Waits[0].External() && f.Waits[0].Stack == ""):
+		return f.failingLimit(failures, f.Waits)
 	case len(f.Waits) > 0 && !Terminal(f.State):
-		return f.waitLimit()
+		return f.waitLimit(failures)
 	case f.State != StateRunning || f.Running < f.Subtasks:
 		return f.notRunningLimit()
 	case len(f.Holds) > 0:
@@ -140,6 +141,11 @@ func (f *Flow) limitedBy(l *OperatorLoad, causesBackpressure bool) Limit {
 	outlier := l.Running > 1 && l.MostBusy > skewFactor*l.Busy
 	rescaleCommand := advice.MoreSubtasks(f.ID, l.UID, 2*l.Parallelism).Command
 	switch {
+	case l.stuck != nil && (l.Kind != KindSource || len(l.Operators) > 1):
+		v.Subtask = &l.stuck.Index
+		v.Detail = fmt.Sprintf("Subtask %d on host %s has taken no records in the last seconds, so it is inside one long call. "+
+			"The profile shows which.", l.stuck.Index, l.stuck.Host)
+		v.Command = advice.Profile(f.ID).Command
 	case l.Running > 1 && l.Share > skewFactor*fair && (outlier || l.Largest == l.Busiest):
 		v.Cause, v.Subtask = CauseSkew, &l.Largest
 		v.Detail = fmt.Sprintf("Subtask %d gets %s of its records; a fair share is %s. A few keys have most of the records, "+

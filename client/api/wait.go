@@ -16,14 +16,37 @@ const (
 	KindHAStore         = "ha-store"
 )
 
-// Wait describes an operator that has been waiting for another system for some seconds: it is blocked
-// in one call, or it keeps getting errors from its server.
+// These are the kinds of a Wait for a worker. It has no UID.
+const (
+	KindStartingWorker = "starting-worker"
+	KindSilentWorker   = "silent-worker" // its reports have stopped coming
+)
+
+// These are the kinds of a Wait for a subtask. Its UID is that of the first operator of the chain.
+const (
+	KindDeploying    = "deploying"
+	KindInitializing = "initializing"
+	KindCanceling    = "canceling"
+	KindBusy         = "busy"   // it finishes no record, and its program does not name the call
+	KindOutput       = "output" // it can't pass on records, although no subtask is busy
+	KindAck          = "ack"    // a checkpoint waits for it, and no record moves
+)
+
+// LongCall is the time after which a call of any operator is a Wait, and has a stack.
+const LongCall = 30 * time.Second
+
+// CallState is the Call of an operator that waits for Weir's own access to its state.
+const CallState = "State"
+
+// Wait describes something that a job has been waiting for for some seconds: a store, a worker, a
+// subtask, or an operator that is blocked in one call or keeps getting errors from its server.
 type Wait struct {
 	UID     string `json:"uid"`     // of the operator
-	Kind    string `json:"kind"`    // source, transform or sink
+	Kind    string `json:"kind"`    // source, transform or sink for an operator; else another Kind constant
 	Subtask int    `json:"subtask"` // the one that is described, if several wait
-	// Call is the method that has not returned: Open, Write, Prepare or Commit. It is "" if the
-	// operator is not blocked, and tries again in the background.
+	// Call is the method that has not returned: Open, Poll, Process (any function for a record), OnTimer,
+	// Request (that of an asynchronous operator), Write, Prepare (or Snapshot), Commit, Close or CallState.
+	// It is "" if the operator is not blocked, and tries again in the background.
 	Call       string    `json:"call,omitempty"`
 	Since      time.Time `json:"since"`
 	DurationMS int64     `json:"duration"`
@@ -36,24 +59,110 @@ type Wait struct {
 	Stack string `json:"stack,omitempty"`
 }
 
-// sentence says who waits for whom, since when, and why.
-func (w *Wait) sentence() string {
-	who := map[string]string{KindSink: "Sink", KindSource: "Source"}[w.Kind]
-	text := fmt.Sprintf("%s %s has been waiting", cmp.Or(who, "Operator"), w.UID)
-	if w.Server != "" {
-		text += " for " + w.Server
+// External reports whether w is about an operator that waits for another system.
+func (w *Wait) External() bool {
+	if w.UID == "" || w.Call == CallState {
+		return false
 	}
-	text += fmt.Sprintf(" since %s (%v)", clock(w.Since), (time.Duration(w.DurationMS) * time.Millisecond).Round(time.Second))
+	return w.Kind == KindSink || w.Kind == KindSource && w.Call == "Open" || w.Server != "" || w.Error != ""
+}
+
+// place returns the host of w, with its process.
+func (w *Wait) place() string {
+	process := "the leading JobManager"
+	if w.TaskManager != "" {
+		process = "TaskManager " + w.TaskManager
+	}
+	if w.Host == "" {
+		return process
+	}
+	return fmt.Sprintf("host %s (%s)", w.Host, process)
+}
+
+// explain returns what waits for what, and where to look for the reason.
+func (w *Wait) explain() (what, hint string) {
+	subtask := fmt.Sprintf("%s on %s", subtaskName(w.UID, w.Subtask), w.place())
+	store := func(name string) string {
+		return fmt.Sprintf("The job has been waiting for the %s on %s", strings.TrimSpace(name+" "+w.Server), w.place())
+	}
+	switch w.Kind {
+	case KindCheckpointStore:
+		return store("checkpoint store"), "Look at whether that host can reach the store and write to it."
+	case KindHAStore:
+		return store("HA store"), "No checkpoint completes and nothing is deployed until the store takes writes."
+	case KindStartingWorker:
+		return "The job has been waiting for its worker to start on " + w.place(),
+			"The TaskManager fetches the program, and runs it until it has built the job."
+	case KindSilentWorker:
+		return "The job has been waiting for a report from its worker on " + w.place(),
+			"The process may be stopped, cut off, or short of CPU or memory."
+	case KindDeploying:
+		return "The job has been waiting for the deployment of " + subtask, "The worker opens the checkpoint store first."
+	case KindInitializing:
+		return "The job has been waiting for the start of " + subtask, "It restores its state and opens its operators."
+	case KindCanceling:
+		return "The job has been waiting for the cancellation of " + subtask, "Its worker is killed if it does not end."
+	case KindBusy:
+		return fmt.Sprintf("Subtask %s has been busy without finishing a batch of records", subtask),
+			"An operator of its chain is probably inside one long call."
+	case KindOutput:
+		return fmt.Sprintf("Subtask %s has been waiting to pass on its records", subtask),
+			"No subtask behind it is busy: look at the network between the hosts, and at asynchronous calls."
+	case KindAck:
+		return "A checkpoint has been waiting for " + subtask,
+			"No records move there. The subtask waits for a barrier from its inputs, or writes its state."
+	}
+	who := cmp.Or(map[string]string{KindSink: "Sink", KindSource: "Source"}[w.Kind], "Operator") + " " + w.UID
+	switch {
+	case w.Call == CallState:
+		return fmt.Sprintf("Subtask %s has been waiting for its state", subtask),
+			"Weir is reading or writing it: look at the disk of that host, and at the checkpoint store."
+	case w.Call != "" && !w.External():
+		return fmt.Sprintf("%s has been inside one call of %s in subtask %d on %s", who, w.Call, w.Subtask, w.place()),
+			"The job is waiting for it to return. The stack shows where it is."
+	}
+	what = who + " has been waiting"
+	if w.Server != "" {
+		what += " for " + w.Server
+	}
+	if w.Call != "" && w.Call != "Request" {
+		hint = fmt.Sprintf("The call of %s in subtask %d has not returned, and no checkpoint completes until it does. ", w.Call, w.Subtask)
+	}
+	return what, hint + "Look at the other system: whether it runs, can be reached, lets the job in, and holds a lock."
+}
+
+// sentence says who waits for whom, where, since when, and why.
+func (w *Wait) sentence() string {
+	text, _ := w.explain()
+	text += " since " + clock(w.Since)
+	if w.External() && w.Host != "" {
+		text += " on host " + w.Host
+	}
+	text += fmt.Sprintf(" (%v)", (time.Duration(w.DurationMS) * time.Millisecond).Round(time.Second))
 	if w.Error != "" {
 		text += ": " + strings.Join(strings.Fields(w.Error), " ")
 	}
 	return strings.TrimSuffix(text, ".") + "."
 }
 
+// shownWaits is the number of waits in the detail of a Limit. A job may have one for each host.
+const shownWaits = 4
+
+// sentences describes the first waits, each after a space, and counts the others.
+func sentences(waits []Wait) (text string) {
+	for i := range waits {
+		if i == shownWaits {
+			return text + fmt.Sprintf(" Further waits: %d.", len(waits)-i)
+		}
+		text += " " + waits[i].sentence()
+	}
+	return text
+}
+
 func clock(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
 
-// waitLimit describes the first of f.Waits, and names the others.
-func (f *Flow) waitLimit() Limit {
+// waitLimit describes the first of f.Waits. It also names the others, and a series of failures.
+func (f *Flow) waitLimit(series []Failure) Limit {
 	w := &f.Waits[0]
 	v := Limit{Cause: CauseWaiting, Text: w.sentence(), Command: advice.Logs(f.ID).Command}
 	for i := range f.Operators {
@@ -61,12 +170,14 @@ func (f *Flow) waitLimit() Limit {
 			v.UID = o.UID
 		}
 	}
-	if w.Call != "" {
-		v.Detail = fmt.Sprintf("The call of %s in subtask %d has not returned, and no checkpoint completes until it does. ", w.Call, w.Subtask)
-	}
-	v.Detail += "Look at the other system: whether it runs, can be reached, lets the job in, and holds a lock."
-	for i := range f.Waits[1:] {
-		v.Detail += " " + f.Waits[i+1].sentence()
+	_, v.Detail = w.explain()
+	v.Detail += sentences(f.Waits[1:])
+	switch {
+	case len(series) > 0:
+		failing := f.failingLimit(series, nil)
+		v.Detail += " " + failing.Text + " " + failing.Detail
+	case f.Slots != nil:
+		v.Detail += " " + f.notRunningLimit().Text
 	}
 	return v
 }
@@ -130,16 +241,14 @@ func (j *Job) keepsFailing(now time.Time) []Failure {
 }
 
 // failingLimit describes a series of failures, and what the job waits for now.
-func (f *Flow) failingLimit(series []Failure) Limit {
+func (f *Flow) failingLimit(series []Failure, waits []Wait) Limit {
 	cause, _, _ := strings.Cut(series[0].Cause, "\n")
 	v := Limit{
 		Cause: CauseFailing, Command: advice.Events(f.ID).Command,
 		Text:   fmt.Sprintf("This job keeps failing: %d failures since %s.", len(series), clock(series[len(series)-1].Time)),
 		Detail: fmt.Sprintf("The last one, at %s UTC: %s.", series[0].Time.UTC().Format(time.TimeOnly), strings.TrimSuffix(cause, ".")),
 	}
-	for i := range f.Waits {
-		v.Detail += " " + f.Waits[i].sentence()
-	}
+	v.Detail += sentences(waits)
 	if f.Slots != nil {
 		v.Detail += " " + f.notRunningLimit().Text
 	}

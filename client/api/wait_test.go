@@ -53,3 +53,27 @@ func TestKeepsFailing(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 }
+
+// A store comes before a series of failures, in every state of a job that has not ended.
+func TestStoreComesFirst(t *testing.T) {
+	for _, state := range []string{StateCreated, StateRunning, StateRestarting, StateCancelling} {
+		now := time.Unix(1000, 0)
+		j := Job{State: state, Failures: []Failure{{Time: now}, {Time: now.Add(-time.Minute)}, {Time: now.Add(-2 * time.Minute)}}}
+		j.Waits = []Wait{{Kind: KindHAStore, Server: "etcd:2379", Host: "a", Since: now, DurationMS: 7000, Error: "it is full"}}
+		want := "The job has been waiting for the HA store etcd:2379 on host a (the leading JobManager) since " + clock(now) + " (7s): it is full."
+		if v := j.Flow(now).Limit; v.Text != want || !strings.Contains(v.Detail, "keeps failing") {
+			t.Errorf("%s: %+v", state, v)
+		}
+	}
+}
+
+// A subtask in a long call leaves all records to the other one. That is no skew.
+func TestLongCallIsNoSkew(t *testing.T) {
+	j := Job{State: StateRunning, Vertices: []Vertex{
+		runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 9)),
+		runningVertex(2, "b", KindTransform, 1, loadMetrics(.1, 0, 9), loadMetrics(1, 0, 0)),
+	}}
+	if v := j.Flow(time.Now()).Limit; v.Cause != CauseCode || *v.Subtask != 1 {
+		t.Errorf("%+v", v)
+	}
+}

@@ -207,6 +207,12 @@ func (c *cli) describe(j *api.Job, last *api.Recovery, denied bool) error {
 		return err
 	}
 	c.printTable(append(summaryRows(j, last), poisonRows(j, denied)...))
+	for i := range j.Waits {
+		if w := &j.Waits[i]; w.Stack != "" {
+			text := fmt.Sprintf("stack of %s[%d] on host %s:\n%s", w.UID, w.Subtask, w.Host, strings.TrimSpace(w.Stack))
+			fmt.Fprintf(c.stdout, "\n%s\n", printableLines(strings.ReplaceAll(text, "\t", "    ")))
+		}
+	}
 	if len(j.Vertices) > 0 {
 		fmt.Fprintln(c.stdout)
 		c.printTable(c.subtaskRows(j))
@@ -250,7 +256,7 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 	if j.WeirVersion != "" {
 		head = append(head, []string{"built with", "weir " + j.WeirVersion})
 	}
-	if !api.Terminal(j.State) && len(j.Vertices) > 0 {
+	if !api.Terminal(j.State) && len(j.Vertices)+len(j.Waits) > 0 {
 		l := j.Flow(time.Now()).Limit
 		head = append(head, []string{"load", printable(strings.TrimSpace(l.Text + " " + l.Detail))})
 	}

@@ -90,6 +90,12 @@ func documentation() string {
 	table(&b, "Waiting operators",
 		"Of the leader, while [an operator waits](#waits-and-warnings). Labels: those of the job; `operator`; `kind`, which is "+
 			"source, transform or sink; and `server` and `error` if they are known.", linesOf(waitRows))
+	table(&b, "Long calls", "Of the leader. Labels: those of the job, `operator`, `host`, and `call` if it is known.", linesOf(callRows))
+	table(&b, "Stores that a job waits for",
+		"Of the leader. Labels: those of the job; `kind`, which is checkpoint-store or ha-store; `server`; `host`; `taskmanager` "+
+			"unless the leader waits; and `error` unless the store hangs.", linesOf(storeWaitRows))
+	table(&b, "Other standstills",
+		"Of the leader. Labels: those of the job, [`kind`](#waits-and-warnings), `host`, `taskmanager`, and `operator` for a subtask.", linesOf(stallRows))
 	table(&b, "Autoscaler",
 		"Of the leader, once [the load of a job is measured](autoscaling.md). Labels: those of the job, and `operator`.", linesOf(adviceRows))
 	table(&b, "TaskManagers", "Label: `taskmanager`, its id.", linesOf(taskManagerRows))

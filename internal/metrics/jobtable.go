@@ -240,12 +240,20 @@ func recoveryRows() (all []row[running]) {
 	return all
 }
 
-// waitRows are the metrics of an operator that waits for another system.
-var waitRows = []row[stats.Wait]{
-	{
-		"job_waiting_seconds", gauge, "Time for which the operator has been blocked in one call, or has had errors from its server.",
-		"", 0, 0, func(w stats.Wait) float64 { return w.Duration.Seconds() },
-	},
+// These are the metrics of what a job waits for; see stats.Running.
+var (
+	waitRows = waitDuration("job_waiting_seconds",
+		"Time for which the operator has been blocked in one call, or has had errors from its server.")
+	callRows = waitDuration("job_call_seconds",
+		"Time for which one call of the operator has lasted, from 30 s on.")
+	storeWaitRows = waitDuration("job_store_waiting_seconds",
+		"Time for which the checkpoint store or the HA store has hung or failed for one process.")
+	stallRows = waitDuration("job_stalled_seconds",
+		"Time for which the job has been waiting for a worker or a subtask.")
+)
+
+func waitDuration(name, help string) []row[stats.Wait] {
+	return []row[stats.Wait]{{name, gauge, help, "", 0, 0, func(w stats.Wait) float64 { return w.Duration.Seconds() }}}
 }
 
 // adviceRows are the metrics of a vertex whose load the autoscaler has measured.

@@ -187,6 +187,17 @@ func OfJobManager(j *stats.JobManager, now time.Time) []*dto.MetricFamily {
 			add(f, waitRows, one(w, append(jobLabels(&r.Job, names),
 				"operator", w.UID, "kind", w.Kind, "server", w.Server, "error", errorLabel(w.Error))...))
 		}
+		for _, w := range r.Calls {
+			add(f, callRows, one(w, append(jobLabels(&r.Job, names), "operator", w.UID, "call", w.Call, "host", w.Host)...))
+		}
+		for _, w := range r.Stores {
+			add(f, storeWaitRows, one(w, append(jobLabels(&r.Job, names),
+				"kind", w.Kind, "host", w.Host, "taskmanager", w.TaskManager, "server", w.Server, "error", errorLabel(w.Error))...))
+		}
+		for _, w := range r.Stalls {
+			add(f, stallRows, one(w, append(jobLabels(&r.Job, names),
+				"kind", w.Kind, "host", w.Host, "taskmanager", w.TaskManager, "operator", w.UID)...))
+		}
 	}
 	add(f, jobRows, jobs)
 	for _, failed := range j.Cluster.Unreplaced {

@@ -106,16 +106,19 @@ type Running struct {
 	Recoveries   Recoveries
 	Advice       []Advice   // none until the autoscaler has measured the load
 	Integrity    *Integrity // nil if checkpoints are not verified
-	Waits        []Wait
+	// Waits has the operators that wait for another system, Calls those in a long call, Stores the
+	// processes that can't use a store, and Stalls whatever else the job waits for.
+	Waits, Calls, Stores, Stalls []Wait
 	// SavepointInterval is the interval of scheduled savepoints, or 0. SavepointAt is when the newest
 	// was taken, or when the schedule began if there is none.
 	SavepointInterval time.Duration
 	SavepointAt       time.Time
 }
 
-// Wait is an operator that waits for another system; see api.Wait.
+// Wait is something that a job waits for; see api.Wait.
 type Wait struct {
 	UID, Kind, Server, Error string
+	Call, Host, TaskManager  string
 	Duration                 time.Duration
 }
 

@@ -135,7 +135,7 @@ func ParamNames(plan *metapb.Plan) (names []string) {
 }
 
 // Vertices returns the visible vertices of a running job, with the latest metrics of each subtask.
-func (h *History) Vertices(g *execgraph.Graph, recent *stats.Recent) []api.Vertex {
+func (h *History) Vertices(now time.Time, g *execgraph.Graph, recent *stats.Recent) []api.Vertex {
 	all := []api.Vertex{}
 	for _, v := range g.Job().Vertices {
 		if v.Hidden {
@@ -148,7 +148,7 @@ func (h *History) Vertices(g *execgraph.Graph, recent *stats.Recent) []api.Verte
 		for i := range out.Subtasks {
 			id := job.SubtaskID{Vertex: v.ID, Index: i}
 			x, _ := g.Execution(id)
-			out.Subtasks[i] = subtask(x, recent)
+			out.Subtasks[i] = subtask(now, x, recent)
 			if !h.hasEnded(id, &out.Subtasks[i]) {
 				out.LateRecords += out.Subtasks[i].LateRecords()
 			}
@@ -178,10 +178,14 @@ func Workers(j *api.Job) map[string]api.Worker {
 }
 
 // metricsOf returns the metrics that an attempt last reported, or nil if it has reported none.
-func metricsOf(recent *stats.Recent, id job.SubtaskID, a job.Attempt) *api.Metrics {
+// The rates are zero if the report is stale at now.
+func metricsOf(now time.Time, recent *stats.Recent, id job.SubtaskID, a job.Attempt) *api.Metrics {
 	s, ok := recent.Subtask(id, a)
 	if !ok {
 		return nil
+	}
+	if s.Stale(now) {
+		s.ClearRates()
 	}
 	c := s.Counters
 	m := &api.Metrics{

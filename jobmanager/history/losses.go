@@ -26,7 +26,7 @@ func (h *History) lossesOf(g *execgraph.Graph, v job.Vertex, recent *stats.Recen
 	all := slices.Clone(h.losses[v.ID])
 	for i := range v.Parallelism {
 		x, _ := g.Execution(job.SubtaskID{Vertex: v.ID, Index: i})
-		if addLosses(nil, x, recent) != nil && !h.hasEnded(x.Subtask, new(subtask(x, recent))) {
+		if addLosses(nil, x, recent) != nil && !h.hasEnded(x.Subtask, new(subtask(x.Since, x, recent))) {
 			all = addLosses(all, x, recent)
 		}
 	}

@@ -3,7 +3,6 @@ package history
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -48,7 +47,7 @@ func vertex(g *job.Graph, v job.Vertex) api.Vertex {
 	for _, i := range v.Operators {
 		op := g.Plan.Operators[i]
 		o := api.Operator{
-			UID: op.Uid, Name: op.Name, Kind: strings.ToLower(strings.TrimPrefix(op.Kind.String(), "OPERATOR_KIND_")),
+			UID: op.Uid, Name: op.Name, Kind: kindName(op.Kind),
 		}
 		if len(uids) > 0 { // a chained operator has one input
 			o.From = uids[int(op.Inputs[0].From)]
@@ -76,7 +75,7 @@ var distributions = map[metapb.Distribution]string{
 }
 
 // subtask converts the attempt x to its REST representation.
-func subtask(x execgraph.Execution, recent *stats.Recent) api.Subtask {
+func subtask(now time.Time, x execgraph.Execution, recent *stats.Recent) api.Subtask {
 	s := api.Subtask{
 		Index: x.Subtask.Index, State: x.State.String(), Since: x.Since, TaskManagerID: x.TaskManager,
 		Host: x.Host, WorkerPID: int(x.PID), WorkerProtocol: int(x.Protocol), TaskManagerPID: int(x.HostPID),
@@ -85,7 +84,7 @@ func subtask(x execgraph.Execution, recent *stats.Recent) api.Subtask {
 	if x.Attempt == (job.Attempt{}) {
 		return s
 	}
-	s.Attempt, s.Metrics = x.Attempt.String(), metricsOf(recent, x.Subtask, x.Attempt)
+	s.Attempt, s.Metrics = x.Attempt.String(), metricsOf(now, recent, x.Subtask, x.Attempt)
 	s.Past = &api.SubtaskPast{States: make([]api.StateSince, 0, 5)} // enough for a normal life cycle
 	for state, at := range x.States {
 		if !at.IsZero() {
@@ -111,7 +110,7 @@ func (h *History) AttemptsEnded(xs []execgraph.Execution, recent *stats.Recent) 
 		h.losses = map[job.VertexID][]api.Loss{}
 	}
 	for _, x := range xs {
-		s := subtask(x, recent)
+		s := subtask(x.Since, x, recent)
 		h.late[x.Subtask.Vertex] += s.LateRecords()
 		h.losses[x.Subtask.Vertex] = addLosses(h.losses[x.Subtask.Vertex], x, recent)
 		h.attempts[x.Subtask] = append([]api.Subtask{s}, h.attempts[x.Subtask]...) // copy: views share the old slice

@@ -48,7 +48,7 @@ func graph(t *testing.T) *job.Graph {
 // hidden enumerator.
 func TestVertices(t *testing.T) {
 	var h History
-	got := h.Vertices(execgraph.New(execgraph.Config{}, execgraph.Start{Graph: graph(t)}), nil)
+	got := h.Vertices(time.Time{}, execgraph.New(execgraph.Config{}, execgraph.Start{Graph: graph(t)}), nil)
 	want := []api.Vertex{
 		{
 			ID: 1, UID: "in", Name: "lines -> split", Parallelism: 1, Wanted: 1, State: "CREATED",
@@ -116,7 +116,7 @@ func TestLateRecords(t *testing.T) {
 		x := job.Execution{Subtask: job.SubtaskID{Vertex: 2}, Attempt: job.Attempt{Epoch: 1, N: n}}
 		h.AttemptsEnded([]execgraph.Execution{{Execution: x, State: execgraph.TaskFailed}}, &recent)
 	}
-	got := h.Vertices(execgraph.New(execgraph.Config{}, execgraph.Start{Graph: graph(t)}), &recent)
+	got := h.Vertices(time.Time{}, execgraph.New(execgraph.Config{}, execgraph.Start{Graph: graph(t)}), &recent)
 	if got[0].LateRecords != 0 || got[1].LateRecords != 10*attempts {
 		t.Errorf("%d and %d late records, want 0 and %d", got[0].LateRecords, got[1].LateRecords, 10*attempts)
 	}
@@ -192,6 +192,6 @@ func BenchmarkVertices(b *testing.B) {
 	}
 	x, h := execgraph.New(execgraph.Config{}, execgraph.Start{Graph: g}), &History{}
 	for b.Loop() {
-		h.Vertices(x, nil)
+		h.Vertices(time.Time{}, x, nil)
 	}
 }

@@ -1,16 +1,12 @@
 package history
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/stats"
-	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -53,42 +49,4 @@ func (w *warnings) newest() []api.Event {
 	all := slices.Clone(w.recent[max(0, len(w.recent)-shownWarnings):])
 	slices.Reverse(all)
 	return all
-}
-
-// Waits returns one entry for each operator that waits for another system: sinks first, and then the
-// longest wait first. An entry describes the subtask that has waited longest, preferring those with
-// an error.
-func Waits(g *execgraph.Graph, recent *stats.Recent) (all []api.Wait) {
-	for id, c := range recent.Now {
-		if len(c.Waits) == 0 {
-			continue
-		}
-		x, ok := g.Execution(id)
-		if !ok || x.Attempt != (job.Attempt{Epoch: c.Epoch, N: c.Attempt}) ||
-			x.State == execgraph.TaskFinished || x.State == execgraph.TaskCanceled || x.State == execgraph.TaskFailed {
-			continue
-		}
-		for _, w := range c.Waits {
-			all = append(all, api.Wait{
-				UID: w.Uid, Kind: strings.ToLower(strings.TrimPrefix(w.Kind.String(), "OPERATOR_KIND_")), Subtask: id.Index,
-				Call: w.Call, Since: time.UnixMilli(w.SinceMs).UTC(), DurationMS: int64(w.DurationMs), Server: w.Server, Error: w.Error,
-			})
-		}
-	}
-	first := func(a, b bool) int { return cmp.Compare(boolRank(b), boolRank(a)) }
-	slices.SortFunc(all, func(a, b api.Wait) int {
-		return cmp.Or(cmp.Compare(a.UID, b.UID), first(a.Error != "", b.Error != ""), a.Since.Compare(b.Since), cmp.Compare(a.Subtask, b.Subtask))
-	})
-	all = slices.CompactFunc(all, func(a, b api.Wait) bool { return a.UID == b.UID })
-	slices.SortStableFunc(all, func(a, b api.Wait) int {
-		return cmp.Or(first(a.Kind == api.KindSink, b.Kind == api.KindSink), a.Since.Compare(b.Since))
-	})
-	return all
-}
-
-func boolRank(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }

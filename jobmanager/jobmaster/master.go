@@ -39,6 +39,8 @@ type Leader interface {
 	Command(taskManager string, m *weirpb.ToTaskManager)
 	// Connected reports whether a TaskManager is registered.
 	Connected(taskManager string) bool
+	// Host returns the host of a TaskManager, or "" if it is not registered.
+	Host(taskManager string) string
 	// ProbeStore has a TaskManager probe a checkpoint folder, and returns the store's error or "".
 	// known is false if the TaskManager has made no probe, or its response was lost.
 	ProbeStore(ctx context.Context, taskManager string, q *weirpb.ProbeStore) (problem string, known bool)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/stats"
-	"github.com/weirstream/weir/jobmanager/history"
 )
 
 // Metrics returns the job's metrics. If subtasks is set, it includes those of each subtask.
@@ -37,16 +36,15 @@ func (m *Master) metrics(subtasks bool) *stats.Running {
 			UID: a.UID, Parallelism: a.Parallelism, Advised: a.Advised, Utilization: a.Utilization,
 		})
 	}
-	for _, w := range history.Waits(m.graph, &m.recent) {
-		r.Waits = append(r.Waits, stats.Wait{
-			UID: w.UID, Kind: w.Kind, Server: w.Server, Error: w.Error, Duration: time.Duration(w.DurationMS) * time.Millisecond,
-		})
-	}
+	measureWaits(r, m.waits())
 	m.history.Measure(r, m.state.Pointers)
 	if subtasks {
 		for _, id := range r.Graph.Subtasks() {
 			x, _ := m.graph.Execution(id)
 			if s, ok := m.recent.Subtask(id, x.Attempt); ok {
+				if s.Stale(m.loop.Now()) {
+					s.ClearRates()
+				}
 				r.Subtasks = append(r.Subtasks, s)
 			}
 		}

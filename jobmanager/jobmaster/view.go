@@ -17,9 +17,9 @@ func (m *Master) view() *api.Job {
 	j := history.FromMetadata(m.state, now)
 	if m.state.Result == nil {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.core.Careful()
-		j.Integrity, j.Waits = m.integrity(), append(m.storeWaits(), history.Waits(m.graph, &m.recent)...)
+		j.Integrity, j.Waits = m.integrity(), m.waits()
 		j.Schedule, j.Holds = m.schedule, history.Holds(m.graph, &m.recent)
-		if len(j.Waits) > 0 && j.Waits[0].Kind == api.KindSink {
+		if slices.ContainsFunc(j.Waits, func(w api.Wait) bool { return w.Kind == api.KindSink }) {
 			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."
 		}
 		if m.core.IsStandby() {
@@ -41,7 +41,7 @@ func (m *Master) view() *api.Job {
 	j.Restarts = m.graph.Restarts()
 	j.Poison, j.Skipped = diagnosis.Advised(j.ID, m.named(), false), m.o.Skips.Count()
 	j.Parallelism = m.graph.Job().Slots()
-	j.Vertices = m.history.Vertices(m.graph, &m.recent)
+	j.Vertices = m.history.Vertices(now, m.graph, &m.recent)
 	m.history.Fill(j, m.state.Pointers)
 	for i := range j.Checkpoints.History {
 		c := &j.Checkpoints.History[i]

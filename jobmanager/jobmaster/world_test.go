@@ -205,6 +205,7 @@ func (j *testJob) handOver() string {
 	return j.metadata().Operations[0].Location
 }
 
+func (j *testJob) Host(tm string) string                           { return tm }
 func (j *testJob) Connected(string) bool                           { return true }
 func (j *testJob) ReleaseSlots(job.ID)                             {}
 func (j *testJob) Note(job.ID, api.Event)                          {}
