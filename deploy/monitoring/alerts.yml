@@ -129,6 +129,24 @@ groups:
         annotations:
           summary: The {{ $labels.kind }} {{ $labels.operator }} of job {{ or $labels.installed $labels.job }} has been waiting for {{ or $labels.server "another system" }} for {{ $value | humanizeDuration }}
           description: "{{ with $labels.error }}The last error: {{ . }}. {{ end }}More subtasks do not help; look at the other system. The details: weir describe {{ or $labels.job_id $labels.job }}"
+      - alert: WeirCallHangs
+        expr: weir_job_call_seconds >= 30
+        labels: {severity: warning}
+        annotations:
+          summary: Operator {{ $labels.operator }} of job {{ or $labels.installed $labels.job }} has been inside one call on host {{ $labels.host }} for {{ $value | humanizeDuration }}
+          description: "The stack: weir describe {{ or $labels.job_id $labels.job }}"
+      - alert: WeirJobWaitsForStore
+        expr: weir_job_store_waiting_seconds >= 30
+        labels: {severity: critical}
+        annotations:
+          summary: Job {{ or $labels.installed $labels.job }} has been waiting for the {{ $labels.kind }} {{ $labels.server }} on host {{ $labels.host }} for {{ $value | humanizeDuration }}
+          description: "{{ with $labels.error }}The last error: {{ . }}.{{ else }}It does not respond.{{ end }} The details: weir describe {{ or $labels.job_id $labels.job }}"
+      - alert: WeirJobStandsStill
+        expr: weir_job_stalled_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: Job {{ or $labels.installed $labels.job }} has been waiting for a worker or subtask on host {{ $labels.host }} for {{ $value | humanizeDuration }}
+          description: "The details: weir describe {{ or $labels.job_id $labels.job }}"
       - alert: WeirOperatorIsHeldUp
         expr: sum by (cluster, namespace, job, installed, operator) (rate(weir_operator_backpressured_seconds_total[5m])) / sum by (cluster, namespace, job, installed, operator) (weir_operator_subtasks) > 0.5
         for: 15m

@@ -67,6 +67,9 @@ tests:
       - {series: 'weir_operator_transaction_timeout_seconds{job="orders",operator="out"}', values: 100x60}
       - {series: 'weir_operator_retained_log_bytes{job="orders",operator="in"}', values: 20000000000x60}
       - {series: 'weir_job_waiting_seconds{job="orders",operator="out",kind="sink"}', values: 0+60x60}
+      - {series: 'weir_job_call_seconds{job="orders",operator="enrich"}', values: 0+60x60}
+      - {series: 'weir_job_store_waiting_seconds{job="orders",kind="ha-store"}', values: 0+60x60}
+      - {series: 'weir_job_stalled_seconds{job="orders",kind="deploying"}', values: 0+60x60}
       - {series: 'weir_operator_backpressured_seconds_total{job="orders",operator="in"}', values: 0+90x60}
       - {series: 'weir_operator_subtasks{job="orders",operator="in"}', values: 2x60}
       - {series: 'weir_operator_lag_records{job="orders",operator="in"}', values: 50000+600x60}
@@ -100,6 +103,9 @@ tests:
           - {labels: '{alertname="WeirTransactionNearsItsTimeout"}', value: 1}
           - {labels: '{alertname="WeirSlotRetainsLog"}', value: 1}
           - {labels: '{alertname="WeirOperatorWaits"}', value: 1}
+          - {labels: '{alertname="WeirCallHangs"}', value: 1}
+          - {labels: '{alertname="WeirJobWaitsForStore"}', value: 1}
+          - {labels: '{alertname="WeirJobStandsStill"}', value: 1}
           - {labels: '{alertname="WeirOperatorIsHeldUp"}', value: 1}
           - {labels: '{alertname="WeirLagGrows"}', value: 1}
           - {labels: '{alertname="WeirEventTimeIsBehind"}', value: 1}
@@ -121,6 +127,32 @@ tests:
             exp_annotations:
               summary: The sink ledger of job pay has been waiting for db:5432 for 2m 0s
               description: "The last error: connection refused. More subtasks do not help; look at the other system. The details: weir describe pay"
+  - name: A hanging call, a hanging store and a full etcd are named with their hosts
+    interval: 1m
+    input_series:
+      - {series: 'weir_job_call_seconds{job="pay",operator="enrich",host="a"}', values: 0+60x5}
+      - {series: 'weir_job_store_waiting_seconds{job="pay",kind="checkpoint-store",server="/mnt",host="b"}', values: 0+60x5}
+      - {series: 'weir_job_store_waiting_seconds{job="pay",kind="ha-store",server="etcd",host="c",error="database space exceeded"}', values: 0+60x5}
+    alert_rule_test:
+      - {alertname: WeirJobWaitsForStore, eval_time: 0m, exp_alerts: []}
+      - alertname: WeirCallHangs
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: pay, operator: enrich, host: a}
+            exp_annotations:
+              summary: Operator enrich of job pay has been inside one call on host a for 1m 0s
+              description: "The stack: weir describe pay"
+      - alertname: WeirJobWaitsForStore
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pay, kind: checkpoint-store, server: /mnt, host: b}
+            exp_annotations:
+              summary: Job pay has been waiting for the checkpoint-store /mnt on host b for 1m 0s
+              description: "It does not respond. The details: weir describe pay"
+          - exp_labels: {severity: critical, job: pay, kind: ha-store, server: etcd, host: c, error: database space exceeded}
+            exp_annotations:
+              summary: Job pay has been waiting for the ha-store etcd on host c for 1m 0s
+              description: "The last error: database space exceeded. The details: weir describe pay"
   - name: A failed job stays reported while the leader changes, until it is replaced
     interval: 1m
     input_series:
