@@ -432,7 +432,8 @@ func (m *JobManager) lead(ctx context.Context, lead ha.Leadership) (err error) {
 	grace := jobmaster.StopGrace
 	cause, stepsDown := errors.AsType[*stepDown](context.Cause(term))
 	if stepsDown {
-		m.log.Error("stepping down, so that a standby takes over the jobs", "epoch", uint64(lead.Epoch()), "cause", cause)
+		m.log.Error("stepping down, so that a standby takes over the jobs", "epoch", uint64(lead.Epoch()), "cause", cause,
+			config.StallTimeout.Key, m.cfg.StallTimeout)
 		m.stepDowns.record(cause.work)
 		grace = time.Second // the jobs have waited long enough
 	}

@@ -209,6 +209,11 @@ func TestFaultOfAllJobManagers(t *testing.T) {
 			inPair(t, func(t *testing.T, p *pair) {
 				p.first.sicken(op, errHang)
 				p.second.sicken(op, errHang)
+				loop.Pause(t.Context(), 20*time.Second)
+				if op == "transaction" {
+					p.first.waitOf(api.KindHAStore)
+					p.tm.leave() // it would dial thousands of times while nobody leads
+				}
 				loop.Pause(t.Context(), 4*time.Minute)
 				if n := p.elections.Load() - 1; n != changes {
 					t.Errorf("the leader has changed %d times, want %d", n, changes)
