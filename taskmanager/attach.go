@@ -198,6 +198,8 @@ func (w *worker) received(m *weirpb.FromWorker) {
 	switch m := m.Message.(type) {
 	case *weirpb.FromWorker_Attach: // the second attach message, which reports that the program is built
 		w.built(m.Attach)
+	case *weirpb.FromWorker_Heartbeat:
+		w.storeStall.observe(m.Heartbeat.GetStalled())
 	case *weirpb.FromWorker_FromSubtasks:
 		w.forward(m.FromSubtasks)
 	}

@@ -244,7 +244,7 @@ func (w *Worker) read(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToWor
 		}
 		if m.GetHeartbeat() != nil {
 			// If the queue is full, its messages serve as the answer.
-			w.out.Put(&weirpb.FromWorker{Message: &weirpb.FromWorker_Heartbeat{Heartbeat: &weirpb.Heartbeat{}}})
+			w.out.Put(&weirpb.FromWorker{Message: &weirpb.FromWorker_Heartbeat{Heartbeat: heartbeat()}})
 			continue
 		}
 		if p := m.GetToSubtasks().GetPaused(); p != nil {
