@@ -42,7 +42,7 @@ func (t *TaskManager) collectStats() *stats.TaskManager {
 	f := &stats.TaskManager{
 		ID: t.cfg.ID, Host: t.cfg.Host, Version: t.cfg.Version, Slots: t.cfg.Slots, Connected: t.session != nil,
 		Process: t.process.Read(), Memory: uint64(t.memory),
-		Refused: t.allRefused(),
+		Refused: t.allRefused(), Problem: t.disk.problem,
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.workers)) {
 		if w := t.workers[id]; w.process != nil {

@@ -17,6 +17,7 @@ type TaskManager struct {
 	Version   string
 	Slots     int
 	Connected bool            // to the leading JobManager
+	Problem   string          // with its data folder; "" = none
 	Process   *weirpb.Process // without workers
 	Memory    uint64          // memory limit for all workers together, in bytes
 	Refused   uint64          // connections and messages that it and its workers have refused

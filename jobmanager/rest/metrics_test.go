@@ -60,9 +60,9 @@ func TestCertificateMetrics(t *testing.T) {
 // TestTaskManagerServer checks that a TaskManager serves metrics and health checks, with the same
 // token and host checks as a JobManager.
 func TestTaskManagerServer(t *testing.T) {
-	connected := true
+	connected, problem := true, ""
 	read := func(context.Context) (*stats.TaskManager, error) {
-		return &stats.TaskManager{ID: "tm-1", Process: &weirpb.Process{}, Connected: connected}, nil
+		return &stats.TaskManager{ID: "tm-1", Process: &weirpb.Process{}, Connected: connected, Problem: problem}, nil
 	}
 	const token = "a token that somebody made"
 	s := NewForTaskManager(Options{Tokens: tokenFile(t, token+"\n")}, read)
@@ -92,5 +92,9 @@ func TestTaskManagerServer(t *testing.T) {
 			(ready == 200) != connected {
 			t.Errorf("connected %v: /livez %d, /readyz %d", connected, live, ready)
 		}
+	}
+	connected, problem = true, "the disk is broken"
+	if code := do(s, "GET", "/readyz", nil).Code; code != http.StatusServiceUnavailable {
+		t.Errorf("/readyz with a broken disk: %d", code)
 	}
 }

@@ -29,9 +29,13 @@ func NewForTaskManager(o Options, read func(context.Context) (*stats.TaskManager
 		}})
 	s.handle(route{"GET", "/livez", local, probe, noBody, (*Server).livez})
 	s.handle(route{"GET", "/readyz", local, probe, noBody, func(s *Server, w http.ResponseWriter, r *http.Request) error {
-		if f, err := read(r.Context()); err != nil || !f.Connected {
+		f, err := read(r.Context())
+		if err != nil || !f.Connected {
 			return api.NewError(api.ErrUnavailable, "NOT_REGISTERED",
 				"the TaskManager is not registered with a JobManager")
+		}
+		if f.Problem != "" { // a probe has no token, so it gets no paths
+			return api.NewError(api.ErrUnavailable, "DATA_FOLDER", "the TaskManager can't use its data folder; its log has the cause")
 		}
 		return s.livez(w, r)
 	}})
