@@ -163,9 +163,10 @@ func (j *jobManager) FetchObject(_ *weirpb.FetchObjectRequest, s grpc.ServerStre
 
 // scripted is a Launcher whose processes are controlled by the test.
 type scripted struct {
-	binary bool
-	fail   error
-	procs  chan *proc
+	binary   bool
+	observed bool // its processes are observable
+	fail     error
+	procs    chan *proc
 }
 
 func (s *scripted) NeedsBinary() bool { return s.binary }
@@ -176,6 +177,9 @@ func (s *scripted) Launch(w WorkerSpec) (Process, error) {
 	}
 	p := &proc{spec: w, ended: make(chan Exit, 1), terminated: make(chan struct{}, 9), killed: make(chan struct{}, 9)}
 	s.procs <- p
+	if s.observed {
+		return observedProc{p}, nil
+	}
 	return p, nil
 }
 
@@ -184,6 +188,7 @@ type proc struct {
 	ended              chan Exit
 	terminated, killed chan struct{}
 	memory             atomic.Int64
+	does               atomic.Int32 // see observedProc
 }
 
 func (p *proc) PID() int      { return 42 }
@@ -210,6 +215,8 @@ type world struct {
 	cgroup    string        // Config.Cgroup
 	signal    func()        // cancels the context of Run
 	responds  bool          // the workers support weirpb.Ask
+	pings     bool          // the workers announce that they answer pings
+	relock    func() error  // Config.Relock
 	dir       string        // Config.Data
 }
 
@@ -233,8 +240,8 @@ func inWorld(t *testing.T, setup func(*world), test func(*world)) {
 		tm, err := New(Config{
 			ID: "tm", JobManagers: []string{"jm"}, Data: dir, Launcher: w.launch, Slots: 2, Memory: 1000,
 			AgentListener: w.agent, Isolation: w.isolation, RegistrationTimeout: w.timeout, DrainTimeout: w.drain,
-			Cgroup: w.cgroup,
-			Dial:   func(ctx context.Context, _ string) (net.Conn, error) { return rpc.DialContext(ctx) },
+			Cgroup: w.cgroup, Relock: w.relock,
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) { return rpc.DialContext(ctx) },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -354,7 +361,7 @@ func (w *world) ready(id uint64) (*proc, attachment) {
 	}
 	a.say(w.t, &weirpb.FromWorker{Message: &weirpb.FromWorker_Attach{Attach: &weirpb.AttachWorker{
 		JobId: jobA, WorkerId: id, PlanSha256: []byte("plan"), DataAddress: "d", Pid: 7, Version: "0.1.0",
-		ProtocolVersion: weirpb.ProtocolVersion, Answers: w.responds}}})
+		ProtocolVersion: weirpb.ProtocolVersion, Answers: w.responds, Pings: w.pings}}})
 	if m := (<-w.stream.from).GetWorkerStarted(); m.GetWorkerId() != id || m.GetDataAddress() != "d" ||
 		m.GetProtocolVersion() != weirpb.ProtocolVersion {
 		w.t.Fatalf("started: %v", m)

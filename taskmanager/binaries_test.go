@@ -48,3 +48,17 @@ func TestFetchAhead(t *testing.T) {
 		w.exited(1, "over", false)
 	})
 }
+
+// TestStalledFetch checks that a fetch without bytes ends the start, and gets twice the time when
+// that repeats.
+func TestStalledFetch(t *testing.T) {
+	inWorld(t, func(w *world) { w.launch.binary = true }, func(w *world) {
+		for i, want := range []time.Duration{defaultStallTimeout, 2 * defaultStallTimeout} {
+			id, began := uint64(i+1), time.Now()
+			w.start(id)
+			if e := w.exited(id, "no progress for "+want.String(), false); !e.GetStalled() || time.Since(began) != want {
+				w.t.Errorf("exit %v after %v", e, time.Since(began))
+			}
+		}
+	})
+}

@@ -26,6 +26,9 @@
 // container for a lack of memory, the agent first kills the worker that is at fault
 // (memoryguard.go).
 //
+// The agent kills a worker that answers no pings and does no work (liveness.go). It makes the data
+// folder again when that was emptied (datafolder.go), and reports one that fails or hangs (disk.go).
+//
 // The agent remembers the last state of each subtask, ended sources, the last commits, and exits
 // that no leader has received. It sends all of them when it registers with a leader, and later
 // reports follow the registration on the same stream, so a new leader misses nothing. So do

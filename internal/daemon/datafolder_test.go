@@ -30,3 +30,24 @@ func TestDataFolder(t *testing.T) {
 	}
 	lock.Close()
 }
+
+// TestRelock checks that a data folder that was removed is locked again.
+func TestRelock(t *testing.T) {
+	dir, file, err := lockDataFolder(t.TempDir(), "taskmanager")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock := &folderLock{file: file}
+	defer lock.release()
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := lock.relock(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, _, err := lockDataFolder(dir, "taskmanager"); err == nil {
+		t.Error("a second TaskManager can use the folder")
+	}
+}
