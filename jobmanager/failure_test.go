@@ -21,7 +21,7 @@ func (tm *scriptedTM) fail(reason string) {
 			tm.sendFromSubtask(inc,
 				&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_Status{Status: &weirpb.SubtaskStatus{
 					Subtask: d.Subtasks[0].Subtask, Attempt: d.Attempt, Incarnation: inc,
-					State: weirpb.SubtaskStatus_STATE_FAILED, Failure: reason}}})
+					State: weirpb.SubtaskStatus_STATE_FAILED, Failure: reason, FailedUid: "in"}}})
 		}
 	})
 }
@@ -37,7 +37,7 @@ func TestFailureIsPersisted(t *testing.T) {
 		w.until("it has failed", func() bool { return w.view().State == "RESTARTING" && w.view().LastFailure != nil })
 		w.depose()
 		for range 2 {
-			if f := w.view().LastFailure; f == nil || f.Cause != "boom" || f.Task != "in[0]" || f.Fatal {
+			if f := w.view().LastFailure; f == nil || f.Cause != "boom" || f.Task != "in[0]" || f.Operator != "in" || f.Fatal {
 				t.Errorf("failure %+v under the next leader", f)
 			}
 			// End the job, so that the next iteration checks the failure of an ended job.

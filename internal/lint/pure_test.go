@@ -78,7 +78,7 @@ func TestPureCores(t *testing.T) {
 					continue
 				}
 				found = true
-				for _, i := range impurities(f.ast) {
+				for _, i := range append(impurities(f.ast), textParsing(f.ast)...) {
 					t.Errorf("%s: %s must be pure, and %s", r.at(i.node), name, i.what)
 				}
 			}

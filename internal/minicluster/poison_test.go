@@ -318,7 +318,8 @@ func TestLimitOfAutomaticSkips(t *testing.T) {
 		func(c *cluster) {
 			c.ends(api.StateFailed)
 			p := c.named()
-			if cause := c.view().LastFailure.Cause; p.Kind != "decode" || !strings.Contains(cause, "the limit of 2") {
+			if cause := c.view().LastFailure.Cause; p.Kind != "decode" || !strings.Contains(cause, "the limit of 2") ||
+				!strings.Contains(*c.view().Poison.NotSkipped, "the limit of 2") {
 				t.Errorf("named %+v after %s", p, cause)
 			}
 			_, err := c.skip(p.ID)

@@ -213,9 +213,10 @@ func TestPeerLost(t *testing.T) {
 		r, _, _ := chainRig(t)
 		r.deploy(0, nil)
 		task := r.task("src", 0)
-		task.Post(Command{Kind: Fail, Err: &exchange.PeerError{Worker: "w7", Err: errors.New("reset")}})
+		task.Post(Command{Kind: Fail, Err: &exchange.PeerError{Worker: "7", Err: errors.New("reset")}})
 		r.running.Wait()
-		if s := r.reports.statuses[2]; !strings.Contains(s.Failure, "worker w7") || s.State != weirpb.SubtaskStatus_STATE_FAILED {
+		if s := r.reports.statuses[2]; !strings.Contains(s.Failure, "worker 7") || s.Cause.GetPeerWorker() != 7 ||
+			s.State != weirpb.SubtaskStatus_STATE_FAILED {
 			t.Errorf("status %v", s)
 		}
 	})
