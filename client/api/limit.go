@@ -143,8 +143,8 @@ func (f *Flow) limitedBy(l *OperatorLoad, causesBackpressure bool) Limit {
 	switch {
 	case l.stuck != nil && (l.Kind != KindSource || len(l.Operators) > 1):
 		v.Subtask = &l.stuck.Index
-		v.Detail = fmt.Sprintf("Subtask %d on host %s has taken no records in the last seconds, so it is inside one long call. "+
-			"The profile shows which.", l.stuck.Index, l.stuck.Host)
+		v.Detail = fmt.Sprintf("Subtask %d on host %s has taken no records in the last seconds, so it is inside one long call "+
+			"or a batch of slow ones. The profile shows which.", l.stuck.Index, l.stuck.Host)
 		v.Command = advice.Profile(f.ID).Command
 	case l.Running > 1 && l.Share > skewFactor*fair && (outlier || l.Largest == l.Busiest):
 		v.Cause, v.Subtask = CauseSkew, &l.Largest
