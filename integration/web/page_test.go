@@ -100,6 +100,15 @@ func TestPage(t *testing.T) {
 			c.Must("cancel", id)
 		})
 	}
+	t.Run("chained sink and held source", func(t *testing.T) {
+		id := c.Submit("-p", "1", shop(t), "--", "-name", "backfill", "-trouble", "backfill")
+		d.open(t, "/jobs/"+id)
+		d.awaitShown(t, expectation{bottleneckNote, 1, []string{"Sink archive has been waiting", "on host"}})
+		d.awaitShown(t, expectation{".node.limit .sink", 1, []string{"archive", "waits"}})
+		d.awaitShown(t, expectation{".graph", 1, []string{"waits for past", "results"}})
+		d.checkNoProblems(t)
+		c.Must("cancel", id)
+	})
 	t.Run("advice and late records", func(t *testing.T) {
 		id := c.Submit("-p", "2", "-D", "job.autoscaler.stabilization.interval=0s", "-D", "job.autoscaler.metrics.window=2s",
 			shop(t), "--", "-name", "idle", "-trouble", "late", "-rate", "10", "-begin", now())

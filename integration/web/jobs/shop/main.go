@@ -40,7 +40,7 @@ func main() { weir.Main(build, weir.Checkpoint(2*time.Second)) }
 
 func build(env *weir.Env) error {
 	flags := flag.NewFlagSet("shop", flag.ContinueOnError)
-	trouble := flags.String("trouble", "", "slow-sink, skewed-key, stuck-split, late or panic")
+	trouble := flags.String("trouble", "", "slow-sink, skewed-key, stuck-split, late, backfill or panic")
 	perSecond := flags.Float64("rate", 20_000, "`orders` a second")
 	begin := flags.Int64("begin", 1767225600, "time of the first order in `seconds` since 1970")
 	once := flags.String("once", "", "`file` that the panic leaves behind, so that the job panics only once")
@@ -51,6 +51,10 @@ func build(env *weir.Env) error {
 		return err
 	}
 	env.SetName(*name)
+	if *trouble == "backfill" {
+		buildBackfill(env)
+		return nil
+	}
 	if *ledgerDir != "" {
 		buildLedger(env, *ledgerDir)
 		return nil
@@ -102,6 +106,14 @@ func build(env *weir.Env) error {
 		row.Rebalance().To(fmt.Sprintf("end-%d", i), store{})
 	}
 	return nil
+}
+
+// buildBackfill builds a job whose source "live" stays held, because a chained sink blocks the backfill.
+func buildBackfill(env *weir.Env) {
+	of := func(i uint64) total { return total{i, i} }
+	past := env.From("past", generator.Range(10, of))
+	past.To("archive", store{time.Hour})
+	past.Then("all", env.From("live", generator.Range(-1, of))).To("results", store{})
 }
 
 // enrich converts the amount of each order to euros, using the broadcast exchange rates.

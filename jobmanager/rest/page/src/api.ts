@@ -17,6 +17,8 @@ export interface Autoscaling {
 
 export interface BlockedHost {
   host: string;
+  job?: string;
+  peer?: string;
   reason: string;
   since: string;
   until: string;
@@ -297,6 +299,7 @@ export interface Failure {
   fatal: boolean;
   host?: string;
   next?: Failure;
+  operator?: string;
   task: string;
   "taskmanager-id": string;
   time: string;
@@ -743,6 +746,7 @@ export interface PoisonRecord {
   id?: string;
   key?: string;
   kind: string;
+  "not-skipped"?: string;
   operator: string;
   restarts: number;
   source?: SourceRecord;
@@ -852,6 +856,7 @@ export interface SkippedRecord {
   job: string;
   key?: string;
   kind: string;
+  "not-skipped"?: string;
   operator: string;
   reason?: string;
   restarts: number;
@@ -985,6 +990,7 @@ export interface StopRequest {
 export interface Submitted {
   existing?: boolean;
   jobid: string;
+  "repeated-jobs"?: string[];
   "started-from"?: string;
   warnings?: string[];
 }
@@ -1093,10 +1099,13 @@ export interface Wait {
   call?: string;
   duration: number;
   error?: string;
+  host?: string;
   kind: string;
   server?: string;
   since: string;
+  stack?: string;
   subtask: number;
+  "taskmanager-id"?: string;
   uid: string;
 }
 

@@ -11,7 +11,36 @@ import { LastRecovery } from "./recoveries";
 import { change, to, useRoute } from "./route";
 import { Card, Choice, Legend, Load, Name, State, Table } from "./ui";
 
-const node = { width: 200, height: 78 };
+const node = { width: 200, height: 78, sinkHeight: 20 };
+
+/** chainedSinks returns the uids of the sinks behind the first operator of a chain. Each has a line in its box. */
+function chainedSinks(o: OperatorLoad): string[] {
+  return o.operators.filter((op) => op.kind === "sink" && op.uid !== o.uid).map((op) => op.uid);
+}
+
+function heightOf(o: OperatorLoad): number {
+  return node.height + node.sinkHeight * chainedSinks(o).length;
+}
+
+/** awaited says what a held source waits for. It is empty for other operators. */
+function awaited(job: Flow, o: OperatorLoad): string {
+  const sources = new Set(job.holds?.filter((h) => h.held.includes(o.uid)).flatMap((h) => h.awaited));
+  return sources.size > 0 ? `waits for ${[...sources].join(", ")}` : "";
+}
+
+/** Sinks lists the chained sinks of an operator, and marks those that wait. */
+function Sinks({ job, of }: { job: Flow; of: OperatorLoad }) {
+  return (
+    <>
+      {chainedSinks(of).map((uid) => (
+        <span key={uid} class="sink">
+          → <Name text={uid} />
+          {job.waits?.some((w) => w.uid === uid) && <b> waits</b>}
+        </span>
+      ))}
+    </>
+  );
+}
 
 export function GraphView({ of }: { of: Flow }) {
   const { query } = useRoute();
@@ -120,9 +149,10 @@ function Graph({ of, open }: { of: Flow; open: string | null }) {
                 class={`node ${of.limit.uid === o.uid ? "limit" : ""}`}
                 aria-current={open === o.uid ? "true" : undefined}
                 href={operatorLink(of, o)}
-                style={{ left: `${at.x}px`, top: `${at.y}px`, width: `${node.width}px`, height: `${node.height}px` }}
+                style={{ left: `${at.x}px`, top: `${at.y}px`, width: `${node.width}px`, height: `${heightOf(o)}px` }}
               >
-                <Operator of={o} ended={hasEnded(of)} />
+                <Operator of={o} ended={hasEnded(of)} awaits={awaited(of, o)} />
+                <Sinks job={of} of={o} />
               </a>
             )
           );
@@ -133,9 +163,9 @@ function Graph({ of, open }: { of: Flow; open: string | null }) {
 }
 
 /** Operator renders the box of an operator. A graph may have hundreds, so a box is only rendered again when it changes. */
-function Operator({ of, ended }: { of: OperatorLoad; ended: boolean }) {
+function Operator({ of, ended, awaits }: { of: OperatorLoad; ended: boolean; awaits: string }) {
   const well = of.state === "RUNNING" || of.state === "FINISHED" || ended;
-  const text = well ? note(of) : of.state;
+  const text = well ? awaits || note(of) : of.state;
   const [busy, held] = [Math.round(100 * of.busy) / 100, Math.round(100 * of.backpressured) / 100];
   return useMemo(
     () => (
@@ -148,10 +178,10 @@ function Operator({ of, ended }: { of: OperatorLoad; ended: boolean }) {
           {well ? text : <State name={text} />}
           {isUneven(of) && <b class="uneven"> uneven</b>}
         </span>
-        <Load busy={busy} held={held} />
+        <Load busy={busy} held={awaits ? 1 : held} label={awaits} />
       </>
     ),
-    [of.uid, of.parallelism, text, well, busy, held, isUneven(of)],
+    [of.uid, of.parallelism, text, well, awaits, busy, held, isUneven(of)],
   );
 }
 
@@ -164,18 +194,18 @@ function rateOn(from: OperatorLoad, to: OperatorLoad, alone: boolean): number | 
 }
 
 /** ends are the middles of the two sides that an edge connects. */
-function ends([from, to]: (Point | undefined)[], down: boolean): Point[] {
+function ends([from, to]: (Point | undefined)[], fromHeight: number, toHeight: number, down: boolean): Point[] {
   if (!from || !to) {
     return [];
   }
   return down
     ? [
-        { x: from.x + node.width / 2, y: from.y + node.height },
+        { x: from.x + node.width / 2, y: from.y + fromHeight },
         { x: to.x + node.width / 2, y: to.y },
       ]
     : [
-        { x: from.x + node.width, y: from.y + node.height / 2 },
-        { x: to.x, y: to.y + node.height / 2 },
+        { x: from.x + node.width, y: from.y + fromHeight / 2 },
+        { x: to.x, y: to.y + toHeight / 2 },
       ];
 }
 
@@ -214,7 +244,7 @@ function Edge({ from, to, at, points, alone, down }: Ends) {
   const waits = (from?.backpressured ?? 0) > 0.2;
   return useMemo(() => {
     const inner = points.length > 3 ? points.slice(1, -1) : [];
-    const [first, last] = ends(at, down);
+    const [first, last] = from && to ? ends(at, heightOf(from), heightOf(to), down) : [];
     if (!first || !last) {
       return null;
     }
@@ -301,10 +331,10 @@ const layouts = new Map<string, Layout>();
 /** useLayout has a web worker compute the positions of the nodes, once for each shape of the graph. */
 function useLayout(of: Flow, down: boolean): Layout | undefined {
   const wanted: Wanted = {
-    nodes: of.operators.map((o) => String(o.id)),
+    nodes: of.operators.map((o) => [String(o.id), heightOf(o)]),
     edges: of.operators.flatMap((o) => o.inputs.map((i): [string, string] => [String(i.vertex), String(o.id)])),
     down,
-    ...node,
+    width: node.width,
   };
   const key = JSON.stringify(wanted);
   const [, done] = useState(0);
@@ -337,10 +367,11 @@ function Operators({ of, open }: { of: Flow; open: string | null }) {
           of: (o) => (
             <a href={operatorLink(of, o)}>
               <Name text={o.uid} />
+              <Sinks job={of} of={o} />
             </a>
           ),
         },
-        { name: "state", text: true, of: (o) => <State name={o.state} /> },
+        { name: "state", text: true, of: (o) => awaited(of, o) || <State name={o.state} /> },
         { name: "subtasks", of: (o) => o.parallelism },
         { name: "read/s", of: (o) => count(o["read-records-per-second"]) },
         { name: "written/s", of: (o) => count(o["write-records-per-second"]) },

@@ -129,6 +129,16 @@ function Limit({ of }: { of: Flow }) {
         <b>{v.text}</b>
       </p>
       {v.detail && <p>{v.detail}</p>}
+      {of.waits
+        ?.filter((w) => w.stack)
+        .map((w, i) => (
+          <details key={w.uid} open={i === 0}>
+            <summary>
+              Stack of <Name text={`${w.uid}[${w.subtask}]`} /> on host {w.host}
+            </summary>
+            <pre>{w.stack}</pre>
+          </details>
+        ))}
       {(v.uid || v.command) && (
         <p class="next">
           {v.uid && <a href={to(["jobs", of.id], { operator: v.uid })}>Look at {v.uid}</a>}

@@ -2,11 +2,10 @@
 import { Graph, layout } from "dagre";
 
 export interface Wanted {
-  nodes: string[];
+  nodes: [id: string, height: number][];
   edges: [from: string, to: string][];
   down: boolean; // from top to bottom, for narrow screens
   width: number; // of a node
-  height: number;
 }
 
 export type Point = { x: number; y: number };
@@ -19,18 +18,18 @@ export interface Layout {
 }
 
 addEventListener("message", (e: MessageEvent<Wanted>) => {
-  const { nodes, edges, down, width, height } = e.data;
+  const { nodes, edges, down, width } = e.data;
   const g = new Graph();
   g.setGraph({ rankdir: down ? "TB" : "LR", nodesep: down ? 24 : 28, ranksep: down ? 46 : 84, marginx: 4, marginy: 14 });
   g.setDefaultEdgeLabel(() => ({}));
-  for (const n of nodes) {
+  for (const [n, height] of nodes) {
     g.setNode(n, { width, height });
   }
   for (const [from, to] of edges) {
     g.setEdge(from, to);
   }
   layout(g);
-  const corner = (n: string) => ({ x: g.node(n).x - width / 2, y: g.node(n).y - height / 2 });
+  const corner = (n: string) => ({ x: g.node(n).x - width / 2, y: g.node(n).y - g.node(n).height / 2 });
   const result: Layout = {
     width: g.graph().width,
     height: g.graph().height,

@@ -7,7 +7,7 @@ declare module "dagre" {
     setEdge(from: string, to: string): void;
     graph(): { width: number; height: number };
     nodes(): string[];
-    node(id: string): { x: number; y: number };
+    node(id: string): { x: number; y: number; height: number };
     edges(): { v: string; w: string }[];
     edge(e: { v: string; w: string }): { points: { x: number; y: number }[] };
   }

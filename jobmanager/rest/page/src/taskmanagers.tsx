@@ -183,13 +183,14 @@ function Blocked() {
   }
   return (
     <Card title="Blocked hosts" label="Blocked hosts">
-      <p class="note">Processes on them were lost again and again, so they get subtasks only if there is no other place.</p>
+      <p class="note">Processes were lost or a job has failed on them, so they get subtasks only if there is no other place.</p>
       <Table
         label="Blocked hosts"
         rows={value.hosts}
-        id={(h) => h.host}
+        id={(h) => JSON.stringify([h.host, h.peer, h.job, h.since])}
         columns={[
-          { name: "host", text: true, of: (h) => <Name text={h.host} /> },
+          { name: "host", text: true, of: (h) => <Name text={h.peer ? `${h.host} together with ${h.peer}` : h.host} /> },
+          { name: "for", text: true, of: (h) => (h.job ? <a href={to(["jobs", h.job])}>job {h.job.slice(0, 8)}</a> : "all jobs") },
           { name: "reason", text: true, of: (h) => h.reason },
           { name: "until", of: (h) => clock(h.until) },
           {

@@ -116,9 +116,9 @@ export function Table<T>({ columns, rows, id, chosen, label }: { columns: Column
 }
 
 /** Load shows how a subtask or operator spends its time. */
-export function Load({ busy, held }: { busy: number; held: number }) {
+export function Load({ busy, held, label }: { busy: number; held: number; label?: string }) {
   return (
-    <span class="load" role="img" aria-label={`busy ${percent(busy)}, back pressure ${percent(held)}`}>
+    <span class="load" role="img" aria-label={label || `busy ${percent(busy)}, back pressure ${percent(held)}`}>
       <i class="busy" style={{ width: width(busy) }} />
       <i class="held" style={{ width: width(Math.min(held, 1 - busy)) }} />
     </span>
