@@ -214,6 +214,13 @@ func (j *testJob) TakenOver(job.ID, int, int)                      {}
 func (j *testJob) NeedsChanged()                                   {}
 func (j *testJob) Ended(*jobmaster.Master, *ha.JobState, *api.Job) {}
 func (j *testJob) Place(taskmanagers.PlacementEvent)               {}
+func (j *testJob) MayStepDown() bool                               { return false }
+func (j *testJob) Checkpointed(job.ID)                             {}
+func (j *testJob) Waits() []api.Wait                               { return nil }
+
+func (j *testJob) ProbeStore(context.Context, string, *weirpb.ProbeStore) (problem string, known bool) {
+	return "", false
+}
 
 func (j *testJob) WantSlots(_ job.ID, r execgraph.RequestSlots) {
 	g := taskmanagers.Grant{Number: r.Number, Free: r.N}
