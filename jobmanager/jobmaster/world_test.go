@@ -23,6 +23,7 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/internal/network"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
@@ -149,6 +150,7 @@ func (j *testJob) start(id job.ID) {
 	w.check(err)
 	w.seq++
 	j.Master, err = jobmaster.New(jobmaster.Options{
+		Probes: new(loop.Calls),
 		Leader: j, Epoch: uint64(w.jobs.Epoch()), Jobs: w.jobs, Log: slog.New(slog.NewTextHandler(w, nil)),
 		ClusterID: "weir", AdoptionTimeout: time.Second, Stores: objstore.Parse, MaxSlots: func() int { return 2 },
 		CostlyWrites: true, Skips: w.skips,
