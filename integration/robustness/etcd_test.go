@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -164,6 +165,14 @@ func TestEtcdNoSpace(t *testing.T) {
 		b, err := io.ReadAll(r.Body)
 		return err == nil && r.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "etcdctl compaction")
 	})
+	c.AwaitJob(id, "waits for room in etcd", func(j *api.Job) bool {
+		return slices.ContainsFunc(j.Waits, func(w api.Wait) bool {
+			return w.Kind == api.KindHAStore && strings.Contains(w.Error, "etcdctl compaction")
+		})
+	})
+	if r := harness.Begin(t, "-m", c.REST[0], "describe", id).Await(); r.Code != 0 || !strings.Contains(r.Stdout, "NOSPACE") {
+		t.Errorf("describe does not say that etcd is full: %v", r)
+	}
 	c.awaitOutputGrowth(out)
 	if j := c.AwaitJob(id, "runs", harness.IsRunning); j.Restarts != 0 || j.Checkpoints.Failed != 0 {
 		t.Errorf("%d restarts, %d failed checkpoints: %+v", j.Restarts, j.Checkpoints.Failed, j.Failures)
