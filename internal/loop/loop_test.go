@@ -36,8 +36,8 @@ func (r *eventLog) expect(t *testing.T, want ...string) {
 	}
 }
 
-// start runs a loop that records what it handles.
-func start(t *testing.T, o Options[string]) (*Loop[string], *eventLog) {
+// startLoop runs a loop that records what it handles.
+func startLoop(t *testing.T, o Options[string]) (*Loop[string], *eventLog) {
 	t.Helper()
 	l, handled := New(o), &eventLog{}
 	go l.Run(t.Context(), handled.add)
@@ -105,7 +105,7 @@ func TestCapacity(t *testing.T) {
 
 func TestTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, handled := start(t, Options[string]{})
+		l, handled := startLoop(t, Options[string]{})
 		l.After(2*time.Second, "two")
 		l.After(time.Second, "one")
 		never := l.After(time.Second, "stopped")
@@ -155,7 +155,7 @@ func TestStopOfFiredTimer(t *testing.T) {
 
 func TestGoReturnsAsEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, handled := start(t, Options[string]{})
+		l, handled := startLoop(t, Options[string]{})
 		l.Go("upload", func(context.Context) string { time.Sleep(time.Second); return "uploaded" })
 		l.Go("upload", func(context.Context) string { time.Sleep(2 * time.Second); return "again" })
 		synctest.Wait()
@@ -268,7 +268,7 @@ func (c *manualClock) AfterFunc(_ time.Duration, f func()) func() bool {
 func TestOwnClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &manualClock{now: time.Unix(7, 0)}
-		l, handled := start(t, Options[string]{Clock: c})
+		l, handled := startLoop(t, Options[string]{Clock: c})
 		l.After(time.Hour, "tick")
 		if !l.Now().Equal(c.now) {
 			t.Errorf("now %v, want %v", l.Now(), c.now)
