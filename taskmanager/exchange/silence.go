@@ -53,7 +53,7 @@ func (p *peer) ping() {
 	}
 }
 
-// watchedReader counts all bytes as a sign of life, because a large frame may take longer than the
+// watchedReader counts all bytes as progress, because a large frame may take longer than the
 // timeout on a slow link.
 type watchedReader struct {
 	conn    io.Reader

@@ -234,7 +234,7 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 }
 
 // read passes the agent's messages to the loop. If the stream breaks, the worker fails. It
-// handles the signs of life itself, because the loop may be in the build function or in a store.
+// handles pings and pauses itself, because the loop may be in the build function or in a store.
 func (w *Worker) read(s grpc.BidiStreamingClient[weirpb.FromWorker, weirpb.ToWorker]) {
 	for {
 		m, err := s.Recv()
