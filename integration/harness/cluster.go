@@ -36,6 +36,10 @@ type Layout struct {
 // machine does not cause a job to restart.
 var LongTimeouts = []string{"heartbeat.timeout=1min", "high-availability.adoption-timeout=2min"}
 
+// longStallTimeout belongs to LongTimeouts. It is an environment variable because the daemons of
+// earlier releases ignore an unknown variable, but refuse an unknown flag. Layout.Settings overrides it.
+const longStallTimeout = "WEIR_JOBMANAGER_STALL_TIMEOUT=2min"
+
 // ShortTimeouts is a value for Layout.Settings, for a test that waits until a timeout has expired.
 var ShortTimeouts = []string{"heartbeat.timeout=5s", "high-availability.adoption-timeout=6s"}
 
@@ -102,6 +106,9 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 			"-D", "taskmanager.memory.process.size=" + cmp.Or(l.Memory, "512m"),
 		}
 		c.TaskManagers = append(c.TaskManagers, c.NewProcess(name, append(args, settings...)))
+	}
+	for _, p := range slices.Concat(c.JobManagers, c.TaskManagers) {
+		p.Env = append([]string{longStallTimeout}, p.Env...)
 	}
 	if !l.Late {
 		c.Start()
