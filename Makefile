@@ -121,7 +121,8 @@ mutants: tools
 
 SOAK = $(TEST),cluster,servers -count=1 -v -timeout 0
 chaos:
-	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -seed $(or $(SEED),0)
+	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -seed $(or $(SEED),0) \
+		-chaos-faults "$(NAMES)"
 
 operations:
 	$(SOAK) -run 'TestOperations$$' ./integration/robustness -operations-seeds $(or $(SEEDS),20) -operations-seed $(or $(SEED),0)

@@ -126,26 +126,6 @@ func parseEntry(text string) (key, number, id int, sum uint64, err error) {
 	return key, number, id, sum, errors.Join(bad[:]...)
 }
 
-// pausesOf returns the pauses between records that the ledger job has logged in dir, in
-// milliseconds and in ascending order.
-func pausesOf(dir string) (all []int, err error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*.pauses"))
-	for _, path := range files {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			return nil, err
-		}
-		for line := range strings.Lines(string(b)) {
-			var ms int
-			if _, err := fmt.Sscan(line, &ms); err == nil {
-				all = append(all, ms)
-			}
-		}
-	}
-	slices.Sort(all)
-	return all, err
-}
-
 // TestAudit checks that audit detects a single missing, duplicated, swapped or damaged record.
 func TestAudit(t *testing.T) {
 	const n = 5000

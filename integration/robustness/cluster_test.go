@@ -29,6 +29,9 @@ type layout struct {
 	local                            int  // if not 0, each TaskManager's data folder gets a file system of this many MiB
 	separateHosts                    bool // each TaskManager runs in its own network namespace
 	shortTimeouts                    bool // the test waits until a heartbeat or an adoption times out
+	// mounted is a folder, relative to high-availability.storageDir, of which each daemon gets its own
+	// mount. With "" there is none.
+	mounted string
 	// ha is the value of high-availability.type. If it is empty, the test starts an etcd cluster
 	// and the JobManagers use that.
 	ha string
@@ -44,9 +47,10 @@ type cluster struct {
 	journal     *journal
 	etcdProxies [][]*servers.Proxy
 	rpcProxies  [][]*servers.Proxy
-	disk        *disk   // holds high-availability.storageDir; nil if that is an ordinary folder
-	local       []*disk // hold the TaskManagers' data folders; an element is nil if mounting failed
-	hosts       *hosts  // the TaskManagers' network namespaces; nil if they have none
+	disk        *disk                       // holds high-availability.storageDir; nil if that is an ordinary folder
+	local       []*disk                     // hold the TaskManagers' data folders; an element is nil if mounting failed
+	hosts       *hosts                      // the TaskManagers' network namespaces; nil if they have none
+	mounts      map[*harness.Process]*mount // by daemon; nil without layout.mounted
 }
 
 // newCluster creates a harness.Cluster and adds the disks, etcd members, proxies and hosts that l
@@ -95,7 +99,13 @@ func newCluster(t testing.TB, l layout) *cluster {
 			p.Under, p.Args = c.hosts.wrapper(i), append(p.Args, "--host", c.hosts.address(i), "--insecure-no-auth")
 		}
 	}
-	t.Cleanup(c.Close) // the daemons must end before their disks, hosts and proxies
+	t.Cleanup(c.Close)   // the daemons must end before their disks, hosts and proxies
+	if l.mounted != "" { // mounts end before the daemons, which can't be killed while they wait for one
+		c.mounts = map[*harness.Process]*mount{}
+		for _, p := range slices.Concat(c.JobManagers, c.TaskManagers) {
+			c.mounts[p] = c.newMount(p, filepath.Join(c.Storage(), l.mounted))
+		}
+	}
 	if !l.late {
 		c.Start()
 	}

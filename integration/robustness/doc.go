@@ -7,10 +7,13 @@
 // that was the leader at that revision (checker_test.go). Each test also asserts that its fault
 // actually hit the intended target.
 //
-// Processes listen on free loopback ports. The exception is TestChaos, which runs each TaskManager
-// in its own network namespace so that it can cut them off from each other (hosts_test.go). A test
+// Processes listen on free loopback ports. Some tests instead run each TaskManager in its own
+// network namespace, so that they can cut them off from each other (hosts_test.go). A test
 // stops all its processes, and they die with the test binary if that is killed (Pdeathsig). A
 // failed test keeps its folder of logs and prints the path.
+//
+// TestChaos injects the faults of nemesis_test.go in random order, and most of them stay until the job
+// has published results again (chaosrun_test.go). The tests of sick_test.go inject one such fault each.
 //
 // TestOperations tests user commands: upgrades, stops, starts, repairs and deletions in a random
 // order must lose no result and leave no file behind (operations_test.go). Its job also moves to other

@@ -95,7 +95,7 @@ func TestEtcdQuorum(t *testing.T) {
 	for _, p := range c.etcd.members[:2] {
 		p.Kill(t)
 	}
-	c.JobManagers[old].AwaitLog(t, "the leadership is lost")
+	c.JobManagers[old].AwaitLog(t, "the leadership is lost: the lease was not renewed")
 	c.awaitOutputGrowth(out)
 	for _, p := range c.etcd.members[:2] {
 		p.Start(t)

@@ -140,7 +140,7 @@ func newFailingCluster(t *testing.T) *failingCluster {
 	id := c.Must("run", "-d", "-p", "2", "-D", "execution.checkpointing.interval=200ms",
 		harness.Binary(t, "./integration/robustness/jobs/ledger"), "--",
 		"--n", "1000000000", "--rate", "2000", "--failures", fmt.Sprint(failures),
-		"--out", filepath.Join(c.Dir, "out"), "--pauses", c.Dir).LastLine()
+		"--out", filepath.Join(c.Dir, "out"), "--failure-file", filepath.Join(c.Dir, "0.failures")).LastLine()
 	return &failingCluster{cluster: c, id: id}
 }
 

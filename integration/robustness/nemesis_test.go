@@ -7,85 +7,83 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
-	"testing"
-	"time"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 )
 
-// chaosRun holds the state of one run of TestChaos.
-type chaosRun struct {
-	*cluster
-	t        testing.TB
-	rng      *rand.Rand
-	id       string
-	injected map[string]int // counts the faults that took effect, by name
-	missed   map[string]int // counts the faults that had no effect, by name
-}
-
-// randomDuration returns a random duration between minSeconds and maxSeconds.
-func (h *chaosRun) randomDuration(minSeconds, maxSeconds float64) time.Duration {
-	return time.Duration((minSeconds + h.rng.Float64()*(maxSeconds-minSeconds)) * float64(time.Second))
-}
-
-// sleep waits for d, or until the test ends. Faults use it to last for a fixed time.
-func (h *chaosRun) sleep(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-h.t.Context().Done():
-	}
-}
-
-// nemesis is a kind of fault. Its inject function causes the fault and returns when the fault is
-// over. The result reports whether the fault hit its target: a partition, for example, counts only
-// if it blocked some traffic.
+// nemesis is a kind of fault.
 type nemesis struct {
-	name   string
-	smoke  bool // the fault is part of the short default run of TestChaos
+	name     string
+	smoke    bool                // the fault is part of the short default run of TestChaos
+	possible func(*cluster) bool // reports whether this machine can cause the fault; nil means yes
+	failures int                 // how many failures of the job the fault may cause
+	cause    string              // a regular expression for the first line of each of these failures
+	// inject causes the fault and returns when it is over. For a lasting fault it calls outlast before
+	// the repair. The result reports whether the fault hit its target: a partition, for example,
+	// counts only if it blocked some traffic.
 	inject func(h *chaosRun) bool
 }
 
+// These are the causes that Weir reports. Each shows how a fault was detected.
+const (
+	causeProcessEnded = `TaskManager \S+ was lost: .*its process has ended`
+	causeNoHeartbeat  = `TaskManager \S+ was lost: .*no heartbeat for`
+	causeNotBack      = `TaskManager \S+ was lost: .*did not come back in`
+	causeNotAdopted   = `no TaskManager has reported|has not registered with the new leader`
+	causeKilled       = `signal: killed`
+	causeEmptied      = causeKilled + `|its files in the data folder \S+ were deleted`
+	causeNoPings      = `has not responded for \S+ \(twice heartbeat.timeout\)`
+	causeSilentLink   = `has been silent for \S+ \(twice heartbeat.timeout\)`
+	causeStore        = `could not use the checkpoint store for \S+ \(jobmanager.stall-timeout\)`
+	causeSickHost     = `this host is sick`
+)
+
+func hasHosts(c *cluster) bool { return c.hosts != nil }
+func hasDisk(c *cluster) bool  { return c.disk != nil }
+
 // nemeses lists the faults that TestChaos chooses from.
 var nemeses = []nemesis{
-	{"leader killed", true, func(h *chaosRun) bool {
+	{name: "leader killed", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
 		h.JobManagers[old].Kill(h.t)
+		h.outlast()
 		h.awaitNewLeader(old, epoch)
 		h.JobManagers[old].Start(h.t)
 		return true
 	}},
-	{"leader stopped", true, func(h *chaosRun) bool {
+	{name: "leader stopped", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
 		h.JobManagers[old].Signal(h.t, syscall.SIGSTOP)
+		h.outlast()
 		h.awaitNewLeader(old, epoch)
 		h.JobManagers[old].Signal(h.t, syscall.SIGCONT)
 		h.awaitStandby(old)
 		return true
 	}},
-	{"leader stopped briefly", false, func(h *chaosRun) bool {
+	{name: "leader stopped briefly", inject: func(h *chaosRun) bool {
 		old, _ := h.Leader()
 		h.JobManagers[old].Signal(h.t, syscall.SIGSTOP)
 		h.sleep(h.randomDuration(0.5, 3))
 		h.JobManagers[old].Signal(h.t, syscall.SIGCONT)
 		return true
 	}},
-	{"leader without etcd", true, func(h *chaosRun) bool {
+	{name: "leader without etcd", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
 		before := h.heldTraffic(old)
 		h.applyPartition(partitions[h.rng.IntN(len(partitions))], old)
+		h.outlast()
 		h.awaitNewLeader(old, epoch)
 		hit := h.heldTraffic(old) > before
 		h.applyPartition(partition{}, old)
 		h.awaitStandby(old)
 		return hit
 	}},
-	{"leaders killed, one after the other", false, func(h *chaosRun) bool {
+	{name: "leaders killed, one after the other", inject: func(h *chaosRun) bool {
 		for range 2 + h.rng.IntN(3) {
 			old, epoch := h.Leader()
 			h.JobManagers[old].Kill(h.t)
@@ -94,7 +92,7 @@ var nemeses = []nemesis{
 		}
 		return true
 	}},
-	{"all JobManagers killed", false, func(h *chaosRun) bool {
+	{name: "all JobManagers killed", inject: func(h *chaosRun) bool {
 		for _, p := range h.JobManagers {
 			p.Kill(h.t)
 		}
@@ -104,26 +102,23 @@ var nemeses = []nemesis{
 		}
 		return true
 	}},
-	{"standby killed", false, func(h *chaosRun) bool {
+	{name: "standby killed", inject: func(h *chaosRun) bool {
 		old, _ := h.Leader()
 		n := (old + 1 + h.rng.IntN(len(h.JobManagers)-1)) % len(h.JobManagers)
 		h.JobManagers[n].Kill(h.t)
-		h.sleep(h.randomDuration(0.1, 2))
+		h.outlast()
 		h.JobManagers[n].Start(h.t)
 		return true
 	}},
-	{"TaskManager killed", true, func(h *chaosRun) bool {
+	{name: "TaskManager killed", smoke: true, failures: 1, cause: causeProcessEnded, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
-		if p == nil {
-			return false
-		}
 		p.Kill(h.t)
-		h.sleep(h.randomDuration(0, 2))
+		h.outlast()
 		p.Start(h.t)
 		return true
 	}},
-	{"TaskManagers killed, one after the other", false, func(h *chaosRun) bool {
-		for range 3 + h.rng.IntN(6) {
+	{name: "five TaskManagers killed in a row", failures: 5, cause: causeProcessEnded, inject: func(h *chaosRun) bool {
+		for range 5 {
 			p := h.TaskManagers[h.rng.IntN(len(h.TaskManagers))]
 			p.Kill(h.t)
 			h.sleep(h.randomDuration(0, 1))
@@ -131,82 +126,107 @@ var nemeses = []nemesis{
 		}
 		return true
 	}},
-	{"TaskManager stopped", false, func(h *chaosRun) bool {
+	{name: "TaskManager stopped", failures: 1, cause: causeNoHeartbeat, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
-		if p == nil {
-			return false
-		}
 		p.Signal(h.t, syscall.SIGSTOP)
-		h.sleep(h.randomDuration(1, 16))
+		h.outlast()
 		p.Signal(h.t, syscall.SIGCONT)
 		return true
 	}},
-	{"worker killed", true, func(h *chaosRun) bool {
+	{name: "worker killed", smoke: true, failures: 1, cause: causeKilled, inject: func(h *chaosRun) bool {
 		_, worker := h.pickWorker()
-		return worker != 0 && syscall.Kill(worker, syscall.SIGKILL) == nil
+		err := worker.Kill()
+		h.outlast()
+		return err == nil
 	}},
-	{"worker stopped", false, func(h *chaosRun) bool {
+	{name: "worker stopped", failures: 1, cause: causeNoPings, inject: func(h *chaosRun) bool {
 		_, worker := h.pickWorker()
-		if worker == 0 || syscall.Kill(worker, syscall.SIGSTOP) != nil {
-			return false
-		}
-		h.sleep(h.randomDuration(1, 9))
-		_ = syscall.Kill(worker, syscall.SIGCONT) // the worker may have been killed in the meantime
-		return true
+		err := worker.Signal(syscall.SIGSTOP)
+		h.outlast()
+		_ = worker.Signal(syscall.SIGCONT) // its TaskManager should have killed it
+		return err == nil
 	}},
-	{"TaskManager and leader killed", false, func(h *chaosRun) bool {
+	{name: "worker stopped briefly", inject: func(h *chaosRun) bool {
+		_, worker := h.pickWorker()
+		err := worker.Signal(syscall.SIGSTOP)
+		h.sleep(h.randomDuration(1, 4))
+		return errors.Join(err, worker.Signal(syscall.SIGCONT)) == nil
+	}},
+	{name: "TaskManager and leader killed", failures: 1, cause: causeProcessEnded + "|" + causeNotAdopted, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
-		old, epoch := h.Leader()
-		if p == nil {
-			return false
-		}
+		old, _ := h.Leader()
 		p.Kill(h.t)
 		h.JobManagers[old].Kill(h.t)
-		h.awaitNewLeader(old, epoch)
+		h.outlast()
 		p.Start(h.t)
 		h.JobManagers[old].Start(h.t)
 		return true
 	}},
-	{"TaskManager without JobManagers", false, func(h *chaosRun) bool {
-		row := h.rpcProxies[h.rng.IntN(len(h.rpcProxies))]
+	{name: "TaskManager without JobManagers", failures: 1, cause: causeNoHeartbeat + "|" + causeNotBack, inject: func(h *chaosRun) bool {
+		victim, _ := h.pickWorker()
+		row := h.rpcProxies[slices.Index(h.TaskManagers, victim)]
 		there, back := h.rng.IntN(3) != 0, h.rng.IntN(3) != 0
 		before, after := int64(0), int64(0)
 		for _, p := range row {
 			before += p.Held()
 			p.Silence(there || !back, back)
 		}
-		h.sleep(h.randomDuration(1.5, 9)) // long enough to block a heartbeat, which is sent every second
+		h.outlast()
 		for _, p := range row {
 			after += p.Held()
 			p.Heal()
 		}
 		return after > before
 	}},
-	{"hosts cut off from each other", true, func(h *chaosRun) bool {
-		j, err := h.Client.Job(h.t.Context(), h.id)
-		if h.hosts == nil || err != nil {
-			return false
+	{name: "TaskManager can't reconnect", failures: 1, cause: causeNotBack, inject: func(h *chaosRun) bool {
+		victim, _ := h.pickWorker()
+		row := h.rpcProxies[slices.Index(h.TaskManagers, victim)]
+		n := 0
+		for _, p := range row {
+			n += p.Cut(true)
 		}
-		all := slices.Sorted(maps.Keys(h.workersOf(j))) // these TaskManagers all exchange records
-		if len(all) < 2 {
-			return false
+		h.outlast()
+		for _, p := range row {
+			p.Heal()
 		}
-		a, b, both := all[0], all[1], h.rng.IntN(2) == 0
-		agent := h.TaskManagers[a].PID()
-		before := retransmissions(h.t, agent)
-		h.hosts.dropFrames(a, b, true)
-		if both {
-			h.hosts.dropFrames(b, a, true)
-		}
-		h.sleep(h.randomDuration(2, 15)) // a silent connection times out after ten seconds
-		hit := retransmissions(h.t, agent) > before
-		h.hosts.dropFrames(a, b, false)
-		if both {
-			h.hosts.dropFrames(b, a, false)
-		}
-		return hit
+		return n > 0
 	}},
-	{"connections reset", true, func(h *chaosRun) bool {
+	{name: "link silent", possible: hasHosts, failures: 1, cause: causeSilentLink, inject: func(h *chaosRun) bool {
+		return h.silenceLink(h.outlast)
+	}},
+	{name: "link silent briefly", smoke: true, possible: hasHosts, inject: func(h *chaosRun) bool {
+		return h.silenceLink(func() { h.sleep(h.randomDuration(1, 2.5)) })
+	}},
+	{name: "function fails on one host", failures: 2, cause: causeSickHost, inject: func(h *chaosRun) bool {
+		p, _ := h.pickWorker()
+		err := os.WriteFile(h.sickFile(p), nil, 0o600)
+		h.outlast()
+		return errors.Join(err, os.Remove(h.sickFile(p))) == nil
+	}},
+	{name: "data folder emptied, worker killed", failures: 1, cause: causeEmptied, inject: func(h *chaosRun) bool {
+		p, worker := h.pickWorker()
+		err := worker.Signal(syscall.SIGSTOP) // so that it does not fail twice
+		harness.Until(h.t, "the data folder is empty", func() bool {
+			return runTool("find", filepath.Join(h.Dir, p.Name), "-mindepth", "1", "-delete") == nil
+		})
+		_ = worker.Kill() // its TaskManager may have been faster
+		h.outlast()
+		return err == nil
+	}},
+	{name: "mount hangs on a TaskManager", failures: 1, cause: causeStore, inject: func(h *chaosRun) bool {
+		p, _ := h.pickWorker()
+		h.mounts[p].hang()
+		h.outlast()
+		h.mounts[p].heal()
+		return true
+	}},
+	{name: "mount hangs on the leader", inject: func(h *chaosRun) bool { return h.breakLeadersMount((*mount).hang) }},
+	{name: "leader can't write", inject: func(h *chaosRun) bool { return h.breakLeadersMount((*mount).refuseWrites) }},
+	{name: "checkpoint store hangs for all", inject: func(h *chaosRun) bool {
+		h.hangStore(func() { h.sleep(h.randomDuration(50, 70)) }) // beyond the deadline for one host
+		return true
+	}},
+	{name: "connections reset", smoke: true, inject: func(h *chaosRun) bool {
 		n := 0
 		for _, row := range h.rpcProxies {
 			for _, p := range row {
@@ -220,21 +240,21 @@ var nemeses = []nemesis{
 		}
 		return n > 0
 	}},
-	{"etcd member killed", true, func(h *chaosRun) bool {
+	{name: "etcd member killed", smoke: true, inject: func(h *chaosRun) bool {
 		p := h.etcd.members[h.rng.IntN(len(h.etcd.members))]
 		p.Kill(h.t)
-		h.sleep(h.randomDuration(0, 3))
+		h.outlast()
 		p.Start(h.t)
 		return true
 	}},
-	{"etcd member stopped", false, func(h *chaosRun) bool {
+	{name: "etcd member stopped", inject: func(h *chaosRun) bool {
 		p := h.etcd.members[h.etcd.leader()]
 		p.Signal(h.t, syscall.SIGSTOP)
-		h.sleep(h.randomDuration(0.5, 8))
+		h.outlast()
 		p.Signal(h.t, syscall.SIGCONT)
 		return true
 	}},
-	{"etcd without quorum", false, func(h *chaosRun) bool {
+	{name: "etcd without quorum", inject: func(h *chaosRun) bool {
 		n := h.rng.IntN(3)
 		for i := range 2 {
 			h.etcd.members[(n+i)%3].Kill(h.t)
@@ -245,7 +265,7 @@ var nemeses = []nemesis{
 		}
 		return true
 	}},
-	{"checkpoint store refuses", true, func(h *chaosRun) bool {
+	{name: "checkpoint store refuses", smoke: true, inject: func(h *chaosRun) bool {
 		// Create files with the names of the next checkpoints' folders, so that creating those
 		// folders fails. Moving the parent folder away would not affect processes that have it
 		// open.
@@ -279,13 +299,10 @@ var nemeses = []nemesis{
 		}
 		return h.failCheckpoint(plant, func() error { return nil }, removePlanted)
 	}},
-	{"checkpoint store full", true, func(h *chaosRun) bool {
-		return h.disk != nil && h.failCheckpoint(h.disk.fill, h.disk.fill, h.disk.empty)
+	{name: "checkpoint store full", smoke: true, possible: hasDisk, inject: func(h *chaosRun) bool {
+		return h.failCheckpoint(h.disk.fill, h.disk.fill, h.disk.empty)
 	}},
-	{"checkpoint store frozen", false, func(h *chaosRun) bool {
-		if h.disk == nil {
-			return false
-		}
+	{name: "checkpoint store frozen", possible: hasDisk, inject: func(h *chaosRun) bool {
 		if err := h.disk.freeze(h.randomDuration(1, 12)); err != nil {
 			h.t.Error(err)
 		}
@@ -293,21 +310,74 @@ var nemeses = []nemesis{
 	}},
 }
 
-// pickWorker picks a random subtask of the job, and returns its TaskManager and the pid of its
-// worker. It returns nil and 0 if it finds no running worker.
-func (h *chaosRun) pickWorker() (*harness.Process, int) {
-	j, err := h.Client.Job(h.t.Context(), h.id)
-	if err != nil || len(j.Vertices) == 0 {
-		return nil, 0
+// pickWorker picks a random worker of the job, and returns it with its TaskManager.
+func (h *chaosRun) pickWorker() (*harness.Process, *os.Process) {
+	workers := h.mustWorkersOf(h.running())
+	i := slices.Sorted(maps.Keys(workers))[h.rng.IntN(len(workers))]
+	if workers[i] == 0 {
+		h.t.Fatalf("the job has no worker on %s", h.TaskManagers[i].Name)
 	}
-	v := j.Vertices[h.rng.IntN(len(j.Vertices))]
-	s := v.Subtasks[h.rng.IntN(len(v.Subtasks))]
-	for _, p := range h.TaskManagers {
-		if p.Running() && p.PID() == s.TaskManagerPID && s.WorkerPID != 0 {
-			return p, s.WorkerPID
+	worker, err := os.FindProcess(workers[i])
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.t.Logf("    on %s", h.TaskManagers[i].Name)
+	return h.TaskManagers[i], worker
+}
+
+// silenceLink drops the packets between two workers, in one or both directions, until wait returns.
+func (h *chaosRun) silenceLink(wait func()) bool {
+	all := slices.Sorted(maps.Keys(h.workersOf(h.running()))) // these TaskManagers all exchange records
+	if len(all) < 2 {
+		return false
+	}
+	a, b, both := all[0], all[1], h.rng.IntN(2) == 0
+	h.t.Logf("    from %s to %s, and back: %v", h.TaskManagers[a].Name, h.TaskManagers[b].Name, both)
+	drop := func(lost bool) {
+		h.hosts.dropFrames(a, b, lost)
+		if both {
+			h.hosts.dropFrames(b, a, lost)
 		}
 	}
-	return nil, 0
+	agent := h.TaskManagers[a].PID()
+	before := retransmissions(h.t, agent)
+	drop(true)
+	wait()
+	harness.Until(h.t, "a packet is lost", func() bool { return retransmissions(h.t, agent) > before })
+	drop(false)
+	return true
+}
+
+// breakLeadersMount applies a lasting fault to the leader's mount of the storage folder. It reports
+// whether another JobManager has taken over.
+func (h *chaosRun) breakLeadersMount(fault func(*mount)) bool {
+	old, _ := h.Leader()
+	m := h.mounts[h.JobManagers[old]]
+	fault(m)
+	h.outlast()
+	m.heal()
+	next, _ := h.Leader()
+	return next != old
+}
+
+// hangStore blocks the storage folder for all daemons until wait returns. It checks that neither the
+// job nor the leadership moves.
+func (h *chaosRun) hangStore(wait func()) {
+	workers := h.workersOf(h.running())
+	_, epoch := h.Leader()
+	for _, m := range h.mounts {
+		m.hang()
+	}
+	wait()
+	for _, m := range h.mounts {
+		m.heal()
+	}
+	if now := h.workersOf(h.running()); !maps.Equal(now, workers) {
+		h.violate("the job has moved from the workers %v to %v", workers, now)
+	}
+	if _, now := h.Leader(); now != epoch {
+		h.violate("the leader has changed")
+	}
 }
 
 // failCheckpoint makes a checkpoint fail. It calls breakStore, calls keepBroken repeatedly until a
@@ -342,26 +412,4 @@ func (h *chaosRun) failCheckpoint(breakStore, keepBroken, repair func() error) b
 		h.t.Error(err)
 	}
 	return true
-}
-
-// awaitProgress waits until the job completes a new checkpoint or finishes. It fails the test if
-// the job ends in any other state. The argument names the preceding fault in messages.
-func (h *chaosRun) awaitProgress(after string) {
-	h.t.Helper()
-	first := uint64(0)
-	harness.Until(h.t, "the job has a checkpoint after: "+after, func() bool {
-		j, err := h.Client.Job(h.t.Context(), h.id)
-		switch {
-		case err != nil || j.LastCheckpoint == nil:
-			return false
-		case api.Terminal(j.State):
-			if j.State != api.StateFinished {
-				h.t.Fatalf("the job is %s after: %s\n%+v", j.State, after, j.Failures)
-			}
-			return true
-		case first == 0:
-			first = j.LastCheckpoint.ID
-		}
-		return j.LastCheckpoint.ID > first
-	})
 }

@@ -78,6 +78,7 @@ func TestPartitions(t *testing.T) {
 		if c.heldTraffic(old) == before {
 			t.Errorf("round %d, %s: the partition blocked no traffic", i, p.name)
 		}
+		c.JobManagers[old].AwaitLog(t, "the lease was not renewed")
 		c.applyPartition(partition{}, old)
 		c.awaitStandby(old)
 		c.AwaitTaskManagers(len(c.TaskManagers))

@@ -4,17 +4,15 @@
 //
 // The input is a pure function of the ids, so a test can tell from the files whether a record is
 // missing, duplicated or damaged. The checksums also reveal if the keyed state ever disagreed with
-// the published lines. With --pauses, the job also logs the periods in which no records arrived.
+// the published lines.
 package main
 
 import (
-	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
 	"os"
-	"time"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/file"
@@ -41,50 +39,56 @@ func build(env *weir.Env) error {
 	n := flags.Int64("n", 100_000, "number of `records`")
 	rate := flags.Float64("rate", 10_000, "`records` a second")
 	out := flags.String("out", "", "`folder` that entries are written to")
-	pauses := flags.String("pauses", "", "`folder` that pauses between records are written to; none = they are not")
+	pipelines := flags.Int("pipelines", 1, "`number` of equal pipelines; all but the first append -1, -2, … to --out")
 	sabotage := flags.String("sabotage", "", "what is done to one entry, to see that it is noticed: drop, double or swap")
 	failures := flags.Int("failures", 0,
 		"`times` that the job is restarted: first half because its process ends, then because a record is refused")
+	failureFile := flags.String("failure-file", "", "`file` that counts these failures")
+	sickly := flags.Bool("sickly", false, "the first pipeline fails in a worker whose $LEDGER_SICK_IF names a file that exists")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
 	}
 	env.SetName("ledger")
-	env.From("numbers", generator.Range(*n, func(i uint64) uint64 { return i }, generator.Rate(*rate))).
-		KeyBy(func(id uint64) uint64 { return id % keys }).
-		Process("number", func(s *weir.Setup) *numberer {
-			beats := ""
-			if *pauses != "" {
-				beats = fmt.Sprintf("%s/%d", *pauses, s.Subtask())
-			}
-			n := &numberer{last: s.Value[keyState]("last"), sabotage: *sabotage, path: beats}
-			if s.Subtask() == 0 {
-				n.failures = *failures
-			}
-			return n
-		}).
-		To("out", file.Sink(*out, func(line []byte, e entry) []byte {
-			return fmt.Appendf(line, "%d %d %d %d\n", e.Key, e.N, e.ID, e.Sum)
-		}))
+	for pipeline := range *pipelines {
+		suffix := ""
+		if pipeline > 0 {
+			suffix = fmt.Sprint("-", pipeline)
+		}
+		env.From("numbers"+suffix, generator.Range(*n, func(i uint64) uint64 { return i }, generator.Rate(*rate))).
+			KeyBy(func(id uint64) uint64 { return id % keys }).
+			Process("number"+suffix, func(s *weir.Setup) *numberer {
+				n := &numberer{last: s.Value[keyState]("last"), sabotage: *sabotage, failureFile: *failureFile}
+				if pipeline == 0 && *sickly {
+					n.sickIf = os.Getenv("LEDGER_SICK_IF")
+				}
+				if s.Subtask() == 0 {
+					n.failures = *failures
+				}
+				return n
+			}).
+			To("out"+suffix, file.Sink(*out+suffix, func(line []byte, e entry) []byte {
+				return fmt.Appendf(line, "%d %d %d %d\n", e.Key, e.N, e.ID, e.Sum)
+			}))
+	}
 	return nil
 }
 
 // numberer numbers the records of each key.
 type numberer struct {
-	last     *weir.Value[keyState]
-	sabotage string
-	failures int // the total number of failures to cause
-	records  int // the number of records that this attempt has processed
-	path     string
-	seen     time.Time // when the last record arrived; later attempts read it from the beat file
-	written  time.Time
-	beat     *os.File
-	pauses   *os.File
+	last        *weir.Value[keyState]
+	sabotage    string
+	failures    int // the total number of failures to cause
+	records     int // the number of records that this attempt has processed
+	failureFile string
+	sickIf      string // each record fails while this file exists
 }
 
 // Process implements weir.KeyedOperator.
 func (p *numberer) Process(ctx *weir.Ctx[uint64], id uint64, out *weir.Collector[entry]) error {
-	if err := p.trackPause(time.Now()); err != nil {
-		return err
+	if p.sickIf != "" {
+		if _, err := os.Stat(p.sickIf); err == nil {
+			return errors.New("this host is sick")
+		}
 	}
 	if p.records++; p.records%lifetime == 0 && p.failures > 0 {
 		if err := p.fail(); err != nil {
@@ -109,59 +113,13 @@ func (p *numberer) Process(ctx *weir.Ctx[uint64], id uint64, out *weir.Collector
 	return nil
 }
 
-const (
-	minPause     = 100 * time.Millisecond // shorter pauses are not logged
-	beatInterval = 10 * time.Millisecond
-)
-
-// trackPause is called for each record. It appends the time since the previous record to the pauses
-// file if that time is at least minPause. It also saves the current time in the beat file, so that
-// the next attempt can measure a pause that spans a restart.
-func (p *numberer) trackPause(now time.Time) (err error) {
-	if p.path == "" {
-		return nil
-	}
-	if p.beat == nil {
-		if p.beat, err = os.OpenFile(p.path+".beat", os.O_CREATE|os.O_RDWR, 0o600); err != nil {
-			return err
-		}
-		if p.pauses, err = os.OpenFile(p.path+".pauses", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
-			return err
-		}
-		var b [8]byte
-		if _, err := p.beat.ReadAt(b[:], 0); err == nil { // an earlier attempt saved a time
-			p.seen = time.Unix(0, int64(binary.LittleEndian.Uint64(b[:])))
-		}
-	}
-	if gap := now.Sub(p.seen); !p.seen.IsZero() && gap >= minPause {
-		if _, err := fmt.Fprintln(p.pauses, gap.Milliseconds()); err != nil {
-			return err
-		}
-	}
-	p.seen = now
-	if now.Sub(p.written) < beatInterval {
-		return nil
-	}
-	p.written = now
-	_, err = p.beat.WriteAt(binary.LittleEndian.AppendUint64(nil, uint64(now.UnixNano())), 0)
-	return err
-}
-
-// Close closes the files.
-func (p *numberer) Close() error {
-	if p.beat == nil || p.pauses == nil {
-		return nil
-	}
-	return errors.Join(p.beat.Close(), p.pauses.Close())
-}
-
 // lifetime is the number of records that subtask 0 processes before it causes a failure.
 const lifetime = 100
 
 // fail makes the attempt fail, unless the job has already failed p.failures times. A file counts
 // the failures across attempts, so a test can delete the file to cause another series.
 func (p *numberer) fail() error {
-	b, err := os.ReadFile(p.path + ".failures")
+	b, err := os.ReadFile(p.failureFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -169,7 +127,7 @@ func (p *numberer) fail() error {
 	if done >= p.failures {
 		return nil
 	}
-	if err := os.WriteFile(p.path+".failures", append(b, '.'), 0o600); err != nil {
+	if err := os.WriteFile(p.failureFile, append(b, '.'), 0o600); err != nil {
 		return err
 	}
 	if done < p.failures/2 {
