@@ -36,7 +36,7 @@ var faults = []fault{
 	{"files", nil, api.StateFailed, []string{"too many open files"}},
 	{"memory", nil, api.StateFailed, []string{"out of memory"}},
 	{"spin", []string{"-D", "execution.checkpointing.timeout=2s",
-		"-D", "execution.checkpointing.tolerable-failed-checkpoints=0"}, api.StateFailed, nil},
+		"-D", "execution.checkpointing.tolerable-failed-checkpoints=0"}, api.StateFailed, []string{"the last: expired"}},
 	{"flood", nil, api.StateFinished, nil},
 }
 

@@ -171,7 +171,11 @@ func TestTwoHosts(t *testing.T) {
 			t.Errorf("%d restarts after %d losses: %+v", j.Restarts, i+1, j.Failures)
 		}
 	}
+	if text := fmt.Sprintf("%+v", j.Failures); !strings.Contains(text, "no heartbeat for 3s") {
+		t.Errorf("no failure names the heartbeat timeout: %s", text)
+	}
 	if s := runWeir("cluster", "blocklist"); !strings.Contains(s.Stdout, h.address(1)) ||
+		!strings.Contains(s.Stdout, "processes on it were lost") ||
 		strings.Contains(s.Stdout, h.address(0)) {
 		t.Errorf("want only the lost host on the blocklist: %v", s)
 	}

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -225,8 +224,8 @@ func testOtherProtocol(t *testing.T, c *harness.Cluster) {
 	}
 }
 
-// TestStubborn cancels a job whose user function blocks forever. It checks that the TaskManager
-// kills the worker and frees the slot.
+// TestStubborn cancels a job whose user function blocks forever. It checks that the call is named
+// before that, and that the TaskManager kills the worker and frees the slot.
 func TestStubborn(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1})
@@ -236,10 +235,13 @@ func TestStubborn(t *testing.T) {
 	pid := harness.WorkerPID(t, j)
 	// The function blocks at record 1000, after half a second. From then on, no checkpoint
 	// completes.
-	c.AwaitJob(id, "has a stuck checkpoint", func(j *api.Job) bool {
-		h := j.Checkpoints.History
-		return len(h) > 0 && h[0].Status == api.CheckpointInProgress && time.Since(h[0].TriggeredAt) > time.Second
-	})
+	j = c.AwaitJob(id, "names the call", func(j *api.Job) bool { return len(j.Waits) > 0 && j.Waits[0].Stack != "" })
+	if w := j.Waits[0]; w.UID != "count" || w.Host == "" || j.Restarts != 0 {
+		t.Errorf("after %d restarts the job waits for %+v", j.Restarts, w)
+	}
+	if s := c.Must("describe", id); !strings.Contains(s.Stdout, "main.(*counter).Process") {
+		t.Errorf("describe does not show the stack of the call: %v", s)
+	}
 	if s := c.Must("cancel", id, "--timeout", "50s"); !strings.Contains(s.Stderr, "CANCELED") {
 		t.Errorf("cancel: %v", s)
 	}
