@@ -39,7 +39,8 @@ func (w *world) justified(cause string) bool {
 	case says("could not use the checkpoint store"):
 		return had(SickMount, SickHostMount)
 	case says("checkpoints failed one after the other"):
-		return sessions || stores || w.LeaderChanges > 0 || w.LostMessages > 0 || w.Delayed > 0
+		messages := w.LostMessages > 0 || w.Delayed > 0 || w.concurrent > 1 // the network reorders concurrent barriers
+		return sessions || stores || messages || w.LeaderChanges > 0
 	}
 	return false
 }
