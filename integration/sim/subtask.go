@@ -476,7 +476,9 @@ func (s *subtask) cut(id stream.CheckpointID) coordinator.Acked {
 // one merged run.
 func (s *subtask) cutCounts(id stream.CheckpointID) {
 	content := map[int]int{}
-	if s.w.chance(0.25) || s.mustRepair() && !s.w.unrepairable {
+	merges := s.w.chance(0.25) || s.mustRepair()
+	damaged := func(r *metapb.Run) bool { return s.w.store.damaged(r.Files[0].Name) }
+	if merges && !(s.w.unrepairable && slices.ContainsFunc(s.runs, damaged)) {
 		for _, run := range s.runs {
 			s.stillReads = append(s.stillReads, run.Files[0].Name)
 			if s.w.Mutant == DeleteOwn {
