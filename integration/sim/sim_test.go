@@ -67,7 +67,7 @@ func TestSeeds(t *testing.T) {
 		"verifications":                     sum.Proofs,
 		"phases":                            sum.Phases,
 		"repairs":                           sum.Repairs,
-		"restores of a damaged file":        sum.DamagedRestores,
+		"restores of a damaged file":        2 * sum.DamagedRestores,
 		"savepoints that find damage":       10 * sum.DamagedCopies,
 		"missing folders":                   sum.MissingFolders,
 		"held pointers":                     sum.Held,
