@@ -2,6 +2,7 @@ package api
 
 import (
 	"math"
+	"strings"
 	"time"
 )
 
@@ -154,6 +155,9 @@ func (j *Job) Flow(now time.Time) *Flow {
 		}
 	}
 	f.Limit = f.findLimit(j.keepsFailing(now))
+	if f.Limit.Cause == CauseStopped && !Terminal(j.State) && j.State != StateRunning {
+		f.Limit.Detail = strings.TrimSpace(j.stateSince() + " " + f.Limit.Detail)
+	}
 	return f
 }
 

@@ -120,6 +120,9 @@ func (f *Flow) notRunningLimit() Limit {
 			f.Subtasks)
 	default:
 		v.Text = fmt.Sprintf("The job is %s: %d of %d subtasks run.", strings.ToLower(f.State), f.Running, f.Subtasks)
+		if f.State == "RECONCILING" {
+			v.Detail = "A new leader reads its checkpoints, and waits for the reports of its TaskManagers."
+		}
 	}
 	return v
 }

@@ -140,3 +140,11 @@ func TestLimitOfJobThatDoesNotRun(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitForSlotsHasItsTime(t *testing.T) {
+	since := time.Date(2026, 3, 2, 9, 14, 7, 0, time.UTC)
+	j := Job{State: StateRestarting, Slots: &SlotsWanted{Wanted: 2}, States: []StateSince{{StateRestarting, since}}}
+	if got := j.Flow(since).Limit.Detail; !strings.HasPrefix(got, "It has been RESTARTING since 2026-03-02 09:14:07 UTC. Start") {
+		t.Error(got)
+	}
+}

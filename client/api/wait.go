@@ -161,6 +161,15 @@ func sentences(waits []Wait) (text string) {
 
 func clock(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
 
+// stateSince says since when the job has been in its state, if that is known.
+func (j *Job) stateSince() string {
+	i := slices.IndexFunc(j.States, func(s StateSince) bool { return s.State == j.State })
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("It has been %s since %s.", j.State, clock(j.States[i].Since))
+}
+
 // waitLimit describes the first of f.Waits. It also names the others, and a series of failures.
 func (f *Flow) waitLimit(series []Failure) Limit {
 	w := &f.Waits[0]
