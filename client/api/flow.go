@@ -109,6 +109,8 @@ type OperatorLoad struct {
 	behind string
 	// stuck is a subtask that is fully busy without moving a record, or nil.
 	stuck *Subtask
+	// largestBusy is the fraction of time in which the subtask Largest is busy.
+	largestBusy float64
 }
 
 // Summary returns the job's entry for a list of jobs.
@@ -233,7 +235,7 @@ func (v *Vertex) load(now time.Time, ended bool) OperatorLoad {
 		l.ReadRate += rate
 		l.WriteRate += m.WriteRate
 		if rate > maxRate {
-			maxRate, l.Largest = rate, s.Index
+			maxRate, l.Largest, l.largestBusy = rate, s.Index, m.BusyRatio
 		}
 		l.Busy += m.BusyRatio
 		l.Backpressured += m.BackpressuredRatio

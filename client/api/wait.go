@@ -29,7 +29,7 @@ const (
 	KindCanceling    = "canceling"
 	KindBusy         = "busy"   // it finishes no record, and its program does not name the call
 	KindOutput       = "output" // it can't pass on records, although no subtask is busy
-	KindAck          = "ack"    // a checkpoint waits for it, and no record moves
+	KindAck          = "ack"    // a checkpoint waits for it, although its pipeline is not busy
 )
 
 // LongCall is the time after which a call of any operator is a Wait, and has a stack.
@@ -110,7 +110,7 @@ func (w *Wait) explain() (what, hint string) {
 			"No subtask behind it is busy: look at the network between the hosts, and at asynchronous calls."
 	case KindAck:
 		return "A checkpoint has been waiting for " + subtask,
-			"No records move there. The subtask waits for a barrier from its inputs, or writes its state."
+			"The subtask waits for a barrier from its inputs, or writes its state to its disk and the checkpoint store."
 	}
 	who := cmp.Or(map[string]string{KindSink: "Sink", KindSource: "Source"}[w.Kind], "Operator") + " " + w.UID
 	switch {

@@ -77,3 +77,14 @@ func TestLongCallIsNoSkew(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+// Neither is a slow host, whose subtask gets through fewer records than the other one.
+func TestSlowHostIsNoSkew(t *testing.T) {
+	j := Job{State: StateRunning, Vertices: []Vertex{
+		runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 10)),
+		runningVertex(2, "b", KindTransform, 1, loadMetrics(.1, 0, 9), loadMetrics(1, 0, 1)),
+	}}
+	if v := j.Flow(time.Now()).Limit; v.Cause != CauseHost || *v.Subtask != 1 {
+		t.Errorf("%+v", v)
+	}
+}

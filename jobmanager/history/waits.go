@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -76,6 +77,7 @@ type waitFinder struct {
 	silent, operators, changing []api.Wait
 	backpressured               []job.SubtaskID
 	active                      map[job.VertexID]bool // a subtask works, or has moved records lately
+	loaded                      bool                  // a subtask is busy most of the time, which explains slow checkpoints
 }
 
 // inspect adds what a live attempt waits for.
@@ -106,6 +108,7 @@ func (f *waitFinder) inspect(x *execgraph.Execution) {
 		f.operators = append(f.operators, f.wait(api.KindBusy, x, s.Yielded))
 	case s.Reported.Sub(s.Moved) < stillAfter || s.Yielded.Before(s.Reported):
 		f.active[x.Subtask.Vertex] = true
+		f.loaded = f.loaded || s.Rate((*weirpb.Counters).GetBusyMs) > 500
 	case s.Backpressured:
 		f.backpressured = append(f.backpressured, x.Subtask)
 	}
@@ -146,7 +149,8 @@ func (f *waitFinder) startingWorkers() (all []api.Wait) {
 }
 
 // stillRegions returns the waits in regions where no subtask works: the subtasks that can't pass on
-// their records, or else those that a checkpoint waits for.
+// their records, or else those that a checkpoint waits for. In a job without load, the latter count even if
+// records move, because its results wait for that checkpoint.
 func (f *waitFinder) stillRegions(parts partsFunc) (all []api.Wait) {
 	active := map[int]bool{}
 	for v := range f.active {
@@ -168,7 +172,7 @@ func (f *waitFinder) stillRegions(parts partsFunc) (all []api.Wait) {
 		return all
 	}
 	for _, p := range parts(f.checkpoints.id) {
-		if x, ok := f.g.Execution(p.Subtask); ok && p.AckedAt.IsZero() && !active[f.g.RegionOf(p.Subtask.Vertex)] {
+		if x, ok := f.g.Execution(p.Subtask); ok && p.AckedAt.IsZero() && !(f.loaded && active[f.g.RegionOf(p.Subtask.Vertex)]) {
 			all = append(all, f.wait(api.KindAck, &x, f.checkpoints.pending))
 		}
 	}

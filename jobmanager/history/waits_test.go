@@ -57,6 +57,7 @@ func TestStandstills(t *testing.T) {
 		{execgraph.Deploying, "", "", false, "deploying in on h for 40 s"},
 		{execgraph.Initializing, "busy", "busy", false, "initializing in on h for 40 s"},
 		{running, "moves", "moves", true, ""},
+		{running, "idle", "trickles", true, "ack count on h for 40 s"},
 		{running, "idle", "idle", false, ""},
 		{running, "freezes", "freezes", false, "silent-worker  on h for 10 s"},
 		{running, "blocked", "busy", true, "busy count on h for 40 s"},
@@ -104,6 +105,8 @@ func reportAfter(seconds uint64, x job.Execution, does string) *weirpb.Report {
 		c.BusyMs = 1000 * seconds
 	case "idle":
 		c.IdleMs = 1000 * seconds
+	case "trickles":
+		c.IdleMs, c.RecordsIn = 1000*seconds, seconds
 	case "blocked":
 		c.BackpressuredMs = 1000 * seconds
 	default:
