@@ -24,7 +24,11 @@ func (d *Dispatcher) keepSlots(l *metapb.Lineage) {
 	switch u := lineage.Last(l); {
 	case u == nil:
 	case lineage.InProgress(l) != nil:
-		d.pool.Keep(l.Id, successionOf(u))
+		s := successionOf(u)
+		d.pool.Keep(l.Id, s)
+		if d.jobTable.get(s.New).phase < jobEnded {
+			d.stepPlacement(taskmanagers.JobUpgraded{Old: s.Old, New: s.New})
+		}
 		d.grant()
 	case l.JobId == lineage.RestartID(u) && d.jobTable.get(job.ID(l.JobId)).phase < jobEnded:
 	case d.pool.StopKeeping(l.Id):

@@ -111,7 +111,14 @@ func (c *Core) workerEnded(e WorkerEnded) {
 	again := c.notePlace("", at)
 	c.state.Counted, c.state.Hang, c.probing = hang, hang, false
 	// Stuck subtasks are known one by one. The end of a process needs a single record in work.
-	if hang && c.attempts[at.Region].careful || exclusive && len(e.Records) == 1 {
+	known := hang && c.attempts[at.Region].careful || exclusive && len(e.Records) == 1
+	switch {
+	case (known || again && e.Kind != metapb.FailedRecord_KIND_UNSPECIFIED) && c.tryElsewhere("", at):
+		c.emit(Excuse{})
+		for _, r := range e.Records {
+			c.noteSuspect(r)
+		}
+	case known:
 		c.judge(e.Records, at)
 	}
 	if again || c.state.Careful || e.Kind != metapb.FailedRecord_KIND_UNSPECIFIED {
@@ -125,9 +132,6 @@ func (c *Core) judge(records []*metapb.FailedRecord, at Attempt) {
 	earlier := slices.Clone(c.state.Suspects)
 	for _, r := range records {
 		c.noteSuspect(r)
-	}
-	if len(records) > 0 && c.tryElsewhere("", at) {
-		return
 	}
 	i := slices.IndexFunc(records, func(r *metapb.FailedRecord) bool { return slices.Contains(earlier, identity(r)) })
 	if i >= 0 {

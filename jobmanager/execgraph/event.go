@@ -84,6 +84,7 @@ type WorkerExited struct {
 	Stalled     bool // its start has made no progress within the deadline
 	// Unresponsive is set if the worker was killed because it has not answered pings.
 	Unresponsive bool
+	Excused      bool // see Failure
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID

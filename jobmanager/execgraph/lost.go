@@ -83,18 +83,25 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	}
 	f := Failure{
 		Time: s.now, Seen: seen, TaskManager: w.TaskManager, Host: w.Host, Cause: exit.Reason,
-		Local: !w.Ready || exit.Unresponsive, Stalled: exit.Stalled,
+		Local: !w.Ready || exit.Unresponsive, Stalled: exit.Stalled, Excused: exit.Excused,
 	}
 	if len(gone) == 1 {
 		f.Subtask = &gone[0]
 	}
+	// Other workers often notice a lost worker first, and fail with a broken connection. In
+	// that case, make the lost worker the root cause. Don't do so if the worker was killed for
+	// ignoring its cancellation, because then it exited after the failure.
+	var noticed []*region
 	for _, r := range hit {
-		// Other workers often notice a lost worker first, and fail with a broken connection. In
-		// that case, make the lost worker the root cause. Don't do so if the worker was killed for
-		// ignoring its cancellation, because then it exited after the failure.
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
-			r.cause = rootCause(f, r.cause)
+			noticed = append(noticed, r)
+			if r.cause.Time.Before(f.Time) { // clients tell from equal times that this is one failure
+				f.Time = r.cause.Time
+			}
 		}
+	}
+	for _, r := range noticed {
+		r.cause = rootCause(f, r.cause)
 	}
 	s.failRegions(hit, f, exit.UserError && (len(gone) > 0 || !s.hasRun()))
 	for _, r := range hit {
@@ -103,12 +110,11 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 }
 
 // rootCause combines two failures: the root cause, and the failure that was noticed first. It
-// returns the root cause with the time of the earlier failure. The earlier failure and its
-// consequences are listed in Others.
+// returns the root cause, with the earlier failure and its consequences in Others.
 func rootCause(root, first Failure) Failure {
 	others := first.Others
 	first.Others = nil
-	root.Time, root.Others = first.Time, append([]Failure{first}, others[:min(len(others), maxOtherFailures-1)]...)
+	root.Others = append([]Failure{first}, others[:min(len(others), maxOtherFailures-1)]...)
 	return root
 }
 

@@ -144,10 +144,11 @@ func (c *Core) diagnoseFailures(event execgraph.Event) execgraph.Event {
 		c.diagnoseStatus(&e)
 		return e
 	case execgraph.WorkerExited:
-		c.diagnoseExit(e)
+		c.diagnoseExit(&e)
+		return e
 	case execgraph.Registered:
-		for _, x := range e.Exited {
-			c.diagnoseExit(x)
+		for i := range e.Exited {
+			c.diagnoseExit(&e.Exited[i])
 		}
 		for i := range e.Executions {
 			c.diagnoseStatus(&e.Executions[i])
@@ -198,8 +199,9 @@ func (c *Core) diagnoseStatus(s *execgraph.Status) {
 	}
 }
 
-// diagnoseExit passes the end of the job's current worker on a TaskManager to the diagnosis.
-func (c *Core) diagnoseExit(w execgraph.WorkerExited) {
+// diagnoseExit passes the end of the job's current worker on a TaskManager to the diagnosis, and adds
+// the verdict to w.
+func (c *Core) diagnoseExit(w *execgraph.WorkerExited) {
 	if mine, ok := c.Graph.WorkerOn(w.TaskManager); !ok || mine.ID != w.ID || w.UserError {
 		return
 	}
@@ -221,7 +223,7 @@ func (c *Core) diagnoseExit(w execgraph.WorkerExited) {
 			e.Attempts[0], e.Attempts[i] = e.Attempts[i], e.Attempts[0]
 		}
 	}
-	c.diagnose(e)
+	w.Excused = c.diagnose(e).excused
 }
 
 // diagnoseCheckpoint passes the end of a checkpoint to the diagnosis.
@@ -241,6 +243,7 @@ func (c *Core) diagnoseCheckpoint(info coordinator.Info) {
 func (c *Core) persistSkip(k *metapb.Skip, then func(error)) {
 	k.JobId, k.SkippedAtMs, k.Folder = string(c.state.ID), c.now.UnixMilli(), c.cfg.SkippedDir
 	c.skipWrites++
+	c.hosts.blamed, c.hosts.skipped = true, true
 	c.write(k, func(err error) {
 		if c.skipWrites--; c.skipWrites == 0 {
 			c.queue, c.afterSkips = append(c.queue, c.afterSkips...), nil

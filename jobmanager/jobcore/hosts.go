@@ -22,7 +22,8 @@ type hostHealth struct {
 	waitingSince time.Time // the last storecheck.Waiting
 	incident     int       // the last one that was reported to the blocklist
 	// These hold until a checkpoint completes.
-	blamed    bool            // a JobFailed was emitted
+	blamed    bool            // a JobRecovered is due
+	skipped   bool            // a record was skipped
 	declining map[string]bool // TaskManagers on which subtasks have declined checkpoints
 }
 
@@ -126,8 +127,10 @@ func (c *Core) observeCheckpoint(info coordinator.Info) {
 		clear(c.hosts.declining)
 		// A checkpoint may complete after its subtasks have failed.
 		if state, _ := c.Graph.State(); c.hosts.blamed && state == execgraph.Running {
-			c.hosts.blamed = false
-			c.emit(taskmanagers.JobRecovered{Job: c.state.ID, TaskManagers: slices.Sorted(maps.Keys(c.Graph.Slots()))})
+			c.emit(taskmanagers.JobRecovered{
+				Job: c.state.ID, TaskManagers: slices.Sorted(maps.Keys(c.Graph.Slots())), Skipped: c.hosts.skipped,
+			})
+			c.hosts.blamed, c.hosts.skipped = false, false
 		}
 	case coordinator.CheckpointFailedInfo:
 		if i.Cause == coordinator.SubtaskRefused || i.Cause == coordinator.MetadataLost {

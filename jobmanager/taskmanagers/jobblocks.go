@@ -32,7 +32,11 @@ type JobFailed struct {
 type JobRecovered struct {
 	Job          job.ID
 	TaskManagers []string
+	Skipped      bool // it has skipped a record to get there
 }
+
+// JobUpgraded passes the blocks of a job on to its successor, unless that has its own.
+type JobUpgraded struct{ Old, New job.ID }
 
 // JobEnded removes the blocks of a job.
 type JobEnded struct{ Job job.ID }
@@ -45,6 +49,7 @@ type BlockJob struct {
 
 func (JobFailed) placementEvent()    {}
 func (JobRecovered) placementEvent() {}
+func (JobUpgraded) placementEvent()  {}
 func (JobEnded) placementEvent()     {}
 func (BlockJob) placementEffect()    {}
 
@@ -65,11 +70,11 @@ type location = metapb.JobBlock_Location
 
 // jobFailures holds the recent failures and the blocks of one job.
 type jobFailures struct {
-	recent  []jobFailure
-	failing bool // no checkpoint has completed since the last failure
-	moves   int  // blocks since the last checkpoint
-	blocks  []*metapb.JobBlock
-	sent    []*metapb.JobBlock // those of the last BlockJob
+	recent       []jobFailure
+	failingSince time.Time // the first failure since the last checkpoint, or zero
+	moves        int       // blocks since the last checkpoint
+	blocks       []*metapb.JobBlock
+	sent         []*metapb.JobBlock // those of the last BlockJob
 }
 
 type jobFailure struct {
@@ -116,7 +121,7 @@ func (c *Placement) jobFailed(now time.Time, e JobFailed) {
 		return
 	}
 	j := c.job(e.Job)
-	j.failing = true
+	j.failingSince = cmp.Or(j.failingSince, now)
 	j.recent = slices.DeleteFunc(j.recent, func(f jobFailure) bool { return now.Sub(f.at) > c.cfg.Window })
 	j.recent = append(j.recent[max(0, len(j.recent)-maxJobFailures+1):], jobFailure{at: now, locations: at})
 	reason := cmp.Or(e.Proof, c.repetition(j, at))
@@ -152,20 +157,42 @@ func (c *Placement) repetition(j *jobFailures, at []*location) string {
 	return ""
 }
 
-// jobRecovered lifts the blocks of the locations at which the job works.
+// jobRecovered lifts the blocks of the locations at which the job works. If it had failed there too, or
+// at a poison record, no host was to blame for the failures of its code.
 func (c *Placement) jobRecovered(e JobRecovered) {
 	j := c.job(e.Job)
-	j.failing, j.moves = false, 0
-	for i := range j.recent {
-		j.recent[i].recovered = true
-	}
 	unused := func(at *location) bool {
 		return !slices.ContainsFunc(e.TaskManagers, func(id string) bool {
 			tm := c.registered[id]
 			return id == at.TaskmanagerId || at.TaskmanagerId == "" && tm != nil && tm.host == at.Host
 		})
 	}
-	j.blocks = slices.DeleteFunc(j.blocks, func(b *metapb.JobBlock) bool { return !slices.ContainsFunc(b.Locations, unused) })
+	ofCode := func(at []*location) bool { return len(at) == 1 && at[0].TaskmanagerId == "" }
+	inUse := func(b *metapb.JobBlock) bool { return !slices.ContainsFunc(b.Locations, unused) }
+	ownFault := e.Skipped || slices.ContainsFunc(j.blocks, func(b *metapb.JobBlock) bool { return ofCode(b.Locations) && inUse(b) })
+	for i, f := range j.recent {
+		ownFault = ownFault || !f.recovered && ofCode(f.locations) && !unused(f.locations[0])
+		j.recent[i].recovered = true
+	}
+	j.blocks = slices.DeleteFunc(j.blocks, func(b *metapb.JobBlock) bool {
+		return inUse(b) || ownFault && ofCode(b.Locations) && (e.Skipped || b.SinceMs >= j.failingSince.UnixMilli())
+	})
+	j.failingSince, j.moves = time.Time{}, 0
+}
+
+func (c *Placement) jobUpgraded(e JobUpgraded) {
+	successor := c.job(e.New)
+	if len(successor.blocks) > 0 {
+		return
+	}
+	for _, b := range c.ConfirmedJobBlocks() {
+		if b.JobId != string(e.Old) {
+			continue
+		}
+		b = proto.CloneOf(b)
+		b.JobId = string(e.New)
+		successor.blocks = append(successor.blocks, b)
+	}
 }
 
 // Concerns reports whether one of the locations of b is on the host.
@@ -198,6 +225,7 @@ func (c *Placement) appendJobBlocks(effects []PlacementEffect) []PlacementEffect
 // job that still fails say nothing about its hosts.
 func (c *Placement) ConfirmedJobBlocks() []*metapb.JobBlock {
 	return slices.DeleteFunc(c.Exclusions().JobBlocks, func(b *metapb.JobBlock) bool {
-		return c.jobs[job.ID(b.JobId)].failing
+		since := c.jobs[job.ID(b.JobId)].failingSince
+		return !since.IsZero() && b.SinceMs >= since.UnixMilli()
 	})
 }

@@ -123,11 +123,37 @@ func TestJobThatFailsEverywhereSettles(t *testing.T) {
 	}
 }
 
+func TestOutageOfAllHostsLeavesNoBlock(t *testing.T) {
+	for failures := 5; failures < 20; failures++ {
+		w := newBlockWorld(t, 1, []string{"a", "b", "c"}, []int{1, 1, 1})
+		for range failures {
+			w.now = w.now.Add(time.Second)
+			w.step(JobFailed{Job: "j", TaskManager: w.slots[0]})
+		}
+		if w.step(JobRecovered{"j", w.slots, false}); len(w.pool.blocks) > 0 {
+			t.Errorf("%d failures leave the blocks %v", failures, w.pool.blocks)
+		}
+	}
+}
+
+func TestUpgradeKeepsBlocks(t *testing.T) {
+	w := newBlockWorld(t, 1, []string{"a", "b"}, []int{1, 1})
+	w.step(JobFailed{Job: "old", TaskManager: "t0", Proof: "its mount hangs"})
+	w.step(JobRecovered{"old", []string{"t1"}, false})
+	w.step(JobUpgraded{"old", "j"})
+	w.step(JobUpgraded{"old", "j"})
+	w.step(JobEnded{"old"})
+	if blocks := w.placement.ConfirmedJobBlocks(); w.slots[0] != "t1" || len(blocks) != 1 {
+		t.Errorf("the new job is on %q, with the blocks %v", w.slots, blocks)
+	}
+}
+
 func TestJobBlocksEnd(t *testing.T) {
 	for name, end := range map[string]func(w *blockWorld){
 		"unblock":        func(w *blockWorld) { w.step(Unblock{"a"}) },
 		"job ends":       func(w *blockWorld) { w.step(JobEnded{"j"}) },
-		"it works there": func(w *blockWorld) { w.step(JobRecovered{"j", []string{"t0"}}) },
+		"it works there": func(w *blockWorld) { w.step(JobRecovered{"j", []string{"t0"}, false}) },
+		"skip":           func(w *blockWorld) { w.step(JobRecovered{"j", w.slots, true}) },
 		"expiry": func(w *blockWorld) {
 			w.now = w.now.Add(blockConfig.Block)
 			w.step(PlacementTick{})
@@ -139,7 +165,7 @@ func TestJobBlocksEnd(t *testing.T) {
 				t.Fatalf("the job has moved after %d failures", i)
 			}
 			w.step(JobFailed{Job: "j", TaskManager: "t0"})
-			w.step(JobRecovered{"j", w.slots})
+			w.step(JobRecovered{"j", w.slots, false})
 		}
 		w.placement = NewPlacement(blockConfig, w.now, w.placement.Exclusions())
 		w.pool.Block("j", nil)

@@ -214,6 +214,8 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 		c.jobFailed(now, e)
 	case JobRecovered:
 		c.jobRecovered(e)
+	case JobUpgraded:
+		c.jobUpgraded(e)
 	case JobEnded:
 		j := c.job(e.Job)
 		j.recent, j.blocks = nil, nil
