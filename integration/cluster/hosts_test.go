@@ -157,7 +157,7 @@ func TestTwoHosts(t *testing.T) {
 			h.dropPackets(host, true)
 		}
 		last := j.LastCheckpoint.ID
-		awaitJob("the other host is lost", func(j *api.Job) bool { return !harness.IsRunning(j) })
+		awaitJob("the other host is lost", func(j *api.Job) bool { return !harness.IsRunning(j) || j.Restarts > i })
 		if i == 0 {
 			first = time.Now()
 		}
@@ -165,7 +165,7 @@ func TestTwoHosts(t *testing.T) {
 			h.dropPackets(host, false)
 		}
 		j = awaitJob("the other host is back", func(j *api.Job) bool {
-			return j.Restarts > i && harness.HasCheckpoint(last+1)(j)
+			return j.Restarts > i && j.Parallelism == 2 && harness.HasCheckpoint(last+1)(j)
 		})
 		if j.Restarts != i+1 {
 			t.Errorf("%d restarts after %d losses: %+v", j.Restarts, i+1, j.Failures)
