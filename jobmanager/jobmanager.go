@@ -133,6 +133,7 @@ type JobManager struct {
 
 	probes        loop.Calls // of the storage folder and of checkpoint folders, by folder
 	storageProbes stallMeter
+	upkeeps       stallMeter // of the HA store
 	stepDowns     stepDowns
 	background    sync.WaitGroup // goroutines of Run, including those of terms that have ended
 
@@ -319,6 +320,7 @@ func (m *JobManager) maintainStore(ctx context.Context) {
 			err = m.cfg.RestoreGuard.UpdateLocalCopy()
 		}
 		m.storeProblem.Store(&err)
+		m.upkeeps.measure(func() error { return err })
 		switch {
 		case err == nil:
 			logged = ""

@@ -79,6 +79,9 @@ func (m *JobManager) slowAfter() time.Duration { return m.cfg.StallTimeout / 6 }
 // haWaits returns a Wait if the HA store takes no writes. No job completes a checkpoint or restarts then.
 func (m *JobManager) haWaits() []api.Wait {
 	s := m.timedStore.writes.stall()
+	if alarm := m.upkeeps.stall(); alarm.full() && !s.full() { // a full etcd 3.4 still takes some transactions
+		s = alarm
+	}
 	if s.length < m.slowAfter() && !s.full() {
 		return nil
 	}
