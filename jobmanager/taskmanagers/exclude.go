@@ -3,6 +3,7 @@ package taskmanagers
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/weirstream/weir/internal/job"
@@ -68,15 +69,16 @@ func (p *Pool) exclude(r *request) {
 
 // choices returns the sets of TaskManagers whose exclusion satisfies the block b, best first: a whole
 // host, then a single TaskManager. Of a pair it prefers the end that is excluded already, then the one
-// with more blocks, which may be cut off from all others, then the one with fewer of the job's slots.
+// with newer blocks, which may be cut off from all others, then the one with fewer of the job's slots.
 func (p *Pool) choices(
 	b *metapb.JobBlock, blocks []*metapb.JobBlock, excluded map[string]bool, held map[string]int,
 ) (all []map[string]bool) {
 	rank := func(at *location) (n int) {
 		if excluded[at.TaskmanagerId] || p.find(at.TaskmanagerId) == nil && len(p.onHost(at.Host)) == 0 {
-			return 4 * maxJobBlocks
+			return math.MaxInt32
 		}
 		for _, other := range blocks {
+			n *= 3 // a block outweighs all older ones, whose faults may have ended
 			if Concerns(other, at.Host) {
 				n++
 			}

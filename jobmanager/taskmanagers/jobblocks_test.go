@@ -86,6 +86,9 @@ func TestJobLeavesLastingFaults(t *testing.T) {
 			hosts[0] = hosts[1]
 		}
 		w := newBlockWorld(t, 1+r.IntN(room), hosts, slots)
+		if len(hosts) > 2 && r.IntN(2) == 0 {
+			w.step(JobFailed{Job: "j", TaskManager: "t1", Peer: "t2", Local: true, Proof: "a fault that has ended"})
+		}
 		limit := map[string]int{"function": 2, "store": 1, "pair": 1, "cut off": 3}[kind]
 		for failures := 1; slices.Contains(w.slots, "t0"); failures++ {
 			e := JobFailed{Job: "j", TaskManager: "t0"}
