@@ -244,32 +244,17 @@ func (v *liveness) check() {
 
 // countFailure checks that the lasting fault does not count more often than it must (I59).
 func (v *liveness) countFailure(f execgraph.RegionFailed) {
-	const (
-		repeated = 2 // only the repetition shows that the host is at fault
-		kill     = 1 // of the worker that the host had
-	)
+	if f.Failure.Excused || f.Failure.Repeated { // the restart strategy does not count it
+		return
+	}
 	allowed := 1
 	switch v.fault.Kind {
 	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall:
 		allowed = 0
-	case SickFunction:
-		if f.Failure.Excused { // the restart strategy does not count the failure that moves the job
-			allowed = repeated
-		}
-	case SilentHost:
-		allowed = repeated
 	case FrozenWorkers:
-		if allowed = repeated; slices.Max(v.published) > v.since+v.w.lease {
+		if slices.Max(v.published) > v.since+v.w.lease {
 			allowed = v.w.blocklist.Failures // they have not been in a row
 		}
-	case SickMount, SickHostMount:
-		if f.Failure.Subtask != nil { // a deployment has failed
-			allowed = repeated
-		}
-	case StartsHang:
-		allowed = kill + 1
-	case StartsFail:
-		allowed = kill + repeated
 	case StoreOutage, SickJob:
 		return
 	}

@@ -37,7 +37,7 @@ func (p poisonRecord) in(skips []*metapb.Skip) bool {
 // drawPoison gives a quarter of the runs with faults one or two poison records. With unaligned
 // checkpoints only sources fail, because a record that is stored in flight can't be skipped.
 func (w *world) drawPoison() {
-	if w.rng.IntN(4) != 0 || w.faultFree {
+	if w.rng.IntN(4) != 0 || w.faultFree || w.records == 0 {
 		return
 	}
 	w.skipsPerHour, w.tried = w.rng.IntN(3), map[poisonRecord]bool{}

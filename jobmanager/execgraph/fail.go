@@ -172,7 +172,8 @@ func (s *step) nextRestart(r *region) (delay time.Duration, ok bool) {
 	if s.standby {
 		return standbyRestartDelay, true
 	}
-	if r.cause.Excused {
+	r.cause.Repeated = !r.cause.Excused && s.cfg.SameFault != nil && s.cfg.SameFault(s.incident.cause, r.cause)
+	if r.cause.Excused || r.cause.Repeated {
 		return 0, true
 	}
 	return s.cfg.Restart.Next(&s.history, s.now, r.lost)

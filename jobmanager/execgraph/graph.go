@@ -268,6 +268,8 @@ type Failure struct {
 	Stalled bool
 	// Excused is set if the restart strategy does not apply, and the region restarts immediately.
 	Excused bool
+	// Repeated has the same effect, and is set by the graph; see Config.SameFault.
+	Repeated bool
 	// Others lists subtask failures that resulted from this one, or occurred while the region was
 	// stopping.
 	Others []Failure
@@ -278,6 +280,9 @@ type Config struct {
 	Epoch     uint64 // epoch of this leader
 	WorkerIDs uint64 // new workers get ids above this number
 	Restart   job.RestartPolicy
+	// SameFault, if set, reports whether a failure has the same cause as the previous one, so that the
+	// restart strategy does not count it.
+	SameFault func(previous, next Failure) bool
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
 	ConfirmTimeout time.Duration

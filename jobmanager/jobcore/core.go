@@ -102,7 +102,6 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
 	c := &Core{
-		Graph: execgraph.New(cfg.Graph, start),
 		Coordinator: coordinator.New(set.CheckpointOf(cfg.Plan), coordinator.Identity{
 			ClusterID: cfg.ClusterID, JobID: s.ID, JobName: s.Record.Name, Epoch: cfg.Graph.Epoch,
 			PlanSHA256: s.Record.PlanSha256, Folder: submission.LocateSnapshot(set.CheckpointFolder(s.ID)),
@@ -117,7 +116,9 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 		stateIDs:  restore.StateIDs{IDs: s.Incarnation.GetStateIds(), Next: s.Incarnation.GetNextStateId()},
 		hosts:     hostHealth{createdAt: now, declining: map[string]bool{}},
 	}
-	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles})
+	cfg.Graph.SameFault = c.sameFault
+	c.Graph = execgraph.New(cfg.Graph, start)
+	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles, MayStepDown: c.mayStepDown})
 	c.Coordinator.Hold(c.Diagnosis.Holds())
 	return c, nil
 }

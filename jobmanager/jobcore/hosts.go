@@ -24,6 +24,7 @@ type hostHealth struct {
 	// These hold until a checkpoint completes.
 	blamed    bool            // a JobRecovered is due
 	skipped   bool            // a record was skipped
+	repeats   int             // failures that sameFault has excused
 	declining map[string]bool // TaskManagers on which subtasks have declined checkpoints
 }
 
@@ -31,6 +32,8 @@ const (
 	defaultStallTimeout = 30 * time.Second
 	// maxSpares limits the TaskManagers outside the job that probe its store.
 	maxSpares = 8
+	// maxRepeats limits the excuses of sameFault, so that the restart strategy ends a job that fails everywhere.
+	maxRepeats = 2
 	// storeProof is the reason for the block of a TaskManager that can't use the store.
 	storeProof = "the job can't use its checkpoint store there"
 )
@@ -76,6 +79,24 @@ func (c *Core) blame(e taskmanagers.JobFailed) {
 	c.emit(e)
 }
 
+// sameFault implements execgraph.Config.SameFault. It takes a repetition to find a sick host, or the
+// sick end of a link, so the repetition is not counted if the job can then move.
+func (c *Core) sameFault(previous, next execgraph.Failure) bool {
+	if !c.hosts.blamed || c.hosts.repeats >= maxRepeats || c.storeFailsForAll() {
+		return false
+	}
+	for _, tm := range []string{next.TaskManager, next.Peer} {
+		if tm == "" || tm != previous.TaskManager && tm != previous.Peer {
+			continue
+		}
+		if host, fits := c.fitsElsewhere(tm); host != "" && fits {
+			c.hosts.repeats++
+			return true
+		}
+	}
+	return false
+}
+
 // blameFailure blames the host of the first failure of each incident.
 func (c *Core) blameFailure(r execgraph.RegionFailed) {
 	f := r.Failure
@@ -94,6 +115,8 @@ func (c *Core) blameFailure(r execgraph.RegionFailed) {
 		e.Proof = "the job's workers there can't reach each other"
 	case f.Stalled:
 		e.Proof = "the job's worker does not start there"
+	case f.Repeated:
+		e.Proof = "the job has failed there twice in a row"
 	}
 	c.blame(e)
 }
@@ -130,7 +153,7 @@ func (c *Core) observeCheckpoint(info coordinator.Info) {
 			c.emit(taskmanagers.JobRecovered{
 				Job: c.state.ID, TaskManagers: slices.Sorted(maps.Keys(c.Graph.Slots())), Skipped: c.hosts.skipped,
 			})
-			c.hosts.blamed, c.hosts.skipped = false, false
+			c.hosts.blamed, c.hosts.skipped, c.hosts.repeats = false, false, 0
 		}
 	case coordinator.CheckpointFailedInfo:
 		if i.Cause == coordinator.SubtaskRefused || i.Cause == coordinator.MetadataLost {
@@ -168,15 +191,10 @@ func (c *Core) stepStores(e storecheck.Event) {
 		e = storecheck.Reset{}
 	}
 	for _, effect := range c.Stores.Step(c.now, e) {
-		switch f := effect.(type) {
-		case storecheck.Lost:
+		if f, ok := effect.(storecheck.Lost); ok {
 			c.leave(f)
-		case storecheck.StepDown:
-			if c.mayStepDown() {
-				c.emit(f)
-			}
-		default:
-			c.emit(f)
+		} else {
+			c.emit(effect)
 		}
 	}
 }

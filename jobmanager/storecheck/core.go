@@ -69,6 +69,8 @@ type Config struct {
 	Timeout time.Duration
 	// Roles returns the TaskManagers that may be probed.
 	Roles func() map[string]Role
+	// MayStepDown reports whether another JobManager could lead.
+	MayStepDown func() bool
 }
 
 // Role tells what a process is to the job.
@@ -272,7 +274,7 @@ func (c *Core) expire() {
 	}
 	if len(lost) == 0 {
 		// The leader goes last, so that its successor need not find the same TaskManagers again.
-		if p := c.processes[Leader]; c.expired(p) && !c.memberExpiresSoon() {
+		if p := c.processes[Leader]; c.expired(p) && !c.memberExpiresSoon() && c.cfg.MayStepDown() {
 			c.emit(StepDown{c.charge(p, "the leader")})
 		}
 		return

@@ -29,12 +29,16 @@ var roles = map[string]Role{"awaited": Awaited, "member": Member, "spare": Spare
 
 // simulate runs the check for a job that waits from the start until end.
 func simulate(end, latency time.Duration, outages map[string]outage) (verdicts []verdict, probes map[string]int, left []Problem) {
-	c := New(Config{Timeout: 30 * time.Second, Roles: func() map[string]Role { return roles }})
+	var now time.Duration
+	c := New(Config{
+		Timeout: 30 * time.Second, Roles: func() map[string]Role { return roles },
+		MayStepDown: func() bool { return now >= outages["standby"].to },
+	})
 	start := time.Unix(1000, 0)
 	due := map[time.Duration][]Event{0: {Waiting{start}}}
 	probes = map[string]int{}
 	for len(due) > 0 {
-		now := slices.Min(slices.Collect(maps.Keys(due)))
+		now = slices.Min(slices.Collect(maps.Keys(due)))
 		if now > end {
 			break
 		}
