@@ -84,6 +84,20 @@ func TestEtcdMember(t *testing.T) {
 	c.checkHistory()
 }
 
+// TestEtcdMemberHangs checks that a takeover succeeds while one member hangs behind a proxy, which
+// keeps its connections alive.
+func TestEtcdMemberHangs(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layout{members: 3})
+	id, _ := c.submitBeatJob()
+	leader, _ := c.Leader()
+	member := c.etcd.members[(c.etcd.leader()+1)%3]
+	member.Signal(t, syscall.SIGSTOP)
+	defer member.Signal(t, syscall.SIGCONT)
+	c.JobManagers[leader].Kill(t)
+	c.AwaitCheckpoints(id, 2)
+}
+
 // TestEtcdQuorum takes etcd's quorum away for longer than the leader's lease. The JobManager must
 // lose its leadership, so no checkpoint can complete, but the job must keep processing records.
 // When etcd is back, a new leader must adopt the job and complete checkpoints again.

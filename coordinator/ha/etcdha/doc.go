@@ -12,14 +12,14 @@
 // an etcd that was restored from a backup, even if the restore has raised etcd's revision.
 //
 // Weir compacts the history of an external etcd, unless other applications use that etcd too
-// (upkeep.go).
+// (upkeep.go). The same periodic call takes unhealthy members out of use (members.go).
 //
 // The embedded member has 10 ms ticks and a 100 ms election timeout, and compacts itself. The
 // process that holds the lock on the data folder deletes its predecessor's election key, so a
 // restart does not wait for the old lease to expire.
 //
-// The etcd client and the embedded server run their own goroutines. Each campaign adds two: one
-// renews the lease, and one watches the candidate ahead. Close ends all of them.
+// The etcd client and the embedded server run their own goroutines. Each campaign adds some that
+// renew the lease and watch the candidate ahead. Close ends all of them.
 //
 // Read store.go, then embedded.go.
 //

@@ -155,6 +155,13 @@ func (l *leadership) awaitDeletion(ctx context.Context, older *mvccpb.KeyValue, 
 	defer watch.Wait()
 	defer cancel()
 	watch.Go(func() { l.store.revokeOnExit(wctx, older) })
+	watch.Go(func() {
+		select {
+		case <-l.store.membersChanged:
+			cancel()
+		case <-wctx.Done():
+		}
+	})
 	for r := range l.store.client.Watch(wctx, string(older.Key), clientv3.WithRev(at+1)) {
 		if r.Err() != nil {
 			break

@@ -74,6 +74,10 @@ type Store struct {
 	client *clientv3.Client
 	prefix string
 	ttl    time.Duration
+	// members has all configured endpoints; the client has those in use. membersChanged ends the watch
+	// of a campaign, which may be with a member that hangs.
+	members        []string
+	membersChanged chan struct{}
 
 	// revision is the highest revision seen in a response. If a later request sees a lower one,
 	// etcd was restored from a backup.
@@ -132,7 +136,10 @@ func Open(o Options) (*Store, error) {
 var ErrUnavailable = errors.New("etcd does not respond")
 
 func newStore(c *clientv3.Client, o Options) *Store {
-	return &Store{client: c, prefix: allClusters + o.ClusterID + "/", ttl: o.LeaseTTL, login: new(login)}
+	return &Store{
+		client: c, prefix: allClusters + o.ClusterID + "/", ttl: o.LeaseTTL, login: new(login),
+		members: c.Endpoints(), membersChanged: make(chan struct{}, 1),
+	}
 }
 
 // Close ends the connection.

@@ -46,10 +46,12 @@ func (s *Store) Upkeep(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var advice error
-	if len(s.client.Endpoints()) > 0 { // external etcd only; the embedded one compacts itself
+	statuses := s.statuses(ctx)
+	if len(s.members) > 0 { // external etcd only; the embedded one compacts itself
+		s.useMembers(healthyMembers(s.members, statuses))
 		advice = s.compact(ctx)
 	}
-	if err := s.checkQuota(ctx); err != nil {
+	if err := checkQuota(statuses); err != nil {
 		return err
 	}
 	return advice
@@ -122,17 +124,9 @@ func (s *Store) adviseCompaction(ctx context.Context) error {
 }
 
 // checkQuota returns advice for the operator if etcd is full or nearly full.
-func (s *Store) checkQuota(ctx context.Context) (advice error) {
-	members := s.client.Endpoints()
-	if len(members) == 0 {
-		members = []string{""} // the embedded one
-	}
-	for _, m := range members {
-		mctx, cancel := context.WithTimeout(ctx, statusTimeout)
-		r, err := s.client.Status(mctx, m)
-		cancel()
+func checkQuota(statuses map[string]*clientv3.StatusResponse) (advice error) {
+	for _, r := range statuses {
 		switch {
-		case err != nil:
 		case slices.ContainsFunc(r.Errors, func(e string) bool { return strings.Contains(e, "NOSPACE") }):
 			return full(r.Header.GetRevision())
 		case r.DbSizeQuota > 0 && r.DbSizeInUse > r.DbSizeQuota/100*nearlyFull:
