@@ -250,7 +250,8 @@ func TestFullHAStore(t *testing.T) {
 		}
 		p.first.broken.Clear()
 		p.first.checkpoints(2)
-		if j := p.first.view(); len(j.Waits) > 0 || j.Restarts > 0 || p.elections.Load() != 1 {
+		forStore := func(w api.Wait) bool { return w.Kind == api.KindHAStore } // the workers of the test send no reports
+		if j := p.first.view(); slices.ContainsFunc(j.Waits, forStore) || j.Restarts > 0 || p.elections.Load() != 1 {
 			t.Errorf("%d elections, %d restarts, waits %+v", p.elections.Load(), j.Restarts, j.Waits)
 		}
 	})

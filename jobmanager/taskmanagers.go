@@ -142,6 +142,7 @@ func (d *Dispatcher) handleDisconnect(tm *session.TaskManager, cause error) {
 	id := tm.ID()
 	switch {
 	case d.taskManager(id) != tm:
+	case d.ctx.Err() != nil: // the end of the term has closed the stream
 	case errors.Is(cause, session.ErrBroken):
 		d.stepLiveness(taskmanagers.Disconnected{
 			TaskManager: id, Address: tm.Hello.PresenceAddress, Blocked: d.liveness.blocked[id], Reason: cause.Error(),
