@@ -247,6 +247,10 @@ func (v *liveness) countFailure(f execgraph.RegionFailed) {
 	if f.Failure.Excused || f.Failure.Repeated { // the restart strategy does not count it
 		return
 	}
+	absent := func(k *taskManager) bool { return !k.sick && v.w.leader.sessions[k.name] == nil }
+	if v.fault.Kind == SickHostMount && slices.ContainsFunc(v.w.hosts, absent) {
+		return // the healthy slots have not reached the new leader yet
+	}
 	allowed := 1
 	switch v.fault.Kind {
 	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall:
