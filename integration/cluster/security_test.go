@@ -141,7 +141,7 @@ func TestOneMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	short := makeIdentity("short", tls, identity.Request{Cluster: "weir", Now: now, Life: time.Second})
+	short := makeIdentity("short", tls, identity.Request{Cluster: "weir", Now: now, Life: 8 * time.Second})
 	// trusting returns credentials that present the given certificate and do not verify the server.
 	trusting := func(id *identity.Identity) credentials.TransportCredentials {
 		o := id.Client(identity.JobManager)
