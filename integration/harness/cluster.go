@@ -36,8 +36,8 @@ type Layout struct {
 // machine does not cause a job to restart.
 var LongTimeouts = []string{"heartbeat.timeout=1min", "high-availability.adoption-timeout=2min"}
 
-// longStallTimeout belongs to LongTimeouts. It is an environment variable because the daemons of
-// earlier releases ignore an unknown variable, but refuse an unknown flag. Layout.Settings overrides it.
+// longStallTimeout belongs to LongTimeouts. The daemons of earlier releases refuse it, so it is an
+// environment variable that Process.Start leaves out for them. Layout.Settings overrides it.
 const longStallTimeout = "WEIR_JOBMANAGER_STALL_TIMEOUT=2min"
 
 // ShortTimeouts is a value for Layout.Settings, for a test that waits until a timeout has expired.

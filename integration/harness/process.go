@@ -90,6 +90,9 @@ func (p *Process) Start(t testing.TB) {
 	cmd.Stdout, cmd.Stderr = log, log
 	// Override HOME, so that the daemon does not pick up the user's certificates.
 	cmd.Env = slices.Concat(CleanEnv(), []string{"HOME=" + Scratch}, p.Env)
+	if p.Program != "" {
+		cmd.Env = slices.DeleteFunc(cmd.Env, func(v string) bool { return v == longStallTimeout })
+	}
 	if err := startChild(cmd); err != nil {
 		t.Fatal(err)
 	}
