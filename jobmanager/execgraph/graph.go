@@ -283,6 +283,9 @@ type Config struct {
 	// SameFault, if set, reports whether a failure has the same cause as the previous one, so that the
 	// restart strategy does not count it.
 	SameFault func(previous, next Failure) bool
+	// StateAtRisk, if set, reports whether running subtasks may have state that no checkpoint has. A Tick
+	// must follow when that ends.
+	StateAtRisk func() bool
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
 	ConfirmTimeout time.Duration

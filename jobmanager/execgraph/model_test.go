@@ -76,7 +76,8 @@ func newModel(t *testing.T, seed uint64, restart job.RestartPolicy) *model {
 		m.tms[i] = &modelTM{name: fmt.Sprintf("tm%d", i)}
 		m.join(i)
 	}
-	m.g = New(Config{Epoch: 1, Restart: restart, SlotTimeout: 1000 * time.Hour}, Start{Graph: modelGraph(t)})
+	cfg := Config{Epoch: 1, Restart: restart, SlotTimeout: 1000 * time.Hour, StateAtRisk: m.stateAtRisk}
+	m.g = New(cfg, Start{Graph: modelGraph(t)})
 	m.step(Schedule{})
 	return m
 }
@@ -160,10 +161,21 @@ func (m *model) reset(i int) {
 	m.reply(i, back)
 }
 
+// stateAtRisk holds for every third seed, as long as faults happen.
+func (m *model) stateAtRisk() bool { return m.faults && m.seed%3 == 0 }
+
 func (m *model) step(e Event) {
 	m.log = append(m.log, fmt.Sprintf("%v <- %T%+v", m.now.Sub(time.Unix(1000, 0)), e, e))
 	before, _ := m.g.State()
-	for _, effect := range m.g.Step(m.now, e, nil) {
+	running := slices.DeleteFunc(slices.Clone(m.g.regions), func(r *region) bool { return r.phase != regionRunning })
+	effects := m.g.Step(m.now, e, nil)
+	_, checkpointed := e.(RescaleNow)
+	_, skips := e.(RestartNow) // only a region that fails anyway
+	stopped := slices.ContainsFunc(running, func(r *region) bool { return r.phase != regionRunning && r.planned })
+	if stopped && m.stateAtRisk() && !checkpointed && !skips {
+		m.fail("I53: a running region is stopped without a checkpoint, although its state is at risk")
+	}
+	for _, effect := range effects {
 		m.log = append(m.log, fmt.Sprintf("      -> %T%+v", effect, effect))
 		m.carryOut(effect)
 	}

@@ -29,6 +29,12 @@ func (s *step) allRunning() bool {
 	return !slices.ContainsFunc(s.regions, func(r *region) bool { return r.phase != regionRunning })
 }
 
+// stopLosesState reports whether a stop of all regions without a checkpoint may lose state (I53).
+func (s *step) stopLosesState() bool {
+	running := slices.ContainsFunc(s.regions, func(r *region) bool { return r.phase == regionRunning })
+	return running && s.cfg.StateAtRisk != nil && s.cfg.StateAtRisk()
+}
+
 // maybeMove begins the move of a running job. It requests replacements for the slots to leave, but only
 // when other TaskManagers have room for all of them. Until then the subtasks keep running. It reports
 // whether the job has any slots to move.
@@ -51,7 +57,7 @@ func (s *step) moveNow() bool {
 		return false
 	}
 	leaving := s.toLeave(s.slots)
-	if len(leaving) == 0 || len(leaving) > s.room || s.missingSlots() || s.allRunning() {
+	if len(leaving) == 0 || len(leaving) > s.room || s.missingSlots() || s.allRunning() || s.stopLosesState() {
 		return false
 	}
 	if s.stopPlanned(moveReason); !s.allDown() {

@@ -101,7 +101,8 @@ func (s *step) advanceRescale() {
 		s.prepareRescale()
 	case rescaleReady:
 		// A region is restarting anyway, or may never come up where it is.
-		if s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0 {
+		noCheckpoint := s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0
+		if noCheckpoint && !s.stopLosesState() {
 			s.change.phase = rescaleStopping
 			s.stopForRescale()
 			s.replaceGraph()

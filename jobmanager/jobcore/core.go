@@ -117,6 +117,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 		hosts:     hostHealth{createdAt: now, declining: map[string]bool{}},
 	}
 	cfg.Graph.SameFault = c.sameFault
+	cfg.Graph.StateAtRisk = c.stateAtRisk
 	c.Graph = execgraph.New(cfg.Graph, start)
 	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles, MayStepDown: c.mayStepDown})
 	c.Coordinator.Hold(c.Diagnosis.Holds())
@@ -249,6 +250,7 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 // stepCoordinator passes an event to the coordinator, and acts on the effects.
 func (c *Core) stepCoordinator(e coordinator.Event) {
 	c.trackPointers(e)
+	wasAtRisk := c.stateAtRisk()
 	for _, effect := range c.Coordinator.Step(c.now, e, nil) {
 		// A poison record must not be stored in flight: that would change the position by which it is named.
 		if f, ok := effect.(coordinator.Trigger); ok && c.Careful() {
@@ -281,6 +283,9 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 			c.diagnoseCheckpoint(f.Info)
 			c.observeCheckpoint(f.Info)
 		}
+	}
+	if wasAtRisk && !c.stateAtRisk() {
+		c.Send(execgraph.Tick{})
 	}
 	if _, held := c.Diagnosis.Holds(); held && c.Coordinator.Phase() == coordinator.PhaseEnding {
 		c.Send(diagnosis.InputEnded{})

@@ -62,6 +62,11 @@ func (c *Core) fitsElsewhere(taskManager string) (host string, fits bool) {
 	return host, room >= c.Graph.Wanted().Slots()
 }
 
+// stateAtRisk reports whether a restart might lose state (I53).
+func (c *Core) stateAtRisk() bool {
+	return c.Coordinator.StateAtRisk() || c.Coordinator.FolderMissing()
+}
+
 func (c *Core) storeFailsForAll() bool {
 	return c.Stores.Fails(storecheck.Leader) && !c.Stores.Works(c.now)
 }
@@ -208,7 +213,7 @@ func (c *Core) leave(f storecheck.Lost) {
 	switch {
 	case c.Coordinator.FolderMissing() && c.Stores.AtFault(storecheck.Leader):
 		c.blame(block) // the next leader moves the job if it finds the folder
-	case c.Coordinator.StateAtRisk() || c.Coordinator.FolderMissing(): // a restart might lose state (I53)
+	case c.stateAtRisk():
 	case c.Loading() && len(persisted.GetDamaged()) == 0 && !persisted.GetSuspected():
 		// No region fails before the takeover has ended, which it may do only under the next leader.
 		c.blame(block)

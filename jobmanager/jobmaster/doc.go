@@ -33,6 +33,8 @@
 //	manifest.go      keeping the manifest beside the checkpoints current
 //	standby.go       preloading the new job of a blue/green upgrade
 //	verification.go  reading the files of the newest checkpoint, and alerts about them
+//	storecheck.go    probes of the checkpoint store
+//	waits.go         what the job waits for
 //	replay.go        careful replays; skips.go stores the records that a lineage skips
 //	delivery.go      size limits of restored state
 //	queries.go       queries of keyed state
