@@ -57,6 +57,8 @@ type Flow struct {
 	Waits       []Wait         `json:"waits,omitempty"`     // as in Job
 	Holds       []Hold         `json:"holds,omitempty"`     // as in Job
 	Warnings    []Event        `json:"warnings,omitempty"`  // as in Job
+
+	OperationWaits []OperationWait `json:"operation-waits,omitempty"` // as in Job
 }
 
 // OperatorLoad is the current load of a vertex, aggregated over its subtasks. Fractions of time are
@@ -134,7 +136,7 @@ func (j *Job) Flow(now time.Time) *Flow {
 		Careful:        j.Careful,
 		Poison:         j.Poison,
 		Skipped:        j.Skipped,
-	}, Waits: j.Waits, Holds: j.Holds, Warnings: j.Warnings}
+	}, Waits: j.Waits, Holds: j.Holds, Warnings: j.Warnings, OperationWaits: j.OperationWaits}
 	for i := range j.Failures {
 		if now.Sub(j.Failures[i].Time) < 24*time.Hour {
 			f.FailuresToday++

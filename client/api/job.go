@@ -71,6 +71,8 @@ type Job struct {
 	// Waits lists what the job waits for now: stores, workers, operators, and then subtasks. Of the
 	// operators, sinks come first, and then the longest wait.
 	Waits []Wait `json:"waits,omitempty"`
+	// OperationWaits lists the operations that wait for their checkpoint, oldest first.
+	OperationWaits []OperationWait `json:"operation-waits,omitempty"`
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`
 	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.

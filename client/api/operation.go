@@ -151,6 +151,8 @@ type OperationProgress struct {
 	Acked       int    `json:"acked,omitempty"`
 	Bytes       uint64 `json:"bytes,omitempty"`        // total bytes to copy or verify
 	CopiedBytes uint64 `json:"copied-bytes,omitempty"` // bytes copied or verified so far
+	// Wait is set once the operation has been waiting for its checkpoint for some seconds.
+	Wait *OperationWait `json:"wait,omitempty"`
 }
 
 // InProgress returns the status of an operation that has not ended.

@@ -31,6 +31,10 @@ type UpgradeRequest struct {
 	// it is set, a job that has ended can be upgraded too, and a job that already has the requested
 	// revision is left unchanged.
 	Mode string `json:"mode,omitempty"`
+	// FromCheckpoint cancels the old job instead of stopping it, and continues from its last checkpoint,
+	// including the records in flight. There is no savepoint and no standby then. Such a request
+	// supersedes an upgrade that has not stopped the job yet.
+	FromCheckpoint bool `json:"from-checkpoint,omitempty"`
 	// KeepFinished refuses the upgrade if the job has reached the end of its input, in which case
 	// the new program would start from scratch. It is for tools that have seen the job unfinished.
 	KeepFinished bool `json:"keep-finished,omitempty"`

@@ -1,6 +1,7 @@
 package advice
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/weirstream/weir/internal/exit"
@@ -37,6 +38,17 @@ func (h Hint) String() string {
 		return h.Command
 	}
 	return text + beforeCommand + h.Command
+}
+
+// AddedTo turns a hint that consists of flags into a whole command. typed are the arguments of the
+// weir command that the flags are for.
+func (h Hint) AddedTo(typed []string) Hint {
+	dash := slices.Index(typed, "--")
+	if dash < 0 {
+		dash = len(typed)
+	}
+	h.Command = strings.TrimSpace(weir(typed[:dash]...) + " " + h.Command + " " + exit.Quote(typed[dash:]...))
+	return h
 }
 
 // Parse is the inverse of [Hint.String]. It reports false for a line without a command.

@@ -7,6 +7,9 @@ import "github.com/weirstream/weir/internal/exit"
 // acceptLossFlag lets a job start although it does not restore results that are not published.
 const acceptLossFlag = "-D " + acceptLoss
 
+// FromCheckpointFlag makes an upgrade cancel the old job instead of stopping it.
+const FromCheckpointFlag = "--from-checkpoint"
+
 // Ending says how a job is ended before it is started with another state.
 type Ending uint8
 
@@ -70,6 +73,31 @@ func CancelUnintended(job string) Hint {
 // failing or has ended. An ended job must have left its state.
 func UpgradeFromLastState(job, purpose string) Hint {
 	return Hint{Purpose: purpose, Command: weir("upgrade", job, "PROGRAM", "--mode", "last-state")}
+}
+
+// UpgradeFromCheckpoint repeats an upgrade whose barrier does not get through the old job.
+// dropsUnmatched tells that the upgrade has -n.
+func UpgradeFromCheckpoint(dropsUnmatched bool) Hint {
+	h := Hint{
+		Loss: "this cancels the job without a savepoint, so calls and sinks that are not exactly-once repeat " +
+			"what they did since its last checkpoint, and the records in flight in that checkpoint need the same edges " +
+			"and readable types in the new program, or the old one continues",
+		Purpose: "to upgrade through the last checkpoint, repeat the command",
+		Command: FromCheckpointFlag,
+	}
+	if dropsUnmatched {
+		h.Loss += ", but -n loses those whose edge is gone"
+	}
+	return h
+}
+
+// UpgradeByCancel is UpgradeFromCheckpoint for an upgrade that drops the state.
+func UpgradeByCancel() Hint {
+	return Hint{
+		Loss:    "this cancels the job, and gives up its records in flight and the results that wait in sinks",
+		Purpose: "to upgrade without a stop, repeat the command",
+		Command: FromCheckpointFlag + " " + acceptLossFlag,
+	}
 }
 
 // UpgradeWithoutSavepoint changes the mode of an upgrade whose job has no folder for savepoints.

@@ -150,6 +150,7 @@ const (
 	Upgrade_CANCEL_NEVER              Upgrade_Cancel = 0
 	Upgrade_CANCEL_WITHOUT_CHECKPOINT Upgrade_Cancel = 1 // only if it has never completed a checkpoint
 	Upgrade_CANCEL_FAILING            Upgrade_Cancel = 2
+	Upgrade_CANCEL_ALWAYS             Upgrade_Cancel = 3 // also if it has not failed
 )
 
 // Enum value maps for Upgrade_Cancel.
@@ -158,11 +159,13 @@ var (
 		0: "CANCEL_NEVER",
 		1: "CANCEL_WITHOUT_CHECKPOINT",
 		2: "CANCEL_FAILING",
+		3: "CANCEL_ALWAYS",
 	}
 	Upgrade_Cancel_value = map[string]int32{
 		"CANCEL_NEVER":              0,
 		"CANCEL_WITHOUT_CHECKPOINT": 1,
 		"CANCEL_FAILING":            2,
+		"CANCEL_ALWAYS":             3,
 	}
 )
 
@@ -1086,7 +1089,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"wroteAhead\x12\x16\n" +
 	"\x06merged\x18\n" +
 	" \x01(\rR\x06merged\x12\x12\n" +
-	"\x04held\x18\v \x01(\bR\x04held\"\xb7\a\n" +
+	"\x04held\x18\v \x01(\bR\x04held\"\xca\a\n" +
 	"\aUpgrade\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x12\x16\n" +
@@ -1124,11 +1127,12 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\vPHASE_START\x10\x04\x12\x12\n" +
 	"\x0ePHASE_ROLLBACK\x10\x05\x12\x13\n" +
 	"\x0fPHASE_COMPLETED\x10\x06\x12\x10\n" +
-	"\fPHASE_FAILED\x10\a\"M\n" +
+	"\fPHASE_FAILED\x10\a\"`\n" +
 	"\x06Cancel\x12\x10\n" +
 	"\fCANCEL_NEVER\x10\x00\x12\x1d\n" +
 	"\x19CANCEL_WITHOUT_CHECKPOINT\x10\x01\x12\x12\n" +
-	"\x0eCANCEL_FAILING\x10\x02\"\xbd\x02\n" +
+	"\x0eCANCEL_FAILING\x10\x02\x12\x11\n" +
+	"\rCANCEL_ALWAYS\x10\x03\"\xbd\x02\n" +
 	"\tRetention\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12 \n" +
