@@ -103,6 +103,9 @@ func localSettings(plan *metapb.Plan, w io.Writer) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, notice := range config.WithoutEffect(plan, os.Environ()) {
+		fmt.Fprintln(w, "warning:", notice)
+	}
 	e, err := config.ResolveStart("", plan, settings)
 	if err != nil || e.Get(config.RestorePath) == "" {
 		return settings, err

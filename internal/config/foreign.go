@@ -13,10 +13,9 @@ var foreignKeys = map[string]string{
 	"blob.":                               "job binaries are in high-availability.storageDir",
 	"taskmanager.memory.":                 "there is one number: taskmanager.memory.process.size",
 	"jobmanager.memory.":                  "the JobManager needs no memory setting; GOMEMLIMIT in its environment bounds it",
-	"taskmanager.network.":                "buffers are sized by the runtime within taskmanager.memory.process.size",
+	"taskmanager.network.":                "buffers are sized by the runtime, from taskmanager.network.memory.buffer-debloat.target and within taskmanager.memory.process.size",
 	"state.backend.rocksdb.":              "pebble needs no tuning; taskmanager.memory.process.size is the one number",
 	"state.backend.heap.":                 "the heap backend has no settings",
-	"state.backend.local-recovery":        "local recovery is always on",
 	"high-availability.zookeeper.":        "Weir elects its leader in etcd or in the shared folder; use high-availability.type",
 	"high-availability.jobmanager.port":   "use jobmanager.rpc.port",
 	"io.tmp.dirs":                         "use process.taskmanager.working-dir (--data)",
@@ -49,6 +48,23 @@ var foreignKeys = map[string]string{
 	"fs.gs.":               "the only setting of Google Cloud Storage is gs.endpoint; credentials come from Workload Identity, or the file in GOOGLE_APPLICATION_CREDENTIALS",
 }
 
+// foreignFeatures has the hints for features whose keys Flink has moved from one prefix to another.
+// The first entry whose name occurs in a key applies.
+var foreignFeatures = []struct{ name, hint string }{
+	{"prefer-checkpoint-for-recovery", "after a failure a job always continues from its newest checkpoint; " +
+		"a savepoint is a copy of a checkpoint, and the job that took it does not need it to recover"},
+	{"file-merging", "file merging is always on: a worker stores the small files of its keyed state in one object for each checkpoint, " +
+		"and state up to execution.checkpointing.data-inline-threshold is in the _metadata"},
+	{"snapshot-compression", "keyed state in checkpoints and savepoints is compressed with Snappy where that pays; there is nothing to turn on"},
+	{"approximate-local-recovery", "recovery is never approximate: a failure restarts all connected subtasks from a checkpoint"},
+	{"state-recovery.from-local", localRecovery},
+	{"local-recovery", localRecovery},
+	{"local-backup", localRecovery},
+}
+
+const localRecovery = "local recovery is always on: a subtask that restarts on the same TaskManager " +
+	"uses the files of its state in process.taskmanager.working-dir (--data)"
+
 // credentials is the hint for Flink's S3 credential keys. Weir has no such settings, because
 // settings are displayed and persisted.
 const credentials = "credentials are not settings: they come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the roles of the host"
@@ -63,6 +79,9 @@ const (
 // foreign returns the hint for a Flink setting that Weir does not have. It returns "" for any other
 // key, including one that looks like a misspelled Weir setting.
 func foreign(key string) string {
+	if hint := foreignFeature(key); hint != "" {
+		return hint
+	}
 	best, instead := 0, ""
 	for prefix, text := range foreignKeys {
 		if strings.HasPrefix(key, prefix) && len(prefix) > best {
@@ -73,4 +92,14 @@ func foreign(key string) string {
 		return ""
 	}
 	return instead
+}
+
+// foreignFeature returns the hint of foreignFeatures for a key or an environment variable, or "".
+func foreignFeature(name string) string {
+	for _, f := range foreignFeatures {
+		if strings.Contains(dotted(name), dotted(f.name)) {
+			return f.hint
+		}
+	}
+	return ""
 }

@@ -88,6 +88,16 @@ var (
 		"Time between watermarks while records flow; at least 1 ms. When the input pauses, one is sent sooner. "+
 			"Programs built with Weir 0.1 always use the default.")
 
+	// Buffer debloating.
+
+	DebloatTarget = durationKey(debloatPrefix+"target", "1 s", Job,
+		"Time that a subtask should need for the records in flight to it; at least 1 ms. The default for a cluster "+
+			"comes from the JobManager's configuration. Programs built with a release without debloating ignore it.")
+	_ = noEffectKey(debloatPrefix+"enabled", debloatAlways)
+	_ = noEffectKey(debloatPrefix+"period", debloatAlways)
+	_ = noEffectKey(debloatPrefix+"samples", debloatAlways)
+	_ = noEffectKey(debloatPrefix+"threshold-percentages", debloatAlways)
+
 	// The start from a snapshot.
 
 	RestorePath = snapshotKey("execution.state-recovery.path",
@@ -358,6 +368,11 @@ var (
 		"Size at which a log file of a daemon or worker is renamed, and a new one begins.")
 	LogBackups = intKey("log.max-backups", "3", 0, 1000, Cluster,
 		"How many older files of each log are kept.", "env.log.max")
+)
+
+const (
+	debloatPrefix = "taskmanager.network.memory.buffer-debloat."
+	debloatAlways = "buffer debloating is always on, and its only setting is " + debloatPrefix + "target"
 )
 
 // sections lists the headings of the reference page and the key prefixes under each. Every key must

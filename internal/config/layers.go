@@ -97,7 +97,9 @@ func Environ(environ []string) Layer {
 		hint := advice.ListSettings().For("to see all").String()
 		if serviceLink {
 			hint = "it is the address of a Kubernetes Service"
-		} else if near := Nearest(name, slices.Collect(maps.Keys(names))); near != "" {
+		} else if instead := foreignFeature(name); instead != "" {
+			hint = instead
+		} else if near := corrected(name, slices.Collect(maps.Keys(names))); near != "" {
 			hint = "did you mean " + near + "?"
 		}
 		l.Notices = append(l.Notices, fmt.Sprintf("environment variable %s is not a setting and is ignored; %s", name, hint))

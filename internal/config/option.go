@@ -49,12 +49,17 @@ type Option struct {
 	Doc     string   // one line
 	Aliases []string // older names, accepted with a notice
 
+	// noEffect says why the setting changes nothing, if it is accepted only for the sake of Flink's
+	// configurations.
+	noEffect string
 	// canonical checks a value and returns its canonical form.
 	canonical func(string) (string, error)
 }
 
 // EnvName returns the name of the environment variable for the option.
 func (o *Option) EnvName() string { return envName(o.Key) }
+
+func (o *Option) noEffectNotice() string { return "setting " + o.Key + " has no effect: " + o.noEffect }
 
 func envName(key string) string {
 	return envPrefix + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(key))
@@ -155,10 +160,47 @@ func Lookup(key string) (o *Option, notice string, err error) {
 	return nil, "", fmt.Errorf("unknown setting %q; %v", key, advice.ListSettings().For("to see all"))
 }
 
-// nearest returns the name of a setting that is most similar to key, or "".
+// nearest returns the name of the setting that key misspells or is the end of, or "".
 func nearest(key string) string {
-	return Nearest(key, append(slices.Collect(maps.Keys(registry)), slices.Collect(maps.Keys(aliases))...))
+	names := append(slices.Sorted(maps.Keys(registry)), slices.Sorted(maps.Keys(aliases))...)
+	if near := corrected(key, names); near != "" || len(key) < 4 {
+		return near
+	}
+	for _, name := range names {
+		// A single word, such as "path", is too little to suggest a change to the state of a job.
+		vague := !strings.ContainsAny(key, ".-") && (IsStart(name) || ForOneStart(name))
+		if strings.HasSuffix(name, "."+key) && !vague {
+			return name
+		}
+	}
+	return ""
 }
+
+// corrected returns the most similar of the keys or variables in names that typed misspells, or "".
+func corrected(typed string, names []string) string {
+	differs := func(name string) bool { return !misspells(typed, name) }
+	return Nearest(typed, slices.DeleteFunc(slices.Clone(names), differs))
+}
+
+// misspells reports whether typed differs from name in one letter, in punctuation, or by slips
+// within its words. The distance between whole names can't tell that: unrelated settings share long
+// prefixes, so that another word at the end would count as a small difference.
+func misspells(typed, name string) bool {
+	a, b := strings.Split(dotted(typed), "."), strings.Split(dotted(name), ".")
+	if Distance(strings.Join(a, ""), strings.Join(b, "")) <= 1 {
+		return true
+	}
+	return slices.EqualFunc(a, b, func(x, y string) bool {
+		d := Distance(x, y)
+		swapped := d == 2 && slices.Equal(slices.Sorted(slices.Values([]byte(x))), slices.Sorted(slices.Values([]byte(y))))
+		return swapped || d <= max(len(x), len(y))/4
+	})
+}
+
+// dotted returns a key or a variable in lower case, with dots between all its words.
+func dotted(name string) string { return separators.Replace(strings.ToLower(name)) }
+
+var separators = strings.NewReplacer("-", ".", "_", ".")
 
 // Nearest returns the name with the smallest edit distance to word, provided that the distance is
 // at most 2 or a third of the word's length. Failing that, it returns a name whose last dotted part
@@ -282,6 +324,13 @@ func floatKey(key, def string, lowest float64, scope Scope, doc string) Key[floa
 func stringKey(key, def string, scope Scope, doc string, old ...string) Key[string] {
 	return newKey(&Option{
 		Key: key, Scope: scope, Type: typeString, Default: def, Doc: doc, Aliases: old,
+	}, parseString, identity)
+}
+
+// noEffectKey declares a setting of Flink that is accepted with a notice, which gives the reason.
+func noEffectKey(key, reason string) Key[string] {
+	return newKey(&Option{
+		Key: key, Scope: Job, Type: typeString, Doc: "Accepted without effect: " + reason + ".", noEffect: reason,
 	}, parseString, identity)
 }
 

@@ -26,7 +26,7 @@ const (
 // default. It is immutable.
 type Effective struct {
 	values  map[string]Value // by key
-	Notices []string         // warnings about older names and ignored variables
+	Notices []string         // warnings about older names, and about ignored settings and variables
 }
 
 // Value is the effective value of a setting.
@@ -78,6 +78,10 @@ func (e *Effective) add(l Layer) error {
 		if notice != "" {
 			e.Notices = append(e.Notices, where+notice)
 		}
+		if o.noEffect != "" {
+			e.Notices = append(e.Notices, where+o.noEffectNotice())
+			continue
+		}
 		if other := own[o.Key]; other != "" {
 			mistakes = append(mistakes, fmt.Errorf("%s%s and %s are the same setting; give one", where, other, name))
 			continue
@@ -125,6 +129,10 @@ func (e *Effective) check() error {
 	if every := e.Get(WatermarkInterval); every < time.Millisecond {
 		return fmt.Errorf("%s (%s) must be at least 1 ms: all watermarks are periodic, so event time would stand still; remove the setting",
 			WatermarkInterval.Key, FormatDuration(every))
+	}
+	if d := e.Get(DebloatTarget); d < time.Millisecond {
+		return fmt.Errorf("%s (%s) must be at least 1 ms: buffer debloating is always on; for larger buffers give a longer time",
+			DebloatTarget.Key, FormatDuration(d))
 	}
 	if e.Get(CheckpointTimeout) == 0 {
 		return fmt.Errorf("%s is 0: no checkpoint would ever complete", CheckpointTimeout.Key)
@@ -267,6 +275,7 @@ type JobConfig struct {
 	Backend           string // "heap" or "pebble"
 	Parallelism       int
 	WatermarkInterval time.Duration
+	DebloatTarget     time.Duration
 }
 
 // Job returns the settings of a job as Go values.
@@ -287,6 +296,7 @@ func (e *Effective) Job() JobConfig {
 	return JobConfig{
 		Checkpoints: e.checkpoints(), Restart: policy, SkipsPerHour: e.Get(SkipsPerHour), Autoscaling: e.autoscaling(),
 		Backend: e.Get(Backend), Parallelism: e.Get(Parallelism), WatermarkInterval: e.Get(WatermarkInterval),
+		DebloatTarget: e.Get(DebloatTarget),
 	}
 }
 

@@ -180,8 +180,23 @@ func JobName(plan *metapb.Plan, typed map[string]string) string {
 func LocalSettings(environ []string) (map[string]string, error) {
 	l := Environ(environ)
 	maps.DeleteFunc(l.Values, func(key, _ string) bool {
-		return !IsStart(key) && key != Name.Key && key != WatermarkInterval.Key
+		return !IsStart(key) && key != Name.Key && key != WatermarkInterval.Key && key != DebloatTarget.Key
 	})
 	typed, _, err := CheckTyped(l)
 	return typed, err
+}
+
+// WithoutEffect returns a notice for each setting of a program or of its environment that is
+// accepted but changes nothing.
+func WithoutEffect(plan *metapb.Plan, environ []string) []string {
+	var notices []string
+	for _, l := range jobLayers(plan, Environ(environ).Values) {
+		for key := range l.Values {
+			if o := registry[key]; o != nil && o.noEffect != "" {
+				notices = append(notices, o.noEffectNotice())
+			}
+		}
+	}
+	slices.Sort(notices)
+	return slices.Compact(notices)
 }

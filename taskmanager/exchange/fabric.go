@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
@@ -34,6 +35,8 @@ type FabricOptions struct {
 	Worker    string // this worker's id, as in Locations
 	// Memory is the number of bytes for queued records; 0: NetworkOptions.Memory.
 	Memory int64
+	// DebloatTarget is the time that a consumer should need for the records in flight to it; 0: 1 s.
+	DebloatTarget time.Duration
 }
 
 // PeerError reports that the connection to another worker is broken. Records may have been lost, so the subtasks must

@@ -147,7 +147,7 @@ func (w *Worker) newDeployment(d *weirpb.Deploy) (*deployment, error) {
 	dep.fabric, err = w.network.NewFabric(exchange.FabricOptions{
 		Incarnation: dep.incarnation, Secret: []byte(d.Secret), Graph: graph, Locations: locations,
 		Worker: fmt.Sprint(w.o.WorkerID),
-		Memory: w.memory.exchange,
+		Memory: w.memory.exchange, DebloatTarget: w.debloat,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("deploy: %w", err)

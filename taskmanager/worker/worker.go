@@ -73,6 +73,7 @@ type Worker struct {
 	memory      memory
 	within      time.Duration // see operator.Runtime.CheckpointWithin
 	watermarks  time.Duration // time between watermarks
+	debloat     time.Duration // see exchange.FabricOptions.DebloatTarget
 	hangAfter   time.Duration // see task.Options.HangAfter
 	turns       *task.Turns
 	network     *exchange.Network
@@ -223,6 +224,7 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 		return err
 	}
 	w.watermarks, w.hangAfter = c.WatermarkInterval, c.Checkpoints.Timeout/2
+	w.debloat = c.DebloatTarget
 	if every := c.Checkpoints.Interval; every > 0 {
 		w.within = max(every, c.Checkpoints.MinPause) + c.Checkpoints.Timeout
 	}
