@@ -1,6 +1,9 @@
 package api
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // An operation is a long-running action of the cluster: a savepoint, a stop, an on-demand
 // checkpoint, a rescale, or the deletion or verification of a savepoint. A POST or PATCH starts it
@@ -95,6 +98,13 @@ type Triggered struct {
 	RequestID string `json:"request-id"` // the TriggerID
 }
 
+// Withdrawn is the response to DELETE /jobs/{id}/savepoints/{trigger}, which withdraws one operation,
+// and to DELETE /jobs/{id}/savepoints and /jobs/{id}/stop, which withdraw those that are in progress.
+// A withdrawn operation has failed with the code WITHDRAWN, and the job continues.
+type Withdrawn struct {
+	RequestIDs []string `json:"request-ids"` // the TriggerIDs; empty if nothing was in progress
+}
+
 // States of an operation, named as in Flink. A failed operation is COMPLETED, with a failure cause.
 const (
 	OperationInProgress = "IN_PROGRESS"
@@ -151,6 +161,10 @@ type OperationProgress struct {
 	Acked       int    `json:"acked,omitempty"`
 	Bytes       uint64 `json:"bytes,omitempty"`        // total bytes to copy or verify
 	CopiedBytes uint64 `json:"copied-bytes,omitempty"` // bytes copied or verified so far
+	// Attempt is the number of checkpoints that the current leader has triggered for the operation.
+	Attempt int `json:"attempt,omitempty"`
+	// NextAttemptAt is set while a savepoint pauses so that checkpoints can complete.
+	NextAttemptAt *time.Time `json:"next-attempt-at,omitempty"`
 	// Wait is set once the operation has been waiting for its checkpoint for some seconds.
 	Wait *OperationWait `json:"wait,omitempty"`
 }

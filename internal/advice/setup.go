@@ -86,6 +86,12 @@ func AwaitOperation(args []string, trigger string) Hint {
 	return Hint{Purpose: "follow it", Command: weir(args...) + " " + exit.Quote("--trigger-id", trigger)}
 }
 
+// Withdraw gives up an operation that has not completed. command is "stop" for a stop, and otherwise
+// "savepoint".
+func Withdraw(command, job, trigger string) Hint {
+	return Hint{Purpose: "withdraw it", Command: weir(command, job, "--withdraw", "--trigger-id", trigger)}
+}
+
 // OtherPort lets a daemon listen on another address.
 func OtherPort(flag, address string) Hint {
 	return Hint{Purpose: "take another", Command: flag + " " + address}
