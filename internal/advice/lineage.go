@@ -76,19 +76,14 @@ func UpgradeFromLastState(job, purpose string) Hint {
 }
 
 // UpgradeFromCheckpoint repeats an upgrade whose barrier does not get through the old job.
-// dropsUnmatched tells that the upgrade has -n.
-func UpgradeFromCheckpoint(dropsUnmatched bool) Hint {
-	h := Hint{
+func UpgradeFromCheckpoint() Hint {
+	return Hint{
 		Loss: "this cancels the job without a savepoint, so calls and sinks that are not exactly-once repeat " +
 			"what they did since its last checkpoint, and the records in flight in that checkpoint need the same edges " +
-			"and readable types in the new program, or the old one continues",
+			"and readable types in the new program, or the old one continues (with -n, those whose edge is gone are lost)",
 		Purpose: "to upgrade through the last checkpoint, repeat the command",
 		Command: FromCheckpointFlag,
 	}
-	if dropsUnmatched {
-		h.Loss += ", but -n loses those whose edge is gone"
-	}
-	return h
 }
 
 // UpgradeByCancel is UpgradeFromCheckpoint for an upgrade that drops the state.
