@@ -1,7 +1,6 @@
 package run
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -59,6 +58,10 @@ func (r localReader) Size() int64 { return r.size }
 
 // Iter reads a run in key order. It opens one file at a time.
 type Iter struct {
+	// Unbuffered makes the Iter read only the blocks that it needs, each once. It is for an Opener
+	// that reads ahead by itself.
+	Unbuffered bool
+
 	ctx    context.Context // of NewIter, for reading
 	run    Run
 	open   Opener
@@ -172,15 +175,17 @@ func (it *Iter) advance() {
 			r = objstore.BytesReader(it.run.Inline)
 		} else {
 			f = it.run.Files[n]
-			if bytes.Compare(f.Largest, it.lo) < 0 || bytes.Compare(f.Smallest, it.hi) >= 0 {
+			if !f.overlaps(it.lo, it.hi) {
 				continue
 			}
 			if r, it.err = it.run.openFile(it.ctx, f, it.open); it.err != nil {
 				it.err = fileError("open", it.run.ID, f.Name, it.err)
 				return
 			}
-			it.ahead = aheadReader{Reader: r, buf: it.ahead.buf[:0], next: -1}
-			r = &it.ahead
+			if !it.Unbuffered {
+				it.ahead = aheadReader{Reader: r, buf: it.ahead.buf[:0], next: -1}
+				r = &it.ahead
+			}
 		}
 		if it.table, it.err = Open(it.ctx, r, it.run.ID, n, f); it.err != nil {
 			it.table = nil

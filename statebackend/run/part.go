@@ -12,7 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 
+	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/stream"
 )
 
 // Part is the part of a file that a reader of the keys in [From, To) needs: the tail, and the blocks
@@ -22,6 +24,26 @@ type Part struct {
 	Run      Run
 	File     int // index in Run.Files
 	From, To []byte
+}
+
+// Parts returns the parts that an Iter over groups reads, in the order in which it opens their files.
+func (r Run) Parts(groups stream.KeyGroupRange) (parts []Part) {
+	visible, ok := r.Visible.Intersect(groups)
+	if !ok {
+		return nil
+	}
+	from, to := statebackend.GroupStart(visible.First), statebackend.GroupEnd(visible.Last)
+	for n, f := range r.Files {
+		if f.overlaps(from, to) {
+			parts = append(parts, Part{r, n, from, to})
+		}
+	}
+	return parts
+}
+
+// overlaps reports whether the file may have keys in [from, to).
+func (f File) overlaps(from, to []byte) bool {
+	return bytes.Compare(f.Largest, from) >= 0 && bytes.Compare(f.Smallest, to) < 0
 }
 
 // Whole reports whether the part has all keys of the file.

@@ -25,6 +25,7 @@ type reader struct {
 	o      Object
 	ctx    context.Context
 	cancel context.CancelFunc
+	exact  bool // no read-ahead
 
 	mu    sync.Mutex
 	ahead []byte // guarded by mu: read and not asked for yet, or nil
@@ -39,6 +40,10 @@ func NewReader(ctx context.Context, name string, o Object) objstore.Reader {
 	r.ctx, r.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	return r
 }
+
+// DisableReadAhead is for a caller that requests adjacent ranges concurrently, which would otherwise
+// be fetched twice. It must precede the first read.
+func (r *reader) DisableReadAhead() { r.exact = true }
 
 // Size implements objstore.Reader.
 func (r *reader) Size() int64 { return r.o.Size }
@@ -92,7 +97,7 @@ func (r *reader) buffered(p []byte, off int64) (n int) {
 func (r *reader) fetch(p []byte, off int64) (int, error) {
 	want := min(int64(len(p)), r.o.Size-off)
 	r.mu.Lock()
-	if off == r.next {
+	if off == r.next && !r.exact {
 		r.step = min(max(2*r.step, minAhead), maxAhead)
 	} else {
 		r.step = 0

@@ -68,10 +68,24 @@ func (w *writer) Write(p []byte) (int, error) {
 			}
 		}
 		n := min(len(p), partSize-len(w.buf))
+		w.grow(n)
 		w.buf = append(w.buf, p[:n]...)
 		p, written = p[n:], written+n
 	}
 	return written, nil
+}
+
+// grow makes room for n more bytes. With append alone, the buffer would grow by a quarter at a time,
+// and each part would be copied five times.
+func (w *writer) grow(n int) {
+	if len(w.buf)+n <= cap(w.buf) {
+		return
+	}
+	size := partSize
+	if w.up == nil {
+		size = min(max(2*cap(w.buf), len(w.buf)+n), partSize)
+	}
+	w.buf = append(make([]byte, 0, size), w.buf...)
 }
 
 // flush sends the full buffer as a part.
