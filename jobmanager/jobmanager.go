@@ -168,7 +168,7 @@ func New(cfg Config) (*JobManager, error) {
 	cfg.HA = requests
 	m := &JobManager{
 		timedStore: requests, memory: config.SystemMemory(), cfg: cfg, log: cfg.Log, objects: objects,
-		stores: objstore.Parse, copySnapshot: submission.CopySnapshot,
+		stores: objstore.Parse, copySnapshot: submission.NewCopier().Copy,
 	}
 	cfg.Self.Location = m.location()
 	m.submissions = submission.Submissions{

@@ -191,7 +191,7 @@ func (w *world) slowCopy(err error) (release func()) {
 		if err != nil {
 			return 0, err
 		}
-		return submission.CopySnapshot(ctx, from, to, kind, see)
+		return submission.NewCopier().Copy(ctx, from, to, kind, see)
 	}
 	return func() { close(ready) }
 }

@@ -176,7 +176,7 @@ func TestScheduledSavepointFails(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		var attempts atomic.Int64
 		w.manager.copySnapshot = func(ctx context.Context, from, to string, kind metapb.SnapshotType, see func(done, all uint64)) (uint64, error) {
-			n, err := submission.CopySnapshot(ctx, from, to, kind, see)
+			n, err := submission.NewCopier().Copy(ctx, from, to, kind, see)
 			switch attempts.Add(1) {
 			case 2:
 				return 0, errors.Join(errors.New("disk full"), err, os.Rename(to+"/_metadata", to+"/half.sst"),
@@ -221,7 +221,7 @@ func TestCommandsDuringScheduledSavepoint(t *testing.T) {
 					return 0, context.Cause(ctx)
 				}
 			}
-			return submission.CopySnapshot(ctx, from, to, kind, see)
+			return submission.NewCopier().Copy(ctx, from, to, kind, see)
 		}
 		w.scheduled("1 min", "3")
 		w.until("it is copied", func() bool { return copies.Load() == 1 })

@@ -60,6 +60,7 @@ var outside = map[string][]string{
 
 	"google.golang.org/protobuf": {everyone},
 	"github.com/zeebo/xxh3":      {"codec", "statebackend/table", "statebackend/run", "statebackend/backend", "stream", "internal/poison", "internal/flink/sst", "internal/snapshot/tables"}, // the hash of keys, and digests
+	"golang.org/x/sync":          {"internal/snapshot"},                                                                                                                                      // weighted semaphores
 	"golang.org/x/sys":           {everyone},                                                                                                                                                 // locks, process groups, fsync
 
 	"github.com/google/pprof": {"jobmanager/profiles", "jobmanager/rest", "cmd/weir"}, // profiles in the format of Go's tools

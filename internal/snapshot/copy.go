@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
 )
 
@@ -25,15 +26,21 @@ const (
 	// inlineTotal and maxInline limit inline runs, in all and each, in bytes. Acks have
 	// the same limits.
 	inlineTotal, maxInline = 8 << 20, 20 << 10
+	// mergeRanges is the size of one range of each run of a merge together, in bytes.
+	mergeRanges = 4 << 20
+	// writerMemory is what a large merge reserves for its output, in bytes. It also bounds the number
+	// of such merges, each of which has a temporary file.
+	writerMemory = 4 << 20
 )
 
 // Copy implements savepoint.Copy, and returns the location of the copy.
-func (s *Snapshot) Copy(ctx context.Context, to string, kind metapb.SnapshotType) (string, error) {
+func (s *Snapshot) Copy(ctx context.Context, to string, kind metapb.SnapshotType, b *Budget) (string, error) {
 	t, err := openTarget(ctx, to)
 	if err != nil {
 		return "", err
 	}
 	defer t.close()
+	t.budget = b
 	if t.at == s.Folder || t.at == s.Base() {
 		return "", fmt.Errorf("copy snapshot %s: %w: it is the source", s.Folder, ErrTarget)
 	}
@@ -82,38 +89,59 @@ func (c *copier) copy(ctx context.Context, kind metapb.SnapshotType) error {
 
 // mergeAll merges the runs of each subtask into one.
 func (c *copier) mergeAll(ctx context.Context, m *metapb.CheckpointMetadata) error {
-	type part struct {
-		op  *metapb.OperatorSnapshot
-		sub *metapb.SubtaskSnapshot
-	}
-	var parts []part
+	sched := newScheduler(c.t.budget, cores())
+	var tasks []task
 	for _, op := range m.Operators {
 		for _, sub := range op.Subtasks {
-			if len(sub.Runs) > 0 {
-				parts = append(parts, part{op, sub})
+			if len(sub.Runs) == 0 {
+				continue
 			}
+			list, err := listOf(sub)
+			if err != nil {
+				return fmt.Errorf("operator %q, subtask %d: %w", op.Uid, sub.Index, err)
+			}
+			tasks = append(tasks, c.mergeTask(ctx, sched, op.Uid, sub, list))
 		}
 	}
-	c.inline = min(maxInline, inlineTotal/max(1, len(parts)))
-	return Parallel(ctx, len(parts), LowPriority(func(i int) error {
-		p := parts[i]
-		if err := c.merge(ctx, p.op.Uid, p.sub); err != nil {
-			return fmt.Errorf("operator %q, subtask %d: %w", p.op.Uid, p.sub.Index, err)
-		}
-		return nil
-	}))
+	c.inline = min(maxInline, inlineTotal/max(1, len(tasks)))
+	return sched.run(ctx, tasks)
 }
 
-// merge merges the runs of a subtask into one.
-func (c *copier) merge(ctx context.Context, uid string, sub *metapb.SubtaskSnapshot) error {
-	entries, err := c.s.merge(ctx, sub, GroupsOf(sub))
-	if err != nil {
-		return err
+// mergeTask returns the task that merges the runs of a subtask. A merge consumes each run at a rate
+// that is proportional to its size, and so are the ranges.
+func (c *copier) mergeTask(ctx context.Context, sched *scheduler, uid string, sub *metapb.SubtaskSnapshot, list run.List) task {
+	total := max(1, list.Bytes())
+	memory := min(total, writerMemory)
+	readers := make([]*readAhead, len(list))
+	for i, r := range list {
+		rangeSize := r.Bytes / (total/mergeRanges + 1)
+		readers[i] = c.s.newReadAhead(sched, sub.Runs[i].BasePath, r.Parts(GroupsOf(sub)), rangeSize)
+		memory += readers[i].memory()
 	}
+	return task{memory, func() error {
+		sources := make([]run.Source, len(list))
+		for i, a := range readers {
+			a.begin(ctx)
+			defer a.close()
+			it := run.NewIter(ctx, list[i], a.next, GroupsOf(sub))
+			it.Unbuffered = true
+			sources[i] = it
+		}
+		for _, a := range readers {
+			a.prime() // or the merge would wait for the first range of each run in turn
+		}
+		if err := c.merge(ctx, sched, uid, sub, sources); err != nil {
+			return fmt.Errorf("operator %q, subtask %d: %w", uid, sub.Index, err)
+		}
+		return nil
+	}}
+}
+
+// merge replaces the runs of a subtask, which sources read, by one.
+func (c *copier) merge(ctx context.Context, sched *scheduler, uid string, sub *metapb.SubtaskSnapshot, sources []run.Source) error {
+	entries := run.Merge(sources, true)
 	entries.Chunked = func([]byte, int64) bool { return true } // so a long list is never in memory
-	r, err := c.t.write(ctx, runID(c.s.Meta, uid, sub.Index), c.inline, tableOf(sub.Schemas), func(w *run.Writer) error {
-		return run.Copy(ctx, w, declared(entries, sub))
-	})
+	r, err := c.t.write(ctx, sched, runID(c.s.Meta, uid, sub.Index), c.inline, tableOf(sub.Schemas), declared(entries, sub))
 	if err := errors.Join(err, entries.Close()); err != nil {
 		return err
 	}
@@ -174,8 +202,8 @@ func tableOf(schemas []*metapb.Schema) []run.Schema {
 type part struct {
 	at   Problem // first place where it is listed
 	run  run.Run
-	n    int // index of the file in the run
-	open run.Opener
+	n    int    // index of the file in the run
+	base string // folder of the file
 	name string
 }
 
@@ -185,13 +213,26 @@ func (c *copier) copyRuns(ctx context.Context, m *metapb.CheckpointMetadata) err
 	if err != nil {
 		return err
 	}
-	return Parallel(ctx, len(parts), LowPriority(func(i int) error {
-		p := parts[i]
-		if p.at.Err = c.t.copyFile(ctx, p); p.at.Err != nil {
-			return &p.at
-		}
-		return nil
-	}))
+	writers := cores()
+	if objstore.Away(c.t.store) {
+		writers = maxRequests // they wait for the store, and hardly compute
+	}
+	sched := newScheduler(c.t.budget, writers)
+	tasks := make([]task, len(parts))
+	for i, p := range parts {
+		size := p.run.Files[p.n].Size
+		whole := run.Part{Run: p.run, File: p.n, To: append(slices.Clip(p.run.Files[p.n].Largest), 0)}
+		a := c.s.newReadAhead(sched, p.base, []run.Part{whole}, size)
+		tasks[i] = task{a.memory() + min(size, uploadBuffer), func() error {
+			a.begin(ctx)
+			defer a.close()
+			if p.at.Err = c.t.copyFile(ctx, p, a.current); p.at.Err != nil {
+				return &p.at
+			}
+			return nil
+		}}
+	}
+	return sched.run(ctx, tasks)
 }
 
 // parts returns the files that m lists, and changes m to the new names in the target. Files
@@ -215,7 +256,6 @@ func (c *copier) parts(m *metapb.CheckpointMetadata) (parts []part, err error) {
 						return nil, &at
 					}
 				}
-				open := c.s.Opener(r.BasePath) // before BasePath is cleared
 				for n, f := range list[i].Files {
 					from := source{r.BasePath, f.Name, r.Files[n].Offset}
 					name := names[from]
@@ -224,7 +264,7 @@ func (c *copier) parts(m *metapb.CheckpointMetadata) (parts []part, err error) {
 						}
 						names[from], taken[name] = name, true
 						at.File = f.Name
-						parts = append(parts, part{at, list[i], n, open, name})
+						parts = append(parts, part{at, list[i], n, r.BasePath, name})
 					}
 					r.Files[n].Name, r.Files[n].Offset, r.Files[n].PackSize = name, 0, 0
 				}

@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"runtime"
 	"sync"
 )
 
@@ -27,7 +26,7 @@ func Parallel(ctx context.Context, n int, f func(i int) error) error {
 		next++
 		return next - 1
 	}
-	for range min(n, max(2, runtime.GOMAXPROCS(0))) {
+	for range min(n, cores()) {
 		wg.Go(func() {
 			for i := take(); i >= 0; i = take() {
 				if err := f(i); err != nil {

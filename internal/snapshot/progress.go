@@ -58,6 +58,14 @@ func runBytes(m *metapb.CheckpointMetadata) (n uint64) {
 	return n
 }
 
+// counted makes the reads of r count as progress.
+func (s *Snapshot) counted(r objstore.Reader) objstore.Reader {
+	if s.read == nil {
+		return r
+	}
+	return countedReader{r, s.read}
+}
+
 // countedReader counts the bytes that are read.
 type countedReader struct {
 	objstore.Reader

@@ -131,18 +131,23 @@ func (s *Snapshot) Store(base string) (objstore.Store, error) {
 
 // Opener returns a function that opens the files in the folder base; "" is s.Base().
 func (s *Snapshot) Opener(base string) run.Opener {
-	if base == "" {
-		base = s.Base()
-	}
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
-		store, err := s.Store(base)
+		r, err := s.open(ctx, base, name)
 		if err != nil {
 			return nil, err
 		}
-		r, err := store.Open(ctx, name)
-		if err != nil || s.read == nil {
-			return r, err
-		}
-		return countedReader{r, s.read}, nil
+		return s.counted(r), nil
 	}
+}
+
+// open opens a file whose reads do not count as progress.
+func (s *Snapshot) open(ctx context.Context, base, name string) (objstore.Reader, error) {
+	if base == "" {
+		base = s.Base()
+	}
+	store, err := s.Store(base)
+	if err != nil {
+		return nil, err
+	}
+	return store.Open(ctx, name)
 }

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type target struct {
 	temp  string
 	fresh bool // this copy has created the folder
 
+	budget *Budget
+
 	mu   sync.Mutex
 	made map[string]bool // guarded by mu: objects written by this copy, also unfinished ones
 }
@@ -38,7 +41,7 @@ func openTarget(ctx context.Context, uri string) (*target, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTarget, err)
 	}
-	t := &target{at: at, made: map[string]bool{}}
+	t := &target{at: at, budget: NewBudget(), made: map[string]bool{}}
 	if objstore.IsLocal(at) {
 		_, err := os.Stat(at)
 		t.fresh, t.temp = err != nil, at
@@ -97,15 +100,15 @@ func (t *target) empty(ctx context.Context) error {
 }
 
 // copyFile copies a file of a run and verifies it.
-func (t *target) copyFile(ctx context.Context, p part) error {
+func (t *target) copyFile(ctx context.Context, p part, open run.Opener) error {
 	t.note(p.name)
-	if err := p.run.CheckFile(ctx, p.n, p.open); err != nil {
+	if err := p.run.CheckFile(ctx, p.n, open); err != nil {
 		return err
 	}
 	out, err := t.store.Create(ctx, p.name)
 	if err == nil {
 		defer out.Abort()
-		if err := p.run.CopyFile(ctx, p.n, p.open, out); err != nil {
+		if err := p.run.CopyFile(ctx, p.n, open, out); err != nil {
 			return err
 		}
 		err = out.Commit(ctx)
@@ -128,32 +131,69 @@ func (t *target) checkWritten(ctx context.Context, err error, r run.Run, n int, 
 	return nil
 }
 
-// write writes a run with the entries that fill adds. It returns nil if there are none.
-func (t *target) write(ctx context.Context, id string, inline int, schemas []run.Schema, fill func(*run.Writer) error) (r *metapb.Run, err error) {
+// write writes a run with the entries, and returns nil if there are none. Each file is uploaded and
+// removed while the next is written. sched is nil unless a task calls it.
+func (t *target) write(ctx context.Context, sched *scheduler, id string, inline int, schemas []run.Schema, entries run.Source) (r *metapb.Run, err error) {
 	dir, err := os.MkdirTemp(t.temp, tempFolder)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTarget, err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	w, err := run.NewWriter(run.Options{ID: id, Dir: dir, BlockSize: readBlock, InlineLimit: inline, Attempt: attempt, Schemas: schemas, Away: objstore.Away(t.store)})
+	// A failure does not cancel the other uploads, because their objects could appear after undo.
+	writing, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var uploads sync.WaitGroup
+	begun := 0
+	upload := func(f run.File) {
+		begun++
+		buffer := min(f.Size, uploadBuffer)
+		var err error
+		if sched.idle(func() { err = t.budget.uploads.Acquire(writing, buffer) }); err != nil {
+			return
+		}
+		uploads.Go(func() {
+			defer t.budget.uploads.Release(buffer)
+			if err := t.moveFile(ctx, dir, id, f); err != nil {
+				fail(err)
+			}
+		})
+	}
+	w, err := run.NewWriter(run.Options{
+		ID: id, Dir: dir, BlockSize: readBlock, InlineLimit: inline, Attempt: attempt, Schemas: schemas,
+		Away: objstore.Away(t.store), Early: upload,
+	})
 	if err != nil {
 		return nil, err
 	}
-	if err := fill(w); err != nil {
+	var made run.Run
+	if err = run.Copy(writing, w, entries); err == nil {
+		made, err = w.Finish()
+	}
+	for begun < len(made.Files) {
+		upload(made.Files[begun])
+	}
+	sched.idle(uploads.Wait)
+	if err = cmp.Or(err, context.Cause(writing)); err != nil || made.Empty() {
 		return nil, errors.Join(err, w.Abort())
 	}
-	made, err := w.Finish()
-	if err != nil || made.Empty() {
-		return nil, err
-	}
-	for n, f := range made.Files {
-		t.note(f.Name)
-		err := objstore.Import(ctx, t.store, objstore.LocalFile{Path: filepath.Join(dir, f.Base()), Sum: f.Sum}, f.Name)
-		if err := t.checkWritten(ctx, err, made, n, f.Name); err != nil {
-			return nil, err
-		}
-	}
 	return made.Proto(), nil
+}
+
+// smallUpload is the size in bytes up to which a file is sent from memory. S3 imports only a few
+// files at a time, which suits large ones.
+const smallUpload = 1 << 20
+
+// moveFile moves a file of the run id from dir to the store.
+func (t *target) moveFile(ctx context.Context, dir, id string, f run.File) error {
+	t.note(f.Name)
+	local := objstore.LocalFile{Path: filepath.Join(dir, f.Base()), Sum: f.Sum}
+	put := objstore.Import
+	if objstore.Away(t.store) && f.Size <= smallUpload {
+		put = objstore.CopyFile
+	}
+	err := put(ctx, t.store, local, f.Name)
+	_ = os.Remove(local.Path) // write removes dir in the end, and reports errors
+	return t.checkWritten(ctx, err, run.Run{ID: id, Files: []run.File{f}}, 0, f.Name)
 }
 
 // finish writes _metadata, which turns the folder into a snapshot.

@@ -126,9 +126,7 @@ func (t *Transform) rewrite(ctx context.Context, to *target, old *Operator, op *
 			entries = run.Merge([]run.Source{src, &single{run.Entry{Key: rw.Set.RunKey, Value: value, Kind: run.KindSet}}}, true)
 		}
 	}
-	r, err := to.write(ctx, runID(t.Meta, op.Uid, sub.Index), maxInline, tableOf(schemas), func(w *run.Writer) error {
-		return run.Copy(ctx, w, entries)
-	})
+	r, err := to.write(ctx, nil, runID(t.Meta, op.Uid, sub.Index), maxInline, tableOf(schemas), entries)
 	if err := cmp.Or(err, entries.Close()); err != nil {
 		return fmt.Errorf("subtask %d: %w", sub.Index, err)
 	}

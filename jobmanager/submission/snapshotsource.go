@@ -167,17 +167,32 @@ func SnapshotError(err error) *api.Error {
 	return unreadable
 }
 
-// IsSourceDamaged reports whether CopySnapshot has failed because a file of the checkpoint is damaged
+// IsSourceDamaged reports whether Copier.Copy has failed because a file of the checkpoint is damaged
 // or missing.
 func IsSourceDamaged(err error) bool {
-	return errors.As(err, new(*savepoint.Problem)) && errors.Is(snapshot.MarkDamage(err), savepoint.ErrDamaged)
+	return errors.As(err, new(*snapshot.Problem)) && errors.Is(snapshot.MarkDamage(err), savepoint.ErrDamaged)
 }
 
-// CopySnapshot copies a completed checkpoint to a savepoint and returns the savepoint's size. It
-// calls the callback see with its progress.
-func CopySnapshot(
+// Copier writes the savepoints of all jobs of a JobManager within one budget of memory.
+type Copier struct{ budget *snapshot.Budget }
+
+// NewCopier returns a Copier with a budget of its own.
+func NewCopier() Copier { return Copier{snapshot.NewBudget()} }
+
+// Copy copies a completed checkpoint to a savepoint and returns the savepoint's size. It calls the
+// callback see with its progress.
+func (c Copier) Copy(
 	ctx context.Context, from, to string, t metapb.SnapshotType, see func(done, all uint64),
 ) (uint64, error) {
-	d, err := savepoint.Copy(ctx, from, to, t, savepoint.Progress(see))
+	s, err := snapshot.Open(ctx, from)
+	if err != nil {
+		return 0, err
+	}
+	s.ReportProgress(see)
+	at, err := s.Copy(ctx, to, t, c.budget)
+	if err := errors.Join(err, s.Close()); err != nil {
+		return 0, err
+	}
+	d, err := savepoint.Describe(ctx, at)
 	return uint64(d.Bytes), err
 }

@@ -1,0 +1,280 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"math/bits"
+	"slices"
+	"sync"
+
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+)
+
+const (
+	// The size of the ranges that are requested is a power of two from minRange to maxRange. A
+	// connection to S3 transfers maxRange in about the time that it waits for the first byte.
+	minRange, maxRange = 64 << 10, 1 << maxRangeBits
+	maxRangeBits       = 21
+	// minWindow is the number of ranges for which a task reserves memory: one is consumed while the
+	// next arrives. Those up to maxWindow are borrowed.
+	minWindow, maxWindow = 2, 16
+	// smallFile is the size up to which a file is read together with its tail.
+	smallFile = 256 << 10
+	// fileMemory is about what the store's reader and the decoded blocks of an open file take.
+	fileMemory = 128 << 10
+)
+
+// rangeBuffers has the unused buffers of 1<<i bytes at index i.
+var rangeBuffers [maxRangeBits + 1]sync.Pool
+
+// readAhead reads parts of the files of a run ahead of a task that consumes them in order. The window
+// of requested ranges doubles whenever the task has to wait, until it covers the store's latency.
+//
+// It is only a cache, and checks nothing: the task sees the bytes of the store, and verifies them.
+type readAhead struct {
+	sched     *scheduler
+	snapshot  *Snapshot
+	base      string     // folder of the files, as for Snapshot.Opener
+	parts     []run.Part // that have not been opened
+	rangeBits int
+
+	ctx     context.Context // of begin
+	cancel  context.CancelFunc
+	files   []*aheadFile // the current file, and the next
+	reading bool         // the task has got files[0]
+	window  int          // number of ranges to hold
+	held    int          // number of ranges in all files
+}
+
+// newReadAhead returns a reader with ranges of about rangeSize bytes. It does nothing before begin.
+func (s *Snapshot) newReadAhead(sched *scheduler, base string, parts []run.Part, rangeSize int64) *readAhead {
+	rangeSize = min(max(rangeSize, minRange), maxRange)
+	return &readAhead{sched: sched, snapshot: s, base: base, parts: parts, rangeBits: bits.Len64(uint64(rangeSize - 1)), window: minWindow}
+}
+
+func (a *readAhead) rangeSize() int64 { return 1 << a.rangeBits }
+
+// memory returns the bytes that the task must reserve.
+func (a *readAhead) memory() int64 {
+	var tail, ranges int64
+	for _, p := range a.parts {
+		f := p.Run.Files[p.File]
+		tail = max(tail, tailSize(f)+f.TailSize) // the task makes a copy
+		if f.Size > smallFile {
+			ranges = minWindow
+		}
+	}
+	return int64(min(len(a.parts), 2))*(fileMemory+tail) + ranges*a.rangeSize()
+}
+
+// tailSize returns how many bytes at the end of f are read when it is opened.
+func tailSize(f run.File) int64 {
+	if f.Size <= smallFile {
+		return f.Size
+	}
+	return min(f.TailSize, f.Size)
+}
+
+// begin starts to open the first files. Call close in the end.
+func (a *readAhead) begin(ctx context.Context) {
+	a.ctx, a.cancel = context.WithCancel(ctx)
+	a.openAhead()
+}
+
+func (a *readAhead) openAhead() {
+	for len(a.files) < 2 && len(a.parts) > 0 {
+		f := &aheadFile{ahead: a, part: a.parts[0]}
+		f.opened = a.sched.start(a.ctx, f.open)
+		a.files = append(a.files, f)
+		a.parts = a.parts[1:]
+	}
+}
+
+// prime waits until the current file is open, and requests its first ranges.
+func (a *readAhead) prime() {
+	if len(a.files) > 0 {
+		a.sched.await(a.files[0].opened.done)
+		a.fill()
+	}
+}
+
+// next is a run.Opener for a task that opens the file of each part once, in order.
+func (a *readAhead) next(ctx context.Context, name string) (objstore.Reader, error) {
+	if a.reading {
+		a.closeFile()
+		a.openAhead()
+	}
+	a.reading = true
+	return a.current(ctx, name)
+}
+
+// current is a run.Opener for the current file.
+func (a *readAhead) current(context.Context, string) (objstore.Reader, error) {
+	a.prime()
+	if err := a.files[0].opened.err; err != nil {
+		return nil, err
+	}
+	return a.snapshot.counted(a.files[0]), nil
+}
+
+// fill requests ranges until the window is full, or there is no memory to borrow.
+func (a *readAhead) fill() {
+	for _, f := range a.files {
+		if !isClosed(f.opened.done) {
+			return
+		}
+		for f.from < f.to {
+			if a.held == a.window || a.held >= minWindow && !a.sched.borrow(a.rangeSize()) {
+				return
+			}
+			f.requestRange()
+		}
+	}
+}
+
+func (a *readAhead) closeFile() {
+	f := a.files[0]
+	a.sched.await(f.opened.done)
+	for len(f.ranges) > 0 {
+		f.dropRange()
+	}
+	if f.closeObject != nil {
+		f.closeObject()
+	}
+	a.files = slices.Delete(a.files, 0, 1)
+}
+
+// close cancels the requests, and waits for their end.
+func (a *readAhead) close() {
+	a.cancel()
+	for len(a.files) > 0 {
+		a.closeFile()
+	}
+}
+
+// aheadFile is the objstore.Reader of the object with a part, for one goroutine. Offsets are those
+// in the object, which may be a pack.
+type aheadFile struct {
+	ahead  *readAhead
+	part   run.Part
+	opened *request // sets the fields below
+
+	object      objstore.Reader
+	closeObject func()
+	tail        []byte
+	tailAt      int64
+	ranges      []aheadRange // requested and not yet consumed, in order
+	from, to    int64        // the bytes that are still to be requested
+}
+
+// aheadRange is the request for the bytes in [from, to).
+type aheadRange struct {
+	*request
+	from, to int64
+	buf      *[]byte
+}
+
+// open opens the object, reads the tail of the file, and finds the blocks of the part.
+func (f *aheadFile) open() (err error) {
+	a, file := f.ahead, f.part.Run.Files[f.part.File]
+	if f.object, err = a.snapshot.open(a.ctx, a.base, file.Name); err != nil {
+		return err
+	}
+	closeOnce := sync.OnceValue(f.object.Close)
+	stop := context.AfterFunc(a.ctx, func() { _ = closeOnce() }) // only that ends a pending read
+	f.closeObject = func() {
+		stop()
+		_ = closeOnce() // the object was only read
+	}
+	if r, ok := f.object.(interface{ DisableReadAhead() }); ok {
+		r.DisableReadAhead()
+	}
+	if f.Size() != cmp.Or(file.PackSize, file.Size) {
+		return nil // the task will refuse the file
+	}
+	f.tail = make([]byte, tailSize(file))
+	f.tailAt = file.Offset + file.Size - int64(len(f.tail))
+	switch err := objstore.ReadFull(f.object, f.tail, f.tailAt); {
+	case err == io.ErrUnexpectedEOF:
+		f.tail = nil // the task will find that, too
+		return nil
+	case err != nil || file.Size <= smallFile:
+		return err
+	}
+	// If the index is damaged, nothing is read ahead, and the task reports it.
+	if from, to, err := f.part.Blocks(a.ctx, objstore.Part(f, file.Offset, file.Size)); err == nil {
+		f.from, f.to = file.Offset+from, file.Offset+to
+	}
+	return nil
+}
+
+func (f *aheadFile) requestRange() {
+	a := f.ahead
+	buf, ok := rangeBuffers[a.rangeBits].Get().(*[]byte)
+	if !ok {
+		b := make([]byte, a.rangeSize())
+		buf = &b
+	}
+	from, to := f.from, min(f.from+a.rangeSize(), f.to)
+	read := a.sched.start(a.ctx, func() error { return objstore.ReadFull(f.object, (*buf)[:to-from], from) })
+	f.ranges = append(f.ranges, aheadRange{read, from, to, buf})
+	f.from = to
+	a.held++
+}
+
+// dropRange frees the first range.
+func (f *aheadFile) dropRange() {
+	a := f.ahead
+	a.sched.await(f.ranges[0].done)
+	rangeBuffers[a.rangeBits].Put(f.ranges[0].buf)
+	f.ranges = slices.Delete(f.ranges, 0, 1)
+	if a.held--; a.held >= minWindow {
+		a.sched.repay(a.rangeSize())
+	}
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *aheadFile) ReadAt(p []byte, off int64) (n int, err error) {
+	for n < len(p) && err == nil {
+		var more int
+		more, err = f.readSome(p[n:], off+int64(n))
+		n += more
+	}
+	return n, err
+}
+
+// readSome reads from the tail or from one range, or else from the store.
+func (f *aheadFile) readSome(p []byte, off int64) (int, error) {
+	if off >= f.tailAt && off < f.tailAt+int64(len(f.tail)) {
+		return copy(p, f.tail[off-f.tailAt:]), nil
+	}
+	a := f.ahead
+	for len(f.ranges) > 0 && f.ranges[0].to <= off {
+		f.dropRange()
+		a.fill()
+	}
+	if len(f.ranges) == 0 || off < f.ranges[0].from {
+		return f.object.ReadAt(p, off)
+	}
+	r := f.ranges[0]
+	if !isClosed(r.done) {
+		a.window = min(2*a.window, maxWindow)
+		a.fill()
+		a.sched.await(r.done)
+	}
+	switch r.err {
+	case nil:
+		return copy(p, (*r.buf)[off-r.from:r.to-r.from]), nil
+	case io.ErrUnexpectedEOF: // the object has shrunk
+		return 0, io.EOF
+	}
+	return 0, r.err
+}
+
+// Size implements objstore.Reader.
+func (f *aheadFile) Size() int64 { return f.object.Size() }
+
+// Close does nothing, because the readAhead closes the object.
+func (f *aheadFile) Close() error { return nil }
