@@ -249,7 +249,8 @@ func (p *pipeline[T]) connect(o *task.Options) (err error) {
 	}
 	o.NewBackend = p.newBackend
 	o.Fabric, err = p.network.NewFabric(exchange.FabricOptions{
-		Incarnation: o.Incarnation, Secret: []byte(worker), Graph: o.Graph, Locations: where, Worker: worker,
+		DebloatTarget: -1, // the order of records must not depend on the clock
+		Incarnation:   o.Incarnation, Secret: []byte(worker), Graph: o.Graph, Locations: where, Worker: worker,
 	})
 	return err
 }

@@ -25,7 +25,7 @@ func (o *hashOutput[T]) Receive(v T) {
 	if o.edge.HasTimes {
 		b.Times = append(b.Times, o.rt.Time)
 	}
-	if len(b.Values) >= o.capacity || o.weights != nil && o.isFull(l) {
+	if len(b.Values) >= l.size || o.weights != nil && o.isFull(l) {
 		o.handOver(l)
 	}
 }
@@ -42,7 +42,7 @@ func (o *hashOutput[T]) ReceiveAll(values []T) int {
 		if o.edge.HasTimes {
 			b.Times = append(b.Times, o.rt.Time)
 		}
-		if len(b.Values) >= o.capacity || o.weights != nil && o.isFull(l) {
+		if len(b.Values) >= l.size || o.weights != nil && o.isFull(l) {
 			if o.handOver(l); o.rt.Attention.Load() {
 				return i + 1
 			}

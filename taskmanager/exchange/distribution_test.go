@@ -121,9 +121,9 @@ func TestRebalanceSkipsFull(t *testing.T) {
 		taken += len(got)
 	}
 	held, _ := stuck.drain()
-	if len(held) != startBatches*stream.MaxBatch || taken+len(held) != records {
+	if len(held) != localBatches*stream.MaxBatch || taken+len(held) != records {
 		t.Errorf("the stuck consumer has %d records, the quick one %d; want %d and the rest of %d",
-			len(held), taken, startBatches*stream.MaxBatch, records)
+			len(held), taken, localBatches*stream.MaxBatch, records)
 	}
 }
 

@@ -1,10 +1,12 @@
 package exchange
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/zeebo/xxh3"
 	"go.uber.org/goleak"
@@ -82,11 +84,12 @@ const testJob = job.ID("0123456789abcdef0123456789abcdef")
 
 // wire selects the connections between test workers.
 type wire struct {
-	memory *network.Memory                           // if nil: sockets
-	tcp    bool                                      // sockets of different hosts
-	tls    bool                                      // NetworkOptions.TLS
-	via    func(t testing.TB, address string) string // stands between the hosts, and returns its own address
-	budget int64
+	memory  *network.Memory                           // if nil: sockets
+	tcp     bool                                      // sockets of different hosts
+	tls     bool                                      // NetworkOptions.TLS
+	via     func(t testing.TB, address string) string // stands between the hosts, and returns its own address
+	budget  int64
+	debloat time.Duration // the target; 0: only memory limits the channels
 }
 
 // fabrics creates a worker for each name in p, and opens incarnation 1 in it.
@@ -110,6 +113,7 @@ func fabrics(t testing.TB, g *job.Graph, p placement, w wire) map[string]*site {
 	for name, s := range sites {
 		f, err := s.network.NewFabric(FabricOptions{
 			Incarnation: 1, Secret: []byte("secret"), Graph: g, Locations: locations, Worker: name,
+			DebloatTarget: cmp.Or(w.debloat, -1),
 		})
 		if err != nil {
 			t.Fatal(err)

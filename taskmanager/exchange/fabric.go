@@ -36,6 +36,7 @@ type FabricOptions struct {
 	// Memory is the number of bytes for queued records; 0: NetworkOptions.Memory.
 	Memory int64
 	// DebloatTarget is the time that a consumer should need for the records in flight to it; 0: 1 s.
+	// If it is negative, the room of channels does not depend on time.
 	DebloatTarget time.Duration
 }
 
@@ -78,6 +79,8 @@ type Fabric struct {
 	workers     map[string]Location // of all subtasks
 	goroutines  sync.WaitGroup
 
+	debloatTarget time.Duration // see FabricOptions
+
 	stale atomic.Uint64 // frames that were dropped because they belong to another incarnation
 
 	mu      sync.Mutex
@@ -111,7 +114,7 @@ func (n *Network) NewFabric(o FabricOptions) (*Fabric, error) {
 		locations: maps.Clone(o.Locations), worker: o.Worker, workers: workers,
 		failed: make(chan *PeerError, len(workers)), producers: make([]producers, len(o.Graph.Edges)),
 		gates: map[job.SubtaskID]*Gate{}, opened: map[outputKey]bool{},
-		types: map[int]reflect.Type{}, peers: map[string]*peer{},
+		types: map[int]reflect.Type{}, peers: map[string]*peer{}, debloatTarget: o.DebloatTarget,
 	}
 	f.memory = cmp.Or(o.Memory, n.options.Memory)
 	f.share(f.memory)
@@ -226,6 +229,7 @@ func (f *Fabric) Output(sub job.SubtaskID, edgeIndex int, e AnyEdge, rt *operato
 	out, err := e.newOutput(outputConfig{
 		subtask: sub, distribution: f.graph.Edges[edgeIndex].Distribution,
 		rt: rt, wake: wake, lanes: lanes, budget: f.budgets[edgeIndex], pace: f.paceOf(edgeIndex, wake),
+		debloater: f.newDebloater(edgeIndex),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open output of %v: %w", sub, err)
@@ -312,7 +316,7 @@ func (f *Fabric) gate(sub job.SubtaskID) (*Gate, error) {
 			}
 			if !f.here(c.from) {
 				c.peer = f.peerLocked(f.locations[c.from].Worker)
-				c.setCapacity(max(1, int(c.window/frameCost)))
+				c.setRoom(max(1, int(c.window/frameCost)))
 			}
 		}
 		f.gates[sub] = g

@@ -1,6 +1,6 @@
 package exchange
 
-// The wire format of the data path, version 2. All integers are little endian. Both ends of a connection run the
+// The wire format of the data path, version 3. All integers are little endian. Both ends of a connection run the
 // same binary, because the handshake compares its hash. So the version only makes the error clear when another
 // program connects.
 //
@@ -23,7 +23,7 @@ package exchange
 //
 //	 0  u32  length of the payload
 //	 4  u8   kind
-//	 5  u8   flags of a data frame: 1 hashes, 2 times, 64 traces, 128 origin
+//	 5  u8   flags of a data frame: 1 hashes, 2 times, 32 ack, 64 traces, 128 origin
 //	 6  u16  records of a data frame, 1 to 512; else 0
 //	 8  u32  edge: index into the graph's edges
 //	12  u32  from: subtask index of the producer
@@ -41,8 +41,10 @@ package exchange
 //	2 event   kind u8 · barrier kind u8 · unaligned u8 · closes phase u8 · checkpoint id u64 ·
 //	          age i64 (ns) · time i64 (ms of event time) · alignment timeout i64 (ns) ·
 //	          [origin: operator i32 · subtask i32 · number u64 · idle since i64 (ms)]
-//	3 credit  bytes u32: the consumer grants as many more; a frame costs its header
-//	          and payload, but at least 256 bytes.
+//	3 credit  bytes u32 · records u32: the consumer grants as many more bytes, and has
+//	          processed as many more records; a frame costs its header and payload,
+//	          but at least 256 bytes. It is sent at the latest when a data frame
+//	          with the flag ack has been processed.
 //	          The first grant comes when the gate is attached. 512 KiB more
 //	          than granted may be sent if a barrier that overtakes follows.
 //	4 hint    want i32 · data (the rest), from the consumer; the latest counts
@@ -54,7 +56,7 @@ package exchange
 
 const (
 	magic         = "weirdata"
-	formatVersion = 2
+	formatVersion = 3
 	headerBytes   = 32
 	eventBytes    = 36
 	originBytes   = 24
@@ -81,10 +83,11 @@ const (
 	pingFrame   frameKind = 6
 )
 
-// Flags of a data frame: those of a piece, flagTraces and flagOrigin. NB: on the wire; never renumber.
+// Flags of a data frame: those of a piece, flagAck, flagTraces and flagOrigin. NB: on the wire; never renumber.
 const (
 	flagHashes = PieceHashes // 1
 	flagTimes  = PieceTimes  // 2
+	flagAck    = 32
 	flagTraces = 64
 	flagOrigin = 128
 

@@ -56,7 +56,7 @@ func TestGolden(t *testing.T) {
 	mark.putEvent(stream.Event{Kind: stream.WatermarkEvent, Time: -5})
 	seal("event: watermark", mark)
 	p.state = peerConnected
-	p.grant(1, 2, 3, 98304)
+	p.grant(1, 2, 3, 98304, 700)
 	p.hint(1, 2, Hint{Subtask: 3, Want: -1})
 	seal("credit", p.control[0])
 	seal("hint", p.control[1])
@@ -80,7 +80,7 @@ func TestGolden(t *testing.T) {
 	}
 	show("answers: accepted, refused", w.Bytes())
 
-	const file = "testdata/format-v2.golden"
+	const file = "testdata/format-v3.golden"
 	if *rewrite {
 		if err := os.WriteFile(file, []byte(text.String()), 0o644); err != nil {
 			t.Fatal(err)
@@ -144,7 +144,7 @@ func FuzzFrame(f *testing.F) {
 	good.seal()
 	f.Add(good.buf)
 	f.Add(frameOf(eventFrame, eventPayload(barrier(3)), nil))
-	f.Add(slices.Concat(frameOf(creditFrame, "1234", nil), frameOf(hintFrame, "1234", nil), frameOf(byeFrame, "", nil)))
+	f.Add(slices.Concat(frameOf(creditFrame, "12345678", nil), frameOf(hintFrame, "1234", nil), frameOf(byeFrame, "", nil)))
 	f.Add(frameOf(dataFrame, "x", func(h *header) { h.length = maxRecordBytes }))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		r := bufio.NewReader(bytes.NewReader(in))

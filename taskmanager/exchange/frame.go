@@ -133,7 +133,7 @@ func (h header) check() error {
 		if h.count == 0 || h.count > stream.MaxBatch {
 			return fmt.Errorf("%w: %d records", errFrame, h.count)
 		}
-		if h.flags&^(flagHashes|flagTimes|flagTraces|flagOrigin) != 0 {
+		if h.flags&^(flagHashes|flagTimes|flagAck|flagTraces|flagOrigin) != 0 {
 			return fmt.Errorf("%w: unknown flags %#x", errFrame, h.flags)
 		}
 		if h.length > frameBytes && h.count > 1 {
@@ -146,7 +146,7 @@ func (h header) check() error {
 	case eventFrame:
 		return h.checkLength(eventBytes, eventBytes+originBytes)
 	case creditFrame:
-		return h.checkLength(4, 4)
+		return h.checkLength(8, 8)
 	case hintFrame:
 		return h.checkLength(4, 4+MaxHintBytes)
 	case byeFrame, pingFrame:
@@ -349,7 +349,7 @@ func (f *frame) records() (flags uint8, in, origin []byte, traces []string, err 
 	if flags&flagTraces != 0 {
 		traces, in, err = cutTraces(in, int(h.count))
 	}
-	return flags &^ (flagOrigin | flagTraces), in, origin, traces, err
+	return flags &^ (flagAck | flagOrigin | flagTraces), in, origin, traces, err
 }
 
 // decode implements AnyEdge.

@@ -58,7 +58,7 @@ func TestBadFrames(t *testing.T) {
 		"producer":       {frameOf(dataFrame, one, func(h *header) { h.from = 1 }), "violation"},
 		"consumer":       {frameOf(dataFrame, one, func(h *header) { h.to = 1 }), "violation"},
 		"huge index":     {frameOf(eventFrame, end, func(h *header) { h.from = 1<<32 - 1 }), "violation"},
-		"foreign credit": {frameOf(creditFrame, "1234", nil), "violation"},
+		"foreign credit": {frameOf(creditFrame, "12345678", nil), "violation"},
 		"event kind":     {frameOf(eventFrame, strings.Repeat("\x09", eventBytes), nil), "unknown event"},
 		"event length":   {frameOf(eventFrame, end[1:], nil), "kind 2 with 35 bytes"},
 		"credit length":  {frameOf(creditFrame, "12345", nil), "kind 3 with 5 bytes"},

@@ -24,7 +24,9 @@ type Item struct {
 	// Err: records in flight can't be restored. No more items follow.
 	Err error
 
-	bytes int64 // length of the frame that the batch has come in
+	bytes   int64  // length of the frame that the batch has come in
+	records uint16 // see entry
+	ack     bool
 }
 
 // Restored is the Channel of items that were restored from a checkpoint (Gate.Restore).
@@ -69,7 +71,7 @@ type Gate struct {
 	idle   bool           // Poll found nothing: the next item that arrives must call wake
 	timed  bool           // a channel may be steady
 	holder *channel       // see quietLocked; nil: there is none, or it must be found again
-	// Batches and frames in all channels, and the sum of the channels' capacities.
+	// Batches and frames in all channels, and the sum of the channels' room.
 	queued, room int
 	memory       int64          // of those batches and frames, in bytes
 	news         []Announcement // since the last call of News
@@ -89,8 +91,6 @@ type channel struct {
 	peer   *peer // of the producer's worker; nil when that is this worker
 	strict bool  // barriers can't overtake its records
 	table  bool  // see job.Graph.IsTable
-	// maxCapacity is the highest capacity inside a worker, if there is enough memory.
-	maxCapacity int
 
 	// Guarded by gate.mu.
 	queue    ring[entry]
@@ -106,27 +106,30 @@ type channel struct {
 	watermark int64 // the last one that Poll has delivered
 	yielded   int   // turns left to others since its last one
 	steady    bool  // no event after that watermark has made the channel idle or ended it; see quietLocked
+	room      int   // for GateStats: about how many batches or frames make it full
 	// Of a channel inside this worker.
-	capacity      int  // batches, without the reserve of one; see adapt and setCapacity
-	capacityLimit int  // to which capacity may grow
-	unused        int  // batches handed over and not released
-	full          bool // the producer counts this channel as full
-	// filled is when it became full; zero: Block has stopped the consumer meanwhile.
-	filled time.Time
+	debloater debloater
+	capacity  int  // batches that its memory suffices for, without the reserve of one
+	unused    int  // batches handed over and not released
+	full      bool // the producer counts this channel as full
 	// Of a channel between workers, in bytes of frames.
 	window    int64 // credit granted at attach
 	overdraft int64 // more that may come before a barrier that overtakes
 	unacked   int64 // received and not released
 	owed      int64 // released, but the credit is not returned yet
+	// The same as owed, in records and in frames.
+	owedRecords, owedFrames int
 }
 
 // entry is one entry of a channel's queue: a batch, a frame or an event.
 type entry struct {
-	batch any    // *stream.Batch[T]
-	frame *frame // an encoded batch
-	bytes int64  // memory of batch or frame
-	event stream.Event
-	since time.Time // of a barrier: when it arrived here
+	batch   any    // *stream.Batch[T]
+	frame   *frame // an encoded batch
+	bytes   int64  // memory of batch or frame
+	records uint16 // in batch or frame
+	ack     bool   // the frame has flagAck
+	event   stream.Event
+	since   time.Time // of a barrier: when it arrived here
 }
 
 func newGate(f *Fabric, sub job.SubtaskID) *Gate {
@@ -140,14 +143,13 @@ func newGate(f *Fabric, sub job.SubtaskID) *Gate {
 			s := job.SubtaskID{Vertex: e.From, Index: from}
 			c := &channel{
 				gate: g, number: len(g.channels), input: input, edge: edge, from: s,
-				capacityLimit: startBatches, window: f.window(edge), watermark: math.MinInt64, strict: !overtakes(e), maxCapacity: maxBatches,
+				capacity: maxBatches, window: f.window(edge), watermark: math.MinInt64, strict: !overtakes(e),
 				table: f.graph.IsTable(e),
 			}
 			if e.Distribution == metapb.Distribution_DISTRIBUTION_BROADCAST {
 				// A barrier waits for all that the channel holds, so it holds as little as possible.
-				c.maxCapacity, c.capacityLimit, c.window = minBatches, minBatches, minWindow
+				c.capacity, c.window = minBatches, minWindow
 			}
-			c.setCapacity(c.first())
 			if !c.strict {
 				c.overdraft = maxOverdraft
 			}
@@ -276,7 +278,7 @@ func (g *Gate) poll(strictOnly bool) (it Item, ok bool) {
 		if !captured && g.capturing(c) {
 			g.captureEntry(c, e)
 		}
-		it = Item{Channel: c.number, Input: c.input, Batch: e.batch, Event: e.event}
+		it = Item{Channel: c.number, Input: c.input, Batch: e.batch, Event: e.event, records: e.records, ack: e.ack}
 		switch {
 		case e.event.Kind == stream.BarrierEvent:
 			it.Event.Barrier.Age += time.Since(e.since)
@@ -337,10 +339,9 @@ func (g *Gate) Queued() (buffers int, bytes int64) {
 	return g.queued, g.memory
 }
 
-// setCapacity changes the capacity of the channel.
-func (c *channel) setCapacity(batches int) {
-	c.gate.room += batches - c.capacity
-	c.capacity = batches
+func (c *channel) setRoom(buffers int) {
+	c.gate.room += buffers - c.room
+	c.room = buffers
 }
 
 // Meter starts or stops counting the bytes that Poll delivers, and returns the number so far.
@@ -436,13 +437,13 @@ func (g *Gate) Release(it Item) {
 	var freed *outputCore
 	g.mu.Lock()
 	c.unused--
-	if len(c.free) < c.capacity+2 {
+	c.debloater.release(int(it.records))
+	if len(c.free) < max(c.room, min(c.capacity, localBatches))+2 {
 		c.free = append(c.free, it.Batch)
 	}
 	// The producer is woken when half of the room is free, not for each batch.
-	if c.full && c.unused <= c.capacity/2 && g.state != gateClosed {
+	if c.full && c.unused <= c.capacity/2 && c.debloater.halfEmpty() && g.state != gateClosed {
 		c.full, freed = false, c.producer
-		c.adapt()
 	}
 	g.mu.Unlock()
 	if freed != nil {
@@ -450,45 +451,29 @@ func (g *Gate) Release(it Item) {
 	}
 }
 
-const (
-	// quickDrain and slowDrain are limits for the time in which a consumer takes half of a full channel.
-	quickDrain = 5 * time.Millisecond
-	slowDrain  = 20 * time.Millisecond
-)
-
-// first returns the capacity with which the channel starts, which is also its minimum.
-func (c *channel) first() int { return min(startBatches, c.capacityLimit) }
-
-// adapt changes the capacity after the consumer has taken half of a full channel. A consumer often stops for some
-// milliseconds: it copies state for a checkpoint, or another thread has its CPU. If its channel is full by
-// then, the producer stops as well, and so do its other consumers. But a barrier waits behind all batches, so the
-// capacity must not be more than some 40 ms of work.
-func (c *channel) adapt() {
-	if c.filled.IsZero() {
-		return
-	}
-	switch took := time.Since(c.filled); {
-	case took < quickDrain:
-		c.setCapacity(min(c.capacityLimit, 2*c.capacity))
-	case took > slowDrain:
-		c.setCapacity(max(c.first(), c.capacity/2))
-	}
-}
-
 func (g *Gate) releaseRemote(c *channel, it Item) {
 	var grant int64
+	var records int
 	g.spare[c.input] = it.Batch
 	g.mu.Lock()
 	c.unacked -= costOf(it.bytes)
 	c.owed += costOf(it.bytes)
-	// Credit is returned in steps of a quarter of the window, which makes few credit frames. The producer needs no
-	// more; see remoteLane.wantLocked.
-	if c.owed >= c.window/4 && g.state == gateAttached {
-		grant, c.owed = c.owed, 0
+	c.owedRecords += int(it.records)
+	c.owedFrames++
+	// Credit is returned in steps of a quarter of the window, which makes few credit frames; see
+	// remoteLane.wantLocked. The producer asks for it after half of its limit of records.
+	if (c.owed >= c.window/4 || it.ack) && g.state == gateAttached {
+		if it.ack {
+			c.setRoom(2 * c.owedFrames)
+		} else {
+			c.setRoom(max(1, int(c.window*int64(c.owedFrames)/c.owed)))
+		}
+		grant, records = c.owed, c.owedRecords
+		c.owed, c.owedRecords, c.owedFrames = 0, 0, 0
 	}
 	g.mu.Unlock()
 	if grant > 0 {
-		c.peer.grant(c.edge, c.from.Index, g.subtask.Index, grant)
+		c.peer.grant(c.edge, c.from.Index, g.subtask.Index, grant, records)
 	}
 }
 
@@ -507,7 +492,7 @@ func (c *channel) usedBatchLocked() any {
 func (g *Gate) Block(ch int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.channels[ch].blocked, g.channels[ch].filled = true, time.Time{}
+	g.channels[ch].blocked = true
 }
 
 // Unblock undoes Block.
@@ -554,29 +539,28 @@ func (g *Gate) arriveLocked(c *channel, e entry) (wake func()) {
 
 // handOver queues a batch of a producer in this worker. bytes is its memory. free is a used batch for the
 // producer, or nil.
-func (c *channel) handOver(batch any, bytes int) (free any, dropped, filled, overdrawn bool) {
+func (c *channel) handOver(now time.Time, batch any, records, bytes int) (free any, r room, dropped bool) {
 	g := c.gate
 	g.mu.Lock()
 	if g.state == gateClosed {
 		g.mu.Unlock()
-		return nil, true, false, false
+		return nil, room{}, true
 	}
 	c.unused++
-	overdrawn = c.full
-	if !c.full && c.unused >= c.capacity {
-		c.full, filled = true, true
-		c.filled = time.Time{}
-		if !c.blocked {
-			c.filled = time.Now()
-		}
+	d := &c.debloater
+	d.send(now, records)
+	r = room{limit: d.limit, batch: d.batch, overdrawn: c.full}
+	if !c.full && (c.unused >= c.capacity || d.full()) {
+		c.full, r.filled = true, true
 	}
+	c.setRoom(min(c.capacity, max(1, d.limit*c.unused/d.inFlight)))
 	free = c.usedBatchLocked()
-	wake := g.arriveLocked(c, entry{batch: batch, bytes: int64(bytes)})
+	wake := g.arriveLocked(c, entry{batch: batch, bytes: int64(bytes), records: uint16(records)})
 	g.mu.Unlock()
 	if wake != nil {
 		wake()
 	}
-	return free, false, filled, overdrawn
+	return free, r, false
 }
 
 // handOverEvent queues an event.
@@ -621,7 +605,7 @@ func (g *Gate) attach(edges []AnyEdge, wake func()) error {
 	g.mu.Unlock()
 	for _, c := range g.channels {
 		if c.peer != nil {
-			c.peer.grant(c.edge, c.from.Index, g.subtask.Index, c.window)
+			c.peer.grant(c.edge, c.from.Index, g.subtask.Index, c.window, 0)
 		}
 	}
 	return nil
@@ -664,10 +648,10 @@ func (g *Gate) Close() {
 }
 
 // connect attaches a producer in this worker. The memory of the channel suffices for that many batches.
-func (c *channel) connect(p *outputCore, batches int) {
+func (c *channel) connect(p *outputCore, batches int, d debloater) {
 	c.gate.mu.Lock()
-	c.producer, c.capacityLimit = p, min(c.maxCapacity, batches)
-	c.setCapacity(c.first())
+	c.producer, c.capacity, c.debloater = p, min(c.capacity, batches), d
+	c.setRoom(min(c.capacity, d.limit/d.batch))
 	if g := c.gate; g.state == gateClosed {
 		c.full = true
 		p.laneFilled()

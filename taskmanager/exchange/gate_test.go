@@ -563,25 +563,3 @@ func TestNoAllocation(t *testing.T) {
 		t.Errorf("4000 records cost %v allocations", n)
 	}
 }
-
-// TestCapacityFollowsConsumer: a channel grows while its consumer empties it quickly, and shrinks to the first
-// capacity when the consumer becomes slow, so that no barrier waits long behind records.
-func TestCapacityFollowsConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &channel{gate: &Gate{}, capacity: 8, capacityLimit: 32}
-		for i, x := range []struct {
-			took time.Duration
-			want int
-		}{{1, 16}, {1, 32}, {1, 32}, {10, 32}, {50, 16}, {10, 16}, {50, 8}, {50, 8}, {1, 16}} {
-			c.filled = time.Now()
-			time.Sleep(x.took * time.Millisecond)
-			if c.adapt(); c.capacity != x.want {
-				t.Errorf("step %d: room for %d batches, want %d", i, c.capacity, x.want)
-			}
-		}
-		c.filled = time.Time{} // it was blocked
-		if c.adapt(); c.capacity != 16 {
-			t.Errorf("a blocked channel got room for %d batches", c.capacity)
-		}
-	})
-}

@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"sync"
+	"time"
 
 	"github.com/weirstream/weir/stream"
 )
@@ -25,6 +26,9 @@ type remoteLane struct {
 	urgent bool         // a barrier that overtakes may be in queue
 	hint   Hint         // the latest hint, if hinted
 	hinted bool         // a hint came before the producer was deployed
+
+	debloater debloater
+	unflagged int // records since the last frame with flagAck
 }
 
 // frameCost is the credit of a full frame.
@@ -51,9 +55,9 @@ func (l *remoteLane) wantLocked() int64 {
 }
 
 // connect attaches the producer. Until the first grant the lane is full.
-func (l *remoteLane) connect(c *outputCore) {
+func (l *remoteLane) connect(c *outputCore, d debloater) {
 	l.mu.Lock()
-	l.core = c
+	l.core, l.debloater = c, d
 	c.credit.Add(l.credit)
 	l.full = l.credit < l.wantLocked()
 	full, hint, hinted := l.full, l.hint, l.hinted
@@ -82,10 +86,18 @@ func (l *remoteLane) hasRoom() bool {
 }
 
 // send passes a data frame to the peer, or queues it until there is credit.
-func (l *remoteLane) send(f *frame) (filled, overdrawn bool) {
+func (l *remoteLane) send(now time.Time, f *frame) room {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	overdrawn = l.full
+	d, h := &l.debloater, f.header()
+	d.send(now, int(h.count))
+	// The records that the consumer need not acknowledge are too few to keep the lane full.
+	if l.unflagged += int(h.count); l.unflagged >= d.limit/2 {
+		l.unflagged = 0
+		h.flags |= flagAck
+		h.put(f.buf)
+	}
+	r := room{limit: d.limit, batch: d.batch, overdrawn: l.full}
 	if l.queue.Len() == 0 && l.credit > 0 {
 		l.addCreditLocked(-f.cost())
 		l.peer.enqueue(f)
@@ -93,10 +105,10 @@ func (l *remoteLane) send(f *frame) (filled, overdrawn bool) {
 		l.queue.Push(f)
 		l.core.queued.Add(1)
 	}
-	if !l.full && (l.credit < l.wantLocked() || l.queue.Len() > 0) {
-		l.full, filled = true, true
+	if !l.full && (l.credit < l.wantLocked() || l.queue.Len() > 0 || d.full()) {
+		l.full, r.filled = true, true
 	}
-	return filled, overdrawn
+	return r
 }
 
 func (l *remoteLane) sendEvent(e stream.Event) {
@@ -166,9 +178,11 @@ func (l *remoteLane) expediteLocked() {
 	l.urgent = false
 }
 
-// granted adds credit from the consumer, and sends frames that have waited for it.
-func (l *remoteLane) granted(bytes int64) {
+// granted adds credit from the consumer, which has processed that many more records, and sends frames that have
+// waited for the credit.
+func (l *remoteLane) granted(bytes int64, records int) {
 	l.mu.Lock()
+	l.debloater.release(records)
 	if l.window == 0 {
 		l.window = bytes
 	}
@@ -189,7 +203,7 @@ func (l *remoteLane) granted(bytes int64) {
 	}
 	// As inside a worker, the producer continues when half of the room is free.
 	var freed *outputCore
-	if l.full && l.queue.Len() == 0 && l.credit >= l.window/2 {
+	if l.full && l.queue.Len() == 0 && l.credit >= l.window/2 && l.debloater.halfEmpty() {
 		l.full, freed = false, l.core
 	}
 	l.mu.Unlock()

@@ -36,6 +36,7 @@ func TestShuffle(t *testing.T) {
 			slices.Repeat([]string{"a", "b", "c", "d"}, 8), slices.Repeat([]string{"d", "a", "b"}, 8),
 		}, wire{budget: 1}},
 	} {
+		c.w.debloat = defaultDebloatTarget
 		t.Run(name, func(t *testing.T) { shuffle(t, c.p, c.w, 100_000/len(c.p.from)) })
 	}
 }

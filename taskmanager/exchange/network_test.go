@@ -150,7 +150,7 @@ func TestStrangeProtocols(t *testing.T) {
 			}
 		})
 	}
-	if err := readPreamble(strings.NewReader("weirdata\x01\x00")); err == nil || !strings.Contains(err.Error(), "version 1, want 2") {
+	if err := readPreamble(strings.NewReader("weirdata\x01\x00")); err == nil || !strings.Contains(err.Error(), "version 1, want 3") {
 		t.Errorf("error of another version: %v", err)
 	}
 }

@@ -30,6 +30,8 @@ type Output interface {
 	// Trace sets the trace of the records that are emitted from now on; "" ends a careful replay, and
 	// must follow a Flush. full means that the caller should flush, because traces take much memory.
 	Trace(trace string) (full bool)
+	// Limit returns the number of records that the channels may hold together at present.
+	Limit() int
 	// BarrierWaits reports whether a barrier waits here until its consumer has taken the records before it.
 	BarrierWaits() bool
 	// Expedite lets the barrier of checkpoint id, if it waits here, overtake the records before it. It does
@@ -90,10 +92,7 @@ const (
 	frameBytes = 32 << 10
 	// minBatch is the least number of records in a full batch. It bounds the cost of hand-overs of large records.
 	minBatch = 16
-	// startBatches is the first capacity of a channel inside a worker. At 100 ns a record, 8 batches are 0.4 ms
-	// of work for the consumer, longer than it takes to wake the producer.
-	startBatches = 8
-	// maxBatches is the largest capacity that a channel inside a worker grows to; see channel.adapt.
+	// maxBatches is the largest capacity of a channel inside a worker.
 	maxBatches = 128
 	// minBatches is the least capacity: the consumer works on one batch while the producer fills another.
 	minBatches = 2
@@ -119,6 +118,7 @@ type outputConfig struct {
 	lanes        []laneEnd
 	budget       int64 // bytes for each channel
 	pace         pace
+	debloater    debloater // initial state for each channel
 }
 
 // laneEnd is the way to one consumer. Exactly one field is set.

@@ -40,19 +40,21 @@ type pace struct {
 	batches     uint64       // that had been handed over when the last watermark was sent
 }
 
+// isWide reports whether the outputs of e are paced.
+func (f *Fabric) isWide(e job.Edge) bool {
+	return e.Distribution == metapb.Distribution_DISTRIBUTION_HASH && f.graph.Vertices[e.To].Parallelism >= wideChannels
+}
+
 // paceOf returns the initial pace of an output of the edge with that index.
 func (f *Fabric) paceOf(edge int, wake func()) pace {
 	e := f.graph.Edges[edge]
-	wide := func(e job.Edge) bool {
-		return e.Distribution == metapb.Distribution_DISTRIBUTION_HASH && f.graph.Vertices[e.To].Parallelism >= wideChannels
-	}
-	if !wide(e) {
+	if !f.isWide(e) {
 		return pace{}
 	}
 	outputs := 0
 	for _, other := range f.graph.Edges {
 		for i := range f.graph.Vertices[other.From].Parallelism {
-			if wide(other) && f.here(job.SubtaskID{Vertex: other.From, Index: i}) {
+			if f.isWide(other) && f.here(job.SubtaskID{Vertex: other.From, Index: i}) {
 				outputs++
 			}
 		}

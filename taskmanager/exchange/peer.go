@@ -128,10 +128,11 @@ func (p *peer) enqueue(f *frame) {
 	p.work.Signal()
 }
 
-// grant returns credit to the producer of a channel.
-func (p *peer) grant(edge, from, to int, bytes int64) {
+// grant returns credit to the producer of a channel, and acknowledges records.
+func (p *peer) grant(edge, from, to int, bytes int64, records int) {
 	f := p.newFrame(creditFrame, edge, from, to)
 	f.buf = binary.LittleEndian.AppendUint32(f.buf, uint32(bytes))
+	f.buf = binary.LittleEndian.AppendUint32(f.buf, uint32(records))
 	p.enqueue(f)
 }
 
@@ -335,8 +336,9 @@ func (p *peer) deliver(f *frame, h header) error {
 	switch h.kind {
 	case creditFrame:
 		bytes := int64(binary.LittleEndian.Uint32(f.payload()))
+		records := int(binary.LittleEndian.Uint32(f.payload()[4:]))
 		f.release()
-		p.lane(int(h.edge), from.Index, to.Index).granted(bytes)
+		p.lane(int(h.edge), from.Index, to.Index).granted(bytes, records)
 		return nil
 	case hintFrame:
 		hint := Hint{to.Index, int(int32(binary.LittleEndian.Uint32(f.payload()))), string(f.payload()[4:])}
@@ -377,7 +379,8 @@ func (c *channel) arriveData(f *frame) error {
 			errViolation, c.from, g.subtask, c.edge, unacked, c.window)
 	}
 	c.unacked += f.cost()
-	wake := g.arriveLocked(c, entry{frame: f, bytes: int64(cap(f.buf))})
+	h := f.header()
+	wake := g.arriveLocked(c, entry{frame: f, bytes: int64(cap(f.buf)), records: h.count, ack: h.flags&flagAck != 0})
 	g.mu.Unlock()
 	if wake != nil {
 		wake()

@@ -16,7 +16,7 @@ type sender[T any] struct {
 	outputCore
 	edge     *Edge[T]
 	lanes    []lane[T]
-	capacity int // records of a batch
+	capacity int // records of the largest batch
 	weights  []host.Weight
 	interval time.Duration
 	width    int    // average size of a record in the last frame, in bytes
@@ -27,6 +27,8 @@ type sender[T any] struct {
 type lane[T any] struct {
 	laneEnd
 	batch *stream.Batch[T] // being filled
+	size  int              // records at which batch is handed over
+	limit int              // of the records in flight, as of the last hand-over
 	bytes int              // size of the strings and slices in batch, if T has any
 	since time.Time        // of the first FlushDue with a record in batch; zero: there was none
 	begun string           // position of the source at the last hand-over; see setOrigin
@@ -72,11 +74,15 @@ func (s *sender[T]) init(e *Edge[T], c outputConfig) {
 	for i, end := range c.lanes {
 		l := &s.lanes[i]
 		l.laneEnd, l.batch = end, e.newBatch(0) // it grows with the records that this lane gets
+		d := c.debloater
 		if end.local != nil {
-			end.local.connect(&s.outputCore, batches)
+			d.local = localBatches * s.capacity
+			d.resize()
+			end.local.connect(&s.outputCore, batches, d)
 		} else {
-			end.remote.connect(&s.outputCore)
+			end.remote.connect(&s.outputCore, d)
 		}
+		s.setRoom(l, room{limit: d.limit, batch: d.batch})
 	}
 }
 
@@ -99,9 +105,9 @@ func (s *sender[T]) isFull(l *lane[T]) bool {
 	n := len(l.batch.Values)
 	if s.weights != nil {
 		l.bytes += host.Weigh(s.weights, &l.batch.Values[n-1])
-		return n >= s.capacity || l.bytes >= frameBytes
+		return n >= l.size || l.bytes >= frameBytes
 	}
-	return n >= s.capacity
+	return n >= l.size
 }
 
 // add appends a record to the lane's batch.
@@ -130,12 +136,13 @@ func (s *sender[T]) handOver(l *lane[T]) {
 		s.setOrigin(l)
 	}
 	if l.remote != nil {
-		s.encode(l.remote, l.batch)
+		s.encode(l)
 		s.edge.reset(l.batch)
 		return
 	}
 	s.count(n)
-	free, dropped, filled, overdrawn := l.local.handOver(l.batch, cap(l.batch.Values)*host.RecordWidth[T]()+weight)
+	bytes := cap(l.batch.Values)*host.RecordWidth[T]() + weight
+	free, r, dropped := l.local.handOver(s.rt.Turn, l.batch, n, bytes)
 	switch {
 	case dropped:
 		s.dropped.Add(1)
@@ -146,7 +153,7 @@ func (s *sender[T]) handOver(l *lane[T]) {
 	default:
 		l.batch = s.edge.newBatch(n)
 	}
-	s.handedOver(filled, overdrawn)
+	s.setRoom(l, r)
 }
 
 // setOrigin records the range of source positions that the batch covers: from the position at the last hand-over to
@@ -164,17 +171,28 @@ func (s *sender[T]) count(records int) {
 	s.batches.Add(1)
 }
 
-func (s *sender[T]) handedOver(filled, overdrawn bool) {
-	if filled {
+// setRoom applies the result of a hand-over.
+func (s *sender[T]) setRoom(l *lane[T], r room) {
+	l.size, l.limit = min(s.capacity, r.batch), r.limit
+	if r.filled {
 		s.laneFilled()
 	}
-	if overdrawn {
+	if r.overdrawn {
 		s.overdrawn.Add(1)
 	}
 }
 
-// encode sends the records of b in as many frames as they need.
-func (s *sender[T]) encode(to *remoteLane, b *stream.Batch[T]) {
+// Limit implements Output.
+func (s *sender[T]) Limit() (records int) {
+	for i := range s.lanes {
+		records += min(s.lanes[i].limit, unlimited-records)
+	}
+	return records
+}
+
+// encode sends the lane's batch in as many frames as it needs.
+func (s *sender[T]) encode(l *lane[T]) {
+	to, b := l.remote, l.batch
 	resume := func() {}
 	if t := s.rt.Tracer; t != nil { // not deferred: the report of a panic needs the reason
 		resume = t.Untrace("a batch of records was being encoded")
@@ -192,7 +210,7 @@ func (s *sender[T]) encode(to *remoteLane, b *stream.Batch[T]) {
 		from += n
 		s.count(n)
 		s.bytes.Add(uint64(len(f.buf)))
-		s.handedOver(to.send(f))
+		s.setRoom(l, to.send(s.rt.Turn, f))
 	}
 	resume()
 }

@@ -50,6 +50,7 @@ type eventTime struct {
 	keepers   []*instance // operators that create watermarks
 	splits    []operator.ActiveSplit
 	ticked    time.Time     // of the last tick
+	tickedIn  uint64        // records that the head had taken by then
 	wake      time.Time     // when a keeper wants to be asked again; zero: not before the next tick
 	ahead     bool          // the source is too far ahead of others, so it is not read
 	tooFar    []int32       // splits that are too far ahead; scratch of askKeepers

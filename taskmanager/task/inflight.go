@@ -70,7 +70,7 @@ func (t *Task) checkOvertaking() error {
 }
 
 // maxOverdraft is the number of records that a subtask may emit into full outputs to reach an
-// overdue barrier. It can be exceeded by the results of one batch.
+// overdue barrier, unless their limit is lower. It can be exceeded by the results of one batch.
 const maxOverdraft = stream.MaxBatch
 
 // overdraft is the state of a subtask that continues although its outputs are full.
@@ -90,7 +90,11 @@ func (t *Task) mayOverdraw() bool {
 		emitted += o.Stats().Records
 	}
 	if t.overdraft.limit == 0 {
-		t.overdraft.limit = emitted + maxOverdraft
+		records := 0
+		for _, o := range t.outputs {
+			records = min(maxOverdraft, records+o.Limit())
+		}
+		t.overdraft.limit = emitted + uint64(records)
 	}
 	return emitted < t.overdraft.limit
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/weirstream/weir/stream/watermark"
 )
 
+// minRecordsPerTick is the least number of records before an early tick.
+const minRecordsPerTick = 32
+
 // keeping is the state of an operator that assigns event time and makes watermarks, a keeper.
 type keeping struct {
 	tick      operator.Tick    // the last result of Tick
@@ -23,6 +26,17 @@ type keeping struct {
 // due reports whether tick must be called.
 func (e *eventTime) due(now time.Time) bool {
 	return len(e.keepers) > 0 && (now.Sub(e.ticked) >= e.every || !e.wake.IsZero() && !now.Before(e.wake))
+}
+
+// outrunsWatermark reports whether a tick is due early, because the throughput is rising steeply. Windows take records
+// cheaply until a watermark fires them, so a whole interval of a backlog could become hours of work that no
+// channel limits. Bounded input keeps the interval: if it ends within one, none of its records is late.
+func (t *Task) outrunsWatermark() bool {
+	e := &t.time
+	if len(e.keepers) == 0 || e.every > defaultWatermarkInterval || t.o.Program.Operators[e.keepers[0].index].Bounded {
+		return false
+	}
+	return t.meter.own.in-e.tickedIn > uint64(max(minRecordsPerTick, t.throughput.Records()))
 }
 
 // pause is called when the input pauses. It flushes the operators, and asks the keepers for watermarks unless it has
@@ -53,7 +67,7 @@ func (t *Task) pause() (wait time.Duration, err error) {
 // tick asks the keepers for watermarks, while records are processed.
 func (t *Task) tick() error {
 	e := &t.time
-	e.ticked, e.wake = t.rt.Turn, time.Time{}
+	e.ticked, e.tickedIn, e.wake = t.rt.Turn, t.meter.own.in, time.Time{}
 	if t.phase != running || t.silent != 0 || t.isHeld() {
 		return nil
 	}

@@ -40,7 +40,8 @@ type rig struct {
 	stateIDs []*metapb.StateID
 	inline   int // Options.InlineLimit
 	mode     align.Mode
-	memory   int64 // of the network; 0: its default
+	memory   int64         // of the network; 0: its default
+	debloat  time.Duration // FabricOptions.DebloatTarget
 	stopped  bool
 	reportAt []uint64
 	make     func(c BackendConfig) (Backend, error) // creates backends; nil: heap
@@ -136,7 +137,8 @@ func (r *rig) deploy(restored stream.CheckpointID, from map[job.SubtaskID][]*wei
 		here[s] = exchange.Location{Worker: "w"}
 	}
 	r.fabric = must[*exchange.Fabric](r.t)(network.NewFabric(exchange.FabricOptions{
-		Incarnation: job.Incarnation(r.n), Graph: r.graph, Locations: here, Worker: "w",
+		DebloatTarget: r.debloat,
+		Incarnation:   job.Incarnation(r.n), Graph: r.graph, Locations: here, Worker: "w",
 	}))
 	r.tasks, r.results = map[job.SubtaskID]*Task{}, map[job.SubtaskID]error{}
 	r.reports = &reports{}

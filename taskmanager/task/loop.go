@@ -76,7 +76,7 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 	}
 	var timerWait, headWait time.Duration
 	progress, t.atKey = busy, true
-	if t.time.due(t.rt.Turn) {
+	if t.time.due(t.rt.Turn) || t.outrunsWatermark() {
 		if err := t.tick(); err != nil {
 			return false, 0, err
 		}
@@ -138,6 +138,8 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 // beginTurn sets the times that operators and state use until the next turn.
 func (t *Task) beginTurn(now time.Time) {
 	t.lastTurn, t.rt.Turn = now.Sub(t.rt.Turn), now
+	t.throughput.Add(now, int(t.meter.own.in-t.measured))
+	t.measured = t.meter.own.in
 	t.monitor.begins(callWrite)
 	if t.backend != nil {
 		t.backend.Store().SetTime(now.UnixMilli())

@@ -30,7 +30,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	pauser, _ := r.(operator.SplitPauser)
 	h := &readerHead[T]{
 		t: t, r: r, pauser: pauser, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
-		b: stream.Batch[T]{Values: make([]T, 0, stream.MaxBatch)}, assigned: len(t.vertex.Inputs) > 0,
+		buffer: make([]T, 0, stream.MaxBatch), assigned: len(t.vertex.Inputs) > 0,
 	}
 	h.apart, _ = r.(operator.SplitReader)
 	h.phases.loading = !h.assigned && t.loadsTable(l.in.index)
@@ -41,10 +41,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		h.all, _ = next.(allReceiver[T])
 	})
 	if t.careful != nil {
-		t.careful.relink = append(t.careful.relink, func() {
-			screener.install()
-			h.b.Values = append(make([]T, 0, stream.MaxBatch), h.b.Values...)
-		})
+		t.careful.relink = append(t.careful.relink, screener.install)
 	}
 	t.head = h
 	l.checkpoints(r)
@@ -56,6 +53,9 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 
 // allReceiver takes many records with one call.
 type allReceiver[T any] interface{ ReceiveAll(values []T) (taken int) }
+
+// batchesInTarget is the number of batches in which a source reads the records of the debloat target.
+const batchesInTarget = 4
 
 // readerState is the phase of a source reader.
 //
@@ -85,10 +85,12 @@ type readerHead[T any] struct {
 	screener *screener
 	phases   readerPhases
 
-	b     stream.Batch[T]
-	at    int // next record of b
-	state readerState
-	until time.Time // end of readerWaiting; zero: until notify
+	b      stream.Batch[T]
+	buffer []T // of b.Values, whose capacity is the size of the batch
+	needs  int // the least size of the next batch; see noteNeed
+	at     int // next record of b
+	state  readerState
+	until  time.Time // end of readerWaiting; zero: until notify
 
 	assigned bool // splits come from an enumerator
 	noMore   bool // the enumerator has no more splits
@@ -168,13 +170,16 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	t.rt.Operator = 0
 	h.b.Reset()
 	h.at = 0
+	// A barrier waits for the rest of the batch, or pushes it into full channels.
+	size := min(stream.MaxBatch, max(1, h.needs, t.throughput.Records()/batchesInTarget))
 	if t.careful != nil {
 		if t.interrupted() {
 			return false, 0, nil
 		}
-		h.b.Values = h.b.Values[:0:min(1, cap(h.b.Values))]
+		size = 1
 		h.screener.beginPoll()
 	}
+	h.b.Values = h.buffer[:0:size]
 	t.doing(0, inPoll)
 	p, err := h.r.Poll(&h.b)
 	if err := t.failed(); err != nil { // a skipped record could not be stored
@@ -188,6 +193,7 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	}
 	n := len(h.b.Values)
 	t.meter.own.in += uint64(n)
+	h.noteNeed(p.Status, n, size)
 	if h.polled = true; h.apart != nil {
 		t.rt.Split = p.Split
 	}
@@ -221,6 +227,17 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	// Progress also if the state is waiting or at its end: the next turn then computes the wait, or ends the input.
 	// A reader that asks may have finished a phase.
 	return n > 0 || h.state != readerAsking || h.phases.loading || h.phases.finished < h.phases.number, 0, nil
+}
+
+// noteNeed enlarges the next batch if the size may be what holds the reader back, rather than the job: the reader
+// pauses after each batch, or it needs room for several records at once. It has returned n records of size.
+func (h *readerHead[T]) noteNeed(status operator.PollStatus, n, size int) {
+	switch {
+	case status == operator.PollWait && n >= size, status == operator.PollMore && n == 0:
+		h.needs = 2 * size
+	case status == operator.PollMore:
+		h.needs = 0
+	}
 }
 
 // unreadable marks err as fatal if the input does not exist or may not be read: a restart would not help.

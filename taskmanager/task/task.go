@@ -67,6 +67,9 @@ type Task struct {
 	careful    *careful    // nil unless the subtask replays carefully
 	passed     string      // Replay.named, once the source has read that record
 
+	throughput exchange.Throughput // of the head; unlimited if a Stepper runs the turns
+	measured   uint64              // records that were added to it
+
 	aligner    *align.Aligner
 	alarm      *time.Timer         // raises Attention when a barrier may overtake
 	waiting    waitingBarrier      // the last barrier sent, if it waits in an output
@@ -261,6 +264,9 @@ func (t *Task) cancelled() bool {
 // live links and restores the chain, and runs the loop.
 func (t *Task) live() error {
 	t.rt.Own()
+	if t.o.Fabric != nil {
+		t.throughput = t.o.Fabric.NewThroughput()
+	}
 	t.monitor.goroutine.Store(host.GoroutineID())
 	if resolve := t.o.Resolve; resolve != nil {
 		t.o.Resolve = nil // it holds the state of all subtasks

@@ -1,0 +1,147 @@
+package exchange
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/stream"
+)
+
+// A barrier that does not overtake waits until the records before it have been processed. So a channel holds no
+// more records than its consumer takes from it in the debloat target, and the channels of a gate together hold about
+// that much work, whatever a record of each input costs.
+//
+// The throughput is measured in elapsed time, idle time included, and never extrapolated. A subtask that is seldom
+// busy may still be slow under load: it may wait for requests, or for its own consumers.
+
+const (
+	// defaultDebloatTarget is the default of Flink's taskmanager.network.memory.buffer-debloat.target.
+	defaultDebloatTarget = time.Second
+	// debloatWindow is the time constant of the average, in targets. So a limit grows by a quarter in each
+	// round trip. Faster growth would multiply along a pipeline, where each subtask seems quick while it
+	// fills the channels after it.
+	debloatWindow = 4
+	// unlimited is a number of records that no channel has the memory for.
+	unlimited = 1 << 30
+
+	// minInFlight is the lowest limit of a channel: the consumer works on one record while the next one arrives.
+	minInFlight = 2
+	// minPartitioned is the lowest limit of all channels of a hash or direct edge to one consumer. One full
+	// channel stops the producer, and the other consumers need records meanwhile.
+	minPartitioned = 8
+
+	// Inside a worker there is no round trip to bridge, only pauses of the consumer: it copies state, or another
+	// thread has its CPU. So such a channel holds localBatches full batches at most, or the records of localTarget
+	// if those are more. With checkpoints each second, the latter makes a running count 1.6 times as fast.
+	localBatches = 8
+	localTarget  = 40 * time.Millisecond
+)
+
+// Throughput is a moving average of the number of records that are processed in the debloat target. It starts at
+// zero. The zero value measures nothing, and is unlimited.
+type Throughput struct {
+	target time.Duration
+	recent float64   // records in the debloatWindow before at
+	at     time.Time // of the last Add
+}
+
+// NewThroughput returns a Throughput for the debloat target of the fabric.
+func (f *Fabric) NewThroughput() Throughput {
+	return Throughput{target: max(0, cmp.Or(f.debloatTarget, defaultDebloatTarget))}
+}
+
+// Add counts the records that have been processed since the last call.
+func (t *Throughput) Add(now time.Time, records int) {
+	if t.target == 0 {
+		return
+	}
+	windows := float64(max(0, now.Sub(t.at))) / debloatWindow / float64(t.target)
+	if windows < 1 {
+		t.recent = t.recent*(1-windows) + float64(records)
+	} else {
+		t.recent = float64(records) / windows
+	}
+	t.at = now
+}
+
+// Records returns the average.
+func (t *Throughput) Records() int {
+	if t.target == 0 {
+		return unlimited
+	}
+	return t.recordsIn(t.target)
+}
+
+func (t *Throughput) recordsIn(d time.Duration) int {
+	if t.target == 0 {
+		return 0
+	}
+	return int(min(unlimited, t.recent/debloatWindow*float64(d)/float64(t.target)))
+}
+
+// debloater limits the records in flight on one channel. It is guarded by the lock of the channel or remoteLane.
+type debloater struct {
+	throughput Throughput
+	floor      int // of limit
+	local      int // records in localBatches; 0: the channel leads to another worker
+
+	inFlight int // records that were handed over and not released
+	released int // since the last hand-over
+	limit    int // of inFlight
+	batch    int // size of the next batch
+}
+
+// newDebloater returns the debloater for a channel of the edge with that index.
+func (f *Fabric) newDebloater(edge int) debloater {
+	d := debloater{throughput: f.NewThroughput(), floor: minInFlight}
+	e := f.graph.Edges[edge]
+	if e.Distribution == metapb.Distribution_DISTRIBUTION_HASH || e.Distribution == metapb.Distribution_DISTRIBUTION_DIRECT {
+		d.floor = max(d.floor, minPartitioned/f.graph.Vertices[e.From].Parallelism)
+	}
+	if f.isWide(e) { // batches of one record would not wait for the pace
+		d.floor = max(d.floor, 2*minInFlight)
+	}
+	d.resize()
+	return d
+}
+
+// send counts records that are handed over, and updates the limit.
+func (d *debloater) send(now time.Time, records int) {
+	d.throughput.Add(now, d.released)
+	d.released = 0
+	d.inFlight += records
+	d.resize()
+}
+
+func (d *debloater) resize() {
+	d.limit = max(d.floor, d.throughput.Records())
+	// A gate takes one batch of each channel in turn. If batches grew in proportion to the throughput, a channel
+	// with a small share would keep it. With the power of 3/4 the shares converge.
+	root := math.Sqrt(float64(d.limit))
+	d.batch = min(d.limit/2, int(root*math.Sqrt(root)), stream.MaxBatch)
+	if d.local > 0 {
+		d.limit = min(d.limit, max(d.local, d.throughput.recordsIn(localTarget)))
+		d.batch = min(d.batch, d.local/localBatches)
+	}
+}
+
+// release counts records that the consumer has processed.
+func (d *debloater) release(records int) {
+	d.inFlight -= records
+	d.released += records
+}
+
+// full reports whether another batch would exceed the limit.
+func (d *debloater) full() bool { return d.inFlight+d.batch > d.limit }
+
+// halfEmpty reports whether the producer of a full channel may continue.
+func (d *debloater) halfEmpty() bool { return d.inFlight <= d.limit/2 }
+
+// room describes a channel after a hand-over.
+type room struct {
+	limit, batch int  // see debloater
+	filled       bool // the hand-over has used up the room
+	overdrawn    bool // there was none
+}
