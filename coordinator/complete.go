@@ -32,6 +32,16 @@ func (c *Coordinator) Parts(id stream.CheckpointID) []PartInfo {
 	return nil
 }
 
+// CheckpointOf returns the checkpoint in progress for the request with this trigger id, or 0.
+func (c *Coordinator) CheckpointOf(trigger string) stream.CheckpointID {
+	for _, p := range c.open {
+		if slices.ContainsFunc(p.requests, func(r request) bool { return r.trigger == trigger }) {
+			return p.id
+		}
+	}
+	return 0
+}
+
 // Oldest returns the oldest checkpoint in progress and when it was triggered, or zeros.
 func (c *Coordinator) Oldest() (stream.CheckpointID, time.Time) {
 	if len(c.open) == 0 {

@@ -95,5 +95,6 @@ func (m *Master) progress(trigger string, v operations.View) api.OperationProgre
 	if n, of, ok := m.coord.Progress(trigger); ok {
 		p.Acked, p.Subtasks = n, of
 	}
+	p.Wait = m.operationWait(v, p)
 	return p
 }

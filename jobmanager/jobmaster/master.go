@@ -169,6 +169,7 @@ type Master struct {
 	alignment     timeAlignment
 	phased        map[job.SubtaskID]bool // subtasks whose last report had a phase; see reportPhase
 	alignTimer    *loop.Timer            // pending call of alignTime, or nil
+	barriers      lastBarriers
 	queries       queryTracker
 	copies        map[string]*copyProgress // savepoint copies in progress, by trigger id
 	standby       standby

@@ -43,6 +43,7 @@ func (m *Master) handleReport(r *weirpb.Report) {
 		m.progressTimer = m.loop.After(alignDelay, (*Master).diagnoseProgress)
 	}
 	m.checkCaughtUp()
+	m.sampleBarriers()
 }
 
 // reportPhase tells the coordinator the phase of a subtask, if it has one or has had one.

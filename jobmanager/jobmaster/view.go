@@ -17,7 +17,7 @@ func (m *Master) view() *api.Job {
 	j := history.FromMetadata(m.state, now)
 	if m.state.Result == nil {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.core.Careful()
-		j.Integrity, j.Waits = m.integrity(), m.waits()
+		j.Integrity, j.Waits, j.OperationWaits = m.integrity(), m.waits(), m.operationWaits()
 		j.Schedule, j.Holds = m.schedule, history.Holds(m.graph, &m.recent)
 		if slices.ContainsFunc(j.Waits, func(w api.Wait) bool { return w.Kind == api.KindSink }) {
 			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."

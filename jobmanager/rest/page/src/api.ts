@@ -15,6 +15,17 @@ export interface Autoscaling {
   text: string;
 }
 
+export interface Barrier {
+  checkpoint: number;
+  duration: number;
+  host: string;
+  "queued-ms"?: number;
+  "queued-records"?: number;
+  subtask: number;
+  "taskmanager-id": string;
+  uid: string;
+}
+
 export interface BlockedHost {
   host: string;
   job?: string;
@@ -348,6 +359,7 @@ export interface Flow {
   "last-failure": Failure | null;
   limit: Limit;
   name: string;
+  "operation-waits"?: OperationWait[];
   operators: OperatorLoad[];
   parallelism: number;
   "pending-records"?: number;
@@ -458,6 +470,7 @@ export interface Job {
   name: string;
   needs?: string[];
   notices?: Event[];
+  "operation-waits"?: OperationWait[];
   parallelism: number;
   params?: string[];
   "poison-record"?: PoisonRecord;
@@ -620,10 +633,13 @@ export interface Operation {
 
 export interface OperationProgress {
   acked?: number;
+  attempt?: number;
   bytes?: number;
   "copied-bytes"?: number;
+  "next-attempt-at"?: string;
   phase?: string;
   subtasks?: number;
+  wait?: OperationWait;
 }
 
 export interface OperationResult {
@@ -640,6 +656,15 @@ export interface OperationResult {
 
 export interface OperationStatus {
   id: string;
+}
+
+export interface OperationWait {
+  advice?: Hint[];
+  barrier?: Barrier;
+  duration: number;
+  kind: string;
+  "request-id": string;
+  text: string;
 }
 
 export interface Operator {
@@ -1053,6 +1078,7 @@ export interface Upgrade {
 export interface UpgradeRequest {
   args?: (string | null)[] | null;
   "blue-green"?: boolean | null;
+  "from-checkpoint"?: boolean | null;
   "keep-finished"?: boolean | null;
   mode?: string | null;
   params?: Record<string, string | null> | null;

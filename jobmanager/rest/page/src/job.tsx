@@ -11,7 +11,7 @@ import { Damage, provedAge } from "./integrity";
 import { behind, checkpointAge, hasEnded } from "./jobs";
 import { useLive } from "./live";
 import { LogsView } from "./logs";
-import { OperationView } from "./operation";
+import { OperationView, Waiting } from "./operation";
 import { PoisonView, SkippedView } from "./poison";
 import { RecoveriesView } from "./recoveries";
 import { to } from "./route";
@@ -73,6 +73,9 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
             {f.integrity && <Damage of={f.integrity} />}
             <PoisonView of={f} />
             <OperationView job={id} />
+            {f["operation-waits"]?.map((w) => (
+              <Waiting key={w["request-id"]} of={w} />
+            ))}
             {f.upgrade && <UpgradeView of={f.upgrade} job={f} />}
             <nav class="tabs" aria-label="Views of the job">
               {tabs

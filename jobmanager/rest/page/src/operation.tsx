@@ -1,5 +1,5 @@
 /** The progress of a savepoint, stop, checkpoint or rescale. Its path is in the URL, so it survives a reload of the page. */
-import type { Operation } from "./api";
+import type { Operation, OperationWait } from "./api";
 import { bytes } from "./format";
 import { useLive } from "./live";
 import { change, to, useRoute } from "./route";
@@ -50,6 +50,18 @@ export function OperationView({ job }: { job: string }) {
         </button>
       </footer>
     </section>
+  );
+}
+
+/** Waiting shows where the barrier of an operation is, whoever has started the operation. */
+export function Waiting({ of }: { of: OperationWait }) {
+  return (
+    <aside class="limits stuck" aria-label="An operation waits">
+      <p>
+        {of.text}
+        <Hints advice={of.advice} />
+      </p>
+    </aside>
   );
 }
 
