@@ -165,8 +165,8 @@ type lineages struct {
 	queue   []pendingChange
 	writing bool
 	next    *metapb.Lineage // the lineage that is being persisted; may be nil
-	// wake holds a wake-up channel for each upgrade in progress, keyed by lineage id.
-	wake map[string]chan done
+	// upgraders holds the upgrader of each upgrade in progress, keyed by lineage id.
+	upgraders map[string]*upgrader
 	// schedules holds the timers and the requests of scheduled savepoints, keyed by lineage id.
 	schedules map[string]*schedule
 }
@@ -218,7 +218,7 @@ func (d *Dispatcher) loadLineages(ctx context.Context) error {
 		return err
 	}
 	d.lineages = lineages{
-		table: lineage.Table{}, retired: lineage.Table{}, wake: map[string]chan done{}, schedules: map[string]*schedule{},
+		table: lineage.Table{}, retired: lineage.Table{}, upgraders: map[string]*upgrader{}, schedules: map[string]*schedule{},
 	}
 	for _, l := range retired {
 		d.lineages.retired[l.Id] = l
@@ -351,7 +351,7 @@ func (d *Dispatcher) resume(l *metapb.Lineage) {
 		return
 	}
 	d.keepSlots(l)
-	if u := lineage.InProgress(l); u != nil && d.lineages.wake[l.Id] == nil {
+	if u := lineage.InProgress(l); u != nil && d.lineages.upgraders[l.Id] == nil {
 		d.startUpgrade(l.Id, u)
 	}
 	d.runSchedule(l.Id)

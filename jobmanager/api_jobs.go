@@ -86,20 +86,20 @@ func (a API) Job(ctx context.Context, id job.ID) (*api.Job, error) {
 // Other requests share the *api.Job values, so it replaces the affected elements of jobs with
 // copies instead of modifying them.
 func (a API) addUpgrades(ctx context.Context, jobs []*api.Job) error {
-	upgrades, err := ask(ctx, a.m, func(d *Dispatcher, respond func(map[string]*api.Upgrade, error)) {
-		byJob := map[string]*api.Upgrade{}
+	lineages, err := ask(ctx, a.m, func(d *Dispatcher, respond func(map[string]*metapb.Lineage, error)) {
+		byJob := map[string]*metapb.Lineage{} // a lineage is never modified
 		for _, l := range d.lineages.table {
 			if u := lineage.Last(l); u != nil {
-				view := lineage.View(l, u)
-				byJob[u.OldJob], byJob[u.NewJob], byJob[lineage.RestartID(u)] = view, view, view
+				byJob[u.OldJob], byJob[u.NewJob], byJob[lineage.RestartID(u)] = l, l, l
 			}
 		}
 		respond(byJob, nil)
 	})
 	for i, j := range jobs {
-		if u := upgrades[j.ID]; u != nil {
+		if l := lineages[j.ID]; l != nil {
 			jobs[i] = new(*j)
-			jobs[i].Upgrade = u
+			jobs[i].Upgrade = lineage.View(l, lineage.Last(l))
+			jobs[i].OperationWaits = lineage.ExplainWaits(time.Now(), lineage.Last(l), j.OperationWaits)
 		}
 	}
 	return err

@@ -73,6 +73,9 @@ func (a API) newUpgrade(ctx context.Context, id job.ID, r api.UpgradeRequest) (*
 			"an upgrade continues from the old job's state: "+
 				"it takes no snapshot and no restore mode, and a stateless one is not blue/green")
 	}
+	if r.FromCheckpoint {
+		u.MayCancel, u.Savepoint, u.BlueGreen = metapb.Upgrade_CANCEL_ALWAYS, false, false
+	}
 	if r.Upload != "" {
 		upload, err := a.findUpload(ctx, r.Upload)
 		if err != nil {
@@ -80,7 +83,7 @@ func (a API) newUpgrade(ctx context.Context, id job.ID, r api.UpgradeRequest) (*
 		}
 		r.Upload = fmt.Sprintf("%x", upload.Sha256)
 	}
-	r.TriggerID, r.TimeoutMS = "", 0
+	r.TriggerID, r.TimeoutMS, r.FromCheckpoint = "", 0, false // these do not change the outcome
 	request, err := json.Marshal(r)
 	u.Digest = lineage.DerivedID(string(request))
 	return u, err
@@ -128,6 +131,10 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 		return nil, cmp.Or(t.MayUpgrade(old, r.Mode != ""), lineage.CheckFinished(old, r))
 	}
 	if view, err := askLeader(ctx, d, func(_ *Dispatcher, respond func(*api.Upgrade, error)) {
+		if d.lineages.table.Supersedes(u) { // not before the program is known to be valid
+			respond(nil, nil)
+			return
+		}
 		respond(decide())
 	}); view != nil || err != nil {
 		return view, err
@@ -137,6 +144,9 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 		return nil, err
 	}
 	defer release()
+	if err := d.supersede(ctx, u); err != nil {
+		return nil, err
+	}
 	return askLeader(context.WithoutCancel(ctx), d, func(d *Dispatcher, respond func(*api.Upgrade, error)) {
 		var view *api.Upgrade
 		d.changeLineage(func() (c change, err error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +15,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/lineage"
@@ -26,9 +28,11 @@ import (
 type upgrader struct {
 	d       *Dispatcher
 	lineage string
-	wake    <-chan done // signalled when a job of the lineage has an event
+	wake    chan done // signalled when a job of the lineage has an event
 	u       *metapb.Upgrade
 	jobs    lineage.Jobs
+
+	superseded atomic.Bool // see lineage.Jobs; the dispatcher sets it
 
 	preloaded uint64 // id of the old job's checkpoint that the standby job has loaded
 	unpin     func() // lets the old job delete that checkpoint
@@ -43,14 +47,14 @@ const (
 
 // startUpgrade starts the goroutine that drives the upgrade u. id is the id of its lineage.
 func (d *Dispatcher) startUpgrade(id string, u *metapb.Upgrade) {
-	wake := make(chan done, 1)
-	d.lineages.wake[id] = wake
+	g := &upgrader{d: d, lineage: id, wake: make(chan done, 1), u: u, unpin: func() {}}
+	d.lineages.upgraders[id] = g
 	// The upgrade needs the old job's snapshots, so invalidate deletions that were already decided.
 	d.collector.version++
 	d.loop.Go("upgrade", func(ctx context.Context) event {
-		(&upgrader{d: d, lineage: id, wake: wake, u: u, unpin: func() {}}).run(ctx)
+		g.run(ctx)
 		return func(d *Dispatcher) {
-			delete(d.lineages.wake, id)
+			delete(d.lineages.upgraders, id)
 			d.resume(d.lineages.table[id])
 			d.collect()
 		}
@@ -59,13 +63,31 @@ func (d *Dispatcher) startUpgrade(id string, u *metapb.Upgrade) {
 
 // wakeUpgrade wakes the upgrader of the job's lineage, if there is one.
 func (d *Dispatcher) wakeUpgrade(id job.ID) {
-	for l, wake := range d.lineages.wake {
+	for l, g := range d.lineages.upgraders {
 		if slices.Contains(d.lineages.table[l].GetJobs(), string(id)) {
 			select {
-			case wake <- done{}:
+			case g.wake <- done{}:
 			default:
 			}
 		}
+	}
+}
+
+// supersede makes the upgrade in progress give way to the request r if it has to, and waits for that.
+func (d *Dispatcher) supersede(ctx context.Context, r *metapb.Upgrade) error {
+	for {
+		waits, err := askLeader(ctx, d, func(d *Dispatcher, respond func(bool, error)) {
+			t := d.lineages.table
+			waits := t.Supersedes(r)
+			if g := d.lineages.upgraders[t.Of(r.OldJob).GetId()]; waits && g != nil {
+				g.superseded.Store(true)
+			}
+			respond(waits, nil)
+		})
+		if err != nil || !waits {
+			return err
+		}
+		loop.Pause(ctx, upgradePoll)
 	}
 }
 
@@ -128,6 +150,7 @@ func (g *upgrader) observe(ctx context.Context) error {
 		return err
 	}
 	g.jobs = lineage.Jobs{Old: old.JobState, New: next.JobState, OldRuns: old.Running, NewRuns: next.Running}
+	g.jobs.Superseded = g.superseded.Load()
 	return nil
 }
 
@@ -164,14 +187,21 @@ func (g *upgrader) do(ctx context.Context, a lineage.Action) (r lineage.Result) 
 		switch m, r.Err = g.master(ctx, a.Job); {
 		case r.Err != nil:
 		case a.Kind == lineage.Withdraw:
-			m.Withdraw(a.Operation.TriggerId, fmt.Sprintf("the upgrade's timeout of %v has passed",
-				time.Duration(g.u.TimeoutMs)*time.Millisecond))
+			m.Withdraw(a.Operation.TriggerId, g.withdrawalReason())
 		default:
 			r.Err = m.Cancel(ctx, true)
 		}
 		g.await(ctx, upgradePoll)
 	}
 	return r
+}
+
+// withdrawalReason says why the upgrade withdraws its stop or savepoint.
+func (g *upgrader) withdrawalReason() string {
+	if g.jobs.Superseded {
+		return "another upgrade replaces its upgrade"
+	}
+	return fmt.Sprintf("the upgrade's timeout of %v has passed", time.Duration(g.u.TimeoutMs)*time.Millisecond)
 }
 
 // master returns the JobMaster of a job, or ErrEnded if the job has ended.
@@ -414,7 +444,7 @@ func (g *upgrader) checkpoint(ctx context.Context, m *jobmaster.Master) error {
 	}
 	for {
 		o, err := m.Operation(ctx, trigger)
-		if err != nil || o == nil {
+		if err != nil || o == nil || g.superseded.Load() {
 			return cmp.Or(err, jobcore.ErrNoCheckpoint)
 		}
 		if _, ended, err := o.Ended(); ended {

@@ -557,3 +557,32 @@ func TestOriginLostDuringUpgrade(t *testing.T) {
 		}
 	})
 }
+
+// TestUpgradeFromCheckpoint deposes the leader at each transaction of an upgrade that cancels a healthy job.
+func TestUpgradeFromCheckpoint(t *testing.T) {
+	for program, phase := range map[string]string{"good": api.UpgradeCompleted, "fail": api.UpgradeFailed} {
+		for n, reached := int64(1), true; reached; n++ {
+			inWorld(t, func(t *testing.T, w *world) {
+				reached = false
+				w.upgradable(deleteOnCancellation, "execution.checkpointing.interval=10 h")
+				id := must(w.manager.API().Upgrade(t.Context(), testJob, api.UpgradeRequest{Args: []string{program}, FromCheckpoint: true}))(t).ID
+				var count atomic.Int64
+				w.store.SetFault(func(ha.Txn) (bool, error) {
+					if count.Add(1) != n {
+						return false, nil
+					}
+					go w.store.Depose()
+					return true, ha.ErrUnknown
+				})
+				u := w.upgradeEnds(id)
+				reached = count.Load() >= n
+				w.store.SetFault(nil)
+				w.until("there is a leader", w.manager.Leads)
+				w.onlyRuns(u.Job)
+				if old, from := w.viewOf(testJob).State, w.viewOf(job.ID(u.Job)).StartedFrom; u.Phase != phase || old != api.StateCanceled || from == nil {
+					t.Errorf("%s, transaction %d: the old job is %s, the next starts from %+v: %+v", program, n, old, from, u)
+				}
+			})
+		}
+	}
+}

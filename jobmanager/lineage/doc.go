@@ -7,6 +7,7 @@
 //	repeats.go    which of these results a new job repeats or drops
 //	request.go    whether an upgrade may begin, or is a retry of an earlier one
 //	upgrade.go    the steps of an upgrade, which replaces the newest job or rolls back
+//	fromcheckpoint.go  the upgrade of a job that is too slow to be stopped
 //	failing.go    whether a job keeps failing, so that a rollback to it is futile
 //	rounds.go     when a blue/green upgrade switches to the new job
 //	changes.go    which rescales and parameters the new program inherits

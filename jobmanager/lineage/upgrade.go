@@ -32,6 +32,8 @@ type Jobs struct {
 	Old, New *ha.JobState
 	// OldRuns and NewRuns are true while all subtasks of that job run.
 	OldRuns, NewRuns bool
+	// Superseded is true if another upgrade waits for this one to give way; see Table.Supersedes.
+	Superseded bool
 }
 
 // Action is the next step of an upgrade. The zero value tells the caller to wait until something
@@ -70,7 +72,7 @@ const (
 	Wait     Kind = iota
 	Persist       // persist Upgrade
 	Operate       // request Operation of Job
-	Withdraw      // abort Job's stop (Operation), unless its checkpoint is complete
+	Withdraw      // abort Job's stop or savepoint (Operation), unless its checkpoint is complete
 	Cancel        // cancel Job, and retain its newest checkpoint
 	Check         // compare the new program with the newest checkpoint of the old job
 	Start         // accept Record, which starts from Restore
@@ -206,20 +208,24 @@ func (s step) check() Action {
 	if s.Old.Result != nil {
 		return s.enterRollback(s.oldEnded())
 	}
+	if s.Superseded {
+		return s.enterRollback(supersededError())
+	}
 	if s.originLost && s.Old.Checkpointed() { // the check is repeated with that checkpoint
 		s.checked, s.originLost = nil, false
 	}
 	cancel := s.cancels()
-	if !cancel && !s.u.ClientStops {
+	if (!cancel || !failing(s.Old)) && !s.u.ClientStops {
 		o := &metapb.Operation{Kind: metapb.Operation_KIND_CHECKPOINT, TriggerId: s.trigger("check")}
 		switch found := findOperation(s.Old, o.TriggerId); {
 		case found == nil:
 			return Action{Kind: Operate, Job: s.u.OldJob, Operation: o}
 		case found.State == metapb.Operation_STATE_COMPLETED:
+		case cancel && (found.State == metapb.Operation_STATE_FAILED || s.timedOut() || s.elapsed() >= freshWait):
 		case found.State == metapb.Operation_STATE_FAILED:
-			return s.enterRollback(s.noCheckpoint(found.Failure))
+			return s.giveUp(s.noCheckpoint(found.Failure))
 		case s.timedOut(), s.u.MayCancel != metapb.Upgrade_CANCEL_NEVER && failing(s.Old) && s.elapsed() >= failingWait:
-			return s.enterRollback(s.noCheckpoint(fmt.Sprintf("none within %v", s.elapsed().Round(time.Second))))
+			return s.giveUp(s.noCheckpoint(fmt.Sprintf("none within %v", s.elapsed().Round(time.Second))))
 		default:
 			return Action{}
 		}
@@ -242,12 +248,12 @@ func (s step) check() Action {
 		case found == nil:
 			return Action{Kind: Operate, Job: s.u.OldJob, Operation: o}
 		case found.State == metapb.Operation_STATE_FAILED:
-			return s.enterRollback(errorOf(found))
+			return s.operationFailed(found)
 		case found.State == metapb.Operation_STATE_COMPLETED:
 			notes = append(slices.Clone(notes), "savepoint: "+found.Location)
 		case s.timedOut() && found.CheckpointId == 0:
 			// The timeout applies only to the checkpoint; the copy may take as long as it needs.
-			return s.enterRollback(s.noCheckpoint(fmt.Sprintf("none for its savepoint within %v", s.timeout())))
+			return s.giveUp(s.noCheckpoint(fmt.Sprintf("none for its savepoint within %v", s.timeout())))
 		default:
 			return Action{}
 		}
@@ -269,7 +275,13 @@ func (s step) check() Action {
 // after its failure, and whose origin is lost, has the only copy of its state. It must take a
 // checkpoint first, or a rollback would have nothing to start from (I36).
 func (s step) cancels() bool {
-	if s.u.BlueGreen || !failing(s.Old) || s.originLost && s.OldRuns {
+	if s.u.BlueGreen || s.originLost && s.OldRuns {
+		return false
+	}
+	if fromCheckpoint(s.u) {
+		return true
+	}
+	if !failing(s.Old) {
 		return false
 	}
 	return s.u.MayCancel == metapb.Upgrade_CANCEL_FAILING ||
@@ -289,8 +301,10 @@ func (s step) standby() Action {
 		return s.enterRollback(s.newEnded("before the switch"))
 	case s.u.ClientStops:
 		return Action{Kind: Preload, Job: s.u.NewJob}
+	case s.Superseded:
+		return s.enterRollback(supersededError())
 	case s.timedOut():
-		return s.enterRollback(failed(fmt.Sprintf("the new program has not caught up within %v", s.timeout())))
+		return s.giveUp(failed(fmt.Sprintf("the new program has not caught up within %v", s.timeout())))
 	}
 	a := Action{Kind: Preload, Job: s.u.NewJob, Checkpoint: true}
 	if s.u.TimeoutMs > 0 {
@@ -324,10 +338,12 @@ func (s step) stop() Action {
 		return Action{Kind: Operate, Job: s.u.OldJob, Operation: o}
 	case stop.State == metapb.Operation_STATE_FAILED && s.u.ClientStops: // the client will retry
 		return s.enter(metapb.Upgrade_PHASE_STANDBY)
+	case stop.State == metapb.Operation_STATE_FAILED && s.Superseded:
+		return s.enterRollback(supersededError())
 	case stop.State == metapb.Operation_STATE_FAILED:
-		return s.enterRollback(errorOf(stop))
+		return s.operationFailed(stop)
 	case stop.State != metapb.Operation_STATE_COMPLETED:
-		if s.timedOut() && s.previous.Kind != Withdraw {
+		if (s.timedOut() || s.Superseded) && s.previous.Kind != Withdraw {
 			return Action{Kind: Withdraw, Job: s.u.OldJob, Operation: stop}
 		}
 		return Action{}
@@ -401,7 +417,7 @@ func (s step) start() Action {
 // rollback cancels the new job, and restarts the old program if the upgrade has stopped the old
 // job. The old program may run again only if the new one has published nothing (I36).
 func (s step) rollback() Action {
-	switch {
+	switch savepoint := findOperation(s.Old, s.trigger("savepoint")); {
 	case s.New != nil && s.New.Result == nil && s.New.Intent == nil:
 		return Action{Kind: Cancel, Job: s.u.NewJob}
 	case s.New != nil && !s.New.Result.GetCleaned():
@@ -414,6 +430,9 @@ func (s step) rollback() Action {
 			return Action{Kind: Withdraw, Job: s.u.OldJob, Operation: s.stopOperation()}
 		}
 		return Action{}
+	case s.Old.Result == nil && savepoint.GetState() == metapb.Operation_STATE_IN_PROGRESS && s.previous.Kind != Withdraw:
+		// Otherwise the savepoint would be tried again and again.
+		return Action{Kind: Withdraw, Job: s.u.OldJob, Operation: savepoint}
 	case s.Old.Result == nil:
 		return s.fail(fmt.Sprintf("job %q runs on with its old program", s.Old.Record.Name))
 	case !s.u.OldEnded && !s.u.Cancel && s.stopOperation().GetState() != metapb.Operation_STATE_COMPLETED:
