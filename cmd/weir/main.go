@@ -37,6 +37,7 @@ type cli struct {
 	terminal       bool         // stderr is a terminal, so progress bars can be drawn
 	http           *http.Client // sends the requests to the cluster; nil selects the default
 
+	args   []string // the command line, without the name of the program
 	warned []string // warnings already printed
 
 	// Global flags.
@@ -52,6 +53,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	if err != nil {
 		return c.reportError(err)
 	}
+	c.args = args
 	root := c.root()
 	root.SetArgs(args)
 	root.SetIn(c.stdin)

@@ -177,7 +177,13 @@ func (c *cli) watchOperation(ctx context.Context, cl *client.Client, op client.O
 	o operation) (*api.OperationResult, error) {
 	b := c.newBar(o.verb)
 	phase, reportedAt := "", time.Now()
+	waits := waitReporter{c: c}
 	result, err := cl.Watch(ctx, op, func(p api.OperationProgress) {
+		if p.Wait != nil && waits.due() {
+			b.finish() // the bar would draw over the message
+			b = c.newBar(o.verb)
+			waits.report(p.Wait)
+		}
 		switch {
 		case p.Phase == api.PhaseCopy:
 			b.set("copying", int64(p.CopiedBytes), int64(p.Bytes), true)

@@ -22,8 +22,9 @@ import (
 
 // upgradeFlags holds the flags that are specific to `weir upgrade`.
 type upgradeFlags struct {
-	blueGreen bool
-	install   bool
+	blueGreen      bool
+	fromCheckpoint bool
+	install        bool
 	// mode is the value of --mode. With --install, upgradeFlags.check fills in the default.
 	mode string
 }
@@ -47,6 +48,11 @@ job. A variable that the program reads with Env.Param keeps its value unless it 
 
 With --blue-green the output hardly pauses. The new job gets its own slots and loads the state while the
 old one is still running. It processes no record before the old job has stopped.
+
+The stop waits for the records in flight. If the job has become too slow for that, --from-checkpoint cancels
+it, and continues from its last checkpoint, without a savepoint or a standby. It replaces an upgrade that
+waits. Calls and sinks that are not exactly-once repeat what they did since that checkpoint, and its records
+in flight need the same edges and readable types in the new program.
 
 --install is for deployment tools, which repeat the same command. JOB is then a name of your choice. If
 no job is installed under that name, the program is submitted. If the job has ended, the program
@@ -77,6 +83,8 @@ settings are not kept. The cluster keeps the name until weir uninstall.`,
 	cmd.Flags().StringVar(&timeout, "timeout", "5m",
 		"limit of each phase: the check, the standby, the stop, and the first checkpoint of the new program")
 	cmd.Flags().BoolVar(&how.blueGreen, "blue-green", false, "load the state into the new job while the old one runs")
+	cmd.Flags().BoolVar(&how.fromCheckpoint, "from-checkpoint", false,
+		"cancel the job instead of stopping it, and continue from its last checkpoint")
 	cmd.Flags().BoolVar(&how.install, "install", false, "also start the program if no job runs under the name JOB")
 	cmd.Flags().StringVar(&how.mode, "mode", "",
 		"savepoint (default with --install) takes one first; last-state also replaces a job that completes no checkpoint; stateless drops the state")
@@ -148,7 +156,7 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 	defer p.Remove()
 	u := &upgrade{c: c, cl: cl, name: target, program: p, request: api.UpgradeRequest{
 		Settings: typed, Restore: restore, Args: args, BlueGreen: how.blueGreen, Mode: how.mode, TimeoutMS: -1,
-		KeepFinished: keep == "true",
+		KeepFinished: keep == "true", FromCheckpoint: how.fromCheckpoint,
 	}}
 	if limit > 0 {
 		u.request.TimeoutMS = max(1, limit.Milliseconds())
@@ -174,6 +182,11 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 	}
 	if status, err = u.follow(ctx, status); err != nil {
 		return nil, err
+	}
+	if e := status.Error; e != nil {
+		for i, line := range e.Hints {
+			e.Hints[i] = u.c.completeHint(line)
+		}
 	}
 	switch e := status.Error; {
 	case status.Phase == api.UpgradeUnchanged:
@@ -237,12 +250,17 @@ func (c *cli) params(names []string) map[string]string {
 // follow prints the progress messages of an upgrade until the upgrade ends, and returns its final
 // status.
 func (u *upgrade) follow(ctx context.Context, status *api.Upgrade) (*api.Upgrade, error) {
+	waits, askedAt := waitReporter{c: u.c}, time.Now()
 	for printed, warned := 0, ""; ; {
 		for ; printed < len(status.Notes); printed++ {
 			u.c.say(status.Notes[printed])
 		}
 		if status.Ended() {
 			return status, nil
+		}
+		if waits.due() && time.Since(askedAt) >= waitPollInterval {
+			u.reportWait(ctx, &waits, status)
+			askedAt = time.Now()
 		}
 		select {
 		case <-time.After(minPollInterval):
