@@ -55,6 +55,24 @@ func (c *Client) Stop(ctx context.Context, job string, r api.StopRequest) (Opera
 	return c.start(ctx, "POST", jobPath(job, "/stop"), SavepointOperation(job, r.TriggerID), r)
 }
 
+// Withdraw gives up a savepoint, a stop or a checkpoint, which then has failed with the code
+// WITHDRAWN. It may be repeated. The error is api.ErrConflict if it is too late.
+func (c *Client) Withdraw(ctx context.Context, job, trigger string) error {
+	return c.do(ctx, "DELETE", jobPath(job, "/savepoints/")+url.PathEscape(trigger), nil, new(api.Withdrawn))
+}
+
+// WithdrawSavepoints withdraws all savepoints of a job that are in progress.
+func (c *Client) WithdrawSavepoints(ctx context.Context, job string) (w api.Withdrawn, err error) {
+	err = c.do(ctx, "DELETE", jobPath(job, "/savepoints"), nil, &w)
+	return w, err
+}
+
+// WithdrawStop withdraws the stop of a job, if one is in progress.
+func (c *Client) WithdrawStop(ctx context.Context, job string) (w api.Withdrawn, err error) {
+	err = c.do(ctx, "DELETE", jobPath(job, "/stop"), nil, &w)
+	return w, err
+}
+
 // Checkpoint starts a checkpoint of a running job.
 func (c *Client) Checkpoint(ctx context.Context, job string, r api.CheckpointRequest) (Operation, error) {
 	r.TriggerID = cmp.Or(r.TriggerID, NewID())

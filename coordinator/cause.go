@@ -14,6 +14,9 @@ const (
 	AttemptLost                     // a participating subtask was lost
 	JobOver                         // the job ended or the coordinator was stopped
 	Superseded                      // a newer checkpoint got all its acks first
+	GaveWay                         // a periodic checkpoint had waited long enough for this savepoint
+	Displaced                       // another request had
+	GivenUp                         // its request was withdrawn
 )
 
 // String returns the name of the cause in the checkpoint history.
@@ -33,6 +36,12 @@ func (c Cause) String() string {
 		return "job-over"
 	case Superseded:
 		return "superseded"
+	case GaveWay:
+		return "gave-way"
+	case Displaced:
+		return "displaced"
+	case GivenUp:
+		return "withdrawn"
 	}
 	return fmt.Sprintf("cause-%d", uint8(c))
 }
@@ -46,3 +55,6 @@ func (c Cause) counts() bool {
 	}
 	return false
 }
+
+// retries reports whether all requests of the checkpoint get another one.
+func (c Cause) retries() bool { return !c.counts() && c != JobOver }

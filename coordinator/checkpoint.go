@@ -105,8 +105,10 @@ type checkpoint struct {
 	state       State
 	triggeredAt time.Time
 	ackedAt     time.Time
-	deadline    time.Time // when the checkpoint expires, if it is still pending or storing
-	parts       []part    // sorted by subtask
+	deadline    time.Time     // when the checkpoint expires, if it is still pending or storing
+	patience    time.Duration // how long a periodic checkpoint waits for it; see turns.go
+	grace       time.Duration // how long a request does
+	parts       []part        // sorted by subtask
 	missing     int
 	newBytes    uint64
 	unverified  bool   // see Acked.Unverified

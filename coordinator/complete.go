@@ -303,6 +303,9 @@ func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) [
 	if p.closes {
 		c.closeAt, c.closed = now.Add(closingPause), cmp.Or(c.closed, p)
 	}
+	if p.kind == stream.CheckpointBarrier && !p.closes {
+		c.usual = now.Sub(p.triggeredAt)
+	}
 	c.failures = 0
 	c.unverified = p.unverified && !p.pointer.Terminal
 	c.completed = append(c.completed, Completed{Pointer: p.pointer, Metadata: p.metadata})

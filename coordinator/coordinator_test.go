@@ -74,7 +74,7 @@ func joinTable(plan *metapb.Plan) {
 //	new table · phase sub=0 [held|stale] [loaded] [finished]
 //	new verify=1h · whole file=a · damaged file=a · unreadable file=a · integrity · takeover resume
 //	read-failed, with the error as its input · request verify · request kind=stop copied
-//	new costly · new local · folder [missing] [empty]: the result of the last CheckFolder
+//	new unaligned · withdrawn [t=t1] · new costly · new local · folder [missing] [empty]: the result of the last CheckFolder
 //	checkpoint ckpt=1 [runs=a,b] [unrepaired=why]: all acks, _metadata and the pointer
 //	(region=other or region=source limits the subtasks to those of one region)
 //	ids|metadata|pointer|pointers|objects|listed outcome=ok|failed|unknown|fenced [ckpt=1] [names=a,b]
@@ -149,6 +149,9 @@ func (h *harness) new(d *datadriven.TestData) {
 		IDBatch:    h.number(d, "batch", 2),
 		Concurrent: h.number(d, "concurrent", 0), VerifyInterval: h.duration(d, "verify", "0s"),
 		CostlyWrites: d.HasArg("costly"), LocalFolder: d.HasArg("local"),
+	}
+	if d.HasArg("unaligned") {
+		h.config.Alignment = UnalignedAfterTimeout
 	}
 	if d.HasArg("delete") {
 		h.config.Retention = DeleteOnCancellation
@@ -244,7 +247,7 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 	case "job-ended":
 		return []Event{JobEnded{text(d, "state", "FINISHED"), d.HasArg("discard"), d.HasArg("retain")}}
 	case "withdrawn":
-		return []Event{StopWithdrawn{text(d, "t", "t1"), "timeout"}}
+		return []Event{Withdrawn{text(d, "t", "t1"), "timeout"}}
 	case "stop":
 		return []Event{Stop{}}
 	case "read-failed":

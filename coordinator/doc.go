@@ -18,6 +18,7 @@
 //	trigger.go     reserves checkpoint ids and triggers checkpoints
 //	complete.go    collects acks, persists _metadata and the pointer, or aborts
 //	requests.go    manual checkpoints, savepoints, stops and pins
+//	turns.go       decides which of them goes next, and when a savepoint gives way
 //	closing.go     closes the phases of sources, and releases those that are held
 //	members.go     tracks the current attempt of each subtask
 //	recovery.go    chooses the checkpoint to restore
@@ -41,6 +42,7 @@
 //   - I12, I13: objects are deleted when they are no longer needed, and not before (see registry).
 //   - I24: NotifyCompleted is sent only for checkpoints whose pointer is persisted.
 //   - I25: notifications may be lost or repeated.
+//   - I48: no request starves periodic checkpoints or another request, nor is starved by them.
 //   - I52: while the newest checkpoint is known to be damaged, no whole checkpoint is deleted.
 //   - I53: failed checkpoints, stops and rescales do not end subtasks that have the only good state,
 //     as far as any read has shown.

@@ -126,8 +126,8 @@ type CheckpointRequested struct {
 	Drain     bool // for a stop: end the sources, and respond with the terminal checkpoint
 	Last      bool // for a savepoint: trigger no further checkpoint until Unpinned
 	Restart   bool // the job restarts after the response, so wait while the newest checkpoint is damaged
-	// Once refuses the request if its checkpoint expires. Other requests share the checkpoint of a
-	// savepoint, so one that is never aligned in time would otherwise hold them up for ever.
+	// Once refuses the request if its checkpoint expires. It is for requests that nobody would
+	// withdraw, whose turns would otherwise grow beyond the timeout.
 	Once bool
 	// Verify has all files of the newest checkpoint read, and takes one only if there is none. The
 	// response is the newest checkpoint when that is proved whole.
@@ -136,10 +136,10 @@ type CheckpointRequested struct {
 	Copied bool
 }
 
-// StopWithdrawn cancels the stop that was requested under TriggerID. If the stop's checkpoint has
-// not started or can still be aborted, the response is Refused and the job continues. Otherwise the
-// event has no effect.
-type StopWithdrawn struct{ TriggerID, Reason string }
+// Withdrawn cancels the request with this TriggerID. If its checkpoint has not started or can still
+// be aborted, the response is Refused and the job continues. Otherwise, and for a stop with drain,
+// the event has no effect.
+type Withdrawn struct{ TriggerID, Reason string }
 
 // Unpinned removes a pin, which has kept a checkpoint from being deleted. It is sent in two cases.
 // Either copying the checkpoint to a savepoint has ended, and the success or failure has been
@@ -308,7 +308,7 @@ func (RestoreRequested) coordinatorEvent()    {}
 func (Tick) coordinatorEvent()                {}
 func (CheckpointRequested) coordinatorEvent() {}
 func (Unpinned) coordinatorEvent()            {}
-func (StopWithdrawn) coordinatorEvent()       {}
+func (Withdrawn) coordinatorEvent()           {}
 func (PinRequested) coordinatorEvent()        {}
 func (JobEnded) coordinatorEvent()            {}
 func (Stop) coordinatorEvent()                {}

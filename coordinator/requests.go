@@ -14,12 +14,10 @@ import (
 //	queued ─────────▶ triggered ──▶ completed (CheckpointTaken)
 //	  ▲                │  │ any other failure
 //	  │ attempt lost,  │  └──▶ rejected (Refused)
+//	  │ gave way,      │
 //	  └── expired ─────┘
 //
-// One checkpoint satisfies several requests if their kinds allow it. An expired request is retried
-// only after the next periodic checkpoint, so that it can't starve periodic checkpoints (I48). A
-// request to stop the job is refused if it expires, and not retried. A pending stop blocks all
-// other operations, and whatever delayed its barrier would delay the next one too.
+// One checkpoint satisfies several requests if their kinds allow it. See turns.go for their order.
 type request struct {
 	trigger string
 	kind    stream.BarrierKind
@@ -28,6 +26,7 @@ type request struct {
 	once    bool // see CheckpointRequested.Once
 	verify  bool // see CheckpointRequested.Verify
 	copied  bool // see CheckpointRequested.Copied
+	turns
 }
 
 // pins reports whether the request's checkpoint must be kept until it has been copied to a
@@ -67,7 +66,9 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 	if e.Last {
 		c.last = e.TriggerID
 	}
-	c.requests = append(c.requests, request{e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied})
+	c.requests = append(c.requests, request{
+		e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied, turns{retryAt: c.pausedUntil[e.Kind]},
+	})
 	return effects
 }
 
@@ -97,29 +98,31 @@ func (c *Coordinator) drains() bool {
 
 // hasRequest reports whether a request with this trigger id is queued or in progress.
 func (c *Coordinator) hasRequest(trigger string) bool {
+	r, _ := c.findRequest(trigger)
+	return r.kind != 0 || slices.Contains(c.verification.asked, trigger)
+}
+
+// findRequest returns the request with this trigger id, or the zero request. It also returns the
+// request's checkpoint, if that is in progress.
+func (c *Coordinator) findRequest(trigger string) (request, *checkpoint) {
 	is := func(r request) bool { return r.trigger == trigger }
-	return slices.ContainsFunc(c.requests, is) || slices.Contains(c.verification.asked, trigger) ||
-		slices.ContainsFunc(c.open, func(p *checkpoint) bool { return slices.ContainsFunc(p.requests, is) })
+	for _, p := range c.open {
+		if i := slices.IndexFunc(p.requests, is); i >= 0 {
+			return p.requests[i], p
+		}
+	}
+	if i := slices.IndexFunc(c.requests, is); i >= 0 {
+		return c.requests[i], nil
+	}
+	return request{}, nil
 }
 
 // nextRequests returns the kind of the next requested checkpoint and the requests that it
 // satisfies. The kind is 0 if no requested checkpoint should start now.
 func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
-	if c.yield && c.config.Interval > 0 {
+	kind := c.nextKind()
+	if kind == 0 {
 		return 0, nil
-	}
-	first := request{}
-	for _, r := range c.requests {
-		if !c.waits(r) && rank[r.kind] > rank[first.kind] {
-			first = r
-		}
-	}
-	kind := first.kind
-	if kind == 0 || kind == stream.StopBarrier && len(c.open) > 0 {
-		return 0, nil
-	}
-	if kind == stream.CheckpointBarrier {
-		kind = c.periodicKind()
 	}
 	mine := func(r request) bool {
 		switch {
@@ -130,7 +133,7 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 		case r.kind == stream.FullBarrier:
 			return false // a savepoint's checkpoint is not necessarily a full one
 		}
-		return true
+		return kind != stream.CheckpointBarrier || !r.pins()
 	}
 	var taken []request
 	for _, r := range c.requests {
@@ -144,12 +147,6 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 // waits reports whether the next checkpoint can't satisfy r, whatever its kind.
 func (c *Coordinator) waits(r request) bool {
 	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected()
-}
-
-// rank orders the kinds of requests. Higher ranks go first, because their checkpoints can also
-// satisfy lower ones.
-var rank = map[stream.BarrierKind]int{
-	stream.CheckpointBarrier: 1, stream.FullBarrier: 2, stream.SavepointBarrier: 3, stream.StopBarrier: 4,
 }
 
 // periodicKind returns the kind of the next periodic checkpoint. A job that was started from a
@@ -167,13 +164,11 @@ func (c *Coordinator) periodicKind() stream.BarrierKind {
 
 // retryOrReject requeues the requests of a failed checkpoint, or rejects them, depending on cause.
 func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
-	if len(p.requests) == 0 {
-		return effects
-	}
+	c.endTurn(now, p, cause)
 	var again []request
 	for _, r := range p.requests {
 		switch refused := (Refused{r.trigger, fmt.Sprintf("%v failed (%v): %s", p.id, cause, reason)}); {
-		case cause == AttemptLost, cause == Superseded, cause == Expired && !r.stops() && !r.once, r.restart && c.Unrestorable():
+		case cause.retries(), cause == Expired && !r.stops() && !r.once, r.restart && c.Unrestorable():
 			again = append(again, r)
 		case r.restart:
 			effects = c.checkFolder(now, CheckFolder{Restart: refused}, effects)
@@ -181,28 +176,29 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 			effects = append(effects, refused)
 		}
 	}
-	if p.requests = nil; len(again) > 0 {
-		c.requests, c.yield = append(again, c.requests...), cause == Expired
-	}
+	p.requests, c.requests = nil, append(again, c.requests...)
 	return effects
 }
 
-// stopWithdrawn rejects a pending stop, and aborts its checkpoint if that is still possible.
-func (c *Coordinator) stopWithdrawn(now time.Time, e StopWithdrawn, effects []Effect) []Effect {
-	is := func(r request) bool { return r.trigger == e.TriggerID && r.stops() }
-	for _, p := range c.open {
-		if slices.ContainsFunc(p.requests, is) {
-			if p.state.abortable() && p.kind == stream.StopBarrier {
-				return c.abort(now, p, Expired, e.Reason, effects)
-			}
-			return effects
-		}
+// withdrawn rejects a request if that is still possible. It aborts the request's checkpoint, unless
+// another request needs one of that kind.
+func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
+	r, p := c.findRequest(e.TriggerID)
+	is := func(o request) bool { return o == r }
+	switch {
+	case r.kind == 0, r.drain, p != nil && !p.state.abortable():
+		return effects
+	case p == nil:
+		c.requests = slices.DeleteFunc(c.requests, is)
+		return append(effects, Refused(e))
+	case p.kind == stream.TerminalBarrier && r.stops():
+		return effects // the job ends anyway
 	}
-	if i := slices.IndexFunc(c.requests, is); i >= 0 {
-		c.requests = slices.Delete(c.requests, i, i+1)
-		effects = append(effects, Refused(e))
+	p.requests = slices.DeleteFunc(p.requests, is)
+	if r.pins() && r.kind == p.kind && !slices.ContainsFunc(p.requests, func(o request) bool { return o.kind == p.kind }) {
+		effects = c.abort(now, p, GivenUp, e.Reason, effects)
 	}
-	return effects
+	return append(effects, Refused(e))
 }
 
 // withdrawStops withdraws every pending stop.
@@ -212,7 +208,9 @@ func (c *Coordinator) withdrawStops(now time.Time, reason string, effects []Effe
 		all = append(all, p.requests...)
 	}
 	for _, r := range all {
-		effects = c.stopWithdrawn(now, StopWithdrawn{r.trigger, reason}, effects)
+		if r.stops() {
+			effects = c.withdrawn(now, Withdrawn{r.trigger, reason}, effects)
+		}
 	}
 	return effects
 }

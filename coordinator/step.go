@@ -41,7 +41,6 @@ type Coordinator struct {
 	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
 	failures  int                          // consecutive failures, see TolerableFailures
 	requests  []request                    // not triggered yet, in order of arrival
-	yield     bool                         // a requested checkpoint expired, so a periodic one goes next
 	last      string                       // trigger id of the newest cancel with savepoint; see paused
 	drainSent bool                         // DrainSources was sent to the current attempts
 	keep      bool                         // keep checkpoints even if the job is FINISHED
@@ -51,6 +50,11 @@ type Coordinator struct {
 	swept     bool      // a search for orphans has succeeded since the job ended
 
 	holdsPeriodic, holdsAll bool // see Hold
+
+	// See turns.go.
+	yield       bool                             // a periodic checkpoint goes before the next request
+	usual       time.Duration                    // how long the last plain checkpoint took
+	pausedUntil map[stream.BarrierKind]time.Time // when new requests of a kind may begin
 
 	// See closing.go.
 	phased  bool        // a member may be waiting for the end of a phase
@@ -141,7 +145,7 @@ func New(config Config, identity Identity) *Coordinator {
 	return &Coordinator{
 		config: config.withDefaults(), identity: identity,
 		registry: newRegistry(), attempts: map[string]bool{}, deferred: map[job.Execution]earlyReports{},
-		writing: map[stream.CheckpointID]bool{},
+		writing: map[stream.CheckpointID]bool{}, pausedUntil: map[stream.BarrierKind]time.Time{},
 		verification: verification{
 			state: &metapb.Integrity{}, read: map[string]bool{}, unreadable: map[string]string{},
 			suspects: map[string]bool{},
@@ -185,8 +189,8 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Tick:
 	case CheckpointRequested:
 		effects = c.checkpointRequested(now, e, effects)
-	case StopWithdrawn:
-		effects = c.stopWithdrawn(now, e, effects)
+	case Withdrawn:
+		effects = c.withdrawn(now, e, effects)
 	case Unpinned:
 		effects = c.unpinned(e, effects)
 	case PinRequested:
@@ -284,12 +288,7 @@ func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	if c.phase == PhaseStopped {
 		return effects
 	}
-	for _, p := range slices.Clone(c.open) {
-		if p.state.abortable() && !now.Before(p.deadline) {
-			effects = c.abort(now, p, Expired, fmt.Sprintf("%d of %d acks within %v, %s missing",
-				len(p.parts)-p.missing, len(p.parts), c.config.Timeout, c.firstMissing(p)), effects)
-		}
-	}
+	effects = c.advanceTurns(now, effects)
 	effects = c.store(now, effects)
 	effects = c.resolveRestore(effects)
 	effects = c.retryDeletions(now, effects)
@@ -346,8 +345,12 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 	}
 	for _, p := range c.open {
 		if p.state.abortable() {
-			earlier(p.deadline)
+			end, _ := c.turnEnd(p)
+			earlier(end)
 		}
+	}
+	for _, r := range c.requests {
+		earlier(r.retryAt)
 	}
 	if c.reservation == noReservation && (c.phase == PhaseEnding && len(c.open) == 0 && !c.holdsAll ||
 		(c.phase == PhaseRunning || c.phase == PhaseDraining) && c.periodicScheduled()) {

@@ -44,7 +44,7 @@ func (c *Coordinator) Hold(periodic, all bool) (changed bool) {
 // canTrigger reports whether another checkpoint may start now.
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&
-		!c.holdsAll
+		!c.holdsAll && (len(c.open) == 0 || !c.stopIsNext())
 }
 
 // periodicScheduled reports whether a periodic checkpoint will be triggered at triggerAt.
@@ -75,13 +75,14 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	}
 	p := &checkpoint{
 		id: c.next, kind: kind, state: Pending, triggeredAt: now, requests: slices.Clone(requests),
-		deadline: now.Add(c.config.Timeout), missing: len(c.members),
+		missing: len(c.members),
 	}
 	if closes, released := c.closing(); closes && kind != stream.StopBarrier { // no record follows a stop
 		p.closes, p.released = true, released
 		c.closeAt = now.Add(closingPause)
 	}
 	c.requests = slices.DeleteFunc(c.requests, func(r request) bool { return slices.Contains(p.requests, r) })
+	c.beginTurn(p)
 	c.yield = c.yield && len(requests) > 0
 	c.next++
 	var roots []job.Execution
@@ -115,9 +116,13 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 // checkpoints.
 func (c *Coordinator) barrier(p *checkpoint) stream.Barrier {
 	b := stream.Barrier{ID: p.id, Kind: p.kind, ClosesPhase: p.closes}
-	if c.config.Concurrent == 1 && c.config.Alignment == UnalignedAfterTimeout && !p.closes &&
-		(p.kind == stream.CheckpointBarrier || p.kind == stream.FullBarrier) {
+	if c.overtakes() && !p.closes && (p.kind == stream.CheckpointBarrier || p.kind == stream.FullBarrier) {
 		b.Unaligned, b.AlignmentTimeout = c.config.AlignmentTimeout == 0, c.config.AlignmentTimeout
 	}
 	return b
+}
+
+// overtakes reports whether the barriers of periodic checkpoints may overtake records.
+func (c *Coordinator) overtakes() bool {
+	return c.config.Concurrent == 1 && c.config.Alignment == UnalignedAfterTimeout
 }

@@ -1,7 +1,9 @@
 package jobmanager
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
@@ -92,8 +94,7 @@ func (a API) startOperation(ctx context.Context, id job.ID, asked submission.Ope
 
 // Operation implements rest.Cluster.
 func (a API) Operation(ctx context.Context, id job.ID, trigger string) (*api.Operation, error) {
-	unknown := api.NewError(api.ErrNotFound, "OPERATION_NOT_FOUND",
-		fmt.Sprintf("job %s has no operation %.80q, or it ended long ago", id, trigger))
+	unknown := unknownOperation(id, trigger)
 	o, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (*api.Operation, error) {
 		return m.Operation(ctx, trigger)
 	})
@@ -106,6 +107,54 @@ func (a API) Operation(ctx context.Context, id job.ID, trigger string) (*api.Ope
 		return nil, unknown
 	}
 	return o, nil
+}
+
+func unknownOperation(id job.ID, trigger string) error {
+	return api.NewError(api.ErrNotFound, "OPERATION_NOT_FOUND",
+		fmt.Sprintf("job %s has no operation %.80q, or it ended long ago", id, trigger))
+}
+
+// Withdraw implements rest.Cluster.
+func (a API) Withdraw(ctx context.Context, id job.ID, trigger string) error {
+	_, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (struct{}, error) {
+		return struct{}{}, m.WithdrawOperation(ctx, trigger)
+	})
+	if err == nil && f.ended != nil {
+		err = operations.ErrUnknown
+		for _, o := range f.ended.Operations {
+			if o.TriggerId == trigger && o.State != metapb.Operation_STATE_IN_PROGRESS {
+				err = operations.WithdrawalOf(o)
+			}
+		}
+	}
+	switch {
+	case errors.Is(err, operations.ErrUnknown):
+		return unknownOperation(id, trigger)
+	case errors.Is(err, operations.ErrNotStarted):
+		return api.NewError(api.ErrUnavailable, "JOB_NOT_READY", err.Error(), "try again in a moment")
+	case errors.Is(err, operations.ErrIrrevocable):
+		return api.NewError(api.ErrConflict, "NOT_WITHDRAWN", err.Error())
+	}
+	return apiError(err)
+}
+
+// WithdrawAll implements rest.Cluster.
+func (a API) WithdrawAll(ctx context.Context, id job.ID, stops bool) (triggers []string, err error) {
+	s, _, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (jobmaster.Status, error) { return m.Status(ctx) })
+	if err != nil || s.JobState == nil {
+		return nil, apiError(err)
+	}
+	for _, o := range s.Operations {
+		selected := o.Kind == metapb.Operation_KIND_SAVEPOINT || o.Kind == metapb.Operation_KIND_CANCEL
+		if stops {
+			selected = o.Kind == metapb.Operation_KIND_STOP
+		}
+		if selected && o.State == metapb.Operation_STATE_IN_PROGRESS {
+			triggers = append(triggers, o.TriggerId)
+			err = cmp.Or(err, a.Withdraw(ctx, id, o.TriggerId))
+		}
+	}
+	return triggers, err
 }
 
 // endedOperation returns the ended operation with the given trigger id. If there is none, it

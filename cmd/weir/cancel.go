@@ -69,7 +69,7 @@ func (c *cli) sayTarget(verb string, j *api.Job) {
 func (c *cli) cancelWithSavepoint(ctx context.Context, f operationFlags, ref string, r api.SavepointRequest) error {
 	return c.runJobOperation(ctx, f, ref, jobOperation{
 		name: "savepoint", typed: "cancel", command: "savepoint", finalState: api.StateCanceled, changesState: true,
-		byID: client.SavepointOperation,
+		byID: client.SavepointOperation, withdraw: "savepoint",
 		start: func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error) {
 			r.TriggerID = trigger
 			return cl.Savepoint(ctx, job, r)

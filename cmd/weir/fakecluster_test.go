@@ -206,6 +206,15 @@ func (m *fakeCluster) Savepoint(_ context.Context, _ job.ID, r api.SavepointRequ
 	return m.recordRequest(r.TriggerID, r)
 }
 
+func (m *fakeCluster) Withdraw(context.Context, job.ID, string) error { return nil }
+
+func (m *fakeCluster) WithdrawAll(_ context.Context, _ job.ID, stops bool) ([]string, error) {
+	if stops {
+		return nil, nil
+	}
+	return []string{"t1"}, nil
+}
+
 func (m *fakeCluster) Stop(_ context.Context, _ job.ID, r api.StopRequest) (string, error) {
 	return m.recordRequest(r.TriggerID, r)
 }

@@ -59,6 +59,8 @@ type operation struct {
 	// finalState is the terminal state that the job must reach after the operation, or "" if the
 	// job keeps running.
 	finalState string
+	// withdraw is the command that can withdraw the operation, or "".
+	withdraw string
 }
 
 // runOperation starts o and watches it until it ends. With --detached it prints the operation's id
@@ -90,12 +92,19 @@ func (c *cli) runOperation(ctx context.Context, cl *client.Client,
 		}
 		result, err = c.watchOperation(ctx, cl, op, o)
 	}
+	hints := advice.Lines(resume)
+	if o.withdraw != "" {
+		hints = append(hints, advice.Withdraw(o.withdraw, o.job.ID, cmp.Or(op.ID, trigger)).String())
+	}
 	switch {
 	case errors.Is(err, errTimeout):
 		return nil, nil, failure(exitTimeout, "TIMEOUT",
-			fmt.Sprintf("%v passed and the %s has not completed; it continues", limit, o.verb), resume.String())
+			fmt.Sprintf("%v passed and the %s has not completed; it continues", limit, o.verb), hints...)
 	case errors.Is(err, context.Canceled):
-		c.say("detached; the " + o.verb + " continues; " + resume.String())
+		c.say("detached; the " + o.verb + " continues; " + hints[0])
+		for _, hint := range hints[1:] {
+			c.say(hint)
+		}
 		return nil, nil, &exitError{Exit: exitDetached}
 	case err != nil:
 		return nil, nil, err
@@ -114,6 +123,7 @@ type jobOperation struct {
 	command      string
 	args         []string
 	finalState   string // see operation.finalState
+	withdraw     string // see operation.withdraw
 	changesState bool   // whether to report the job's state afterwards
 	byID         func(job, trigger string) client.Operation
 	start        func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error)
@@ -130,7 +140,7 @@ func (c *cli) runJobOperation(ctx context.Context, f operationFlags, ref string,
 	}
 	id, began := j.ID, time.Now()
 	out, result, err := c.runOperation(ctx, cl, operation{
-		verb: v.name, typed: v.typed, flags: f, job: j, finalState: v.finalState,
+		verb: v.name, typed: v.typed, flags: f, job: j, finalState: v.finalState, withdraw: v.withdraw,
 		resume: append([]string{v.command, id}, v.args...),
 		byID:   func(trigger string) client.Operation { return v.byID(id, trigger) },
 		start: func(ctx context.Context, trigger string) (client.Operation, error) {

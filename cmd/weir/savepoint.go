@@ -22,6 +22,9 @@ func (c *cli) savepointCommand() *cobra.Command {
 not wait for it. The savepoint is a new folder in DIR (default: execution.checkpointing.savepoint-dir);
 its path is the only line on stdout.
 
+A savepoint whose barrier does not get through gives way to checkpoints, and is tried again until it
+completes or is withdrawn.
+
 With -d PATH, delete the savepoint at PATH.`,
 		Example:           "  weir savepoint orders /backup/weir\n  weir savepoint orders --type native --detached\n  weir savepoint -d /backup/weir/savepoint-0123ab-4f2a",
 		Args:              cobra.ArbitraryArgs,
@@ -51,6 +54,7 @@ With -d PATH, delete the savepoint at PATH.`,
 		},
 	}
 	f.add(cmd)
+	c.addWithdraw(cmd, &f, (*client.Client).WithdrawSavepoints)
 	cmd.Flags().StringVar(&format, "type", "",
 		"canonical (default): merged, without overwritten entries; native: the files of the checkpoint as they are, faster")
 	cmd.Flags().VarP(&dispose, "dispose", "d", "delete the savepoint at `PATH`")
@@ -79,7 +83,7 @@ func (c *cli) checkDisposeArgs(ctx context.Context, args []string) error {
 
 func (c *cli) savepoint(ctx context.Context, f operationFlags, ref string, r api.SavepointRequest) error {
 	return c.runJobOperation(ctx, f, ref, jobOperation{
-		name: "savepoint", command: "savepoint", byID: client.SavepointOperation,
+		name: "savepoint", command: "savepoint", withdraw: "savepoint", byID: client.SavepointOperation,
 		start: func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error) {
 			r.TriggerID = trigger
 			return cl.Savepoint(ctx, job, r)

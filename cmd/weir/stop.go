@@ -40,6 +40,7 @@ again from such a savepoint.`,
 		},
 	}
 	f.add(cmd)
+	c.addWithdraw(cmd, &f, (*client.Client).WithdrawStop)
 	fl := cmd.Flags()
 	fl.StringVarP(&folder, "savepointPath", "p", "",
 		"put the savepoint into a new folder in `DIR` (default: execution.checkpointing.savepoint-dir)")
@@ -49,8 +50,13 @@ again from such a savepoint.`,
 }
 
 func (c *cli) stop(ctx context.Context, f operationFlags, ref string, r api.StopRequest) error {
+	withdraw := "stop"
+	if r.Drain {
+		withdraw = ""
+	}
 	return c.runJobOperation(ctx, f, ref, jobOperation{
 		name: "stop", command: "stop", finalState: api.StateFinished, changesState: true, byID: client.SavepointOperation,
+		withdraw: withdraw,
 		start: func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error) {
 			r.TriggerID = trigger
 			return cl.Stop(ctx, job, r)

@@ -153,7 +153,7 @@ func (c *Core) Step(now time.Time) []Effect {
 			c.emit(f)
 			c.routeGraph(f)
 		}
-	case coordinator.StopWithdrawn:
+	case coordinator.Withdrawn:
 		if c.takeover == takeoverDone && !c.IsStandby() {
 			c.stepCoordinator(e)
 		}
@@ -337,6 +337,8 @@ func (c *Core) stepOperations(e operations.Event) {
 			})
 		case operations.TakeCheckpoint:
 			c.Send(f.Wanted)
+		case operations.AbortCheckpoint:
+			c.Send(f.Withdrawn)
 		case operations.Rescale:
 			c.rescale(f.Operation)
 		case operations.RescaleNow:

@@ -21,7 +21,11 @@ func (m *Master) applyOperationEffect(f operations.Effect) {
 		m.copySnapshot(f)
 	case operations.AbortCopy:
 		if c := m.copies[f.Trigger]; c != nil {
-			c.abort(errCopyAborted)
+			if f.Discard {
+				c.abort(errCopyWithdrawn)
+			} else {
+				c.abort(errCopyAborted)
+			}
 		}
 	case operations.PersistEnd:
 		rec := f.Operation
@@ -47,7 +51,10 @@ type copyProgress struct {
 	abort     context.CancelCauseFunc
 }
 
-var errCopyAborted = errors.New("the job has ended")
+var (
+	errCopyAborted   = errors.New("the job has ended")
+	errCopyWithdrawn = errors.New("the savepoint is withdrawn")
+)
 
 // copySnapshot writes an operation's savepoint in the background while the job continues.
 func (m *Master) copySnapshot(f operations.Copy) {
@@ -55,13 +62,18 @@ func (m *Master) copySnapshot(f operations.Copy) {
 	c := &copyProgress{abort: abort}
 	m.copies[f.Trigger] = c
 	m.loop.Go("copy savepoint", func(ctx context.Context) event {
-		ctx, cancel := context.WithCancelCause(ctx)
+		copying, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		defer context.AfterFunc(aborted, func() { cancel(context.Cause(aborted)) })()
-		bytes, err := m.o.CopySnapshot(ctx, f.From, f.To, f.Type, func(done, all uint64) {
+		bytes, err := m.o.CopySnapshot(copying, f.From, f.To, f.Type, func(done, all uint64) {
 			c.done.Store(done)
 			c.all.Store(all)
 		})
+		if err != nil && context.Cause(aborted) == errCopyWithdrawn {
+			if err := submission.DiscardCopy(ctx, f.To); err != nil {
+				m.log.Warn("cannot delete a withdrawn savepoint", "path", f.To, "cause", err)
+			}
+		}
 		e := operations.Copied{Trigger: f.Trigger, Bytes: bytes}
 		if err == nil && f.Identify {
 			e.ID, err = submission.SnapshotID(ctx, f.To)
@@ -92,6 +104,11 @@ func (m *Master) progress(trigger string, v operations.View) api.OperationProgre
 		return api.OperationProgress{Phase: api.PhaseDeploy}
 	}
 	p := api.OperationProgress{Phase: api.PhaseCheckpoint}
+	attempt, next := m.coord.Attempts(trigger)
+	p.Attempt = attempt
+	if next = next.UTC(); !next.IsZero() {
+		p.NextAttemptAt = &next
+	}
 	if n, of, ok := m.coord.Progress(trigger); ok {
 		p.Acked, p.Subtasks = n, of
 	}

@@ -151,7 +151,14 @@ func (m *Master) Operation(ctx context.Context, trigger string) (*api.Operation,
 // Withdraw aborts the stop operation with the given trigger id, which then fails. It has no effect
 // if the checkpoint of the stop is already complete or is being committed.
 func (m *Master) Withdraw(trigger, reason string) {
-	m.post(send(coordinator.StopWithdrawn{TriggerID: trigger, Reason: reason}))
+	m.post(send(coordinator.Withdrawn{TriggerID: trigger, Reason: reason}))
+}
+
+// WithdrawOperation gives up an operation for a client, and returns once its failure is persisted.
+func (m *Master) WithdrawOperation(ctx context.Context, trigger string) error {
+	return m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
+		return operations.Withdraw{Trigger: trigger, By: identity.NameIn(ctx), Request: n}
+	})
 }
 
 // ReadFailed tells the job of files that any reader of snapshots could not read. The job verifies

@@ -47,6 +47,8 @@ type operation struct {
 	endNotPersisted bool // the outcome could not be persisted
 	// forget lists the trigger ids of old operations to delete when the outcome is persisted.
 	forget []string
+	// withdrawals wait for the outcome to be persisted.
+	withdrawals []Withdraw
 }
 
 // New returns a Core that resumes the operations persisted by an earlier leader. keep is the number
@@ -111,9 +113,17 @@ func (c *Core) Busy() bool {
 	return false
 }
 
-// BusyForClient is like Busy, but ignores a scheduled savepoint.
+// BusyForClient is like Busy, but ignores a savepoint that is scheduled, or that waits for its
+// checkpoint and may need a rescale to get it.
 func (c *Core) BusyForClient() bool {
-	return slices.ContainsFunc(c.all(), func(o *operation) bool { return o.phase != Ended && !o.meta.Scheduled })
+	return slices.ContainsFunc(c.all(), func(o *operation) bool {
+		return o.phase != Ended && !o.meta.Scheduled && !o.awaitsSavepoint()
+	})
+}
+
+// awaitsSavepoint reports whether o waits for the checkpoint of a savepoint, which has no time limit.
+func (o *operation) awaitsSavepoint() bool {
+	return o.phase == Taking && (o.meta.Kind == metapb.Operation_KIND_SAVEPOINT || o.meta.Kind == metapb.Operation_KIND_CANCEL)
 }
 
 // View is the current state of an operation.

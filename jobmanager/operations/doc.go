@@ -20,7 +20,7 @@
 // Invariants: I4 (an operation does not start unless it is known to be persisted), I6 (an ended
 // operation never starts again), I27 (a stop is complete when the job's result is persisted).
 //
-// Read phase.go (the phases and their transitions), then event.go, effect.go and step.go.
+// Read phase.go (the phases and their transitions), then event.go, effect.go, step.go and withdraw.go.
 //
 // This package is not for import.
 package operations

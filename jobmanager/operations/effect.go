@@ -9,7 +9,7 @@ import (
 // in this file implement it.
 type Effect interface{ operationsEffect() }
 
-// Respond tells a client whether its operation was accepted.
+// Respond tells a client whether its operation was accepted, or withdrawn.
 type Respond struct {
 	Request uint64
 	Problem error // nil if the operation is persisted
@@ -24,6 +24,9 @@ type TakeCheckpoint struct {
 	Wanted coordinator.CheckpointRequested
 }
 
+// AbortCheckpoint withdraws a TakeCheckpoint, which still responds with Taken or Refused.
+type AbortCheckpoint struct{ Withdrawn coordinator.Withdrawn }
+
 // Copy writes an operation's savepoint from the completed checkpoint that is pinned for it. It must
 // tolerate files left by an earlier attempt. The response is Copied.
 type Copy struct {
@@ -34,7 +37,10 @@ type Copy struct {
 }
 
 // AbortCopy interrupts a Copy, which still responds with Copied.
-type AbortCopy struct{ Trigger string }
+type AbortCopy struct {
+	Trigger string
+	Discard bool // delete the incomplete savepoint before the response
+}
 
 // Rescale prepares slots and workers for the parallelism that the operation requests. The response
 // is RescaleReady or RescaleFailed, or Rescaled if nothing needs to change.
@@ -75,15 +81,16 @@ type Unpin struct{ Unpinned coordinator.Unpinned }
 // Intent is already persisted.
 type CancelJob struct{ Intent *metapb.Intent }
 
-func (Respond) operationsEffect()        {}
-func (Persist) operationsEffect()        {}
-func (TakeCheckpoint) operationsEffect() {}
-func (Copy) operationsEffect()           {}
-func (AbortCopy) operationsEffect()      {}
-func (Rescale) operationsEffect()        {}
-func (RescaleNow) operationsEffect()     {}
-func (Dispose) operationsEffect()        {}
-func (Verify) operationsEffect()         {}
-func (PersistEnd) operationsEffect()     {}
-func (Unpin) operationsEffect()          {}
-func (CancelJob) operationsEffect()      {}
+func (Respond) operationsEffect()         {}
+func (Persist) operationsEffect()         {}
+func (TakeCheckpoint) operationsEffect()  {}
+func (AbortCheckpoint) operationsEffect() {}
+func (Copy) operationsEffect()            {}
+func (AbortCopy) operationsEffect()       {}
+func (Rescale) operationsEffect()         {}
+func (RescaleNow) operationsEffect()      {}
+func (Dispose) operationsEffect()         {}
+func (Verify) operationsEffect()          {}
+func (PersistEnd) operationsEffect()      {}
+func (Unpin) operationsEffect()           {}
+func (CancelJob) operationsEffect()       {}

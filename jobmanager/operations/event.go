@@ -24,6 +24,14 @@ type Requested struct {
 	JobState string
 }
 
+// Withdraw is a client's request to give up an operation. A Respond with the same Request number is
+// emitted when the operation's failure is persisted, or when it is too late.
+type Withdraw struct {
+	Trigger string
+	By      string // name of the client's token, or ""
+	Request uint64
+}
+
 // Persisted is the response to Persist.
 type Persisted struct {
 	Trigger string
@@ -105,6 +113,7 @@ type EndPersisted struct {
 
 func (Loaded) operationsEvent()        {}
 func (Requested) operationsEvent()     {}
+func (Withdraw) operationsEvent()      {}
 func (Persisted) operationsEvent()     {}
 func (Taken) operationsEvent()         {}
 func (Refused) operationsEvent()       {}

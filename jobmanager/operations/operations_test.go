@@ -79,7 +79,7 @@ var kinds = func() map[string]metapb.Operation_Kind {
 //	new [keep=2] · at 12s · leader · loaded · show
 //	request t=t1 kind=checkpoint|savepoint|stop|cancel|rescale|disposal|unknown
 //		[request=1] [job=CANCELLING] [full] [drain] [uncopied]
-//	persisted t=t1 [problem=x] · taken t=t1 [ckpt=3] [pins=t1/t2] · refused t=t1
+//	persisted t=t1 [problem=x] · taken t=t1 [ckpt=3] [pins=t1/t2] · refused t=t1 · withdraw t=t1
 //	copied t=t1 [problem=x] · ready [own] · no-slots · rescaled [own] · disposed t=t1 [code=X]
 //	ending state=FINISHED · ended state=FINISHED · end-persisted t=t1 [problem=x]
 //
@@ -180,6 +180,8 @@ func (h *harness) run(c command) string {
 		return h.step(Persisted{trigger, problem()})
 	case "taken":
 		return h.step(Taken{trigger, h.complete(c)})
+	case "withdraw":
+		return h.step(Withdraw{Trigger: trigger, Request: 2})
 	case "refused":
 		return h.step(Refused{Trigger: trigger, Reason: "disk full"})
 	case "copied":
@@ -298,6 +300,10 @@ func (h *harness) describe(f Effect) string {
 			s += " drained"
 		}
 		return s
+	case AbortCheckpoint:
+		return "abort the checkpoint: " + f.Withdrawn.Reason
+	case AbortCopy:
+		return fmt.Sprintf("abort the copy, discard=%v", f.Discard)
 	case Copy:
 		return fmt.Sprintf("copy %s to %s for %s", f.From, f.To, f.Trigger)
 	case Rescale:

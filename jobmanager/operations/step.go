@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -34,6 +35,8 @@ func (c *Core) Step(now time.Time, event Event, effects []Effect) []Effect {
 		s.load(e)
 	case Requested:
 		s.request(e)
+	case Withdraw:
+		s.withdraw(e)
 	case Persisted:
 		s.persisted(e)
 	case Taken:
@@ -108,7 +111,8 @@ func (s *step) request(e Requested) {
 }
 
 // checkRequest returns an error if the operation cannot start now. No operation can start while a
-// stop or cancel is in progress, and no rescale can start while another rescale is.
+// stop or cancel is in progress, and no rescale can start while another rescale is. A cancel that
+// waits for its savepoint only rules out other operations that end the job.
 func (s *step) checkRequest(e Requested) error {
 	if e.JobState != "" {
 		return s.endedError(e.JobState)
@@ -117,15 +121,18 @@ func (s *step) checkRequest(e Requested) error {
 		return s.endedError(s.ending)
 	}
 	for _, o := range s.all() {
-		if o.phase == Ended {
+		if o.phase == Ended || o.awaitsSavepoint() && !endsJob(e.Operation) {
 			continue
 		}
-		last := o.meta.Kind == metapb.Operation_KIND_STOP || o.meta.Kind == metapb.Operation_KIND_CANCEL
-		if last || o.meta.Kind == e.Operation.Kind && o.meta.Kind == metapb.Operation_KIND_RESCALE {
+		if endsJob(o.meta) || o.meta.Kind == e.Operation.Kind && o.meta.Kind == metapb.Operation_KIND_RESCALE {
 			return fmt.Errorf("%w: a %s of %s (%s)", ErrRunning, Name(o.meta.Kind), s.owner, o.meta.TriggerId)
 		}
 	}
 	return nil
+}
+
+func endsJob(rec *metapb.Operation) bool {
+	return rec.Kind == metapb.Operation_KIND_STOP || rec.Kind == metapb.Operation_KIND_CANCEL
 }
 
 func (s *step) endedError(state string) error {
@@ -233,8 +240,12 @@ func (s *step) taken(e Taken) {
 		o.meta.CheckpointId, o.meta.Location, o.meta.Bytes = e.Pointer.CheckpointId, e.Pointer.Path,
 			e.Pointer.StateBytes
 		s.end(o, metapb.Operation_STATE_COMPLETED)
+	case o.withdrawn() && o.meta.Kind != metapb.Operation_KIND_STOP:
+		o.pointer = e.Pointer
+		s.fail(o, o.withdrawal())
 	default:
 		s.copy(o, e.Pointer)
+		s.respondToWithdrawals(o, o.checkWithdrawal())
 	}
 }
 
@@ -248,6 +259,8 @@ func (s *step) refused(e Refused) {
 	case o == nil:
 	case o.meta.Kind == metapb.Operation_KIND_RESCALE: // rescale from an older checkpoint
 		s.deploy(o)
+	case o.withdrawn():
+		s.fail(o, o.withdrawal())
 	default:
 		s.fail(o, Failure{Code: "CHECKPOINT_FAILED", Reason: e.Reason, Hints: e.Hints})
 	}
@@ -281,13 +294,18 @@ func (s *step) abortIfEnded(o *operation) {
 			x.meta.Type == metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT
 	}
 	if s.result != "" && !slices.ContainsFunc(s.all(), handsOver) {
-		s.emit(AbortCopy{o.meta.TriggerId})
+		s.emit(AbortCopy{Trigger: o.meta.TriggerId})
 	}
 }
 
 func (s *step) copied(e Copied) {
 	o := s.inPhase(Copying, e.Trigger)
 	if o == nil {
+		return
+	}
+	if e.Problem != "" && o.withdrawn() {
+		o.meta.Suspects = e.Suspects
+		s.fail(o, o.withdrawal())
 		return
 	}
 	if e.Problem != "" {
@@ -422,6 +440,7 @@ func (s *step) endPersisted(e EndPersisted) {
 		return
 	}
 	o.enter(Ended)
+	s.respondToWithdrawals(o, cmp.Or(e.Problem, WithdrawalOf(o.meta)))
 	if o.endNotPersisted = e.Problem != nil; o.endNotPersisted {
 		return // the next leader resumes the operation
 	}

@@ -60,6 +60,10 @@ type Cluster interface {
 	Stop(ctx context.Context, id job.ID, r api.StopRequest) (trigger string, err error)
 	Checkpoint(ctx context.Context, id job.ID, r api.CheckpointRequest) (trigger string, err error)
 	Rescale(ctx context.Context, id job.ID, r api.RescaleRequest) (trigger string, err error)
+	// Withdraw gives up an operation, and returns when its failure is persisted. WithdrawAll does so
+	// for the stops or else the savepoints that are in progress.
+	Withdraw(ctx context.Context, id job.ID, trigger string) error
+	WithdrawAll(ctx context.Context, id job.ID, stops bool) (triggers []string, err error)
 	// Operation returns the status of a job's operation, or api.ErrNotFound.
 	Operation(ctx context.Context, id job.ID, trigger string) (*api.Operation, error)
 	// Dispose starts to delete a savepoint.

@@ -101,6 +101,15 @@ func (m *fakeCluster) Savepoint(_ context.Context, id job.ID, r api.SavepointReq
 	return m.ask(id, r.TriggerID, r)
 }
 
+func (m *fakeCluster) Withdraw(context.Context, job.ID, string) error { return nil }
+
+func (m *fakeCluster) WithdrawAll(_ context.Context, _ job.ID, stops bool) ([]string, error) {
+	if stops {
+		return nil, nil
+	}
+	return []string{"t1"}, nil
+}
+
 func (m *fakeCluster) Stop(_ context.Context, id job.ID, r api.StopRequest) (string, error) {
 	return m.ask(id, r.TriggerID, r)
 }

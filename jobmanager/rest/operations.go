@@ -110,6 +110,24 @@ func (s *Server) operation(w http.ResponseWriter, r *http.Request) error {
 	return s.writeOK(w, r, o)
 }
 
+// withdraw gives up the operation that the path names, or those of its kind that are in progress.
+func (s *Server) withdraw(w http.ResponseWriter, r *http.Request) error {
+	id, err := jobID(r)
+	if err != nil {
+		return err
+	}
+	triggers := []string{r.PathValue("trigger")}
+	if triggers[0] == "" {
+		triggers, err = s.opts.Cluster.WithdrawAll(r.Context(), id, strings.HasSuffix(r.URL.Path, "/stop"))
+	} else {
+		err = s.opts.Cluster.Withdraw(r.Context(), id, triggers[0])
+	}
+	if err != nil {
+		return err
+	}
+	return s.writeOK(w, r, api.Withdrawn{RequestIDs: append([]string{}, triggers...)})
+}
+
 func (s *Server) dispose(w http.ResponseWriter, r *http.Request) error {
 	var q api.DisposalRequest
 	if err := readJSON(r, &q); err != nil {

@@ -189,7 +189,7 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 			return g.preload(m, a.Deadline)
 		}
 	case lineage.Withdraw:
-		m.feed(coordinator.StopWithdrawn{TriggerID: a.Operation.TriggerId, Reason: "timeout"})
+		m.feed(coordinator.Withdrawn{TriggerID: a.Operation.TriggerId, Reason: "timeout"})
 	case lineage.Cancel:
 		err = m.cancel(true)
 	}
