@@ -1,12 +1,14 @@
 package jobmaster
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
 
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/stream"
@@ -37,6 +39,17 @@ func (m *Master) checkpointCheck(meta *metapb.CheckpointMetadata) func() error {
 		}
 		return nil
 	}
+}
+
+// readSnapshot reads a savepoint, or another job's checkpoint, that the workers are to restore. With
+// the storage jobmanager they share no folder with the JobManager, so it also reads the state for
+// them. It runs outside the loop.
+func (m *Master) readSnapshot(ctx context.Context, path string) (*submission.SnapshotSource, error) {
+	source, err := submission.ReadSnapshot(ctx, path, m.accepted.UidMap)
+	if err == nil && m.settings.AllInline {
+		err = source.Embed(ctx, m.plan)
+	}
+	return source, err
 }
 
 // stateAttacher returns a function that adds the restored state to a Deploy.

@@ -50,7 +50,7 @@ type preloading struct {
 // one fail. The error wraps jobcore.ErrNoStandby after the promotion, and operations.ErrEnded if the job is
 // ending.
 func (m *Master) Preload(ctx context.Context, path string) (warm bool, err error) {
-	source, err := submission.ReadSnapshot(ctx, path, m.accepted.UidMap)
+	source, err := m.readSnapshot(ctx, path)
 	if err != nil {
 		return false, fmt.Errorf("read the checkpoint to preload: %w", err)
 	}
@@ -181,7 +181,7 @@ func (m *Master) endPreload(err error) {
 // Promote does not change what the method Accepted returns, which is the job's entry without
 // restore_from.
 func (m *Master) Promote(ctx context.Context, path string) error {
-	source, readErr := submission.ReadSnapshot(ctx, path, m.accepted.UidMap)
+	source, readErr := m.readSnapshot(ctx, path)
 	return m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
 		return jobcore.Promote{Request: n, Path: path, Source: source, Err: readErr}
 	})

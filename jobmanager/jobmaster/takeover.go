@@ -28,7 +28,7 @@ func (m *Master) startLoad() {
 		l := new(loadedCheckpoints)
 		err := m.storeWork.do("the read of the checkpoints", size, func() error { return m.load(ctx, l, pointers, lenient) })
 		if err == nil && rec.RestoreFrom != "" && len(l.completed) == 0 && !lenient {
-			err = l.readSource(ctx, rec)
+			err = m.readSource(ctx, l, rec)
 		}
 		if err != nil {
 			err = errors.Join(err, objstore.Close(l.store))
@@ -63,8 +63,8 @@ func (m *Master) load(ctx context.Context, l *loadedCheckpoints, pointers []*met
 var errEmptyFolder = errors.New("empty or missing")
 
 // readSource reads the snapshot that a job without checkpoints starts from.
-func (l *loadedCheckpoints) readSource(ctx context.Context, rec *metapb.JobRecord) (err error) {
-	if l.source, err = submission.ReadSnapshot(ctx, rec.RestoreFrom, rec.UidMap); err == nil {
+func (m *Master) readSource(ctx context.Context, l *loadedCheckpoints, rec *metapb.JobRecord) (err error) {
+	if l.source, err = m.readSnapshot(ctx, rec.RestoreFrom); err == nil {
 		err = l.source.CheckOrigin(rec)
 	}
 	if err != nil {

@@ -24,12 +24,14 @@ import (
 type SnapshotSource struct {
 	Path     string // absolute path of the folder that holds _metadata
 	Metadata *metapb.CheckpointMetadata
-	// Problem describes the damage that a subtask found in the snapshot, if any. Such damage is
+	// Problem describes the damage that was found in the snapshot, if any. Such damage is
 	// fatal, because the job has no older snapshot to fall back to.
 	Problem string
 
 	ID   string // id of the stored metadata, before uids are mapped
 	Base string // base folder for the relative names of state files
+
+	stored *metapb.CheckpointMetadata // Metadata before Embed, or nil
 }
 
 // ReadSnapshot reads the metadata of the snapshot at path and renames its operators according to
@@ -49,6 +51,29 @@ func ReadSnapshot(ctx context.Context, path string, uids []*metapb.UIDMapping) (
 		return nil, err
 	}
 	return src, nil
+}
+
+// maxEmbedded is the size in bytes up to which Embed lets the metadata grow. It then still fits into
+// a Deploy, together with the references to it.
+const maxEmbedded = 240 << 20
+
+// Embed reads the state of the plan's operators from its files into s.Metadata, for workers that have
+// no access to the snapshot's folder. If the state is too large for that, they must read the files.
+// Damage is recorded in s.Problem, so an error means that another attempt may succeed.
+func (s *SnapshotSource) Embed(ctx context.Context, plan *metapb.Plan) error {
+	var uids []string
+	for _, op := range plan.Operators {
+		uids = append(uids, op.Uid)
+	}
+	switch m, err := snapshot.Embed(ctx, s.Path, s.Metadata, uids, maxEmbedded); {
+	case errors.Is(err, snapshot.ErrDamaged):
+		s.Problem = err.Error()
+	case err != nil:
+		return err
+	default:
+		s.stored, s.Metadata = s.Metadata, m
+	}
+	return nil
 }
 
 // IgnoreInFlight removes the records in flight from s.Metadata. No job may start from s afterwards.
@@ -81,7 +106,7 @@ func (s *SnapshotSource) CheckFiles(ctx context.Context, rec *metapb.JobRecord) 
 // SetAsOrigin stores s in rec as the snapshot that the job starts from.
 func (s *SnapshotSource) SetAsOrigin(rec *metapb.JobRecord) {
 	folders := map[string]bool{s.Path: true, s.Base: true}
-	for folder := range s.Metadata.Files() {
+	for folder := range cmp.Or(s.stored, s.Metadata).Files() {
 		folders[cmp.Or(folder, s.Base)] = true
 	}
 	rec.RestoreFrom, rec.RestoreId, rec.RestoreFolders = s.Path, s.ID, slices.Sorted(maps.Keys(folders))
