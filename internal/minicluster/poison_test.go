@@ -54,13 +54,18 @@ func panicsAtBad(v uint64) error {
 
 // withJob runs a job on two TaskManagers in virtual time.
 func withJob(t *testing.T, build func(*weir.Env) error, settings map[string]string, test func(c *cluster)) {
+	withSlots(t, 1, build, settings, test)
+}
+
+// withSlots is withJob with that many slots in each TaskManager.
+func withSlots(t *testing.T, slots int, build func(*weir.Env) error, settings map[string]string, test func(c *cluster)) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		plan, program, err := weir.ProgramFor(nil, func(string) string { return "" }, build)
 		c := &cluster{t: t, store: ha.NewMemory(), dir: dir}
 		c.must(err)
 		c.Cluster, err = minicluster.Start(minicluster.Options{
-			TaskManagers: 2, Dir: dir, HA: c.store, NewProgram: program, Memory: 64 << 20,
+			TaskManagers: 2, Slots: slots, Dir: dir, HA: c.store, NewProgram: program, Memory: 64 << 20,
 		})
 		c.must(err)
 		defer func() { c.must(c.Close()) }()
