@@ -29,7 +29,8 @@
 //
 // The other seeds run in the liveness mode (liveness.go), with the default timeouts. After a few
 // faults that end, a host, link, worker or mount gets one that stays (peer.go, mount.go). The rest
-// of the cluster is healthy, and each region must publish results at least once a minute.
+// of the cluster is healthy, and each region must publish results at least once a minute. In some
+// of these runs a consumer becomes slow instead, and no request may starve (slow.go).
 //
 // In both modes, each failure of the job must have a cause that was injected (cause.go).
 //

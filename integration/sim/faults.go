@@ -53,11 +53,12 @@ const (
 	StartsHang      // the same, but the starts make no progress
 
 	// Moving the job does not help against these. They end when the job has been observed.
-	SlowStore   // requests to the checkpoint store take almost the stall timeout
-	LongRestore // the job restarts, and the host needs minutes to restore its state
-	LongCall    // a call of user code takes minutes
-	StoreOutage // the checkpoint store hangs or fails for all
-	SickJob     // a function fails or ends its worker on every host
+	SlowStore    // requests to the checkpoint store take almost the stall timeout
+	LongRestore  // the job restarts, and the host needs minutes to restore its state
+	LongCall     // a call of user code takes minutes
+	StoreOutage  // the checkpoint store hangs or fails for all
+	SickJob      // a function fails or ends its worker on every host
+	SlowConsumer // records wait for tens of seconds before the count, while users make requests
 	faultKinds
 )
 
@@ -67,7 +68,7 @@ var faultNames = [faultKinds]string{
 	"flake", "skip", "damage-file", "unmount",
 	"dead-host", "frozen-host", "cut-off-host", "frozen-leader", "silent-link", "silent-host", "frozen-worker",
 	"frozen-workers", "sick-function", "sick-mount", "sick-leader-mount", "sick-host-mount", "starts-fail", "starts-hang",
-	"slow-store", "long-restore", "long-call", "store-outage", "sick-job",
+	"slow-store", "long-restore", "long-call", "store-outage", "sick-job", "slow-consumer",
 }
 
 func (k FaultKind) String() string { return faultNames[k] }

@@ -34,14 +34,15 @@ type leader struct {
 	deposed    *leader       // the previous leader, which may still believe that it leads
 	dispatcher
 
-	core         *jobcore.Core
-	metadata     *ha.JobState             // the core's
-	graph        *execgraph.Graph         // the core's
-	coordinator  *coordinator.Coordinator // the core's; nil once the job is cleaned up
-	transactions []transaction            // queued transactions, committed in order
-	skips        []*metapb.Skip           // those that are known to be persisted
-	rescaleAt    time.Duration            // when the last rescale asked for its checkpoint
-	deployedAt   time.Duration
+	core          *jobcore.Core
+	metadata      *ha.JobState             // the core's
+	graph         *execgraph.Graph         // the core's
+	coordinator   *coordinator.Coordinator // the core's; nil once the job is cleaned up
+	transactions  []transaction            // queued transactions, committed in order
+	skips         []*metapb.Skip           // those that are known to be persisted
+	rescaleAt     time.Duration            // when the last rescale asked for its checkpoint
+	abortedCopies []string                 // by trigger id
+	deployedAt    time.Duration
 
 	graphTimer, coordinatorTimer, storeTimer int
 
@@ -230,6 +231,10 @@ func (l *leader) settle() {
 				l.placeLater(f)
 			case operations.Copy:
 				l.copy(f)
+			case operations.AbortCopy:
+				l.abortedCopies = append(l.abortedCopies, f.Trigger)
+			case operations.Respond:
+				l.w.checkResponse(f)
 			case operations.TakeCheckpoint:
 				if f.Wanted.Restart {
 					l.rescaleAt = l.w.now

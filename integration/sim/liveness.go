@@ -13,6 +13,9 @@ import (
 
 const (
 	livenessEvery = 5 // one seed of so many runs in the liveness mode
+	// lastingShares gives SlowConsumer four shares, for its variants. It is odd, so that each kind gets
+	// both aligned and unaligned seeds.
+	lastingShares = uint64(faultKinds-DeadHost) + 3
 	forever       = 1000 * time.Hour
 	longestPause  = time.Minute       // for which a region may publish nothing (I29)
 	observation   = 150 * time.Second // for which the job is observed under the lasting fault
@@ -31,6 +34,7 @@ type liveness struct {
 	alone     bool            // the job had recovered from them, so the fault explains all that follows
 	published []time.Duration // when each region has last published a result
 	failures  int
+	completed int // checkpoints before the first of these failures
 }
 
 // lasts reports whether f is a fault of the liveness mode.
@@ -51,7 +55,7 @@ func withLastingFault(seed uint64, faults []Fault) (all []Fault) {
 		}
 	}
 	return append(all, Fault{
-		Kind: DeadHost + FaultKind(seed/livenessEvery%uint64(faultKinds-DeadHost)),
+		Kind: min(SlowConsumer, DeadHost+FaultKind(seed/livenessEvery%lastingShares)),
 		At:   at + time.Duration(1+r.IntN(10_000))*time.Millisecond, On: r.IntN(hosts), N: r.IntN(24),
 	})
 }
@@ -60,6 +64,9 @@ func withLastingFault(seed uint64, faults []Fault) (all []Fault) {
 func (w *world) enterLivenessMode() {
 	v := &liveness{w: w, published: make([]time.Duration, w.regions)}
 	w.liveness, w.timing, w.records, w.skipsPerHour = v, defaults, 0, w.rng.IntN(2)
+	if w.faults[len(w.faults)-1].Kind != SlowConsumer {
+		w.concurrent = 1
+	}
 	const needed = 4 // slots of both jobs
 	w.hosts = make([]*taskManager, needed/w.slots+1+w.rng.IntN(2))
 	for _, f := range w.faults {
@@ -150,6 +157,8 @@ func (v *liveness) inject(f Fault, k *taskManager) {
 		if p := k.worker; p != nil && len(p.subtasks) > 0 {
 			p.subtasks[f.N%len(p.subtasks)].busy = v.until
 		}
+	case SlowConsumer:
+		v.operateSlowJob()
 	case SickJob:
 		for _, k := range w.hosts {
 			k.sick = true
@@ -251,12 +260,15 @@ func (v *liveness) countFailure(f execgraph.RegionFailed) {
 	if v.fault.Kind == SickHostMount && slices.ContainsFunc(v.w.hosts, absent) {
 		return // the healthy slots have not reached the new leader yet
 	}
+	if v.failures == 0 {
+		v.completed = v.w.Completed
+	}
 	allowed := 1
 	switch v.fault.Kind {
-	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall:
+	case FrozenLeader, SickLeaderMount, SlowStore, LongRestore, LongCall, SlowConsumer:
 		allowed = 0
 	case FrozenWorkers:
-		if slices.Max(v.published) > v.since+v.w.lease {
+		if v.w.Completed > v.completed {
 			allowed = v.w.blocklist.Failures // they have not been in a row
 		}
 	case StoreOutage, SickJob:

@@ -32,9 +32,12 @@ func (w *world) pause() time.Duration {
 const keptOperations = 2
 
 // requestSnapshot asks the leader for a savepoint or a stop. The request is dropped if no leader
-// can take it.
+// can take it. Some are withdrawn soon.
 func (w *world) requestSnapshot(trigger string, kind metapb.Operation_Kind, drain bool) {
 	w.requestOperation(&metapb.Operation{TriggerId: trigger, Kind: kind, Drain: drain, Target: "/sp/" + trigger})
+	if w.chance(0.2) {
+		w.after(w.between(0, 60), trigger+" is withdrawn", func() { w.withdraw(trigger) })
+	}
 }
 
 func (w *world) requestOperation(o *metapb.Operation) {
@@ -144,6 +147,10 @@ func (l *leader) copy(f operations.Copy) {
 	names := slices.Clone(w.store.refs[id])
 	l.after(w.between(5, 120), fmt.Sprintf("leader %d: %s is copied", l.epoch, f.Trigger), func() {
 		if l.gone() || l.epoch != w.store.epoch {
+			return
+		}
+		if slices.Contains(l.abortedCopies, f.Trigger) && w.chance(0.8) { // the abort may come too late
+			l.send(operations.Copied{Trigger: f.Trigger, Problem: "aborted"})
 			return
 		}
 		for _, name := range names {

@@ -53,6 +53,7 @@ func TestSeeds(t *testing.T) {
 		"savepoints":                        sum.Savepoints,
 		"pins of other jobs":                2 * sum.Pins,
 		"stops":                             2 * sum.Stops,
+		"withdrawals":                       2 * sum.Withdrawals,
 		"cancels":                           10 * sum.Cancels,
 		"hosts blocked":                     sum.Blocked,
 		"blocks for the job":                sum.JobBlocks,

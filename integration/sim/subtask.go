@@ -28,7 +28,7 @@ type channel struct {
 type message struct {
 	event  stream.Event // Kind 0 = a record
 	record row
-	since  time.Duration // for a barrier: when it was sent
+	since  time.Duration // when it was sent
 	seen   bool          // for a barrier: the consumer's aligner has seen it
 	kept   bool          // for a record: it has been captured
 }
@@ -180,6 +180,9 @@ func (s *subtask) tick() {
 	if s.ended && s.w.liveness != nil {
 		pause *= 10
 	}
+	if s.slow() {
+		pause = slowTick
+	}
 	s.w.after(pause, s.String(), s.tick)
 	if !s.running {
 		return
@@ -214,7 +217,7 @@ func (s *subtask) tick() {
 		}
 		var ready []int
 		for ch, in := range s.inputs {
-			if !s.blocked[ch] && len(in.items) > 0 {
+			if !s.blocked[ch] && len(in.items) > 0 && s.reaches(in.items[0]) {
 				ready = append(ready, ch)
 			}
 		}
@@ -335,8 +338,9 @@ func (s *subtask) send(to int, m message) {
 		if m.event.Barrier.ID <= c.last {
 			s.w.fail("I9", "%v sends barrier %d after %d", s, m.event.Barrier.ID, c.last)
 		}
-		c.last, m.since = m.event.Barrier.ID, s.w.now
+		c.last = m.event.Barrier.ID
 	}
+	m.since = s.w.now
 	c.unsent = append(c.unsent, m)
 	s.flush(to)
 }

@@ -40,7 +40,7 @@ func (w *world) defaultSettings() submission.Settings {
 		Parallelism: w.parallelism, SkipsPerHour: w.skipsPerHour, Fallback: "ask", Restart: job.DefaultRestart,
 		Checkpoint: coordinator.Config{
 			Interval: 10 * time.Second, TolerableFailures: coordinator.DefaultTolerableFailures, Retained: w.retained,
-			Alignment: w.alignment, AlignmentTimeout: w.alignmentTimeout, LocalFolder: true,
+			Alignment: w.alignment, AlignmentTimeout: w.alignmentTimeout, LocalFolder: true, Concurrent: w.concurrent,
 		},
 	}
 }

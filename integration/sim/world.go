@@ -28,7 +28,7 @@ type Stats struct {
 	Adoptions, Returns, Refused, Restores, Rescales             int
 	Aborts, Completed, Unknown, LostMessages, Deleted, LateAcks int
 	ReadBacks, TerminalRestores, StopRestores                   int
-	Savepoints, Stops, Cancels, Pins                            int
+	Savepoints, Stops, Cancels, Pins, Withdrawals               int
 	LateApplied, Captured, InFlight                             int
 	Orphans, Repeated, FailedUploads, Fenced                    int
 	Proofs, Repairs, DamagedRestores, MissingFolders, Held      int
@@ -120,6 +120,7 @@ type world struct {
 	output      map[string][]row             // committed transactions by name
 	taken       map[stream.CheckpointID]bool // all checkpoint ids that were ever triggered
 	ends        []int                        // the sources' positions in the terminal checkpoint
+	withdrawals []string                     // trigger ids, by the number of the request
 	over        bool
 }
 
