@@ -81,6 +81,11 @@ func TestHintsOfMistakes(t *testing.T) {
 
 	// The job needs two slots, and the cluster has one.
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "2", harness.Trouble(t)}, n.Args(1_000_000))...)
+	for _, command := range []string{"savepoint", "stop"} { // they wait for the job to run
+		trigger := c.Must(command, id, "--detached").LastLine()
+		c.Follow(c.Run(command, id, "--trigger-id", trigger, "--timeout", "10ms").Stderr, advice.Withdraw(command, id, trigger))
+		checkShows(t, c.Run(command, id, "--trigger-id", trigger), "WITHDRAWN")
+	}
 
 	line := advicetest.Command(t, c.AwaitLimit(id, advice.StartTaskManager()).Command, advice.StartTaskManager().For(""), " N", " 1")
 	added := c.NewProcess("added", append(strings.Fields(line)[1:], "--jobmanager", c.RPC[0], "--data", filepath.Join(c.Dir, "added")))
