@@ -68,7 +68,7 @@ func TestWithdrawCopy(t *testing.T) {
 			w.running()
 			var written atomic.Bool
 			w.manager.copySnapshot = func(ctx context.Context, from, to string, kind metapb.SnapshotType, see func(done, all uint64)) (uint64, error) {
-				_, err := submission.CopySnapshot(ctx, from, to, kind, see)
+				_, err := submission.NewCopier().Copy(ctx, from, to, kind, see)
 				if err == nil && !whole {
 					err = os.Remove(filepath.Join(to, "_metadata"))
 				}
