@@ -195,7 +195,8 @@ func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []
 		return effects // the job ends anyway
 	}
 	p.requests = slices.DeleteFunc(p.requests, is)
-	if r.pins() && r.kind == p.kind && !slices.ContainsFunc(p.requests, func(o request) bool { return o.kind == p.kind }) {
+	needed := slices.ContainsFunc(p.requests, func(o request) bool { return o.kind == p.kind })
+	if r.pins() && r.kind == p.kind && !needed && c.abortsAlone(p) {
 		effects = c.abort(now, p, GivenUp, e.Reason, effects)
 	}
 	return append(effects, Refused(e))

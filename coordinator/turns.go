@@ -109,10 +109,14 @@ func (c *Coordinator) beginTurn(p *checkpoint) {
 	p.deadline = p.triggeredAt.Add(max(c.config.Timeout, p.patience))
 }
 
+// abortsAlone reports whether p can be aborted without harm to another checkpoint. After an abort,
+// subtasks also ignore older barriers, whose checkpoints would then wait for their timeout.
+func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 && p == c.open[0] }
+
 // turnEnd returns when and why p is aborted, given those that wait for it now.
 func (c *Coordinator) turnEnd(p *checkpoint) (at time.Time, cause Cause) {
 	at, cause = p.deadline, Expired
-	if p.kind != stream.SavepointBarrier || p.missing == 0 || c.holdsAll {
+	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.holdsAll {
 		return at, cause
 	}
 	limit := func(d time.Duration, why Cause) {

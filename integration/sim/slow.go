@@ -40,7 +40,11 @@ func (v *liveness) operateSlowJob() {
 	quick, start := aligned, w.between(80_000, 90_000) // the requests of scheduleRequests come before
 	if w.concurrent == 1 && w.alignment == coordinator.UnalignedAfterTimeout {
 		quick = quickRequest
-		w.after(start, "checkpoints are counted", func() { v.checkPace(w.now, w.Completed) })
+		w.after(start, "checkpoints are counted", func() {
+			if !w.leader.core.Operations.Busy() { // an earlier savepoint may be about to get a long turn
+				v.checkPace(w.now, w.Completed)
+			}
+		})
 	}
 	const savepoint = 6 * time.Minute
 	v.expect(start, savepoint, &metapb.Operation{TriggerId: "slow", Kind: metapb.Operation_KIND_SAVEPOINT})
