@@ -207,17 +207,21 @@ type part struct {
 	name string
 }
 
+// fileScheduler returns a scheduler for tasks that copy files unchanged.
+func (c *copier) fileScheduler() *scheduler {
+	if objstore.Away(c.t.store) {
+		return newScheduler(c.t.budget, maxRequests) // they hardly compute, and wait in each write
+	}
+	return newScheduler(c.t.budget, cores())
+}
+
 // copyRuns copies the files of all runs unchanged, each once.
 func (c *copier) copyRuns(ctx context.Context, m *metapb.CheckpointMetadata) error {
 	parts, err := c.parts(m)
 	if err != nil {
 		return err
 	}
-	writers := cores()
-	if objstore.Away(c.t.store) {
-		writers = maxRequests // they wait for the store, and hardly compute
-	}
-	sched := newScheduler(c.t.budget, writers)
+	sched := c.fileScheduler()
 	tasks := make([]task, len(parts))
 	for i, p := range parts {
 		size := p.run.Files[p.n].Size

@@ -12,10 +12,12 @@
 // Snapshot.Salvage hides the key groups that are damaged, so that the others can be scanned and
 // rewritten.
 //
-// Data is streamed. Memory holds only _metadata, a block of each run that is being read, and the
-// entries that a Writer is sorting (sortMemory). Copy and Transform read several files at a time,
-// in goroutines that end before they return. Several goroutines may use a Snapshot or an Operator,
-// but only one a Scanner, a Transform or a Writer.
+// Data is streamed. A scan holds only _metadata and a block of each run, and a Writer the entries
+// that it is sorting (sortMemory). Copy runs a task for each subtask or file, as many at a time as keep
+// the cores busy (budget.go). The tasks read large ranges ahead (ahead.go), with memory from a Budget
+// that several copies may share. All goroutines end before the call that started them returns.
+// Several goroutines may use a Snapshot or an Operator, but only one a Scanner, a Transform or a
+// Writer.
 //
 // Read snapshot.go first, then state.go and scan.go; for writing, copy.go, transform.go and
 // write.go.

@@ -73,33 +73,46 @@ const ownedSuffix = ".owned"
 // copyOwned copies the task-owned files that still exist, and verifies the copies. The
 // others are removed from m.
 func (c *copier) copyOwned(ctx context.Context, m *metapb.CheckpointMetadata) error {
-	kept := map[*metapb.SubtaskSnapshot][]*metapb.OwnedFile{}
 	parts := OwnedParts(m, c.s.Meta.SelfContained)
-	for _, p := range parts {
-		open := c.s.Opener(p.File.BasePath)
-		there, err := p.Verify(ctx, open)
-		if p.At.Err = err; err != nil {
-			return &p.At
-		}
-		if !there {
-			continue
-		}
-		name := run.File{Name: p.File.Name}.Base() + ownedSuffix // unique, because the names in one folder are
-		if err := c.copyFile(ctx, open, p.Place(), name); errors.Is(err, objstore.ErrNotFound) && !p.Must {
-			delete(c.t.made, name) // no other goroutine is copying any more
-			continue               // deleted just now
-		} else if err != nil {
-			p.At.Err = err
-			return &p.At
-		}
-		p.File.File, p.File.BasePath = name, ""
-		if _, err := p.Verify(ctx, c.t.store.Open); err != nil {
-			return err // an error of the copy, not of the source
-		}
-		kept[p.sub] = append(kept[p.sub], p.File)
+	copied := make([]bool, len(parts))
+	tasks := make([]task, len(parts))
+	for i, p := range parts {
+		buffers := 2 * int64(min(p.File.Size, uploadBuffer)) // of the stores' reader and writer
+		tasks[i] = task{buffers, func() (err error) {
+			copied[i], err = c.copyOwnedFile(ctx, p)
+			return err
+		}}
+		p.sub.Owned = nil
 	}
-	for _, p := range parts {
-		p.sub.Owned = kept[p.sub]
+	if err := c.fileScheduler().run(ctx, tasks); err != nil {
+		return err
+	}
+	for i, p := range parts {
+		if copied[i] {
+			p.sub.Owned = append(p.sub.Owned, p.File)
+		}
 	}
 	return nil
+}
+
+// copyOwnedFile copies and verifies one file, and reports whether it still exists.
+func (c *copier) copyOwnedFile(ctx context.Context, p OwnedPart) (there bool, err error) {
+	open := c.s.Opener(p.File.BasePath)
+	if there, p.At.Err = p.Verify(ctx, open); p.At.Err != nil {
+		return false, &p.At
+	}
+	if !there {
+		return false, nil
+	}
+	name := run.File{Name: p.File.Name}.Base() + ownedSuffix // unique, because the names in one folder are
+	switch p.At.Err = c.copyFile(ctx, open, p.Place(), name); {
+	case errors.Is(p.At.Err, objstore.ErrNotFound) && !p.Must:
+		c.t.forget(name)
+		return false, nil // deleted just now
+	case p.At.Err != nil:
+		return false, &p.At
+	}
+	p.File.File, p.File.BasePath = name, ""
+	_, err = p.Verify(ctx, c.t.store.Open) // an error of the copy, not of the source
+	return true, err
 }

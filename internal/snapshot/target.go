@@ -69,6 +69,13 @@ func (t *target) note(name string) {
 	t.made[name] = true
 }
 
+// forget undoes note for an object that was not written.
+func (t *target) forget(name string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.made, name)
+}
+
 // holds reports whether the folder contains the finished copy that m describes. It returns
 // an error if there is another snapshot.
 func (t *target) holds(ctx context.Context, m *metapb.CheckpointMetadata) (bool, error) {
