@@ -54,8 +54,9 @@ func largeState(keys uint64) string { return fmt.Sprintf("--narrow --pad %d --ke
 type job struct {
 	*harness.Cluster
 	shape
-	id      string
-	control control
+	id        string
+	control   control
+	submitted time.Time
 }
 
 // start starts a cluster and the job, and waits until that is running.
@@ -82,7 +83,9 @@ func start(t *testing.T, s shape, c control) *job {
 	if s.from != "" {
 		flags = append(flags, "-s", s.from)
 	}
-	j.id = j.Submit(slices.Concat(flags, []string{program(t), "--", "--dir", j.Dir}, strings.Fields(s.args))...)
+	flags = append(flags, program(t), "--", "--dir", j.Dir)
+	j.submitted = time.Now()
+	j.id = j.Submit(append(flags, strings.Fields(s.args)...)...)
 	j.AwaitJob(j.id, "is running", harness.IsRunning)
 	return j
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -26,6 +27,7 @@ var (
 	rounds   = flag.Int("rounds", 1, "how often each row is measured; the table has the medians")
 	scale    = flag.Float64("scale", 1, "factor for the sizes of state and backlog, and for the length of measurements")
 	profiles = flag.String("profiles", "", "existing folder for CPU profiles of the workers")
+	binaries = flag.String("binaries", "", "folder with the programs weir and wide of another commit, to measure those")
 )
 
 // rows are the lines of the table. Each call of measure is a round: it runs the jobs that a ratio
@@ -74,6 +76,11 @@ var rows = []struct {
 		"fetch", "a start from a savepoint on new TaskManagers",
 		"%.0f MiB/s a worker; %.2f times the savepoint is downloaded", "≥ 150 MiB/s, or what the cores allow", fetch,
 	},
+	{"savepoint-canonical", "a stop with a canonical savepoint", savepointFormat, "5 times as fast as 437ba448", canonicalSavepoint},
+	{
+		"savepoint-native", "a stop with a native savepoint, and the start from it",
+		savepointFormat + "; the start takes %.1f s, its downloads %.1f s", "at least half as fast as the start", nativeSavepoint,
+	},
 	{
 		"large-state", "state at 10 and 50 times the memory for tables, CPU time of a record against state that fits",
 		"%.2f and %.2f times, at %.1f and %.1f times the memory that the operator has got", "≤ 1.8 and 2.2 times",
@@ -106,6 +113,9 @@ func TestTable(t *testing.T) {
 	if strings.Contains(strings.Join(buildflags.Args(), " "), "weirinvariants") {
 		t.Fatal("GOFLAGS has the tag weirinvariants, whose checks would be measured; type: make bench-wide")
 	}
+	if *binaries != "" {
+		useBinaries(t, *binaries)
+	}
 	fmt.Print("| row | work | measured | target |\n|---|---|---|---|\n")
 	for _, row := range rows {
 		if !names.MatchString(row.name) {
@@ -120,6 +130,18 @@ func TestTable(t *testing.T) {
 			measured = fmt.Sprintf(row.format, medians(all)...)
 		})
 		fmt.Printf("| `%s` | %s | %s | %s |\n", row.name, row.work, measured, row.target)
+	}
+}
+
+// useBinaries makes the harness take the programs in dir instead of building them.
+func useBinaries(t *testing.T, dir string) {
+	for _, name := range []string{"weir", "wide"} {
+		harness.BuildOnce(t, name, func(out string) error {
+			if err := os.MkdirAll(filepath.Dir(out), 0o700); err != nil {
+				return err
+			}
+			return os.Symlink(filepath.Join(dir, name), out)
+		})
 	}
 }
 
@@ -251,10 +273,10 @@ const (
 	restoreQuiet = 3 * time.Second
 )
 
-// checkpointed returns a paused job with 600,000 keys, and the size of its checkpoint, which has
+// checkpointed returns a paused job with large state, and the size of its checkpoint, which has
 // the runs of three changes above the first ones.
-func checkpointed(t *testing.T, parallelism int, args string) (j *job, size float64) {
-	keys := scaled[uint64](600_000)
+func checkpointed(t *testing.T, keys uint64, parallelism int, args string) (j *job, size float64) {
+	keys = scaled(keys)
 	j = start(t, shape{
 		taskManagers: 2, slots: 8, memory: "1g", parallelism: parallelism,
 		s3: servers.NewFakeS3(t), args: largeState(keys) + "--event-time " + args,
@@ -267,7 +289,7 @@ func checkpointed(t *testing.T, parallelism int, args string) (j *job, size floa
 }
 
 func restart(t *testing.T) []float64 {
-	j, size := checkpointed(t, 8, "--timers")
+	j, size := checkpointed(t, 600_000, 8, "--timers")
 	slowDown(j.s3)
 	n, before := len(j.s3.Requests()), j.total()
 	j.control.Rate = restoreRate
@@ -282,7 +304,7 @@ func restart(t *testing.T) []float64 {
 }
 
 func rescale(t *testing.T) []float64 {
-	j, size := checkpointed(t, 2, "")
+	j, size := checkpointed(t, 600_000, 2, "")
 	slowDown(j.s3)
 	n := len(j.s3.Requests())
 	j.set(control{Rate: restoreRate})
@@ -294,16 +316,22 @@ func rescale(t *testing.T) []float64 {
 // fetch divides the savepoint's size, not the downloaded bytes, by the time from the first download
 // until the end of the last large one, so that reading a file twice does not count as speed.
 func fetch(t *testing.T) []float64 {
-	j, _ := checkpointed(t, 16, "")
+	j, _ := checkpointed(t, 600_000, 16, "")
 	next, size := j.stop()
 	slowDown(j.s3)
 	n := len(j.s3.Requests())
 	j = start(t, next, control{Rate: restoreRate})
 	defer j.profile(3 * time.Second)()
-	harness.Until(t, "a large download begins", func() bool { return len(j.downloadsSince(n, 0).bulk()) > 0 })
-	d := j.downloadsSince(n, restoreQuiet)
-	last := slices.MaxFunc(d.bulk(), func(a, b servers.S3Request) int { return a.End.Compare(b.End) })
-	return []float64{size / mib / float64(j.taskManagers) / last.End.Sub(d[0].Begin).Seconds(), d.bytes() / size}
+	d, end := j.awaitFetched(n)
+	return []float64{size / mib / float64(j.taskManagers) / end.Sub(d[0].Begin).Seconds(), d.bytes() / size}
+}
+
+// awaitFetched returns the downloads of a restore after the first n requests, and the end of the last
+// large one.
+func (j *job) awaitFetched(n int) (d downloads, end time.Time) {
+	harness.Until(j.T, "a large download begins", func() bool { return len(j.downloadsSince(n, 0).bulk()) > 0 })
+	d = j.downloadsSince(n, restoreQuiet)
+	return d, slices.MaxFunc(d.bulk(), func(a, b servers.S3Request) int { return a.End.Compare(b.End) }).End
 }
 
 type rewriting struct {
