@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -30,6 +31,8 @@ func build(env *weir.Env) error {
 	sink := fs.String("sink", "out", "`uid` of the sink of --output")
 	roll := fs.Duration("roll", 0, "its file.RollInterval")
 	slow := fs.String("slow", "", "`file` that makes each record take 4 ms while it exists; the output is then made from the counts")
+	slowFrom := fs.Uint64("slow-from", math.MaxUint64, "`number` from which each record takes 300 ms")
+	step := fs.String("step", "", "`uid` of a further operator behind the source")
 	secret := fs.String("secret", "", "`name` of a secret that the job needs")
 	set := fs.String("set", "", "`key=value` for Env.Set")
 	def := fs.String("default", "", "`key=value` for Env.Default")
@@ -63,8 +66,11 @@ func build(env *weir.Env) error {
 	case "unstable":
 		source = source.Map(fmt.Sprintf("step-%d", os.Getpid()), func(v uint64) uint64 { return v })
 	}
+	if *step != "" {
+		source = source.Map(*step, func(v uint64) uint64 { return v })
+	}
 	counts := source.KeyBy(func(v uint64) uint64 { return v % *keys }).
-		Process(*uid, func(s *weir.Setup) *counter { return &counter{s.Value[uint64]("n"), *mode, *slow, *keys} })
+		Process(*uid, func(s *weir.Setup) *counter { return &counter{s.Value[uint64]("n"), *mode, *slow, *slowFrom, *keys} })
 	if *mode == "beat" {
 		counts.To("out", timestampSink{*output})
 		return nil
@@ -81,16 +87,20 @@ func build(env *weir.Env) error {
 // counter counts the records of each key. In most modes, it triggers the fault when it receives the
 // number 1000.
 type counter struct {
-	n    *weir.Value[uint64]
-	mode string
-	slow string
-	keys uint64
+	n        *weir.Value[uint64]
+	mode     string
+	slow     string
+	slowFrom uint64
+	keys     uint64
 }
 
 // Process implements weir.Processor.
 func (c *counter) Process(_ *weir.Ctx[uint64], v uint64, out *weir.Collector[uint64]) error {
 	n, _ := c.n.Get()
 	c.n.Set(n + 1)
+	if v >= c.slowFrom {
+		time.Sleep(300 * time.Millisecond)
+	}
 	if c.slow != "" {
 		if _, err := os.Stat(c.slow); err == nil {
 			time.Sleep(4 * time.Millisecond)
