@@ -258,6 +258,7 @@ func (u *upgrade) follow(ctx context.Context, status *api.Upgrade) (*api.Upgrade
 		if status.Ended() {
 			return status, nil
 		}
+		u.followCopy(ctx, status)
 		if waits.due() && time.Since(askedAt) >= waitPollInterval {
 			u.reportWait(ctx, &waits, status)
 			askedAt = time.Now()
