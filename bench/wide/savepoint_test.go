@@ -13,7 +13,7 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-const savepointFormat = "%.0f MiB in %.1f s; the JobManager takes %.1f s of CPU time and %.0f MiB, " +
+const savepointFormat = "%.0f MiB in %.1f s, of which the copy takes %.1f s; the JobManager takes %.1f s of CPU time and %.0f MiB, " +
 	"reads %.0f MiB in %.0f requests and writes %.0f MiB in %.0f; workers write %.0f MiB"
 
 // timeStop stops a job with a savepoint in a slow bucket. It returns the shape of a job that
@@ -28,7 +28,11 @@ func timeStop(t *testing.T, kind string) (next shape, figures []float64) {
 	took := time.Since(began)
 	cpu, resident := usage(t, j.JobManagers[0])
 	var read, reads, written, writes, uploaded float64
+	var copyBegan, copyEnded time.Time
 	for _, r := range j.s3.Requests()[n:] {
+		if r.Method == http.MethodPut && strings.HasSuffix(r.Key, "/_metadata") { // the checkpoint's, then the savepoint's
+			copyBegan, copyEnded = copyEnded, r.End
+		}
 		size := float64(r.Bytes) / mib
 		switch {
 		case r.Access == workerAccess && r.Method == http.MethodPut:
@@ -43,8 +47,12 @@ func timeStop(t *testing.T, kind string) (next shape, figures []float64) {
 		}
 	}
 	j.Close()
+	_ = os.RemoveAll(j.Dir) // makes room for the next cluster; the harness removes what is left
 	size := float64(j.s3.Size("savepoints/")) / mib
-	return next, []float64{size, took.Seconds(), cpu - cpuBefore, resident / mib, read, reads, written, writes, uploaded}
+	return next, []float64{
+		size, took.Seconds(), copyEnded.Sub(copyBegan).Seconds(), cpu - cpuBefore, resident / mib,
+		read, reads, written, writes, uploaded,
+	}
 }
 
 func canonicalSavepoint(t *testing.T) []float64 {
