@@ -25,8 +25,7 @@ func TestWithdrawWaiting(t *testing.T) {
 		savepoint := must(a.Savepoint(ctx, testJob, api.SavepointRequest{}))(t)
 		w.until("it is triggered", func() bool { return must(a.Operation(ctx, testJob, savepoint))(t).Progress.Attempt == 1 })
 		stop := must(a.Stop(ctx, testJob, api.StopRequest{}))(t)
-		w.until("the stop has its turn", func() bool { return tm.saw("trigger stop") > 0 })
-		tm.set(func() { tm.silent = false })
+		w.until("the stop has its turn", func() bool { return must(a.Operation(ctx, testJob, stop))(t).Progress.Attempt == 1 })
 		if got := must(a.WithdrawAll(ctx, testJob, true))(t); !slices.Equal(got, []string{stop}) {
 			t.Errorf("withdrawn stops: %q", got)
 		}
@@ -37,6 +36,7 @@ func TestWithdrawWaiting(t *testing.T) {
 			t.Errorf("withdrawn savepoints: %q", got)
 		}
 		w.depose()
+		tm.set(func() { tm.silent = false })
 		for _, trigger := range []string{savepoint, stop} {
 			if _, err := w.operationEnds(testJob, trigger); code(err) != "WITHDRAWN" {
 				t.Errorf("under the next leader: %v", err)
