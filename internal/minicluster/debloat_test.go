@@ -211,8 +211,9 @@ func TestSlowJobKeepsItsSpeed(t *testing.T) {
 			<-time.After(5 * time.Second)
 			done.Store(0)
 			<-time.After(each * cost)
-			if n := done.Load(); n < parallelism*each*3/4 {
-				t.Errorf("at %v a record, the job has processed %d records of %d", cost, n, parallelism*each)
+			busy := 100 * done.Load() / (parallelism * each)
+			if t.Logf("at %v a record, the consumers are busy %d %% of the time", cost, busy); busy < 75 {
+				t.Fail()
 			}
 		})
 	}

@@ -40,9 +40,10 @@
 // takes no further record until Output.Room returns true. Records that one call emits beyond the room are queued
 // all the same, and counted (OutputStats.Overdrawn). Events need no room.
 //
-// Inside a worker the room follows the consumer (channel.adapt): more for a quick one, which then may pause for some
-// milliseconds without stopping the producer, and at most some 40 ms of work, for which a barrier may have to wait.
-// With checkpoints each second a running count of 1,000,000 keys is 1.6 times as fast as with room for 8 batches.
+// The room is also limited in records: to those that the consumer takes from the channel in about a second
+// (debloat.go). The producer measures that at each hand-over, from the batches that were released or, between workers,
+// acknowledged in credit frames. The size of batches follows the limit. A consumer takes nothing from its channels while
+// it processes restored records, so they stay at their minimum until those are used up.
 //
 // # Barriers that overtake
 //
@@ -76,7 +77,7 @@
 // Connections prove that both ends know the job's secret, and frames have checksums against damage, not against
 // forgery. On a network that is not trusted they use TLS (NetworkOptions.TLS, secure.go).
 //
-// Read edge.go first, then output.go, sender.go and gate.go; then format.go, lane.go and peer.go; then capture.go,
+// Read edge.go first, then output.go, sender.go, gate.go and debloat.go; then format.go, lane.go and peer.go; then capture.go,
 // restored.go and pieces.go.
 //
 // This package is not for import.
