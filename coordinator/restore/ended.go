@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -91,9 +92,34 @@ func snapshotOf(m *metapb.CheckpointMetadata, uid string) *metapb.OperatorSnapsh
 	return nil
 }
 
+// EndsAgain returns the uids of the operators whose end-of-input hook would see some state a second time: a rescale
+// gives the state of subtasks that had ended in m to subtasks that have not. That state can't be dropped, because
+// it may hold transactions that are not committed yet.
+func EndsAgain(m *metapb.CheckpointMetadata, g *job.Graph) (uids []string) {
+	if m == nil {
+		return nil
+	}
+	endedWithState := func(s *metapb.SubtaskSnapshot) bool { return s.Ended && (len(s.Runs) > 0 || subtaskHasEntries(s)) }
+	for _, v := range g.Vertices {
+		for _, i := range v.Operators {
+			op := g.Plan.Operators[i]
+			old := snapshotOf(m, op.Uid)
+			if old == nil || op.Kind != metapb.OperatorKind_OPERATOR_KIND_TRANSFORM || op.Hidden || op.AutoUid {
+				continue
+			}
+			if len(old.Subtasks) != v.Parallelism && endedOf(old) == EndedMixed && slices.ContainsFunc(old.Subtasks, endedWithState) {
+				uids = append(uids, op.Uid)
+			}
+		}
+	}
+	return uids
+}
+
 // hasEntries reports whether op, which may be nil, has operator state.
 func hasEntries(op *metapb.OperatorSnapshot) bool {
-	return slices.ContainsFunc(op.GetSubtasks(), func(s *metapb.SubtaskSnapshot) bool {
-		return slices.ContainsFunc(s.OperatorStates, func(st *metapb.OperatorState) bool { return len(st.Entries) > 0 })
-	})
+	return slices.ContainsFunc(op.GetSubtasks(), subtaskHasEntries)
+}
+
+func subtaskHasEntries(s *metapb.SubtaskSnapshot) bool {
+	return slices.ContainsFunc(s.OperatorStates, func(st *metapb.OperatorState) bool { return len(st.Entries) > 0 })
 }

@@ -159,6 +159,9 @@ func TestResultsEndedWatermark(t *testing.T) {
 		for i, e := range c.ended {
 			m.Operators[0].Subtasks[i].Ended = e == 'x'
 		}
+		if again := EndsAgain(m, graph(t, plan(), c.to)); (again != nil) != (c.want[0] == EndedMixed) {
+			t.Errorf("%s to %d: the hooks of %q would see state again", c.ended, c.to, again)
+		}
 		for i, op := range operators(t, m, plan(), c.to, Options{}) {
 			if op.Ended != c.want[i] {
 				t.Errorf("%s to %d: subtask %d has %v, want %v", c.ended, c.to, i, op.Ended, c.want[i])

@@ -2,11 +2,13 @@ package jobcore
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
@@ -70,6 +72,10 @@ func (c *Core) restoreFrom(f coordinator.RestoreFrom) (problem string) {
 	}
 	if c.snapshot = s; err != nil {
 		return err.Error()
+	}
+	for _, uid := range restore.EndsAgain(s.Metadata, c.Graph.Job()) {
+		c.emit(Note{api.Event{Type: api.EventWarning, Text: fmt.Sprintf("%q has another parallelism, and some of its subtasks had ended with state: "+
+			"if its EndOfInput emits state without clearing it, that part is emitted twice", uid)}})
 	}
 	return ""
 }
