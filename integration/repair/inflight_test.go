@@ -28,7 +28,9 @@ func TestSkipInFlight(t *testing.T) {
 	fast := filepath.Join(harness.Folder(t), "fast")
 	args := []string{program, "--", "--out", out, "--fast", fast, "--n", strconv.Itoa(n), "--bad", strconv.Itoa(bad)}
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "1",
-		"-D", "execution.checkpointing.aligned-checkpoint-timeout=0s"}, args)...)
+		"-D", "execution.checkpointing.aligned-checkpoint-timeout=0s",
+		"-D", "taskmanager.network.memory.buffer-debloat.target=1h"}, args)...)
+	c.AwaitJob(id, "publishes a record of the backlog", func(*api.Job) bool { return len(harness.Published(t, out)) > 0 })
 	c.AwaitCheckpoints(id, 3)
 	if err := os.WriteFile(fast, nil, 0o600); err != nil {
 		t.Fatal(err)
