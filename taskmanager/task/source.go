@@ -230,7 +230,7 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 }
 
 // noteNeed enlarges the next batch if the size may be what holds the reader back, rather than the job: the reader
-// pauses after each batch, or it needs room for several records at once. It has returned n records of size.
+// pauses after each batch, or it needs room for several records. It has returned n records of size.
 func (h *readerHead[T]) noteNeed(status operator.PollStatus, n, size int) {
 	switch {
 	case status == operator.PollWait && n >= size, status == operator.PollMore && n == 0:
