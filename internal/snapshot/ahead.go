@@ -17,9 +17,9 @@ const (
 	// connection to S3 transfers maxRange in about the time that it waits for the first byte.
 	minRange, maxRange = 64 << 10, 1 << maxRangeBits
 	maxRangeBits       = 21
-	// minWindow is the number of ranges for which a task reserves memory: one is consumed while the
-	// next arrives. Those up to maxWindow are borrowed.
-	minWindow, maxWindow = 2, 16
+	// reservedRanges is the number of ranges for which a task reserves memory: one is consumed while
+	// the next arrives. The rest of a window is borrowed.
+	reservedRanges = 2
 	// smallFile is the size up to which a file is read together with its tail.
 	smallFile = 256 << 10
 	// fileMemory is about what the store's reader and the decoded blocks of an open file take.
@@ -30,7 +30,7 @@ const (
 var rangeBuffers [maxRangeBits + 1]sync.Pool
 
 // readAhead reads parts of the files of a run ahead of a task that consumes them in order. The window
-// of requested ranges doubles whenever the task has to wait, until it covers the store's latency.
+// of requested bytes grows whenever the task has to wait, until it covers the store's latency.
 //
 // It is only a cache, and checks nothing: the task sees the bytes of the store, and verifies them.
 type readAhead struct {
@@ -38,23 +38,25 @@ type readAhead struct {
 	snapshot  *Snapshot
 	base      string     // folder of the files, as for Snapshot.Opener
 	parts     []run.Part // that have not been opened
-	rangeBits int
+	rangeBits int        // of the smallest ranges; they grow with the window
 
 	ctx     context.Context // of begin
 	cancel  context.CancelFunc
 	files   []*aheadFile // the current file, and the next
-	reading bool         // the task has got files[0]
-	window  int          // number of ranges to hold
-	held    int          // number of ranges in all files
+	reading bool         // next has returned files[0]
+	active  bool         // the task has consumed a range
+	window  int64        // bytes to hold
+	held    int64        // bytes in the ranges of all files
 }
 
-// newReadAhead returns a reader with ranges of about rangeSize bytes. It does nothing before begin.
+// newReadAhead returns a reader with ranges of rangeSize bytes or more. It does nothing before begin.
 func (s *Snapshot) newReadAhead(sched *scheduler, base string, parts []run.Part, rangeSize int64) *readAhead {
 	rangeSize = min(max(rangeSize, minRange), maxRange)
-	return &readAhead{sched: sched, snapshot: s, base: base, parts: parts, rangeBits: bits.Len64(uint64(rangeSize - 1)), window: minWindow}
+	return &readAhead{sched: sched, snapshot: s, base: base, parts: parts, rangeBits: bits.Len64(uint64(rangeSize - 1))}
 }
 
-func (a *readAhead) rangeSize() int64 { return 1 << a.rangeBits }
+// reserved returns the bytes of ranges that need not be borrowed.
+func (a *readAhead) reserved() int64 { return reservedRanges << a.rangeBits }
 
 // memory returns the bytes that the task must reserve.
 func (a *readAhead) memory() int64 {
@@ -63,10 +65,10 @@ func (a *readAhead) memory() int64 {
 		f := p.Run.Files[p.File]
 		tail = max(tail, tailSize(f)+f.TailSize) // the task makes a copy
 		if f.Size > smallFile {
-			ranges = minWindow
+			ranges = a.reserved()
 		}
 	}
-	return int64(min(len(a.parts), 2))*(fileMemory+tail) + ranges*a.rangeSize()
+	return int64(min(len(a.parts), 2))*(fileMemory+tail) + ranges
 }
 
 // tailSize returns how many bytes at the end of f are read when it is opened.
@@ -80,6 +82,7 @@ func tailSize(f run.File) int64 {
 // begin starts to open the first files. Call close in the end.
 func (a *readAhead) begin(ctx context.Context) {
 	a.ctx, a.cancel = context.WithCancel(ctx)
+	a.window = a.reserved()
 	a.openAhead()
 }
 
@@ -100,12 +103,8 @@ func (a *readAhead) prime() {
 	}
 }
 
-// next is a run.Opener for a task that opens the file of each part once, in order.
+// next is a run.Opener for a task that opens and closes the file of each part once, in order.
 func (a *readAhead) next(ctx context.Context, name string) (objstore.Reader, error) {
-	if a.reading {
-		a.closeFile()
-		a.openAhead()
-	}
 	a.reading = true
 	return a.current(ctx, name)
 }
@@ -126,11 +125,44 @@ func (a *readAhead) fill() {
 			return
 		}
 		for f.from < f.to {
-			if a.held == a.window || a.held >= minWindow && !a.sched.borrow(a.rangeSize()) {
+			size := min(a.window/reservedRanges, maxRange, f.to-f.from)
+			sizeBits := max(a.rangeBits, bits.Len64(uint64(size-1)))
+			if a.held+1<<sizeBits > a.window {
 				return
 			}
-			f.requestRange()
+			for !a.hold(1 << sizeBits) {
+				if sizeBits--; sizeBits < a.rangeBits {
+					return
+				}
+			}
+			f.requestRange(sizeBits)
 		}
+	}
+}
+
+// hold accounts for a range of n bytes, and reports whether there is memory for it.
+func (a *readAhead) hold(n int64) bool {
+	if excess := min(n, a.held+n-a.reserved()); excess > 0 && !a.sched.borrow(excess) {
+		return false
+	}
+	a.held += n
+	return true
+}
+
+// release undoes hold.
+func (a *readAhead) release(n int64) {
+	if excess := min(n, a.held-a.reserved()); excess > 0 {
+		a.sched.repay(excess)
+	}
+	a.held -= n
+}
+
+// widen enlarges the window because the task has to wait. The first range of a small run does not
+// count: a merge reads the first entry of each run, but may need the second only much later.
+func (a *readAhead) widen() {
+	if a.active || a.rangeBits == maxRangeBits {
+		a.window = min(4*a.window, aheadMemory)
+		a.fill()
 	}
 }
 
@@ -210,29 +242,28 @@ func (f *aheadFile) open() (err error) {
 	return nil
 }
 
-func (f *aheadFile) requestRange() {
+func (f *aheadFile) requestRange(sizeBits int) {
 	a := f.ahead
-	buf, ok := rangeBuffers[a.rangeBits].Get().(*[]byte)
+	buf, ok := rangeBuffers[sizeBits].Get().(*[]byte)
 	if !ok {
-		b := make([]byte, a.rangeSize())
+		b := make([]byte, 1<<sizeBits)
 		buf = &b
 	}
-	from, to := f.from, min(f.from+a.rangeSize(), f.to)
+	from, to := f.from, min(f.from+1<<sizeBits, f.to)
 	read := a.sched.start(a.ctx, func() error { return objstore.ReadFull(f.object, (*buf)[:to-from], from) })
 	f.ranges = append(f.ranges, aheadRange{read, from, to, buf})
 	f.from = to
-	a.held++
 }
 
 // dropRange frees the first range.
 func (f *aheadFile) dropRange() {
 	a := f.ahead
 	a.sched.await(f.ranges[0].done)
-	rangeBuffers[a.rangeBits].Put(f.ranges[0].buf)
+	size := len(*f.ranges[0].buf)
+	rangeBuffers[bits.TrailingZeros(uint(size))].Put(f.ranges[0].buf)
 	f.ranges = slices.Delete(f.ranges, 0, 1)
-	if a.held--; a.held >= minWindow {
-		a.sched.repay(a.rangeSize())
-	}
+	a.release(int64(size))
+	a.active = true
 }
 
 // ReadAt implements io.ReaderAt.
@@ -260,8 +291,7 @@ func (f *aheadFile) readSome(p []byte, off int64) (int, error) {
 	}
 	r := f.ranges[0]
 	if !isClosed(r.done) {
-		a.window = min(2*a.window, maxWindow)
-		a.fill()
+		a.widen()
 		a.sched.await(r.done)
 	}
 	switch r.err {
@@ -276,5 +306,12 @@ func (f *aheadFile) readSome(p []byte, off int64) (int, error) {
 // Size implements objstore.Reader.
 func (f *aheadFile) Size() int64 { return f.object.Size() }
 
-// Close does nothing, because the readAhead closes the object.
-func (f *aheadFile) Close() error { return nil }
+// Close frees a file that next has returned. One that current has returned stays open.
+func (f *aheadFile) Close() error {
+	if a := f.ahead; a.reading && a.files[0] == f {
+		a.reading = false
+		a.closeFile()
+		a.openAhead()
+	}
+	return nil
+}

@@ -20,7 +20,7 @@ const (
 	maxRequests = 64
 	// uploadBuffer is how much of an object the writer of a remote store buffers, in bytes.
 	uploadBuffer = 8 << 20
-	// maxUploads is the number of large merged files that are uploaded at a time.
+	// maxUploads is the number of large files that are uploaded at a time.
 	maxUploads = 8
 )
 
@@ -28,7 +28,7 @@ const (
 // the order in which they ask.
 type Budget struct {
 	memory  *semaphore.Weighted // bytes that tasks have reserved or borrowed
-	uploads *semaphore.Weighted // bytes in the buffers of uploads of merged files
+	uploads *semaphore.Weighted // bytes in the buffers of uploads of temporary files
 }
 
 // NewBudget returns a budget of 256 MiB.

@@ -28,8 +28,8 @@ const (
 	inlineTotal, maxInline = 8 << 20, 20 << 10
 	// mergeRanges is the size of one range of each run of a merge together, in bytes.
 	mergeRanges = 4 << 20
-	// writerMemory is what a large merge reserves for its output, in bytes. It also bounds the number
-	// of such merges, each of which has a temporary file.
+	// writerMemory is what a large task reserves for its output, in bytes. It also bounds the number
+	// of such tasks, each of which has a temporary file.
 	writerMemory = 4 << 20
 )
 
@@ -227,7 +227,8 @@ func (c *copier) copyRuns(ctx context.Context, m *metapb.CheckpointMetadata) err
 		size := p.run.Files[p.n].Size
 		whole := run.Part{Run: p.run, File: p.n, To: append(slices.Clip(p.run.Files[p.n].Largest), 0)}
 		a := c.s.newReadAhead(sched, p.base, []run.Part{whole}, size)
-		tasks[i] = task{a.memory() + min(size, uploadBuffer), func() error {
+		output := min(max(min(size, smallUpload), size/8), writerMemory)
+		tasks[i] = task{a.memory() + output, func() error {
 			a.begin(ctx)
 			defer a.close()
 			if p.at.Err = c.t.copyFile(ctx, p, a.current); p.at.Err != nil {

@@ -228,6 +228,26 @@ func TestCopyAfterRescale(t *testing.T) {
 	})
 }
 
+// A run with few key groups, as an eviction writes it, has a small reservation but is consumed quickly.
+func TestRangesGrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckpoint(t, 1, 1)
+		c.addRun(run.Options{Plain: true}, stream.KeyGroups/256, 32<<10, false)
+		r := ok(listOf(c.meta.Operators[0].Subtasks[0]))[0]
+		sched := newScheduler(c.budget, 1)
+		a := c.snapshot().newReadAhead(sched, "", r.Parts(stream.AllKeyGroups), minRange)
+		ok(0, sched.run(t.Context(), []task{{a.memory(), func() error {
+			a.begin(t.Context())
+			defer a.close()
+			return r.Verify(t.Context(), a.next)
+		}}}))
+		if c.requests > 16 {
+			t.Errorf("%d requests for %d bytes", c.requests, r.Bytes)
+		}
+		c.checkIdle()
+	})
+}
+
 func TestCopyOfSmallRuns(t *testing.T) {
 	bothKinds(t, func(t *testing.T, kind metapb.SnapshotType) {
 		c := newCheckpoint(t, 1, 32)
@@ -307,7 +327,7 @@ func TestSchedulerFollowsLatency(t *testing.T) {
 func threeFiles(t *testing.T) *checkpoint {
 	c := newCheckpoint(t, 1, 2)
 	for i := range 3 {
-		c.addRun(run.Options{Plain: i == 0}, stream.KeyGroups/128, 3<<10, i == 2)
+		c.addRun(run.Options{Plain: i == 0}, stream.KeyGroups/128, []int{10 << 10, 3 << 10, 3 << 10}[i], i == 2)
 	}
 	return c
 }
@@ -359,7 +379,7 @@ func TestCopyReportsFailedRequest(t *testing.T) {
 	})
 }
 
-// A copy ends at once, whether it waits for memory, for a file to open, or for a range.
+// A copy ends immediately, whether it waits for memory, for a file to open, or for a range.
 func TestCopyEndsWithContext(t *testing.T) {
 	bothKinds(t, func(t *testing.T, kind metapb.SnapshotType) {
 		c := threeFiles(t)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"os"
@@ -112,6 +113,9 @@ func (t *target) copyFile(ctx context.Context, p part, open run.Opener) error {
 	if err := p.run.CheckFile(ctx, p.n, open); err != nil {
 		return err
 	}
+	if objstore.Away(t.store) && p.run.Files[p.n].Size > smallUpload {
+		return t.copyThroughDisk(ctx, p, open)
+	}
 	out, err := t.store.Create(ctx, p.name)
 	if err == nil {
 		defer out.Abort()
@@ -121,6 +125,33 @@ func (t *target) copyFile(ctx context.Context, p part, open run.Opener) error {
 		err = out.Commit(ctx)
 	}
 	return t.checkWritten(ctx, err, p.run, p.n, p.name)
+}
+
+// copyThroughDisk copies a file by way of a temporary one. S3 imports that with one request and no
+// buffer, whereas a stream takes a multipart upload.
+func (t *target) copyThroughDisk(ctx context.Context, p part, open run.Opener) (err error) {
+	dir, err := os.MkdirTemp(t.temp, tempFolder)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrTarget, err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	f := p.run.Moved(p.n, p.name).Files[p.n]
+	out, err := os.Create(filepath.Join(dir, f.Base()))
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrTarget, err)
+	}
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	err = p.run.CopyFile(ctx, p.n, open, io.MultiWriter(out, sum))
+	if err := errors.Join(err, out.Close()); err != nil {
+		return err
+	}
+	f.Sum = sum.Sum32()
+	buffer := min(f.Size, uploadBuffer)
+	if err := t.budget.uploads.Acquire(ctx, buffer); err != nil {
+		return err
+	}
+	defer t.budget.uploads.Release(buffer)
+	return t.moveFile(ctx, dir, p.run.ID, f)
 }
 
 // checkWritten handles the error err of writing an object. If the object exists already, or
