@@ -3,8 +3,11 @@
 package cluster
 
 import (
+	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,4 +61,55 @@ func TestJobManagerStorage(t *testing.T) {
 			t.Errorf("the failure is %q, lacks %q", j.LastFailure.Cause, w)
 		}
 	}
+}
+
+// TestJobManagerStorageRestores runs workers as a user who can read neither checkpoints nor savepoints,
+// and takes one job through each way of starting from a savepoint.
+func TestJobManagerStorageRestores(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can start processes of another user")
+	}
+	t.Parallel()
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 4, Late: true,
+		Settings: []string{"taskmanager.worker.user=nobody", "execution.checkpointing.storage=jobmanager"}})
+	private, hold := filepath.Join(c.Dir, "savepoints"), filepath.Join(c.Dir, "hold")
+	err := errors.Join(os.Mkdir(private, 0o700), os.WriteFile(hold, nil, 0o644), os.Chmod(c.Dir, 0o711), os.Chmod(harness.Scratch, 0o711))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.JobManagers[0].Start(t)
+	c.TaskManagers[0].Start(t)
+	c.AwaitSlots(4)
+	program := []string{harness.Binary(t, "./integration/cluster/jobs/count"), "--", "--rate", "50000", "--hold", hold}
+	id := c.Submit(slices.Concat([]string{
+		"-D", "execution.checkpointing.interval=0", "-D", "execution.checkpointing.savepoint-dir=" + private,
+	}, program)...)
+	c.AwaitJob(id, "has most of its keys", func(j *api.Job) bool {
+		if j.State != api.StateRunning {
+			return false
+		}
+		m := j.Vertices[1].Subtasks[0].Metrics
+		return m != nil && m.ReadRecords > 2*harness.CountKeys
+	})
+	canonical := c.Must("stop", id).LastLine()
+	if files, err := filepath.Glob(filepath.Join(canonical, "*.sst")); len(files) == 0 {
+		t.Fatalf("all state of the savepoint is inline: %v", err)
+	}
+
+	// Without a checkpoint, the next leader restarts the job from the savepoint.
+	id = c.Must("start", "-d", id).LastLine()
+	first := c.AwaitJob(id, "runs", func(j *api.Job) bool { return j.State == api.StateRunning })
+	c.JobManagers[0].Kill(t)
+	c.KillWorker(first, c.TaskManagers[0])
+	c.JobManagers[0].Start(t)
+	j := c.AwaitJob(id, "runs again", func(j *api.Job) bool { return j.State == api.StateRunning && j.Incarnation > first.Incarnation })
+	if from := j.Checkpoints.RestoredFrom; from == nil || from.Path != canonical {
+		t.Errorf("the job was restored from %+v, want %s", from, canonical)
+	}
+	c.Must("rescale", id, "-p", "2")
+	for _, flag := range []string{"--mode=savepoint", "--mode=last-state", "--blue-green"} {
+		id = c.Must(slices.Concat([]string{"upgrade", flag, id}, program)...).LastLine()
+	}
+	c.CountFrom(c.Must("stop", id, "--type", "native").LastLine())
+	c.CountFrom(canonical, "-D", "state.backend.type=heap", "--restore-mode", "CLAIM")
 }
