@@ -171,6 +171,10 @@ func prepareTaskManager(o Options) (cfg taskManagerConfig, release func(), err e
 			return cfg, nil, cgroupError(err)
 		}
 	}
+	// In Flink this is a setting of the TaskManager.
+	if key := config.DebloatTarget.Key; e.Origin(key) != config.OriginDefault {
+		warnings = append(warnings, "setting "+key+" belongs to jobs: it applies if the JobManager or the job has it too")
+	}
 	cfg.Log = o.openLog(data, taskmanager.OwnLog, warnings)
 	if cfg.Identity != nil {
 		cfg.Identity.Log = cfg.Log
