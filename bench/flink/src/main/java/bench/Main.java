@@ -35,6 +35,10 @@ public final class Main {
     } else {
       workloads.declare(name, Integer.parseInt(flags.getOrDefault("--pad", "0"))).addSink(new Sums());
     }
+    if (name.equals("slow")) { // It would take a day, and bench/slow.py needs no result.
+      env.executeAsync("bench-slow");
+      return;
+    }
     JobExecutionResult result = env.execute("bench-" + name);
     long ms = result.getNetRuntime();
     System.out.println("workload=" + name + " n=" + n + " ms=" + ms + " rate=" + n * 1000 / ms + "/s" + Sums.totals(result));

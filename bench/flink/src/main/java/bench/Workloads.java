@@ -50,6 +50,7 @@ record Workloads(StreamExecutionEnvironment env, long n, long keys, RateLimiterS
       case "session" -> windows(EventTimeSessionWindows.withGap(Duration.ofMillis(8)), true);
       case "join" -> timed(i -> Tuple2.of(key(i, keys), i)).intervalJoin(timed(i -> Tuple2.of(key(~i, keys), i)))
           .between(Duration.ofMillis(-2), Duration.ofMillis(2)).process(new Join());
+      case "slow" -> source(i -> i, Types.LONG).keyBy(i -> i % keys, Types.LONG).reduce((last, i) -> i).map(Workloads::call);
       default -> throw new IllegalArgumentException("there is no workload " + name);
     };
   }
@@ -75,6 +76,12 @@ record Workloads(StreamExecutionEnvironment env, long n, long keys, RateLimiterS
   private DataStream<Long> windows(WindowAssigner<Object, TimeWindow> assigner, boolean sessions) {
     long keys = this.keys;
     return timed(i -> Tuple2.of(key(i, keys), i)).window(assigner).aggregate(new Counter(), new WindowResult(sessions));
+  }
+
+  /** call is the slow step of bench/slow. */
+  private static Long call(Long i) throws InterruptedException {
+    Thread.sleep(20);
+    return i;
   }
 
   private static long key(long i, long keys) {
