@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 )
 
@@ -24,7 +25,7 @@ func timeStop(t *testing.T, kind string) (next shape, figures []float64) {
 	next = j.shape
 	cpuBefore, _ := usage(t, j.JobManagers[0])
 	n, began := len(j.s3.Requests()), time.Now()
-	next.from = j.Must("stop", j.id, "--savepointPath", "s3://bucket/savepoints", "--type", kind).LastLine()
+	next.from = j.stopAs(kind)
 	took := time.Since(began)
 	cpu, resident := usage(t, j.JobManagers[0])
 	var read, reads, written, writes, uploaded float64
@@ -55,14 +56,29 @@ func timeStop(t *testing.T, kind string) (next shape, figures []float64) {
 	}
 }
 
+// stopAs does what `weir stop` does, but without the harness's time limit, which earlier releases exceed.
+func (j *job) stopAs(kind string) (savepoint string) {
+	ctx := j.T.Context()
+	op, err := j.Client.Stop(ctx, j.id, api.StopRequest{TargetDirectory: "s3://bucket/savepoints", FormatType: kind})
+	if err != nil {
+		j.T.Fatal(err)
+	}
+	result, err := j.Client.Watch(ctx, op, nil)
+	if err != nil {
+		j.T.Fatal(err)
+	}
+	j.AwaitJob(j.id, "has ended", func(s *api.Job) bool { return api.Terminal(s.State) })
+	return result.Location
+}
+
 func canonicalSavepoint(t *testing.T) []float64 {
-	_, figures := timeStop(t, "canonical")
+	_, figures := timeStop(t, api.FormatCanonical)
 	return figures
 }
 
 // nativeSavepoint also measures the start, from the submission until the workers have all state.
 func nativeSavepoint(t *testing.T) []float64 {
-	next, figures := timeStop(t, "native")
+	next, figures := timeStop(t, api.FormatNative)
 	n := len(next.s3.Requests())
 	j := start(t, next, control{Rate: restoreRate})
 	d, end := j.awaitFetched(n)
