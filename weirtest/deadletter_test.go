@@ -56,7 +56,7 @@ func TestDeadLetters(t *testing.T) {
 			}).Print()
 			if len(opts) > 0 {
 				numbers.Side(odd).Map("b", func(d weir.DeadLetter[int]) string {
-					return fmt.Sprintf("%s %d: %s, at %t", d.Operator, d.Record, d.Error, strings.Contains(d.Position, "before record "))
+					return fmt.Sprintf("%s %d: %s, read %s", d.Operator, d.Record, d.Error, d.Position)
 				}).Print()
 			}
 			return nil
@@ -76,7 +76,7 @@ func TestDeadLetters(t *testing.T) {
 	if d := cmp.Diff([]string{"parse  at true", "parse x at true"}, a); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if d := cmp.Diff([]string{"even 13: panic: thirteen, at true", "even 7: odd, at true"}, b); d != "" {
+	if d := cmp.Diff([]string{"even 13: panic: thirteen, read before record 6", "even 7: odd, read before record 6"}, b); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	again := NewFeed(t, "7")

@@ -149,6 +149,7 @@ func TestResumeOnSlowPath(t *testing.T) {
 			in.write(t, []rec{{At: 1000 * at}})
 			<-time.After(1500 * time.Millisecond)
 		}
+		<-time.After(time.Minute) // back pressure has held the source up
 		if x.drain(); len(x.output("out")) != 10 {
 			t.Errorf("%d of 10 pairs", len(x.output("out")))
 		}

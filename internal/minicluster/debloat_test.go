@@ -191,6 +191,39 @@ func TestSavepointOfSlowJob(t *testing.T) {
 	}
 }
 
+// TestCheckpointsInDiamond has a subtask whose barrier waits behind records that it can't overtake. If "keyed" forwarded
+// the barrier before that, the sink would block its channel, and those records would never get room.
+func TestCheckpointsInDiamond(t *testing.T) {
+	for name, strict := range map[string]func(*weir.Stream[uint64]) *weir.Stream[uint64]{
+		"union": func(s *weir.Stream[uint64]) *weir.Stream[uint64] { return s.Union(s) },
+		"direct": func(s *weir.Stream[uint64]) *weir.Stream[uint64] {
+			return s.Partition(func(uint64, int) int { return 0 })
+		},
+	} {
+		build := func(env *weir.Env) error {
+			in := env.From("in", generator.Range(-1, weir.Self[uint64]))
+			late := strict(in).FlatMap("late", func(v uint64, out *weir.Collector[uint64]) error {
+				for range 20 {
+					out.Emit(v)
+				}
+				return nil
+			})
+			in.Union(late).KeyBy(keyOf).Process("keyed", func(*weir.Setup) check { return func(uint64) error { return nil } }).
+				Union(late.Filter("none", func(uint64) bool { return false })).
+				To("out", slowSums{20 * time.Millisecond})
+			return nil
+		}
+		t.Run(name, func(t *testing.T) {
+			withJob(t, build, map[string]string{"execution.checkpointing.aligned-checkpoint-timeout": "0 s"}, func(c *cluster) {
+				<-time.After(time.Minute)
+				if n := c.view().Checkpoints.Completed; n < 10 {
+					t.Errorf("%d checkpoints have completed in a minute", n)
+				}
+			})
+		})
+	}
+}
+
 // TestSlowJobKeepsItsSpeed checks that small channels keep the consumers of a shuffle busy.
 func TestSlowJobKeepsItsSpeed(t *testing.T) {
 	const parallelism, each = 4, 500

@@ -45,6 +45,10 @@ type Options struct {
 	Mode     Mode
 	// Overtakes has for each channel whether a barrier may overtake its records; nil: on no channel.
 	Overtakes []bool
+	// AwaitProducers lets a barrier overtake only when it has been seen on all channels. It must be set if a
+	// subtask downstream has channels that are not overtaken. That subtask would block a barrier that is forwarded
+	// early, and the back pressure could then stop the very producer whose barrier it waits for.
+	AwaitProducers bool
 }
 
 // Aligner aligns the barriers of one subtask attempt. It aligns one checkpoint at a time; a barrier of a newer one
@@ -52,10 +56,13 @@ type Options struct {
 type Aligner struct {
 	mode      Mode
 	overtakes []bool
+	await     bool // Options.AwaitProducers
 
 	phase   phase
 	arrived []bool // by channel: the current barrier has arrived, or its capture is complete
 	ended   []bool // by channel: EndOfInput has arrived
+	sent    []bool // by channel: the current barrier has been seen, or has arrived
+	unsent  int    // number of the other channels
 	missing int    // number of channels without the current barrier
 	strict  int    // number of them whose records it may not overtake
 	open    int    // number of channels being captured
@@ -86,6 +93,7 @@ func New(o Options) *Aligner {
 	a := &Aligner{
 		mode: o.Mode, overtakes: o.Overtakes, arrived: make([]bool, o.Channels), ended: make([]bool, o.Channels),
 		live: o.Channels, last: o.Restored, started: o.Restored,
+		await: o.AwaitProducers, sent: make([]bool, o.Channels),
 	}
 	if a.overtakes == nil {
 		a.overtakes = make([]bool, o.Channels)
@@ -133,7 +141,7 @@ func (a *Aligner) Step(now time.Duration, e Event, effects []Effect) []Effect {
 		return a.barrier(now, e.Channel, e.Barrier, effects)
 	case BarrierSeen:
 		a.check(e)
-		return a.seen(now, e.Barrier, effects)
+		return a.seen(now, e.Channel, e.Barrier, effects)
 	case BarrierInjected:
 		if len(a.arrived) != 0 {
 			panic(fmt.Sprintf("weir: BUG: I9: barrier %d injected into a subtask with %d channels", e.Barrier.ID, len(a.arrived)))
@@ -172,7 +180,7 @@ func (a *Aligner) check(e Event) {
 
 // meet makes the checkpoint of b the current one, if it is not already. It returns false if that checkpoint has ended
 // here.
-func (a *Aligner) meet(now time.Duration, b stream.Barrier, effects []Effect) ([]Effect, bool) {
+func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Effect) ([]Effect, bool) {
 	switch {
 	case b.ID <= a.last:
 		return effects, false // aborted or superseded here
@@ -186,6 +194,10 @@ func (a *Aligner) meet(now time.Duration, b stream.Barrier, effects []Effect) ([
 	if a.phase == flowing {
 		a.begin(now, b)
 	}
+	if !a.sent[ch] {
+		a.sent[ch] = true
+		a.unsent--
+	}
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.injected = min(a.injected, now-b.Age)
 	return effects, true
@@ -196,6 +208,8 @@ func (a *Aligner) begin(now time.Duration, b stream.Barrier) {
 	a.phase = aligning
 	a.current, a.first, a.startDelay, a.injected = b, now, b.Age, now-b.Age
 	a.missing, a.strict = len(a.arrived), 0
+	clear(a.sent)
+	a.unsent = len(a.sent)
 	for _, may := range a.overtakes {
 		if !may {
 			a.strict++
@@ -204,7 +218,7 @@ func (a *Aligner) begin(now time.Duration, b stream.Barrier) {
 }
 
 func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
-	effects, ok := a.meet(now, b, effects)
+	effects, ok := a.meet(now, ch, b, effects)
 	if !ok {
 		return effects
 	}
@@ -224,11 +238,11 @@ func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects [
 }
 
 // seen handles a barrier that has arrived behind other records and may overtake them.
-func (a *Aligner) seen(now time.Duration, b stream.Barrier, effects []Effect) []Effect {
+func (a *Aligner) seen(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
 	if a.mode == AtLeastOnce {
 		return effects
 	}
-	effects, ok := a.meet(now, b, effects)
+	effects, ok := a.meet(now, ch, b, effects)
 	if !ok {
 		return effects
 	}
@@ -243,7 +257,7 @@ func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	if due, timed := a.Due(); timed && now >= due {
 		a.current.Unaligned = true
 	}
-	if !a.current.Unaligned || a.strict > 0 {
+	if !a.current.Unaligned || a.strict > 0 || a.await && a.unsent > 0 {
 		return effects
 	}
 	return a.startAll(now, effects)

@@ -5,7 +5,7 @@
 // have. A barrier overtakes if it is older than its alignment timeout (counted from injection), or arrives as an
 // unaligned one: the checkpoint starts immediately, and the records before the barrier on the other channels are captured
 // as part of the snapshot. The subtask still waits for channels whose records must not be overtaken
-// (Options.Overtakes).
+// (Options.Overtakes). Upstream of such a subtask, it waits until all its producers have sent the barrier.
 //
 // It is a pure step function. Its callers are the loop of taskmanager/task and the simulator. It never blocks, reads
 // no clock (times come with the events) and holds no records.

@@ -179,7 +179,7 @@ func TestCut(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 4).Draw(t, "channels")
 		m := &model{t: t, cuts: map[stream.CheckpointID]*cut{}, over: map[stream.CheckpointID]bool{}}
-		o := Options{Channels: n}
+		o := Options{Channels: n, AwaitProducers: rapid.IntRange(0, 3).Draw(t, "awaits producers") == 0}
 		for range n {
 			o.Overtakes = append(o.Overtakes, rapid.Bool().Draw(t, "may be overtaken"))
 			m.channels = append(m.channels, &modelChannel{sent: map[stream.CheckpointID]int{}})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
@@ -52,6 +53,21 @@ func (g *Gate) Overtakes() []bool {
 		all[i] = !c.strict
 	}
 	return all
+}
+
+// StrictDownstream reports whether a subtask after this one has an input whose records no barrier can overtake.
+func (g *Gate) StrictDownstream() bool {
+	graph := g.fabric.graph
+	reached := make([]bool, len(graph.Vertices))
+	for todo := []job.VertexID{g.subtask.Vertex}; len(todo) > 0; todo = todo[1:] {
+		for _, edge := range graph.Vertices[todo[0]].Outputs {
+			if to := graph.Edges[edge].To; !reached[to] {
+				reached[to] = true
+				todo = append(todo, to)
+			}
+		}
+	}
+	return slices.ContainsFunc(graph.Edges, func(e job.Edge) bool { return reached[e.To] && !overtakes(e) })
 }
 
 // News returns the announcements since the last call, with the present ages of their barriers. The barriers stay in

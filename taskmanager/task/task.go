@@ -293,6 +293,7 @@ func (t *Task) begin() error {
 	o := align.Options{Restored: t.o.RestoredCheckpoint, Mode: t.o.Mode}
 	if t.gate != nil {
 		o.Channels, o.Overtakes = t.gate.Channels(), t.gate.Overtakes()
+		o.AwaitProducers = t.gate.StrictDownstream()
 	}
 	t.aligner = align.New(o)
 	if err := t.restore(); err != nil {

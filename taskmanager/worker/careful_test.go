@@ -363,7 +363,7 @@ func TestSkip(t *testing.T) {
 
 		a.replay.SkippedDir = filepath.Join(a.replay.SkippedDir, poison.Name(poison.ID(skip))) // no folder
 		a.deploy(3)
-		if got := a.records(failed); !slices.Equal(got, []string{"none"}) || slices.ContainsFunc(out.all, func(v int) bool { return v >= bad }) {
+		if got := a.records(failed); !slices.Equal(got, []string{"none"}) || len(out.all) > 0 {
 			t.Errorf("without a store: failures %q, and %d records", got, len(out.all))
 		}
 	})
