@@ -98,6 +98,9 @@ func (r *sliceReader[T]) AddSplits(splits [][]byte) error {
 // NoMoreSplits implements operator.Reader.
 func (r *sliceReader[T]) NoMoreSplits() error { return nil }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*sliceReader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *sliceReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if !r.reads || r.next == len(r.records) {

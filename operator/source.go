@@ -93,6 +93,10 @@ type Polled struct {
 //
 // A Reader may also implement Preparer, which is called before Snapshot, and Committer.
 // These are for systems that need to know which records have been processed permanently.
+//
+// In a slow job, batches have room for few records, down to one, so that barriers do not wait long.
+// A reader gets such batches once it has filled one of stream.MaxBatch records. With a method
+// SmallBatches() bool it gets them from the start, or never.
 type Reader[T any] interface {
 	// Start passes the splits restored for this subtask, none if the job starts without a
 	// snapshot. notify makes the runtime call Poll again; it may be called from any

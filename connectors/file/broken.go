@@ -48,6 +48,9 @@ type guarded[T any] struct {
 	failure error // of the first range
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*guarded[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (g *guarded[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r, have := g.state(), len(b.Values)

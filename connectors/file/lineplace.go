@@ -20,6 +20,9 @@ type lineCount struct {
 	at, lines int64
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. The lines of a batch are lines of one file, in their order.
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 	first := len(b.Values)

@@ -41,6 +41,9 @@ type decoding[T any] struct {
 	lines   stream.Batch[string] // they point into the reader's buffer, so decoder gets copies
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*decoding[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *decoding[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	room := cap(b.Values) - len(b.Values)

@@ -38,6 +38,9 @@ func rowSource[T any](pattern, unit string, opts []Option, open func(*sourceConf
 	})
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*rowReader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *rowReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r.begin()

@@ -101,6 +101,9 @@ func (r *striped[T]) AddSplits(splits [][]byte) error {
 // NoMoreSplits implements operator.Reader.
 func (r *striped[T]) NoMoreSplits() error { return nil }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*striped[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. It reads the stripe that is furthest behind, except for paused
 // ones.
 func (r *striped[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {

@@ -160,6 +160,9 @@ func (s *Source[T]) read(c *operator.SourceContext, b *stream.Batch[T], p *pace,
 	return n, 0, true
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. It reads the first split that is not paused.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r.splits = slices.DeleteFunc(r.splits, func(s split) bool { return s.next == s.end })

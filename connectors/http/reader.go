@@ -96,6 +96,9 @@ func (r *reader) NoMoreSplits() error {
 	return nil
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. A batch has events of one stream.
 func (r *reader) Poll(b *stream.Batch[Event]) (operator.Polled, error) {
 	var of *pushed.Split

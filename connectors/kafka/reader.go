@@ -134,6 +134,9 @@ func (r *reader[T]) NoMoreSplits() error {
 	return nil
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if r.fetcher != nil {

@@ -126,6 +126,9 @@ func (r *reader[T]) NoMoreSplits() error {
 	return nil
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. A batch has messages of one queue only.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r.from = r.last

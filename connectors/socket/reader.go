@@ -90,6 +90,9 @@ func (r *reader) NoMoreSplits() error {
 	return nil
 }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader. A batch has lines of one connection.
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 	var of *pushed.Split

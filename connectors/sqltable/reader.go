@@ -240,6 +240,9 @@ func (r *reader[T]) skips(split string, i int) bool {
 // NoMoreSplits implements operator.Reader.
 func (r *reader[T]) NoMoreSplits() error { return nil }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader[T]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if len(r.splits) == 0 {

@@ -36,7 +36,11 @@ func (t *Task) outrunsWatermark() bool {
 	if len(e.keepers) == 0 || e.every > defaultWatermarkInterval || t.o.Program.Operators[e.keepers[0].index].Bounded {
 		return false
 	}
-	return t.meter.own.in-e.tickedIn > uint64(max(minRecordsPerTick, t.throughput.Records()))
+	records := max(minRecordsPerTick, t.throughput.Records())
+	if t.fullBatches {
+		records = max(records, stream.MaxBatch)
+	}
+	return t.meter.own.in-e.tickedIn > uint64(records)
 }
 
 // pause is called when the input pauses. It flushes the operators, and asks the keepers for watermarks unless it has

@@ -32,6 +32,9 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		t: t, r: r, pauser: pauser, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
 		buffer: make([]T, 0, stream.MaxBatch), assigned: len(t.vertex.Inputs) > 0,
 	}
+	small, ok := r.(interface{ SmallBatches() bool })
+	t.fullBatches = !ok || !small.SmallBatches()
+	h.declared = ok
 	h.apart, _ = r.(operator.SplitReader)
 	h.phases.loading = !h.assigned && t.loadsTable(l.in.index)
 	t.time.assigning = h.assigned
@@ -92,6 +95,7 @@ type readerHead[T any] struct {
 	state  readerState
 	until  time.Time // end of readerWaiting; zero: until notify
 
+	declared bool // the reader has the method SmallBatches
 	assigned bool // splits come from an enumerator
 	noMore   bool // the enumerator has no more splits
 	polled   bool // Poll was called, so a reader without splits has asked for one
@@ -170,8 +174,7 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	t.rt.Operator = 0
 	h.b.Reset()
 	h.at = 0
-	// A barrier waits for the rest of the batch, or pushes it into full channels.
-	size := min(stream.MaxBatch, max(1, h.needs, t.throughput.Records()/batchesInTarget))
+	size := h.batchSize()
 	if t.careful != nil {
 		if t.interrupted() {
 			return false, 0, nil
@@ -229,9 +232,22 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	return n > 0 || h.state != readerAsking || h.phases.loading || h.phases.finished < h.phases.number, 0, nil
 }
 
+// batchSize returns the capacity of the next batch. It follows the throughput, because a barrier waits for the
+// rest of a batch, or pushes it into full channels.
+func (h *readerHead[T]) batchSize() int {
+	if h.t.fullBatches {
+		return stream.MaxBatch
+	}
+	return min(stream.MaxBatch, max(1, h.needs, h.t.throughput.Records()/batchesInTarget))
+}
+
 // noteNeed enlarges the next batch if the size may be what holds the reader back, rather than the job: the reader
 // pauses after each batch, or it needs room for several records. It has returned n records of size.
 func (h *readerHead[T]) noteNeed(status operator.PollStatus, n, size int) {
+	// A reader may count on room for a page of its own size. One that fills the largest batch goes by the capacity.
+	if n == stream.MaxBatch && !h.declared {
+		h.t.fullBatches = false
+	}
 	switch {
 	case status == operator.PollWait && n >= size, status == operator.PollMore && n == 0:
 		h.needs = 2 * size

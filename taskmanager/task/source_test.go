@@ -23,6 +23,39 @@ func (p *polling) NewReader(c *operator.SourceContext) (_ operator.Reader[int], 
 
 func (p *polling) Poll(b *stream.Batch[int]) (operator.Polled, error) { return p.poll(b), nil }
 
+// declaring is a polling whose reader asks for small batches.
+type declaring struct{ polling }
+
+func (d *declaring) SmallBatches() bool { return true }
+
+func (d *declaring) NewReader(c *operator.SourceContext) (operator.Reader[int], error) {
+	_, err := d.polling.NewReader(c)
+	return d, err
+}
+
+// TestBatchesShrinkOnlyForReadersThatFillThem: a reader may count on room for its own page.
+func TestBatchesShrinkOnlyForReadersThatFillThem(t *testing.T) {
+	for page, shrinks := range map[int]bool{7: false, 1000: true} {
+		synctest.Test(t, func(t *testing.T) {
+			polls, last := 0, 0
+			source := &polling{poll: func(b *stream.Batch[int]) operator.Polled {
+				if polls++; polls > 2 {
+					return operator.Polled{Status: operator.PollWait}
+				}
+				last = cap(b.Values)
+				b.Values = b.Values[:min(page, last)]
+				return operator.Polled{Status: operator.PollMore}
+			}}
+			r := newRig(t)
+			r.sink("sink", r.source("src", 1, source), forward, 1, nil, &events{})
+			r.deploy(0, nil)
+			if r.stop(); last < stream.MaxBatch != shrinks {
+				t.Errorf("with pages of %d records, the second batch had room for %d", page, last)
+			}
+		})
+	}
+}
+
 // TestSmallBatchesDoNotThrottleReaders has readers whose rate depends on the size of the batch. If that size only
 // followed their rate, they would never get more than a record.
 func TestSmallBatchesDoNotThrottleReaders(t *testing.T) {
@@ -43,7 +76,7 @@ func TestSmallBatchesDoNotThrottleReaders(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
-			r.sink("sink", r.source("src", 1, &polling{poll: poll}), forward, 1, nil, &events{})
+			r.sink("sink", r.source("src", 1, &declaring{polling{poll: poll}}), forward, 1, nil, &events{})
 			r.deploy(0, nil)
 			defer r.stop()
 			<-time.After(20 * time.Second) // in virtual time

@@ -67,8 +67,9 @@ type Task struct {
 	careful    *careful    // nil unless the subtask replays carefully
 	passed     string      // Replay.named, once the source has read that record
 
-	throughput exchange.Throughput // of the head; unlimited if a Stepper runs the turns
-	measured   uint64              // records that were added to it
+	throughput  exchange.Throughput // of the head; unlimited if a Stepper runs the turns
+	measured    uint64              // records that were added to it
+	fullBatches bool                // the head is a reader whose batches do not follow the throughput
 
 	aligner    *align.Aligner
 	alarm      *time.Timer         // raises Attention when a barrier may overtake

@@ -99,6 +99,9 @@ func (r *reader[K, V]) fail(err error) {
 // NoMoreSplits implements operator.Reader.
 func (r *reader[K, V]) NoMoreSplits() error { return nil }
 
+// SmallBatches is an optional method of operator.Reader.
+func (*reader[K, V]) SmallBatches() bool { return true }
+
 // Poll implements operator.Reader.
 func (r *reader[K, V]) Poll(b *stream.Batch[stream.Change[K, V]]) (operator.Polled, error) {
 	if len(r.chunks) == 0 && r.follower == nil {
