@@ -49,7 +49,7 @@ func releasedBinary(t testing.TB, commit, pkg string) string {
 	requireCommit(t, commit)
 	source := harness.BuildOnce(t, filepath.Join(commit[:7], "source"), func(dir string) error {
 		err := Unpack(commit, dir)
-		for _, job := range []string{everyState, tableLoad, changeFeed} {
+		for _, job := range []string{everyState, backlog, tableLoad, changeFeed} {
 			program := filepath.Join(dir, job)
 			err = errors.Join(err, os.RemoveAll(program), os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, job))))
 		}

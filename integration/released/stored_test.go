@@ -26,7 +26,7 @@ import (
 // because their HA metadata contains it.
 const storedDir = "/tmp/weir-stored"
 
-// store makes TestReleasedStored and TestReleasedStoredTables create the test data instead of
+// store makes the tests whose names begin with TestReleasedStored create the test data instead of
 // checking it. They then run the newest release, and archive its clusters:
 //
 //	go test -tags cluster -count=1 -run TestReleasedStored ./integration/released -store
@@ -83,7 +83,12 @@ func TestReleasedStored(t *testing.T) {
 				inFlight += inspectSnapshot(t, path, storedKinds[kind] == "heap" || commit != first01 && commit != last01)
 				c.Must("snapshot", "verify", path)
 				out := filepath.Join(c.Dir, "results of "+filepath.Base(filepath.Dir(path))+" "+filepath.Base(path))
-				c.Must("run", "-p", "2", "-s", path, harness.Binary(t, everyState), "--", "--out", out)
+				storage := "filesystem"
+				if kind == "storage" && strings.HasPrefix(filepath.Base(path), "savepoint-") {
+					storage = "jobmanager" // the JobManager reads the files for the workers
+				}
+				c.Must("run", "-p", "2", "-s", path, "-D", "execution.checkpointing.storage="+storage,
+					harness.Binary(t, everyState), "--", "--out", out)
 				checkResults(t, out)
 			}
 			if len(snapshots) != 4 || inFlight == 0 {
