@@ -87,22 +87,28 @@ func (j job) async() *weir.Stream[string] {
 	return shuffle(j.backlog("numbers")).AsyncMap("ask", ask).Map("call", j.call)
 }
 
-func (j job) windows() *weir.Stream[string] { return j.collect(j.each).Map("text", text) }
+func (j job) windows() *weir.Stream[string] { return j.collect(j.each, 0) }
 
-func (j job) fired() *weir.Stream[string] { return j.collect(0).Map("call", j.call) }
+func (j job) fired() *weir.Stream[string] { return j.collect(0, j.each) }
 
-// collect holds the numbers in windows of 1,000, and needs the time each to add one.
-func (j job) collect(each time.Duration) *weir.Stream[uint64] {
+// collect holds the numbers in windows of 1,000, with 100 keys. It needs some time to add a number, and for the
+// result of a key.
+func (j job) collect(each, perResult time.Duration) *weir.Stream[string] {
 	add := func(all []uint64, i uint64) []uint64 {
 		time.Sleep(each)
 		return append(all, i)
 	}
 	return j.backlog("numbers", generator.Interleaved()).
 		EventTime(func(i uint64) time.Time { return time.UnixMilli(int64(i)) }, 0, weir.Idleness(0)).
-		KeyBy(key).
+		KeyBy(func(i uint64) uint64 { return i % 100 }).
 		Window(window.Tumbling(time.Second)).
 		Fold("collect", nil, add, func(_ uint64, _ window.Span, all []uint64) []uint64 { return all }).
-		FlatMapSeq("split", slices.Values[[]uint64])
+		Map("call", func(all []uint64) []uint64 {
+			time.Sleep(perResult)
+			return all
+		}).
+		FlatMapSeq("split", slices.Values[[]uint64]).
+		Map("text", text)
 }
 
 func (j job) broadcast() *weir.Stream[string] {

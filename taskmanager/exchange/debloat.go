@@ -84,8 +84,9 @@ func (t *Throughput) recordsIn(d time.Duration) int {
 // debloater limits the records in flight on one channel. It is guarded by the lock of the channel or remoteLane.
 type debloater struct {
 	throughput Throughput
-	floor      int // of limit
-	local      int // records in localBatches; 0: the channel leads to another worker
+	floor      int  // of limit
+	wide       bool // see Fabric.isWide
+	local      int  // records in localBatches; 0: the channel leads to another worker
 
 	inFlight int // records that were handed over and not released
 	released int // since the last hand-over
@@ -100,7 +101,7 @@ func (f *Fabric) newDebloater(edge int) debloater {
 	if e.Distribution == metapb.Distribution_DISTRIBUTION_HASH || e.Distribution == metapb.Distribution_DISTRIBUTION_DIRECT {
 		d.floor = max(d.floor, minPartitioned/f.graph.Vertices[e.From].Parallelism)
 	}
-	if f.isWide(e) { // batches of one record would not wait for the pace
+	if d.wide = f.isWide(e); d.wide { // batches of one record would not wait for the pace
 		d.floor = max(d.floor, 2*minInFlight)
 	}
 	d.resize()
@@ -117,10 +118,14 @@ func (d *debloater) send(now time.Time, records int) {
 
 func (d *debloater) resize() {
 	d.limit = max(d.floor, d.throughput.Records())
+	d.batch = min(d.limit/2, stream.MaxBatch)
 	// A gate takes one batch of each channel in turn. If batches grew in proportion to the throughput, a channel
-	// with a small share would keep it. With the power of 3/4 the shares converge.
-	root := math.Sqrt(float64(d.limit))
-	d.batch = min(d.limit/2, int(root*math.Sqrt(root)), stream.MaxBatch)
+	// with a small share would keep it. With the power of 3/4 the shares converge. On a wide edge, where each
+	// channel has few records, the number of messages matters more.
+	if !d.wide {
+		root := math.Sqrt(float64(d.limit))
+		d.batch = min(d.batch, int(root*math.Sqrt(root)))
+	}
 	if d.local > 0 {
 		d.limit = min(d.limit, max(d.local, d.throughput.recordsIn(localTarget)))
 		d.batch = min(d.batch, d.local/localBatches)
