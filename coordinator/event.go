@@ -127,7 +127,7 @@ type CheckpointRequested struct {
 	Last      bool // for a savepoint: trigger no further checkpoint until Unpinned
 	Restart   bool // the job restarts after the response, so wait while the newest checkpoint is damaged
 	// Once refuses the request if its checkpoint expires. It is for requests that nobody would
-	// withdraw, whose turns would otherwise grow beyond the timeout.
+	// withdraw.
 	Once bool
 	// Verify has all files of the newest checkpoint read, and takes one only if there is none. The
 	// response is the newest checkpoint when that is proved whole.

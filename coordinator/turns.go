@@ -13,7 +13,8 @@ import (
 // The barrier of a savepoint is aligned, so it can take much longer than that of a checkpoint. A
 // savepoint therefore gets turns. It gives way when somebody has waited for it long enough, and then
 // pauses for a multiple of that time. Whoever it has given way to waits twice as long the next time.
-// So checkpoints have most of the time, and a barrier that needs a finite time gets it in the end.
+// So checkpoints have most of the time, and a barrier gets up to the timeout in the end. It never gets
+// more, because sinks count on that limit for their transactions.
 //
 // A stop goes first, and does not give way: its queues drain only while its sources stand still. It
 // fails at the timeout, and a periodic checkpoint follows before any other request.
@@ -26,6 +27,8 @@ const (
 	firstGrace = 3 * time.Second
 	// pauseFactor leaves three quarters of the time to periodic checkpoints.
 	pauseFactor = 3
+	// maxTimeouts bounds the patience. Above the timeout it only lengthens the pauses.
+	maxTimeouts = 4
 	// maxDoublings keeps the durations from overflowing.
 	maxDoublings = 16
 )
@@ -89,7 +92,8 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 // patience returns how long periodic checkpoints wait for a request after so many overruns. It
 // allows for the time that every checkpoint needs to write its state.
 func (c *Coordinator) patience(overruns int) time.Duration {
-	return min(firstPatience+2*c.usual, c.config.Timeout) << min(overruns, maxDoublings)
+	first := min(firstPatience+2*c.usual, c.config.Timeout)
+	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
 // ownedBy reports whether p is a turn of r, which does not merely share it.
@@ -106,7 +110,7 @@ func (c *Coordinator) beginTurn(p *checkpoint) {
 			p.grace = max(p.grace, (firstGrace+c.usual)<<min(r.displaced, maxDoublings))
 		}
 	}
-	p.deadline = p.triggeredAt.Add(max(c.config.Timeout, p.patience))
+	p.deadline = p.triggeredAt.Add(c.config.Timeout)
 }
 
 // abortsAlone reports whether p can be aborted without harm to another checkpoint. After an abort,
@@ -169,7 +173,10 @@ func (c *Coordinator) endTurn(now time.Time, p *checkpoint, cause Cause) {
 	if p.patience == 0 || cause != Expired && cause != GaveWay && cause != Displaced {
 		return
 	}
-	held := min(now.Sub(p.triggeredAt), p.patience)
+	held := p.patience
+	if cause == Displaced {
+		held = min(held, now.Sub(p.triggeredAt))
+	}
 	pausedUntil := now.Add(pauseFactor * min(held, c.patience(0)))
 	c.pausedUntil[p.kind] = pausedUntil
 	for i := range p.requests {
