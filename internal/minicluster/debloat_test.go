@@ -174,7 +174,7 @@ func TestSavepointOfSlowJob(t *testing.T) {
 		},
 	} {
 		build := func(env *weir.Env) error {
-			before(env.From("in", generator.Range(-1, weir.Self[uint64], generator.Interleaved()))).
+			before(env.From("in", generator.Range(1_000_000, weir.Self[uint64], generator.Interleaved()))).
 				To("out", slowSums{20 * time.Millisecond})
 			return nil
 		}

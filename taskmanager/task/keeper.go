@@ -30,14 +30,18 @@ func (e *eventTime) due(now time.Time) bool {
 
 // outrunsWatermark reports whether a tick is due early, because the throughput is rising steeply. Windows take records
 // cheaply until a watermark fires them, so a whole interval of a backlog could become hours of work that no
-// channel limits. Bounded input keeps the interval: if it ends within one, none of its records is late.
+// channel limits. Bounded input without checkpoints keeps the interval: if it ends within one, no record is late.
 func (t *Task) outrunsWatermark() bool {
 	e := &t.time
-	if len(e.keepers) == 0 || e.every > defaultWatermarkInterval || t.o.Program.Operators[e.keepers[0].index].Bounded {
+	if len(e.keepers) == 0 || e.every > defaultWatermarkInterval {
+		return false
+	}
+	bounded := t.o.Program.Operators[e.keepers[0].index].Bounded
+	if bounded && t.o.CheckpointWithin == 0 {
 		return false
 	}
 	records := max(minRecordsPerTick, t.throughput.Records())
-	if t.fullBatches {
+	if t.fullBatches || bounded && t.meter.own.in <= stream.MaxBatch { // one batch of input has one watermark
 		records = max(records, stream.MaxBatch)
 	}
 	return t.meter.own.in-e.tickedIn > uint64(records)
