@@ -47,6 +47,7 @@ func (c *cli) withdraw(ctx context.Context, verb, ref, trigger string, all withd
 	if trigger == "" {
 		w, err = all(cl, ctx, j.ID)
 	} else {
+		verb = "operation" // the id alone selects it
 		err = cl.Withdraw(ctx, j.ID, trigger)
 	}
 	if err != nil {

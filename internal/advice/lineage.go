@@ -78,7 +78,7 @@ func UpgradeFromLastState(job, purpose string) Hint {
 // UpgradeFromCheckpoint repeats an upgrade whose barrier does not get through the old job.
 func UpgradeFromCheckpoint() Hint {
 	return Hint{
-		Loss: "this cancels the job without a savepoint, so calls and sinks that are not exactly-once repeat " +
+		Loss: "an upgrade through the last checkpoint cancels the job without a savepoint, so calls and sinks that are not exactly-once repeat " +
 			"what they did since its last checkpoint, and the records in flight in that checkpoint need the same edges " +
 			"and readable types in the new program, or the old one continues (with -n, those whose edge is gone are lost)",
 		Purpose: "to upgrade through the last checkpoint, repeat the command",
@@ -89,7 +89,7 @@ func UpgradeFromCheckpoint() Hint {
 // UpgradeByCancel is UpgradeFromCheckpoint for an upgrade that drops the state.
 func UpgradeByCancel() Hint {
 	return Hint{
-		Loss:    "this cancels the job, and gives up its records in flight and the results that wait in sinks",
+		Loss:    "an upgrade without a stop cancels the job, and gives up its records in flight and the results that wait in sinks",
 		Purpose: "to upgrade without a stop, repeat the command",
 		Command: FromCheckpointFlag + " " + acceptLossFlag,
 	}

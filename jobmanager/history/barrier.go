@@ -83,8 +83,7 @@ func stuck(b *api.Barrier) bool { return b.QueuedRecords > 0 && b.QueuedMS == 0 
 
 // recordsPerBuffer returns how many records are in flight to a vertex for each buffer in its input
 // queues, or 0 if that is unknown. It compares what was sent with what was processed. Producers count
-// all their outputs together, and nobody counts restored records as sent. Where that spoils the
-// comparison, it returns the mean size of the buffers so far.
+// all their outputs together. Where that spoils the comparison, it returns the mean size of the buffers so far.
 func (q queues) recordsPerBuffer(v job.VertexID) float64 {
 	g := q.g.Job()
 	sent, exact := 0.0, true
@@ -101,7 +100,11 @@ func (q queues) recordsPerBuffer(v job.VertexID) float64 {
 	if exact && sent > processed && queued > 0 {
 		return (sent - processed) / queued
 	}
-	return processed / max(1, q.sum(v, (*weirpb.Counters).GetBuffersIn))
+	buffers := q.sum(v, (*weirpb.Counters).GetBuffersIn)
+	if buffers == 0 { // the vertex is still processing restored records, which nobody counts
+		return 0
+	}
+	return min(stream.MaxBatch, processed/buffers)
 }
 
 // sum adds up a counter of the current attempts of a vertex.
