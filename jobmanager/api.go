@@ -34,7 +34,7 @@ func apiError(err error) error {
 			"run the version of weir that accepted the job")
 	case errors.Is(err, ErrRunning):
 		return api.NewError(api.ErrConflict, "OPERATION_RUNNING", err.Error(),
-			advice.List().For("wait for the operation to end; to see the job's state").String())
+			advice.List().For("wait for the operation to end, or give a stop up with --withdraw; to see the job's state").String())
 	case errors.Is(err, ErrEnded):
 		return api.NewError(api.ErrConflict, "JOB_ENDED", err.Error())
 	case errors.Is(err, ha.ErrConflict):
