@@ -23,6 +23,8 @@ const (
 	// round trip. Faster growth would multiply along a pipeline, where each subtask seems quick while it
 	// fills the channels after it.
 	debloatWindow = 4
+	// wideWindow is the same for a wide edge, where each round trip costs thousands of messages.
+	wideWindow = 2
 	// unlimited is a number of records that no channel has the memory for.
 	unlimited = 1 << 30
 
@@ -43,13 +45,14 @@ const (
 // zero. The zero value measures nothing, and is unlimited.
 type Throughput struct {
 	target time.Duration
-	recent float64   // records in the debloatWindow before at
+	window float64   // in targets
+	recent float64   // records in the window before at
 	at     time.Time // of the last Add
 }
 
 // NewThroughput returns a Throughput for the debloat target of the fabric.
 func (f *Fabric) NewThroughput() Throughput {
-	return Throughput{target: max(0, cmp.Or(f.debloatTarget, defaultDebloatTarget))}
+	return Throughput{target: max(0, cmp.Or(f.debloatTarget, defaultDebloatTarget)), window: debloatWindow}
 }
 
 // Add counts the records that have been processed since the last call.
@@ -57,7 +60,7 @@ func (t *Throughput) Add(now time.Time, records int) {
 	if t.target == 0 {
 		return
 	}
-	windows := float64(max(0, now.Sub(t.at))) / debloatWindow / float64(t.target)
+	windows := float64(max(0, now.Sub(t.at))) / t.window / float64(t.target)
 	if windows < 1 {
 		t.recent = t.recent*(1-windows) + float64(records)
 	} else {
@@ -78,7 +81,7 @@ func (t *Throughput) recordsIn(d time.Duration) int {
 	if t.target == 0 {
 		return 0
 	}
-	return int(min(unlimited, t.recent/debloatWindow*float64(d)/float64(t.target)))
+	return int(min(unlimited, t.recent/t.window*float64(d)/float64(t.target)))
 }
 
 // debloater limits the records in flight on one channel. It is guarded by the lock of the channel or remoteLane.
@@ -101,8 +104,9 @@ func (f *Fabric) newDebloater(edge int) debloater {
 	if e.Distribution == metapb.Distribution_DISTRIBUTION_HASH || e.Distribution == metapb.Distribution_DISTRIBUTION_DIRECT {
 		d.floor = max(d.floor, minPartitioned/f.graph.Vertices[e.From].Parallelism)
 	}
-	if d.wide = f.isWide(e); d.wide { // batches of one record would not wait for the pace
-		d.floor = max(d.floor, 2*minInFlight)
+	if d.wide = f.isWide(e); d.wide {
+		d.throughput.window = wideWindow
+		d.floor = max(d.floor, 2*minInFlight) // batches of one record would not wait for the pace
 	}
 	d.resize()
 	return d
