@@ -25,6 +25,10 @@ const (
 	debloatWindow = 4
 	// wideWindow is the same for a wide edge, where each round trip costs thousands of messages.
 	wideWindow = 2
+	// A wide edge spreads even a fast subtask's records so thinly that batches would cost more than their
+	// records. So from wideRecords in the target on, a channel may hold up to wideFactor times as much, as far as
+	// two full batches need.
+	wideRecords, wideFactor = 2000, 3
 	// unlimited is a number of records that no channel has the memory for.
 	unlimited = 1 << 30
 
@@ -87,9 +91,9 @@ func (t *Throughput) recordsIn(d time.Duration) int {
 // debloater limits the records in flight on one channel. It is guarded by the lock of the channel or remoteLane.
 type debloater struct {
 	throughput Throughput
-	floor      int  // of limit
-	wide       bool // see Fabric.isWide
-	local      int  // records in localBatches; 0: the channel leads to another worker
+	floor      int // of limit
+	wide       int // channels of the producer if the edge is wide, else 0
+	local      int // records in localBatches; 0: the channel leads to another worker
 
 	inFlight int // records that were handed over and not released
 	released int // since the last hand-over
@@ -104,7 +108,8 @@ func (f *Fabric) newDebloater(edge int) debloater {
 	if e.Distribution == metapb.Distribution_DISTRIBUTION_HASH || e.Distribution == metapb.Distribution_DISTRIBUTION_DIRECT {
 		d.floor = max(d.floor, minPartitioned/f.graph.Vertices[e.From].Parallelism)
 	}
-	if d.wide = f.isWide(e); d.wide {
+	if f.isWide(e) {
+		d.wide = f.graph.Vertices[e.To].Parallelism
 		d.throughput.window = wideWindow
 		d.floor = max(d.floor, 2*minInFlight) // batches of one record would not wait for the pace
 	}
@@ -121,12 +126,16 @@ func (d *debloater) send(now time.Time, records int) {
 }
 
 func (d *debloater) resize() {
-	d.limit = max(d.floor, d.throughput.Records())
+	records := d.throughput.Records()
+	if records < 2*stream.MaxBatch && records*d.wide >= wideRecords {
+		records = min(wideFactor*records, 2*stream.MaxBatch)
+	}
+	d.limit = max(d.floor, records)
 	d.batch = min(d.limit/2, stream.MaxBatch)
 	// A gate takes one batch of each channel in turn. If batches grew in proportion to the throughput, a channel
 	// with a small share would keep it. With the power of 3/4 the shares converge. On a wide edge, where each
 	// channel has few records, the number of messages matters more.
-	if !d.wide {
+	if d.wide == 0 {
 		root := math.Sqrt(float64(d.limit))
 		d.batch = min(d.batch, int(root*math.Sqrt(root)))
 	}
