@@ -46,7 +46,8 @@ func build(env *weir.Env) error {
 	if err := env.ParseFlags(fs); err != nil {
 		return err
 	}
-	env.From("readings", generator.Range(*readings, reading, generator.Interleaved())).
+	// One reader keeps the readings of a machine in order, which the operator relies on.
+	env.From("readings", generator.Range(*readings, reading, generator.Interleaved()), weir.Parallelism(1)).
 		EventTime(func(r Reading) time.Time { return r.At }, 10*time.Second).
 		KeyBy(func(r Reading) string { return r.Machine }).
 		Process("alerts", func(s *weir.Setup) *watch { return newWatch(s, *limit, *hold) }).
