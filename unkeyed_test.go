@@ -34,7 +34,6 @@ func (s *sides) EndOfInput(out *weir.Collector[string]) error {
 	for range s.counts.Get() {
 		out.Emit("counted")
 	}
-	s.counts.Set(nil)
 	return nil
 }
 

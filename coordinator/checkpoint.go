@@ -106,7 +106,7 @@ type checkpoint struct {
 	triggeredAt time.Time
 	ackedAt     time.Time
 	deadline    time.Time     // when the checkpoint expires, if it is still pending or storing
-	patience    time.Duration // how long a periodic checkpoint waits for it; see turns.go
+	timeSlice   time.Duration // how long a periodic checkpoint waits for it; see attempts.go
 	grace       time.Duration // how long a request does
 	parts       []part        // sorted by subtask
 	missing     int

@@ -34,10 +34,8 @@ func (c *Coordinator) Parts(id stream.CheckpointID) []PartInfo {
 
 // CheckpointOf returns the checkpoint in progress for the request with this trigger id, or 0.
 func (c *Coordinator) CheckpointOf(trigger string) stream.CheckpointID {
-	for _, p := range c.open {
-		if slices.ContainsFunc(p.requests, func(r request) bool { return r.trigger == trigger }) {
-			return p.id
-		}
+	if _, p := c.findRequest(trigger); p != nil {
+		return p.id
 	}
 	return 0
 }

@@ -18,7 +18,7 @@
 //	trigger.go     reserves checkpoint ids and triggers checkpoints
 //	complete.go    collects acks, persists _metadata and the pointer, or aborts
 //	requests.go    manual checkpoints, savepoints, stops and pins
-//	turns.go       decides which of them goes next, and when a savepoint gives way
+//	attempts.go    decides which of them goes next, and when a savepoint gives way
 //	closing.go     closes the phases of sources, and releases those that are held
 //	members.go     tracks the current attempt of each subtask
 //	recovery.go    chooses the checkpoint to restore

@@ -17,7 +17,7 @@ import (
 //	  │ gave way,      │
 //	  └── expired ─────┘
 //
-// One checkpoint satisfies several requests if their kinds allow it. See turns.go for their order.
+// One checkpoint satisfies several requests if their kinds allow it. See attempts.go for their order.
 type request struct {
 	trigger string
 	kind    stream.BarrierKind
@@ -26,7 +26,7 @@ type request struct {
 	once    bool // see CheckpointRequested.Once
 	verify  bool // see CheckpointRequested.Verify
 	copied  bool // see CheckpointRequested.Copied
-	turns
+	retryState
 }
 
 // pins reports whether the request's checkpoint must be kept until it has been copied to a
@@ -67,7 +67,7 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 		c.last = e.TriggerID
 	}
 	c.requests = append(c.requests, request{
-		e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied, turns{retryAt: c.pausedUntil[e.Kind]},
+		e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied, retryState{retryAt: c.pausedUntil[e.Kind]},
 	})
 	return effects
 }
@@ -164,7 +164,7 @@ func (c *Coordinator) periodicKind() stream.BarrierKind {
 
 // retryOrReject requeues the requests of a failed checkpoint, or rejects them, depending on cause.
 func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
-	c.endTurn(now, p, cause)
+	c.endAttempt(now, p, cause)
 	var again []request
 	for _, r := range p.requests {
 		switch refused := (Refused{r.trigger, fmt.Sprintf("%v failed (%v): %s", p.id, cause, reason)}); {

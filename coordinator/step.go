@@ -51,7 +51,7 @@ type Coordinator struct {
 
 	holdsPeriodic, holdsAll bool // see Hold
 
-	// See turns.go.
+	// See attempts.go.
 	yield       bool                             // a periodic checkpoint goes before the next request
 	usual       time.Duration                    // how long the last plain checkpoint took
 	pausedUntil map[stream.BarrierKind]time.Time // when new requests of a kind may begin
@@ -288,7 +288,7 @@ func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	if c.phase == PhaseStopped {
 		return effects
 	}
-	effects = c.advanceTurns(now, effects)
+	effects = c.advanceAttempts(now, effects)
 	effects = c.store(now, effects)
 	effects = c.resolveRestore(effects)
 	effects = c.retryDeletions(now, effects)
@@ -345,7 +345,7 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 	}
 	for _, p := range c.open {
 		if p.state.abortable() {
-			end, _ := c.turnEnd(p)
+			end, _ := c.attemptEnd(p)
 			earlier(end)
 		}
 	}

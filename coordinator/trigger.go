@@ -82,7 +82,7 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 		c.closeAt = now.Add(closingPause)
 	}
 	c.requests = slices.DeleteFunc(c.requests, func(r request) bool { return slices.Contains(p.requests, r) })
-	c.beginTurn(p)
+	c.beginAttempt(p)
 	c.yield = c.yield && len(requests) > 0
 	c.next++
 	var roots []job.Execution

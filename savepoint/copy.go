@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -32,7 +31,7 @@ func (s *Snapshot) Copy(ctx context.Context, to string, kind metapb.SnapshotType
 	for _, o := range opts {
 		o.apply(s)
 	}
-	at, err := s.raw.Copy(ctx, to, kind, snapshot.NewBudget())
+	at, err := s.raw.Copy(ctx, to, kind)
 	if err != nil {
 		return Description{}, exposeProblem(err)
 	}

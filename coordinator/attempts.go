@@ -11,7 +11,7 @@ import (
 // This file decides which checkpoint goes next, and for how long it may keep others waiting (I48).
 //
 // The barrier of a savepoint is aligned, so it can take much longer than that of a checkpoint. A
-// savepoint therefore gets turns. It gives way when somebody has waited for it long enough, and then
+// savepoint therefore gets time slices. It gives way when somebody has waited for it long enough, and then
 // pauses for a multiple of that time. Whoever it has given way to waits twice as long the next time.
 // So checkpoints have most of the time, and a barrier gets up to the timeout in the end. It never gets
 // more, because sinks count on that limit for their transactions.
@@ -20,33 +20,33 @@ import (
 // fails at the timeout, and a periodic checkpoint follows before any other request.
 
 const (
-	// firstPatience is how long a periodic checkpoint waits for the first attempt of a savepoint. An
+	// firstTimeSlice is how long a periodic checkpoint waits for the first attempt of a savepoint. An
 	// aligned barrier normally needs about a second for each edge of its path.
-	firstPatience = 10 * time.Second
+	firstTimeSlice = 10 * time.Second
 	// firstGrace is the same for a request, for which a client is waiting.
 	firstGrace = 3 * time.Second
 	// pauseFactor leaves three quarters of the time to periodic checkpoints.
 	pauseFactor = 3
-	// maxTimeouts bounds the patience. Above the timeout it only lengthens the pauses.
+	// maxTimeouts bounds the time slice. Above the timeout it only lengthens the pauses.
 	maxTimeouts = 4
 	// maxDoublings keeps the durations from overflowing.
 	maxDoublings = 16
 )
 
-// turns is the history of a request under this leader.
-type turns struct {
+// retryState is the history of a request under this leader.
+type retryState struct {
 	attempts  int       // checkpoints that were triggered for it
 	overruns  int       // those that have expired, or given way to a periodic checkpoint
 	displaced int       // those that have given way to a request
 	retryAt   time.Time // the end of its pause, or zero
 }
 
-func (t turns) pauses() bool { return !t.retryAt.IsZero() }
+func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
 
-// takesTurns reports whether checkpoints of this kind may take much longer than periodic ones, and
+// isTimeSliced reports whether checkpoints of this kind may take much longer than periodic ones, and
 // are tried again. A full checkpoint gives way only when it expires, because an abort does not end
 // its uploads.
-func takesTurns(kind stream.BarrierKind) bool {
+func isTimeSliced(kind stream.BarrierKind) bool {
 	return kind == stream.SavepointBarrier || kind == stream.FullBarrier
 }
 
@@ -80,7 +80,7 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	for _, r := range c.requests {
 		switch {
 		case !c.ready(r):
-		case takesTurns(r.kind):
+		case isTimeSliced(r.kind):
 			return r.kind
 		default:
 			kind = c.periodicKind()
@@ -89,24 +89,24 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	return kind
 }
 
-// patience returns how long periodic checkpoints wait for a request after so many overruns. It
+// timeSlice returns how long periodic checkpoints wait for a request after so many overruns. It
 // allows for the time that every checkpoint needs to write its state.
-func (c *Coordinator) patience(overruns int) time.Duration {
-	first := min(firstPatience+2*c.usual, c.config.Timeout)
+func (c *Coordinator) timeSlice(overruns int) time.Duration {
+	first := min(firstTimeSlice+2*c.usual, c.config.Timeout)
 	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
-// ownedBy reports whether p is a turn of r, which does not merely share it.
+// ownedBy reports whether p is an attempt of r, which does not merely share it.
 func (p *checkpoint) ownedBy(r request) bool {
-	return takesTurns(p.kind) && r.kind == p.kind && !r.pauses()
+	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
 
-// beginTurn sets the limits of the new checkpoint p.
-func (c *Coordinator) beginTurn(p *checkpoint) {
+// beginAttempt sets the limits of the new checkpoint p.
+func (c *Coordinator) beginAttempt(p *checkpoint) {
 	for i, r := range p.requests {
 		p.requests[i].attempts++
 		if p.ownedBy(r) {
-			p.patience = max(p.patience, c.patience(r.overruns))
+			p.timeSlice = max(p.timeSlice, c.timeSlice(r.overruns))
 			p.grace = max(p.grace, (firstGrace+c.usual)<<min(r.displaced, maxDoublings))
 		}
 	}
@@ -117,8 +117,8 @@ func (c *Coordinator) beginTurn(p *checkpoint) {
 // subtasks also ignore older barriers, whose checkpoints would then wait for their timeout.
 func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 && p == c.open[0] }
 
-// turnEnd returns when and why p is aborted, given those that wait for it now.
-func (c *Coordinator) turnEnd(p *checkpoint) (at time.Time, cause Cause) {
+// attemptEnd returns when and why p is aborted, given those that wait for it now.
+func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	at, cause = p.deadline, Expired
 	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.holdsAll {
 		return at, cause
@@ -137,20 +137,20 @@ func (c *Coordinator) turnEnd(p *checkpoint) (at time.Time, cause Cause) {
 	}
 	// An aligned checkpoint would be no faster than the savepoint, which commits results as well.
 	if c.overtakes() && c.config.Interval > 0 && !c.holdsPeriodic {
-		limit(c.config.Interval+p.patience, GaveWay)
+		limit(c.config.Interval+p.timeSlice, GaveWay)
 	}
 	return at, cause
 }
 
-// advanceTurns ends the pauses and aborts the checkpoints whose time is over.
-func (c *Coordinator) advanceTurns(now time.Time, effects []Effect) []Effect {
+// advanceAttempts ends the pauses and aborts the checkpoints whose time is over.
+func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect {
 	for i, r := range c.requests {
 		if !now.Before(r.retryAt) {
 			c.requests[i].retryAt = time.Time{}
 		}
 	}
 	for _, p := range slices.Clone(c.open) {
-		at, cause := c.turnEnd(p)
+		at, cause := c.attemptEnd(p)
 		if !p.state.abortable() || now.Before(at) {
 			continue
 		}
@@ -163,21 +163,21 @@ func (c *Coordinator) advanceTurns(now time.Time, effects []Effect) []Effect {
 	return effects
 }
 
-// endTurn lets others go before the requests of the failed checkpoint p. Requests of its kind that are
+// endAttempt lets others go before the requests of the failed checkpoint p. Requests of its kind that are
 // queued or arrive soon pause too, or a stream of them would leave no time for others.
-func (c *Coordinator) endTurn(now time.Time, p *checkpoint, cause Cause) {
+func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
 		// A withdrawal may come before any checkpoint is due.
 		c.yield = cause == Expired || cause == GivenUp && !now.Before(p.triggeredAt.Add(c.config.Interval))
 	}
-	if p.patience == 0 || cause != Expired && cause != GaveWay && cause != Displaced {
+	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {
 		return
 	}
-	held := p.patience
+	held := p.timeSlice
 	if cause == Displaced {
 		held = min(held, now.Sub(p.triggeredAt))
 	}
-	pausedUntil := now.Add(pauseFactor * min(held, c.patience(0)))
+	pausedUntil := now.Add(pauseFactor * min(held, c.timeSlice(0)))
 	c.pausedUntil[p.kind] = pausedUntil
 	for i := range p.requests {
 		r := &p.requests[i]
