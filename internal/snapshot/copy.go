@@ -34,7 +34,12 @@ const (
 )
 
 // Copy implements savepoint.Copy, and returns the location of the copy.
-func (s *Snapshot) Copy(ctx context.Context, to string, kind metapb.SnapshotType, b *Budget) (string, error) {
+func (s *Snapshot) Copy(ctx context.Context, to string, kind metapb.SnapshotType) (string, error) {
+	return CopyWithin(ctx, s, to, kind, NewBudget())
+}
+
+// CopyWithin is Snapshot.Copy with a budget that other copies may share.
+func CopyWithin(ctx context.Context, s *Snapshot, to string, kind metapb.SnapshotType, b *Budget) (string, error) {
 	t, err := openTarget(ctx, to)
 	if err != nil {
 		return "", err

@@ -154,7 +154,7 @@ func newFolder() string { return fmt.Sprint("s3://bucket/", newJobID()) }
 func (c *checkpoint) mustCopy(kind metapb.SnapshotType) int {
 	c.t.Helper()
 	ctx, began := c.t.Context(), time.Now()
-	copied := ok(Open(ctx, ok(c.snapshot().Copy(ctx, newFolder(), kind, c.budget))))
+	copied := ok(Open(ctx, ok(CopyWithin(ctx, c.snapshot(), newFolder(), kind, c.budget))))
 	defer copied.Close()
 	got := map[string]uint32{}
 	for _, sub := range copied.Meta.Operators[0].Subtasks {
@@ -387,7 +387,7 @@ func TestCopyEndsWithContext(t *testing.T) {
 			c.budget.memory.TryAcquire(taken)
 			ctx, cancel := context.WithTimeout(t.Context(), after)
 			began := time.Now()
-			_, err := c.snapshot().Copy(ctx, newFolder(), kind, c.budget)
+			_, err := CopyWithin(ctx, c.snapshot(), newFolder(), kind, c.budget)
 			cancel()
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != after {
 				t.Errorf("cancelled after %v: ended after %v with %v", after, time.Since(began), err)

@@ -214,7 +214,7 @@ func (c Copier) Copy(
 		return 0, err
 	}
 	s.ReportProgress(see)
-	at, err := s.Copy(ctx, to, t, c.budget)
+	at, err := snapshot.CopyWithin(ctx, s, to, t, c.budget)
 	if err := errors.Join(err, s.Close()); err != nil {
 		return 0, err
 	}

@@ -30,8 +30,6 @@ type Output interface {
 	// Trace sets the trace of the records that are emitted from now on; "" ends a careful replay, and
 	// must follow a Flush. full means that the caller should flush, because traces take much memory.
 	Trace(trace string) (full bool)
-	// Limit returns the number of records that the channels may hold together at present.
-	Limit() int
 	// BarrierWaits reports whether a barrier waits here until its consumer has taken the records before it.
 	BarrierWaits() bool
 	// Expedite lets the barrier of checkpoint id, if it waits here, overtake the records before it. It does

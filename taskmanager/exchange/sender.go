@@ -182,8 +182,16 @@ func (s *sender[T]) setRoom(l *lane[T], r room) {
 	}
 }
 
-// Limit implements Output.
-func (s *sender[T]) Limit() (records int) {
+// Limit returns the number of records that the channels of o may hold together at present. Only the subtask's
+// goroutine may call it.
+func Limit(o Output) int {
+	if s, ok := o.(interface{ limit() int }); ok {
+		return s.limit()
+	}
+	return unlimited
+}
+
+func (s *sender[T]) limit() (records int) {
 	for i := range s.lanes {
 		records += min(s.lanes[i].limit, unlimited-records)
 	}

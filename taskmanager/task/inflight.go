@@ -92,7 +92,7 @@ func (t *Task) mayOverdraw() bool {
 	if t.overdraft.limit == 0 {
 		records := 0
 		for _, o := range t.outputs {
-			records = min(maxOverdraft, records+o.Limit())
+			records = min(maxOverdraft, records+exchange.Limit(o))
 		}
 		t.overdraft.limit = emitted + uint64(records)
 	}

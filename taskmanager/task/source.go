@@ -196,6 +196,10 @@ func (h *readerHead[T]) poll() (bool, time.Duration, error) {
 	}
 	n := len(h.b.Values)
 	t.meter.own.in += uint64(n)
+	// A reader may count on room for a page of its own size. One that fills the largest batch goes by the capacity.
+	if n == stream.MaxBatch && !h.declared {
+		t.fullBatches = false
+	}
 	h.noteNeed(p.Status, n, size)
 	if h.polled = true; h.apart != nil {
 		t.rt.Split = p.Split
@@ -244,10 +248,6 @@ func (h *readerHead[T]) batchSize() int {
 // noteNeed enlarges the next batch if the size may be what holds the reader back, rather than the job: the reader
 // pauses after each batch, or it needs room for several records. It has returned n records of size.
 func (h *readerHead[T]) noteNeed(status operator.PollStatus, n, size int) {
-	// A reader may count on room for a page of its own size. One that fills the largest batch goes by the capacity.
-	if n == stream.MaxBatch && !h.declared {
-		h.t.fullBatches = false
-	}
 	switch {
 	case status == operator.PollWait && n >= size, status == operator.PollMore && n == 0:
 		h.needs = 2 * size
