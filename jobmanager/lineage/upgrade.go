@@ -223,9 +223,9 @@ func (s step) check() Action {
 		case found.State == metapb.Operation_STATE_COMPLETED:
 		case cancel && (found.State == metapb.Operation_STATE_FAILED || s.timedOut() || s.elapsed() >= freshWait):
 		case found.State == metapb.Operation_STATE_FAILED:
-			return s.giveUp(s.noCheckpoint(found.Failure))
+			return s.giveUp(s.noSnapshot("checkpoint", found.Failure))
 		case s.timedOut(), s.u.MayCancel != metapb.Upgrade_CANCEL_NEVER && failing(s.Old) && s.elapsed() >= failingWait:
-			return s.giveUp(s.noCheckpoint(fmt.Sprintf("none within %v", s.elapsed().Round(time.Second))))
+			return s.giveUp(s.noSnapshot("checkpoint", fmt.Sprintf("none within %v", s.elapsed().Round(time.Second))))
 		default:
 			return Action{}
 		}
@@ -253,7 +253,7 @@ func (s step) check() Action {
 			notes = append(slices.Clone(notes), "savepoint: "+found.Location)
 		case s.timedOut() && found.CheckpointId == 0:
 			// The timeout applies only to the checkpoint; the copy may take as long as it needs.
-			return s.giveUp(s.noCheckpoint(fmt.Sprintf("none for its savepoint within %v", s.timeout())))
+			return s.giveUp(s.noSnapshot("savepoint", fmt.Sprintf("none within %v", s.timeout())))
 		default:
 			return Action{}
 		}
@@ -590,12 +590,12 @@ func (s step) newEnded(when string) error {
 	return failed("the new program was cancelled " + when)
 }
 
-func (s step) noCheckpoint(why string) error {
+func (s step) noSnapshot(kind, why string) error {
 	hint := advice.Describe(s.u.OldJob).For("see why, and try again")
 	if failing(s.Old) && !s.originLost {
 		hint = advice.UpgradeFromLastState(s.u.OldJob, "it keeps failing; to replace it from its last checkpoint")
 	}
-	return api.NewError(api.ErrUnavailable, "NO_CHECKPOINT", "the old job completes no checkpoint: "+why, hint.String())
+	return api.NewError(api.ErrUnavailable, "NO_CHECKPOINT", "the old job completes no "+kind+": "+why, hint.String())
 }
 
 func errorOf(o *metapb.Operation) error {
