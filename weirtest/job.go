@@ -56,6 +56,9 @@ type Result struct {
 // the processes are missing. Run returns when the job has been submitted. The cluster is
 // stopped at the end of the test. The test fails if a record that several branches of a
 // stream share is changed.
+//
+// The size of batches does not follow the speed of the test's machine, unless the job or a
+// Setting gives taskmanager.network.memory.buffer-debloat.target.
 func Run(t testing.TB, build func(*weir.Env) error, opts ...Option) *Job {
 	t.Helper()
 	j, err := run(t, build, opts)
@@ -85,7 +88,7 @@ func run(t testing.TB, build func(*weir.Env) error, opts []Option) (*Job, error)
 	if err != nil {
 		t.Fatalf("plan the job: %v", err)
 	}
-	cluster := map[string]string{keyParallelism: defaultParallelism, keyBackoff: defaultBackoff}
+	cluster := map[string]string{keyParallelism: defaultParallelism, keyBackoff: defaultBackoff, keyDebloat: "0"}
 	needed, err := jobmanager.SlotsNeeded(cluster, plan, s.settings)
 	if err != nil {
 		t.Fatalf("plan the job: %v", err)

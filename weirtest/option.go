@@ -57,6 +57,7 @@ const (
 
 	keyInterval    = "execution.checkpointing.interval"
 	keyParallelism = "parallelism.default"
+	keyDebloat     = "taskmanager.network.memory.buffer-debloat.target"
 	keyBackoff     = "restart-strategy.exponential-delay.initial-backoff"
 )
 

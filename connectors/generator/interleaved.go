@@ -16,8 +16,7 @@ import (
 // contiguous ranges, event time would not advance before the first range has ended.
 func Interleaved() Option { return optionFunc(func(c *config) { c.interleaved = true }) }
 
-// blockSize is the number of consecutive records in a stripe. It is the size of a batch, so that a
-// block is emitted as one batch.
+// blockSize is the number of consecutive records in a stripe. It is the size of a full batch.
 const blockSize = stream.MaxBatch
 
 // stripe is the unread part of a stripe. Stripe k of s contains the blocks k, k+s, k+2s, … of the

@@ -76,7 +76,7 @@ func TestDebloatSettings(t *testing.T) {
 	check := func(where string, given map[string]string, notices []string, err error) {
 		t.Helper()
 		if err != nil || len(given) != 1 || given[DebloatTarget.Key] != "300 ms" ||
-			strings.Count(strings.Join(notices, "\n"), "always on") != 4 {
+			strings.Count(strings.Join(notices, "\n"), "on by default") != 4 {
 			t.Errorf("%s: settings %v, notices %q, error %v", where, given, notices, err)
 		}
 	}
@@ -97,8 +97,8 @@ func TestDebloatSettings(t *testing.T) {
 	if c, err := OfSettings(e.JobSettings()); err != nil || c.DebloatTarget != 300*time.Millisecond {
 		t.Errorf("a worker gets the target %v: %v", c.DebloatTarget, err)
 	}
-	l.Values[DebloatTarget.Key] = "0"
+	l.Values[DebloatTarget.Key] = "500 us"
 	if _, err := Resolve(l); err == nil {
-		t.Error("the target 0 is accepted")
+		t.Error("a target below 1 ms is accepted")
 	}
 }

@@ -91,8 +91,9 @@ var (
 	// Buffer debloating.
 
 	DebloatTarget = durationKey(debloatPrefix+"target", "1 s", Job,
-		"Time that a subtask should need for the records in flight to it; at least 1 ms. The default for a cluster "+
-			"comes from the JobManager's configuration. Programs built with a release without debloating ignore it.")
+		"Time that a subtask should need for the records in flight to it. With 0 there is no such limit: batches are full "+
+			"from the start, and a slow job needs minutes for a savepoint. The default for a cluster comes from the JobManager's configuration. "+
+			"Programs built with a release without debloating ignore it.")
 	_ = noEffectKey(debloatPrefix+"enabled", debloatAlways)
 	_ = noEffectKey(debloatPrefix+"period", debloatAlways)
 	_ = noEffectKey(debloatPrefix+"samples", debloatAlways)
@@ -372,7 +373,7 @@ var (
 
 const (
 	debloatPrefix = "taskmanager.network.memory.buffer-debloat."
-	debloatAlways = "buffer debloating is always on, and its only setting is " + debloatPrefix + "target"
+	debloatAlways = "buffer debloating is on by default, and its only setting is " + debloatPrefix + "target"
 )
 
 // sections lists the headings of the reference page and the key prefixes under each. Every key must

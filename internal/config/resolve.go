@@ -130,8 +130,8 @@ func (e *Effective) check() error {
 		return fmt.Errorf("%s (%s) must be at least 1 ms: all watermarks are periodic, so event time would stand still; remove the setting",
 			WatermarkInterval.Key, FormatDuration(every))
 	}
-	if d := e.Get(DebloatTarget); d < time.Millisecond {
-		return fmt.Errorf("%s (%s) must be at least 1 ms: buffer debloating is always on; for larger buffers give a longer time",
+	if d := e.Get(DebloatTarget); d != 0 && d < time.Millisecond {
+		return fmt.Errorf("%s (%s) is too short to measure a throughput: give at least 1 ms, or 0 for no limit",
 			DebloatTarget.Key, FormatDuration(d))
 	}
 	if e.Get(CheckpointTimeout) == 0 {

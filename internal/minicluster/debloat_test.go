@@ -191,6 +191,28 @@ func TestSavepointOfSlowJob(t *testing.T) {
 	}
 }
 
+// TestDebloatTarget checks how far a source gets ahead of a slow sink, which takes 50 records a second.
+func TestDebloatTarget(t *testing.T) {
+	for target, want := range map[string]struct{ least, most int64 }{"1 s": {100, 500}, "0": {8 * 512, 12 * 512}} {
+		var read atomic.Int64
+		count := func(i uint64) uint64 {
+			read.Add(1)
+			return i
+		}
+		build := func(env *weir.Env) error {
+			env.From("in", generator.Range(-1, count)).Rebalance().To("out", slowSums{20 * time.Millisecond})
+			return nil
+		}
+		settings := map[string]string{"parallelism.default": "1", "taskmanager.network.memory.buffer-debloat.target": target}
+		withJob(t, build, settings, func(*cluster) {
+			<-time.After(3 * time.Second)
+			if n := read.Load(); n < want.least || n > want.most {
+				t.Errorf("with the target %s the source has read %d records, want %+v", target, n, want)
+			}
+		})
+	}
+}
+
 // TestCheckpointsInDiamond has a subtask whose barrier waits behind records that it can't overtake. If "keyed" forwarded
 // the barrier before that, the sink would block its channel, and those records would never get room.
 func TestCheckpointsInDiamond(t *testing.T) {

@@ -224,7 +224,7 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 		return err
 	}
 	w.watermarks, w.hangAfter = c.WatermarkInterval, c.Checkpoints.Timeout/2
-	w.debloat = c.DebloatTarget
+	w.debloat = cmp.Or(c.DebloatTarget, -1) // the setting 0 means no limit
 	if every := c.Checkpoints.Interval; every > 0 {
 		w.within = max(every, c.Checkpoints.MinPause) + c.Checkpoints.Timeout
 	}
