@@ -1135,6 +1135,10 @@ export interface Wait {
   uid: string;
 }
 
+export interface Withdrawn {
+  "request-ids": string[];
+}
+
 export interface Worker {
   "job-id": string;
   pid: number;
