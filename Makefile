@@ -41,7 +41,7 @@ test:
 test-all: lint test test-plain test-race test-servers test-cluster test-deploy test-releases
 	@CGO_ENABLED=1 $(TEST),servers -race $(SERVER_TESTS)
 
-# go vet and staticcheck for all modules and tags, the rules of internal/lint, and the web page.
+# go vet and staticcheck for all modules and tags, the rules of internal/lint, the web page, and Python.
 VET = vet -vettool=$(CURDIR)/bin/tools/vettool
 lint: tools
 	$(GO) $(VET) -tags=$(TAGS),cluster,servers,deploy,lint ./...
@@ -49,6 +49,9 @@ lint: tools
 	for m in tools deploy/image; do go -C $$m test -count=1 -vet=off ./... || exit; done
 	$(TEST),lint -count=1 ./internal/lint
 	cd jobmanager/rest/page && npm ci --no-audit --no-fund --loglevel=error && npm run --silent check
+	python3 -m venv bin/.python && bin/.python/bin/pip install --quiet --disable-pip-version-check -r tools/requirements.txt
+	bin/.python/bin/ruff check --no-cache --select E9,F bench
+	bin/.python/bin/mypy --cache-dir bin/.python/cache --disallow-untyped-defs --follow-imports silent bench/slow.py
 
 # The packages that users import, from the table of docs/compatibility.md.
 PUBLIC = $(shell sed -n 's,^| `weir\(/[a-z/.]*\)\{0\,1\}` |.*,.\1,p' docs/compatibility.md)

@@ -7,7 +7,7 @@ A first job fills the state at the rate --fill and stops with a savepoint. A sec
 savepoint is kept in that folder, and reused if it exists; with --rounds 0 the script only fills it.
 Before the next kill the victim is started again, and there are a spare slot and a new checkpoint. The subtask of a killed worker restarts on the same host,
 with its state on the local disk. That of a killed TaskManager restarts in the spare slot, without local state."""
-import argparse, glob, os, signal, sys, time
+import argparse, glob, os, signal, time
 import cluster
 
 a = cluster.options(argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter),
