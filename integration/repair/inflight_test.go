@@ -29,8 +29,7 @@ func TestSkipInFlight(t *testing.T) {
 	args := []string{program, "--", "--out", out, "--fast", fast, "--n", strconv.Itoa(n), "--bad", strconv.Itoa(bad)}
 	id := c.Submit(slices.Concat(harness.FastRecovery, []string{"-p", "1",
 		"-D", "execution.checkpointing.aligned-checkpoint-timeout=0s",
-		"-D", "taskmanager.network.memory.buffer-debloat.target=1h"}, args)...)
-	c.AwaitJob(id, "publishes a record of the backlog", func(*api.Job) bool { return len(harness.Published(t, out)) > 0 })
+		"-D", "taskmanager.network.memory.buffer-debloat.target=0"}, args)...)
 	c.AwaitCheckpoints(id, 3)
 	if err := os.WriteFile(fast, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -21,10 +21,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 )
 
-const (
-	backlog = 6000        // the channels hold all of these records
-	warmUp  = 5 * backlog // records before those, which take no time, and so make the channels large
-)
+const backlog = 6000 // the channels hold all of these records
 
 // jam is a job whose input waits before one slow operator. Its last operator panics at one value.
 type jam struct {
@@ -37,7 +34,7 @@ type jam struct {
 
 func (j *jam) wait(uid string, v uint64) {
 	const batch = 20 // fewer timers make the test faster
-	if uid == j.slow && v < backlog && v%batch == 0 {
+	if uid == j.slow && v%batch == 0 {
 		<-time.After(batch * time.Duration(j.each.Load())) // in virtual time
 	}
 }
@@ -50,7 +47,7 @@ func (j *jam) input(i uint64) uint64 {
 }
 
 func (j *jam) build(env *weir.Env) error {
-	env.From("in", generator.Range(warmUp+backlog, func(i uint64) uint64 { return j.input(i - warmUp) }), weir.Parallelism(1)).
+	env.From("in", generator.Range(backlog, j.input), weir.Parallelism(1)).
 		KeyBy(func(v uint64) uint64 { return v % 101 }).
 		Process("keyed", func(*weir.Setup) check { return func(v uint64) error { j.wait("keyed", v); return nil } }).
 		Rebalance().
@@ -59,9 +56,7 @@ func (j *jam) build(env *weir.Env) error {
 				panic("bad")
 			}
 			return v
-		}).
-		Filter("backlog", func(v uint64) bool { return v < backlog }).
-		To("out", sums{})
+		}).To("out", sums{})
 	return nil
 }
 
@@ -131,6 +126,7 @@ func jamSettings() map[string]string {
 	return map[string]string{
 		"execution.checkpointing.interval": "4 s", "execution.checkpointing.aligned-checkpoint-timeout": "100 ms",
 		"restart-strategy.type": "fixed-delay", "restart-strategy.fixed-delay.attempts": "100",
+		"taskmanager.network.memory.buffer-debloat.target": "0",
 	}
 }
 

@@ -73,21 +73,19 @@ func backPressure(t *testing.T, dir string, settings map[string]string) {
 	}
 	defer c.Close()
 	settings["parallelism.default"], settings["execution.checkpointing.interval"] = "2", "500 ms"
-	settings["taskmanager.network.memory.buffer-debloat.target"] = "1 h"
+	settings["taskmanager.network.memory.buffer-debloat.target"] = "0"
 	if c.id, err = c.Submit(context.Background(), plan, settings); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(30 * time.Second) // the channels grow
 	if settings["execution.checkpointing.unaligned.enabled"] == "false" {
 		c.until("an aligned checkpoint", func() bool { return c.view().LastCheckpoint != nil })
-		if d := c.view().LastCheckpoint.DurationMS; d < 4000 {
+		if d := c.view().LastCheckpoint.DurationMS; d < 10_000 {
 			t.Errorf("an aligned checkpoint took %d ms: there is no back pressure", d)
 		}
 		return
 	}
 	var worst int64
 	for kill := range 2 {
-		<-time.After(time.Duration(kill) * 30 * time.Second)
 		from := c.view().Checkpoints.Completed
 		c.until("checkpoints under back pressure", func() bool {
 			if l := c.view().LastCheckpoint; l != nil {

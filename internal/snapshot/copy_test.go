@@ -336,7 +336,7 @@ func threeFiles(t *testing.T) *checkpoint {
 func (c *checkpoint) mustFail(kind metapb.SnapshotType, fault string, want error) {
 	c.t.Helper()
 	to := newFolder()
-	_, err := c.snapshot().Copy(c.t.Context(), to, kind, c.budget)
+	_, err := CopyWithin(c.t.Context(), c.snapshot(), to, kind, c.budget)
 	if err = MarkDamage(err); !errors.Is(err, want) || want != ErrDamaged && errors.Is(err, ErrDamaged) {
 		c.t.Errorf("%s: got %v, want %v", fault, err, want)
 	}

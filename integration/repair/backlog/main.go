@@ -51,12 +51,8 @@ func build(env *weir.Env) error {
 }
 
 func copies[T any](env *weir.Env, n int64, out string, record func(uint64) T, id func(T) uint64, work func(uint64)) {
-	// The channel grows large enough for the backlog while other records pass it quickly.
-	warmUp := 10 * n
-	orders := generator.Range(warmUp+n, func(i uint64) T { return record(i - uint64(warmUp)) })
-	env.From("orders", orders, weir.Parallelism(1)).KeyBy(id).
+	env.From("orders", generator.Range(n, record), weir.Parallelism(1)).KeyBy(id).
 		Reduce("slow", func(first, _ T) T { return first }).
-		Filter("backlog", func(o T) bool { return id(o) < uint64(n) }).
 		Map("work", func(o T) string { work(id(o)); return strconv.FormatUint(id(o), 10) }).
 		To("out", file.LineSink(out))
 }
