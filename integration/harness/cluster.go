@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -112,8 +113,24 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 	}
 	if !l.Late {
 		c.Start()
+		c.awaitStandbys()
 	}
 	return c
+}
+
+// awaitStandbys waits until each JobManager accepts REST connections. A standby may start after the
+// leader has registered all TaskManagers.
+func (c *Cluster) awaitStandbys() {
+	c.T.Helper()
+	if len(c.REST) == 1 {
+		return
+	}
+	for _, address := range c.REST {
+		Until(c.T, "a JobManager listens at "+address, func() bool {
+			conn, err := net.Dial("tcp", address)
+			return err == nil && conn.Close() == nil
+		})
+	}
 }
 
 // StartEtcd runs an etcd in this process until the end of the test, and returns its endpoint.
