@@ -106,6 +106,9 @@ func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o opti
 		return
 	}
 	sink = standIn(e, id, sink, metapb.OperatorKind_OPERATOR_KIND_SINK)
+	if e.instrument != nil && e.instrument.Record {
+		sink = recordingSink[T]{e.instrument, id.uid}
+	}
 	planned := planStates(e, id, operator.KeyInfo{}, sink.NewWriter,
 		func(_ *Setup, w operator.Writer[T]) error { return checkWriterHooks(w) })
 	e.declare(declaration{
@@ -115,8 +118,11 @@ func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o opti
 			if err != nil {
 				return fmt.Errorf("make writer of sink %q: %w", l.UID(), err)
 			}
-			task.In(l, &writer[T]{chained: chainedIn(l), w: w})
 			l.Lifecycle(w)
+			if e.instrument != nil {
+				w = countingWriter[T]{e.instrument, w}
+			}
+			task.In(l, &writer[T]{chained: chainedIn(l), w: w})
 			return nil
 		},
 	})

@@ -20,6 +20,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/minicluster"
 	"github.com/weirstream/weir/internal/snapshot/position"
@@ -59,6 +60,8 @@ type Env struct {
 	replaced  *minicluster.Replacements // sources and sinks replaced by a test, or nil
 	origins   bool                      // an operator needs the positions of records in their source
 	err       error                     // the first mistake, or nil
+
+	instrument *instrument.Subtask // nil unless `weir chaos` runs the program
 }
 
 func newEnv(args []string, lookup func(string) string) *Env {
@@ -225,6 +228,7 @@ func (e *Env) finish() (*task.Program, error) {
 	if err := e.placeOperators(); err != nil {
 		return nil, err
 	}
+	e.yieldSettings()
 	e.plan.Params = sortedSettings(e.params)
 	e.plan.Config = sortedSettings(e.settings)
 	e.plan.Defaults = sortedSettings(e.defaults)
@@ -233,7 +237,7 @@ func (e *Env) finish() (*task.Program, error) {
 	}
 	return &task.Program{
 		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,
-		SecretsChanged: e.secretsChanged,
+		SecretsChanged: e.secretsChanged, Instrument: e.instrument,
 	}, nil
 }
 

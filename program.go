@@ -61,6 +61,9 @@ func assemble(build func(*Env) error, opts []Option, args []string, getenv func(
 		return nil, err
 	}
 	env.replaced = o.replaced
+	if err := env.loadInstrument(); err != nil {
+		return nil, err
+	}
 	if o.name != "" {
 		env.SetName(o.name)
 	}

@@ -97,6 +97,10 @@ type Polled struct {
 // In a slow job, batches have room for few records, down to one, so that barriers do not wait long.
 // A reader gets such batches once it has filled one of stream.MaxBatch records. With a method
 // SmallBatches() bool it gets them from the start, or never.
+//
+// `weir chaos` reads the input several times, so it refuses a reader that is a Committer, and a source
+// whose method Bounded returns false. A reader overrides the first with a method ReadOnly() bool, and
+// the second with Ends() bool.
 type Reader[T any] interface {
 	// Start passes the splits restored for this subtask, none if the job starts without a
 	// snapshot. notify makes the runtime call Poll again; it may be called from any

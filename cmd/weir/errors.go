@@ -115,7 +115,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if near := config.Nearest(name, names); near != "" {
 		return usage(message, "did you mean --"+near+"?")
 	}
-	if cmd.Name() == "run" {
+	if cmd.Name() == "run" || cmd.Name() == "chaos" {
 		return usage(message, "if it is a flag of the program, put it after the program and --")
 	}
 	return usage(message, help)

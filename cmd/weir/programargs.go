@@ -15,7 +15,7 @@ import (
 
 // programVerbs lists the subcommands that take a job program followed by the program's own
 // arguments.
-var programVerbs = []string{"run", "info", "check"}
+var programVerbs = []string{"run", "info", "check", "chaos"}
 
 // programFlags holds Flink's flags for a program and its arguments, -j and -a.
 type programFlags struct {

@@ -28,7 +28,7 @@ func (c *cli) root() *cobra.Command {
 		Short: "Run stateful streaming jobs",
 		Long: "Weir runs stateful streaming jobs, written in Go, on a cluster. Each record counts exactly once, also\nwhen machines fail.\n\n" +
 			"Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 conflict, 5 incompatible, 6 no JobManager leads,\n" +
-			"7 the job ended FAILED or CANCELED, 8 --timeout passed, 130 detached.",
+			"7 the job ended FAILED or CANCELED, 8 --timeout passed, 9 inconclusive, 130 detached.",
 		Version:       buildflags.Version(),
 		SilenceErrors: true, SilenceUsage: true,
 		Args: unknownCommand,
@@ -54,7 +54,7 @@ func (c *cli) root() *cobra.Command {
 		c.uninstallCommand(), c.cancelCommand(), c.rescaleCommand(), c.skipCommand(), c.recoverCommand(),
 		c.snapshotCommand(), c.checkCommand(),
 		c.clusterCommand(), c.jobManagerCommand(), c.taskManagerCommand(), c.yarnCommand(), c.certCommand(),
-		c.tokenCommand(), c.demoCommand(), c.configCommand(), c.versionCommand())
+		c.tokenCommand(), c.demoCommand(), c.chaosCommand(), c.etcdCommand(), c.configCommand(), c.versionCommand())
 	root.SetOut(c.stdout) // must precede InitDefaultCompletionCmd, which copies the writer
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {

@@ -2,6 +2,7 @@ package generator
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -102,6 +103,9 @@ func (r *striped[T]) NoMoreSplits() error { return nil }
 
 // SmallBatches is an optional method of operator.Reader.
 func (*striped[T]) SmallBatches() bool { return true }
+
+// Ends is an optional method of operator.Reader.
+func (r *striped[T]) Ends() bool { return r.source.n < math.MaxInt64 }
 
 // Poll implements operator.Reader. It reads the stripe that is furthest behind, except for paused
 // ones.

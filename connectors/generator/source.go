@@ -163,6 +163,9 @@ func (s *Source[T]) read(c *operator.SourceContext, b *stream.Batch[T], p *pace,
 // SmallBatches is an optional method of operator.Reader.
 func (*reader[T]) SmallBatches() bool { return true }
 
+// Ends is an optional method of operator.Reader.
+func (r *reader[T]) Ends() bool { return r.source.n < math.MaxInt64 }
+
 // Poll implements operator.Reader. It reads the first split that is not paused.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	r.splits = slices.DeleteFunc(r.splits, func(s split) bool { return s.next == s.end })

@@ -99,6 +99,9 @@ func (r *reader) NoMoreSplits() error {
 // SmallBatches is an optional method of operator.Reader.
 func (*reader) SmallBatches() bool { return true }
 
+// Ends is an optional method of operator.Reader. The server decides when the input ends.
+func (*reader) Ends() bool { return false }
+
 // Poll implements operator.Reader. A batch has events of one stream.
 func (r *reader) Poll(b *stream.Batch[Event]) (operator.Polled, error) {
 	var of *pushed.Split

@@ -137,6 +137,9 @@ func (r *reader[T]) NoMoreSplits() error {
 // SmallBatches is an optional method of operator.Reader.
 func (*reader[T]) SmallBatches() bool { return true }
 
+// ReadOnly is an optional method of operator.Reader.
+func (r *reader[T]) ReadOnly() bool { return r.commits == nil }
+
 // Poll implements operator.Reader.
 func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	if r.fetcher != nil {

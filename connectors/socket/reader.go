@@ -93,6 +93,9 @@ func (r *reader) NoMoreSplits() error {
 // SmallBatches is an optional method of operator.Reader.
 func (*reader) SmallBatches() bool { return true }
 
+// Ends is an optional method of operator.Reader. The server decides when the input ends.
+func (*reader) Ends() bool { return false }
+
 // Poll implements operator.Reader. A batch has lines of one connection.
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 	var of *pushed.Split

@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // Layout describes the processes of a Cluster. If neither Etcd nor InStorage is set, the JobManager
@@ -73,43 +74,33 @@ func NewEmptyCluster(t testing.TB) *Cluster {
 func NewCluster(t testing.TB, l Layout) *Cluster {
 	t.Helper()
 	c := NewEmptyCluster(t)
-	n, slots := max(1, l.JobManagers), max(1, l.Slots)
+	n := max(1, l.JobManagers)
 	addresses := servers.Addresses(t, 2*n)
 	c.REST, c.RPC, c.Env = addresses[:n:n], addresses[n:], l.Env
 	c.Client = c.NewClient(c.REST...)
-	var ha, settings []string
-	leader := strings.Join(c.RPC, ",")
-	switch {
-	case l.Etcd:
-		ha = []string{"--etcd", StartEtcd(t, filepath.Join(c.Dir, "etcd")),
-			"-D", "high-availability.storageDir=" + c.Storage()}
-		t.Cleanup(c.Close) // the daemons must end before etcd
-	case l.InStorage:
-		leader = cmp.Or(l.Storage, c.Storage())
-		ha = []string{"-D", "high-availability.type=storage", "-D", "high-availability.storageDir=" + leader}
-	}
 	defaults := slices.DeleteFunc(slices.Clone(LongTimeouts), func(d string) bool {
 		key, _, _ := strings.Cut(d, "=")
 		return slices.ContainsFunc(l.Settings, func(s string) bool { return strings.HasPrefix(s, key+"=") })
 	})
-	for _, s := range append(defaults, l.Settings...) {
-		settings = append(settings, "-D", s)
+	daemons := localcluster.Layout{
+		Dir: c.Dir, REST: c.REST, RPC: c.RPC, Slots: max(1, l.Slots), Memory: l.Memory,
+		Settings: append(defaults, l.Settings...),
+	}
+	switch {
+	case l.Etcd:
+		daemons.Etcd, daemons.Storage = StartEtcd(t, filepath.Join(c.Dir, "etcd")), c.Storage()
+		t.Cleanup(c.Close) // the daemons must end before etcd
+	case l.InStorage:
+		daemons.Storage = cmp.Or(l.Storage, c.Storage())
 	}
 	for i := range n {
-		name := fmt.Sprintf("jobmanager-%d", i)
-		args := []string{"jobmanager", "--rest", c.REST[i], "--rpc", c.RPC[i], "--data", filepath.Join(c.Dir, name)}
-		c.JobManagers = append(c.JobManagers, c.NewProcess(name, slices.Concat(args, ha, settings)))
+		c.JobManagers = append(c.JobManagers, &Process{Process: daemons.JobManager(i)})
 	}
 	for i := range l.TaskManagers {
-		name := fmt.Sprintf("taskmanager-%d", i)
-		args := []string{
-			"taskmanager", "--jobmanager", leader, "--slots", fmt.Sprint(slots), "--data", filepath.Join(c.Dir, name),
-			"-D", "taskmanager.memory.process.size=" + cmp.Or(l.Memory, "512m"),
-		}
-		c.TaskManagers = append(c.TaskManagers, c.NewProcess(name, append(args, settings...)))
+		c.TaskManagers = append(c.TaskManagers, &Process{Process: daemons.TaskManager(i)})
 	}
 	for _, p := range slices.Concat(c.JobManagers, c.TaskManagers) {
-		p.Env = append([]string{longStallTimeout}, p.Env...)
+		p.Env = append([]string{longStallTimeout}, c.Env...)
 	}
 	if !l.Late {
 		c.Start()

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // Result is the output and the exit code of a command.
@@ -66,7 +68,7 @@ func BeginProgram(t testing.TB, dir string, cmd *exec.Cmd, words ...string) *Com
 func (c *Command) start(dir string) error {
 	c.cmd.Dir, c.cmd.Env = dir, append(CleanEnv(), c.cmd.Env...)
 	c.cmd.Stdout, c.cmd.Stderr = &c.stdout, &c.stderr
-	return startChild(c.cmd)
+	return localcluster.StartChild(c.cmd)
 }
 
 // wait waits for the command to exit and returns its result. A non-zero exit code is not an error.

@@ -17,15 +17,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // errUnshare is the result of unshareMounts. If it is nil, the thread that starts all processes
-// (see harness.OnForkThread) has a private mount namespace, which the processes inherit. The kernel
+// (see localcluster.OnForkThread) has a private mount namespace, which the processes inherit. The kernel
 // removes the namespace when its last process exits, so a killed test leaves no mounts behind.
 var errUnshare error
 
 // unshareMounts moves the calling thread into a private mount namespace. It must be called through
-// harness.OnForkThread.
+// localcluster.OnForkThread.
 func unshareMounts() error {
 	if os.Getuid() != 0 {
 		return errors.New("only root can mount a file system")
@@ -49,7 +50,7 @@ func newDisk(t testing.TB, dir string, size int) *disk {
 	image := dir + ".image"
 	err := errUnshare
 	if err == nil {
-		err = harness.OnForkThread(func() error { return os.Mkdir(dir, 0o700) })
+		err = localcluster.OnForkThread(func() error { return os.Mkdir(dir, 0o700) })
 	}
 	if err == nil {
 		err = os.WriteFile(image, nil, 0o600)
@@ -84,7 +85,7 @@ func runTool(args ...string) error {
 	defer os.Remove(output.Name())
 	defer output.Close()
 	cmd.Stdout, cmd.Stderr = output, output
-	if err := harness.OnForkThread(cmd.Start); err != nil {
+	if err := localcluster.OnForkThread(cmd.Start); err != nil {
 		return err
 	}
 	if err := cmd.Wait(); err != nil {
@@ -96,7 +97,7 @@ func runTool(args ...string) error {
 
 // fill takes up all free space on the disk with a junk file, which empty removes. Weir frees space
 // whenever it deletes files, so call fill repeatedly to keep the disk full. Both fill and empty
-// must be called through harness.OnForkThread.
+// must be called through localcluster.OnForkThread.
 func (d *disk) fill() error {
 	f, err := os.OpenFile(filepath.Join(d.dir, "junk"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -127,7 +128,7 @@ func (zeros) Read(p []byte) (int, error) {
 
 // fail simulates a broken disk: all further operations on it fail with EIO.
 func (d *disk) fail() error {
-	return harness.OnForkThread(func() error {
+	return localcluster.OnForkThread(func() error {
 		f, err := os.Open(d.dir)
 		if err != nil {
 			return err
@@ -145,7 +146,7 @@ func (d *disk) freeze(duration time.Duration) error {
 	seconds := strconv.FormatFloat(duration.Seconds(), 'f', 3, 64)
 	cmd := exec.Command("sh", "-c", `fsfreeze --freeze "$0" && { sleep "$1"; fsfreeze --unfreeze "$0"; }`, d.dir, seconds)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := harness.OnForkThread(cmd.Start); err != nil {
+	if err := localcluster.OnForkThread(cmd.Start); err != nil {
 		return err
 	}
 	return cmd.Wait()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 func TestMain(m *testing.M) {
@@ -14,6 +15,6 @@ func TestMain(m *testing.M) {
 		memberMain(config)
 		return
 	}
-	errUnshare = harness.OnForkThread(unshareMounts)
+	errUnshare = localcluster.OnForkThread(unshareMounts)
 	harness.Main(m, 2)
 }

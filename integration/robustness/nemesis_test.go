@@ -10,10 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // nemesis is a kind of fault.
@@ -50,26 +50,26 @@ func hasDisk(c *cluster) bool  { return c.disk != nil }
 var nemeses = []nemesis{
 	{name: "leader killed", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
-		h.JobManagers[old].Kill(h.t)
+		heal := h.injure(h.JobManagers[old], localcluster.Killed)
 		h.outlast()
 		h.awaitNewLeader(old, epoch)
-		h.JobManagers[old].Start(h.t)
+		heal()
 		return true
 	}},
 	{name: "leader stopped", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
-		h.JobManagers[old].Signal(h.t, syscall.SIGSTOP)
+		heal := h.injure(h.JobManagers[old], localcluster.Frozen)
 		h.outlast()
 		h.awaitNewLeader(old, epoch)
-		h.JobManagers[old].Signal(h.t, syscall.SIGCONT)
+		heal()
 		h.awaitStandby(old)
 		return true
 	}},
 	{name: "leader stopped briefly", inject: func(h *chaosRun) bool {
 		old, _ := h.Leader()
-		h.JobManagers[old].Signal(h.t, syscall.SIGSTOP)
+		heal := h.injure(h.JobManagers[old], localcluster.Frozen)
 		h.sleep(h.randomDuration(0.5, 3))
-		h.JobManagers[old].Signal(h.t, syscall.SIGCONT)
+		heal()
 		return true
 	}},
 	{name: "leader without etcd", smoke: true, inject: func(h *chaosRun) bool {
@@ -86,9 +86,9 @@ var nemeses = []nemesis{
 	{name: "leaders killed, one after the other", inject: func(h *chaosRun) bool {
 		for range 2 + h.rng.IntN(3) {
 			old, epoch := h.Leader()
-			h.JobManagers[old].Kill(h.t)
+			heal := h.injure(h.JobManagers[old], localcluster.Killed)
 			h.awaitNewLeader(old, epoch)
-			h.JobManagers[old].Start(h.t)
+			heal()
 		}
 		return true
 	}},
@@ -105,52 +105,53 @@ var nemeses = []nemesis{
 	{name: "standby killed", inject: func(h *chaosRun) bool {
 		old, _ := h.Leader()
 		n := (old + 1 + h.rng.IntN(len(h.JobManagers)-1)) % len(h.JobManagers)
-		h.JobManagers[n].Kill(h.t)
+		heal := h.injure(h.JobManagers[n], localcluster.Killed)
 		h.outlast()
-		h.JobManagers[n].Start(h.t)
+		heal()
 		return true
 	}},
 	{name: "TaskManager killed", smoke: true, failures: 1, cause: causeProcessEnded, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
-		p.Kill(h.t)
+		heal := h.injure(p, localcluster.Killed)
 		h.outlast()
-		p.Start(h.t)
+		heal()
 		return true
 	}},
 	{name: "five TaskManagers killed in a row", failures: 5, cause: causeProcessEnded, inject: func(h *chaosRun) bool {
 		for range 5 {
 			p := h.TaskManagers[h.rng.IntN(len(h.TaskManagers))]
-			p.Kill(h.t)
+			heal := h.injure(p, localcluster.Killed)
 			h.sleep(h.randomDuration(0, 1))
-			p.Start(h.t)
+			heal()
 		}
 		return true
 	}},
 	{name: "TaskManager stopped", failures: 1, cause: causeNoHeartbeat, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
-		p.Signal(h.t, syscall.SIGSTOP)
+		heal := h.injure(p, localcluster.Frozen)
 		h.outlast()
-		p.Signal(h.t, syscall.SIGCONT)
+		heal()
 		return true
 	}},
 	{name: "worker killed", smoke: true, failures: 1, cause: causeKilled, inject: func(h *chaosRun) bool {
 		_, worker := h.pickWorker()
-		err := worker.Kill()
+		h.injure(worker, localcluster.Killed)
 		h.outlast()
-		return err == nil
+		return true
 	}},
 	{name: "worker stopped", failures: 1, cause: causeNoPings, inject: func(h *chaosRun) bool {
 		_, worker := h.pickWorker()
-		err := worker.Signal(syscall.SIGSTOP)
+		heal := h.injure(worker, localcluster.Frozen)
 		h.outlast()
-		_ = worker.Signal(syscall.SIGCONT) // its TaskManager should have killed it
-		return err == nil
+		heal()
+		return true
 	}},
 	{name: "worker stopped briefly", inject: func(h *chaosRun) bool {
 		_, worker := h.pickWorker()
-		err := worker.Signal(syscall.SIGSTOP)
+		heal := h.injure(worker, localcluster.Frozen)
 		h.sleep(h.randomDuration(1, 4))
-		return errors.Join(err, worker.Signal(syscall.SIGCONT)) == nil
+		heal()
+		return true
 	}},
 	{name: "TaskManager and leader killed", failures: 1, cause: causeProcessEnded + "|" + causeNotAdopted, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
@@ -205,13 +206,13 @@ var nemeses = []nemesis{
 	}},
 	{name: "data folder emptied, worker killed", failures: 1, cause: causeEmptied, inject: func(h *chaosRun) bool {
 		p, worker := h.pickWorker()
-		err := worker.Signal(syscall.SIGSTOP) // so that it does not fail twice
+		h.injure(worker, localcluster.Frozen) // so that it does not fail twice
 		harness.Until(h.t, "the data folder is empty", func() bool {
 			return runTool("find", filepath.Join(h.Dir, p.Name), "-mindepth", "1", "-delete") == nil
 		})
-		_ = worker.Kill() // its TaskManager may have been faster
+		_, _ = worker.Injure(localcluster.Killed) // its TaskManager may have been faster
 		h.outlast()
-		return err == nil
+		return true
 	}},
 	{name: "mount hangs on a TaskManager", failures: 1, cause: causeStore, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
@@ -242,16 +243,16 @@ var nemeses = []nemesis{
 	}},
 	{name: "etcd member killed", smoke: true, inject: func(h *chaosRun) bool {
 		p := h.etcd.members[h.rng.IntN(len(h.etcd.members))]
-		p.Kill(h.t)
+		heal := h.injure(p, localcluster.Killed)
 		h.outlast()
-		p.Start(h.t)
+		heal()
 		return true
 	}},
 	{name: "etcd member stopped", inject: func(h *chaosRun) bool {
 		p := h.etcd.members[h.etcd.leader()]
-		p.Signal(h.t, syscall.SIGSTOP)
+		heal := h.injure(p, localcluster.Frozen)
 		h.outlast()
-		p.Signal(h.t, syscall.SIGCONT)
+		heal()
 		return true
 	}},
 	{name: "etcd without quorum", inject: func(h *chaosRun) bool {
@@ -310,19 +311,28 @@ var nemeses = []nemesis{
 	}},
 }
 
+// injure injures a process, and returns the function that heals it.
+func (h *chaosRun) injure(v localcluster.Victim, how localcluster.Injury) func() {
+	heal, err := v.Injure(how)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return func() {
+		if err := heal(); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+}
+
 // pickWorker picks a random worker of the job, and returns it with its TaskManager.
-func (h *chaosRun) pickWorker() (*harness.Process, *os.Process) {
+func (h *chaosRun) pickWorker() (*harness.Process, localcluster.Worker) {
 	workers := h.mustWorkersOf(h.running())
 	i := slices.Sorted(maps.Keys(workers))[h.rng.IntN(len(workers))]
 	if workers[i] == 0 {
 		h.t.Fatalf("the job has no worker on %s", h.TaskManagers[i].Name)
 	}
-	worker, err := os.FindProcess(workers[i])
-	if err != nil {
-		h.t.Fatal(err)
-	}
 	h.t.Logf("    on %s", h.TaskManagers[i].Name)
-	return h.TaskManagers[i], worker
+	return h.TaskManagers[i], localcluster.Worker(workers[i])
 }
 
 // silenceLink drops the packets between two workers, in one or both directions, until wait returns.
@@ -398,17 +408,17 @@ func (h *chaosRun) failCheckpoint(breakStore, keepBroken, repair func() error) b
 		return j.Checkpoints.Failed > before
 	}
 	harness.Until(h.t, "the job's status is available", func() bool { failed(); return before >= 0 })
-	if err := harness.OnForkThread(breakStore); err != nil {
+	if err := localcluster.OnForkThread(breakStore); err != nil {
 		h.t.Error(err)
 		return false
 	}
 	harness.Until(h.t, "a checkpoint fails", func() bool {
-		if err := harness.OnForkThread(keepBroken); err != nil {
+		if err := localcluster.OnForkThread(keepBroken); err != nil {
 			h.t.Error(err)
 		}
 		return failed()
 	})
-	if err := harness.OnForkThread(repair); err != nil {
+	if err := localcluster.OnForkThread(repair); err != nil {
 		h.t.Error(err)
 	}
 	return true

@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/coordinator/ha/etcdha"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // Options configures the demo.
@@ -41,7 +41,7 @@ var ErrNotExact = errors.New("the demo failed")
 // demo holds the state of a running demo.
 type demo struct {
 	o                   Options
-	cluster             *cluster
+	cluster             *localcluster.Cluster
 	client              *client.Client
 	audit               *auditor
 	job                 string // id of the newest job
@@ -84,25 +84,12 @@ func Run(ctx context.Context, o Options) (err error) {
 			err = os.RemoveAll(o.Dir)
 		}()
 	}
-	ports, err := network.FreeAddresses(1)
+	c, err := localcluster.Start(ctx, o.Dir, 1, "")
 	if err != nil {
 		return err
 	}
-	etcd, err := etcdha.StartEmbedded(ctx, filepath.Join(o.Dir, "etcd"), "http://"+ports[0],
-		etcdha.Options{ClusterID: "demo"})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, etcd.Close()) }()
-	c, err := startCluster(exe, o.Dir, ports[0], false)
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	d := &demo{o: o, cluster: c, audit: newAuditor(filepath.Join(o.Dir, "out")), started: time.Now()}
-	if d.client, err = client.New(client.Options{Address: strings.Join(c.rest, ","), Wait: 20 * time.Second}); err != nil {
-		return err
-	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	d := &demo{o: o, cluster: c, client: c.Client, audit: newAuditor(filepath.Join(o.Dir, "out")), started: time.Now()}
 	return d.run(ctx, exe)
 }
 
@@ -156,16 +143,13 @@ func (d *demo) submit(ctx context.Context, exe string) error {
 	if err != nil {
 		return fmt.Errorf("plan the demo's job: %w", err)
 	}
-	if err := d.awaitSlots(ctx); err != nil {
-		return err
-	}
 	submitted, err := d.client.Submit(ctx, client.Submission{Binary: exe, Plan: plan})
 	if err != nil {
 		return fmt.Errorf("submit the demo's job: %w", err)
 	}
 	d.job = submitted.JobID
-	d.say("job %s submitted to %d JobManagers and %d TaskManagers, leader at %s", d.job[:8], jobManagers,
-		taskManagers, d.leaderAddress(ctx))
+	d.say("job %s submitted to %d JobManagers and %d TaskManagers, leader at %s", d.job[:8],
+		localcluster.JobManagers, localcluster.TaskManagers, d.leaderAddress(ctx))
 	return nil
 }
 
@@ -179,28 +163,6 @@ func (d *demo) leaderAddress(ctx context.Context) string {
 
 // pollInterval is the time between two requests to the cluster.
 const pollInterval = 50 * time.Millisecond
-
-// startTimeout limits how long the cluster may take to start.
-const startTimeout = 30 * time.Second
-
-func (d *demo) awaitSlots(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
-		o, err := d.client.Overview(ctx)
-		if err == nil && o.SlotsTotal >= taskManagers {
-			return nil
-		}
-		select {
-		case <-time.After(pollInterval):
-		case err := <-d.cluster.failed:
-			return err
-		case <-ctx.Done():
-			return fmt.Errorf("the cluster has not started within %v: %d of %d TaskManagers (%w)", startTimeout,
-				o.TaskManagers, taskManagers, err)
-		}
-	}
-}
 
 // status formats the auditor's counts.
 func (d *demo) status() string {
@@ -220,6 +182,9 @@ func groupDigits(n uint64) string {
 // running returns the job, and whether all of its subtasks are RUNNING. It returns an error if the
 // job has ended, and a nil job if the request failed.
 func (d *demo) running(ctx context.Context) (j *api.Job, all bool, err error) {
+	if err := d.cluster.Err(); err != nil {
+		return nil, false, err
+	}
 	j, err = d.client.Job(ctx, d.job)
 	switch {
 	case err != nil:
@@ -254,71 +219,43 @@ func (d *demo) killTaskManager(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var victims []*process
-	for _, v := range j.Vertices {
-		for _, s := range v.Subtasks {
-			for _, p := range d.cluster.tasks {
-				if p.pid() != 0 && p.pid() == s.TaskManagerPID {
-					victims = append(victims, p)
-				}
-			}
-		}
-	}
-	if len(victims) == 0 {
-		return fmt.Errorf("%w: no TaskManager runs the job", ErrNotExact)
-	}
-	p := victims[rand.IntN(len(victims))]
-	if err := d.kill(ctx, p, j); err != nil {
+	subtasks := j.Vertices[0].Subtasks
+	p, err := d.cluster.TaskManager(subtasks[rand.IntN(len(subtasks))].TaskManagerPID)
+	if err != nil {
 		return err
 	}
+	at := time.Now()
+	heal, err := p.Injure(localcluster.Killed)
+	if err != nil {
+		return err
+	}
+	d.say("killed %s (pid %d, SIGKILL)", p.Name, p.PID())
+	if _, err := d.awaitRunning(ctx, j.Incarnation); err != nil {
+		return err
+	}
+	took := time.Since(at)
 	d.kills.taskManagers++
-	return nil
+	d.kills.recoveries = append(d.kills.recoveries, took)
+	d.say("the job runs again after %d ms", took.Milliseconds())
+	return heal()
 }
 
-// killLeader kills the leading JobManager.
+// killLeader kills the leading JobManager, and waits until the next leader has taken over the job.
+// It records the longest pause between records as the recovery time.
 func (d *demo) killLeader(ctx context.Context) error {
 	if _, err := d.awaitRunning(ctx, 0); err != nil {
 		return err
 	}
-	l, err := d.client.Leader(ctx)
+	p, epoch, err := d.cluster.Leader(ctx)
 	if err != nil {
-		return fmt.Errorf("find the leader: %w", err)
-	}
-	for i, p := range d.cluster.managers {
-		if d.cluster.rest[i] != l.RESTAddress {
-			continue
-		}
-		return d.killLeading(ctx, p, l.Epoch)
-	}
-	return fmt.Errorf("%w: no JobManager of the demo listens at the leader's address %s", ErrNotExact, l.RESTAddress)
-}
-
-// kill kills the TaskManager p and waits until the job has recovered.
-func (d *demo) kill(ctx context.Context, p *process, before *api.Job) error {
-	pid := p.pid()
-	at := time.Now()
-	if !p.kill() {
-		return fmt.Errorf("%w: %s was not running", ErrNotExact, p.name)
-	}
-	d.say("killed %s (pid %d, SIGKILL)", p.name, pid)
-	if _, err := d.awaitRunning(ctx, before.Incarnation); err != nil {
 		return err
 	}
-	took := time.Since(at)
-	d.kills.recoveries = append(d.kills.recoveries, took)
-	d.say("the job runs again after %d ms", took.Milliseconds())
-	return nil
-}
-
-// killLeading kills the JobManager p, the leader of the given epoch, and waits until the next
-// leader has taken over the job. It records the longest pause between records as the recovery time.
-func (d *demo) killLeading(ctx context.Context, p *process, epoch uint64) error {
-	pid := p.pid()
 	at := time.Now()
-	if !p.kill() {
-		return fmt.Errorf("%w: %s was not running", ErrNotExact, p.name)
+	heal, err := p.Injure(localcluster.Killed)
+	if err != nil {
+		return err
 	}
-	d.say("killed %s (pid %d, SIGKILL), the leader", p.name, pid)
+	d.say("killed %s (pid %d, SIGKILL), the leader", p.Name, p.PID())
 	r, err := d.awaitTakeover(ctx, epoch)
 	if err != nil {
 		return err
@@ -336,7 +273,7 @@ func (d *demo) killLeading(ctx context.Context, p *process, epoch uint64) error 
 	d.kills.recoveries = append(d.kills.recoveries, pause)
 	d.say("another JobManager has taken over after %d ms: adopted=%d restarted=%d; longest pause between records: %d ms",
 		time.Since(at).Milliseconds(), r.Adopted, r.Restarted, pause.Milliseconds())
-	return nil
+	return heal()
 }
 
 // awaitTakeover waits until a leader of a later epoch has taken over all jobs.
@@ -350,8 +287,6 @@ func (d *demo) awaitTakeover(ctx context.Context, epoch uint64) (*api.Takeover, 
 		}
 		select {
 		case <-time.After(pollInterval):
-		case err := <-d.cluster.failed:
-			return nil, err
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: no other JobManager has taken over the job within %v (%w)", ErrNotExact,
 				recoveryTimeout, err)
@@ -370,8 +305,6 @@ func (d *demo) awaitRunning(ctx context.Context, after uint64) (*api.Job, error)
 		}
 		select {
 		case <-time.After(pollInterval):
-		case err := <-d.cluster.failed:
-			return nil, err
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: the job does not run again after %v (%w)", ErrNotExact, recoveryTimeout,
 				context.Cause(ctx))
@@ -416,9 +349,7 @@ func (d *demo) auditFor(ctx context.Context, t time.Duration) error {
 		case <-time.After(pollInterval):
 		case <-end:
 			d.say("%s", d.status())
-			return nil
-		case err := <-d.cluster.failed:
-			return err
+			return d.cluster.Err()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -527,11 +458,13 @@ const typedAhead = 8
 // the job.
 func (d *demo) runInteractive(ctx context.Context) error {
 	d.say("k kills a TaskManager, j the leading JobManager, u upgrades the job, r tries an upgrade that is rolled back, q ends the job")
-	d.say("the job: http://%s", d.cluster.rest[0])
+	d.say("the job: http://%s", d.cluster.Layout.REST[0])
 	keys, ended := make(chan byte, typedAhead), make(chan error, 1)
 	ctx, cancel := context.WithCancel(ctx)
+	var handler sync.WaitGroup
+	defer handler.Wait() // it must not start a process after the cluster is closed
 	defer cancel()
-	go func() { ended <- d.handleKeys(ctx, keys) }()
+	handler.Go(func() { ended <- d.handleKeys(ctx, keys) })
 	for {
 		if err := d.audit.scan(); err != nil {
 			return err
@@ -555,8 +488,6 @@ func (d *demo) runInteractive(ctx context.Context) error {
 				return err
 			}
 			return d.reportResult()
-		case err := <-d.cluster.failed:
-			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(200 * time.Millisecond):

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // TestJobThatFailed checks that the demo does not keep waiting for a job that has failed.
@@ -27,7 +28,7 @@ func TestJobThatFailed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &demo{client: cl, cluster: &cluster{}, job: "j"}
+	d := &demo{client: cl, cluster: &localcluster.Cluster{Etcd: new(localcluster.Process)}, job: "j"}
 	if _, err := d.awaitRunning(t.Context(), 0); !errors.Is(err, ErrNotExact) ||
 		!strings.Contains(err.Error(), "the job is FAILED: disk full") {
 		t.Errorf("%v", err)
@@ -71,7 +72,7 @@ func TestUpgrades(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			d := &demo{o: Options{Stderr: io.Discard}, client: cl, cluster: &cluster{}, job: "old"}
+			d := &demo{o: Options{Stderr: io.Discard}, client: cl, cluster: &localcluster.Cluster{Etcd: new(localcluster.Process)}, job: "old"}
 			if c.broken {
 				err = d.upgradeToBug(t.Context())
 			} else {

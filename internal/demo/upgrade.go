@@ -60,8 +60,6 @@ func (d *demo) replace(ctx context.Context, args ...string) (_ *api.Upgrade, too
 	for !u.Ended() {
 		select {
 		case <-time.After(pollInterval):
-		case err := <-d.cluster.failed:
-			return nil, 0, err
 		case <-ctx.Done():
 			return nil, 0, context.Cause(ctx)
 		}

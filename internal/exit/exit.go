@@ -17,6 +17,7 @@ const (
 	CodeUnavailable  = 6
 	CodeJob          = 7   // the job that the command followed ended as FAILED or CANCELED
 	CodeTimeout      = 8   // --timeout has passed; the job or operation continues
+	CodeInconclusive = 9   // a failover test had nothing to compare, or no fault hit
 	CodeDetached     = 130 // Ctrl-C; the job continues
 )
 

@@ -139,6 +139,7 @@ func goBuild(ctx context.Context, pkg, folder, out string, env ...string) error 
 	cmd := exec.CommandContext(ctx, made.Path, made.Args[1:]...)
 	cmd.Dir = folder
 	cmd.Env = append(made.Env, env...)
+	cmd.Env = append(cmd.Env, "GOTMPDIR="+filepath.Dir(out)) // a killed build does not delete its files
 	cmd.Err = made.Err
 	text, err := cmd.CombinedOutput()
 	switch {

@@ -13,7 +13,7 @@ import (
 
 // commandInText matches a command of weir or kubectl, and flags or a command after the separator of
 // a hint.
-var commandInText = regexp.MustCompile(`\bweir (-m|blocklist|cancel|cert|check|checkpoint|cluster|config|demo|describe|` +
+var commandInText = regexp.MustCompile(`\bweir (-m|blocklist|cancel|cert|chaos|check|checkpoint|cluster|config|demo|describe|` +
 	`events|info|jobmanager|list|logs|profile|query|recover|rescale|run|savepoint|skip|snapshot|start|stop|taskmanager|` +
 	`token|top|uninstall|upgrade|wait|yarn)\b|\bkubectl \w|\w:  ([^ ]|$)`)
 

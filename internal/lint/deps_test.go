@@ -18,7 +18,7 @@ const policy = `
 	NONE < internal/host < taskmanager, taskmanager/worker, taskmanager/task, taskmanager/exchange, jobmanager/session, jobmanager/history, statebackend/table, operator, weirtest;
 	# Connections that detect lost hosts, folders for unix sockets, free ports, and an in-memory network.
 	NONE < internal/network < connectors, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, coordinator/ha/etcdha;
-	internal/network < internal/minicluster, internal/demo, integration, client, cmd/weir, jobmanager/session;
+	internal/network < internal/minicluster, integration, client, cmd/weir, jobmanager/session;
 	# Growing pauses between retries and polls.
 	NONE < internal/backoff < client, connectors, operator/requests, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, jobmanager/taskmanagers;
 	# Certificates of processes, and tokens of people.
@@ -202,7 +202,12 @@ const policy = `
 	statebackend/backend < bench;
 
 	# The demo uses a cluster as a client, and contains its own job.
-	weir, connectors, client, coordinator/ha/etcdha < internal/demo < cmd/weir;
+	weir, connectors, internal/localcluster < internal/demo < cmd/weir;
+	# Real processes on one machine, and the failover test of a user's job. Programs link only its hooks.
+	client, coordinator/ha/etcdha < internal/localcluster;
+	operator < internal/instrument < taskmanager/task;
+	internal/localcluster, internal/instrument, internal/jobbinary, internal/snapshot/entries, internal/config < internal/chaos < cmd/weir;
+	weir !< internal/chaos, internal/localcluster;
 
 	# Builds or checks a job binary and gets its plan. Errors have exit codes; cmd/weir prints them. The REST API checks
 	# uploaded binaries; job programs do not link it.

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -72,6 +73,9 @@ func (t *Task) checkpoint(f align.Effect) error {
 	t.rt.Stopping = f.Barrier.Kind == stream.StopBarrier
 	err := t.prepare(id)
 	if t.rt.Stopping = false; err != nil {
+		return err
+	}
+	if err := t.o.Program.Instrument.Reach(instrument.Checkpoint, id, false); err != nil {
 		return err
 	}
 	t.reportDropped()

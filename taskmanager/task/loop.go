@@ -318,7 +318,7 @@ func (t *Task) completed(c Command) error {
 		return t.phaseClosed(c)
 	}
 	t.rt.OldestRetained = max(t.rt.OldestRetained, c.Oldest)
-	if err := t.commit(c.ID); err != nil {
+	if err := t.commit(c.ID, c.Terminal); err != nil {
 		return err
 	}
 	t.o.Reporter.Committed(&weirpb.Committed{CheckpointId: uint64(c.ID), Subtask: t.subtask(), Attempt: t.attempt()})

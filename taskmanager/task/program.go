@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -36,6 +37,8 @@ type Program struct {
 	OnWarning func(uid string, subtask int, text string)
 	// OnNotice is OnWarning for notices.
 	OnNotice func(uid string, subtask int, text string)
+	// Instrument is nil unless `weir chaos` runs the program.
+	Instrument *instrument.Subtask
 }
 
 // Operator is the code of one operator of the plan.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -27,6 +28,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if err != nil {
 		return fmt.Errorf("make reader: %w", err)
 	}
+	t.o.Program.Instrument.SetSource(l.UID(), s, r)
 	pauser, _ := r.(operator.SplitPauser)
 	h := &readerHead[T]{
 		t: t, r: r, pauser: pauser, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
@@ -166,15 +168,33 @@ func (h *readerHead[T]) step() (bool, time.Duration, error) {
 		}
 		h.state = readerPolling
 	}
-	return h.poll()
+	if paced := t.o.Program.Instrument; paced != nil {
+		return h.pollPaced(paced)
+	}
+	return h.poll(h.batchSize())
 }
 
-func (h *readerHead[T]) poll() (bool, time.Duration, error) {
+// pollPaced polls as far as `weir chaos` allows. Only a reader that refuses small batches gets more room.
+func (h *readerHead[T]) pollPaced(s *instrument.Subtask) (bool, time.Duration, error) {
+	allowed, err := s.Allowance()
+	if allowed == 0 || err != nil {
+		return false, instrument.RetryInterval, err
+	}
+	size := h.batchSize()
+	if !h.declared || !h.t.fullBatches {
+		size = min(size, max(allowed, h.needs))
+	}
+	progress, wait, err := h.poll(size)
+	s.Read += int64(len(h.b.Values))
+	return progress, wait, err
+}
+
+// poll reads a batch with room for size records, and begins to emit it.
+func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 	t := h.t
 	t.rt.Operator = 0
 	h.b.Reset()
 	h.at = 0
-	size := h.batchSize()
 	if t.careful != nil {
 		if t.interrupted() {
 			return false, 0, nil

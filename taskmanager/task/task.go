@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -279,6 +280,9 @@ func (t *Task) live() error {
 	if err := t.inTurn(t.link); err != nil {
 		return err
 	}
+	if err := t.o.Program.Instrument.Connect(t.rt); err != nil {
+		return err
+	}
 	t.timer = time.NewTimer(time.Hour)
 	defer t.timer.Stop()
 	if err := t.begin(); err != nil || t.cancelled() {
@@ -359,11 +363,14 @@ func (t *Task) open() error {
 		return err
 	}
 	defer func() { t.rt.AcceptLoss = false }()
-	return t.commit(t.o.RestoredCheckpoint)
+	return t.commit(t.o.RestoredCheckpoint, t.o.Terminal)
 }
 
 // commit makes the operators publish everything that they have prepared up to checkpoint id.
-func (t *Task) commit(id stream.CheckpointID) error {
+func (t *Task) commit(id stream.CheckpointID, terminal bool) error {
+	if err := t.o.Program.Instrument.Reach(instrument.BeforeCommit, id, terminal); err != nil {
+		return err
+	}
 	for _, in := range t.chain {
 		t.rt.Operator = in.number
 		for _, c := range in.commit {
@@ -374,7 +381,7 @@ func (t *Task) commit(id stream.CheckpointID) error {
 		}
 		in.work.committed = max(in.work.committed, id)
 	}
-	return nil
+	return t.o.Program.Instrument.Reach(instrument.AfterCommit, id, terminal)
 }
 
 // release closes the head, the operators, the state and the channels, in any phase. It logs their

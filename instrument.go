@@ -1,0 +1,67 @@
+package weir
+
+import (
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/instrument"
+)
+
+// loadInstrument instruments the program if `weir chaos` runs it.
+func (e *Env) loadInstrument() (err error) {
+	if e.lookup == nil || e.lookup(instrument.Env) == "" {
+		return nil
+	}
+	if e.instrument, err = instrument.New(e.Param(instrument.Env)); err != nil {
+		return err
+	}
+	return os.Chdir(e.instrument.Dir)
+}
+
+// yieldSettings removes the settings that an instrumented program must not have, under any of their
+// names. Its parallelism becomes a default, so that the job can be rescaled.
+func (e *Env) yieldSettings() {
+	if e.instrument == nil {
+		return
+	}
+	unset := func(key, _ string) bool {
+		o, _, err := config.Lookup(key)
+		return err == nil && slices.Contains(e.instrument.Unset, o.Key)
+	}
+	maps.DeleteFunc(e.settings, unset)
+	maps.DeleteFunc(e.defaults, unset)
+	if p, ok := e.settings[keyParallelism]; ok {
+		e.defaults[keyParallelism] = p
+		delete(e.settings, keyParallelism)
+	}
+}
+
+// recordingSink replaces a sink of an instrumented program.
+type recordingSink[T any] struct {
+	subtask *instrument.Subtask
+	uid     string
+}
+
+// NewWriter implements Sink.
+func (r recordingSink[T]) NewWriter(s *Setup) (Writer[T], error) {
+	return recordingWriter[T]{r.subtask.NewRecorder(r.uid, s)}, nil
+}
+
+type recordingWriter[T any] struct{ *instrument.Recorder }
+
+// Write implements Writer.
+func (w recordingWriter[T]) Write(v T) error { return w.Record(&v) }
+
+// countingWriter counts the records of a sink in an instrumented program.
+type countingWriter[T any] struct {
+	subtask *instrument.Subtask
+	next    Writer[T]
+}
+
+// Write implements Writer.
+func (w countingWriter[T]) Write(v T) error {
+	w.subtask.Written++
+	return w.next.Write(v)
+}

@@ -1,0 +1,223 @@
+package chaos
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirstream/weir/internal/instrument"
+	"github.com/weirstream/weir/stream"
+)
+
+// monitor responds to the events of the subtasks in one run.
+type monitor struct {
+	output string
+	// admit blocks until an attempt may open its operators, and reports whether it may.
+	admit func(*instrument.Attempt) bool
+	// terminal is called around each commit of a checkpoint that stops or finishes a job.
+	terminal func(*instrument.Attempt, instrument.Event, work)
+	hits     chan hit // has room for the one hit of a breakpoint
+
+	mu         sync.Mutex
+	pacer      pacer
+	breakpoint breakpoint
+	prepared   stream.CheckpointID // the highest of any subtask
+	committed  stream.CheckpointID
+	// quietSince is the value of prepared when a source last read, or was last allowed to.
+	quietSince stream.CheckpointID
+	// resumed is when the first checkpoint after interrupted was committed.
+	interrupted stream.CheckpointID
+	resumed     time.Time
+}
+
+// breakpoint holds the first subtask that reaches a point with work. The zero value holds none.
+type breakpoint struct {
+	at instrument.Point
+	// sinksUntil is the time up to which only the records of sinks count as work.
+	sinksUntil time.Time
+}
+
+// hit is a subtask that waits at a breakpoint until it gets a reply.
+type hit struct {
+	*instrument.Attempt
+	reply chan instrument.Reply
+}
+
+// work counts the records of a subtask's source and sinks.
+type work struct{ read, written int64 }
+
+// attempt follows the uncommitted work of a subtask.
+type attempt struct {
+	*instrument.Attempt
+	current  work // since the last checkpoint
+	prepared []preparedWork
+}
+
+type preparedWork struct {
+	work
+	checkpoint stream.CheckpointID
+}
+
+// step returns the work that is at stake at an event.
+func (a *attempt) step(e instrument.Event) (w work) {
+	a.current.read += e.Read
+	a.current.written += e.Written
+	switch e.Point {
+	case instrument.Poll:
+		return a.current
+	case instrument.Checkpoint:
+		w, a.current = a.current, work{}
+		a.prepared = append(a.prepared, preparedWork{w, e.Checkpoint})
+		return w
+	}
+	covered := func(p preparedWork) bool { return p.checkpoint <= e.Checkpoint }
+	for _, p := range a.prepared {
+		if covered(p) {
+			w.read += p.read
+			w.written += p.written
+		}
+	}
+	if e.Point == instrument.AfterCommit {
+		a.prepared = slices.DeleteFunc(a.prepared, covered)
+	}
+	return w
+}
+
+// serve serves the connections of l until ctx is done, and closes them all.
+func (m *monitor) serve(ctx context.Context, l net.Listener) error {
+	context.AfterFunc(ctx, func() { l.Close() })
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		conns.Go(func() { m.serveAttempt(ctx, conn) })
+	}
+}
+
+// serveAttempt responds to an attempt until its connection breaks, as it does with most faults.
+func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { conn.Close() })
+	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
+	var e instrument.Event
+	if in.Decode(&e) != nil || e.Attempt == nil || !m.admit(e.Attempt) {
+		return
+	}
+	a := &attempt{Attempt: e.Attempt}
+	for {
+		w := a.step(e)
+		if e.Terminal {
+			m.terminal(a.Attempt, e, w)
+		}
+		reply, held := m.handle(time.Now(), a.Attempt, e, w)
+		if held {
+			h := hit{a.Attempt, make(chan instrument.Reply, 1)}
+			m.hits <- h
+			select {
+			case reply = <-h.reply:
+			case <-ctx.Done():
+				return
+			}
+		}
+		e = instrument.Event{}
+		if out.Encode(reply) != nil || in.Decode(&e) != nil {
+			return
+		}
+	}
+}
+
+// handle returns the reply to an event, or reports that the subtask has hit the breakpoint. A hit
+// stops the input.
+func (m *monitor) handle(now time.Time, a *instrument.Attempt, e instrument.Event, w work) (reply instrument.Reply, held bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var r reader
+	if a.Source != nil {
+		r = reader{a.Source.UID, a.Subtask}
+	}
+	if e.Read > 0 {
+		m.pacer.took(now, r, e.Read)
+		m.quietSince = m.prepared
+	}
+	switch e.Point {
+	case instrument.Linked:
+		reply.Output = m.output
+		if a.Source != nil {
+			m.pacer.add(now, r)
+		}
+	case instrument.Poll:
+		reply.Records = m.pacer.allowance(now, r, a.Parallelism)
+	case instrument.Checkpoint:
+		m.prepared = max(m.prepared, e.Checkpoint)
+	case instrument.AfterCommit:
+		m.committed = max(m.committed, e.Checkpoint)
+		if e.Checkpoint > m.interrupted && m.resumed.IsZero() {
+			m.resumed = now
+		}
+	}
+	b := m.breakpoint
+	held = b.at == e.Point && !e.Terminal && (w.written > 0 || w.read > 0 && now.After(b.sinksUntil))
+	if held {
+		m.breakpoint = breakpoint{}
+		m.pacer.allow(now, func(string) int64 { return 0 })
+	}
+	return reply, held
+}
+
+// allow gives each source a new portion, and sets the breakpoint.
+func (m *monitor) allow(portion func(source string) int64, b breakpoint) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.breakpoint = b
+	m.quietSince = m.prepared
+	m.pacer.allow(time.Now(), portion)
+}
+
+// refill repeats the portions, unless the breakpoint was hit.
+func (m *monitor) refill() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quietSince = m.prepared
+	m.pacer.allow(time.Now(), func(source string) int64 { return m.pacer.sources[source].portion })
+}
+
+// settled reports whether all that was read is committed, and nothing was read between two checkpoints.
+func (m *monitor) settled() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.committed > m.quietSince+1
+}
+
+// interrupt notes a fault. Checkpoints that have begun before do not show a recovery.
+func (m *monitor) interrupt() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.interrupted, m.resumed = m.prepared, time.Time{}
+}
+
+// resumedAt returns when the job recovered from the last fault, or the zero time.
+func (m *monitor) resumedAt() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.resumed
+}
+
+// progress returns the records that each source has read, and how many sources are reading.
+func (m *monitor) progress() (read map[string]int64, reading int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	read = map[string]int64{}
+	for uid, b := range m.pacer.sources {
+		read[uid] = b.read
+	}
+	return read, m.pacer.reading()
+}

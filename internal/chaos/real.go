@@ -1,0 +1,90 @@
+package chaos
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/instrument"
+	"github.com/weirstream/weir/internal/localcluster"
+)
+
+// runReal runs the job once with its own sources and sinks, and then the user's check.
+func (t *test) runReal(ctx context.Context) error {
+	title := fmt.Sprintf("real sources and sinks for %v, with the faults of seed %d", t.Real, t.Seed)
+	r, err := t.execute(ctx, title, t.parallelism, unordered, (*run).injectForDuration)
+	if err != nil {
+		return err
+	}
+	if !r.killedAt.IsZero() {
+		t.addFault(Fault{Name: "worker killed", When: "right after the last commit", PauseMS: new(time.Since(r.killedAt).Milliseconds())})
+	}
+	if len(t.report.Faults) == 0 {
+		return noFault("the sources had no records, or the time was too short", "provide input during the test, or give --real more time")
+	}
+	return t.check(ctx)
+}
+
+// injectForDuration injects faults for three quarters of the time. The job has the last quarter to
+// catch up, and is then drained, unless its input is known to end.
+func (r *run) injectForDuration() error {
+	deadline := time.Now().Add(r.Real * 3 / 4)
+	over := func() bool { return time.Now().After(deadline) }
+	var steps []step
+	for !over() {
+		if len(steps) == 0 {
+			steps = failures(r.rng)
+			if r.rescaled > 0 { // rescales are quick, too
+				steps = slices.Insert(steps, quickFailures, rescales(r.rng, r.parallelism, r.rescaled)...)
+			}
+		}
+		if err := r.inject(steps[0], over); err != nil {
+			return err
+		}
+		steps = steps[1:]
+	}
+	r.release()
+	if r.sources.find(endless) == "" && r.sources.find(undeclared) == "" {
+		return nil
+	}
+	if err := r.sleep(r.Real / 4); err != nil {
+		return err
+	}
+	r.say("the time is over: draining the job")
+	_, err := r.stop(true)
+	return cmp.Or(r.checkJob(), err) // the input may just have ended
+}
+
+// killAtEnd kills a worker that has committed the final checkpoint, so that it is committed again.
+// Some sinks get no record before.
+func (r *run) killAtEnd(a *instrument.Attempt) error {
+	r.killedAt = time.Now()
+	_, err := localcluster.Worker(a.WorkerPID).Injure(localcluster.Killed)
+	return err
+}
+
+// check runs the user's command in a shell.
+func (t *test) check(ctx context.Context) error {
+	t.say("checking: %s", t.Check)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", t.Check)
+	cmd.Env, cmd.Stdout, cmd.Stderr = t.Environ, t.Stderr, t.Stderr
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	if err := localcluster.StartChild(cmd); err != nil {
+		return fmt.Errorf("start the check: %w", err)
+	}
+	err := cmd.Wait()
+	if _, exited := errors.AsType[*exec.ExitError](err); exited && ctx.Err() == nil {
+		t.report.Verdict = Failed
+		return exit.New(exit.CodeFailed, "CHECK_FAILED", fmt.Sprintf("the check has failed after the faults: %v", err))
+	}
+	if err == nil {
+		t.report.Verdict = Passed
+	}
+	return err
+}

@@ -1,0 +1,127 @@
+package chaos
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/internal/instrument"
+	"github.com/weirstream/weir/internal/localcluster"
+)
+
+// action is what a step does to the job.
+type action uint8
+
+const (
+	pauseInput action = iota // no fault
+	failSubtask
+	hitWorker
+	hitTaskManager
+	hitLeader
+	hitEtcd
+	stopAndStart
+	rescale
+)
+
+// step is a portion of the input, followed by a fault or a pause.
+type step struct {
+	share       float64 // of the input
+	action      action
+	at          instrument.Point
+	injury      localcluster.Injury // of an action that hits a process
+	parallelism int                 // of rescale
+	pause       time.Duration       // of pauseInput
+}
+
+// fault describes the step for the report.
+func (s step) fault() Fault {
+	injury := "killed"
+	if s.injury == localcluster.Frozen {
+		injury = "frozen"
+	}
+	names := map[action]string{
+		failSubtask:    "subtask failed",
+		hitWorker:      "worker " + injury,
+		hitTaskManager: "TaskManager " + injury,
+		hitLeader:      "leader " + injury,
+		hitEtcd:        "etcd " + injury,
+		stopAndStart:   "stopped and started from a savepoint",
+		rescale:        fmt.Sprintf("rescaled to %d", s.parallelism),
+	}
+	moments := map[instrument.Point]string{
+		instrument.Poll:         "while reading",
+		instrument.Checkpoint:   "during a checkpoint",
+		instrument.BeforeCommit: "between a checkpoint and its commit",
+		instrument.AfterCommit:  "right after a commit",
+	}
+	return Fault{Name: names[s.action], When: moments[s.at]}
+}
+
+// quickFailures is the number of steps that come first in the result of failures.
+const quickFailures = 3
+
+// failures returns the steps that keep the parallelism. Every seed has every kind of fault. The
+// quick ones that find most mistakes come first, in case the input or the time is short.
+func failures(rng *rand.Rand) []step {
+	quick := shuffled(rng, []step{
+		{action: hitWorker, injury: localcluster.Killed, at: instrument.AfterCommit},
+		{action: hitWorker, injury: localcluster.Killed, at: instrument.BeforeCommit},
+		// The worker survives this one, so its global variables see the records again.
+		{action: failSubtask, at: instrument.Checkpoint},
+	})
+	others := shuffled(rng, []step{
+		{action: hitWorker, injury: localcluster.Frozen},
+		{action: hitTaskManager, injury: localcluster.Killed},
+		{action: hitTaskManager, injury: localcluster.Frozen},
+		{action: hitLeader, injury: localcluster.Killed},
+		{action: hitLeader, injury: localcluster.Frozen},
+		{action: hitEtcd, injury: localcluster.Killed},
+		{action: hitEtcd, injury: localcluster.Frozen},
+	})
+	points := []instrument.Point{instrument.Checkpoint, instrument.BeforeCommit, instrument.Poll}
+	for i := range others {
+		others[i].at = points[i%len(points)]
+	}
+	others = append(others, step{action: stopAndStart, at: instrument.Poll})
+	return spread(rng, slices.Concat(quick, shuffled(rng, others)))
+}
+
+// rescales returns the steps that change the parallelism and change it back.
+func rescales(rng *rand.Rand, from, to int) []step {
+	return spread(rng, []step{
+		{action: rescale, at: instrument.Poll, parallelism: to},
+		{action: hitWorker, injury: localcluster.Killed, at: instrument.Checkpoint},
+		{action: rescale, at: instrument.Poll, parallelism: from},
+	})
+}
+
+// slowPace returns the steps of the second undisturbed run. One pause is longer than a second, a
+// usual resolution of timestamps.
+func slowPace(rng *rand.Rand) []step {
+	steps := make([]step, 6)
+	steps[len(steps)/2].pause = 1200 * time.Millisecond
+	return spread(rng, steps)
+}
+
+// pacedShare is the part of the input that the steps of a run share. The rest is for the records
+// that lead to the breakpoints, and for the time after the last step.
+const pacedShare = 0.7
+
+// spread gives each step a random share of the input.
+func spread(rng *rand.Rand, steps []step) []step {
+	sum := 0.0
+	for i := range steps {
+		steps[i].share = 0.5 + rng.Float64()
+		sum += steps[i].share
+	}
+	for i := range steps {
+		steps[i].share *= pacedShare / sum
+	}
+	return steps
+}
+
+func shuffled(rng *rand.Rand, steps []step) []step {
+	rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	return steps
+}

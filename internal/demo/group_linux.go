@@ -1,9 +1,0 @@
-package demo
-
-import "syscall"
-
-// ownGroup returns attributes that start a child in its own process group, and kill it when the
-// demo exits.
-func ownGroup() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-}

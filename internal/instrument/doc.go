@@ -1,0 +1,11 @@
+// Package instrument is the part of `weir chaos` that has to be in the job's program: a sink that
+// records, and the calls with which a subtask lets the command pace and interrupt it. It decides
+// nothing, and is inactive unless the environment variable Env is set when the job is planned.
+//
+// Each attempt of a subtask has one connection to the command's unix socket. It sends an Event as
+// JSON, and waits for the Reply. The package starts no goroutine.
+//
+// Read protocol.go, then subtask.go and recorder.go.
+//
+// This package is not for import.
+package instrument

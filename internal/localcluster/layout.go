@@ -1,0 +1,53 @@
+package localcluster
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// Layout describes the daemons of a cluster. Without Etcd and Storage, the JobManager keeps the HA
+// metadata in its embedded etcd.
+type Layout struct {
+	Dir       string   // gets the log and the data folder of each daemon
+	REST, RPC []string // the addresses of the JobManagers
+	Etcd      string   // the endpoint of an etcd for the HA metadata
+	Storage   string   // the storage folder, which has the HA metadata unless Etcd is set
+	Slots     int      // of each TaskManager
+	Memory    string   // of each TaskManager, including its workers; "" means 512m
+	Settings  []string // key=value, for all daemons
+}
+
+// JobManager returns the JobManager with index i, which is not started yet.
+func (l Layout) JobManager(i int) Process {
+	args := []string{"--rest", l.REST[i], "--rpc", l.RPC[i]}
+	switch {
+	case l.Etcd != "":
+		args = append(args, "--etcd", l.Etcd, "-D", "high-availability.storageDir="+l.Storage)
+	case l.Storage != "":
+		args = append(args, "-D", "high-availability.type=storage", "-D", "high-availability.storageDir="+l.Storage)
+	}
+	return l.daemon("jobmanager", i, args...)
+}
+
+// TaskManager returns the TaskManager with index i, which is not started yet.
+func (l Layout) TaskManager(i int) Process {
+	leader := strings.Join(l.RPC, ",")
+	if l.Etcd == "" && l.Storage != "" {
+		leader = l.Storage
+	}
+	return l.daemon("taskmanager", i, "--jobmanager", leader, "--slots", strconv.Itoa(l.Slots),
+		"-D", "taskmanager.memory.process.size="+cmp.Or(l.Memory, "512m"))
+}
+
+func (l Layout) daemon(command string, i int, args ...string) Process {
+	name := fmt.Sprintf("%s-%d", command, i)
+	data := filepath.Join(l.Dir, name)
+	args = append([]string{command, "--data", data}, args...)
+	for _, s := range l.Settings {
+		args = append(args, "-D", s)
+	}
+	return Process{Name: name, Log: data + ".log", Args: args}
+}
