@@ -15,8 +15,12 @@ import (
 
 // ReplaceJobManager stops the JobManager and starts another one with the same HA store and storage
 // folder. The TaskManagers connect to the new one.
+//
+// The old JobManager hands nothing over: its work is cancelled, and what it has not persisted is
+// lost. It only resigns, which stands for the expiry of its lease.
 func (c *Cluster) ReplaceJobManager() error {
 	c.cancel()
+	c.cancel = nil // after an error, Close has no JobManager to wait for
 	if err := <-c.ended; err != nil {
 		return fmt.Errorf("end the JobManager: %w", err)
 	}
