@@ -36,6 +36,7 @@
 //	c.AwaitCheckpoint(2)
 //	c.KillTaskManager(1)
 //	orders.Send(more...)
+//	c.KillLeader()
 //	orders.End()
 //	c.Wait() // got holds what the job committed, each record once
 //
@@ -60,5 +61,5 @@
 // may differ from those of the original program.
 //
 // For a Harness read harness.go, engine.go and steps.go first, then operators.go and single.go for
-// one operator, or pipeline.go; for jobs option.go, then job.go and savepoint.go.
+// one operator, or pipeline.go; for jobs option.go, then job.go, leader.go and savepoint.go.
 package weirtest

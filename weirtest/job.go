@@ -35,9 +35,15 @@ type Job struct {
 	s       *setup
 	cluster *minicluster.Cluster
 	tms     int // TaskManagers started so far
+	slots   int // of each TaskManager
 	id      job.ID
 	dir     string // folder of the cluster
 	shared  *sharedRecords
+	// killed is the incarnation that last lost a TaskManager to KillTaskManager, or 0.
+	killed uint64
+	// final is the view of a job that had ended when its leader was killed, or nil. It has the job's
+	// counters, which are not persisted.
+	final *api.Job
 }
 
 // Result describes a job that has ended.
@@ -103,14 +109,15 @@ func run(t testing.TB, build func(*weir.Env) error, opts []Option) (*Job, error)
 		}
 		return p, err
 	}
+	slots := s.defaultSlots(needed)
 	c, err := minicluster.Start(minicluster.Options{
-		TaskManagers: s.taskManagers, Slots: s.defaultSlots(needed), Dir: dir,
+		TaskManagers: s.taskManagers, Slots: slots, Dir: dir,
 		Settings: cluster, Log: log.logger(t), NewProgram: watched,
 	})
 	if err != nil {
 		t.Fatalf("start the cluster: %v", err)
 	}
-	j := &Job{t: t, s: s, cluster: c, tms: s.taskManagers, dir: dir, shared: shared}
+	j := &Job{t: t, s: s, cluster: c, tms: s.taskManagers, slots: slots, dir: dir, shared: shared}
 	t.Cleanup(func() {
 		log.end() // log lines after the end of the test are dropped
 		if err := c.Close(); err != nil {
@@ -147,6 +154,9 @@ func (j *Job) context() (context.Context, context.CancelFunc) {
 // view returns the JobManager's view of the job.
 func (j *Job) view(ctx context.Context) *api.Job {
 	j.t.Helper()
+	if j.final != nil {
+		return j.final
+	}
 	v, err := j.cluster.JobManager().API().Job(ctx, j.id)
 	if err != nil {
 		j.t.Fatalf("ask for the job: %v", err)
@@ -289,6 +299,7 @@ func (j *Job) KillTaskManager(i int) {
 	if err := j.cluster.StopTaskManager(numbers[i]); err != nil && !errors.Is(err, context.Canceled) {
 		j.t.Fatalf("kill TaskManager %d: %v", numbers[i], err)
 	}
+	j.killed = before.Incarnation
 	j.await("the loss to be noticed", true, func(v *api.Job) bool {
 		return v.Restarts > before.Restarts || v.LastFailure != nil && (before.LastFailure == nil || v.LastFailure.Time.After(before.LastFailure.Time))
 	})
