@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
 .PHONY: demo build test test-all lint test-build test-plain test-race test-servers test-cluster test-deploy \
-	test-releases fuzz sim mutants chaos operations changes orphans example-orders bench bench-wide scale tools proto \
+	test-releases fuzz sim mutants chaos chaos-examples operations changes orphans example-orders bench bench-wide scale tools proto \
 	page screenshots fmt clean
 
 demo: build
@@ -62,7 +62,7 @@ test-plain:
 # UNSAFE lists the other packages that need that. internal/lint checks that the lists are complete.
 RACE = . ./client ./cmd/weir ./connectors/file ./connectors/http ./connectors/kafka ./connectors/postgres/cdc \
 	./connectors/rabbitmq ./connectors/socket ./connectors/sqltable ./coordinator/ha/... ./integration/eventtime ./integration/local \
-	./internal/daemon ./internal/demo ./internal/inspect ./internal/loop ./internal/minicluster ./internal/snapshot ./jobmanager ./jobmanager/history ./jobmanager/jobmaster \
+	./internal/chaos ./internal/daemon ./internal/demo ./internal/inspect ./internal/localcluster ./internal/loop ./internal/minicluster ./internal/snapshot ./jobmanager ./jobmanager/history ./jobmanager/jobmaster \
 	./jobmanager/profiles ./jobmanager/rest ./jobmanager/session ./jobmanager/submission ./operator ./operator/requests \
 	./savepoint ./statebackend/backend ./statebackend/objstore/... ./stores/azure ./taskmanager ./taskmanager/exchange \
 	./taskmanager/task ./taskmanager/worker ./weirtest
@@ -95,7 +95,7 @@ test-servers:
 
 # One package at a time: each already runs as many clusters as the cores can serve.
 test-cluster: tools
-	$(TEST),cluster,servers -p 1 ./docs ./bench/wide $(addprefix ./integration/,cluster web robustness repair deploy released)
+	$(TEST),cluster,servers -p 1 ./docs ./bench/wide $(addprefix ./integration/,cluster web robustness chaos repair deploy released)
 
 test-deploy:
 	$(TEST),cluster,servers,deploy -count=1 -p 1 -skip '^Test(Hosts|Image)$$' ./integration/deploy ./integration/flink
@@ -126,6 +126,9 @@ SOAK = $(TEST),cluster,servers -count=1 -v -timeout 0
 chaos:
 	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -seed $(or $(SEED),0) \
 		-chaos-faults "$(NAMES)"
+
+chaos-examples:
+	$(SOAK) -run 'TestExamples$$' ./integration/chaos -example-seeds $(or $(SEEDS),10)
 
 operations:
 	$(SOAK) -run 'TestOperations$$' ./integration/robustness -operations-seeds $(or $(SEEDS),20) -operations-seed $(or $(SEED),0)

@@ -99,7 +99,7 @@ func TestHelp(t *testing.T) {
 	var all strings.Builder
 	for _, verb := range []string{"", "run", "info", "list", "describe", "logs", "profile", "top", "wait",
 		"savepoint", "checkpoint", "stop", "start", "upgrade", "cancel", "rescale", "skip", "recover", "check",
-		"snapshot", "snapshot list", "snapshot describe", "snapshot verify", "snapshot diff", "snapshot history", "snapshot edit", "snapshot state", "snapshot export", "snapshot import", "snapshot copy", "snapshot delete", "jobmanager", "taskmanager", "cert", "token", "demo", "config", "config explain", "config list", "config lint", "cluster", "cluster leader", "cluster taskmanagers", "cluster drain", "cluster blocklist", "cluster unblock", "cluster copy-records", "yarn", "yarn start", "yarn status", "yarn stop", "version"} {
+		"snapshot", "snapshot list", "snapshot describe", "snapshot verify", "snapshot diff", "snapshot history", "snapshot edit", "snapshot state", "snapshot export", "snapshot import", "snapshot copy", "snapshot delete", "jobmanager", "taskmanager", "cert", "token", "demo", "chaos", "config", "config explain", "config list", "config lint", "cluster", "cluster leader", "cluster taskmanagers", "cluster drain", "cluster blocklist", "cluster unblock", "cluster copy-records", "yarn", "yarn start", "yarn status", "yarn stop", "version"} {
 		args := append(strings.Fields(verb), "--help")
 		c := weirCommand(t, nil, nil, args...)
 		if c.exit != 0 || c.stderr != "" {

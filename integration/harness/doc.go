@@ -1,7 +1,7 @@
 // Package harness runs Weir as real processes for tests: JobManagers and TaskManagers as the weir
 // command starts them, and job binaries built as users build them. The tests are in the packages
-// smoke, cluster, flink, robustness, repair, released, web and deploy next to this one, and in
-// bench/wide.
+// smoke, cluster, flink, robustness, chaos, repair, released, web and deploy next to this one, and
+// in bench/wide.
 //
 // The harness never looks inside a process. It starts processes, signals them, and queries them
 // through the weir command and the REST API. Everything listens on free ports of the loopback

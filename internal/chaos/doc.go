@@ -13,7 +13,7 @@
 // One goroutine drives the runs, and one serves each subtask's connection. They share a monitor,
 // which has a mutex.
 //
-// Read chaos.go, then schedule.go, run.go, monitor.go and compare.go.
+// Read chaos.go, then verdict.go, run.go, inject.go and monitor.go.
 //
 // This package is not for import.
 package chaos

@@ -61,9 +61,8 @@ func (r *run) inject(s step, giveUp func() bool) error {
 	resumed := cmp.Or(r.monitor.resumedAt(), time.Now())
 	f.PauseMS = new(resumed.Sub(r.faultAt).Milliseconds())
 	r.addFault(f)
-	err = cmp.Or(r.cluster.AwaitReady(r.ctx), err)
-	r.done = append(r.done, step{share: s.share, pause: time.Since(r.faultAt)})
-	return err
+	r.faults++
+	return cmp.Or(r.cluster.AwaitReady(r.ctx), err)
 }
 
 // awaitRecovery waits until results flow again. It calls heal in any case.

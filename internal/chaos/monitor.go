@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,6 +22,7 @@ type monitor struct {
 
 	mu         sync.Mutex
 	pacer      pacer
+	ledger     ledger
 	breakpoint breakpoint
 	prepared   stream.CheckpointID // the highest of any subtask
 	committed  stream.CheckpointID
@@ -44,46 +44,6 @@ type breakpoint struct {
 type hit struct {
 	*instrument.Attempt
 	reply chan instrument.Reply
-}
-
-// work counts the records of a subtask's source and sinks.
-type work struct{ read, written int64 }
-
-// attempt follows the uncommitted work of a subtask.
-type attempt struct {
-	*instrument.Attempt
-	current  work // since the last checkpoint
-	prepared []preparedWork
-}
-
-type preparedWork struct {
-	work
-	checkpoint stream.CheckpointID
-}
-
-// step returns the work that is at stake at an event.
-func (a *attempt) step(e instrument.Event) (w work) {
-	a.current.read += e.Read
-	a.current.written += e.Written
-	switch e.Point {
-	case instrument.Poll:
-		return a.current
-	case instrument.Checkpoint:
-		w, a.current = a.current, work{}
-		a.prepared = append(a.prepared, preparedWork{w, e.Checkpoint})
-		return w
-	}
-	covered := func(p preparedWork) bool { return p.checkpoint <= e.Checkpoint }
-	for _, p := range a.prepared {
-		if covered(p) {
-			w.read += p.read
-			w.written += p.written
-		}
-	}
-	if e.Point == instrument.AfterCommit {
-		a.prepared = slices.DeleteFunc(a.prepared, covered)
-	}
-	return w
 }
 
 // serve serves the connections of l until ctx is done, and closes them all.
@@ -114,11 +74,10 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 	}
 	a := &attempt{Attempt: e.Attempt}
 	for {
-		w := a.step(e)
+		reply, w, held := m.handle(time.Now(), a, e)
 		if e.Terminal {
 			m.terminal(a.Attempt, e, w)
 		}
-		reply, held := m.handle(time.Now(), a.Attempt, e, w)
 		if held {
 			h := hit{a.Attempt, make(chan instrument.Reply, 1)}
 			m.hits <- h
@@ -135,11 +94,12 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handle returns the reply to an event, or reports that the subtask has hit the breakpoint. A hit
-// stops the input.
-func (m *monitor) handle(now time.Time, a *instrument.Attempt, e instrument.Event, w work) (reply instrument.Reply, held bool) {
+// handle returns the reply to an event, the work at stake, and whether the subtask has hit the
+// breakpoint. A hit stops the input.
+func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply instrument.Reply, w work, held bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	w = m.ledger.step(now, a, e)
 	var r reader
 	if a.Source != nil {
 		r = reader{a.Source.UID, a.Subtask}
@@ -170,7 +130,7 @@ func (m *monitor) handle(now time.Time, a *instrument.Attempt, e instrument.Even
 		m.breakpoint = breakpoint{}
 		m.pacer.allow(now, func(string) int64 { return 0 })
 	}
-	return reply, held
+	return reply, w, held
 }
 
 // allow gives each source a new portion, and sets the breakpoint.
@@ -180,6 +140,13 @@ func (m *monitor) allow(portion func(source string) int64, b breakpoint) {
 	m.breakpoint = b
 	m.quietSince = m.prepared
 	m.pacer.allow(time.Now(), portion)
+}
+
+// extend adds records to what is left of a source's portion.
+func (m *monitor) extend(source string, records int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pacer.sources[source].left += records
 }
 
 // refill repeats the portions, unless the breakpoint was hit.

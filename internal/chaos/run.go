@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"path/filepath"
@@ -43,17 +42,16 @@ type run struct {
 	status  *api.Job  // its last known status, or nil
 	asked   time.Time // for the status
 	faultAt time.Time // of the last fault; zero in an undisturbed run
-	// done has the steps so far, with a pause in place of each fault.
-	done []step
+	faults  int       // from which the job has recovered
 
 	atEnd    sync.Once // for the action at the final checkpoint
 	finalErr error     // of that action
 	killedAt time.Time // by killAtEnd
 }
 
-// execute starts the job, and calls script when all subtasks run but have read nothing. Then it lets
+// execute starts the job, and calls pace when all subtasks run but have read nothing. Then it lets
 // the job read the rest of its input, and waits until it has finished.
-func (t *test) execute(ctx context.Context, title string, parallelism int, o order, script func(*run) error) (*run, error) {
+func (t *test) execute(ctx context.Context, title string, parallelism int, o order, pace script) (*run, error) {
 	t.runs++
 	t.say("run %d: %s", t.runs, title)
 	listener, err := net.Listen("unix", t.socket)
@@ -72,7 +70,7 @@ func (t *test) execute(ctx context.Context, title string, parallelism int, o ord
 	}
 	var server sync.WaitGroup
 	server.Go(func() { cancel(r.monitor.serve(ctx, listener)) })
-	err = r.drive(parallelism, script)
+	err = r.drive(parallelism, pace)
 	cancel(err)
 	server.Wait()
 	if err := context.Cause(ctx); !errors.Is(err, errFinished) {
@@ -82,7 +80,7 @@ func (t *test) execute(ctx context.Context, title string, parallelism int, o ord
 }
 
 // drive returns errFinished if all goes well.
-func (r *run) drive(parallelism int, script func(*run) error) error {
+func (r *run) drive(parallelism int, pace script) error {
 	s := r.submission
 	s.Settings = maps.Clone(s.Settings)
 	s.Settings[config.Parallelism.Key] = strconv.Itoa(parallelism)
@@ -94,7 +92,7 @@ func (r *run) drive(parallelism int, script func(*run) error) error {
 	if err := r.await(r.running); err != nil {
 		return err
 	}
-	if err := script(r); err != nil {
+	if err := pace(r); err != nil {
 		return err
 	}
 	r.release()
@@ -146,11 +144,11 @@ func (r *run) sleep(d time.Duration) error {
 
 func (r *run) sayProgress() {
 	read, _ := r.monitor.progress()
-	var sum int64
+	var total int64
 	for _, n := range read {
-		sum += n
+		total += n
 	}
-	r.say("run %d: %d records read so far", r.runs, sum)
+	r.say("run %d: %d records read so far", r.runs, total)
 }
 
 // checkJob returns an error if the job has ended, or fails for a reason of its own.
@@ -203,44 +201,4 @@ func (r *run) terminal(a *instrument.Attempt, e instrument.Event, w work) {
 	case e.Point == instrument.AfterCommit && w.written > 0:
 		r.atEnd.Do(func() { r.finalErr = r.killAtEnd(a) })
 	}
-}
-
-// portion returns the records of each source in a share of the input. While some sources are held or
-// have ended, the others take their shares, so that each source gets its turn before the last step.
-func (r *run) portion(share float64) func(string) int64 {
-	if r.Real > 0 { // the size of the input is not known
-		n := int64(1) << min(len(r.done), 40)
-		return func(string) int64 { return n }
-	}
-	if _, reading := r.monitor.progress(); reading > 0 {
-		share *= float64(len(r.input)) / float64(reading)
-	}
-	return func(source string) int64 { return max(1, int64(share*float64(r.input[source]))) }
-}
-
-// script returns a script for execute that takes these steps, as long as the input lasts.
-func script(steps []step) func(*run) error {
-	return func(r *run) error {
-		for _, s := range steps {
-			if err := r.take(s); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
-// take lets the job read and commit the step's portion, and then carries out its action.
-func (r *run) take(s step) error {
-	r.monitor.allow(r.portion(s.share), breakpoint{})
-	if err := r.await(r.monitor.settled); err != nil {
-		return err
-	}
-	if s.action == pauseInput {
-		return r.sleep(s.pause)
-	}
-	if err := r.inject(s, never); err != nil {
-		return fmt.Errorf("%s: %w", s.fault().Name, err)
-	}
-	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/localcluster"
@@ -14,8 +13,7 @@ import (
 type action uint8
 
 const (
-	pauseInput action = iota // no fault
-	failSubtask
+	failSubtask action = iota
 	hitWorker
 	hitTaskManager
 	hitLeader
@@ -24,14 +22,13 @@ const (
 	rescale
 )
 
-// step is a portion of the input, followed by a fault or a pause.
+// step is a portion of the input, followed by a fault.
 type step struct {
 	share       float64 // of the input
 	action      action
 	at          instrument.Point
 	injury      localcluster.Injury // of an action that hits a process
 	parallelism int                 // of rescale
-	pause       time.Duration       // of pauseInput
 }
 
 // fault describes the step for the report.
@@ -96,27 +93,19 @@ func rescales(rng *rand.Rand, from, to int) []step {
 	})
 }
 
-// slowPace returns the steps of the second undisturbed run. One pause is longer than a second, a
-// usual resolution of timestamps.
-func slowPace(rng *rand.Rand) []step {
-	steps := make([]step, 6)
-	steps[len(steps)/2].pause = 1200 * time.Millisecond
-	return spread(rng, steps)
-}
-
-// pacedShare is the part of the input that the steps of a run share. The rest is for the records
-// that lead to the breakpoints, and for the time after the last step.
-const pacedShare = 0.7
+// pacedShare is the part of the input that the steps of a run share. With the records around the
+// faults, that leaves a quarter in which the effects of the last fault can show.
+const pacedShare = 0.6
 
 // spread gives each step a random share of the input.
 func spread(rng *rand.Rand, steps []step) []step {
-	sum := 0.0
+	total := 0.0
 	for i := range steps {
 		steps[i].share = 0.5 + rng.Float64()
-		sum += steps[i].share
+		total += steps[i].share
 	}
 	for i := range steps {
-		steps[i].share *= pacedShare / sum
+		steps[i].share *= pacedShare / total
 	}
 	return steps
 }

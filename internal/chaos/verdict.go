@@ -45,17 +45,17 @@ func (t *test) runUndisturbed(ctx context.Context) error {
 	if t.report.Outputs, err = t.reference.outputs(ctx, t.plan); err != nil {
 		return err
 	}
-	_, err = t.control(ctx, "undisturbed, at a slower pace", t.parallelism, descending, slowPace(t.rng), t.report.Outputs)
+	_, err = t.control(ctx, "undisturbed, at a slower pace", t.parallelism, descending, slowPace, t.report.Outputs)
 	return err
 }
 
 // control makes an undisturbed run, and returns the outputs on which it agrees with the first one. It
 // excludes the others from comparisons at this parallelism.
-func (t *test) control(ctx context.Context, title string, parallelism int, o order, steps []step, outputs []*Output) ([]*Output, error) {
+func (t *test) control(ctx context.Context, title string, parallelism int, o order, pace script, outputs []*Output) ([]*Output, error) {
 	if len(outputs) == 0 {
 		return nil, nil
 	}
-	r, err := t.execute(ctx, title, parallelism, o, script(steps))
+	r, err := t.execute(ctx, title, parallelism, o, pace)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (t *test) discard(r *run) error {
 // too early, further runs get the remaining faults. parallelism is the highest that the steps set.
 func (t *test) try(ctx context.Context, title string, steps []step, parallelism int) error {
 	for start := t.parallelism; len(steps) > 0; title = "with the remaining faults" {
-		r, err := t.execute(ctx, title, start, unordered, script(steps))
+		r, err := t.execute(ctx, title, start, unordered, withFaults(steps))
 		if err != nil {
 			return err
 		}
@@ -110,14 +110,14 @@ func (t *test) try(ctx context.Context, title string, steps []step, parallelism 
 			return noFault("the input ended before the first one",
 				"give the job more input; a reader of your own must not return more records than its batch has room for")
 		}
-		if len(r.done) == 0 {
+		if r.faults == 0 {
 			t.say("the input is too short for %d more faults", len(steps))
 			return nil
 		}
 		if err := t.judge(ctx, r, parallelism); err != nil {
 			return err
 		}
-		steps = steps[len(r.done):]
+		steps = steps[r.faults:]
 		start = parallelism // the first step has set it
 	}
 	return nil
@@ -134,10 +134,10 @@ func (t *test) judge(ctx context.Context, r *run, parallelism int) error {
 		t.say("%v differs; checking that the faults are the cause", differing[0])
 	}
 	title := fmt.Sprintf("undisturbed, at parallelism %d", parallelism)
-	if differing, err = t.control(ctx, title, parallelism, descending, nil, differing); err != nil {
+	if differing, err = t.control(ctx, title, parallelism, descending, fullSpeed, differing); err != nil {
 		return err
 	}
-	if differing, err = t.control(ctx, title+", with the pauses of the faults", parallelism, unordered, r.done, differing); err != nil {
+	if differing, err = t.control(ctx, title+", with the pauses of the faults", parallelism, unordered, paceOf(r), differing); err != nil {
 		return err
 	}
 	if len(differing) == 0 {

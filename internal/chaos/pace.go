@@ -1,0 +1,80 @@
+package chaos
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// script paces a run. The input that is left afterwards is read at full speed.
+type script func(*run) error
+
+func fullSpeed(*run) error { return nil }
+
+// slowPace reads the input in portions. One pause is longer than a second, a usual resolution of
+// timestamps.
+func slowPace(r *run) error {
+	const portions = 6
+	for i := range portions {
+		err := r.advance(pacedShare / portions)
+		if err == nil && i == portions/2 {
+			err = r.sleep(1200 * time.Millisecond)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withFaults takes these steps, as long as the input lasts.
+func withFaults(steps []step) script {
+	return func(r *run) error {
+		for _, s := range steps {
+			if err := r.advance(s.share); err != nil {
+				return err
+			}
+			if err := r.inject(s, never); err != nil {
+				return fmt.Errorf("%s: %w", s.fault().Name, err)
+			}
+		}
+		return nil
+	}
+}
+
+// paceOf reads each part of the input at the time at which a finished run has last read it. So the
+// job sees the pauses of that run's faults at the same records, but no fault.
+func paceOf(finished *run) script {
+	segments := slices.Clone(finished.monitor.ledger.completed)
+	slices.SortFunc(segments, func(a, b segment) int { return a.readAt.Compare(b.readAt) })
+	return func(r *run) error {
+		start := time.Now()
+		for _, s := range segments {
+			due := start.Add(s.readAt.Sub(segments[0].readAt))
+			if err := r.sleep(time.Until(due)); err != nil {
+				return err
+			}
+			r.monitor.extend(s.source, s.read)
+		}
+		return nil
+	}
+}
+
+// advance lets the job read and commit a share of the input.
+func (r *run) advance(share float64) error {
+	r.monitor.allow(r.portion(share), breakpoint{})
+	return r.await(r.monitor.settled)
+}
+
+// portion returns the records of each source in a share of the input. While some sources are held or
+// have ended, the others take their shares, so that each source gets its turn before the last step.
+func (r *run) portion(share float64) func(string) int64 {
+	if r.Real > 0 { // the size of the input is not known
+		n := int64(1) << min(r.faults, 40)
+		return func(string) int64 { return n }
+	}
+	if _, reading := r.monitor.progress(); reading > 0 {
+		share *= float64(len(r.input)) / float64(reading)
+	}
+	return func(source string) int64 { return max(1, int64(share*float64(r.input[source]))) }
+}
