@@ -235,10 +235,14 @@ func (e *Env) finish() (*task.Program, error) {
 	if err := cmp.Or(job.ValidatePlan(e.plan), e.checkAwaited(), e.checkOrderOfChanges()); err != nil {
 		return nil, err
 	}
-	return &task.Program{
+	p := &task.Program{
 		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,
-		SecretsChanged: e.secretsChanged, Instrument: e.instrument,
-	}, nil
+		SecretsChanged: e.secretsChanged,
+	}
+	if e.instrument != nil {
+		p.Instrument = e.instrument
+	}
+	return p, nil
 }
 
 func sortedSettings(m map[string]string) []*metapb.Setting {

@@ -79,6 +79,10 @@ func TestReleasedJobs(t *testing.T) {
 		}
 		c.Must("cancel", id)
 	})
+	t.Run("chaos", func(t *testing.T) { // such a program would write to its real sinks
+		r := harness.Begin(t, "chaos", releasedBinary(t, last01, trouble), "--", "--mode", "panic").Await()
+		harness.CheckError(t, r, 5, "PROGRAM_TOO_OLD")
+	})
 	t.Run("every state", func(t *testing.T) {
 		out := filepath.Join(c.Dir, "results")
 		program := []string{releasedBinary(t, *release, everyState), "--", "--out", out, "--rate"}

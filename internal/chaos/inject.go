@@ -21,8 +21,8 @@ const (
 	sinkPatience = 2 * time.Second
 )
 
-// etcdOutage is how long etcd is away. A freeze outlasts the leader's lease of 3 s. Other processes
-// stay away until the job has recovered without them.
+// etcdOutage is how long etcd is unavailable. A freeze outlasts the leader's lease of 3 s. Other
+// processes are healed only when the job has recovered without them.
 var etcdOutage = map[localcluster.Injury]time.Duration{localcluster.Killed: time.Second, localcluster.Frozen: 4 * time.Second}
 
 // inject feeds the job until a subtask with work reaches the step's point, causes the fault, and waits
@@ -46,18 +46,18 @@ func (r *run) inject(s step, giveUp func() bool) error {
 	time.Sleep(downstreamDelay)
 	r.faultAt = time.Now()
 	heal, err := r.cause(s, <-r.monitor.hits)
-	if err != nil {
-		r.addFault(s.fault())
-		return err
-	}
-	r.monitor.interrupt()
-	r.monitor.allow(portion, breakpoint{})
-	err = r.awaitRecovery(s, heal)
-	if err != nil && !errors.Is(err, errFinished) {
-		r.addFault(s.fault())
-		return err
+	if err == nil {
+		r.monitor.interrupt()
+		r.monitor.allow(portion, breakpoint{})
+		err = r.awaitRecovery(s, heal)
 	}
 	f := s.fault()
+	if err != nil && !errors.Is(err, errFinished) {
+		if r.ctx.Err() == nil {
+			r.addFault(f)
+		}
+		return err
+	}
 	resumed := cmp.Or(r.monitor.resumedAt(), time.Now())
 	f.PauseMS = new(resumed.Sub(r.faultAt).Milliseconds())
 	r.addFault(f)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -162,6 +163,15 @@ func (m *monitor) settled() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.committed > m.quietSince+1
+}
+
+// caughtUp reports whether each running reader has been without a backlog since a time.
+func (m *monitor) caughtUp(since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !slices.ContainsFunc(m.ledger.attempts, func(a *attempt) bool {
+		return a.latest >= m.committed && a.caughtUp.Before(since)
+	})
 }
 
 // interrupt notes a fault. Checkpoints that have begun before do not show a recovery.

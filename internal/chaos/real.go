@@ -53,12 +53,28 @@ func (r *run) injectForDuration() error {
 	if r.sources.find(endless) == "" && r.sources.find(undeclared) == "" {
 		return nil
 	}
-	if err := r.sleep(r.Real / 4); err != nil {
+	if err := r.catchUp(); err != nil {
 		return err
 	}
 	r.say("the time is over: draining the job")
 	_, err := r.stop(true)
 	return cmp.Or(r.checkJob(), err) // the input may just have ended
+}
+
+// catchUpTimeout is how much longer a job may run to read the backlog that the pacing has caused.
+const catchUpTimeout = 30 * time.Second
+
+// catchUp waits for the last quarter of the time, and until the sources have no backlog.
+func (r *run) catchUp() error {
+	if err := r.sleep(r.Real / 4); err != nil {
+		return err
+	}
+	end := time.Now()
+	err := r.await(func() bool { return r.monitor.caughtUp(end) || time.Since(end) > catchUpTimeout })
+	if err == nil && !r.monitor.caughtUp(end) {
+		r.say("warning: the sources still have unread records, which the check must not expect in the output")
+	}
+	return err
 }
 
 // killAtEnd kills a worker that has committed the final checkpoint, so that it is committed again.

@@ -7,22 +7,18 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"time"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
 
-// RetryInterval is the time after which a source that may not read asks again.
-const RetryInterval = 10 * time.Millisecond
-
-// Subtask instruments one attempt of a subtask. Only the subtask's goroutine may use it. Connect,
-// Reach and SetSource do nothing for a nil Subtask.
+// Subtask implements task.Instrument for one attempt. Only the subtask's goroutine may use it.
 type Subtask struct {
 	Options
-	// Read and Written are for the next Event.
-	Read, Written int64
+	Written int64 // for the next Event
 
+	read    int64
+	backlog bool
 	source  *Source
 	output  string
 	encoder *json.Encoder
@@ -40,9 +36,6 @@ func New(options string) (*Subtask, error) {
 
 // SetSource notes what the subtask's source and its reader declare; see operator.Reader.
 func (s *Subtask) SetSource(uid string, source, reader any) {
-	if s == nil {
-		return
-	}
 	s.source = &Source{UID: uid}
 	if b, ok := source.(interface{ Bounded() bool }); ok {
 		s.source.Ends = new(b.Bounded())
@@ -56,11 +49,8 @@ func (s *Subtask) SetSource(uid string, source, reader any) {
 	}
 }
 
-// Connect connects to the command until the attempt ends, and reports Linked.
-func (s *Subtask) Connect(rt *operator.Runtime) error {
-	if s == nil {
-		return nil
-	}
+// Linked connects to the command until the attempt ends.
+func (s *Subtask) Linked(rt *operator.Runtime) error {
 	conn, err := net.Dial("unix", s.Socket)
 	if err != nil {
 		return fmt.Errorf("connect to the failover test: %w", err)
@@ -76,24 +66,39 @@ func (s *Subtask) Connect(rt *operator.Runtime) error {
 	return err
 }
 
-// Allowance returns how many records the source may read now.
-func (s *Subtask) Allowance() (int, error) {
+// BeforePoll returns how many records the source may read now.
+func (s *Subtask) BeforePoll() (int, error) {
 	reply, err := s.call(Event{Point: Poll})
 	return reply.Records, err
 }
 
-// Reach reports a point in the course of a checkpoint.
-func (s *Subtask) Reach(p Point, id stream.CheckpointID, terminal bool) error {
-	if s == nil {
-		return nil
+// AfterPoll notes the result of a poll for the next Event.
+func (s *Subtask) AfterPoll(records int, more bool) {
+	s.read += int64(records)
+	s.backlog = more
+}
+
+// Prepared reports the point Checkpoint.
+func (s *Subtask) Prepared(id stream.CheckpointID) error {
+	_, err := s.call(Event{Point: Checkpoint, Checkpoint: id})
+	return err
+}
+
+// Commit calls commit between the points BeforeCommit and AfterCommit.
+func (s *Subtask) Commit(id stream.CheckpointID, terminal bool, commit func(stream.CheckpointID) error) error {
+	if _, err := s.call(Event{Point: BeforeCommit, Checkpoint: id, Terminal: terminal}); err != nil {
+		return err
 	}
-	_, err := s.call(Event{Point: p, Checkpoint: id, Terminal: terminal})
+	if err := commit(id); err != nil {
+		return err
+	}
+	_, err := s.call(Event{Point: AfterCommit, Checkpoint: id, Terminal: terminal})
 	return err
 }
 
 func (s *Subtask) call(e Event) (reply Reply, err error) {
-	e.Read, e.Written = s.Read, s.Written
-	s.Read, s.Written = 0, 0
+	e.Read, e.Written, e.Backlog = s.read, s.Written, s.backlog
+	s.read, s.Written = 0, 0
 	if err := s.encoder.Encode(e); err != nil {
 		return reply, fmt.Errorf("report to the failover test: %w", err)
 	}

@@ -205,7 +205,7 @@ const policy = `
 	weir, connectors, internal/localcluster < internal/demo < cmd/weir;
 	# Real processes on one machine, and the failover test of a user's job. Programs link only its hooks.
 	client, coordinator/ha/etcdha < internal/localcluster;
-	operator < internal/instrument < taskmanager/task;
+	operator < internal/instrument < weir;
 	internal/localcluster, internal/instrument, internal/jobbinary, internal/snapshot/entries, internal/config < internal/chaos < cmd/weir;
 	weir !< internal/chaos, internal/localcluster;
 

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -75,8 +74,10 @@ func (t *Task) checkpoint(f align.Effect) error {
 	if t.rt.Stopping = false; err != nil {
 		return err
 	}
-	if err := t.o.Program.Instrument.Reach(instrument.Checkpoint, id, false); err != nil {
-		return err
+	if in := t.o.Program.Instrument; in != nil {
+		if err := in.Prepared(id); err != nil {
+			return err
+		}
 	}
 	t.reportDropped()
 	t.meter.own.delay, t.meter.own.alignment = f.StartDelay, f.Alignment

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -38,7 +37,7 @@ type Program struct {
 	// OnNotice is OnWarning for notices.
 	OnNotice func(uid string, subtask int, text string)
 	// Instrument is nil unless `weir chaos` runs the program.
-	Instrument *instrument.Subtask
+	Instrument Instrument
 }
 
 // Operator is the code of one operator of the plan.

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/exchange"
@@ -28,7 +27,9 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if err != nil {
 		return fmt.Errorf("make reader: %w", err)
 	}
-	t.o.Program.Instrument.SetSource(l.UID(), s, r)
+	if in := t.o.Program.Instrument; in != nil {
+		in.SetSource(l.UID(), s, r)
+	}
 	pauser, _ := r.(operator.SplitPauser)
 	h := &readerHead[T]{
 		t: t, r: r, pauser: pauser, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
@@ -168,25 +169,10 @@ func (h *readerHead[T]) step() (bool, time.Duration, error) {
 		}
 		h.state = readerPolling
 	}
-	if paced := t.o.Program.Instrument; paced != nil {
-		return h.pollPaced(paced)
+	if in := t.o.Program.Instrument; in != nil {
+		return h.pollPaced(in)
 	}
 	return h.poll(h.batchSize())
-}
-
-// pollPaced polls as far as `weir chaos` allows. Only a reader that refuses small batches gets more room.
-func (h *readerHead[T]) pollPaced(s *instrument.Subtask) (bool, time.Duration, error) {
-	allowed, err := s.Allowance()
-	if allowed == 0 || err != nil {
-		return false, instrument.RetryInterval, err
-	}
-	size := h.batchSize()
-	if !h.declared || !h.t.fullBatches {
-		size = min(size, max(allowed, h.needs))
-	}
-	progress, wait, err := h.poll(size)
-	s.Read += int64(len(h.b.Values))
-	return progress, wait, err
 }
 
 // poll reads a batch with room for size records, and begins to emit it.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/instrument"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -280,8 +279,10 @@ func (t *Task) live() error {
 	if err := t.inTurn(t.link); err != nil {
 		return err
 	}
-	if err := t.o.Program.Instrument.Connect(t.rt); err != nil {
-		return err
+	if in := t.o.Program.Instrument; in != nil {
+		if err := in.Linked(t.rt); err != nil {
+			return err
+		}
 	}
 	t.timer = time.NewTimer(time.Hour)
 	defer t.timer.Stop()
@@ -368,9 +369,13 @@ func (t *Task) open() error {
 
 // commit makes the operators publish everything that they have prepared up to checkpoint id.
 func (t *Task) commit(id stream.CheckpointID, terminal bool) error {
-	if err := t.o.Program.Instrument.Reach(instrument.BeforeCommit, id, terminal); err != nil {
-		return err
+	if in := t.o.Program.Instrument; in != nil {
+		return in.Commit(id, terminal, t.commitOperators)
 	}
+	return t.commitOperators(id)
+}
+
+func (t *Task) commitOperators(id stream.CheckpointID) error {
 	for _, in := range t.chain {
 		t.rt.Operator = in.number
 		for _, c := range in.commit {
@@ -381,7 +386,7 @@ func (t *Task) commit(id stream.CheckpointID, terminal bool) error {
 		}
 		in.work.committed = max(in.work.committed, id)
 	}
-	return t.o.Program.Instrument.Reach(instrument.AfterCommit, id, terminal)
+	return nil
 }
 
 // release closes the head, the operators, the state and the channels, in any phase. It logs their

@@ -1,0 +1,39 @@
+package localcluster
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func shell(t *testing.T, script string) *Process {
+	p := &Process{Name: "shell", Log: filepath.Join(t.TempDir(), "log"), Args: []string{"-c", script}}
+	if err := p.Launch([]string{"/bin/sh"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Close)
+	return p
+}
+
+func TestHealing(t *testing.T) {
+	p := shell(t, "exec sleep 1000")
+	c := &Cluster{Etcd: p}
+	for how, survives := range map[Injury]bool{Killed: false, Frozen: true} {
+		pid := p.PID()
+		heal, err := p.Injure(how)
+		if err != nil || p.Running() != survives || c.Err() != nil {
+			t.Fatalf("signal %d: %v, running %v, cluster: %v", how, err, p.Running(), c.Err())
+		}
+		if err := heal(); err != nil || !p.Running() || (p.PID() == pid) != survives {
+			t.Errorf("healing after signal %d: %v, pid %d, before %d", how, err, p.PID(), pid)
+		}
+	}
+}
+
+func TestProcessThatExits(t *testing.T) {
+	c := &Cluster{Etcd: shell(t, "echo disk full; exit 3")}
+	<-c.Etcd.Ended()
+	if err := c.Err(); err == nil || !strings.Contains(err.Error(), "code 3:\ndisk full") {
+		t.Error(err)
+	}
+}

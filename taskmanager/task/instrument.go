@@ -1,0 +1,41 @@
+package task
+
+import (
+	"time"
+
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
+)
+
+// Instrument lets `weir chaos` pace a subtask, and hold it while a fault is injected. The loop calls
+// the methods, which may block. An error fails the attempt.
+type Instrument interface {
+	// SetSource passes the source of the subtask and its reader, before Linked.
+	SetSource(uid string, source, reader any)
+	// Linked is called before the operators are restored and opened.
+	Linked(rt *operator.Runtime) error
+	// BeforePoll returns how many records the source may read now.
+	BeforePoll() (int, error)
+	AfterPoll(records int, more bool)
+	Prepared(id stream.CheckpointID) error
+	// Commit calls commit, which commits the checkpoint in all operators.
+	Commit(id stream.CheckpointID, terminal bool, commit func(stream.CheckpointID) error) error
+}
+
+// paceInterval is the time after which a source that may not read asks again.
+const paceInterval = 10 * time.Millisecond
+
+// pollPaced polls as far as the instrument allows. Only a reader that refuses small batches gets more room.
+func (h *readerHead[T]) pollPaced(in Instrument) (bool, time.Duration, error) {
+	allowed, err := in.BeforePoll()
+	if allowed == 0 || err != nil {
+		return false, paceInterval, err
+	}
+	size := h.batchSize()
+	if !h.declared || !h.t.fullBatches {
+		size = min(size, max(allowed, h.needs))
+	}
+	progress, wait, err := h.poll(size)
+	in.AfterPoll(len(h.b.Values), h.state == readerPolling)
+	return progress, wait, err
+}
