@@ -47,7 +47,7 @@ Exit codes: 0 equal or passed, 1 different or the check failed, 2 a source is re
 			case err != nil:
 				return err
 			case c.address != "" || c.yarnID != "":
-				return usage("the test starts its own cluster, and never uses another", "leave out -m and -yid")
+				return usage("the test starts its own cluster, and never uses another", "leave out -m and -yid; flags of the program go after --")
 			case timeout <= 0 || cmd.Flags().Changed("real") && o.Real <= 0:
 				return usage("--real and --timeout need a positive duration, such as 2m")
 			case (o.Real > 0) != (strings.TrimSpace(o.Check) != ""):
@@ -57,10 +57,8 @@ Exit codes: 0 equal or passed, 1 different or the check failed, 2 a source is re
 			if o.Settings, err = c.jobSettings(f); err != nil {
 				return err
 			}
-			// No signal may end the process before it has cleaned up, not even a second Ctrl-C.
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+			ctx, stop := catchSignals(cmd.Context())
 			defer stop()
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			err = c.runChaos(ctx, target, o, timeout)
 			if err != nil && ctx.Err() != nil {
 				c.say("interrupted; there is no verdict")
@@ -78,6 +76,17 @@ Exit codes: 0 equal or passed, 1 different or the check failed, 2 a source is re
 	fl.DurationVar(&timeout, "timeout", 30*time.Minute, "give up after this time, in addition to that of --real")
 	fl.BoolVar(&o.Keep, "keep", false, "keep the logs and the recorded outputs, and print their folder")
 	return cmd
+}
+
+// catchSignals is like interruptible, but no signal ends the process before it has cleaned up: neither
+// a second Ctrl-C nor a closed terminal or pipe.
+func catchSignals(ctx context.Context) (context.Context, context.CancelFunc) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signal.NotifyContext(ctx, signals...)
 }
 
 // runChaos builds the program, tests it, and prints the report.
@@ -157,7 +166,7 @@ func outputLines(o *chaos.Output) string {
 	d := o.Difference
 	switch {
 	case !o.Compared:
-		return fmt.Sprintf("%v: not compared, because undisturbed runs disagree on it\n", o)
+		return fmt.Sprintf("%v: not compared, because undisturbed runs disagree on it, as in %s\n", o, exampleText(o.Disagreement.Examples[0]))
 	case o.DependsOnParallelism:
 		return fmt.Sprintf("%v: the same %s; not compared after rescales, because it depends on the parallelism\n", o, size)
 	case d == nil && o.State != "" && o.Size == 0:
@@ -173,19 +182,23 @@ func outputLines(o *chaos.Output) string {
 		fmt.Fprintf(&b, "; its records come from %s\n", strings.Join(o.Upstream, ", "))
 	}
 	for _, e := range d.Examples {
-		line := e.Value
-		if e.Key != "" {
-			line = strings.TrimSuffix("key "+e.Key+": "+e.Value, ": ")
-		}
-		if e.Want != "" {
-			line += " instead of " + e.Want
-		}
-		if e.Times > 1 {
-			line += fmt.Sprintf(" (%d times)", e.Times)
-		}
-		fmt.Fprintf(&b, "  %s  %s\n", e.Kind, line)
+		fmt.Fprintf(&b, "  %s  %s\n", e.Kind, exampleText(e))
 	}
 	return b.String()
+}
+
+func exampleText(e chaos.Example) string {
+	line := e.Value
+	if e.Key != "" {
+		line = strings.TrimSuffix("key "+e.Key+": "+e.Value, ": ")
+	}
+	if e.Want != "" {
+		line += " instead of " + e.Want
+	}
+	if e.Times > 1 {
+		line += fmt.Sprintf(" (%d times)", e.Times)
+	}
+	return line
 }
 
 // etcdCommand runs the etcd of a local cluster as a process, so that it can be killed.

@@ -89,9 +89,9 @@ func TestCorrectJob(t *testing.T) {
 			compared = append(compared, fmt.Sprint(o, " ", o.Size))
 		}
 	}
-	want := []string{`state "total" of operator "sum" 7`, `sink "totals" 2000`}
+	want := []string{`state "total" of operator "sum" 7`, `sink "totals" 2000`, `sink "rejected" 40`}
 	unrecovered := func(f chaos.Fault) bool { return f.PauseMS == nil }
-	if report.Verdict != "equal" || !slices.Equal(compared, want) || len(report.Faults) != 14 || slices.ContainsFunc(report.Faults, unrecovered) {
+	if report.Verdict != "equal" || !slices.Equal(compared, want) || len(report.Faults) != 19 || slices.ContainsFunc(report.Faults, unrecovered) {
 		t.Error(r)
 	}
 	if files, _ := os.ReadDir(u.out); len(files) > 0 {
@@ -104,7 +104,8 @@ func TestPlantedMistakes(t *testing.T) {
 	for mistake, texts := range map[string][]string{
 		"field":    {`first in sink "totals"`, "come from payments, once, sum", "missing  {ID:"},
 		"global":   {`first in state "total" of operator "sum" at key "account-`, " instead of "},
-		"position": {"at key ", `surplus  {ID:0 Account:"account-0"`},
+		"rare":     {`first in sink "rejected"`},
+		"position": {"at key ", "surplus  {ID:"},
 	} {
 		t.Run(mistake, func(t *testing.T) {
 			newUser(t).run(`weir chaos "$JOB" --mistake `+mistake, 1, append(texts, "\ndifferent after ", "--seed 1")...)
@@ -117,6 +118,7 @@ func TestCommitThatIsNotIdempotent(t *testing.T) {
 	const line = `weir chaos --real 4s --check 'test $(cat "$OUT"/* | wc -l) = 2000' "$JOB" --out "$OUT"`
 	u.run(line, 0, "\npassed after ", "right after the last commit")
 	u.run(`rm "$OUT"/*; `+line+" --mistake commit", 1, "\nfailed after ", "CHECK_FAILED")
+	u.run(`weir chaos --real 1s --check 'sleep 1000 & ./no-such-check' "$JOB" --out "$OUT"`, 2, "could not run")
 }
 
 func TestJobThatDoesNotRecover(t *testing.T) {
@@ -205,7 +207,7 @@ func TestExamples(t *testing.T) {
 		binary := harness.Binary(t, "./examples/"+name)
 		for seed := 1; seed <= *exampleSeeds; seed++ {
 			t.Run(fmt.Sprint(name, "-", seed), func(t *testing.T) {
-				newUser(t).run(fmt.Sprintf("weir chaos --seed %d %s %s", seed, binary, args), 0, "\nequal after 14 faults")
+				newUser(t).run(fmt.Sprintf("weir chaos --seed %d %s %s", seed, binary, args), 0, "\nequal after 19 faults")
 			})
 		}
 	}

@@ -87,8 +87,7 @@ func (p *Process) Await(t testing.TB) int {
 	t.Helper()
 	select {
 	case <-p.Ended():
-		code, _ := p.ExitCode()
-		return code
+		return p.ExitCode()
 	case <-time.After(Patience):
 		t.Fatalf("%s did not exit within %v; its log:\n%s", p.Name, Patience, p.Output())
 		return 0

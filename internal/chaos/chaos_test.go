@@ -62,7 +62,7 @@ func TestEverySeedHasEveryFault(t *testing.T) {
 		for _, s := range steps {
 			names[s.fault().Name], moments[s.fault().When] = true, true
 		}
-		if len(names) != 10 || len(moments) != 4 || slices.Equal(steps, previous) {
+		if len(names) != 9 || len(moments) != 4 || slices.Equal(steps, previous) {
 			t.Errorf("seed %d: %v at %v", seed, names, moments)
 		}
 		if previous = failures(rand.New(rand.NewPCG(seed, 0))); !slices.Equal(steps, previous) {

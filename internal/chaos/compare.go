@@ -81,7 +81,7 @@ func (r results) outputs(ctx context.Context, plan *metapb.Plan) ([]*Output, err
 	return all, nil
 }
 
-// upstream returns the uids of the visible operators that lead to an operator.
+// upstream returns the uids of the program's operators that lead to an operator.
 func upstream(plan *metapb.Plan, index int) (uids []string) {
 	leads := map[int]bool{index: true}
 	for i, op := range slices.Backward(plan.Operators) {
@@ -91,7 +91,7 @@ func upstream(plan *metapb.Plan, index int) (uids []string) {
 		for _, in := range op.Inputs {
 			leads[int(in.From)] = true
 		}
-		if i != index && !op.Hidden {
+		if i != index && !strings.Contains(op.Uid, "#") { // only the uids of Weir's own operators have it
 			uids = append(uids, op.Uid)
 		}
 	}
@@ -213,7 +213,13 @@ func (d *Difference) addRecords(ctx context.Context, sink string, want, got resu
 
 // add counts e, and keeps it if it is among the first of its kind.
 func (d *Difference) add(count *int64, e Example) {
-	if *count < maxExamples {
+	kept := 0
+	for _, other := range d.Examples {
+		if other.Kind == e.Kind {
+			kept++
+		}
+	}
+	if kept < maxExamples {
 		e.Key, e.Value, e.Want = shorten(e.Key), shorten(e.Value), shorten(e.Want)
 		d.Examples = append(d.Examples, e)
 	}

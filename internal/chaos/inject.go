@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// breakpointShare is the part of a step's share that leads to its breakpoint.
-	breakpointShare = 0.1
 	// downstreamDelay lets the other subtasks process what the one at the breakpoint has sent them.
 	downstreamDelay = 50 * time.Millisecond
 	// sinkPatience is how long a fault at a commit waits for a real sink to get records.
@@ -32,7 +30,7 @@ func (r *run) inject(s step, giveUp func() bool) error {
 	if r.Real > 0 && (s.at == instrument.BeforeCommit || s.at == instrument.AfterCommit) {
 		b.sinksUntil = time.Now().Add(sinkPatience)
 	}
-	portion := r.portion(s.share * breakpointShare)
+	portion := r.portion(s.lead)
 	r.monitor.allow(portion, b)
 	err := r.await(func() bool {
 		if r.monitor.settled() {

@@ -29,6 +29,8 @@ func (t *test) ownSettings() map[string]string {
 		config.CheckpointInterval.Key: "200ms", config.CheckpointMinPause.Key: "", config.CheckpointTolerable.Key: "100",
 		config.RestartType.Key: "fixed-delay", config.RestartAttempts.Key: "1000000", config.RestartDelay.Key: "100ms",
 		config.AutoscalerActs.Key: "",
+		// A skip takes restarts, so no run would be undisturbed.
+		config.SkipsPerHour.Key: "",
 	}
 }
 

@@ -188,13 +188,14 @@ func (m *monitor) resumedAt() time.Time {
 	return m.resumed
 }
 
-// progress returns the records that each source has read, and how many sources are reading.
-func (m *monitor) progress() (read map[string]int64, reading int) {
+// progress returns the records that each source has read, and whether it has read from its portion.
+func (m *monitor) progress() (read map[string]int64, reading map[string]bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	read = map[string]int64{}
+	read, reading = map[string]int64{}, map[string]bool{}
 	for uid, b := range m.pacer.sources {
 		read[uid] = b.read
+		reading[uid] = b.left < b.portion
 	}
-	return read, m.pacer.reading()
+	return read, reading
 }

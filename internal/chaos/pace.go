@@ -60,21 +60,34 @@ func paceOf(finished *run) script {
 	}
 }
 
-// advance lets the job read and commit a share of the input.
+// advance lets the job read and commit a share of the input, or with 0 the rest of its portion.
 func (r *run) advance(share float64) error {
-	r.monitor.allow(r.portion(share), breakpoint{})
+	if share > 0 {
+		r.monitor.allow(r.portion(share), breakpoint{})
+	}
 	return r.await(r.monitor.settled)
 }
 
 // portion returns the records of each source in a share of the input. While some sources are held or
-// have ended, the others take their shares, so that each source gets its turn before the last step.
+// have ended, the others take their shares, so that each source gets faults in proportion to its size.
 func (r *run) portion(share float64) func(string) int64 {
 	if r.Real > 0 { // the size of the input is not known
 		n := int64(1) << min(r.faults, 40)
 		return func(string) int64 { return n }
 	}
-	if _, reading := r.monitor.progress(); reading > 0 {
-		share *= float64(len(r.input)) / float64(reading)
+	_, reading := r.monitor.progress()
+	var all, active int64
+	for source, size := range r.input {
+		all += size
+		if reading[source] {
+			active += size
+		}
 	}
-	return func(source string) int64 { return max(1, int64(share*float64(r.input[source]))) }
+	return func(source string) int64 {
+		records := share * float64(r.input[source])
+		if reading[source] && active > 0 {
+			records *= float64(all) / float64(active)
+		}
+		return max(1, int64(records))
+	}
 }

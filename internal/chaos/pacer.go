@@ -98,13 +98,3 @@ func (p *pacer) allowance(now time.Time, r reader, readers int) int {
 	}
 	return int(min(stream.MaxBatch, max(1, left/int64(readers))))
 }
-
-// reading returns the number of sources that have read from their current portions.
-func (p *pacer) reading() (n int) {
-	for _, b := range p.sources {
-		if b.left < b.portion {
-			n++
-		}
-	}
-	return n
-}

@@ -39,7 +39,7 @@ func (r *run) injectForDuration() error {
 	var steps []step
 	for !over() {
 		if len(steps) == 0 {
-			steps = failures(r.rng)
+			steps = slices.Insert(failures(r.rng), quickFailures, replays()[0])
 			if r.rescaled > 0 { // rescales are quick, too
 				steps = slices.Insert(steps, quickFailures, rescales(r.rng, r.parallelism, r.rescaled)...)
 			}
@@ -90,14 +90,20 @@ func (t *test) check(ctx context.Context) error {
 	t.say("checking: %s", t.Check)
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", t.Check)
 	cmd.Env, cmd.Stdout, cmd.Stderr = t.Environ, t.Stderr, t.Stderr
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	if err := localcluster.StartChild(cmd); err != nil {
+	// Without a controlling terminal, a prompt fails instead of stopping the command for ever.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the check: %w", err)
 	}
 	err := cmd.Wait()
-	if _, exited := errors.AsType[*exec.ExitError](err); exited && ctx.Err() == nil {
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // usually no process is left in its group
+	if e, exited := errors.AsType[*exec.ExitError](err); exited && ctx.Err() == nil {
+		if code := e.ExitCode(); code == 126 || code == 127 { // not executable, not found
+			return exit.Usage("the shell could not run the command of --check", "correct it and run it yourself: the job's output is complete")
+		}
 		t.report.Verdict = Failed
-		return exit.New(exit.CodeFailed, "CHECK_FAILED", fmt.Sprintf("the check has failed after the faults: %v", err))
+		return exit.New(exit.CodeFailed, "CHECK_FAILED", fmt.Sprintf("the check has failed after the faults: %v", err),
+			"before you repeat the test, empty the sinks and provide the input again")
 	}
 	if err == nil {
 		t.report.Verdict = Passed

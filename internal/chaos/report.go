@@ -38,7 +38,8 @@ type Output struct {
 	Upstream []string `json:"upstream,omitempty"`
 	Size     int64    `json:"size"` // records or entries in the first undisturbed run
 	// Compared is false if undisturbed runs disagree on the output.
-	Compared bool `json:"compared"`
+	Compared     bool        `json:"compared"`
+	Disagreement *Difference `json:"disagreement,omitempty"` // between these runs
 	// DependsOnParallelism is set if the output was not compared after the rescales.
 	DependsOnParallelism bool        `json:"depends-on-parallelism,omitempty"`
 	Difference           *Difference `json:"difference,omitempty"`
@@ -52,7 +53,7 @@ func (o *Output) String() string {
 	return fmt.Sprintf("state %q of operator %q", o.State, o.Operator)
 }
 
-// Difference counts the records or entries that the faults have changed.
+// Difference counts the records or entries in which a run differs from the first one.
 type Difference struct {
 	Missing  int64     `json:"missing"`
 	Surplus  int64     `json:"surplus"`

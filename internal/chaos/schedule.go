@@ -24,7 +24,8 @@ const (
 
 // step is a portion of the input, followed by a fault.
 type step struct {
-	share       float64 // of the input
+	share       float64 // of the input that is committed first
+	lead        float64 // share of the input that then leads to the breakpoint
 	action      action
 	at          instrument.Point
 	injury      localcluster.Injury // of an action that hits a process
@@ -55,17 +56,22 @@ func (s step) fault() Fault {
 	return Fault{Name: names[s.action], When: moments[s.at]}
 }
 
-// quickFailures is the number of steps that come first in the result of failures.
-const quickFailures = 3
+// replays returns steps that make the job process its whole input twice, as far as it can read that
+// between two checkpoints. The workers survive, so their global variables see the records again.
+func replays() []step {
+	// The last step includes the end of the input.
+	return slices.Repeat([]step{{action: failSubtask, at: instrument.Checkpoint, lead: 0.18}}, 6)
+}
 
-// failures returns the steps that keep the parallelism. Every seed has every kind of fault. The
-// quick ones that find most mistakes come first, in case the input or the time is short.
+// quickFailures is the number of steps that come first in the result of failures.
+const quickFailures = 2
+
+// failures returns the steps that hit processes, and a stop. Every seed has every kind. The quick
+// ones around a commit come first, in case the time for real sinks is short.
 func failures(rng *rand.Rand) []step {
 	quick := shuffled(rng, []step{
 		{action: hitWorker, injury: localcluster.Killed, at: instrument.AfterCommit},
 		{action: hitWorker, injury: localcluster.Killed, at: instrument.BeforeCommit},
-		// The worker survives this one, so its global variables see the records again.
-		{action: failSubtask, at: instrument.Checkpoint},
 	})
 	others := shuffled(rng, []step{
 		{action: hitWorker, injury: localcluster.Frozen},
@@ -106,6 +112,7 @@ func spread(rng *rand.Rand, steps []step) []step {
 	}
 	for i := range steps {
 		steps[i].share *= pacedShare / total
+		steps[i].lead = steps[i].share / 10
 	}
 	return steps
 }

@@ -76,7 +76,7 @@ func (t *test) admit(ctx context.Context, a *instrument.Attempt) error {
 	}
 	if uid := t.sources.find(commits); uid != "" {
 		return t.refusal(uid, "changes the system that it reads: it acknowledges messages, advances a slot or commits offsets",
-			"let the program read a sample from files, or Kafka without kafka.Group")
+			"let the program read a sample from files, or Kafka without kafka.Group; a reader of your own whose Commit changes nothing says so with ReadOnly() bool")
 	}
 	if uid := t.sources.find(endless); uid != "" {
 		return t.refusal(uid, "has no end, so two runs can't be compared",

@@ -14,6 +14,12 @@ func (t *test) runRecorded(ctx context.Context) error {
 	if err := t.runUndisturbed(ctx); err != nil {
 		return err
 	}
+	if !t.comparesAnything() {
+		t.say("there is nothing to compare; the faults only show whether the job recovers")
+	}
+	if err := t.try(ctx, "with restarts that replay the input", replays(), t.parallelism); err != nil {
+		return err
+	}
 	if err := t.try(ctx, fmt.Sprintf("with the faults of seed %d", t.Seed), failures(t.rng), t.parallelism); err != nil {
 		return err
 	}
@@ -22,13 +28,17 @@ func (t *test) runRecorded(ctx context.Context) error {
 			return err
 		}
 	}
-	if !slices.ContainsFunc(t.report.Outputs, func(o *Output) bool { return o.Compared && o.Size > 0 }) {
+	if !t.comparesAnything() {
 		return exit.New(exit.CodeInconclusive, "NOTHING_COMPARED",
 			"nothing could be compared: each sink and keyed state is empty, or differs between undisturbed runs",
-			"give the program input and arguments with which a result depends neither on the clock nor on the order of arrival")
+			"give the program input and arguments with which a result depends neither on the clock nor on the order of arrival; -p 1 may help")
 	}
 	t.report.Verdict = Equal
 	return nil
+}
+
+func (t *test) comparesAnything() bool {
+	return slices.ContainsFunc(t.report.Outputs, func(o *Output) bool { return o.Compared && o.Size > 0 })
 }
 
 // runUndisturbed makes the two runs that decide which outputs are compared.
@@ -64,10 +74,13 @@ func (t *test) control(ctx context.Context, title string, parallelism int, o ord
 		return nil, err
 	}
 	for _, output := range others {
-		if parallelism == t.parallelism {
-			output.Compared = false
-		} else {
+		if parallelism != t.parallelism {
 			output.DependsOnParallelism = true
+			continue
+		}
+		output.Compared = false
+		if output.Disagreement, err = difference(ctx, output, t.reference, r.results); err != nil {
+			return nil, fmt.Errorf("compare %v: %w", output, err)
 		}
 	}
 	return same, t.discard(r)
@@ -106,13 +119,9 @@ func (t *test) try(ctx context.Context, title string, steps []step, parallelism 
 		if err != nil {
 			return err
 		}
-		if len(t.report.Faults) == 0 {
-			return noFault("the input ended before the first one",
-				"give the job more input; a reader of your own must not return more records than its batch has room for")
-		}
 		if r.faults == 0 {
-			t.say("the input is too short for %d more faults", len(steps))
-			return nil
+			return noFault(fmt.Sprintf("the input of run %d ended before the first one", t.runs),
+				"give the job more input; a reader of your own must not return more records than its batch has room for")
 		}
 		if err := t.judge(ctx, r, parallelism); err != nil {
 			return err

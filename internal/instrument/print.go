@@ -127,7 +127,7 @@ func (p *printer) fields(v reflect.Value) {
 	separator := ""
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
-		if onlyExported && !f.IsExported() {
+		if onlyExported && !f.IsExported() || f.Name == "Position" && isDeadLetter(v.Type()) {
 			continue
 		}
 		p.write(separator + f.Name + ":")
@@ -137,3 +137,6 @@ func (p *printer) fields(v reflect.Value) {
 	}
 	p.write("}")
 }
+
+// isDeadLetter reports whether t is a weir.DeadLetter, whose position depends on the size of batches.
+func isDeadLetter(t reflect.Type) bool { return strings.HasPrefix(t.String(), "weir.DeadLetter[") }

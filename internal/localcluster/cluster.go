@@ -146,12 +146,13 @@ func (c *Cluster) processes() []*Process {
 	return slices.Concat(c.TaskManagers, c.JobManagers, []*Process{c.Etcd})
 }
 
-// Err returns an error with the end of its log if a process has exited by itself.
+// Err returns an error with the end of its log if a process has ended without an injury.
 func (c *Cluster) Err() error {
 	for _, p := range c.processes() {
-		if code, ended := p.ExitCode(); ended && code >= 0 {
+		if last := p.current.Load(); last.hasEnded() && !last.killed.Load() {
 			lines := strings.Split(strings.TrimSpace(p.Output()), "\n")
-			return fmt.Errorf("%s has exited with code %d:\n%s", p.Name, code, strings.Join(lines[max(0, len(lines)-3):], "\n"))
+			tail := strings.Join(lines[max(0, len(lines)-3):], "\n")
+			return fmt.Errorf("%s has ended unexpectedly: %v\n%s", p.Name, last.cmd.ProcessState, tail)
 		}
 	}
 	return nil

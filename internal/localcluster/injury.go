@@ -24,15 +24,16 @@ type Victim interface {
 
 // Injure implements Victim. Healing continues a frozen process, and starts a killed one again.
 func (p *Process) Injure(how Injury) (heal func() error, err error) {
-	if err := p.Send(syscall.Signal(how)); err != nil {
+	if how == Frozen {
+		return func() error { return p.Send(syscall.SIGCONT) }, p.Send(syscall.SIGSTOP)
+	}
+	c := p.current.Load()
+	c.killed.Store(true)
+	if err := p.Send(os.Kill); err != nil {
 		return nil, err
 	}
-	if how == Frozen {
-		return func() error { return p.Send(syscall.SIGCONT) }, nil
-	}
-	killed := p.current.Load()
-	<-killed.ended
-	return func() error { return p.Launch(killed.command, killed.env) }, nil
+	<-c.ended
+	return func() error { return p.Launch(c.command, c.env) }, nil
 }
 
 // Worker is the process id of a worker.

@@ -30,10 +30,12 @@ func TestHealing(t *testing.T) {
 	}
 }
 
-func TestProcessThatExits(t *testing.T) {
-	c := &Cluster{Etcd: shell(t, "echo disk full; exit 3")}
-	<-c.Etcd.Ended()
-	if err := c.Err(); err == nil || !strings.Contains(err.Error(), "code 3:\ndisk full") {
-		t.Error(err)
+func TestUnexpectedEnd(t *testing.T) {
+	for script, want := range map[string]string{"echo disk full; exit 3": "status 3\ndisk full", "kill -9 $$": "killed"} {
+		c := &Cluster{Etcd: shell(t, script)}
+		<-c.Etcd.Ended()
+		if err := c.Err(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", script, err)
+		}
 	}
 }

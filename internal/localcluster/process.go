@@ -54,6 +54,20 @@ type child struct {
 	command, env []string
 	cmd          *exec.Cmd
 	ended        chan struct{} // closed when cmd has been reaped
+	killed       atomic.Bool   // by Injure
+}
+
+// hasEnded is false for a nil child.
+func (c *child) hasEnded() bool {
+	if c == nil {
+		return false
+	}
+	select {
+	case <-c.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 // Launch starts the process with exactly this environment. command is what precedes Args: the
@@ -84,24 +98,13 @@ func (p *Process) PID() int { return p.current.Load().cmd.Process.Pid }
 // Ended returns a channel that is closed when the most recent start has ended.
 func (p *Process) Ended() <-chan struct{} { return p.current.Load().ended }
 
-// ExitCode returns the exit code if the process has ended. It is -1 after a fatal signal.
-func (p *Process) ExitCode() (code int, ended bool) {
-	c := p.current.Load()
-	if c == nil {
-		return 0, false
-	}
-	select {
-	case <-c.ended:
-		return c.cmd.ProcessState.ExitCode(), true
-	default:
-		return 0, false
-	}
-}
+// ExitCode returns the exit code of a process that has ended, or -1 after a fatal signal.
+func (p *Process) ExitCode() int { return p.current.Load().cmd.ProcessState.ExitCode() }
 
 // Running reports whether the process was started and has not ended.
 func (p *Process) Running() bool {
-	_, ended := p.ExitCode()
-	return !ended && p.current.Load() != nil
+	c := p.current.Load()
+	return c != nil && !c.hasEnded()
 }
 
 // Send sends a signal to the process, which must be running.

@@ -31,7 +31,7 @@ func main() { weir.Main(build) }
 
 func build(env *weir.Env) error {
 	fs := flag.NewFlagSet("mistakes", flag.ContinueOnError)
-	mistake := fs.String("mistake", "", "field, global, position, commit, clock or restore")
+	mistake := fs.String("mistake", "", "field, global, rare, position, commit, clock or restore")
 	n := fs.Uint64("payments", 2000, "`number` of payments, each of which arrives twice")
 	out := fs.String("out", "", "`folder` for the totals, and for checkpoints")
 	broker := fs.String("kafka", "", "also read from this `broker`, with a consumer group")
@@ -54,6 +54,16 @@ func build(env *weir.Env) error {
 		KeyBy(func(p Payment) string { return p.Account }).
 		Process("sum", func(s *weir.Setup) *sum { return &sum{s.Value[int64]("total"), map[string]int64{}, *mistake} }).
 		To("totals", sink{*out, *mistake})
+	rejected := weir.NewTag[weir.DeadLetter[Payment]]("rejected")
+	payments.FlatMap("audit", func(p Payment, _ *weir.Collector[Payment]) error {
+		if p.ID%100 != 30 {
+			return nil
+		}
+		if _, again := seenGlobally.LoadOrStore(p, true); again && *mistake == "rare" {
+			return nil
+		}
+		return errors.New("suspicious")
+	}, weir.DeadLetters(rejected)).Side(rejected).Discard("rejected")
 	return nil
 }
 
