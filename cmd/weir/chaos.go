@@ -50,6 +50,8 @@ Exit codes: 0 equal or passed, 1 different or the check failed, 2 a source is re
 				return usage("the test starts its own cluster, and never uses another", "leave out -m and -yid; flags of the program go after --")
 			case timeout <= 0 || cmd.Flags().Changed("real") && o.Real <= 0:
 				return usage("--real and --timeout need a positive duration, such as 2m")
+			case o.Check == "COMMAND":
+				return usage("COMMAND stands for a shell command of yours that checks the output", "for example --check ./count-rows.sh")
 			case (o.Real > 0) != (strings.TrimSpace(o.Check) != ""):
 				return usage("--real and --check need each other: only your command can tell whether real sinks have the right results")
 			}

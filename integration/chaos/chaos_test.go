@@ -116,9 +116,9 @@ func TestPlantedMistakes(t *testing.T) {
 func TestCommitThatIsNotIdempotent(t *testing.T) {
 	u := newUser(t)
 	const line = `weir chaos --real 4s --check 'test $(cat "$OUT"/* | wc -l) = 2000' "$JOB" --out "$OUT"`
-	u.run(line, 0, "\npassed after ", "right after the last commit")
+	u.run(line, 0, "\npassed after ", "right after the last commit", "too short for: ")
 	u.run(`rm "$OUT"/*; `+line+" --mistake commit", 1, "\nfailed after ", "CHECK_FAILED")
-	u.run(`weir chaos --real 1s --check 'sleep 1000 & ./no-such-check' "$JOB" --out "$OUT"`, 2, "could not run")
+	u.run(`weir chaos --real 2s --check 'sleep 1000 & ./no-such-check' "$JOB" --out "$OUT"`, 2, "could not run")
 }
 
 func TestJobThatDoesNotRecover(t *testing.T) {
@@ -164,7 +164,7 @@ func TestEndlessSource(t *testing.T) {
 	typed := []string{"chaos", harness.Binary(t, "./examples/quiet"), "--", "--clicks", "-1"}
 	r := u.run("weir "+strings.Join(typed, " "), 2, `source "clicks" has no end`)
 	r = u.Follow(r.Stderr, advice.ChaosWithRealSystems(typed), "COMMAND", "true", "--real 1m", "--real 4s")
-	if !strings.HasPrefix(r.LastLine(), "passed after ") || !strings.Contains(r.Stderr, "draining") {
+	if !strings.HasPrefix(r.LastLine(), "passed after ") || !strings.Contains(r.Stderr, "still reading") {
 		t.Error(r)
 	}
 }
@@ -201,7 +201,8 @@ func TestExamples(t *testing.T) {
 		t.Skip("make chaos-examples runs it")
 	}
 	for name, args := range map[string]string{
-		"alerts": "", "dedup": "", "enrich": "", "quiet": "", "sessions": "", "topn": "", "upsert": "",
+		"alerts": "", "dedup": "", "enrich": "", "sessions": "", "topn": "", "upsert": "",
+		"quiet":     "--after 1h", // with a shorter time, all its results depend on the clock
 		"wordcount": `--input 'docs/*.md' --output "$OUT"`,
 	} {
 		binary := harness.Binary(t, "./examples/"+name)

@@ -11,7 +11,7 @@ func RepeatChaos(typed []string, seed uint64) Hint {
 // ChaosWithRealSystems runs a failover test once, with the program's own sources and sinks.
 func ChaosWithRealSystems(typed []string) Hint {
 	return Hint{
-		Loss:    "this consumes the real input and writes to the real sinks",
+		Loss:    "this alternative consumes the real input and writes to the real sinks",
 		Purpose: "on test systems, with a COMMAND that checks the output",
 		Command: "--real 1m --check COMMAND",
 	}.AddedTo(typed)

@@ -111,14 +111,14 @@ func TestLedgerCountsEachRecordOnce(t *testing.T) {
 func TestBreakpointWaitsForWork(t *testing.T) {
 	points := []instrument.Point{instrument.Poll, instrument.Checkpoint, instrument.BeforeCommit, instrument.AfterCommit}
 	for _, at := range points {
-		m, a := &monitor{pacer: newPacer(unordered)}, sourceAttempt()
+		m, a := &monitor{pacer: newPacer(unordered), hits: make(chan hit, 1)}, sourceAttempt()
 		m.handle(time.Now(), a, instrument.Event{Point: instrument.Linked})
 		m.allow(func(string) int64 { return 10 }, breakpoint{at: at})
 		for round, read := range []int64{0, 3, 3} {
 			for _, p := range points {
 				_, _, held := m.handle(time.Now(), a, instrument.Event{Point: p, Checkpoint: stream.CheckpointID(round + 1), Read: read})
-				if read = 0; held != (round == 1 && p == at) {
-					t.Errorf("breakpoint at %s: held is %v at %s of round %d", at, held, p, round)
+				if read = 0; (held != nil) != (round == 1 && p == at) {
+					t.Errorf("breakpoint at %s: held is %v at %s of round %d", at, held != nil, p, round)
 				}
 			}
 		}

@@ -25,8 +25,6 @@ type attempt struct {
 	*instrument.Attempt
 	current  segment
 	prepared []segment
-	latest   stream.CheckpointID // the last that it has prepared
-	caughtUp time.Time           // when its source last had no backlog
 }
 
 // ledger follows the work of all attempts in a run. It is pure.
@@ -44,15 +42,11 @@ func (l *ledger) step(now time.Time, a *attempt, e instrument.Event) work {
 	}
 	a.current.read += e.Read
 	a.current.written += e.Written
-	if !e.Backlog {
-		a.caughtUp = now
-	}
 	w := a.current.work
 	switch e.Point {
 	case instrument.Linked:
 		l.attempts = append(l.attempts, a)
 	case instrument.Checkpoint:
-		a.latest = e.Checkpoint
 		a.current.checkpoint = e.Checkpoint
 		a.prepared = append(a.prepared, a.current)
 		a.current = segment{}

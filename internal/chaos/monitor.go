@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -79,11 +78,9 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 		if e.Terminal {
 			m.terminal(a.Attempt, e, w)
 		}
-		if held {
-			h := hit{a.Attempt, make(chan instrument.Reply, 1)}
-			m.hits <- h
+		if held != nil {
 			select {
-			case reply = <-h.reply:
+			case reply = <-held:
 			case <-ctx.Done():
 				return
 			}
@@ -95,9 +92,9 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handle returns the reply to an event, the work at stake, and whether the subtask has hit the
-// breakpoint. A hit stops the input.
-func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply instrument.Reply, w work, held bool) {
+// handle returns the reply to an event, and the work at stake. If the subtask has hit the breakpoint,
+// the input stops, and the reply comes from held instead.
+func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply instrument.Reply, w work, held chan instrument.Reply) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	w = m.ledger.step(now, a, e)
@@ -126,8 +123,9 @@ func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply i
 		}
 	}
 	b := m.breakpoint
-	held = b.at == e.Point && !e.Terminal && (w.written > 0 || w.read > 0 && now.After(b.sinksUntil))
-	if held {
+	if b.at == e.Point && !e.Terminal && (w.written > 0 || w.read > 0 && now.After(b.sinksUntil)) {
+		held = make(chan instrument.Reply, 1)
+		m.hits <- hit{a.Attempt, held}
 		m.breakpoint = breakpoint{}
 		m.pacer.allow(now, func(string) int64 { return 0 })
 	}
@@ -165,13 +163,16 @@ func (m *monitor) settled() bool {
 	return m.committed > m.quietSince+1
 }
 
-// caughtUp reports whether each running reader has been without a backlog since a time.
-func (m *monitor) caughtUp(since time.Time) bool {
+// idle reports whether no source has read for a time, although it was allowed to.
+func (m *monitor) idle(d time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !slices.ContainsFunc(m.ledger.attempts, func(a *attempt) bool {
-		return a.latest >= m.committed && a.caughtUp.Before(since)
-	})
+	for _, at := range m.pacer.active {
+		if time.Since(at) < d {
+			return false
+		}
+	}
+	return true
 }
 
 // interrupt notes a fault. Checkpoints that have begun before do not show a recovery.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -20,6 +21,7 @@ func (t *test) runReal(ctx context.Context) error {
 	title := fmt.Sprintf("real sources and sinks for %v, with the faults of seed %d", t.Real, t.Seed)
 	r, err := t.execute(ctx, title, t.parallelism, unordered, (*run).injectForDuration)
 	if err != nil {
+		t.say("the sinks may have open transactions; in Kafka these hide later records until they time out, so use a new topic")
 		return err
 	}
 	if !r.killedAt.IsZero() {
@@ -28,7 +30,30 @@ func (t *test) runReal(ctx context.Context) error {
 	if len(t.report.Faults) == 0 {
 		return noFault("the sources had no records, or the time was too short", "provide input during the test, or give --real more time")
 	}
+	t.noteOmitted()
 	return t.check(ctx)
+}
+
+// realSteps returns all kinds of faults for a single run, the quick ones first.
+func (t *test) realSteps() []step {
+	quick := replays()[:1]
+	if t.rescaled > 0 {
+		quick = append(quick, rescales(t.rng, t.parallelism, t.rescaled)...)
+	}
+	return slices.Insert(failures(t.rng), quickFailures, quick...)
+}
+
+// noteOmitted reports the kinds of faults that have not hit.
+func (t *test) noteOmitted() {
+	for _, s := range t.realSteps() {
+		name := s.fault().Name
+		if !slices.ContainsFunc(t.report.Faults, func(f Fault) bool { return f.Name == name }) {
+			t.report.Omitted = append(t.report.Omitted, name)
+		}
+	}
+	if len(t.report.Omitted) > 0 {
+		t.say("the time or the input was too short for: %s", strings.Join(t.report.Omitted, ", "))
+	}
 }
 
 // injectForDuration injects faults for three quarters of the time. The job has the last quarter to
@@ -39,10 +64,7 @@ func (r *run) injectForDuration() error {
 	var steps []step
 	for !over() {
 		if len(steps) == 0 {
-			steps = slices.Insert(failures(r.rng), quickFailures, replays()[0])
-			if r.rescaled > 0 { // rescales are quick, too
-				steps = slices.Insert(steps, quickFailures, rescales(r.rng, r.parallelism, r.rescaled)...)
-			}
+			steps = r.realSteps()
 		}
 		if err := r.inject(steps[0], over); err != nil {
 			return err
@@ -61,20 +83,27 @@ func (r *run) injectForDuration() error {
 	return cmp.Or(r.checkJob(), err) // the input may just have ended
 }
 
-// catchUpTimeout is how much longer a job may run to read the backlog that the pacing has caused.
-const catchUpTimeout = 30 * time.Second
+const (
+	// catchUpTimeout is how much longer a job may run to read the backlog that the pacing has caused.
+	catchUpTimeout = 15 * time.Second
+	// idleTime without a record counts as the end of a backlog. Readers also pause between two fetches.
+	idleTime = 3 * time.Second
+)
 
-// catchUp waits for the last quarter of the time, and until the sources have no backlog.
+// catchUp waits for the last quarter of the time, and until the sources are idle.
 func (r *run) catchUp() error {
 	if err := r.sleep(r.Real / 4); err != nil {
 		return err
 	}
-	end := time.Now()
-	err := r.await(func() bool { return r.monitor.caughtUp(end) || time.Since(end) > catchUpTimeout })
-	if err == nil && !r.monitor.caughtUp(end) {
-		r.say("warning: the sources still have unread records, which the check must not expect in the output")
+	deadline := time.Now().Add(catchUpTimeout)
+	idle := func() bool { return r.monitor.idle(idleTime) && r.monitor.settled() }
+	if err := r.await(func() bool { return idle() || time.Now().After(deadline) }); err != nil {
+		return err
 	}
-	return err
+	if r.report.StillReading = !idle(); r.report.StillReading {
+		r.say("the sources are still reading, so the output may lack the rest of the input")
+	}
+	return nil
 }
 
 // killAtEnd kills a worker that has committed the final checkpoint, so that it is committed again.
@@ -97,16 +126,20 @@ func (t *test) check(ctx context.Context) error {
 	}
 	err := cmd.Wait()
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // usually no process is left in its group
-	if e, exited := errors.AsType[*exec.ExitError](err); exited && ctx.Err() == nil {
+	if e, exited := errors.AsType[*exec.ExitError](err); exited && e.Exited() {
 		if code := e.ExitCode(); code == 126 || code == 127 { // not executable, not found
 			return exit.Usage("the shell could not run the command of --check", "correct it and run it yourself: the job's output is complete")
 		}
 		t.report.Verdict = Failed
-		return exit.New(exit.CodeFailed, "CHECK_FAILED", fmt.Sprintf("the check has failed after the faults: %v", err),
-			"before you repeat the test, empty the sinks and provide the input again")
+		hints := []string{"before you repeat the test, empty the sinks, provide the input again, and drop the job's replication slots"}
+		if t.report.StillReading {
+			hints = append(hints, "the sources were still reading at the end: if only records are missing, give --real more time")
+		}
+		return exit.New(exit.CodeFailed, "CHECK_FAILED", fmt.Sprintf("the check has failed after the faults: %v", err), hints...)
 	}
-	if err == nil {
-		t.report.Verdict = Passed
+	if err != nil {
+		return fmt.Errorf("run the check: %w", err)
 	}
-	return err
+	t.report.Verdict = Passed
+	return nil
 }

@@ -17,6 +17,10 @@ type Report struct {
 	Seed    uint64  `json:"seed"`
 	Command string  `json:"command"` // repeats the test; the caller sets it
 	Faults  []Fault `json:"faults"`
+	// Omitted names the kinds of faults for which a test with real sources had no time or no input.
+	Omitted []string `json:"omitted-faults,omitempty"`
+	// StillReading is set if real sources still had records when the job was drained.
+	StillReading bool `json:"still-reading,omitempty"`
 	// Outputs are in the order of the program, so an operator comes before its consumers.
 	Outputs []*Output `json:"outputs"`
 }

@@ -170,7 +170,7 @@ func (r *run) checkJob() error {
 	failed := api.Terminal(j.State) && j.State != api.StateFinished
 	switch {
 	case r.faultAt.IsZero() && (failed || failures >= maxFailures || failures > 0 && r.Real == 0):
-		return jobFailure("the job fails without any fault", j, "the test needs input that the job processes without a restart or a skip")
+		return jobFailure("the job fails without any fault, but must run without a restart or a skipped record", j)
 	case failed || failures >= maxFailures:
 		return jobFailure("the job does not recover from the faults", j)
 	case j.State == api.StateFinished:
@@ -179,12 +179,12 @@ func (r *run) checkJob() error {
 	return nil
 }
 
-func jobFailure(message string, j *api.Job, hints ...string) error {
+func jobFailure(message string, j *api.Job) error {
 	lines := []string{message}
 	if f := j.LastFailure; f != nil {
 		lines = append(lines, strings.Split(strings.TrimSpace(f.Cause), "\n")...)
 	}
-	return &exit.Error{Exit: exit.CodeJob, Code: "JOB_FAILED", Lines: lines, Hints: hints}
+	return &exit.Error{Exit: exit.CodeJob, Code: "JOB_FAILED", Lines: lines}
 }
 
 // terminal implements monitor.terminal. The job can't finish before it returns.

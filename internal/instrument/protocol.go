@@ -31,7 +31,6 @@ type Event struct {
 	Point Point
 	// Read and Written count the records of the subtask's source and sinks since the last event.
 	Read, Written int64               `json:",omitempty"`
-	Backlog       bool                `json:",omitempty"` // the source had more records at its last poll
 	Checkpoint    stream.CheckpointID `json:",omitempty"`
 	Terminal      bool                `json:",omitempty"` // of a commit: the job stops or finishes with it
 	Attempt       *Attempt            `json:",omitempty"` // only for Linked

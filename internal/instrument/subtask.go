@@ -18,7 +18,6 @@ type Subtask struct {
 	Written int64 // for the next Event
 
 	read    int64
-	backlog bool
 	source  *Source
 	output  string
 	encoder *json.Encoder
@@ -73,9 +72,8 @@ func (s *Subtask) BeforePoll() (int, error) {
 }
 
 // AfterPoll notes the result of a poll for the next Event.
-func (s *Subtask) AfterPoll(records int, more bool) {
+func (s *Subtask) AfterPoll(records int) {
 	s.read += int64(records)
-	s.backlog = more
 }
 
 // Prepared reports the point Checkpoint.
@@ -97,7 +95,7 @@ func (s *Subtask) Commit(id stream.CheckpointID, terminal bool, commit func(stre
 }
 
 func (s *Subtask) call(e Event) (reply Reply, err error) {
-	e.Read, e.Written, e.Backlog = s.read, s.Written, s.backlog
+	e.Read, e.Written = s.read, s.Written
 	s.read, s.Written = 0, 0
 	if err := s.encoder.Encode(e); err != nil {
 		return reply, fmt.Errorf("report to the failover test: %w", err)

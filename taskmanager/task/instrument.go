@@ -16,7 +16,7 @@ type Instrument interface {
 	Linked(rt *operator.Runtime) error
 	// BeforePoll returns how many records the source may read now.
 	BeforePoll() (int, error)
-	AfterPoll(records int, more bool)
+	AfterPoll(records int)
 	Prepared(id stream.CheckpointID) error
 	// Commit calls commit, which commits the checkpoint in all operators.
 	Commit(id stream.CheckpointID, terminal bool, commit func(stream.CheckpointID) error) error
@@ -36,6 +36,6 @@ func (h *readerHead[T]) pollPaced(in Instrument) (bool, time.Duration, error) {
 		size = min(size, max(allowed, h.needs))
 	}
 	progress, wait, err := h.poll(size)
-	in.AfterPoll(len(h.b.Values), h.state == readerPolling)
+	in.AfterPoll(len(h.b.Values))
 	return progress, wait, err
 }
