@@ -11,7 +11,7 @@ import (
 
 // loadInstrument instruments the program if `weir chaos` runs it.
 func (e *Env) loadInstrument() (err error) {
-	if e.lookup == nil || e.lookup(instrument.Env) == "" {
+	if os.Getenv(instrument.Env) == "" {
 		return nil
 	}
 	if e.instrument, err = instrument.New(e.Param(instrument.Env)); err != nil {
