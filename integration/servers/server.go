@@ -3,6 +3,7 @@ package servers
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -106,6 +107,15 @@ func Addresses(t testing.TB, n int) []string {
 	all, err := network.FreeAddresses(n)
 	if err != nil {
 		t.Fatal(err)
+	}
+	// A child of a parallel test may have inherited the socket that probed a port, and listens there
+	// until its exec. A connection to that socket is reset when the child closes it.
+	for _, address := range all {
+		if conn, err := net.Dial("tcp", address); err == nil {
+			conn.SetDeadline(time.Now().Add(10 * time.Second))
+			_, _ = conn.Read(make([]byte, 1))
+			conn.Close()
+		}
 	}
 	return all
 }
