@@ -137,7 +137,8 @@ func (a API) startRecovered(ctx context.Context, id job.ID, r api.StartRequest) 
 		return api.Submitted{}, err
 	}
 	request := lineage.Recovery{Lineage: m.Lineage, Again: r.Recovery.Again, From: objstore.Parent(r.Recovery.Folder)}
-	if recovery.IsDrill(r.Settings[config.Name.Key]) {
+	request.Elsewhere = []*metapb.Publication{{JobId: m.Job.JobId, RunId: m.Job.RunId, Elsewhere: true, Held: m.State == ""}}
+	if job.IsDrill(r.Settings[config.Name.Key]) {
 		// The drills of a lineage are a lineage of their own, so only one runs at a time.
 		request.Lineage, request.Again = lineage.DerivedID(m.Lineage, "drill"), true
 	}
@@ -162,7 +163,7 @@ func (a API) startRecovered(ctx context.Context, id job.ID, r api.StartRequest) 
 		return api.Submitted{}, err
 	}
 	request.Args = s.Plan.Args
-	request.Changed = !recovery.IsDrill(r.Settings[config.Name.Key]) && !slices.Equal(manifest.HidePasswords(s.Plan.Args), m.Args)
+	request.Changed = !job.IsDrill(r.Settings[config.Name.Key]) && !slices.Equal(manifest.HidePasswords(s.Plan.Args), m.Args)
 	chosen, err := submission.SettingsOf(a.m.cfg.Settings, s.Plan, s.Settings, a.m.cfg.Storage)
 	if err != nil {
 		return api.Submitted{}, fmt.Errorf("%w: %w", ErrRefused, err)
@@ -249,7 +250,7 @@ func (a API) recoveredSubmission(
 	if !slices.Equal(program.Args, m.Args) || len(r.Settings) > 0 {
 		delete(s.Settings, config.InstallRevision.Key)
 	}
-	if recovery.IsDrill(r.Settings[config.Name.Key]) {
+	if job.IsDrill(r.Settings[config.Name.Key]) {
 		delete(s.Settings, config.InstallName.Key)
 	}
 	return s, notes, err

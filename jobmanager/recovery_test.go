@@ -251,7 +251,7 @@ func TestDrill(t *testing.T) {
 		w.checkpoints(2)
 		w.loseHAStore(filepath.Join(w.dir, "second"))
 		for range 2 {
-			id := w.recovered(first, map[string]string{"pipeline.name": recovery.DrillPrefix + "orders"}, "drill")
+			id := w.recovered(first, map[string]string{"pipeline.name": job.DrillPrefix + "orders"}, "drill")
 			must(0, w.manager.Cancel(ctx, id))(t)
 			must(w.manager.Wait(ctx, id))(t)
 		}

@@ -93,6 +93,18 @@ type Runtime struct {
 	// Reload has the uids in the job's setting execution.state-recovery.reload. Such a source begins
 	// to load its table again if the job is restored and the source is not; see SourceContext.Restored.
 	Reload []string
+	// OnCopy is set if the attempt restores a snapshot that was taken at another site, as after weir
+	// recover. Input and output may then be copies, at other locations, and behind or ahead of the
+	// snapshot. It is not set in attempts that restore the job's own checkpoints.
+	OnCopy bool
+	// Drill is set in every attempt of a drill, while the original job may still run. A connector must
+	// not change anything that the original uses. With OnCopy, a sink drops the results in its restored
+	// state, and neither commits nor aborts them.
+	Drill bool
+	// Predecessors has the job ids and run ids of the jobs that a recovery replaces. They no longer run.
+	// Once a sink has committed the transactions in its restored state, it aborts their other ones. It is
+	// empty without OnCopy, and in a drill.
+	Predecessors []string
 	// Monitor receives the calls of Warn and Waiting; nil: warnings are only logged.
 	Monitor Monitor
 	// Origin returns the position in the source of the records that are being emitted: the

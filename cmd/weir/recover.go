@@ -17,6 +17,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/internal/recovery"
 	"github.com/weirstream/weir/jobmanager/lineage"
@@ -86,7 +87,7 @@ func (f recoverFlags) check() error {
 	case !f.start && (f.again || f.args != nil || len(f.settings) > 0):
 		return usage("--again, -D, -p and arguments of the program need --start")
 	case f.drill && f.settings[config.Name.Key] != "":
-		return usage("a drill is called " + recovery.DrillPrefix + "NAME, so -D " + config.Name.Key + " does not apply")
+		return usage("a drill is called " + job.DrillPrefix + "NAME, so -D " + config.Name.Key + " does not apply")
 	case f.args != nil && len(f.names) != 1:
 		return usage("arguments after -- are for one program: name its lineage after PATH")
 	}
@@ -325,7 +326,7 @@ func (c *cli) startLineage(ctx context.Context, cl *client.Client, root string, 
 	}()
 	request.Settings, request.Recovery.Again = f.settings, f.again
 	if f.drill {
-		request.Settings = map[string]string{config.Name.Key: recovery.DrillPrefix + r.Name}
+		request.Settings = map[string]string{config.Name.Key: job.DrillPrefix + r.Name}
 		maps.Copy(request.Settings, f.settings)
 	}
 	submitted, err := cl.Start(ctx, id, request)

@@ -116,6 +116,9 @@ var (
 	Reload = stringKey("execution.state-recovery.reload", "", Job,
 		"The uids of sources, separated by commas, that load their tables again instead of continuing from the job's first snapshot. "+
 			"Rows that were deleted meanwhile are then deleted. It holds for one start.")
+	OnCopy = enumKey("execution.state-recovery.on-copy", []string{"false", "true"}, nil, Job,
+		"Whether the job's input and output may be copies of those that its first snapshot was taken with. "+
+			"It holds for one start, and weir recover implies it.")
 
 	// Set by `weir upgrade --install`.
 
@@ -396,4 +399,6 @@ var sections = []struct {
 
 // ForOneStart reports whether a setting is about the snapshot that a job starts from, so that the jobs
 // which continue that job do not inherit it.
-func ForOneStart(key string) bool { return key == AcceptLoss.Key || key == Reload.Key }
+func ForOneStart(key string) bool {
+	return key == AcceptLoss.Key || key == Reload.Key || key == OnCopy.Key
+}

@@ -18,6 +18,7 @@ type Hooks struct {
 	Flusher     operator.Flusher
 	Listener    operator.WatermarkListener
 	Resumer     operator.WatermarkResumer
+	Checker     TargetChecker
 	// End has EndOfInputStep, and EndOfInput as one step, in the order in which they are called.
 	End []func() (done bool, err error)
 
@@ -62,6 +63,7 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Flusher:     find[operator.Flusher](r, "Flush() error", riskResults),
 		Listener:    find[operator.WatermarkListener](r, "OnWatermark(at int64) error", riskResults),
 		Resumer:     find[operator.WatermarkResumer](r, "ResumeWatermark(at int64)", riskResults),
+		Checker:     find[TargetChecker](r, "CheckTarget() (lacks string, err error)", "weir recover can't check its target"),
 	}
 	h.End = findEnd(r)
 	h.Warnings = r.warnings()

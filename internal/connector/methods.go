@@ -73,6 +73,14 @@ type (
 	splitPauser   interface{ PauseSplits(paused []int32) }
 )
 
+// TargetChecker is a writer that compares its target with its restored state before a recovery. The
+// writer is subtask 0 of 1, has the operator state of all subtasks, and is neither opened nor closed.
+type TargetChecker interface {
+	// CheckTarget changes nothing. It says in one clause which results of the snapshot the target lacks
+	// and a restore can't publish, or returns "".
+	CheckTarget() (lacks string, err error)
+}
+
 // namesakes returns the types of the methods of t that have the name of an optional method. The names
 // are constants, because MethodByName with a variable makes the linker keep all exported methods.
 func namesakes(t reflect.Type) map[string]reflect.Type {
@@ -86,6 +94,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	add(t.MethodByName("Assigned"))
 	add(t.MethodByName("Backlog"))
 	add(t.MethodByName("Bounded"))
+	add(t.MethodByName("CheckTarget"))
 	add(t.MethodByName("Close"))
 	add(t.MethodByName("Commit"))
 	add(t.MethodByName("Connector"))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/stream"
@@ -26,7 +27,7 @@ func (r *Replica) describe(ctx context.Context) (all []*Lineage, err error) {
 			}
 		}
 		m := jobs[0].manifest
-		if IsDrill(m.Job.Name) {
+		if job.IsDrill(m.Job.Name) {
 			continue
 		}
 		l := &Lineage{ID: id, Name: cmp.Or(manifest.Setting(m, config.InstallName.Key), m.Job.Name), Job: m.Job.JobId, jobs: jobs}
@@ -155,7 +156,7 @@ func (r *Replica) addUnmentioned(ctx context.Context, all []*Lineage, mentioned 
 		if last.stops() {
 			l.State = api.StateFinished
 		}
-		if !IsDrill(l.Name) {
+		if !job.IsDrill(l.Name) {
 			found = append(found, l)
 		}
 	}

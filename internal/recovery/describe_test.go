@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -32,7 +33,7 @@ func hasNote(l *Lineage, text string) bool {
 
 func TestDrillIsNotListed(t *testing.T) {
 	s := newSite(t)
-	s.startOther("a", DrillPrefix+"orders")
+	s.startOther("a", job.DrillPrefix+"orders")
 	s.checkpoint(false)
 	s.savepoint()
 	for _, gone := range []string{"nothing", s.folder(0) + "/_job", "checkpoints"} {

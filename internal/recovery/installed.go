@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
@@ -37,7 +38,7 @@ func (r *Replica) Installed(ctx context.Context, name string, rec *metapb.JobRec
 		if err != nil {
 			return nil, err
 		}
-		if s == nil || IsDrill(s.meta.JobName) || j.manifest == nil && s.meta.JobName != rec.Name && s.meta.JobName != name {
+		if s == nil || job.IsDrill(s.meta.JobName) || j.manifest == nil && s.meta.JobName != rec.Name && s.meta.JobName != name {
 			continue
 		}
 		if left == nil || s.meta.TriggeredAtMs > left.newest.meta.TriggeredAtMs {

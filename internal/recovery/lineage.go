@@ -19,13 +19,6 @@ import (
 // StateUnknown is the state of a lineage of which the replica does not tell whether it was running.
 const StateUnknown = "UNKNOWN"
 
-// DrillPrefix begins the name of a job that weir recover --drill has started. The name is in the job's
-// manifest and in each of its snapshots, so they are recognized whichever of them a replica has.
-const DrillPrefix = "drill:"
-
-// IsDrill reports whether a job's name is that of a drill, whose state must never be taken for production's.
-func IsDrill(name string) bool { return strings.HasPrefix(name, DrillPrefix) }
-
 // Lineage is what a replica has of one lineage. Its JSON form is the output of weir recover.
 type Lineage struct {
 	ID   string `json:"id"`

@@ -189,6 +189,11 @@ func (m *Master) deploy(f jobcore.Deploy) {
 			JobId: string(m.id), Slots: uint32(slots[tm]),
 		}}})
 	}
+	onCopy := snapshot.Foreign && (m.accepted.OnCopy || m.settings.Setting(config.OnCopy.Key) == "true")
+	var predecessors []string
+	if onCopy {
+		predecessors = m.accepted.Predecessors
+	}
 	common := encodeCommon(&weirpb.Deploy{
 		Incarnation: uint64(f.Incarnation), Attempt: attemptPB(f.Attempt), Parallelism: jobcore.ParallelismOf(g),
 		Workers: m.locations(), StateIds: m.core.StateIDs().IDs, Secret: m.secret, ClusterId: m.o.ClusterID,
@@ -201,6 +206,7 @@ func (m *Master) deploy(f jobcore.Deploy) {
 		RunId:       m.accepted.RunId,
 		// The setting holds only for the snapshot that the job started from.
 		AcceptLoss: snapshot.Foreign && m.settings.Setting(config.AcceptLoss.Key) == "true",
+		OnCopy:     onCopy, Drill: job.IsDrill(m.accepted.Name), Predecessors: predecessors,
 	})
 	for _, tm := range slices.Sorted(maps.Keys(byTM)) {
 		d := &weirpb.Deploy{Subtasks: byTM[tm]}

@@ -22,6 +22,10 @@ type Recovery struct {
 	// Args has the arguments of the new job, and Changed is set if they differ from those in the replica.
 	Args    []string
 	Changed bool
+	// Elsewhere has what the replica shows of the lineage's jobs, oldest first.
+	Elsewhere []*metapb.Publication
+	// Losses has the warnings about results that the replica or the sinks' targets lack.
+	Losses []string
 }
 
 // mark notes the recovery in l, whose newest job it has started.
@@ -88,4 +92,21 @@ func (t Table) admitRecovery(r Request, ended map[job.ID]*ha.JobState) (Admissio
 	l := newLineage(r.Record)
 	l.Id = r.Recovery.Lineage
 	return Admission{Lineage: r.Recovery.mark(l), Record: r.Record}, nil
+}
+
+// Mark notes in the new job's record that it continues on a copy. r may be nil.
+func (r *Recovery) Mark(rec *metapb.JobRecord) {
+	if r == nil {
+		return
+	}
+	rec.OnCopy = true
+	if job.IsDrill(rec.Name) {
+		return
+	}
+	for _, p := range r.Elsewhere {
+		rec.Predecessors = append(rec.Predecessors, p.JobId)
+		if p.RunId != "" {
+			rec.Predecessors = append(rec.Predecessors, p.RunId)
+		}
+	}
 }

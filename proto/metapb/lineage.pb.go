@@ -598,10 +598,13 @@ type Publication struct {
 	CheckpointId  uint64                 `protobuf:"varint,7,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"`      // its newest checkpoint; 0 if it has completed none
 	CommittedAtMs int64                  `protobuf:"varint,8,opt,name=committed_at_ms,json=committedAtMs,proto3" json:"committed_at_ms,omitempty"` // when that was completed
 	// The job had a sink without two-phase commit, and may have written to it after that checkpoint.
-	WroteAhead    bool     `protobuf:"varint,9,opt,name=wrote_ahead,json=wroteAhead,proto3" json:"wrote_ahead,omitempty"`
-	Merged        uint32   `protobuf:"varint,10,opt,name=merged,proto3" json:"merged,omitempty"`                             // number of earlier jobs that this entry stands for too
-	Held          bool     `protobuf:"varint,11,opt,name=held,proto3" json:"held,omitempty"`                                 // as in JobResult: the job may have run on at the storage folder's earlier location
-	LostDeletes   []string `protobuf:"bytes,12,rep,name=lost_deletes,json=lostDeletes,proto3" json:"lost_deletes,omitempty"` // as in JobResult
+	WroteAhead  bool     `protobuf:"varint,9,opt,name=wrote_ahead,json=wroteAhead,proto3" json:"wrote_ahead,omitempty"`
+	Merged      uint32   `protobuf:"varint,10,opt,name=merged,proto3" json:"merged,omitempty"`                             // number of earlier jobs that this entry stands for too
+	Held        bool     `protobuf:"varint,11,opt,name=held,proto3" json:"held,omitempty"`                                 // as in JobResult: the job may have run on at the storage folder's earlier location
+	LostDeletes []string `protobuf:"bytes,12,rep,name=lost_deletes,json=lostDeletes,proto3" json:"lost_deletes,omitempty"` // as in JobResult
+	RunId       string   `protobuf:"bytes,13,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`                   // as in JobRecord
+	// The job has run on another cluster. With held, the replica has not shown its end.
+	Elsewhere     bool `protobuf:"varint,14,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +721,20 @@ func (x *Publication) GetLostDeletes() []string {
 		return x.LostDeletes
 	}
 	return nil
+}
+
+func (x *Publication) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *Publication) GetElsewhere() bool {
+	if x != nil {
+		return x.Elsewhere
+	}
+	return false
 }
 
 // Upgrade replaces the newest job of a lineage with a job that runs another program.
@@ -1082,7 +1099,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\n" +
 	"STATE_KEPT\x10\x02\x12\x11\n" +
 	"\rSTATE_EXPIRED\x10\x03\x12\x10\n" +
-	"\fSTATE_FAILED\x10\x04\"\x92\x03\n" +
+	"\fSTATE_FAILED\x10\x04\"\xc7\x03\n" +
 	"\vPublication\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x19\n" +
 	"\bjob_name\x18\x02 \x01(\tR\ajobName\x12\x1f\n" +
@@ -1098,7 +1115,9 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\x06merged\x18\n" +
 	" \x01(\rR\x06merged\x12\x12\n" +
 	"\x04held\x18\v \x01(\bR\x04held\x12!\n" +
-	"\flost_deletes\x18\f \x03(\tR\vlostDeletes\"\xca\a\n" +
+	"\flost_deletes\x18\f \x03(\tR\vlostDeletes\x12\x15\n" +
+	"\x06run_id\x18\r \x01(\tR\x05runId\x12\x1c\n" +
+	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xca\a\n" +
 	"\aUpgrade\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x12\x16\n" +

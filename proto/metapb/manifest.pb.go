@@ -29,19 +29,22 @@ type Manifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job's id, name, binary, settings, parallelism and the snapshot that it started from. It has no
 	// plan, because the program makes that again.
-	Job            *JobRecord `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Lineage        string     `protobuf:"bytes,2,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	EarlierJobs    []string   `protobuf:"bytes,3,rep,name=earlier_jobs,json=earlierJobs,proto3" json:"earlier_jobs,omitempty"` // of the lineage, oldest first, as far as the cluster knew them
-	Args           []string   `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`
-	ArgsWithheld   bool       `protobuf:"varint,5,opt,name=args_withheld,json=argsWithheld,proto3" json:"args_withheld,omitempty"` // passwords in args are replaced with ***
-	Params         []string   `protobuf:"bytes,6,rep,name=params,proto3" json:"params,omitempty"`                                  // names of the variables of Env.Param that were set; values are not stored
-	EmptyParams    []string   `protobuf:"bytes,7,rep,name=empty_params,json=emptyParams,proto3" json:"empty_params,omitempty"`     // names of those that were not
-	Sinks          []string   `protobuf:"bytes,8,rep,name=sinks,proto3" json:"sinks,omitempty"`                                    // uids
-	Skips          []*Skip    `protobuf:"bytes,9,rep,name=skips,proto3" json:"skips,omitempty"`                                    // of the lineage, without users' data
-	State          string     `protobuf:"bytes,10,opt,name=state,proto3" json:"state,omitempty"`                                   // the job's terminal state; empty while it runs
-	EndedAtMs      int64      `protobuf:"varint,11,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
-	LastCheckpoint uint64     `protobuf:"varint,12,opt,name=last_checkpoint,json=lastCheckpoint,proto3" json:"last_checkpoint,omitempty"` // the newest one that the ended job has kept, or 0
-	Successor      string     `protobuf:"bytes,13,opt,name=successor,proto3" json:"successor,omitempty"`                                  // the job for which an upgrade has ended this one
+	Job            *JobRecord     `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Lineage        string         `protobuf:"bytes,2,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	EarlierJobs    []string       `protobuf:"bytes,3,rep,name=earlier_jobs,json=earlierJobs,proto3" json:"earlier_jobs,omitempty"` // of the lineage, oldest first, as far as the cluster knew them
+	Args           []string       `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`
+	ArgsWithheld   bool           `protobuf:"varint,5,opt,name=args_withheld,json=argsWithheld,proto3" json:"args_withheld,omitempty"` // passwords in args are replaced with ***
+	Params         []string       `protobuf:"bytes,6,rep,name=params,proto3" json:"params,omitempty"`                                  // names of the variables of Env.Param that were set; values are not stored
+	EmptyParams    []string       `protobuf:"bytes,7,rep,name=empty_params,json=emptyParams,proto3" json:"empty_params,omitempty"`     // names of those that were not
+	Sinks          []string       `protobuf:"bytes,8,rep,name=sinks,proto3" json:"sinks,omitempty"`                                    // uids
+	Skips          []*Skip        `protobuf:"bytes,9,rep,name=skips,proto3" json:"skips,omitempty"`                                    // of the lineage, without users' data
+	State          string         `protobuf:"bytes,10,opt,name=state,proto3" json:"state,omitempty"`                                   // the job's terminal state; empty while it runs
+	EndedAtMs      int64          `protobuf:"varint,11,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	LastCheckpoint uint64         `protobuf:"varint,12,opt,name=last_checkpoint,json=lastCheckpoint,proto3" json:"last_checkpoint,omitempty"` // the newest one that the ended job has kept, or 0
+	Successor      string         `protobuf:"bytes,13,opt,name=successor,proto3" json:"successor,omitempty"`                                  // the job for which an upgrade has ended this one
+	Published      []*Publication `protobuf:"bytes,14,rep,name=published,proto3" json:"published,omitempty"`                                  // of the lineage's earlier jobs, also at other sites
+	OnTrial        bool           `protobuf:"varint,15,opt,name=on_trial,json=onTrial,proto3" json:"on_trial,omitempty"`                      // an upgrade has started the job, and may still roll it back
+	ImmediateSinks []string       `protobuf:"bytes,16,rep,name=immediate_sinks,json=immediateSinks,proto3" json:"immediate_sinks,omitempty"`  // those in sinks without two-phase commit
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -167,11 +170,32 @@ func (x *Manifest) GetSuccessor() string {
 	return ""
 }
 
+func (x *Manifest) GetPublished() []*Publication {
+	if x != nil {
+		return x.Published
+	}
+	return nil
+}
+
+func (x *Manifest) GetOnTrial() bool {
+	if x != nil {
+		return x.OnTrial
+	}
+	return false
+}
+
+func (x *Manifest) GetImmediateSinks() []string {
+	if x != nil {
+		return x.ImmediateSinks
+	}
+	return nil
+}
+
 var File_proto_metapb_manifest_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_manifest_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/metapb/manifest.proto\x12\fweir.meta.v1\x1a\x17proto/metapb/meta.proto\x1a\x18proto/metapb/skips.proto\"\xa3\x03\n" +
+	"\x1bproto/metapb/manifest.proto\x12\fweir.meta.v1\x1a\x1aproto/metapb/lineage.proto\x1a\x17proto/metapb/meta.proto\x1a\x18proto/metapb/skips.proto\"\xa0\x04\n" +
 	"\bManifest\x12)\n" +
 	"\x03job\x18\x01 \x01(\v2\x17.weir.meta.v1.JobRecordR\x03job\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\tR\alineage\x12!\n" +
@@ -186,7 +210,10 @@ const file_proto_metapb_manifest_proto_rawDesc = "" +
 	" \x01(\tR\x05state\x12\x1e\n" +
 	"\vended_at_ms\x18\v \x01(\x03R\tendedAtMs\x12'\n" +
 	"\x0flast_checkpoint\x18\f \x01(\x04R\x0elastCheckpoint\x12\x1c\n" +
-	"\tsuccessor\x18\r \x01(\tR\tsuccessorB)Z'github.com/weirstream/weir/proto/metapbb\x06proto3"
+	"\tsuccessor\x18\r \x01(\tR\tsuccessor\x127\n" +
+	"\tpublished\x18\x0e \x03(\v2\x19.weir.meta.v1.PublicationR\tpublished\x12\x19\n" +
+	"\bon_trial\x18\x0f \x01(\bR\aonTrial\x12'\n" +
+	"\x0fimmediate_sinks\x18\x10 \x03(\tR\x0eimmediateSinksB)Z'github.com/weirstream/weir/proto/metapbb\x06proto3"
 
 var (
 	file_proto_metapb_manifest_proto_rawDescOnce sync.Once
@@ -202,18 +229,20 @@ func file_proto_metapb_manifest_proto_rawDescGZIP() []byte {
 
 var file_proto_metapb_manifest_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
 var file_proto_metapb_manifest_proto_goTypes = []any{
-	(*Manifest)(nil),  // 0: weir.meta.v1.Manifest
-	(*JobRecord)(nil), // 1: weir.meta.v1.JobRecord
-	(*Skip)(nil),      // 2: weir.meta.v1.Skip
+	(*Manifest)(nil),    // 0: weir.meta.v1.Manifest
+	(*JobRecord)(nil),   // 1: weir.meta.v1.JobRecord
+	(*Skip)(nil),        // 2: weir.meta.v1.Skip
+	(*Publication)(nil), // 3: weir.meta.v1.Publication
 }
 var file_proto_metapb_manifest_proto_depIdxs = []int32{
 	1, // 0: weir.meta.v1.Manifest.job:type_name -> weir.meta.v1.JobRecord
 	2, // 1: weir.meta.v1.Manifest.skips:type_name -> weir.meta.v1.Skip
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 2: weir.meta.v1.Manifest.published:type_name -> weir.meta.v1.Publication
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_manifest_proto_init() }
@@ -221,6 +250,7 @@ func file_proto_metapb_manifest_proto_init() {
 	if File_proto_metapb_manifest_proto != nil {
 		return
 	}
+	file_proto_metapb_lineage_proto_init()
 	file_proto_metapb_meta_proto_init()
 	file_proto_metapb_skips_proto_init()
 	type x struct{}

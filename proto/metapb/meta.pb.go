@@ -2445,6 +2445,9 @@ type JobRecord struct {
 	// Tells the user which published results the job repeats or drops; empty if there are none.
 	RepeatWarning string   `protobuf:"bytes,41,opt,name=repeat_warning,json=repeatWarning,proto3" json:"repeat_warning,omitempty"`
 	RepeatedJobs  []string `protobuf:"bytes,160,rep,name=repeated_jobs,json=repeatedJobs,proto3" json:"repeated_jobs,omitempty"` // of a submitted job: the ids that repeat_warning names
+	// The snapshot at restore_from was taken at another site; see operator.Runtime.OnCopy.
+	OnCopy        bool     `protobuf:"varint,170,opt,name=on_copy,json=onCopy,proto3" json:"on_copy,omitempty"`
+	Predecessors  []string `protobuf:"bytes,171,rep,name=predecessors,proto3" json:"predecessors,omitempty"` // see operator.Runtime.Predecessors
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2629,6 +2632,20 @@ func (x *JobRecord) GetRepeatWarning() string {
 func (x *JobRecord) GetRepeatedJobs() []string {
 	if x != nil {
 		return x.RepeatedJobs
+	}
+	return nil
+}
+
+func (x *JobRecord) GetOnCopy() bool {
+	if x != nil {
+		return x.OnCopy
+	}
+	return false
+}
+
+func (x *JobRecord) GetPredecessors() []string {
+	if x != nil {
+		return x.Predecessors
 	}
 	return nil
 }
@@ -5352,7 +5369,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xfc\x06\n" +
+	"\x05value\"\xbb\a\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -5378,7 +5395,9 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x06run_id\x18\x16 \x01(\tR\x05runId\x12@\n" +
 	"\rrestore_point\x18( \x01(\v2\x1b.weir.meta.v1.SnapshotPointR\frestorePoint\x12%\n" +
 	"\x0erepeat_warning\x18) \x01(\tR\rrepeatWarning\x12$\n" +
-	"\rrepeated_jobs\x18\xa0\x01 \x03(\tR\frepeatedJobsJ\x04\b\b\x10\t\"\xe1\x01\n" +
+	"\rrepeated_jobs\x18\xa0\x01 \x03(\tR\frepeatedJobs\x12\x18\n" +
+	"\aon_copy\x18\xaa\x01 \x01(\bR\x06onCopy\x12#\n" +
+	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessorsJ\x04\b\b\x10\t\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +

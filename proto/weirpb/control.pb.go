@@ -139,7 +139,7 @@ func (x SubtaskStatus_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SubtaskStatus_State.Descriptor instead.
 func (SubtaskStatus_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54, 0}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type FetchObjectRequest struct {
@@ -1191,8 +1191,9 @@ type MakePlan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	BinarySha256  []byte                 `protobuf:"bytes,1,opt,name=binary_sha256,json=binarySha256,proto3" json:"binary_sha256,omitempty"`
 	Args          []string               `protobuf:"bytes,2,rep,name=args,proto3" json:"args,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`     // the program's name, for messages
-	Params        []*metapb.Setting      `protobuf:"bytes,4,rep,name=params,proto3" json:"params,omitempty"` // environment variables that an earlier program of the job has read
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`                                     // the program's name, for messages
+	Params        []*metapb.Setting      `protobuf:"bytes,4,rep,name=params,proto3" json:"params,omitempty"`                                 // environment variables that an earlier program of the job has read
+	CheckTargets  *CheckTargets          `protobuf:"bytes,5,opt,name=check_targets,json=checkTargets,proto3" json:"check_targets,omitempty"` // if set, the response has target_checks too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1256,136 @@ func (x *MakePlan) GetParams() []*metapb.Setting {
 	return nil
 }
 
+func (x *MakePlan) GetCheckTargets() *CheckTargets {
+	if x != nil {
+		return x.CheckTargets
+	}
+	return nil
+}
+
+// CheckTargets asks the sinks of a program whether their targets have what snapshots have published.
+type CheckTargets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Newest first. The check ends with the first snapshot that all sinks agree with.
+	Snapshots     []string          `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	Config        []*metapb.Setting `protobuf:"bytes,2,rep,name=config,proto3" json:"config,omitempty"` // as in StartWorker
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTargets) Reset() {
+	*x = CheckTargets{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTargets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTargets) ProtoMessage() {}
+
+func (x *CheckTargets) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTargets.ProtoReflect.Descriptor instead.
+func (*CheckTargets) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *CheckTargets) GetSnapshots() []string {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *CheckTargets) GetConfig() []*metapb.Setting {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
+// TargetCheck is the answer of one sink for one snapshot.
+type TargetCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot      string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Uid           string                 `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	Lacks         string                 `protobuf:"bytes,3,opt,name=lacks,proto3" json:"lacks,omitempty"`     // what the target lacks; empty if the sink agrees with the snapshot
+	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the sink can't tell
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TargetCheck) Reset() {
+	*x = TargetCheck{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TargetCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TargetCheck) ProtoMessage() {}
+
+func (x *TargetCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TargetCheck.ProtoReflect.Descriptor instead.
+func (*TargetCheck) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TargetCheck) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *TargetCheck) GetUid() string {
+	if x != nil {
+		return x.Uid
+	}
+	return ""
+}
+
+func (x *TargetCheck) GetLacks() string {
+	if x != nil {
+		return x.Lacks
+	}
+	return ""
+}
+
+func (x *TargetCheck) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // ProgramPlan is the plan of a program, or the reason why the program made none. If the Ask itself
 // fails, another TaskManager may be tried.
 type ProgramPlan struct {
@@ -1263,13 +1394,14 @@ type ProgramPlan struct {
 	Problem       []string               `protobuf:"bytes,2,rep,name=problem,proto3" json:"problem,omitempty"` // lines of the error message
 	Code          string                 `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`       // stable error code of the problem
 	Hints         []string               `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`
+	TargetChecks  []*TargetCheck         `protobuf:"bytes,5,rep,name=target_checks,json=targetChecks,proto3" json:"target_checks,omitempty"` // of the sinks that can check their targets
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProgramPlan) Reset() {
 	*x = ProgramPlan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	mi := &file_proto_weirpb_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1413,7 @@ func (x *ProgramPlan) String() string {
 func (*ProgramPlan) ProtoMessage() {}
 
 func (x *ProgramPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[17]
+	mi := &file_proto_weirpb_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1426,7 @@ func (x *ProgramPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramPlan.ProtoReflect.Descriptor instead.
 func (*ProgramPlan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{17}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProgramPlan) GetPlan() []byte {
@@ -1325,6 +1457,13 @@ func (x *ProgramPlan) GetHints() []string {
 	return nil
 }
 
+func (x *ProgramPlan) GetTargetChecks() []*TargetCheck {
+	if x != nil {
+		return x.TargetChecks
+	}
+	return nil
+}
+
 type FromTaskManager struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Message:
@@ -1341,7 +1480,7 @@ type FromTaskManager struct {
 
 func (x *FromTaskManager) Reset() {
 	*x = FromTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	mi := &file_proto_weirpb_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1492,7 @@ func (x *FromTaskManager) String() string {
 func (*FromTaskManager) ProtoMessage() {}
 
 func (x *FromTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[18]
+	mi := &file_proto_weirpb_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1505,7 @@ func (x *FromTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromTaskManager.ProtoReflect.Descriptor instead.
 func (*FromTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{18}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FromTaskManager) GetMessage() isFromTaskManager_Message {
@@ -1486,7 +1625,7 @@ type RegisterTaskManager struct {
 
 func (x *RegisterTaskManager) Reset() {
 	*x = RegisterTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[19]
+	mi := &file_proto_weirpb_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1637,7 @@ func (x *RegisterTaskManager) String() string {
 func (*RegisterTaskManager) ProtoMessage() {}
 
 func (x *RegisterTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[19]
+	mi := &file_proto_weirpb_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1650,7 @@ func (x *RegisterTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterTaskManager.ProtoReflect.Descriptor instead.
 func (*RegisterTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{19}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RegisterTaskManager) GetProtocolVersion() uint32 {
@@ -1674,7 +1813,7 @@ type RunningWorker struct {
 
 func (x *RunningWorker) Reset() {
 	*x = RunningWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[20]
+	mi := &file_proto_weirpb_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1825,7 @@ func (x *RunningWorker) String() string {
 func (*RunningWorker) ProtoMessage() {}
 
 func (x *RunningWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[20]
+	mi := &file_proto_weirpb_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1838,7 @@ func (x *RunningWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningWorker.ProtoReflect.Descriptor instead.
 func (*RunningWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{20}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RunningWorker) GetJobId() string {
@@ -1805,7 +1944,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[21]
+	mi := &file_proto_weirpb_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +1956,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[21]
+	mi := &file_proto_weirpb_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +1969,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{21}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Heartbeat) GetRefused() uint64 {
@@ -1913,7 +2052,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[22]
+	mi := &file_proto_weirpb_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +2064,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[22]
+	mi := &file_proto_weirpb_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +2077,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{22}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Process) GetCpuNs() uint64 {
@@ -2089,7 +2228,7 @@ type WorkerStarted struct {
 
 func (x *WorkerStarted) Reset() {
 	*x = WorkerStarted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[23]
+	mi := &file_proto_weirpb_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2240,7 @@ func (x *WorkerStarted) String() string {
 func (*WorkerStarted) ProtoMessage() {}
 
 func (x *WorkerStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[23]
+	mi := &file_proto_weirpb_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2253,7 @@ func (x *WorkerStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerStarted.ProtoReflect.Descriptor instead.
 func (*WorkerStarted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{23}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WorkerStarted) GetJobId() string {
@@ -2189,7 +2328,7 @@ type WorkerExited struct {
 
 func (x *WorkerExited) Reset() {
 	*x = WorkerExited{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[24]
+	mi := &file_proto_weirpb_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2340,7 @@ func (x *WorkerExited) String() string {
 func (*WorkerExited) ProtoMessage() {}
 
 func (x *WorkerExited) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[24]
+	mi := &file_proto_weirpb_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2353,7 @@ func (x *WorkerExited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerExited.ProtoReflect.Descriptor instead.
 func (*WorkerExited) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{24}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WorkerExited) GetJobId() string {
@@ -2316,7 +2455,7 @@ type ToTaskManager struct {
 
 func (x *ToTaskManager) Reset() {
 	*x = ToTaskManager{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[25]
+	mi := &file_proto_weirpb_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2467,7 @@ func (x *ToTaskManager) String() string {
 func (*ToTaskManager) ProtoMessage() {}
 
 func (x *ToTaskManager) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[25]
+	mi := &file_proto_weirpb_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2480,7 @@ func (x *ToTaskManager) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToTaskManager.ProtoReflect.Descriptor instead.
 func (*ToTaskManager) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{25}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ToTaskManager) GetLeaderEpoch() uint64 {
@@ -2524,7 +2663,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[26]
+	mi := &file_proto_weirpb_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2675,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[26]
+	mi := &file_proto_weirpb_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2688,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{26}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Registered) GetClusterIncarnation() string {
@@ -2591,7 +2730,7 @@ type DrainStatus struct {
 
 func (x *DrainStatus) Reset() {
 	*x = DrainStatus{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[27]
+	mi := &file_proto_weirpb_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2603,7 +2742,7 @@ func (x *DrainStatus) String() string {
 func (*DrainStatus) ProtoMessage() {}
 
 func (x *DrainStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[27]
+	mi := &file_proto_weirpb_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2616,7 +2755,7 @@ func (x *DrainStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainStatus.ProtoReflect.Descriptor instead.
 func (*DrainStatus) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{27}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DrainStatus) GetDrained() bool {
@@ -2643,7 +2782,7 @@ type RegistrationRefused struct {
 
 func (x *RegistrationRefused) Reset() {
 	*x = RegistrationRefused{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[28]
+	mi := &file_proto_weirpb_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2794,7 @@ func (x *RegistrationRefused) String() string {
 func (*RegistrationRefused) ProtoMessage() {}
 
 func (x *RegistrationRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[28]
+	mi := &file_proto_weirpb_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2807,7 @@ func (x *RegistrationRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistrationRefused.ProtoReflect.Descriptor instead.
 func (*RegistrationRefused) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{28}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RegistrationRefused) GetReason() string {
@@ -2707,7 +2846,7 @@ type StartWorker struct {
 
 func (x *StartWorker) Reset() {
 	*x = StartWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[29]
+	mi := &file_proto_weirpb_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +2858,7 @@ func (x *StartWorker) String() string {
 func (*StartWorker) ProtoMessage() {}
 
 func (x *StartWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[29]
+	mi := &file_proto_weirpb_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +2871,7 @@ func (x *StartWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartWorker.ProtoReflect.Descriptor instead.
 func (*StartWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{29}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StartWorker) GetJobId() string {
@@ -2831,7 +2970,7 @@ type WorkerSlots struct {
 
 func (x *WorkerSlots) Reset() {
 	*x = WorkerSlots{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[30]
+	mi := &file_proto_weirpb_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2982,7 @@ func (x *WorkerSlots) String() string {
 func (*WorkerSlots) ProtoMessage() {}
 
 func (x *WorkerSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[30]
+	mi := &file_proto_weirpb_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2995,7 @@ func (x *WorkerSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerSlots.ProtoReflect.Descriptor instead.
 func (*WorkerSlots) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{30}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WorkerSlots) GetJobId() string {
@@ -2884,7 +3023,7 @@ type FetchBinary struct {
 
 func (x *FetchBinary) Reset() {
 	*x = FetchBinary{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[31]
+	mi := &file_proto_weirpb_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3035,7 @@ func (x *FetchBinary) String() string {
 func (*FetchBinary) ProtoMessage() {}
 
 func (x *FetchBinary) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[31]
+	mi := &file_proto_weirpb_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3048,7 @@ func (x *FetchBinary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBinary.ProtoReflect.Descriptor instead.
 func (*FetchBinary) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{31}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FetchBinary) GetSha256() []byte {
@@ -2931,7 +3070,7 @@ type StopWorker struct {
 
 func (x *StopWorker) Reset() {
 	*x = StopWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[32]
+	mi := &file_proto_weirpb_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3082,7 @@ func (x *StopWorker) String() string {
 func (*StopWorker) ProtoMessage() {}
 
 func (x *StopWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[32]
+	mi := &file_proto_weirpb_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3095,7 @@ func (x *StopWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopWorker.ProtoReflect.Descriptor instead.
 func (*StopWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{32}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StopWorker) GetJobId() string {
@@ -3001,7 +3140,7 @@ type FromWorker struct {
 
 func (x *FromWorker) Reset() {
 	*x = FromWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[33]
+	mi := &file_proto_weirpb_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3152,7 @@ func (x *FromWorker) String() string {
 func (*FromWorker) ProtoMessage() {}
 
 func (x *FromWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[33]
+	mi := &file_proto_weirpb_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3165,7 @@ func (x *FromWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromWorker.ProtoReflect.Descriptor instead.
 func (*FromWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{33}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FromWorker) GetMessage() isFromWorker_Message {
@@ -3106,7 +3245,7 @@ type AttachWorker struct {
 
 func (x *AttachWorker) Reset() {
 	*x = AttachWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[34]
+	mi := &file_proto_weirpb_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3257,7 @@ func (x *AttachWorker) String() string {
 func (*AttachWorker) ProtoMessage() {}
 
 func (x *AttachWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[34]
+	mi := &file_proto_weirpb_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3270,7 @@ func (x *AttachWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachWorker.ProtoReflect.Descriptor instead.
 func (*AttachWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{34}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AttachWorker) GetProtocolVersion() uint32 {
@@ -3243,7 +3382,7 @@ type ToWorker struct {
 
 func (x *ToWorker) Reset() {
 	*x = ToWorker{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[35]
+	mi := &file_proto_weirpb_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3394,7 @@ func (x *ToWorker) String() string {
 func (*ToWorker) ProtoMessage() {}
 
 func (x *ToWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[35]
+	mi := &file_proto_weirpb_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3407,7 @@ func (x *ToWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToWorker.ProtoReflect.Descriptor instead.
 func (*ToWorker) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{35}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ToWorker) GetLeaderEpoch() uint64 {
@@ -3394,7 +3533,7 @@ type WorkerAccepted struct {
 
 func (x *WorkerAccepted) Reset() {
 	*x = WorkerAccepted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[36]
+	mi := &file_proto_weirpb_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3406,7 +3545,7 @@ func (x *WorkerAccepted) String() string {
 func (*WorkerAccepted) ProtoMessage() {}
 
 func (x *WorkerAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[36]
+	mi := &file_proto_weirpb_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3419,7 +3558,7 @@ func (x *WorkerAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerAccepted.ProtoReflect.Descriptor instead.
 func (*WorkerAccepted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{36}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WorkerAccepted) GetStart() *StartWorker {
@@ -3467,7 +3606,7 @@ type WorkerMemory struct {
 
 func (x *WorkerMemory) Reset() {
 	*x = WorkerMemory{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[37]
+	mi := &file_proto_weirpb_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3618,7 @@ func (x *WorkerMemory) String() string {
 func (*WorkerMemory) ProtoMessage() {}
 
 func (x *WorkerMemory) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[37]
+	mi := &file_proto_weirpb_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3631,7 @@ func (x *WorkerMemory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerMemory.ProtoReflect.Descriptor instead.
 func (*WorkerMemory) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{37}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WorkerMemory) GetMemoryBytes() uint64 {
@@ -3510,7 +3649,7 @@ type LeaderLost struct {
 
 func (x *LeaderLost) Reset() {
 	*x = LeaderLost{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[38]
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3661,7 @@ func (x *LeaderLost) String() string {
 func (*LeaderLost) ProtoMessage() {}
 
 func (x *LeaderLost) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[38]
+	mi := &file_proto_weirpb_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3674,7 @@ func (x *LeaderLost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderLost.ProtoReflect.Descriptor instead.
 func (*LeaderLost) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{38}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
 }
 
 type ToSubtasks struct {
@@ -3563,7 +3702,7 @@ type ToSubtasks struct {
 
 func (x *ToSubtasks) Reset() {
 	*x = ToSubtasks{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[39]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3714,7 @@ func (x *ToSubtasks) String() string {
 func (*ToSubtasks) ProtoMessage() {}
 
 func (x *ToSubtasks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[39]
+	mi := &file_proto_weirpb_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3727,7 @@ func (x *ToSubtasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToSubtasks.ProtoReflect.Descriptor instead.
 func (*ToSubtasks) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{39}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ToSubtasks) GetJobId() string {
@@ -3817,7 +3956,7 @@ type WorkerPaused struct {
 
 func (x *WorkerPaused) Reset() {
 	*x = WorkerPaused{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3829,7 +3968,7 @@ func (x *WorkerPaused) String() string {
 func (*WorkerPaused) ProtoMessage() {}
 
 func (x *WorkerPaused) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[40]
+	mi := &file_proto_weirpb_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3842,7 +3981,7 @@ func (x *WorkerPaused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPaused.ProtoReflect.Descriptor instead.
 func (*WorkerPaused) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{40}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WorkerPaused) GetWorkerId() uint64 {
@@ -3876,7 +4015,7 @@ type FromSubtasks struct {
 
 func (x *FromSubtasks) Reset() {
 	*x = FromSubtasks{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +4027,7 @@ func (x *FromSubtasks) String() string {
 func (*FromSubtasks) ProtoMessage() {}
 
 func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[41]
+	mi := &file_proto_weirpb_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +4040,7 @@ func (x *FromSubtasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromSubtasks.ProtoReflect.Descriptor instead.
 func (*FromSubtasks) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{41}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FromSubtasks) GetJobId() string {
@@ -4104,7 +4243,7 @@ type SubtaskRef struct {
 
 func (x *SubtaskRef) Reset() {
 	*x = SubtaskRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4255,7 @@ func (x *SubtaskRef) String() string {
 func (*SubtaskRef) ProtoMessage() {}
 
 func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[42]
+	mi := &file_proto_weirpb_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4268,7 @@ func (x *SubtaskRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskRef.ProtoReflect.Descriptor instead.
 func (*SubtaskRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{42}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SubtaskRef) GetVertex() uint32 {
@@ -4156,7 +4295,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4307,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[43]
+	mi := &file_proto_weirpb_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4320,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{43}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Attempt) GetEpoch() uint64 {
@@ -4224,14 +4363,18 @@ type Deploy struct {
 	RunId       string  `protobuf:"bytes,42,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`                    // JobRecord.run_id
 	// Set if the restored snapshot is the one that the job was started from, and the job has the
 	// setting execution.state-recovery.accept-loss.
-	AcceptLoss    bool `protobuf:"varint,43,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	AcceptLoss bool `protobuf:"varint,43,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// The fields of operator.Runtime with the same names.
+	OnCopy        bool     `protobuf:"varint,45,opt,name=on_copy,json=onCopy,proto3" json:"on_copy,omitempty"`
+	Drill         bool     `protobuf:"varint,46,opt,name=drill,proto3" json:"drill,omitempty"`
+	Predecessors  []string `protobuf:"bytes,47,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Deploy) Reset() {
 	*x = Deploy{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4243,7 +4386,7 @@ func (x *Deploy) String() string {
 func (*Deploy) ProtoMessage() {}
 
 func (x *Deploy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[44]
+	mi := &file_proto_weirpb_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4256,7 +4399,7 @@ func (x *Deploy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deploy.ProtoReflect.Descriptor instead.
 func (*Deploy) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{44}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Deploy) GetIncarnation() uint64 {
@@ -4385,6 +4528,27 @@ func (x *Deploy) GetAcceptLoss() bool {
 	return false
 }
 
+func (x *Deploy) GetOnCopy() bool {
+	if x != nil {
+		return x.OnCopy
+	}
+	return false
+}
+
+func (x *Deploy) GetDrill() bool {
+	if x != nil {
+		return x.Drill
+	}
+	return false
+}
+
+func (x *Deploy) GetPredecessors() []string {
+	if x != nil {
+		return x.Predecessors
+	}
+	return nil
+}
+
 // Replay makes subtasks find the record that they fail at, and drop records.
 type Replay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4404,7 +4568,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4416,7 +4580,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[45]
+	mi := &file_proto_weirpb_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4429,7 +4593,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{45}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Replay) GetCareful() bool {
@@ -4483,7 +4647,7 @@ type EndCarefulReplay struct {
 
 func (x *EndCarefulReplay) Reset() {
 	*x = EndCarefulReplay{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +4659,7 @@ func (x *EndCarefulReplay) String() string {
 func (*EndCarefulReplay) ProtoMessage() {}
 
 func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[46]
+	mi := &file_proto_weirpb_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +4672,7 @@ func (x *EndCarefulReplay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCarefulReplay.ProtoReflect.Descriptor instead.
 func (*EndCarefulReplay) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{46}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
 }
 
 // SnapshotRef names the _metadata that has the bulk of a Deploy's state: the entries of operator
@@ -4528,7 +4692,7 @@ type SnapshotRef struct {
 
 func (x *SnapshotRef) Reset() {
 	*x = SnapshotRef{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4704,7 @@ func (x *SnapshotRef) String() string {
 func (*SnapshotRef) ProtoMessage() {}
 
 func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[47]
+	mi := &file_proto_weirpb_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4717,7 @@ func (x *SnapshotRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRef.ProtoReflect.Descriptor instead.
 func (*SnapshotRef) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{47}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SnapshotRef) GetFolder() string {
@@ -4604,7 +4768,7 @@ type EntrySpan struct {
 
 func (x *EntrySpan) Reset() {
 	*x = EntrySpan{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4780,7 @@ func (x *EntrySpan) String() string {
 func (*EntrySpan) ProtoMessage() {}
 
 func (x *EntrySpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[48]
+	mi := &file_proto_weirpb_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4793,7 @@ func (x *EntrySpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySpan.ProtoReflect.Descriptor instead.
 func (*EntrySpan) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{48}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EntrySpan) GetFirst() uint64 {
@@ -4666,7 +4830,7 @@ type SubtaskDeployment struct {
 
 func (x *SubtaskDeployment) Reset() {
 	*x = SubtaskDeployment{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4842,7 @@ func (x *SubtaskDeployment) String() string {
 func (*SubtaskDeployment) ProtoMessage() {}
 
 func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[49]
+	mi := &file_proto_weirpb_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4855,7 @@ func (x *SubtaskDeployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskDeployment.ProtoReflect.Descriptor instead.
 func (*SubtaskDeployment) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{49}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SubtaskDeployment) GetSubtask() *SubtaskRef {
@@ -4735,7 +4899,7 @@ type RestoredOperator struct {
 
 func (x *RestoredOperator) Reset() {
 	*x = RestoredOperator{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +4911,7 @@ func (x *RestoredOperator) String() string {
 func (*RestoredOperator) ProtoMessage() {}
 
 func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[50]
+	mi := &file_proto_weirpb_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +4924,7 @@ func (x *RestoredOperator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredOperator.ProtoReflect.Descriptor instead.
 func (*RestoredOperator) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{50}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RestoredOperator) GetUid() string {
@@ -4859,7 +5023,7 @@ type RestoredChannel struct {
 
 func (x *RestoredChannel) Reset() {
 	*x = RestoredChannel{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4871,7 +5035,7 @@ func (x *RestoredChannel) String() string {
 func (*RestoredChannel) ProtoMessage() {}
 
 func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[51]
+	mi := &file_proto_weirpb_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4884,7 +5048,7 @@ func (x *RestoredChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredChannel.ProtoReflect.Descriptor instead.
 func (*RestoredChannel) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{51}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RestoredChannel) GetInput() uint32 {
@@ -4942,7 +5106,7 @@ type RestoredKeyed struct {
 
 func (x *RestoredKeyed) Reset() {
 	*x = RestoredKeyed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5118,7 @@ func (x *RestoredKeyed) String() string {
 func (*RestoredKeyed) ProtoMessage() {}
 
 func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[52]
+	mi := &file_proto_weirpb_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5131,7 @@ func (x *RestoredKeyed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredKeyed.ProtoReflect.Descriptor instead.
 func (*RestoredKeyed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{52}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RestoredKeyed) GetFirstGroup() uint32 {
@@ -5023,7 +5187,7 @@ type WorkerLocation struct {
 
 func (x *WorkerLocation) Reset() {
 	*x = WorkerLocation{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5035,7 +5199,7 @@ func (x *WorkerLocation) String() string {
 func (*WorkerLocation) ProtoMessage() {}
 
 func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[53]
+	mi := &file_proto_weirpb_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5048,7 +5212,7 @@ func (x *WorkerLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerLocation.ProtoReflect.Descriptor instead.
 func (*WorkerLocation) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{53}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WorkerLocation) GetTaskmanagerId() string {
@@ -5131,7 +5295,7 @@ type SubtaskStatus struct {
 
 func (x *SubtaskStatus) Reset() {
 	*x = SubtaskStatus{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5143,7 +5307,7 @@ func (x *SubtaskStatus) String() string {
 func (*SubtaskStatus) ProtoMessage() {}
 
 func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[54]
+	mi := &file_proto_weirpb_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5156,7 +5320,7 @@ func (x *SubtaskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskStatus.ProtoReflect.Descriptor instead.
 func (*SubtaskStatus) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{54}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SubtaskStatus) GetSubtask() *SubtaskRef {
@@ -5273,7 +5437,7 @@ type Cause struct {
 
 func (x *Cause) Reset() {
 	*x = Cause{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5449,7 @@ func (x *Cause) String() string {
 func (*Cause) ProtoMessage() {}
 
 func (x *Cause) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[55]
+	mi := &file_proto_weirpb_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5462,7 @@ func (x *Cause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cause.ProtoReflect.Descriptor instead.
 func (*Cause) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{55}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Cause) GetPeerWorker() uint64 {
@@ -5358,7 +5522,7 @@ type TriggerCheckpoint struct {
 
 func (x *TriggerCheckpoint) Reset() {
 	*x = TriggerCheckpoint{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5534,7 @@ func (x *TriggerCheckpoint) String() string {
 func (*TriggerCheckpoint) ProtoMessage() {}
 
 func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[56]
+	mi := &file_proto_weirpb_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5547,7 @@ func (x *TriggerCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerCheckpoint.ProtoReflect.Descriptor instead.
 func (*TriggerCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{56}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *TriggerCheckpoint) GetCheckpointId() uint64 {
@@ -5449,7 +5613,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5461,7 +5625,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[57]
+	mi := &file_proto_weirpb_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5474,7 +5638,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{57}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Preload) GetId() uint64 {
@@ -5502,7 +5666,7 @@ type Preloaded struct {
 
 func (x *Preloaded) Reset() {
 	*x = Preloaded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5514,7 +5678,7 @@ func (x *Preloaded) String() string {
 func (*Preloaded) ProtoMessage() {}
 
 func (x *Preloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[58]
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5527,7 +5691,7 @@ func (x *Preloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preloaded.ProtoReflect.Descriptor instead.
 func (*Preloaded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{58}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Preloaded) GetId() uint64 {
@@ -5565,7 +5729,7 @@ type CheckpointCompleted struct {
 
 func (x *CheckpointCompleted) Reset() {
 	*x = CheckpointCompleted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5577,7 +5741,7 @@ func (x *CheckpointCompleted) String() string {
 func (*CheckpointCompleted) ProtoMessage() {}
 
 func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[59]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5590,7 +5754,7 @@ func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCompleted.ProtoReflect.Descriptor instead.
 func (*CheckpointCompleted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{59}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CheckpointCompleted) GetCheckpointId() uint64 {
@@ -5647,7 +5811,7 @@ type CheckpointAborted struct {
 
 func (x *CheckpointAborted) Reset() {
 	*x = CheckpointAborted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5823,7 @@ func (x *CheckpointAborted) String() string {
 func (*CheckpointAborted) ProtoMessage() {}
 
 func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5836,7 @@ func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAborted.ProtoReflect.Descriptor instead.
 func (*CheckpointAborted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CheckpointAborted) GetCheckpointId() uint64 {
@@ -5715,7 +5879,7 @@ type CancelAttempts struct {
 
 func (x *CancelAttempts) Reset() {
 	*x = CancelAttempts{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5891,7 @@ func (x *CancelAttempts) String() string {
 func (*CancelAttempts) ProtoMessage() {}
 
 func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5904,7 @@ func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAttempts.ProtoReflect.Descriptor instead.
 func (*CancelAttempts) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CancelAttempts) GetIncarnation() uint64 {
@@ -5783,7 +5947,7 @@ type DrainSources struct {
 
 func (x *DrainSources) Reset() {
 	*x = DrainSources{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5795,7 +5959,7 @@ func (x *DrainSources) String() string {
 func (*DrainSources) ProtoMessage() {}
 
 func (x *DrainSources) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5808,7 +5972,7 @@ func (x *DrainSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainSources.ProtoReflect.Descriptor instead.
 func (*DrainSources) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DrainSources) GetIncarnation() uint64 {
@@ -5837,7 +6001,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5849,7 +6013,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5862,7 +6026,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Adopt) GetIncarnation() uint64 {
@@ -5898,7 +6062,7 @@ type Adopted struct {
 
 func (x *Adopted) Reset() {
 	*x = Adopted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6074,7 @@ func (x *Adopted) String() string {
 func (*Adopted) ProtoMessage() {}
 
 func (x *Adopted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6087,7 @@ func (x *Adopted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopted.ProtoReflect.Descriptor instead.
 func (*Adopted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Adopted) GetLeaderEpoch() uint64 {
@@ -5956,7 +6120,7 @@ type CheckpointAck struct {
 
 func (x *CheckpointAck) Reset() {
 	*x = CheckpointAck{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6132,7 @@ func (x *CheckpointAck) String() string {
 func (*CheckpointAck) ProtoMessage() {}
 
 func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6145,7 @@ func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAck.ProtoReflect.Descriptor instead.
 func (*CheckpointAck) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CheckpointAck) GetCheckpointId() uint64 {
@@ -6087,7 +6251,7 @@ type RepairRuns struct {
 
 func (x *RepairRuns) Reset() {
 	*x = RepairRuns{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6263,7 @@ func (x *RepairRuns) String() string {
 func (*RepairRuns) ProtoMessage() {}
 
 func (x *RepairRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6276,7 @@ func (x *RepairRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRuns.ProtoReflect.Descriptor instead.
 func (*RepairRuns) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RepairRuns) GetIncarnation() uint64 {
@@ -6142,7 +6306,7 @@ type CheckpointAckChunk struct {
 
 func (x *CheckpointAckChunk) Reset() {
 	*x = CheckpointAckChunk{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6318,7 @@ func (x *CheckpointAckChunk) String() string {
 func (*CheckpointAckChunk) ProtoMessage() {}
 
 func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6331,7 @@ func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAckChunk.ProtoReflect.Descriptor instead.
 func (*CheckpointAckChunk) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CheckpointAckChunk) GetCheckpointId() uint64 {
@@ -6220,7 +6384,7 @@ type CheckpointTimings struct {
 
 func (x *CheckpointTimings) Reset() {
 	*x = CheckpointTimings{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +6396,7 @@ func (x *CheckpointTimings) String() string {
 func (*CheckpointTimings) ProtoMessage() {}
 
 func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +6409,7 @@ func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTimings.ProtoReflect.Descriptor instead.
 func (*CheckpointTimings) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CheckpointTimings) GetStartDelayNs() int64 {
@@ -6310,7 +6474,7 @@ type CheckpointDecline struct {
 
 func (x *CheckpointDecline) Reset() {
 	*x = CheckpointDecline{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6322,7 +6486,7 @@ func (x *CheckpointDecline) String() string {
 func (*CheckpointDecline) ProtoMessage() {}
 
 func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6335,7 +6499,7 @@ func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecline.ProtoReflect.Descriptor instead.
 func (*CheckpointDecline) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CheckpointDecline) GetCheckpointId() uint64 {
@@ -6384,7 +6548,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6396,7 +6560,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6409,7 +6573,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Committed) GetCheckpointId() uint64 {
@@ -6443,7 +6607,7 @@ type InputEnded struct {
 
 func (x *InputEnded) Reset() {
 	*x = InputEnded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6455,7 +6619,7 @@ func (x *InputEnded) String() string {
 func (*InputEnded) ProtoMessage() {}
 
 func (x *InputEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6468,7 +6632,7 @@ func (x *InputEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputEnded.ProtoReflect.Descriptor instead.
 func (*InputEnded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *InputEnded) GetSubtask() *SubtaskRef {
@@ -6500,7 +6664,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6676,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6689,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Report) GetSubtasks() []*Counters {
@@ -6570,7 +6734,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6582,7 +6746,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6595,7 +6759,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Warning) GetUid() string {
@@ -6651,7 +6815,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6663,7 +6827,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6676,7 +6840,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Wait) GetUid() string {
@@ -6795,7 +6959,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6807,7 +6971,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6820,7 +6984,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Counters) GetVertex() uint32 {
@@ -7129,7 +7293,7 @@ type IdleLoss struct {
 
 func (x *IdleLoss) Reset() {
 	*x = IdleLoss{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7141,7 +7305,7 @@ func (x *IdleLoss) String() string {
 func (*IdleLoss) ProtoMessage() {}
 
 func (x *IdleLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7154,7 +7318,7 @@ func (x *IdleLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
 func (*IdleLoss) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *IdleLoss) GetSource() string {
@@ -7189,7 +7353,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7201,7 +7365,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7214,7 +7378,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -7241,7 +7405,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7253,7 +7417,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7266,7 +7430,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -7300,7 +7464,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7312,7 +7476,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7325,7 +7489,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -7393,7 +7557,7 @@ type StateAnswer struct {
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7405,7 +7569,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7418,7 +7582,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -7476,7 +7640,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7488,7 +7652,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7501,7 +7665,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Counter) GetName() string {
@@ -7536,7 +7700,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7548,7 +7712,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7561,7 +7725,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Gauge) GetName() string {
@@ -7601,7 +7765,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[83]
+	mi := &file_proto_weirpb_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7613,7 +7777,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[83]
+	mi := &file_proto_weirpb_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7626,7 +7790,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{83}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Histogram) GetName() string {
@@ -7769,17 +7933,27 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"ProbeStore\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12-\n" +
-	"\x06config\x18\x03 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\"\x86\x01\n" +
+	"\x06config\x18\x03 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\"\xca\x01\n" +
 	"\bMakePlan\x12#\n" +
 	"\rbinary_sha256\x18\x01 \x01(\fR\fbinarySha256\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12-\n" +
-	"\x06params\x18\x04 \x03(\v2\x15.weir.meta.v1.SettingR\x06params\"e\n" +
+	"\x06params\x18\x04 \x03(\v2\x15.weir.meta.v1.SettingR\x06params\x12B\n" +
+	"\rcheck_targets\x18\x05 \x01(\v2\x1d.weir.control.v1.CheckTargetsR\fcheckTargets\"[\n" +
+	"\fCheckTargets\x12\x1c\n" +
+	"\tsnapshots\x18\x01 \x03(\tR\tsnapshots\x12-\n" +
+	"\x06config\x18\x02 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\"k\n" +
+	"\vTargetCheck\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12\x10\n" +
+	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x14\n" +
+	"\x05lacks\x18\x03 \x01(\tR\x05lacks\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\"\xa8\x01\n" +
 	"\vProgramPlan\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x18\n" +
 	"\aproblem\x18\x02 \x03(\tR\aproblem\x12\x12\n" +
 	"\x04code\x18\x03 \x01(\tR\x04code\x12\x14\n" +
-	"\x05hints\x18\x04 \x03(\tR\x05hints\"\xf1\x02\n" +
+	"\x05hints\x18\x04 \x03(\tR\x05hints\x12A\n" +
+	"\rtarget_checks\x18\x05 \x03(\v2\x1c.weir.control.v1.TargetCheckR\ftargetChecks\"\xf1\x02\n" +
 	"\x0fFromTaskManager\x12B\n" +
 	"\bregister\x18\x01 \x01(\v2$.weir.control.v1.RegisterTaskManagerH\x00R\bregister\x12:\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x1a.weir.control.v1.HeartbeatH\x00R\theartbeat\x12G\n" +
@@ -8027,7 +8201,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\"-\n" +
 	"\aAttempt\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\f\n" +
-	"\x01n\x18\x02 \x01(\rR\x01n\"\x96\x06\n" +
+	"\x01n\x18\x02 \x01(\rR\x01n\"\xe9\x06\n" +
 	"\x06Deploy\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x122\n" +
 	"\aattempt\x18\x02 \x01(\v2\x18.weir.control.v1.AttemptR\aattempt\x12A\n" +
@@ -8049,7 +8223,10 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06replay\x18) \x01(\v2\x17.weir.control.v1.ReplayR\x06replay\x12\x15\n" +
 	"\x06run_id\x18* \x01(\tR\x05runId\x12\x1f\n" +
 	"\vaccept_loss\x18+ \x01(\bR\n" +
-	"acceptLossJ\x04\b\x05\x10\x06J\x04\b\x0f\x10\x10\"\xa6\x02\n" +
+	"acceptLoss\x12\x17\n" +
+	"\aon_copy\x18- \x01(\bR\x06onCopy\x12\x14\n" +
+	"\x05drill\x18. \x01(\bR\x05drill\x12\"\n" +
+	"\fpredecessors\x18/ \x03(\tR\fpredecessorsJ\x04\b\x05\x10\x06J\x04\b\x0f\x10\x10\"\xa6\x02\n" +
 	"\x06Replay\x12\x18\n" +
 	"\acareful\x18\x01 \x01(\bR\acareful\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x120\n" +
@@ -8394,7 +8571,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -8415,91 +8592,93 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*ProfiledOperator)(nil),          // 16: weir.control.v1.ProfiledOperator
 	(*ProbeStore)(nil),                // 17: weir.control.v1.ProbeStore
 	(*MakePlan)(nil),                  // 18: weir.control.v1.MakePlan
-	(*ProgramPlan)(nil),               // 19: weir.control.v1.ProgramPlan
-	(*FromTaskManager)(nil),           // 20: weir.control.v1.FromTaskManager
-	(*RegisterTaskManager)(nil),       // 21: weir.control.v1.RegisterTaskManager
-	(*RunningWorker)(nil),             // 22: weir.control.v1.RunningWorker
-	(*Heartbeat)(nil),                 // 23: weir.control.v1.Heartbeat
-	(*Process)(nil),                   // 24: weir.control.v1.Process
-	(*WorkerStarted)(nil),             // 25: weir.control.v1.WorkerStarted
-	(*WorkerExited)(nil),              // 26: weir.control.v1.WorkerExited
-	(*ToTaskManager)(nil),             // 27: weir.control.v1.ToTaskManager
-	(*Registered)(nil),                // 28: weir.control.v1.Registered
-	(*DrainStatus)(nil),               // 29: weir.control.v1.DrainStatus
-	(*RegistrationRefused)(nil),       // 30: weir.control.v1.RegistrationRefused
-	(*StartWorker)(nil),               // 31: weir.control.v1.StartWorker
-	(*WorkerSlots)(nil),               // 32: weir.control.v1.WorkerSlots
-	(*FetchBinary)(nil),               // 33: weir.control.v1.FetchBinary
-	(*StopWorker)(nil),                // 34: weir.control.v1.StopWorker
-	(*FromWorker)(nil),                // 35: weir.control.v1.FromWorker
-	(*AttachWorker)(nil),              // 36: weir.control.v1.AttachWorker
-	(*ToWorker)(nil),                  // 37: weir.control.v1.ToWorker
-	(*WorkerAccepted)(nil),            // 38: weir.control.v1.WorkerAccepted
-	(*WorkerMemory)(nil),              // 39: weir.control.v1.WorkerMemory
-	(*LeaderLost)(nil),                // 40: weir.control.v1.LeaderLost
-	(*ToSubtasks)(nil),                // 41: weir.control.v1.ToSubtasks
-	(*WorkerPaused)(nil),              // 42: weir.control.v1.WorkerPaused
-	(*FromSubtasks)(nil),              // 43: weir.control.v1.FromSubtasks
-	(*SubtaskRef)(nil),                // 44: weir.control.v1.SubtaskRef
-	(*Attempt)(nil),                   // 45: weir.control.v1.Attempt
-	(*Deploy)(nil),                    // 46: weir.control.v1.Deploy
-	(*Replay)(nil),                    // 47: weir.control.v1.Replay
-	(*EndCarefulReplay)(nil),          // 48: weir.control.v1.EndCarefulReplay
-	(*SnapshotRef)(nil),               // 49: weir.control.v1.SnapshotRef
-	(*EntrySpan)(nil),                 // 50: weir.control.v1.EntrySpan
-	(*SubtaskDeployment)(nil),         // 51: weir.control.v1.SubtaskDeployment
-	(*RestoredOperator)(nil),          // 52: weir.control.v1.RestoredOperator
-	(*RestoredChannel)(nil),           // 53: weir.control.v1.RestoredChannel
-	(*RestoredKeyed)(nil),             // 54: weir.control.v1.RestoredKeyed
-	(*WorkerLocation)(nil),            // 55: weir.control.v1.WorkerLocation
-	(*SubtaskStatus)(nil),             // 56: weir.control.v1.SubtaskStatus
-	(*Cause)(nil),                     // 57: weir.control.v1.Cause
-	(*TriggerCheckpoint)(nil),         // 58: weir.control.v1.TriggerCheckpoint
-	(*Preload)(nil),                   // 59: weir.control.v1.Preload
-	(*Preloaded)(nil),                 // 60: weir.control.v1.Preloaded
-	(*CheckpointCompleted)(nil),       // 61: weir.control.v1.CheckpointCompleted
-	(*CheckpointAborted)(nil),         // 62: weir.control.v1.CheckpointAborted
-	(*CancelAttempts)(nil),            // 63: weir.control.v1.CancelAttempts
-	(*DrainSources)(nil),              // 64: weir.control.v1.DrainSources
-	(*Adopt)(nil),                     // 65: weir.control.v1.Adopt
-	(*Adopted)(nil),                   // 66: weir.control.v1.Adopted
-	(*CheckpointAck)(nil),             // 67: weir.control.v1.CheckpointAck
-	(*RepairRuns)(nil),                // 68: weir.control.v1.RepairRuns
-	(*CheckpointAckChunk)(nil),        // 69: weir.control.v1.CheckpointAckChunk
-	(*CheckpointTimings)(nil),         // 70: weir.control.v1.CheckpointTimings
-	(*CheckpointDecline)(nil),         // 71: weir.control.v1.CheckpointDecline
-	(*Committed)(nil),                 // 72: weir.control.v1.Committed
-	(*InputEnded)(nil),                // 73: weir.control.v1.InputEnded
-	(*Report)(nil),                    // 74: weir.control.v1.Report
-	(*Warning)(nil),                   // 75: weir.control.v1.Warning
-	(*Wait)(nil),                      // 76: weir.control.v1.Wait
-	(*Counters)(nil),                  // 77: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 78: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 79: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 80: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 81: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 82: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 83: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 84: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 85: weir.control.v1.Histogram
-	nil,                               // 86: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 87: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 88: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 89: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 90: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 91: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 92: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 93: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 94: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 95: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 96: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 97: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 98: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 99: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 100: weir.meta.v1.Schema
-	(*metapb.Suspects)(nil),           // 101: weir.meta.v1.Suspects
-	(*metapb.OperatorSnapshot)(nil),   // 102: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 103: weir.meta.v1.OperatorKind
+	(*CheckTargets)(nil),              // 19: weir.control.v1.CheckTargets
+	(*TargetCheck)(nil),               // 20: weir.control.v1.TargetCheck
+	(*ProgramPlan)(nil),               // 21: weir.control.v1.ProgramPlan
+	(*FromTaskManager)(nil),           // 22: weir.control.v1.FromTaskManager
+	(*RegisterTaskManager)(nil),       // 23: weir.control.v1.RegisterTaskManager
+	(*RunningWorker)(nil),             // 24: weir.control.v1.RunningWorker
+	(*Heartbeat)(nil),                 // 25: weir.control.v1.Heartbeat
+	(*Process)(nil),                   // 26: weir.control.v1.Process
+	(*WorkerStarted)(nil),             // 27: weir.control.v1.WorkerStarted
+	(*WorkerExited)(nil),              // 28: weir.control.v1.WorkerExited
+	(*ToTaskManager)(nil),             // 29: weir.control.v1.ToTaskManager
+	(*Registered)(nil),                // 30: weir.control.v1.Registered
+	(*DrainStatus)(nil),               // 31: weir.control.v1.DrainStatus
+	(*RegistrationRefused)(nil),       // 32: weir.control.v1.RegistrationRefused
+	(*StartWorker)(nil),               // 33: weir.control.v1.StartWorker
+	(*WorkerSlots)(nil),               // 34: weir.control.v1.WorkerSlots
+	(*FetchBinary)(nil),               // 35: weir.control.v1.FetchBinary
+	(*StopWorker)(nil),                // 36: weir.control.v1.StopWorker
+	(*FromWorker)(nil),                // 37: weir.control.v1.FromWorker
+	(*AttachWorker)(nil),              // 38: weir.control.v1.AttachWorker
+	(*ToWorker)(nil),                  // 39: weir.control.v1.ToWorker
+	(*WorkerAccepted)(nil),            // 40: weir.control.v1.WorkerAccepted
+	(*WorkerMemory)(nil),              // 41: weir.control.v1.WorkerMemory
+	(*LeaderLost)(nil),                // 42: weir.control.v1.LeaderLost
+	(*ToSubtasks)(nil),                // 43: weir.control.v1.ToSubtasks
+	(*WorkerPaused)(nil),              // 44: weir.control.v1.WorkerPaused
+	(*FromSubtasks)(nil),              // 45: weir.control.v1.FromSubtasks
+	(*SubtaskRef)(nil),                // 46: weir.control.v1.SubtaskRef
+	(*Attempt)(nil),                   // 47: weir.control.v1.Attempt
+	(*Deploy)(nil),                    // 48: weir.control.v1.Deploy
+	(*Replay)(nil),                    // 49: weir.control.v1.Replay
+	(*EndCarefulReplay)(nil),          // 50: weir.control.v1.EndCarefulReplay
+	(*SnapshotRef)(nil),               // 51: weir.control.v1.SnapshotRef
+	(*EntrySpan)(nil),                 // 52: weir.control.v1.EntrySpan
+	(*SubtaskDeployment)(nil),         // 53: weir.control.v1.SubtaskDeployment
+	(*RestoredOperator)(nil),          // 54: weir.control.v1.RestoredOperator
+	(*RestoredChannel)(nil),           // 55: weir.control.v1.RestoredChannel
+	(*RestoredKeyed)(nil),             // 56: weir.control.v1.RestoredKeyed
+	(*WorkerLocation)(nil),            // 57: weir.control.v1.WorkerLocation
+	(*SubtaskStatus)(nil),             // 58: weir.control.v1.SubtaskStatus
+	(*Cause)(nil),                     // 59: weir.control.v1.Cause
+	(*TriggerCheckpoint)(nil),         // 60: weir.control.v1.TriggerCheckpoint
+	(*Preload)(nil),                   // 61: weir.control.v1.Preload
+	(*Preloaded)(nil),                 // 62: weir.control.v1.Preloaded
+	(*CheckpointCompleted)(nil),       // 63: weir.control.v1.CheckpointCompleted
+	(*CheckpointAborted)(nil),         // 64: weir.control.v1.CheckpointAborted
+	(*CancelAttempts)(nil),            // 65: weir.control.v1.CancelAttempts
+	(*DrainSources)(nil),              // 66: weir.control.v1.DrainSources
+	(*Adopt)(nil),                     // 67: weir.control.v1.Adopt
+	(*Adopted)(nil),                   // 68: weir.control.v1.Adopted
+	(*CheckpointAck)(nil),             // 69: weir.control.v1.CheckpointAck
+	(*RepairRuns)(nil),                // 70: weir.control.v1.RepairRuns
+	(*CheckpointAckChunk)(nil),        // 71: weir.control.v1.CheckpointAckChunk
+	(*CheckpointTimings)(nil),         // 72: weir.control.v1.CheckpointTimings
+	(*CheckpointDecline)(nil),         // 73: weir.control.v1.CheckpointDecline
+	(*Committed)(nil),                 // 74: weir.control.v1.Committed
+	(*InputEnded)(nil),                // 75: weir.control.v1.InputEnded
+	(*Report)(nil),                    // 76: weir.control.v1.Report
+	(*Warning)(nil),                   // 77: weir.control.v1.Warning
+	(*Wait)(nil),                      // 78: weir.control.v1.Wait
+	(*Counters)(nil),                  // 79: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 80: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 81: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 82: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 83: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 84: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 85: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 86: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 87: weir.control.v1.Histogram
+	nil,                               // 88: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 89: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 90: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 91: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 92: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 93: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 94: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 95: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 96: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 97: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 98: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 99: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 100: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 101: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 102: weir.meta.v1.Schema
+	(*metapb.Suspects)(nil),           // 103: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 104: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 105: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8512,142 +8691,145 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	87,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
-	87,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
-	21,  // 12: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
-	23,  // 13: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	25,  // 14: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
-	26,  // 15: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	43,  // 16: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	22,  // 17: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
-	26,  // 18: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	56,  // 19: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	73,  // 20: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	72,  // 21: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
-	24,  // 22: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	44,  // 23: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	88,  // 24: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
-	28,  // 25: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
-	30,  // 26: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
-	23,  // 27: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	31,  // 28: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
-	34,  // 29: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
-	41,  // 30: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	32,  // 31: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
-	33,  // 32: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
-	4,   // 33: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
-	29,  // 34: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	87,  // 35: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	87,  // 36: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	89,  // 37: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
-	36,  // 38: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	43,  // 39: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	23,  // 40: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	38,  // 41: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
-	41,  // 42: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	40,  // 43: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
-	23,  // 44: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	39,  // 45: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
-	4,   // 46: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
-	31,  // 47: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	46,  // 48: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	58,  // 49: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	61,  // 50: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	62,  // 51: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	63,  // 52: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	65,  // 53: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	64,  // 54: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	79,  // 55: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	81,  // 56: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	59,  // 57: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
-	48,  // 58: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	68,  // 59: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
-	42,  // 60: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	56,  // 61: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	67,  // 62: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	71,  // 63: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	72,  // 64: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	73,  // 65: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	74,  // 66: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	69,  // 67: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	66,  // 68: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	82,  // 69: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	60,  // 70: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
-	42,  // 71: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	45,  // 72: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	90,  // 73: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	51,  // 74: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	55,  // 75: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	91,  // 76: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	49,  // 77: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	87,  // 78: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	47,  // 79: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	92,  // 80: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	86,  // 81: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	93,  // 82: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	94,  // 83: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	44,  // 84: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	52,  // 85: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	54,  // 86: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	95,  // 87: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	96,  // 88: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	53,  // 89: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	97,  // 90: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	50,  // 91: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	98,  // 92: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	99,  // 93: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	100, // 94: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	44,  // 95: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 96: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 97: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	88,  // 98: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	57,  // 99: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	101, // 100: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
-	44,  // 101: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 102: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	57,  // 103: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	45,  // 104: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	44,  // 105: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	44,  // 106: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	44,  // 107: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 108: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	102, // 109: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	70,  // 110: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	44,  // 111: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	44,  // 112: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 113: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	57,  // 114: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	44,  // 115: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 116: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	44,  // 117: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	45,  // 118: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	77,  // 119: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	24,  // 120: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	75,  // 121: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	103, // 122: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	83,  // 123: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	84,  // 124: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	85,  // 125: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	78,  // 126: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	76,  // 127: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	80,  // 128: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	44,  // 129: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	57,  // 130: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	20,  // 131: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 132: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 133: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	35,  // 134: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 135: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	27,  // 136: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 137: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 138: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	37,  // 139: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 140: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	136, // [136:141] is the sub-list for method output_type
-	131, // [131:136] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	89,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	89,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	19,  // 12: weir.control.v1.MakePlan.check_targets:type_name -> weir.control.v1.CheckTargets
+	89,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
+	20,  // 14: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
+	23,  // 15: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
+	25,  // 16: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	27,  // 17: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
+	28,  // 18: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
+	45,  // 19: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	24,  // 20: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
+	28,  // 21: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
+	58,  // 22: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	75,  // 23: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	74,  // 24: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	26,  // 25: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
+	46,  // 26: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	90,  // 27: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	30,  // 28: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
+	32,  // 29: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
+	25,  // 30: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	33,  // 31: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
+	36,  // 32: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
+	43,  // 33: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	34,  // 34: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
+	35,  // 35: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
+	4,   // 36: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
+	31,  // 37: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
+	89,  // 38: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	89,  // 39: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	91,  // 40: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	38,  // 41: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
+	45,  // 42: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	25,  // 43: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	40,  // 44: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
+	43,  // 45: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	42,  // 46: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
+	25,  // 47: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	41,  // 48: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
+	4,   // 49: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
+	33,  // 50: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
+	48,  // 51: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	60,  // 52: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	63,  // 53: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	64,  // 54: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	65,  // 55: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	67,  // 56: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	66,  // 57: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	81,  // 58: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	83,  // 59: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	61,  // 60: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
+	50,  // 61: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
+	70,  // 62: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	44,  // 63: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	58,  // 64: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	69,  // 65: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	73,  // 66: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	74,  // 67: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	75,  // 68: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	76,  // 69: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	71,  // 70: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	68,  // 71: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	84,  // 72: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	62,  // 73: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	44,  // 74: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	47,  // 75: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	92,  // 76: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	53,  // 77: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	57,  // 78: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	93,  // 79: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	51,  // 80: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	89,  // 81: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	49,  // 82: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	94,  // 83: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	88,  // 84: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	95,  // 85: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	96,  // 86: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	46,  // 87: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	54,  // 88: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	56,  // 89: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	97,  // 90: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	98,  // 91: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	55,  // 92: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	99,  // 93: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	52,  // 94: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	100, // 95: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	101, // 96: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	102, // 97: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	46,  // 98: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 99: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 100: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	90,  // 101: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	59,  // 102: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	103, // 103: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	46,  // 104: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	48,  // 105: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	59,  // 106: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	47,  // 107: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 108: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 109: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 110: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 111: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	104, // 112: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	72,  // 113: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	46,  // 114: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	46,  // 115: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 116: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	59,  // 117: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	46,  // 118: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 119: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 120: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 121: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	79,  // 122: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	26,  // 123: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	77,  // 124: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	105, // 125: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	85,  // 126: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	86,  // 127: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	87,  // 128: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	80,  // 129: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	78,  // 130: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	82,  // 131: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	46,  // 132: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	59,  // 133: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	22,  // 134: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 135: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 136: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	37,  // 137: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 138: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	29,  // 139: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 140: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 141: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	39,  // 142: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 143: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	139, // [139:144] is the sub-list for method output_type
+	134, // [134:139] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -8664,14 +8846,14 @@ func file_proto_weirpb_control_proto_init() {
 		(*Ask_ProbeStore)(nil),
 	}
 	file_proto_weirpb_control_proto_msgTypes[9].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[18].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[20].OneofWrappers = []any{
 		(*FromTaskManager_Register)(nil),
 		(*FromTaskManager_Heartbeat)(nil),
 		(*FromTaskManager_WorkerStarted)(nil),
 		(*FromTaskManager_WorkerExited)(nil),
 		(*FromTaskManager_FromSubtasks)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[25].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[27].OneofWrappers = []any{
 		(*ToTaskManager_Registered)(nil),
 		(*ToTaskManager_Refused)(nil),
 		(*ToTaskManager_Heartbeat)(nil),
@@ -8683,12 +8865,12 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToTaskManager_Ask)(nil),
 		(*ToTaskManager_DrainStatus)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[33].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[35].OneofWrappers = []any{
 		(*FromWorker_Attach)(nil),
 		(*FromWorker_FromSubtasks)(nil),
 		(*FromWorker_Heartbeat)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[35].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[37].OneofWrappers = []any{
 		(*ToWorker_Accepted)(nil),
 		(*ToWorker_ToSubtasks)(nil),
 		(*ToWorker_LeaderLost)(nil),
@@ -8696,7 +8878,7 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToWorker_Memory)(nil),
 		(*ToWorker_Ask)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[39].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[41].OneofWrappers = []any{
 		(*ToSubtasks_Deploy)(nil),
 		(*ToSubtasks_Trigger)(nil),
 		(*ToSubtasks_Completed)(nil),
@@ -8711,7 +8893,7 @@ func file_proto_weirpb_control_proto_init() {
 		(*ToSubtasks_Repair)(nil),
 		(*ToSubtasks_Paused)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[41].OneofWrappers = []any{
+	file_proto_weirpb_control_proto_msgTypes[43].OneofWrappers = []any{
 		(*FromSubtasks_Status)(nil),
 		(*FromSubtasks_Ack)(nil),
 		(*FromSubtasks_Decline)(nil),
@@ -8724,15 +8906,15 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Preloaded)(nil),
 		(*FromSubtasks_Paused)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[65].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[75].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[67].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[77].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   85,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -165,9 +165,12 @@ type Options struct {
 	JobID     job.ID
 	JobName   string
 	ClusterID string
-	// RunID, Memory, AcceptLoss and Reload are the fields of operator.Runtime. An empty RunID stands for JobID.
-	RunID      string
-	Memory     int64
-	AcceptLoss bool
-	Reload     []string
+	// RunID and the following are the fields of operator.Runtime. An empty RunID stands for JobID.
+	RunID        string
+	Memory       int64
+	AcceptLoss   bool
+	OnCopy       bool
+	Drill        bool
+	Predecessors []string
+	Reload       []string
 }

@@ -188,6 +188,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		Log:   w.log.With("job", d.GetClusterId()+"/"+string(w.o.JobID)),
 		JobID: w.o.JobID, JobName: w.start.JobName, ClusterID: d.ClusterId, CheckpointWithin: w.within,
 		RunID: d.RunId, Memory: w.memory.total, AcceptLoss: d.AcceptLoss,
+		OnCopy: d.OnCopy, Drill: d.Drill, Predecessors: d.Predecessors,
 		Reload:  job.ReloadedSources(settingsOf(d.Config)["execution.state-recovery.reload"]),
 		Resolve: resolve, WatermarkInterval: w.watermarks,
 		Replay: d.Replay, NotesDir: w.dataDir, LocalDirs: w.localDirs(), Turns: w.turns, HangAfter: w.hangAfter,
