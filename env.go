@@ -27,6 +27,7 @@ import (
 	"github.com/weirstream/weir/internal/secret"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
@@ -110,7 +111,7 @@ func (e *Env) Param(name string) string {
 //
 // Logs, failures and events show "***" in place of the value; docs/security.md has the limits of that.
 func (e *Env) Secret(name string) string {
-	if os.Getenv(EnvPlan) != "" {
+	if os.Getenv(EnvPlan) != "" && os.Getenv(weirpb.EnvCheckTargets) == "" {
 		return ""
 	}
 	v, err := readSecret(name)

@@ -162,6 +162,13 @@ func runWorker(ctx context.Context, agent string, build func(*Env) error, opts [
 	})
 }
 
+// checkTargets answers the request of a TaskManager that has set weirpb.EnvCheckTargets.
+func checkTargets(ctx context.Context, build func(*Env) error, opts []Option, args []string) error {
+	userdata.Enable()
+	newProgram := func() (*task.Program, error) { return assemble(build, opts, args, os.Getenv) }
+	return worker.ServeTargetChecks(ctx, newProgram, os.Stdin, os.NewFile(3, "answers"))
+}
+
 // agentDialer returns the function that connects to the agent. inherited is the descriptor of a connection, which serves
 // once: a worker ends with its connection. If it is "", the TaskManager is older, and the function connects to path.
 func agentDialer(path, inherited string) (func(context.Context) (net.Conn, error), error) {

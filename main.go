@@ -81,6 +81,9 @@ func run(ctx context.Context, build func(*Env) error, opts []Option, args []stri
 	if agent := getenv(EnvWorker); agent != "" {
 		return exitCode(runWorker(ctx, agent, build, opts, args), stdout, stderr)
 	}
+	if getenv(weirpb.EnvCheckTargets) != "" {
+		return exitCode(checkTargets(ctx, build, opts, args), stdout, stderr)
+	}
 	plan, newProgram, err := programOf(build, opts, args, getenv)
 	if err != nil {
 		return exitCode(err, stdout, stderr)

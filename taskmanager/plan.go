@@ -56,6 +56,9 @@ func (l *ProcessLauncher) plan(
 	for _, p := range q.Params {
 		environ = append(environ, p.Key+"="+p.Value)
 	}
+	if q.CheckTargets != nil && l.Secrets != "" {
+		environ = append(environ, weirpb.EnvSecrets+"="+l.Secrets)
+	}
 	made, err := l.Planner(ctx, q, binary, environ, func(cmd *exec.Cmd) error {
 		w := &workerProcess{cmd: cmd}
 		cmd.Dir = os.TempDir()

@@ -138,6 +138,22 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 	return all, nil
 }
 
+// Undivided returns a subtask that has the operator state and the task-owned files of all subtasks
+// of op in m, and nothing else. It has no operators if m has no such state of op.
+func Undivided(m *metapb.CheckpointMetadata, op *metapb.Operator, o Options) (Subtask, error) {
+	snapshot := snapshotOf(m, op.Uid)
+	if snapshot == nil {
+		return Subtask{}, nil
+	}
+	one, err := redistribute(op, snapshot, 1, o)
+	if err != nil || len(one[0].States) == 0 {
+		return Subtask{}, err
+	}
+	one[0].UID = op.Uid
+	one[0].Owned = ownedFiles(snapshot, o)
+	return Subtask{Operators: one}, nil
+}
+
 // checkLeftOver returns an error if m has state that no operator of the new program restores.
 func checkLeftOver(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) error {
 	known := map[string]*metapb.Operator{}

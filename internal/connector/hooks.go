@@ -63,11 +63,43 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Flusher:     find[operator.Flusher](r, "Flush() error", riskResults),
 		Listener:    find[operator.WatermarkListener](r, "OnWatermark(at int64) error", riskResults),
 		Resumer:     find[operator.WatermarkResumer](r, "ResumeWatermark(at int64)", riskResults),
-		Checker:     find[TargetChecker](r, "CheckTarget() (lacks string, err error)", "weir recover can't check its target"),
+		Checker:     findChecker(r),
 	}
 	h.End = findEnd(r)
 	h.Warnings = r.warnings()
 	return h
+}
+
+// findChecker returns Hooks.Checker. A check changes nothing, so it may bypass a wrapper that hides
+// the method of built-in writers.
+func findChecker(r *resolver) TargetChecker {
+	if c := find[TargetChecker](r, "CheckTarget() (lacks string, err error)", noRisk); c != nil {
+		return c
+	}
+	var hidden checkers
+	for _, w := range r.builtIn {
+		if c, ok := first[TargetChecker](Layers(w)); ok {
+			hidden = append(hidden, c)
+		}
+	}
+	if len(hidden) == 0 {
+		return nil
+	}
+	return hidden
+}
+
+// checkers is a TargetChecker that agrees with a snapshot if all of its elements do.
+type checkers []TargetChecker
+
+// CheckTarget implements TargetChecker.
+func (all checkers) CheckTarget() (string, error) {
+	for _, c := range all {
+		lacks, err := c.CheckTarget()
+		if lacks != "" || err != nil {
+			return lacks, err
+		}
+	}
+	return "", nil
 }
 
 // findEnd returns Hooks.End. EndOfInputStep replaces the EndOfInput of the same value, but not that of a

@@ -16,7 +16,8 @@ import (
 func MakePlan(ctx context.Context, q *weirpb.MakePlan, binary string, environ []string,
 	run func(*exec.Cmd) error) (*weirpb.ProgramPlan, error) {
 	var help strings.Builder
-	_, plan, err := Program{Name: q.Name, Local: binary, Run: run}.Plan(ctx, q.Args, environ, &help, func(string) {})
+	p := Program{Name: q.Name, Local: binary, Run: run}
+	decoded, plan, err := p.Plan(ctx, q.Args, environ, &help, func(string) {})
 	var why *exit.Error
 	switch {
 	case errors.As(err, &why):
@@ -26,5 +27,9 @@ func MakePlan(ctx context.Context, q *weirpb.MakePlan, binary string, environ []
 			Problem: []string{q.Name + " was asked for help, and made no plan", help.String()}, Code: "PROGRAM_USAGE",
 		}, nil
 	}
-	return &weirpb.ProgramPlan{Plan: plan}, err
+	made := &weirpb.ProgramPlan{Plan: plan}
+	if err == nil && len(q.CheckTargets.GetSnapshots()) > 0 {
+		made.TargetChecks = p.checkTargets(ctx, q, decoded, environ)
+	}
+	return made, err
 }

@@ -108,7 +108,8 @@ func (t *tail) Write(p []byte) (int, error) {
 func programEnv(environ []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(e string) bool {
 		return strings.HasPrefix(e, "WEIR_TOKEN=") || strings.HasPrefix(e, "WEIR_TOKEN_FILE=") ||
-			strings.HasPrefix(e, weirpb.EnvPlan+"=") || strings.HasPrefix(e, weirpb.EnvWorker)
+			strings.HasPrefix(e, weirpb.EnvPlan+"=") || strings.HasPrefix(e, weirpb.EnvWorker) ||
+			strings.HasPrefix(e, weirpb.EnvCheckTargets+"=")
 	})
 }
 

@@ -146,6 +146,8 @@ const policy = `
 	proto/weirpb, internal/job, statebackend/objstore, internal/loop, internal/config < taskmanager;
 	# Sinks get the timeout of checkpoints.
 	internal/config < taskmanager/worker;
+	# Before a recovery, sinks compare their targets with the snapshots of a replica.
+	internal/snapshot < taskmanager/worker;
 
 	# JobManager.
 	# The history of a job comes from events of the leader and from the HA metadata.

@@ -15,6 +15,8 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/taskmanager"
+	"github.com/weirstream/weir/taskmanager/task"
+	"github.com/weirstream/weir/taskmanager/worker"
 )
 
 // Upload returns the id of an uploaded binary that stands for Options.ProgramOf. A job that is run
@@ -51,12 +53,21 @@ func (c *Cluster) Upload(ctx context.Context) (id string, err error) {
 
 // plan is a taskmanager.Planner that starts no process.
 func (c *Cluster) plan(
-	_ context.Context, q *weirpb.MakePlan, _ string, _ []string, _ func(*exec.Cmd) error,
+	ctx context.Context, q *weirpb.MakePlan, _ string, _ []string, _ func(*exec.Cmd) error,
 ) (*weirpb.ProgramPlan, error) {
 	p, err := c.o.ProgramOf(q.Args)
 	if err != nil {
 		return &weirpb.ProgramPlan{Problem: []string{err.Error()}, Code: "PLAN_FAILED"}, nil
 	}
 	plan, err := proto.Marshal(p.Plan)
-	return &weirpb.ProgramPlan{Plan: plan}, err
+	made := &weirpb.ProgramPlan{Plan: plan}
+	if err != nil || q.CheckTargets == nil {
+		return made, err
+	}
+	newProgram := func() (*task.Program, error) { return c.o.ProgramOf(q.Args) }
+	err = worker.CheckTargets(ctx, newProgram, q.CheckTargets, func(answers []*weirpb.TargetCheck) error {
+		made.TargetChecks = append(made.TargetChecks, answers...)
+		return nil
+	})
+	return made, err
 }

@@ -4,6 +4,9 @@ package weirpb
 const (
 	// EnvPlan is the file for the plan, or an inherited descriptor: "fd:3".
 	EnvPlan = "WEIR_PLAN"
+	// EnvCheckTargets, if it is set, takes precedence over EnvPlan. The program reads a CheckTargets
+	// from its standard input, and writes a ProgramPlan without a plan to descriptor 3, in pieces.
+	EnvCheckTargets = "WEIR_CHECK_TARGETS"
 	// EnvWorker is where the agent listens for older programs: the path of a unix socket. The worker makes its own
 	// socket in the same folder.
 	EnvWorker = "WEIR_WORKER"

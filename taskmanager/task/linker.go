@@ -62,6 +62,7 @@ type instance struct {
 	commit   []operator.Committer
 	snapshot []operator.Snapshotter
 	end      []func() (done bool, err error)
+	checker  connector.TargetChecker // of a sink; may be nil
 }
 
 // Runtime returns the Runtime, which all operators of the subtask share.
@@ -318,6 +319,7 @@ func NewWriter[T any](l *Linker, s operator.Sink[T]) (operator.Writer[T], error)
 	}
 	l.t.warnOfConnector("sink", l.UID(), hooks.Warnings)
 	l.lifecycle(w, hooks)
+	l.in.checker = hooks.Checker
 	return w, nil
 }
 

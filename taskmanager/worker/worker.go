@@ -225,14 +225,20 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 	}
 	w.watermarks, w.hangAfter = c.WatermarkInterval, c.Checkpoints.Timeout/2
 	w.debloat = cmp.Or(c.DebloatTarget, -1) // the setting 0 means no limit
-	if every := c.Checkpoints.Interval; every > 0 {
-		w.within = max(every, c.Checkpoints.MinPause) + c.Checkpoints.Timeout
-	}
+	w.within = checkpointWithin(c)
 	if err := os.MkdirAll(w.cacheDir, 0o700); err != nil {
 		return fmt.Errorf("make the folder for the files of checkpoints: %w", err)
 	}
 	w.backends, err = newBackends(settingsOf(w.start.Config), w.memory, filepath.Join(w.dataDir, "state"), w.cacheDir)
 	return err
+}
+
+// checkpointWithin returns operator.Runtime.CheckpointWithin for a job with these settings.
+func checkpointWithin(c config.JobConfig) time.Duration {
+	if c.Checkpoints.Interval <= 0 {
+		return 0
+	}
+	return max(c.Checkpoints.Interval, c.Checkpoints.MinPause) + c.Checkpoints.Timeout
 }
 
 // read passes the agent's messages to the loop. If the stream breaks, the worker fails. It

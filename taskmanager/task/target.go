@@ -1,0 +1,41 @@
+package task
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/proto/weirpb"
+)
+
+// CheckTarget makes the writer of one sink, as subtask 0 of 1, and asks it whether its target has
+// the results of o.Restored. sink is an index into the plan. CheckTarget sets the graph and the
+// reporter of o itself. It returns nil if the writer is no connector.TargetChecker.
+func CheckTarget(ctx context.Context, o Options, sink int) *weirpb.TargetCheck {
+	o.Graph = &job.Graph{Plan: o.Program.Plan, Vertices: []job.Vertex{{Operators: []int{sink}, Parallelism: 1}}}
+	o.Reporter = struct{ Reporter }{} // only a running attempt reports
+	t, err := New(o)
+	if err != nil {
+		return &weirpb.TargetCheck{Problem: err.Error()}
+	}
+	defer t.stop(errCanceled)
+	defer context.AfterFunc(ctx, func() { t.stop(context.Cause(ctx)) })()
+	var answer *weirpb.TargetCheck
+	err = t.guard(func() error {
+		err := t.linkChain()
+		if err != nil || t.chain[0].checker == nil {
+			return err
+		}
+		lacks, err := t.chain[0].checker.CheckTarget()
+		if err != nil {
+			return err
+		}
+		answer = &weirpb.TargetCheck{Lacks: lacks}
+		return t.failed()
+	})
+	if err != nil {
+		return &weirpb.TargetCheck{Problem: cmp.Or(userdata.Text(err), "an error without a text")}
+	}
+	return answer
+}
