@@ -62,7 +62,6 @@ func (m *JobManager) submit(ctx context.Context, s Submission, r lineage.Request
 	// Check the lineage before reading the snapshot. If another job has already continued from the
 	// snapshot, the snapshot may have been deleted, and reading it would give a misleading error.
 	r.Record = rec
-	r.Recovery.Mark(rec)
 	a, err := askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Admission, error)) {
 		var a lineage.Admission
 		d.changeLineage(func() (_ change, err error) {

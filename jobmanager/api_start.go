@@ -111,7 +111,11 @@ func isWhole(ctx context.Context, path string) bool {
 
 // CheckStart implements rest.Cluster.
 func (a API) CheckStart(ctx context.Context, id job.ID, r api.StartRequest) (api.StartCheck, error) {
-	c, err := a.checkStart(ctx, id, r)
+	check := a.checkStart
+	if r.Recovery != nil {
+		check = a.checkRecovered
+	}
+	c, err := check(ctx, id, r)
 	return c, apiError(err)
 }
 

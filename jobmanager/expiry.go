@@ -69,6 +69,7 @@ func (d *Dispatcher) forget(e *jobEntry) {
 		return
 	}
 	d.loop.Go("forget job", func(ctx context.Context) event {
+		d.releaseStopped(ctx, s)
 		err := d.jobs.Forget(ctx, id)
 		return func(d *Dispatcher) {
 			if err != nil {

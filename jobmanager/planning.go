@@ -18,9 +18,17 @@ import (
 // The JobManager runs no user code. If a client did not send the plan of a program, a TaskManager
 // runs the program to obtain it.
 
-// makePlan returns the encoded plan of a stored binary. It tries the TaskManagers in random order
-// until one responds.
+// makePlan returns the encoded plan of a stored binary.
 func (m *JobManager) makePlan(ctx context.Context, q *weirpb.MakePlan) ([]byte, error) {
+	made, err := m.runProgram(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return planOf(made)
+}
+
+// runProgram sends q to the TaskManagers in random order until one responds.
+func (m *JobManager) runProgram(ctx context.Context, q *weirpb.MakePlan) (*weirpb.ProgramPlan, error) {
 	d := m.leader()
 	if d == nil {
 		return nil, ErrNotLeader
@@ -34,7 +42,7 @@ func (m *JobManager) makePlan(ctx context.Context, q *weirpb.MakePlan) ([]byte, 
 			&weirpb.Ask{Question: &weirpb.Ask_MakePlan{MakePlan: q}}); err == nil {
 			var made *weirpb.ProgramPlan
 			if made, err = readPlan(response); err == nil {
-				return planOf(made)
+				return made, nil
 			}
 		}
 		if ctx.Err() != nil {

@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/internal/recovery"
@@ -26,86 +24,7 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// Each job has a manifest and its binary beside its checkpoints (package manifest). This file writes
-// them, starts jobs from those of another cluster, and warns of jobs that start beside them.
-
-// writeManifest implements jobmaster.Options.WriteManifest.
-func (d *Dispatcher) writeManifest(ctx context.Context, folder objstore.Store, m *metapb.Manifest) error {
-	id, sum := m.Job.JobId, m.Job.BinarySha256
-	l, err := askLeader(ctx, d, func(d *Dispatcher, respond func(*metapb.Lineage, error)) {
-		respond(d.lineages.table.Of(id), nil)
-	})
-	if err != nil {
-		return err
-	}
-	m.Lineage = cmp.Or(l.GetId(), id)
-	m.EarlierJobs = l.GetJobs()[:max(0, slices.Index(l.GetJobs(), id))]
-	if u := lineage.InProgress(l); m.State != "" && u.GetOldJob() == id {
-		m.Successor = u.NewJob
-	} else if m.State != "" && l.GetJobId() != id {
-		m.Successor = l.GetJobId()
-	}
-	if err := manifest.Write(ctx, folder, m); err != nil || m.State != "" && m.LastCheckpoint == 0 {
-		return err
-	}
-	err = d.manager.objects.CopyTo(ctx, sum, folder, manifest.ProgramName(sum))
-	if errors.Is(err, submission.ErrNoObject) { // a retry would not find it either
-		d.log.Warn("the job's binary is missing, so it can't be recovered from a replica", "job", id, "cause", err)
-		err = nil
-	}
-	if err == nil && m.State == "" {
-		err = d.endContinued(ctx, m)
-	}
-	return err
-}
-
-// endContinued writes an end into the manifests of the jobs that the job of m continues, if it was started
-// by a recovery or releases a held job. No JobMaster has seen those jobs end, so they would look running
-// once the manifests of their successors are deleted. Only the job's own checkpoint folder is written to.
-func (d *Dispatcher) endContinued(ctx context.Context, m *metapb.Manifest) error {
-	continues, err := askLeader(ctx, d, func(d *Dispatcher, respond func(bool, error)) {
-		continues := d.lineages.table[m.Lineage].GetRecoveredJob() == m.Job.JobId
-		if n := len(m.EarlierJobs); n > 0 {
-			s := d.jobTable.endedState(job.ID(m.EarlierJobs[n-1]))
-			continues = continues || s != nil && s.Result.GetHeld()
-		}
-		respond(continues, nil)
-	})
-	dir := submission.LocateSnapshot(manifest.Setting(m, config.CheckpointDir.Key))
-	if err != nil || !continues || !d.ownsFolder(dir) {
-		return err
-	}
-	replica, err := recovery.Scan(ctx, dir)
-	if err != nil {
-		return err
-	}
-	for _, id := range replica.Unended(m.Lineage) {
-		active, err := askLeader(ctx, d, func(d *Dispatcher, respond func(bool, error)) {
-			respond(d.jobTable.get(job.ID(id)).master != nil, nil)
-		})
-		if err == nil && !active && id != m.Job.JobId {
-			err = manifest.End(ctx, objstore.Join(dir, id), api.StateCanceled, m.Job.JobId)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ownsFolder reports whether the cluster may change what other jobs have left in a checkpoint folder. In a
-// copy of the storage folder, that excludes folders outside of it, and links that lead to the original's.
-func (d *Dispatcher) ownsFolder(dir string) bool {
-	if !d.location.GetMoved() {
-		return true
-	}
-	if !objstore.IsLocal(dir) {
-		_, below := ha.Below(dir, d.manager.storage())
-		return below
-	}
-	resolved, err := filepath.EvalSymlinks(dir)
-	return err == nil && d.inside(resolved)
-}
+// This file starts jobs from the manifests of another cluster.
 
 // diverted returns the warning of lineage.Diverted, if any, for the job next, which has the plan and
 // continues the job old.
@@ -125,74 +44,281 @@ func (a API) diverted(ctx context.Context, old *metapb.JobRecord, plan *metapb.P
 	return []string{w}
 }
 
+// recoverer handles one request with a Recovery.
+type recoverer struct {
+	API
+	d      *Dispatcher
+	asked  api.StartRequest
+	dryRun bool
+	drill  bool
+
+	manifest *metapb.Manifest // of the job whose program continues from the snapshot
+	skips    []*metapb.Skip
+	facts    recovery.Facts
+	request  lineage.Recovery
+
+	lineage *metapb.Lineage // as this cluster knows it; may be nil
+	newest  *ha.JobState    // the newest job of that lineage; may be nil
+}
+
 // startRecovered submits a job that continues the job id of another cluster, or of an HA store that was
 // lost. If the request gives the job the name of a drill, it gets neither the lineage nor the install name.
 func (a API) startRecovered(ctx context.Context, id job.ID, r api.StartRequest) (api.Submitted, error) {
-	d := a.m.leader()
-	if d == nil {
+	v := recoverer{API: a, asked: r}
+	return v.run(ctx, id)
+}
+
+// checkRecovered is a dry run of startRecovered. From is "" if no job would be started.
+func (a API) checkRecovered(ctx context.Context, id job.ID, r api.StartRequest) (api.StartCheck, error) {
+	v := recoverer{API: a, asked: r, dryRun: true}
+	s, err := v.run(ctx, id)
+	return api.StartCheck{
+		Possible: err == nil, From: s.StartedFrom, Warnings: append([]string{}, s.Warnings...),
+		Operators: []api.OperatorCheck{}, Problems: []string{}, Hints: []string{},
+	}, err
+}
+
+func (v *recoverer) run(ctx context.Context, id job.ID) (api.Submitted, error) {
+	v.d = v.m.leader()
+	if v.d == nil {
 		return api.Submitted{}, ErrNotLeader
 	}
-	m, skips, err := readRecovery(ctx, id, r)
-	if err != nil {
+	v.asked.ID = cmp.Or(v.asked.ID, randomHex(16))
+	if f, err := v.m.findJob(ctx, job.ID(v.asked.ID)); err == nil { // a repeated request
+		return acceptedResponse(f.accepted(), nil), nil
+	}
+	if err := v.readReplica(ctx, id); err != nil {
 		return api.Submitted{}, err
 	}
-	request := lineage.Recovery{Lineage: m.Lineage, Again: r.Recovery.Again, From: objstore.Parent(r.Recovery.Folder)}
-	request.Elsewhere = []*metapb.Publication{{JobId: m.Job.JobId, RunId: m.Job.RunId, Elsewhere: true, Held: m.State == ""}}
-	if job.IsDrill(r.Settings[config.Name.Key]) {
+	how, err := v.resume(ctx)
+	switch {
+	case err != nil:
+		return api.Submitted{}, err
+	case how.Existing != "":
+		s := api.Submitted{JobID: how.Existing, Existing: how.Existing != v.asked.ID}
+		if how.Warning != "" {
+			s.Warnings = []string{how.Warning}
+		}
+		return s, nil
+	case how.Continues != "":
+		v.request.Continues = how.Continues
+		return v.fromCluster(ctx)
+	case v.asked.Upload == "":
+		return api.Submitted{}, api.NewError(api.ErrInvalid, recovery.UploadNeeded, "a start from the replica needs an uploaded binary")
+	}
+	return v.fromReplica(ctx)
+}
+
+// readReplica reads what the replica shows of the job id and its lineage.
+func (v *recoverer) readReplica(ctx context.Context, id job.ID) (err error) {
+	r := v.asked
+	v.manifest, v.skips, err = readRecovery(ctx, id, r)
+	if err != nil {
+		return err
+	}
+	v.request = lineage.Recovery{
+		Lineage: v.manifest.Lineage, Again: r.Recovery.Again, Chosen: r.Recovery.Chosen, Words: v.words(""),
+		From: cmp.Or(r.Recovery.Replica, objstore.Parent(r.Recovery.Folder)),
+	}
+	if r.Recovery.Chosen {
+		v.request.Words = v.words(r.Restore.Path)
+	}
+	v.drill = job.IsDrill(r.Settings[config.Name.Key])
+	if v.drill {
 		// The drills of a lineage are a lineage of their own, so only one runs at a time.
-		request.Lineage, request.Again = lineage.DerivedID(m.Lineage, "drill"), true
+		v.request.Lineage = lineage.DerivedID(v.manifest.Lineage, "drill")
+		v.request.Again = true
+		return nil
 	}
-	a.m.awaitNewest(ctx, func(t lineage.Table) *metapb.Lineage { return t[request.Lineage] })
-	existing, err := askLeader(ctx, d, func(d *Dispatcher, respond func(string, error)) {
-		respond(d.lineages.table.Recovered(request, d.jobTable.endedStates()), nil)
+	replica, err := recovery.Scan(ctx, v.request.From)
+	if err != nil {
+		return unreadableReplica(err)
+	}
+	v.facts, err = replica.Facts(ctx, v.manifest.Lineage, r.Restore.Path)
+	v.request.Elsewhere = v.facts.Published
+	if r.Recovery.Replica != "" {
+		v.request.Point = v.facts.Point
+	}
+	return err
+}
+
+// words returns the flags and arguments that repeat the request, with -s if snapshot is not "".
+func (v *recoverer) words(snapshot string) (words []string) {
+	if snapshot != "" {
+		words = append(words, "-s", snapshot)
+	}
+	for _, key := range slices.Sorted(maps.Keys(v.asked.Settings)) {
+		words = append(words, "-D", key+"="+v.asked.Settings[key])
+	}
+	if v.asked.Args != nil {
+		words = slices.Concat(words, []string{"--"}, manifest.HidePasswords(v.asked.Args))
+	}
+	return words
+}
+
+// resume decides where the newest state of the lineage is.
+func (v *recoverer) resume(ctx context.Context) (_ lineage.Resumption, err error) {
+	id := v.request.Lineage
+	v.m.awaitNewest(ctx, func(t lineage.Table) *metapb.Lineage { return t[id] })
+	v.lineage, err = askLeader(ctx, v.d, func(d *Dispatcher, respond func(*metapb.Lineage, error)) {
+		respond(cmp.Or(d.withEnds(d.lineages.table[id]), d.lineages.table[id]), nil)
 	})
-	if err != nil || existing != "" {
-		return api.Submitted{JobID: existing, Existing: existing != r.ID}, err
+	if err != nil || v.lineage == nil {
+		return lineage.Resumption{}, err
 	}
-	u, err := a.findUpload(ctx, r.Upload)
+	s, err := v.d.status(ctx, job.ID(v.lineage.JobId))
+	if err != nil {
+		return lineage.Resumption{}, err
+	}
+	v.newest = s.JobState
+	return lineage.Table{id: v.lineage}.Resume(v.request, v.newest)
+}
+
+// submit submits the job s, or only checks it.
+func (v *recoverer) submit(ctx context.Context, s Submission, notices []string) (api.Submitted, error) {
+	submit := v.m.submit
+	if v.dryRun {
+		submit = v.m.checkSubmit
+	}
+	submitted, err := submit(ctx, s, lineage.Request{Recovery: &v.request, After: v.request.Continues})
+	if !submitted.Existing {
+		submitted.Notices = notices
+	}
+	return submitted, err
+}
+
+// fromCluster continues the lineage's newest job on this cluster, as weir start does.
+func (v *recoverer) fromCluster(ctx context.Context) (_ api.Submitted, err error) {
+	old := v.newest.Record
+	defer func() {
+		if e, ok := errors.AsType[*api.Error](err); ok && !errors.Is(err, api.ErrUnavailable) {
+			again := advice.RecoverAgain("to continue from the replica", old.JobId, advice.HasEnded, v.request.From, v.lineage.Id, v.request.Words...)
+			e.Hints = append(slices.Clip(e.Hints), again.String())
+		}
+	}()
+	r := api.StartRequest{ID: v.asked.ID, Settings: v.asked.Settings, Args: v.asked.Args}
+	if v.lineage.ChangedArgs != "" && !v.hadArgs(r.Args) { // the first recovery may have been a drill
+		return api.Submitted{}, api.NewError(api.ErrConflict, "JOB_ENDED",
+			fmt.Sprintf("it has run on this cluster with other arguments, as job %s, which is %s", old.JobId, v.lineage.State),
+			advice.StartAgain(old.JobId).String())
+	}
+	if v.hadArgs(r.Args) {
+		r.Args = nil // the job keeps its revision
+	}
+	r.Restore, err = v.chooseRestore(ctx, v.newest, r)
 	if err != nil {
 		return api.Submitted{}, err
 	}
-	release, err := a.m.holdObject(u.Sha256)
+	p, err := v.prepareContinuation(ctx, old, r, nil)
+	if err != nil {
+		return api.Submitted{}, err
+	}
+	defer p.release()
+	notice := fmt.Sprintf("job %s of this cluster has newer state than the replica, and is continued", old.JobId)
+	return v.submit(ctx, p.Submission, append(p.dropped, notice))
+}
+
+// hadArgs reports whether the lineage's newest job on this cluster has the arguments.
+func (v *recoverer) hadArgs(args []string) bool {
+	if v.newest == nil {
+		return false
+	}
+	plan, err := v.m.loadPlan(v.newest.Record)
+	return err == nil && slices.Equal(plan.Args, args)
+}
+
+// fromReplica continues the job of the manifest from the snapshot in the request.
+func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
+	if e := recovery.CheckSupplied(v.manifest, v.asked.Args, v.asked.Recovery.Params); e != nil {
+		return api.Submitted{}, e
+	}
+	u, err := v.findUpload(ctx, v.asked.Upload)
+	if err != nil {
+		return api.Submitted{}, err
+	}
+	release, err := v.m.holdObject(u.Sha256)
 	if err != nil {
 		return api.Submitted{}, fmt.Errorf("uploaded binary %s: %w", u.Id, err)
 	}
 	defer release()
-	s, notes, err := a.recoveredSubmission(ctx, m, u, r)
+	program := v.program(u)
+	s, notices, err := v.submission(ctx, program)
 	if err != nil {
 		return api.Submitted{}, err
 	}
-	request.Args = s.Plan.Args
-	request.Changed = !job.IsDrill(r.Settings[config.Name.Key]) && !slices.Equal(manifest.HidePasswords(s.Plan.Args), m.Args)
-	chosen, err := submission.SettingsOf(a.m.cfg.Settings, s.Plan, s.Settings, a.m.cfg.Storage)
+	settings, err := submission.SettingsOf(v.m.cfg.Settings, s.Plan, s.Settings, v.m.cfg.Storage)
 	if err != nil {
 		return api.Submitted{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	// The skips are persisted first, so that the job obeys them from its first deployment. If no job is
-	// accepted, the next leader deletes them.
-	own, err := askLeader(ctx, d, func(d *Dispatcher, respond func(*jobmaster.Skips, error)) {
-		if d.skips[request.Lineage] == nil {
-			d.skips[request.Lineage] = jobmaster.NewSkips(d.common, request.Lineage, nil)
+	if !v.drill {
+		checked, err := v.checkTargets(ctx, program, settings.Effective)
+		if err != nil {
+			return api.Submitted{}, err
 		}
-		respond(d.skips[request.Lineage], nil)
-	})
-	if err == nil {
-		err = own.Import(d.ctx, skips, own.Folder(chosen.CheckpointDir))
+		same := slices.Equal(manifest.HidePasswords(s.Plan.Args), v.manifest.Args)
+		v.request.Args = s.Plan.Args
+		v.request.Changed = !same && len(checked.agree) < len(manifest.Sinks(s.Plan))
+		v.request.Losses = slices.Concat(v.facts.Warnings, checked.warnings)
+		notices = append(notices, checked.notices...)
 	}
-	if err != nil {
+	if w := unawareProgram(s.Plan, v.drill); w != "" {
+		v.request.Losses = append(v.request.Losses, w)
+	}
+	if v.asked.Args == nil && v.newest != nil && !v.drill && !v.hadArgs(s.Plan.Args) {
+		notices = append(notices, fmt.Sprintf("the job has the arguments in the replica, and not those of job %s of this cluster: %s",
+			v.newest.ID, exit.Quote(v.manifest.Args...)))
+	}
+	if err := v.importSkips(ctx, settings.CheckpointDir); err != nil {
 		return api.Submitted{}, err
 	}
-	submitted, err := a.m.submit(ctx, s, lineage.Request{Recovery: &request})
-	if !submitted.Existing {
-		submitted.Warnings = append(submitted.Warnings, notes...)
+	return v.submit(ctx, s, notices)
+}
+
+// firstWithCopies is the first version whose connectors know of copies and drills.
+const firstWithCopies = "0.4.0"
+
+// unawareProgram returns a warning if the connectors of a program take a recovery for a restart.
+func unawareProgram(plan *metapb.Plan, drill bool) string {
+	switch built := weirpb.MinorOf(plan.WeirVersion); {
+	case built == 0 || built >= weirpb.MinorOf(firstWithCopies):
+		return ""
+	case drill:
+		return fmt.Sprintf("the program is built with Weir %s, so its sinks finish the snapshot's transactions in production's targets, "+
+			"if they can reach them", plan.WeirVersion)
 	}
-	return submitted, err
+	return fmt.Sprintf("the program is built with Weir %s, so it reads input files again whose path or time the copy has changed, "+
+		"and its sinks do not check their targets", plan.WeirVersion)
+}
+
+// importSkips persists the lineage's skips before its job, so that the job obeys them from its first
+// deployment. If no job is accepted, the next leader deletes them.
+func (v *recoverer) importSkips(ctx context.Context, checkpointDir string) error {
+	if v.dryRun {
+		return nil
+	}
+	id := v.request.Lineage
+	own, err := askLeader(ctx, v.d, func(d *Dispatcher, respond func(*jobmaster.Skips, error)) {
+		if d.skips[id] == nil {
+			d.skips[id] = jobmaster.NewSkips(d.common, id, nil)
+		}
+		respond(d.skips[id], nil)
+	})
+	if err != nil {
+		return err
+	}
+	return own.Import(v.d.ctx, v.skips, own.Folder(checkpointDir))
+}
+
+func unreadableReplica(cause error) error {
+	return api.NewError(api.ErrInvalid, "MANIFEST_UNREADABLE", "the JobManager can't "+cause.Error(),
+		"the JobManager and the TaskManagers must be able to read the replica at the path that the command is given")
 }
 
 // readRecovery checks a request with a Recovery. It returns the manifest of the job id, and the skips of
 // its lineage.
 func readRecovery(ctx context.Context, id job.ID, r api.StartRequest) (*metapb.Manifest, []*metapb.Skip, error) {
-	if r.Upload == "" || r.Restore.Path == "" || r.WithoutState || cmp.Or(r.Restore.Mode, api.RestoreNoClaim) != api.RestoreNoClaim {
+	if r.Upload == "" && r.Recovery.Replica == "" || r.Restore.Path == "" || r.WithoutState ||
+		cmp.Or(r.Restore.Mode, api.RestoreNoClaim) != api.RestoreNoClaim {
 		return nil, nil, api.NewError(api.ErrInvalid, "BAD_REQUEST",
 			"a recovery needs an uploaded binary and a snapshot, with restore mode "+api.RestoreNoClaim)
 	}
@@ -202,135 +328,11 @@ func readRecovery(ctx context.Context, id job.ID, r api.StartRequest) (*metapb.M
 		newest, err = manifest.Read(ctx, r.Recovery.NewestFolder)
 	}
 	if err != nil {
-		return nil, nil, api.NewError(api.ErrInvalid, "MANIFEST_UNREADABLE", "the JobManager can't "+err.Error(),
-			"the JobManager and the TaskManagers must be able to read the replica at the path that the command is given")
+		return nil, nil, unreadableReplica(err)
 	}
 	if m.Job.JobId != string(id) || newest.Lineage != m.Lineage {
 		return nil, nil, api.NewError(api.ErrInvalid, "BAD_REQUEST",
 			fmt.Sprintf("the folders of the recovery are not those of job %s and its lineage", id))
 	}
-	if e := recovery.CheckSupplied(m, r.Args, r.Recovery.Params); e != nil {
-		return nil, nil, e
-	}
 	return m, newest.Skips, nil
-}
-
-// recoveredSubmission has a TaskManager plan the program u, and returns the submission of the job that
-// continues the job of m. The notes are for the user.
-func (a API) recoveredSubmission(
-	ctx context.Context, m *metapb.Manifest, u *metapb.Upload, r api.StartRequest,
-) (s Submission, notes []string, _ error) {
-	s = Submission{ID: job.ID(r.ID), BinarySHA256: u.Sha256, Restore: r.Restore, Changed: r.Settings, Rescaled: m.Job}
-	s.Restore.Mode = api.RestoreNoClaim // the program may set another
-	params := map[string]string{}
-	for _, name := range m.EmptyParams {
-		params[name] = ""
-	}
-	maps.Copy(params, r.Recovery.Params)
-	program := &weirpb.MakePlan{
-		Name: m.Job.Name, BinarySha256: u.Sha256, Args: m.Args, Params: lineage.Params(&metapb.Plan{}, params),
-	}
-	if r.Args != nil {
-		program.Args = r.Args
-	}
-	plan, err := a.m.makePlanCached(ctx, program)
-	if err == nil {
-		err = s.DecodePlan(plan)
-	}
-	if err != nil {
-		return s, nil, err
-	}
-	if r.Settings[config.Parallelism.Key] != "" {
-		m.Job.JobParallelism = 0
-	}
-	m.Job.Parallelism = slices.DeleteFunc(m.Job.Parallelism, func(p *metapb.OperatorParallelism) bool {
-		return !slices.ContainsFunc(s.Plan.Operators, func(op *metapb.Operator) bool { return op.Uid == p.Uid })
-	})
-	s.Settings, notes, err = recoveredSettings(m, s.Plan, r.Settings)
-	if !slices.Equal(program.Args, m.Args) || len(r.Settings) > 0 {
-		delete(s.Settings, config.InstallRevision.Key)
-	}
-	if job.IsDrill(r.Settings[config.Name.Key]) {
-		delete(s.Settings, config.InstallName.Key)
-	}
-	return s, notes, err
-}
-
-// recoveredSettings returns the settings of the job of m without its folders, which are at the first
-// site, and with those that the user has typed.
-func recoveredSettings(m *metapb.Manifest, plan *metapb.Plan, typed map[string]string) (_ map[string]string, notes []string, _ error) {
-	settings := submission.SettingsForRestart(m.Job, false)
-	for _, old := range m.Job.Config {
-		if old.Key == config.CheckpointStorage.Key && old.Origin != config.OriginSubmission {
-			delete(settings, old.Key) // it depends on the cluster's folders
-		}
-		if !config.IsSharedFolder(old.Key) {
-			continue
-		}
-		delete(settings, old.Key)
-		if old.Value == "" {
-			continue
-		}
-		if err := checkFolder(old, plan, typed[old.Key]); err != nil {
-			return nil, nil, err
-		}
-		if old.Origin == config.OriginSubmission && typed[old.Key] == "" {
-			notes = append(notes, fmt.Sprintf("%s was %s at the first site; the job has this cluster's value",
-				old.Key, old.Value))
-		}
-	}
-	maps.Copy(settings, typed)
-	return settings, notes, nil
-}
-
-// checkFolder refuses a program that would use the first site's folder old, unless typed, the value of -D,
-// overrides or confirms it. Env.Set takes precedence over -D, so such a folder can only be confirmed.
-func checkFolder(old *metapb.Setting, plan *metapb.Plan, typed string) error {
-	same := func(s *metapb.Setting) bool {
-		at, err := objstore.Locate(s.Value)
-		return s.Key == old.Key && err == nil && at == submission.LocateSnapshot(old.Value)
-	}
-	var hint advice.Hint
-	switch {
-	case slices.ContainsFunc(plan.Config, same) && (typed == "" || !same(&metapb.Setting{Key: old.Key, Value: typed})):
-		hint = advice.ChooseRecoveryFolder("-D can't override it; if this cluster may write there, confirm it", old.Key, old.Value)
-	case slices.ContainsFunc(plan.Defaults, same) && typed == "":
-		hint = advice.ChooseRecoveryFolder("otherwise choose a folder, or confirm that one", old.Key, "DIR")
-	default:
-		return nil
-	}
-	return api.NewError(api.ErrConflict, "FOLDER_OF_FIRST_SITE",
-		fmt.Sprintf("the program sets %s to %s, as it did at the first site", old.Key, old.Value),
-		"if an argument sets it, name the lineage and give other arguments after --", hint.String())
-}
-
-// besideTimeout limits the search of installedBeside, so that a slow store does not fail a submission.
-const besideTimeout = 10 * time.Second
-
-// installedBeside returns a warning if the job rec is installed under a name that a job has had which this
-// cluster does not know, and that job has left state in the same checkpoint folder. That is so after the
-// HA store was lost.
-func (d *Dispatcher) installedBeside(ctx context.Context, rec *metapb.JobRecord, name string) []string {
-	settings, err := submission.SettingsOfRecord(rec)
-	if err != nil {
-		return nil // Prepare has parsed them
-	}
-	limited, cancel := context.WithTimeout(ctx, besideTimeout)
-	defer cancel()
-	replica, err := recovery.Scan(limited, settings.CheckpointDir)
-	var left *recovery.Left
-	if err == nil {
-		left, err = replica.Installed(limited, name, rec, func(id string) bool {
-			_, err := d.manager.findJob(ctx, job.ID(id))
-			return !errors.Is(err, ErrNoJob)
-		})
-	}
-	switch {
-	case err != nil && !errors.Is(err, objstore.ErrNotFound):
-		return []string{fmt.Sprintf("it is not known whether an earlier job of this name has left state in %s: %s",
-			settings.CheckpointDir, strings.ReplaceAll(err.Error(), "\n", "; "))}
-	case left != nil:
-		return []string{left.Warning(name, rec.JobId)}
-	}
-	return nil
 }

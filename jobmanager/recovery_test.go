@@ -166,7 +166,8 @@ func TestStartRecovered(t *testing.T) {
 		startsNothing("while it runs")
 		w.stop(string(next))
 		r.Recovery.Again = false
-		startsNothing("after its end")
+		r.Recovery.Replica = ""
+		startsNothing("after its end, for a client of release 0.3")
 		r.Recovery.Again = true
 		if s := must(w.manager.API().StartAgain(ctx, id, r))(t); s.Existing {
 			t.Errorf("again: %+v", s)

@@ -66,8 +66,14 @@ type StartRequest struct {
 }
 
 // RecoveryRequest is the part of a StartRequest that weir recover adds. The new job joins the old job's
-// lineage. If the cluster has that lineage already and does not hold it, no job is started.
+// lineage. No job is started while that lineage runs on the cluster.
 type RecoveryRequest struct {
+	// Replica is the folder with the lineage's checkpoints and savepoints. If the lineage has ended on
+	// this cluster, it continues from the newer of its state here and Restore.Path. Upload may be left
+	// out until the error UPLOAD_NEEDED asks for it. Without Replica, an ended lineage needs Again.
+	Replica string `json:"replica,omitempty"`
+	// Chosen is set if the user has named Restore.Path, so that no newer state may take its place.
+	Chosen bool   `json:"chosen,omitempty"`
 	Folder string `json:"folder"` // the old job's checkpoint folder in the replica
 	// NewestFolder is that of the lineage's newest job, whose skips apply. It may be "".
 	NewestFolder string `json:"newest-folder,omitempty"`

@@ -163,6 +163,8 @@ type Submitted struct {
 	Existing bool `json:"existing,omitempty"`
 	// RepeatedJobs has the ids of the newest jobs whose results the job publishes again.
 	RepeatedJobs []string `json:"repeated-jobs,omitempty"`
+	// Notices tell the user what a recovery has changed, such as the job's folders.
+	Notices []string `json:"notices,omitempty"`
 }
 
 // Restore describes the snapshot that a new job starts from.

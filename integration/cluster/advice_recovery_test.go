@@ -65,10 +65,16 @@ func TestAdviceAfterDrill(t *testing.T) {
 	id := s.repeatsFrom(s.covered)
 
 	s.Must("cancel", id)
-	s.follow(s.refused("NOT_RECOVERED", "recover", "--start", s.replica), advice.StartAgain(id), detached...)
+	s.Must("recover", "--start", s.replica)
 	id = s.continues()
+
+	// Only the same arguments continue a recovery that may have been a drill.
 	s.Must("cancel", id)
-	s.follow(s.refused("NOT_RECOVERED", "recover", "--start", s.replica), advice.RecoverAfterDrill(id, advice.HasEnded, s.replica, s.job))
+	s.Must(slices.Insert(drill, 1, "--again")...)
+	id = s.RunningJob(t)
+	s.Must("wait", id, "--for=checkpoint")
+	s.Must("cancel", id)
+	s.follow(s.refused("NOT_RECOVERED", "recover", "--start", s.replica), advice.RecoverAgain(advicetest.Any, id, advice.HasEnded, s.replica, s.job))
 	s.repeatsFrom(s.covered)
 }
 

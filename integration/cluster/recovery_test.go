@@ -281,7 +281,7 @@ func TestRecoveryWithoutSecrets(t *testing.T) {
 	startAll(2)
 	second.Must("wait", "variable", "--for=checkpoint")
 	second.Must("cancel", "variable")
-	startAll(2, "JOB_ENDED", "--again")
+	startAll(3)
 	second.Must("recover", "--start", "--again", replica, "variable", "ended")
 	startAll(4)
 

@@ -53,6 +53,24 @@ func RecoverAfterDrill(job string, e Ending, replica, lineage string) Hint {
 	}
 }
 
+// RecoverFrom starts a lineage from a replica. words are further flags and arguments of weir recover.
+func RecoverFrom(purpose, replica, lineage string, words ...string) Hint {
+	return Hint{
+		Loss: repeatsFirstSite, Purpose: purpose,
+		Command: weir(append([]string{"recover", "--start", "--again", replica, lineage}, words...)...),
+	}
+}
+
+// RecoverAgain starts a lineage from a replica in place of its job on this cluster. words are further
+// flags and arguments of weir recover.
+func RecoverAgain(purpose, job string, e Ending, replica, lineage string, words ...string) Hint {
+	return Hint{
+		Loss:    "this gives up the state of job " + job + ", and publishes again the results since that snapshot",
+		Purpose: purpose,
+		Command: e.before(job) + RecoverFrom(purpose, replica, lineage, words...).Command,
+	}
+}
+
 // RecoverInsteadOfInstalled replaces a job that was installed under name without the state that a
 // lineage of that name has left in the checkpoint folder.
 func RecoverInsteadOfInstalled(name, job, folder, lineage string) Hint {
@@ -71,7 +89,7 @@ func RunFromReplica(snapshot string, args []string) Hint {
 	}
 	return Hint{
 		Loss: repeatsFirstSite, Purpose: "unless another job continues it, start it with its program and settings",
-		Command: weir(append([]string{"run", "-d", "-s", snapshot, "PROGRAM", "--"}, args...)...),
+		Command: weir(append([]string{"run", "-d", "-s", snapshot, "-D", "execution.state-recovery.on-copy=true", "PROGRAM", "--"}, args...)...),
 	}
 }
 

@@ -16,9 +16,9 @@ import (
 // are often passed in variables, and so is what looks like a password in the arguments.
 func Of(rec *metapb.JobRecord, plan *metapb.Plan) *metapb.Manifest {
 	m := &metapb.Manifest{Sinks: Sinks(plan), Args: HidePasswords(plan.Args), Job: &metapb.JobRecord{
-		JobId: rec.JobId, Name: rec.Name, BinarySha256: rec.BinarySha256, SubmittedAtMs: rec.SubmittedAtMs,
+		JobId: rec.JobId, RunId: rec.RunId, Name: rec.Name, BinarySha256: rec.BinarySha256, SubmittedAtMs: rec.SubmittedAtMs,
 		Parallelism: rec.Parallelism, JobParallelism: rec.JobParallelism,
-		RestoreFrom: objstore.Redact(rec.RestoreFrom), RestoreId: rec.RestoreId,
+		RestoreFrom: objstore.Redact(rec.RestoreFrom), RestoreId: rec.RestoreId, RestorePoint: rec.RestorePoint,
 		AllowNonRestored: rec.AllowNonRestored, UidMap: rec.UidMap,
 		Config: rec.Config, // locations in settings can't have passwords or queries
 	}}

@@ -5,6 +5,7 @@
 // The only other writer is a cluster that continues the job without having seen its end (End).
 // Readers must expect a manifest that is missing or out of date, because it is
 // written in the background and replicas lag. It is deleted with the last checkpoint of its folder.
+// If the job has left a savepoint instead, it stays until the job is continued or leaves the job history.
 //
 // The package has no goroutines and no state. Read format.go first.
 package manifest

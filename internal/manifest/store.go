@@ -112,9 +112,36 @@ func End(ctx context.Context, folder, state, successor string) error {
 }
 
 // Release deletes the manifest and the program in the checkpoint folder of an ended job, unless a
-// checkpoint is left. One that is being deleted does not count: call Release before its last file goes,
-// so that an interrupted deletion, which is resumed, leaves nothing behind.
+// checkpoint is left or the manifest names a savepoint. A checkpoint that is being deleted does not count:
+// call Release before its last file goes, so that an interrupted deletion, which is resumed, leaves
+// nothing behind.
 func Release(ctx context.Context, store objstore.Store) error {
+	m, _, err := newest(ctx, store)
+	if err != nil && !absent(err) {
+		return fmt.Errorf("read manifest: %w", err)
+	}
+	if m.GetSavepoint() != "" {
+		return nil
+	}
+	return release(ctx, store)
+}
+
+// ReleaseStopped deletes what Release has kept in a job's checkpoint folder for a savepoint.
+func ReleaseStopped(ctx context.Context, folder string) error {
+	store, err := objstore.OpenExisting(folder)
+	if errors.Is(err, objstore.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("delete the manifest in %s: %w", objstore.Redact(folder), err)
+	}
+	defer objstore.Close(store)
+	if err := release(ctx, store); err != nil {
+		return err
+	}
+	return objstore.RemoveFolder(store)
+}
+
+func release(ctx context.Context, store objstore.Store) error {
 	for o, err := range store.List(ctx, "chk-") {
 		if err != nil {
 			return fmt.Errorf("list checkpoints: %w", err)

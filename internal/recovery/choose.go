@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -23,10 +24,8 @@ import (
 // every byte of those snapshots and their programs. If wanted is not nil, it selects the lineages by
 // their id, name and job.
 func (r *Replica) Lineages(ctx context.Context, wanted func(*Lineage) bool) ([]*Lineage, error) {
-	for _, s := range r.savepoints {
-		if err := s.open(ctx); err != nil {
-			return nil, err
-		}
+	if err := r.openSavepoints(ctx); err != nil {
+		return nil, err
 	}
 	all, err := r.describe(ctx)
 	if err != nil {
@@ -47,6 +46,39 @@ func (r *Replica) Lineages(ctx context.Context, wanted func(*Lineage) bool) ([]*
 	return all, nil
 }
 
+func (r *Replica) openSavepoints(ctx context.Context) error {
+	for _, s := range r.savepoints {
+		if err := s.open(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Choose makes Lineages use the snapshot at a location, instead of the newest one. That may also be a
+// savepoint outside the replica.
+func (r *Replica) Choose(ctx context.Context, at string) (*metapb.CheckpointMetadata, error) {
+	at, err := objstore.Locate(strings.TrimSuffix(at, "/"+metapb.MetadataFile))
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(r.savepoints, r.checkpointsOf(path.Base(objstore.Parent(at))))
+	if i := slices.IndexFunc(all, func(s *snapshot) bool { return s.path == at }); i >= 0 {
+		r.chosen = all[i]
+	} else {
+		r.chosen = &snapshot{path: at, savepoint: true}
+		r.savepoints = append(r.savepoints, r.chosen)
+	}
+	if err := r.chosen.open(ctx); err != nil {
+		return nil, err
+	}
+	if problem := r.chosen.problem; problem != nil {
+		return nil, api.NewError(api.ErrNotFound, "SNAPSHOT_NOT_FOUND",
+			fmt.Sprintf("%s is neither a checkpoint in %s nor a savepoint: %v", at, r.root, problem), advice.ListReplica(r.root).String())
+	}
+	return r.chosen.meta, nil
+}
+
 // originJob returns the id of the job from whose snapshot the job of m has started, or "".
 func originJob(m *metapb.Manifest) string {
 	id, _, _ := strings.Cut(m.Job.RestoreId, "/")
@@ -61,6 +93,8 @@ type candidate struct {
 
 // candidates returns the snapshots of a lineage, the most recent state first. For each job these are
 // its own, the one that it has started from, and those of its predecessors that have no manifest.
+// The program that has written a snapshot comes before one that has only started from it: that may be
+// the broken program of an upgrade, which would have been rolled back.
 func (r *Replica) candidates(ctx context.Context, l *Lineage) (all []candidate, _ error) {
 	done := map[string]bool{}
 	for _, j := range l.jobs {
@@ -83,9 +117,14 @@ func (r *Replica) candidates(ctx context.Context, l *Lineage) (all []candidate, 
 			if err := s.open(ctx); err != nil {
 				return nil, err
 			}
-			if s.meta != nil && s.meta.ID() == j.manifest.Job.RestoreId {
-				all = append(all, candidate{s, j})
+			if s.meta == nil || s.meta.ID() != j.manifest.Job.RestoreId {
+				continue
 			}
+			writer := slices.IndexFunc(l.jobs, func(w *jobFolder) bool { return w.id == s.job })
+			if writer >= 0 && (!s.savepoint || s.takenBy(s.job)) {
+				all = append(all, candidate{s, l.jobs[writer]})
+			}
+			all = append(all, candidate{s, j})
 		}
 		for _, id := range slices.Backward(j.manifest.EarlierJobs) {
 			if slices.ContainsFunc(l.jobs[i+1:], func(older *jobFolder) bool { return older.id == id }) {
@@ -127,9 +166,17 @@ func (r *Replica) choose(ctx context.Context, l *Lineage) error {
 	if err != nil {
 		return err
 	}
+	if m := l.jobs[0].manifest; m.GetSavepoint() != "" && !slices.ContainsFunc(all, func(c candidate) bool {
+		return path.Base(c.path) == path.Base(m.Savepoint)
+	}) {
+		l.passOver(m.Savepoint, "it has the job's last state, and is not in the replica; copy it there, or name it with -s")
+	}
 	var doubtful, stranded func()
 	programs := map[*jobFolder]string{}
 	for i, c := range all {
+		if r.chosen != nil && c.snapshot != r.chosen {
+			continue
+		}
 		missing, err := r.verify(ctx, c, all[:i])
 		if err != nil {
 			return err
@@ -161,7 +208,7 @@ func (r *Replica) choose(ctx context.Context, l *Lineage) error {
 			if doubtful == nil {
 				doubtful = func() {
 					l.use(c, program)
-					l.Doubt = "the results in " + missing + " are lost unless the first site has published them"
+					l.Doubt = doubt(missing)
 				}
 			}
 		default:
@@ -174,43 +221,38 @@ func (r *Replica) choose(ctx context.Context, l *Lineage) error {
 		doubtful()
 	case stranded != nil:
 		stranded()
+	case r.chosen != nil:
+		l.Problem = r.chosen.path + " is not a whole snapshot of this lineage"
 	default:
 		l.Problem = "the replica has no whole snapshot"
 	}
 	return nil
 }
 
-// verify reads the snapshot of c, and sets its problem if it is not whole within the replica.
-//
-// A sink deletes a task-owned file once it has published the results in it, so a checkpoint is whole
-// without it. In a replica the file may instead not have arrived. verify returns the name of such a file,
-// unless one of the job's newer checkpoints has ceased to list it.
+// doubt returns the warning about a task-owned file that is missing.
+func doubt(name string) string {
+	return "the results in " + name + " are lost unless the first site has published them"
+}
+
+// verify reads the snapshot of c, and sets its problem if it is not whole within the replica. It
+// returns the result of missingOwned.
 func (r *Replica) verify(ctx context.Context, c candidate, newer []candidate) (missing string, _ error) {
 	if err := c.open(ctx); err != nil || c.problem != nil {
 		return "", err
 	}
-	base := c.path
-	if !c.savepoint {
-		base = objstore.Parent(c.path)
-	}
 	for _, op := range c.meta.Operators {
 		for _, sub := range op.Subtasks {
 			for _, run := range sub.Runs {
-				if len(run.Files) > 0 && !r.contains(cmp.Or(run.BasePath, base)) {
+				if len(run.Files) > 0 && run.BasePath != "" && !r.contains(run.BasePath) {
 					c.problem = fmt.Errorf("it needs files of %s, which are not in the replica", run.BasePath)
 					return "", nil
 				}
 			}
-			for _, f := range sub.Owned {
-				there, err := r.has(ctx, cmp.Or(f.BasePath, base), cmp.Or(f.File, f.Name))
-				if err != nil {
-					return "", err
-				}
-				if !there && !slices.ContainsFunc(newer, func(n candidate) bool { return n.by == c.by && n.meta != nil && !owns(n.meta, f.Name) }) {
-					missing = f.Name
-				}
-			}
 		}
+	}
+	missing, err := r.missingOwned(ctx, c, newer)
+	if err != nil {
+		return "", err
 	}
 	v, err := savepoint.Verify(ctx, c.path)
 	for _, p := range v.Problems {
@@ -222,6 +264,39 @@ func (r *Replica) verify(ctx context.Context, c candidate, newer []candidate) (m
 		c.problem, err = err, nil
 	}
 	return missing, err
+}
+
+// missingOwned returns the name of a task-owned file of c whose results may be lost, or "".
+//
+// A sink deletes such a file once it has published the results in it, so a checkpoint is whole without
+// it. In a replica the file may instead not have arrived, unless one of the job's newer checkpoints has
+// ceased to list it.
+func (r *Replica) missingOwned(ctx context.Context, c candidate, newer []candidate) (string, error) {
+	base := c.path
+	if !c.savepoint {
+		base = objstore.Parent(c.path)
+	}
+	for _, op := range c.meta.Operators {
+		for _, sub := range op.Subtasks {
+			for _, f := range sub.Owned {
+				safe, err := r.has(ctx, cmp.Or(f.BasePath, base), cmp.Or(f.File, f.Name))
+				for _, n := range newer {
+					if safe || err != nil {
+						break
+					}
+					err = n.open(ctx)
+					safe = n.meta != nil && (n.by == c.by || n.by.manifest.GetJob().GetRestoreId() == c.meta.ID()) && !owns(n.meta, f.Name)
+				}
+				if err != nil {
+					return "", err
+				}
+				if !safe {
+					return f.Name, nil
+				}
+			}
+		}
+	}
+	return "", nil
 }
 
 func owns(m *metapb.CheckpointMetadata, name string) bool {
@@ -237,7 +312,7 @@ func owns(m *metapb.CheckpointMetadata, name string) bool {
 
 // has reports whether a folder is in the replica and has the object.
 func (r *Replica) has(ctx context.Context, folder, name string) (bool, error) {
-	if !r.contains(folder) {
+	if !r.contains(folder) && (r.chosen == nil || folder != r.chosen.path) {
 		return false, nil
 	}
 	err := read(ctx, folder, name, nil)
@@ -297,11 +372,14 @@ func (l *Lineage) use(c candidate, program string) {
 	case program == "":
 		l.Problem = "the job's program is not in the replica"
 	case c.by != l.jobs[0]:
-		l.note("it continues with the program of the earlier job %s", c.by.id)
+		l.note("it continues with the program, arguments and settings of job %s, and not those of its successor %s", c.by.id, l.Job)
 	}
 	l.Args, l.ArgsWithheld, l.Params = m.Args, m.ArgsWithheld, m.Params
 	final := c.checkpoint == newest.LastCheckpoint || c.stops()
-	if stopped := l.State == api.StateFinished && c.job == l.Job && final; !stopped {
+	ended := l.State == api.StateFinished || slices.ContainsFunc(newest.Published, func(p *metapb.Publication) bool {
+		return p.JobId == l.Job && !p.WroteAhead && newest.Successor == ""
+	})
+	if !ended || c.job != l.Job || !final {
 		l.Sinks = m.Sinks
 	}
 }

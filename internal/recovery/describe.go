@@ -30,7 +30,7 @@ func (r *Replica) describe(ctx context.Context) (all []*Lineage, err error) {
 		if job.IsDrill(m.Job.Name) {
 			continue
 		}
-		l := &Lineage{ID: id, Name: cmp.Or(manifest.Setting(m, config.InstallName.Key), m.Job.Name), Job: m.Job.JobId, jobs: jobs}
+		l := &Lineage{ID: id, Name: cmp.Or(manifest.Setting(m, config.InstallName.Key), m.Job.Name), Job: m.Job.JobId, jobs: jobs, root: r.root}
 		if err := r.setState(ctx, l); err != nil {
 			return nil, err
 		}
@@ -71,8 +71,8 @@ func (r *Replica) lastOf(ctx context.Context, id string) (*snapshot, error) {
 	return last, err
 }
 
-// setState sets the state of a lineage with a manifest. The manifest of a stopped job is deleted right after
-// its end was written, so a replica may never see that end. It does get the savepoint.
+// setState sets the state of a lineage with a manifest. A replica may have the savepoint of a stop
+// without the end in the manifest, which is written later.
 func (r *Replica) setState(ctx context.Context, l *Lineage) (err error) {
 	m := l.jobs[0].manifest
 	if l.last, err = r.lastOf(ctx, l.Job); err != nil {

@@ -44,6 +44,7 @@ type Lineage struct {
 	Notes      []string     `json:"notes,omitempty"`
 	PassedOver []PassedOver `json:"passed-over,omitempty"` // the first of the snapshots that can't be used
 
+	root  string       // of the replica
 	jobs  []*jobFolder // newest first
 	by    *jobFolder   // the job whose program continues from Snapshot
 	until int64        // time of the lineage's last activity that the replica shows, in ms
@@ -78,12 +79,15 @@ func (l *Lineage) CopyProgram(ctx context.Context, w io.Writer) error {
 
 // Request returns the request that starts a lineage without a Problem, and the id of the job to which it
 // is sent. args replace the job's arguments unless they are nil. getenv looks up a variable of
-// Env.Param. The caller adds the upload.
+// Env.Param. The caller adds the upload. The error is that of CheckSupplied; the other results are valid
+// all the same, because the cluster may not need what is missing.
 func (l *Lineage) Request(args []string, getenv func(string) (string, bool)) (job string, _ api.StartRequest, _ error) {
 	m := l.by.manifest
 	r := api.StartRequest{
 		Args: args, Restore: api.Restore{Path: l.Snapshot, Mode: api.RestoreNoClaim},
-		Recovery: &api.RecoveryRequest{Folder: l.by.path, NewestFolder: l.jobs[0].path, Params: map[string]string{}},
+		Recovery: &api.RecoveryRequest{
+			Replica: l.root, Folder: l.by.path, NewestFolder: l.jobs[0].path, Params: map[string]string{},
+		},
 	}
 	for _, name := range m.Params {
 		if value, set := getenv(name); set {
@@ -97,13 +101,16 @@ func (l *Lineage) Request(args []string, getenv func(string) (string, bool)) (jo
 		}
 	}
 	if e := CheckSupplied(m, args, r.Recovery.Params); e != nil {
-		return "", r, e
+		return l.by.id, r, e
 	}
 	return l.by.id, r, nil
 }
 
 // ArgumentsWithheld is the code of the error for a start that lacks the passwords in the job's arguments.
 const ArgumentsWithheld = "ARGUMENTS_WITHHELD"
+
+// UploadNeeded is the code of the error for a request without a program, if the cluster needs it.
+const UploadNeeded = "UPLOAD_NEEDED"
 
 // CheckSupplied returns an error if a start lacks something that the manifest m withholds.
 func CheckSupplied(m *metapb.Manifest, args []string, params map[string]string) *api.Error {
@@ -123,7 +130,8 @@ func CheckSupplied(m *metapb.Manifest, args []string, params map[string]string) 
 	return nil
 }
 
-// Warning says which results a start from l.Snapshot repeats.
+// Warning says which results a start from l.Snapshot repeats, for JobManagers of earlier releases,
+// which do not read the replica's history.
 func (l *Lineage) Warning() string {
 	if l.by.manifest != nil && len(l.Sinks) == 0 {
 		return fmt.Sprintf("if the first site has continued job %s after %s, its results are published again",

@@ -27,6 +27,7 @@ type Replica struct {
 	savepoints []*snapshot
 	programs   map[string][]string // locations of the binaries, by their SHA-256 in hexadecimal
 	links      map[string]string   // the targets of the symbolic links in root that were followed
+	chosen     *snapshot           // set by Choose
 }
 
 // jobFolder is the checkpoint folder of one job.
@@ -225,7 +226,7 @@ func (r *Replica) lineages() map[string][]*jobFolder {
 		for i := range jobs {
 			rest := jobs[i:]
 			if k := slices.IndexFunc(rest, func(j *jobFolder) bool {
-				return !slices.ContainsFunc(rest, func(later *jobFolder) bool { return slices.Contains(later.manifest.EarlierJobs, j.id) })
+				return !slices.ContainsFunc(rest, func(later *jobFolder) bool { return later.follows(j) })
 			}); k > 0 {
 				newest := rest[k]
 				copy(rest[1:k+1], rest[:k])
@@ -234,6 +235,12 @@ func (r *Replica) lineages() map[string][]*jobFolder {
 		}
 	}
 	return all
+}
+
+// follows reports whether the manifest of j names the job of earlier as a predecessor.
+func (j *jobFolder) follows(earlier *jobFolder) bool {
+	return slices.Contains(j.manifest.EarlierJobs, earlier.id) || originJob(j.manifest) == earlier.id ||
+		slices.ContainsFunc(j.manifest.Published, func(p *metapb.Publication) bool { return p.Elsewhere && p.JobId == earlier.id })
 }
 
 // checkpointsOf returns the checkpoints of a job, newest first.

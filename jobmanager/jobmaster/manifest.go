@@ -20,12 +20,13 @@ const (
 
 // manifestWrites is the progress of keeping the job's manifest current. One write runs at a time.
 type manifestWrites struct {
-	record  *metapb.JobRecord // the entry that was looked at last; nil makes updateManifest look again
-	skips   int               // the number of skips at that time
-	written *metapb.Manifest
-	writing bool
-	then    func() // runs when the write has ended; may be nil
-	retry   backoff.Backoff
+	record       *metapb.JobRecord // the entry that was looked at last; nil makes updateManifest look again
+	skips        int               // the number of skips at that time
+	checkpointed bool              // whether the job had a checkpoint at that time
+	written      *metapb.Manifest
+	writing      bool
+	then         func() // runs when the write has ended; may be nil
+	retry        backoff.Backoff
 }
 
 // hasManifest reports whether the job gets a manifest. Without a stored binary, as in local mode, no
@@ -51,6 +52,12 @@ func (m *Master) manifest() *metapb.Manifest {
 // It waits for the checkpoints to be loaded, because until then the folder may not be mounted.
 func (m *Master) updateManifest() {
 	w := &m.manifests
+	if !w.checkpointed && !w.writing && m.state.Checkpointed() {
+		// The first checkpoint makes the manifests of stopped predecessors obsolete.
+		w.checkpointed = true
+		w.record = nil
+		w.written = nil
+	}
 	if w.record == m.state.Record && w.skips == m.o.Skips.Count() || w.writing ||
 		m.core.Loading() || m.state.Result != nil || !m.hasManifest() {
 		return

@@ -1,8 +1,12 @@
 package lineage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
@@ -17,19 +21,35 @@ import (
 // how a repeated request is recognized, however far the replica has advanced meanwhile.
 type Recovery struct {
 	Lineage string
-	Again   bool   // start a job even if this cluster has run the lineage and it has ended here
-	From    string // the checkpoint folder in the replica
-	// Args has the arguments of the new job, and Changed is set if they differ from those in the replica.
-	Args    []string
-	Changed bool
+	Again   bool   // start from the replica even if this cluster has newer state, provided that it has ended here
+	Chosen  bool   // the user has named the snapshot
+	From    string // the replica
+	// Point is the snapshot in the replica. It is nil for the clients of earlier releases, which
+	// continue an ended lineage only with Again.
+	Point *metapb.SnapshotPoint
+	// Words has the flags and arguments of the user's command, for hints.
+	Words []string
 	// Elsewhere has what the replica shows of the lineage's jobs, oldest first.
 	Elsewhere []*metapb.Publication
+
+	// Continues is Resumption.Continues, as of when the new job was prepared.
+	Continues string
+	// Args has the arguments of the new job. Changed is set if they differ from those in the replica,
+	// and may lead to other targets.
+	Args    []string
+	Changed bool
 	// Losses has the warnings about results that the replica or the sinks' targets lack.
 	Losses []string
 }
 
-// mark notes the recovery in l, whose newest job it has started.
-func (r *Recovery) mark(l *metapb.Lineage) *metapb.Lineage {
+// note records the recovery in l, whose newest job it has started.
+func (r *Recovery) note(l *metapb.Lineage) *metapb.Lineage {
+	l.Published = r.merged(l)
+	l = proto.CloneOf(l) // mergeOldest changes the entries
+	mergeOldest(l)
+	if r.Continues != "" {
+		return l
+	}
 	l.RecoveredJob, l.RecoveredFrom, l.ChangedArgs = l.JobId, r.From, ""
 	if r.Changed {
 		l.ChangedArgs = argsDigest(l, r.Args)
@@ -49,36 +69,85 @@ func Diverted(l *metapb.Lineage, old *metapb.JobRecord, before, after []string, 
 	}
 	text := fmt.Sprintf("a recovery has started job %s with other arguments than the first site's, and they change again: "+
 		"the results since then may have gone elsewhere, and are not published again", l.RecoveredJob)
-	if ha.SameLocation(l.RecoveredFrom, setting(old, config.CheckpointDir)) {
+	own := setting(old, config.CheckpointDir)
+	if _, below := ha.Below(own, l.RecoveredFrom); below || ha.SameLocation(l.RecoveredFrom, own) {
 		return text // another recovery would choose a checkpoint of the drill
 	}
 	return fmt.Sprintf("%s; %v", text, advice.RecoverAfterDrill(next, advice.ByCancel, l.RecoveredFrom, l.Id))
 }
 
-// Recovered returns the id of the job that makes the recovery unnecessary, or "". A held job does not,
-// because it has not run on this cluster.
-func (t Table) Recovered(r Recovery, ended map[job.ID]*ha.JobState) string {
+// Resumption says how a recovery continues its lineage. The zero value starts a job from the replica.
+type Resumption struct {
+	Existing  string // the job that makes a start unnecessary: it runs, or its input has ended
+	Continues string // the ended job of this cluster that has the newest state
+	Warning   string // with Existing
+}
+
+// Resume decides where a recovery finds the newest state of its lineage. newest is the state of the
+// lineage's newest job on this cluster, or nil if that is not known.
+func (t Table) Resume(r Recovery, newest *ha.JobState) (Resumption, error) {
 	l := t[r.Lineage]
 	if l == nil {
-		return ""
+		return Resumption{}, nil
 	}
-	newest := ended[job.ID(l.JobId)]
-	if l.State != "" && InProgress(l) == nil && (r.Again || newest != nil && t.Held(newest)) {
-		return ""
+	runs := l.State == "" || InProgress(l) != nil
+	held := !runs && newest != nil && t.Held(newest)
+	switch {
+	case r.Again && !runs, held && r.Point == nil:
+		return Resumption{}, nil
+	case r.Point == nil || newest == nil:
+		return Resumption{Existing: l.JobId}, nil
 	}
-	return l.JobId
+	newer := newerSite(l, newest, r)
+	switch {
+	case runs && newer == inBoth && r.From == l.RecoveredFrom: // the command is repeated
+		return Resumption{Existing: l.JobId, Warning: fmt.Sprintf("%s; %v", r.bothRan(l), r.again(l, advice.ByCancel))}, nil
+	case runs && newer == inBoth:
+		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.again(l, advice.ByCancel).String())
+	case runs:
+		return Resumption{Existing: l.JobId}, nil
+	case newer == inBoth:
+		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.again(l, advice.HasEnded).String())
+	case newer == inReplica, held: // the state of a held job is a copy too, and need not be whole
+		return Resumption{}, nil
+	case r.Chosen:
+		return Resumption{}, api.NewError(api.ErrConflict, "JOB_ENDED",
+			fmt.Sprintf("job %s has run on this cluster, and has newer state than the snapshot", l.JobId), r.again(l, advice.HasEnded).String())
+	case finishedWithoutStop(newest) || drained(newest):
+		return Resumption{Existing: l.JobId}, nil
+	}
+	return Resumption{Continues: l.JobId}, nil
+}
+
+const bothSitesRan = "BOTH_SITES_RAN"
+
+func (r Recovery) bothRan(l *metapb.Lineage) string {
+	return fmt.Sprintf("both sites have run the lineage, and may have published the same results: job %s here, "+
+		"and job %s at the other site, whose snapshot is of %s UTC", l.JobId, r.Point.JobId,
+		time.UnixMilli(r.Point.TriggeredAtMs).UTC().Format(time.DateTime))
+}
+
+// again returns the hint that prefers the replica's state to that of l.
+func (r Recovery) again(l *metapb.Lineage, e advice.Ending) advice.Hint {
+	return advice.RecoverAgain("to continue from the replica", l.JobId, e, r.From, l.Id, r.Words...)
 }
 
 // admitRecovery is Admit for a request with a Recovery.
 func (t Table) admitRecovery(r Request, ended map[job.ID]*ha.JobState) (Admission, error) {
-	if id := t.Recovered(*r.Recovery, ended); id != "" {
-		return Admission{Existing: id}, nil
+	l := t[r.Recovery.Lineage]
+	how, err := t.Resume(*r.Recovery, ended[job.ID(l.GetJobId())])
+	if err != nil || how.Existing != "" {
+		return Admission{Existing: how.Existing}, err
 	}
-	if l := t[r.Recovery.Lineage]; l != nil {
+	if how.Continues != r.Recovery.Continues {
+		return Admission{}, api.NewError(api.ErrUnavailable, "LINEAGE_CHANGED", "another job has continued the lineage meanwhile", "try again")
+	}
+	if how.Continues != "" {
 		rec := inLineage(l, r.Record)
-		return Admission{Lineage: r.Recovery.mark(Joined(l, rec)), Record: rec}, nil
+		return Admission{Lineage: r.Recovery.note(Joined(l, rec)), Record: rec}, nil
 	}
-	if other := t.Named(setting(r.Record, config.InstallName)); other != nil {
+	name := setting(r.Record, config.InstallName)
+	if other := t.Named(name); other != nil && other != l {
 		hint := advice.Uninstall(other.InstallName, other.JobId, advice.HasEnded)
 		if InProgress(other) != nil {
 			return Admission{}, upgradeRunsError(other)
@@ -89,24 +158,25 @@ func (t Table) admitRecovery(r Request, ended map[job.ID]*ha.JobState) (Admissio
 			"job "+other.JobId+" is installed under the name "+exit.Quote(other.InstallName)+", and does not continue this lineage",
 			hint.String())
 	}
-	l := newLineage(r.Record)
-	l.Id = r.Recovery.Lineage
-	return Admission{Lineage: r.Recovery.mark(l), Record: r.Record}, nil
+	l = Joined(cmp.Or(l, &metapb.Lineage{Id: r.Recovery.Lineage}), r.Record)
+	l.InstallName = cmp.Or(name, l.InstallName)
+	l = r.Recovery.note(l)
+	r.Record.OnCopy = true
+	r.Record.Predecessors = predecessors(l, r.Record)
+	return Admission{Lineage: l, Record: r.Record}, nil
 }
 
-// Mark notes in the new job's record that it continues on a copy. r may be nil.
-func (r *Recovery) Mark(rec *metapb.JobRecord) {
-	if r == nil {
-		return
-	}
-	rec.OnCopy = true
+// predecessors returns the ids under which the earlier jobs of l may have left transactions, for the
+// job rec that a recovery starts.
+func predecessors(l *metapb.Lineage, rec *metapb.JobRecord) (ids []string) {
 	if job.IsDrill(rec.Name) {
-		return
+		return nil
 	}
-	for _, p := range r.Elsewhere {
-		rec.Predecessors = append(rec.Predecessors, p.JobId)
+	for _, p := range l.Published {
+		ids = append(ids, p.JobId)
 		if p.RunId != "" {
-			rec.Predecessors = append(rec.Predecessors, p.RunId)
+			ids = append(ids, p.RunId)
 		}
 	}
+	return ids
 }

@@ -42,11 +42,11 @@ type Manifest struct {
 	EndedAtMs      int64          `protobuf:"varint,11,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	LastCheckpoint uint64         `protobuf:"varint,12,opt,name=last_checkpoint,json=lastCheckpoint,proto3" json:"last_checkpoint,omitempty"` // the newest one that the ended job has kept, or 0
 	Successor      string         `protobuf:"bytes,13,opt,name=successor,proto3" json:"successor,omitempty"`                                  // the job for which an upgrade has ended this one
-	Published      []*Publication `protobuf:"bytes,14,rep,name=published,proto3" json:"published,omitempty"`                                  // of the lineage's earlier jobs, also at other sites
-	OnTrial        bool           `protobuf:"varint,15,opt,name=on_trial,json=onTrial,proto3" json:"on_trial,omitempty"`                      // an upgrade has started the job, and may still roll it back
-	ImmediateSinks []string       `protobuf:"bytes,16,rep,name=immediate_sinks,json=immediateSinks,proto3" json:"immediate_sinks,omitempty"`  // those in sinks without two-phase commit
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Published      []*Publication `protobuf:"bytes,14,rep,name=published,proto3" json:"published,omitempty"`                                  // of the lineage's jobs that have ended, also at other sites
+	// The savepoint with the last state of the ended job, if the job has kept no checkpoint.
+	Savepoint     string `protobuf:"bytes,15,opt,name=savepoint,proto3" json:"savepoint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
@@ -177,25 +177,18 @@ func (x *Manifest) GetPublished() []*Publication {
 	return nil
 }
 
-func (x *Manifest) GetOnTrial() bool {
+func (x *Manifest) GetSavepoint() string {
 	if x != nil {
-		return x.OnTrial
+		return x.Savepoint
 	}
-	return false
-}
-
-func (x *Manifest) GetImmediateSinks() []string {
-	if x != nil {
-		return x.ImmediateSinks
-	}
-	return nil
+	return ""
 }
 
 var File_proto_metapb_manifest_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_manifest_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/metapb/manifest.proto\x12\fweir.meta.v1\x1a\x1aproto/metapb/lineage.proto\x1a\x17proto/metapb/meta.proto\x1a\x18proto/metapb/skips.proto\"\xa0\x04\n" +
+	"\x1bproto/metapb/manifest.proto\x12\fweir.meta.v1\x1a\x1aproto/metapb/lineage.proto\x1a\x17proto/metapb/meta.proto\x1a\x18proto/metapb/skips.proto\"\xfa\x03\n" +
 	"\bManifest\x12)\n" +
 	"\x03job\x18\x01 \x01(\v2\x17.weir.meta.v1.JobRecordR\x03job\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\tR\alineage\x12!\n" +
@@ -211,9 +204,8 @@ const file_proto_metapb_manifest_proto_rawDesc = "" +
 	"\vended_at_ms\x18\v \x01(\x03R\tendedAtMs\x12'\n" +
 	"\x0flast_checkpoint\x18\f \x01(\x04R\x0elastCheckpoint\x12\x1c\n" +
 	"\tsuccessor\x18\r \x01(\tR\tsuccessor\x127\n" +
-	"\tpublished\x18\x0e \x03(\v2\x19.weir.meta.v1.PublicationR\tpublished\x12\x19\n" +
-	"\bon_trial\x18\x0f \x01(\bR\aonTrial\x12'\n" +
-	"\x0fimmediate_sinks\x18\x10 \x03(\tR\x0eimmediateSinksB)Z'github.com/weirstream/weir/proto/metapbb\x06proto3"
+	"\tpublished\x18\x0e \x03(\v2\x19.weir.meta.v1.PublicationR\tpublished\x12\x1c\n" +
+	"\tsavepoint\x18\x0f \x01(\tR\tsavepointB)Z'github.com/weirstream/weir/proto/metapbb\x06proto3"
 
 var (
 	file_proto_metapb_manifest_proto_rawDescOnce sync.Once

@@ -1,0 +1,97 @@
+package jobmanager
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
+)
+
+// At a second site the sinks' targets are replicas too, and may be behind the snapshot. The job starts
+// from the snapshot all the same, because results that were archived look like those that are lost.
+
+// checkedTargets is what the sinks say about the snapshot of a recovery.
+type checkedTargets struct {
+	agree             []string // uids of the sinks whose targets have all its results
+	warnings, notices []string
+}
+
+// checkTargets asks the sinks of a program whether their targets have the results of the snapshot.
+func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, settings []*metapb.Setting) (c checkedTargets, _ error) {
+	ask := func(snapshots []string) ([]*weirpb.TargetCheck, error) {
+		q := proto.CloneOf(program)
+		q.CheckTargets = &weirpb.CheckTargets{Snapshots: snapshots, Config: settings}
+		made, err := v.m.runProgram(ctx, q)
+		if err == nil {
+			_, err = planOf(made)
+		}
+		return made.GetTargetChecks(), err
+	}
+	answers, err := ask([]string{v.asked.Restore.Path})
+	if err != nil {
+		return c, err
+	}
+	var behind, clauses []string
+	for _, a := range answers {
+		switch {
+		case a.Problem != "":
+			c.notices = append(c.notices, fmt.Sprintf("the target of sink %q is not checked: %s", a.Uid, a.Problem))
+		case a.Lacks != "":
+			behind = append(behind, a.Uid)
+			clauses = append(clauses, fmt.Sprintf("the target of sink %q lacks %s", a.Uid, a.Lacks))
+		default:
+			c.agree = append(c.agree, a.Uid)
+		}
+	}
+	if len(behind) == 0 {
+		return c, nil
+	}
+	agreed, err := newestAgreed(ctx, v.facts.Older, behind, ask)
+	c.warnings = []string{strings.Join(clauses, ", and ") + ", which the job does not publish again; " + v.wayBack(agreed)}
+	return c, err
+}
+
+// newestAgreed returns the first of the snapshots that is whole, that the sinks in behind agree with,
+// and that no other sink objects to. It returns "" if there is none.
+func newestAgreed(ctx context.Context, snapshots, behind []string, ask func([]string) ([]*weirpb.TargetCheck, error)) (string, error) {
+	for len(snapshots) > 0 {
+		if !isWhole(ctx, snapshots[0]) {
+			snapshots = snapshots[1:]
+			continue
+		}
+		answers, err := ask(snapshots)
+		if err != nil || len(answers) == 0 {
+			return "", err
+		}
+		last := answers[len(answers)-1].Snapshot
+		objected := slices.ContainsFunc(answers, func(a *weirpb.TargetCheck) bool { return a.Snapshot == last && a.Lacks != "" })
+		unknown := slices.ContainsFunc(answers, func(a *weirpb.TargetCheck) bool { return a.Problem != "" && slices.Contains(behind, a.Uid) })
+		if !objected && isWhole(ctx, last) {
+			if unknown {
+				return "", nil
+			}
+			return last, nil
+		}
+		snapshots = snapshots[max(0, slices.Index(snapshots, last))+1:]
+	}
+	return "", nil
+}
+
+// wayBack says how to start from the snapshot that the sinks agree with, which may be "".
+func (v *recoverer) wayBack(agreed string) string {
+	const purpose = "unless those results were archived, start from the newest snapshot that the sinks agree with"
+	from, id := v.request.From, v.request.Lineage
+	switch {
+	case agreed == "":
+		return "the sinks agree with no older snapshot in the replica"
+	case v.dryRun:
+		return advice.RecoverFrom(purpose, from, id, v.words(agreed)...).String()
+	}
+	return advice.RecoverAgain(purpose, v.asked.ID, advice.ByCancel, from, id, v.words(agreed)...).String()
+}
