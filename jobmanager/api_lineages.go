@@ -39,7 +39,7 @@ func (a API) Uninstall(ctx context.Context, id string) error {
 	_, err := ask(ctx, a.m, func(d *Dispatcher, respond func(done, error)) {
 		d.changeLineage(func() (c change, err error) {
 			if l := d.lineages.table[id]; l != nil {
-				c.lineage, err = lineage.Uninstalled(l, d.jobTable.get(job.ID(l.JobId)).accepted())
+				c.Lineage, err = lineage.Uninstalled(l, d.jobTable.get(job.ID(l.JobId)).accepted())
 				return c, err
 			}
 			return c, api.NewError(api.ErrNotFound, "LINEAGE_NOT_FOUND", fmt.Sprintf("there is no lineage %.80q", id),

@@ -19,7 +19,6 @@ import (
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
-	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // The binary and the plan of an ended job are kept as long as its HA metadata, so the job can be
@@ -40,8 +39,7 @@ func (a API) StartAgain(ctx context.Context, id job.ID, r api.StartRequest) (api
 
 // startAgain submits a new job that continues the ended job with the given id.
 func (a API) startAgain(ctx context.Context, id job.ID, r api.StartRequest) (api.Submitted, error) {
-	request := lineage.Request{After: string(id), Chosen: r.WithoutState ||
-		r.Restore.Path != "", Replaces: r.Upload != "" || r.Args != nil}
+	request := requestOf(id, r)
 	last, err := a.m.awaitCleanUp(ctx, id)
 	if errors.Is(err, api.ErrConflict) && !request.Chosen && !request.Replaces {
 		// A user may repeat a start command that selects the job by name. The name then resolves to
@@ -60,47 +58,37 @@ func (a API) startAgain(ctx context.Context, id job.ID, r api.StartRequest) (api
 	}
 	a.m.awaitNewest(ctx, func(t lineage.Table) *metapb.Lineage { return t.Of(string(id)) })
 	if r.Restore, err = a.chooseRestore(ctx, last, r); err != nil {
-		return api.Submitted{}, err
+		return api.Submitted{}, a.withWayOut(ctx, err, last, r.Restore)
 	}
-	request.Snapshot, request.Finished = r.Restore.Path, r.Restore.Path == "" && last.Result.State == api.StateFinished
+	request.From(last, r.Restore.Path)
 	p, err := a.prepareContinuation(ctx, last.Record, r, nil)
 	if err != nil {
 		return api.Submitted{}, err
 	}
 	defer p.release()
 	submitted, err := a.m.submit(ctx, p.Submission, request)
-	if e, ok := errors.AsType[*api.Error](err); ok && !request.Chosen && !request.Replaces {
-		return api.Submitted{}, a.withWayOut(ctx, e, last, r.Restore)
+	if err != nil && !request.Chosen && !request.Replaces {
+		return api.Submitted{}, a.withWayOut(ctx, err, last, r.Restore)
 	}
-	if request.Replaces && !submitted.Existing {
-		submitted.Warnings = append(submitted.Warnings, p.notes...)
+	if err != nil || submitted.Existing {
+		return submitted, err
 	}
-	if !submitted.Existing {
-		submitted.Warnings = append(submitted.Warnings, p.dropped...)
-		if request.Replaces && !request.Chosen {
-			submitted.Warnings = append(submitted.Warnings, a.diverted(ctx, last.Record, p.Plan, submitted.JobID)...)
-		}
+	warnings := p.dropped
+	if request.Replaces {
+		warnings = append(p.notes, warnings...)
 	}
-	return submitted, err
+	if request.Replaces && !request.Chosen {
+		warnings = append(warnings, a.diverted(ctx, last.Record, p.Plan, submitted.JobID)...)
+	}
+	if d := a.m.leader(); d != nil {
+		d.logWarnings(job.ID(submitted.JobID), warnings)
+	}
+	submitted.Warnings = append(submitted.Warnings, warnings...)
+	return submitted, nil
 }
 
-// withWayOut adds a hint to e, which has refused to continue the job last from its own newest state, if
-// another state is there to start from.
-func (a API) withWayOut(ctx context.Context, e *api.Error, last *ha.JobState, from api.Restore) error {
-	id := last.Record.JobId
-	var hint advice.Hint
-	switch j, ok := withFolder(last); {
-	case e.Code == lineage.Replaced && !from.AllowNonRestored && len(from.MapUIDs) == 0 && isWhole(ctx, from.Path):
-		hint = advice.StartFromSnapshot(id, advice.HasEnded, from.Path)
-	case ok && last.Result.Held && (e.Code == "SNAPSHOT_NOT_FOUND" || e.Code == "SNAPSHOT_DAMAGED"):
-		hint = advice.RecoverLineage("if the copy has lagged, continue from its newest whole snapshot",
-			objstore.Parent(j.Folder), id, "--start")
-	default:
-		return e
-	}
-	with := api.NewError(api.MarkOf(e), e.Code, "", append(slices.Clone(e.Hints), hint.String())...)
-	with.Errors = e.Errors
-	return with
+func requestOf(id job.ID, r api.StartRequest) lineage.Request {
+	return lineage.Request{After: string(id), Chosen: r.WithoutState || r.Restore.Path != "", Replaces: r.Upload != "" || r.Args != nil}
 }
 
 // isWhole reports whether there is a snapshot at path, with all its files.
@@ -127,8 +115,7 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 		return c, err
 	}
 	defer unpin()
-	// The check of a running job's own state asks about an upgrade, which stops the job first.
-	upgrades := last.Result == nil && r.Restore.Path == "" && !r.WithoutState
+	request := requestOf(id, r)
 	if r.Restore, err = a.chooseRestore(ctx, last, r); err != nil {
 		return c, err
 	}
@@ -149,43 +136,54 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	if older := d.oldTaskManagersWarning(p.Plan); older != "" {
 		return c, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", older, advice.TaskManagers().String())
 	}
-	if r.Restore.Path != "" {
-		r.Restore.Path = a.m.resolve(r.Restore.Path, rec)
+	s := newStart(rec, g, string(id))
+	s.WithoutState = r.WithoutState
+	switch {
+	case last.Result == nil && r.WithoutState:
+		s.Stops = true
+	case last.Result == nil && !request.Chosen: // the check asks about an upgrade
+		s.Replaces = last
+		s.Stops = true
+	case last.Result != nil && !request.Replaces: // clients of release 0.1 check a program during its upgrade
+		request.Record = rec
+		request.From(last, r.Restore.Path)
+		s.Request = &request
 	}
-	src, report, err := a.m.submissions.Compare(ctx, r.Restore, rec, g)
-	if err != nil {
-		return c, err
-	}
-	if src == nil { // the job would start without state
-		report = &statecheck.Report{Operators: []statecheck.Operator{}}
-	}
-	c = report.View()
-	c.From, c.Params = rec.RestoreFrom, history.ParamNames(p.Plan)
-	if !upgrades {
-		c.Warnings = append(c.Warnings, d.checkRepeats(ctx, rec, g.Plan, id)...)
-	}
-	var losses []string
-	if r.WithoutState {
-		losses, err = d.checkWithoutState(ctx, id, rec)
-	} else if src != nil && c.Possible {
-		losses, err = d.checkLosses(ctx, src, rec, g.Plan)
-	}
-	c.Warnings = append(c.Warnings, losses...)
-	if e, ok := errors.AsType[*api.Error](err); ok {
-		c.Possible, c.Problems, c.Hints = false, append(c.Problems, e.Code+": "+e.Error()), append(c.Hints, e.Hints...)
-	} else if err != nil {
-		return api.StartCheck{}, err
-	}
-	if src == nil {
-		return c, nil
-	}
-	if _, _, err := d.checkOwnership(ctx, src, rec); err != nil {
-		c.Possible, c.Problems = false, append(c.Problems, err.Error())
-	} else if err := src.CheckFiles(ctx, rec); err != nil {
-		return api.StartCheck{}, err
-	}
-	if c.Possible {
+	c, err = d.check(ctx, s, r.Restore)
+	c.Params = history.ParamNames(p.Plan)
+	if c.Possible && c.From != "" {
 		d.post(func(d *Dispatcher) { d.prefetchBinary(id, p.BinarySHA256) })
+	}
+	return c, err
+}
+
+// check decides s, and returns the verdict as the REST API shows it.
+func (d *Dispatcher) check(ctx context.Context, s *start, from api.Restore) (api.StartCheck, error) {
+	if s.Request != nil {
+		// The call waits until the lineage has the end of its job. The verdict has any refusal.
+		_, _ = d.admit(ctx, *s.Request)
+	}
+	err := d.gather(ctx, s, from)
+	defer s.release()
+	if err != nil {
+		return api.StartCheck{}, err
+	}
+	c := cmp.Or(s.report, &statecheck.Report{Operators: []statecheck.Operator{}}).View()
+	c.From = s.Record.RestoreFrom
+	v, err := d.decide(ctx, s)
+	refusal, refused := errors.AsType[*api.Error](err)
+	switch {
+	case v.Existing != "":
+		c.Warnings = append(c.Warnings, fmt.Sprintf("job %s continues job %s already, so no job would be started", v.Existing, s.After))
+	case err == nil:
+		c.Warnings = append([]string{}, v.AllWarnings()...)
+	case err == s.Snapshot.Incompatible: // the report has the problems
+	case !refused || err == s.Snapshot.Damage:
+		return api.StartCheck{}, err
+	default:
+		c.Possible = false
+		c.Problems = append(c.Problems, refusal.Code+": "+refusal.Error())
+		c.Hints = append(c.Hints, refusal.Hints...)
 	}
 	return c, nil
 }

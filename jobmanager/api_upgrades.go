@@ -151,8 +151,8 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 		var view *api.Upgrade
 		d.changeLineage(func() (c change, err error) {
 			if view, err = decide(); view == nil && err == nil {
-				c.lineage = lineage.Begin(time.Now(), d.lineages.table.Of(u.OldJob), u, old)
-				view = lineage.View(c.lineage, lineage.Last(c.lineage))
+				c.Lineage = lineage.Begin(time.Now(), d.lineages.table.Of(u.OldJob), u, old)
+				view = lineage.View(c.Lineage, lineage.Last(c.Lineage))
 			}
 			return c, err
 		}, func(err error) { respond(view, err) })
@@ -236,9 +236,23 @@ func (a API) planUpgrade(
 	}
 	u.Record, u.Notes = rec, append(p.notes, oldtext.RollbackWarnings(before, p.Plan)...)
 	if err = a.m.submissions.StorePlan(p.Submission, rec); err == nil && old.Result != nil {
-		_, err = d.checkReplaced(ctx, old, rec, u.WithoutState)
+		err = d.checkEnded(ctx, u, g, old)
 	}
 	return p.release, err
+}
+
+// checkEnded refuses an upgrade that would drop results of the job old, which has ended. Such an
+// upgrade has no CHECK phase.
+func (d *Dispatcher) checkEnded(ctx context.Context, u *metapb.Upgrade, g *job.Graph, old *ha.JobState) error {
+	if !u.WithoutState && !u.Record.AllowNonRestored {
+		return nil
+	}
+	s := &start{Facts: lineage.Jobs{Old: old}.Facts(u, u.Record, g.Plan)}
+	if err := d.readLastState(ctx, s); err != nil {
+		return err
+	}
+	_, err := d.decide(ctx, s)
+	return err
 }
 
 // startStandby serves a start request with "follow": true. It begins a blue/green upgrade in which

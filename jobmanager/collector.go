@@ -23,10 +23,6 @@ import (
 // the state of all jobs and reads their snapshots outside the dispatcher's loop. Package retention
 // then determines the roots, the snapshots that must stay, and the pass deletes the files that no
 // root needs. Only one pass or one disposal of a savepoint runs at a time.
-//
-// A snapshot can become a root during a pass, but only through Dispatcher.hold, and only while it
-// still has its _metadata file. A deletion begins by renaming that file. The rename is therefore
-// the only step that must be serialized with calls of hold.
 type collector struct {
 	files submission.SnapshotFiles // safe for concurrent use
 	// busy is a semaphore that is held during a collector pass or the disposal of a savepoint,
@@ -35,10 +31,7 @@ type collector struct {
 
 	// Owned by the dispatcher's loop.
 	entries   map[string]*metapb.Retention // persisted retention entries, by job id
-	holds     map[*retention.Hold]bool     // what submissions, checks and preloads protect from deletion
-	version   uint64                       // incremented for each new hold
-	renames   int                          // number of _metadata renames in progress
-	delayed   []event                      // new holds that wait for those renames to finish
+	interlock retention.Interlock          // has the holds of submissions, checks and preloads
 	running   bool
 	rerun     bool     // another pass must follow the running one
 	waiting   []func() // called when the next pass ends
@@ -214,7 +207,7 @@ func (d *Dispatcher) putRetention(ctx context.Context, e *metapb.Retention) erro
 }
 
 // delete performs one step in the deletion of a snapshot. version is the value that
-// collector.version had when the deletion was decided. If the step would rename _metadata and the
+// Interlock.Version had when the deletion was decided. If the step would rename _metadata and the
 // version has changed, a new job may need the snapshot, so delete returns errNewHold instead.
 func (d *Dispatcher) delete(
 	ctx context.Context, store *submission.SnapshotView, deletion retention.Deletion, version uint64,
@@ -223,34 +216,26 @@ func (d *Dispatcher) delete(
 		return store.Delete(ctx, deletion)
 	}
 	_, err := loop.Ask(ctx, d.loop, func(d *Dispatcher, respond func(done, error)) {
-		if d.collector.version != version {
+		if !d.collector.interlock.BeginRename(version) {
 			respond(done{}, errNewHold)
 			return
 		}
-		d.collector.renames++
 		respond(done{}, nil)
 	})
 	if err != nil {
 		return err
 	}
-	defer d.post(func(d *Dispatcher) {
-		c := &d.collector
-		c.renames--
-		for _, hold := range c.delayed {
-			d.post(hold)
-		}
-		c.delayed = nil
-	})
+	defer d.post(func(d *Dispatcher) { d.collector.interlock.EndRename() })
 	ctx, cancel := context.WithTimeout(ctx, storeWait)
 	defer cancel()
 	return store.Delete(ctx, deletion)
 }
 
 // unpin lets running jobs delete checkpoints that they have kept for other jobs. version is the
-// value that collector.version had when this was decided. If it has changed, the decision may be
+// value that Interlock.Version had when this was decided. If it has changed, the decision may be
 // out of date, so unpin schedules another collector pass instead.
 func (d *Dispatcher) unpin(version uint64, pins []retention.Pin) {
-	if d.collector.version != version {
+	if d.collector.interlock.Version() != version {
 		d.collect()
 		return
 	}
@@ -266,28 +251,14 @@ func (d *Dispatcher) unpin(version uint64, pins []retention.Pin) {
 // that running jobs have pinned for that job also stay pinned until release is called.
 func (d *Dispatcher) hold(ctx context.Context, by job.ID, snapshot string) (release func(), err error) {
 	h := &retention.Hold{Job: string(by), Snapshot: snapshot}
-	released := false // owned by the loop
 	release = func() {
 		d.post(func(d *Dispatcher) {
-			released = true
-			delete(d.collector.holds, h)
+			d.collector.interlock.Release(h)
 			d.collect()
 		})
 	}
 	_, err = askLeader(ctx, d, func(d *Dispatcher, respond func(done, error)) {
-		var add event
-		add = func(d *Dispatcher) {
-			switch c := &d.collector; {
-			case released:
-			case c.renames > 0 && snapshot != "":
-				c.delayed = append(c.delayed, add)
-			default:
-				c.holds[h] = true
-				c.version++
-				respond(done{}, nil)
-			}
-		}
-		add(d)
+		d.collector.interlock.Hold(h, func() { respond(done{}, nil) })
 	})
 	if err != nil {
 		release()
@@ -295,7 +266,7 @@ func (d *Dispatcher) hold(ctx context.Context, by job.ID, snapshot string) (rele
 	return release, err
 }
 
-// snapshotUsers is the input for package retention, together with the collector.version at which it
+// snapshotUsers is the input for package retention, together with the Interlock.Version at which it
 // was gathered.
 type snapshotUsers struct {
 	retention.Cluster
@@ -310,7 +281,7 @@ func (d *Dispatcher) snapshotUsers(ctx context.Context) (snapshotUsers, error) {
 	var lineages lineage.Table
 	users, err := askLeader(ctx, d, func(d *Dispatcher, respond func(snapshotUsers, error)) {
 		masters, lineages = d.jobTable.masters(), maps.Clone(d.lineages.table)
-		respond(snapshotUsers{d.idleUsers(), d.collector.version}, nil)
+		respond(snapshotUsers{d.idleUsers(), d.collector.interlock.Version()}, nil)
 	})
 	if err != nil {
 		return users, err
@@ -332,9 +303,7 @@ func (d *Dispatcher) snapshotUsers(ctx context.Context) (snapshotUsers, error) {
 // holds of the lineages.
 func (d *Dispatcher) idleUsers() (c retention.Cluster) {
 	c.Entries = slices.Collect(maps.Values(d.collector.entries))
-	for h := range d.collector.holds {
-		c.Holds = append(c.Holds, *h)
-	}
+	c.Holds = d.collector.interlock.Holds()
 	c.Schedules = d.lineages.table.Schedules()
 	for _, e := range d.jobTable.byID {
 		if e.master == nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/operations"
-	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
@@ -85,7 +84,7 @@ func newDispatcher(ctx context.Context, end context.CancelCauseFunc, m *JobManag
 		manager: m, lead: lead, jobs: ha.NewJobs(m.cfg.HA, lead), log: m.log.With("epoch", uint64(lead.Epoch())),
 		jobTable: jobTable{byID: map[job.ID]*jobEntry{}},
 		collector: collector{
-			busy: make(chan done, 1), entries: map[string]*metapb.Retention{}, holds: map[*retention.Hold]bool{},
+			busy: make(chan done, 1), entries: map[string]*metapb.Retention{},
 		},
 		verifications: map[string]*verifyProgress{}, verifySlot: make(chan done, 1),
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -124,7 +125,7 @@ func (d *Dispatcher) dispose(ctx context.Context, path string, again bool) error
 		if owner, err := d.ownerOf(ctx, path, s); err != nil {
 			return err
 		} else if owner != retention.ThisCluster {
-			return inUseError(fmt.Sprintf("%s belongs to another cluster, so it is not known whether a job needs it", path),
+			return lineage.InUseError(fmt.Sprintf("%s belongs to another cluster, so it is not known whether a job needs it", path),
 				"delete it through that cluster", advice.DeleteUnchecked(path).String())
 		}
 		roots := retention.Find(users.Cluster, store)
@@ -134,7 +135,7 @@ func (d *Dispatcher) dispose(ctx context.Context, path string, again bool) error
 		deletion, ok := roots.Deletable(path, s)
 		if !ok {
 			why := cmp.Or(errors.Join(store.Problems...), errors.New("the HA metadata of a job can't be read"))
-			return inUseError(fmt.Sprintf("it is not known whether a job needs %s: %v", path, why))
+			return lineage.InUseError(fmt.Sprintf("it is not known whether a job needs %s: %v", path, why))
 		}
 		switch err := d.delete(ctx, store, deletion, users.version); {
 		case errors.Is(err, errNewHold):
@@ -153,7 +154,7 @@ func (d *Dispatcher) dispose(ctx context.Context, path string, again bool) error
 // neededByError returns the error for an attempt to delete a snapshot that jobs still need.
 func neededByError(c retention.Cluster, store retention.Store, path string, jobs []string) error {
 	if owner := c.Owner(store, path); slices.Contains(jobs, owner) {
-		return inUseError(fmt.Sprintf("%s is a checkpoint of job %s, which has not ended", path, owner))
+		return lineage.InUseError(fmt.Sprintf("%s is a checkpoint of job %s, which has not ended", path, owner))
 	}
 	hint := advice.Describe(jobs[0]).For("wait until it does not need them any more").String()
 	for _, e := range c.Entries {
@@ -167,5 +168,5 @@ func neededByError(c retention.Cluster, store retention.Store, path string, jobs
 			hint = advice.Uninstall(h.Installed, h.Job, advice.HasEnded).String()
 		}
 	}
-	return inUseError(fmt.Sprintf("job %s still needs files of %s", strings.Join(jobs, ", job "), path), hint)
+	return lineage.InUseError(fmt.Sprintf("job %s still needs files of %s", strings.Join(jobs, ", job "), path), hint)
 }

@@ -50,7 +50,7 @@ func (d *Dispatcher) forgetOld() {
 		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) {
 			continue
 		}
-		if j, _ := withFolder(s); d.lineages.keeps(s.Record.JobId) || j.JobState != nil && !users.Settled(j) {
+		if j, _ := withFolder(s); d.lineages.queue.Keeps(s.Record.JobId) || j.JobState != nil && !users.Settled(j) {
 			e.expired = true
 			continue
 		}
@@ -78,13 +78,8 @@ func (d *Dispatcher) forget(e *jobEntry) {
 			}
 			d.jobTable.set(id, &jobEntry{phase: jobUnknown})
 			d.events.Forget(id)
-			d.changeLineage(func() (c change, _ error) {
-				if l := d.lineages.table.Of(string(id)); l != nil {
-					if c.lineage = lineage.Without(l, string(id)); c.lineage == nil {
-						c.delete = l.Id
-					}
-				}
-				return c, nil
+			d.changeLineage(func() (change, error) {
+				return d.lineages.table.Forget(string(id)), nil
 			}, func(err error) {
 				if err != nil { // the next leader removes the job from the lineage
 					d.log.Warn("cannot remove an expired job from its lineage", "job", string(id), "cause", err)

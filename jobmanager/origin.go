@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/jobmanager/jobcore"
@@ -20,40 +20,33 @@ import (
 // the origin is a checkpoint of a running job, the JobMaster of the running job is also asked to
 // keep it.
 
-// startFrom validates the snapshot that a new job starts from, stores it in rec as the job's
-// origin, and protects it from deletion. The caller must call release, even after an error. The
-// losses are those of checkLosses.
-func (d *Dispatcher) startFrom(
-	ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph,
-) (warnings, losses []string, release func(), err error) {
-	release = func() {}
-	if r.Path != "" {
-		r.Path = d.manager.resolve(r.Path, rec)
-		if release, err = d.hold(ctx, job.ID(rec.JobId), r.Path); err != nil {
-			return nil, nil, func() {}, err
+// holdOrigin protects the snapshot that a new job starts from, if any, from deletion, and gathers
+// the facts about it. The caller must call s.release, even after an error.
+func (d *Dispatcher) holdOrigin(ctx context.Context, s *start, from api.Restore) error {
+	rec := s.Record
+	if from.Path != "" {
+		from.Path = d.manager.resolve(from.Path, rec)
+		release, err := d.hold(ctx, job.ID(rec.JobId), from.Path)
+		if err != nil {
+			return err
 		}
+		s.release = release
 	}
-	src, warnings, err := d.manager.submissions.Restore(ctx, r, rec, g)
-	if err != nil || src == nil {
-		return nil, nil, release, err
+	err := d.compare(ctx, s, from)
+	if err != nil || s.source == nil || s.Snapshot.Incompatible != nil {
+		return err
 	}
 	// Resolve the path again. If a symbolic link was being replaced during the first call of
 	// resolve, the link was not followed, and the wrong path is protected from deletion.
-	if d.manager.resolve(r.Path, rec) != r.Path {
-		return nil, nil, release, api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED",
-			r.Path+" has changed while it was read", "try again")
+	if d.manager.resolve(from.Path, rec) != from.Path {
+		return api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED", from.Path+" has changed while it was read", "try again")
 	}
-	if losses, err = d.checkLosses(ctx, src, rec, g.Plan); err != nil {
-		return nil, nil, release, err
+	if err := d.findUsers(ctx, s); err != nil {
+		return err
 	}
-	owner, more, err := d.checkOwnership(ctx, src, rec)
-	if err == nil && owner != "" {
-		err = d.pin(ctx, owner, src, job.ID(rec.JobId))
-	}
-	if err == nil { // check after pinning, so that the owner can't delete files in between
-		err = src.CheckFiles(ctx, rec)
-	}
-	return append(warnings, more...), losses, release, err
+	// The files are checked after the pin, so that the owner can't delete any in between.
+	s.Snapshot.Damage = s.source.CheckFiles(ctx, rec)
+	return d.findMoved(ctx, s)
 }
 
 // resolve returns the folder of the snapshot at path, with symbolic links resolved. It does not
@@ -79,105 +72,73 @@ func (m *JobManager) clusterSettings() (submission.Settings, error) {
 	return submission.SettingsOf(m.cfg.Settings, &metapb.Plan{}, nil, m.cfg.Storage)
 }
 
-// checkOwnership returns an error if the restore mode in rec does not allow the new job to start
-// from src. If src is a checkpoint of a running job, it also returns the id of the running job.
-func (d *Dispatcher) checkOwnership(
-	ctx context.Context, src *submission.SnapshotSource, rec *metapb.JobRecord,
-) (owner job.ID, warnings []string, _ error) {
+// findUsers finds out who else needs the origin, and has the job that owns it keep it.
+func (d *Dispatcher) findUsers(ctx context.Context, s *start) error {
+	src := s.source
 	users, err := d.snapshotUsers(ctx)
 	if err != nil {
-		return "", nil, err
+		return err
 	}
 	store := d.snapshotView(ctx)
-	if warnings, err = d.limitClaim(ctx, src, rec); err != nil {
-		return "", nil, err
+	s.Snapshot.Readers = users.StartedFrom(store, src.Path)
+	if s.Record.RestoreMode == metapb.RestoreMode_RESTORE_MODE_CLAIM {
+		s.Snapshot.Shared, err = d.isShared(ctx, src)
 	}
-	mode := rec.RestoreMode
-	if !src.Metadata.SelfContained { // a savepoint belongs to no job
-		owner = job.ID(users.Owner(store, src.Path))
+	if err != nil || src.Metadata.SelfContained { // a savepoint belongs to no job
+		return err
 	}
-	if owner != "" {
+	if owner := users.Owner(store, src.Path); owner != "" {
 		// The owner may have just ended, and its clean-up may still delete the checkpoint, so wait
 		// for the clean-up. A checkpoint that remains afterwards belongs to the user.
-		if _, err := d.manager.awaitCleanUp(ctx, owner); err == nil {
-			owner = ""
+		if _, err := d.manager.awaitCleanUp(ctx, job.ID(owner)); err != nil {
+			s.Snapshot.Owner = owner
+			return d.pin(ctx, s)
 		}
 	}
 	// Read the checkpoint again, because its job's clean-up may have deleted it in the meantime.
-	if owner == "" && !src.Metadata.SelfContained {
-		if _, err := submission.ReadSnapshot(ctx, src.Path, nil); err != nil {
-			return "", nil, submission.SnapshotError(err)
-		}
+	if _, err := submission.ReadSnapshot(ctx, src.Path, nil); err != nil {
+		return submission.SnapshotError(err)
 	}
-	if owner != "" && mode != metapb.RestoreMode_RESTORE_MODE_NO_CLAIM {
-		return "", nil, inUseError(
-			fmt.Sprintf("%s is a checkpoint of job %s, which has not ended and will delete it", src.Path, owner),
-			advice.StartWithoutClaim().String())
-	}
-	for _, other := range users.StartedFrom(store, src.Path) {
-		switch {
-		case other.JobId == rec.JobId:
-		case mode == metapb.RestoreMode_RESTORE_MODE_CLAIM && !other.SourceReleased:
-			return "", nil, inUseError(fmt.Sprintf("job %s was started from %s and still needs it: it can't be claimed",
-				other.JobId, src.Path),
-				advice.Describe(other.JobId).For("wait for its first checkpoints").String())
-		default:
-			warnings = append(warnings,
-				fmt.Sprintf("job %s was started from the same snapshot and has not ended: both jobs publish results",
-					other.JobId))
-		}
-	}
-	switch mode {
-	case metapb.RestoreMode_RESTORE_MODE_CLAIM:
-		warnings = append(warnings,
-			fmt.Sprintf("%s belongs to job %s from now on, which begins to delete it after its first checkpoint",
-				src.Path, rec.JobId))
-	case metapb.RestoreMode_RESTORE_MODE_LEGACY:
-		warnings = append(warnings,
-			fmt.Sprintf("%s stays yours (restore mode LEGACY): "+
-				"keep it as long as job %s lives, its checkpoints refer to it and Weir does not delete it", src.Path,
-				rec.JobId))
-	}
-	return owner, warnings, nil
+	return nil
 }
 
-// limitClaim changes the restore mode of rec from CLAIM to NO_CLAIM if another cluster may need src,
-// and then returns a warning.
-func (d *Dispatcher) limitClaim(ctx context.Context, src *submission.SnapshotSource, rec *metapb.JobRecord) ([]string, error) {
-	if rec.RestoreMode != metapb.RestoreMode_RESTORE_MODE_CLAIM {
-		return nil, nil
-	}
+// isShared reports whether another cluster may need src.
+func (d *Dispatcher) isShared(ctx context.Context, src *submission.SnapshotSource) (bool, error) {
 	owner, err := d.ownerOf(ctx, src.Path, retention.Snapshot{ID: src.ID, Cluster: src.Metadata.ClusterId})
-	needed := owner == retention.Original
 	if err == nil && owner == retention.OtherCluster && !src.Metadata.SelfContained {
-		needed, err = manifest.InUse(ctx, src.Base)
+		return manifest.InUse(ctx, src.Base)
 	}
-	if err != nil || !needed {
-		return nil, err
-	}
-	rec.RestoreMode = metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
-	return []string{src.Path + " is not claimed, because another cluster may need it; the restore mode is no_claim"}, nil
+	return owner == retention.Original, err
 }
 
-// pin asks the running job that owns the checkpoint src to keep it for as long as another job needs
-// it. The parameter by is the id of that other job.
-func (d *Dispatcher) pin(ctx context.Context, owner job.ID, src *submission.SnapshotSource, by job.ID) error {
-	f, err := d.manager.findJob(ctx, owner)
+// pin asks the running job that owns the origin to keep it for as long as the new job needs it.
+func (d *Dispatcher) pin(ctx context.Context, s *start) error {
+	f, err := d.manager.findJob(ctx, job.ID(s.Snapshot.Owner))
 	switch {
 	case err != nil:
 	case f.master == nil:
 		err = fmt.Errorf("%w: it has just ended", jobcore.ErrNoCheckpoint)
 	default:
-		err = f.master.Pin(ctx, src.Metadata.CheckpointId, by)
+		err = f.master.Pin(ctx, s.source.Metadata.CheckpointId, job.ID(s.Record.JobId))
 	}
 	if errors.Is(err, jobcore.ErrNoCheckpoint) {
-		return inUseError(fmt.Sprintf("%s can't be started from, job %s continues and deletes its checkpoints: %v",
-			src.Path, owner, err),
-			advice.Describe(string(owner)).For("to find its newest one").String())
+		s.Snapshot.NotPinned = err
+		return nil
 	}
 	return err
 }
 
-func inUseError(why string, hints ...string) *api.Error {
-	return api.NewError(api.ErrConflict, "SNAPSHOT_IN_USE", why, hints...)
+// findMoved finds out whether the origin was taken at an earlier location of the storage folder, and
+// which task-owned files have not come with it.
+func (d *Dispatcher) findMoved(ctx context.Context, s *start) error {
+	if !d.location.GetMoved() {
+		return nil
+	}
+	accepted, err := d.jobs.Acceptance(ctx, s.source.Metadata.JobId)
+	if err != nil || accepted != ha.Inherited {
+		return err
+	}
+	s.Snapshot.Moved = true
+	s.Snapshot.Absent, err = s.source.AbsentOwned(ctx)
+	return err
 }

@@ -2,12 +2,10 @@ package jobmanager
 
 import (
 	"context"
-	"slices"
 
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/lineage"
-	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -34,7 +32,7 @@ func (d *Dispatcher) planOf(rec *metapb.JobRecord) *metapb.Plan {
 }
 
 // activeStates returns the states of the jobs that have a JobMaster. It omits those that can't be
-// asked, which repeats then takes as running.
+// asked, which publications then takes as running.
 func (d *Dispatcher) activeStates(ctx context.Context) (all []*ha.JobState) {
 	ids, _ := askLeader(ctx, d, func(d *Dispatcher, respond func([]job.ID, error)) {
 		var ids []job.ID
@@ -51,20 +49,8 @@ func (d *Dispatcher) activeStates(ctx context.Context) (all []*ha.JobState) {
 	return all
 }
 
-// repeats returns the warning about the results that the job rec repeats or drops, or "". l is the
-// lineage that it continues, or nil. seen has recent states of jobs with a JobMaster, and may
-// contain nil. jobs is as in lineage.Cluster.Repeats. It runs on the loop.
-func (d *Dispatcher) repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage, seen []*ha.JobState) (warning string, jobs []string) {
-	warning, jobs = d.publications(seen).Repeats(rec, plan, l)
-	if warning != "" && rec.RestoreFrom != "" && submission.Reloaded(rec) != "" {
-		warning += "; the snapshot does not know the rows that were published after it, so loading the table again does not delete them: " +
-			"if any were deleted since, empty the copies of the table and load it once more"
-	}
-	return warning, jobs
-}
-
-// publications returns what the cluster knows about its jobs. seen is as for repeats. The result may
-// be used only on the loop.
+// publications returns what the cluster knows about its jobs. seen has recent states of jobs with a
+// JobMaster, and may contain nil. The result may be used only on the loop.
 func (d *Dispatcher) publications(seen []*ha.JobState) lineage.Cluster {
 	states := map[job.ID]*ha.JobState{}
 	for _, s := range seen {
@@ -84,35 +70,4 @@ func (d *Dispatcher) publications(seen []*ha.JobState) lineage.Cluster {
 		}
 	}
 	return c
-}
-
-// checkRepeats returns the warning, if any, with which rec would be accepted after the job id.
-func (d *Dispatcher) checkRepeats(ctx context.Context, rec *metapb.JobRecord, plan *metapb.Plan, id job.ID) []string {
-	seen := d.activeStates(ctx)
-	// After an error the rest of the check fails too.
-	w, _ := askLeader(ctx, d, func(d *Dispatcher, respond func(string, error)) {
-		warning, _ := d.repeats(rec, plan, d.lineages.table.Of(string(id)), seen)
-		respond(warning, nil)
-	})
-	if w == "" {
-		return nil
-	}
-	return []string{w}
-}
-
-// announceRepeats adds the warning about what the job rec repeats or drops to rec and to the notes
-// of the upgrade u that starts it.
-func (g *upgrader) announceRepeats(ctx context.Context, u *metapb.Upgrade, rec *metapb.JobRecord, plan *metapb.Plan) (err error) {
-	seen := []*ha.JobState{g.jobs.Old, g.jobs.New}
-	if g.u.OldEnded { // otherwise the output pauses, and must not wait for other jobs
-		seen = slices.Concat(seen, g.d.activeStates(ctx))
-	}
-	rec.RepeatWarning, err = askLeader(ctx, g.d, func(d *Dispatcher, respond func(string, error)) {
-		warning, _ := d.repeats(rec, plan, d.lineages.table[g.lineage], seen)
-		respond(warning, nil)
-	})
-	if rec.RepeatWarning != "" {
-		u.Notes = append(u.Notes, "warning: "+rec.RepeatWarning)
-	}
-	return err
 }

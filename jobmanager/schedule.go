@@ -77,7 +77,7 @@ func (d *Dispatcher) stepSchedule(id string) (none change) {
 	changed, at := lineage.Due(now, l, p)
 	switch {
 	case at.IsZero():
-		return change{lineage: changed}
+		return change{Lineage: changed}
 	case at.After(now):
 		d.lineages.schedules[id] = &schedule{timer: d.loop.After(at.Sub(now), func(d *Dispatcher) { d.runSchedule(id) })}
 		return none
@@ -85,7 +85,7 @@ func (d *Dispatcher) stepSchedule(id string) (none change) {
 	// The name tells those who list the folder without a cluster that the savepoint is scheduled.
 	trigger := "scheduled-" + randomHex(6)
 	path := objstore.Join(submission.LocateSnapshot(p.Folder), fmt.Sprintf("savepoint-%.6s-%s", m.ID(), trigger))
-	return change{lineage: lineage.Scheduled(l, trigger, path)}
+	return change{Lineage: lineage.Scheduled(l, trigger, path)}
 }
 
 // takeScheduled takes the pending savepoint e of a lineage, and persists its outcome.
@@ -100,7 +100,7 @@ func (d *Dispatcher) takeScheduled(id string, e *metapb.ScheduledSavepoint) {
 		return func(d *Dispatcher) {
 			d.changeLineage(func() (c change, _ error) {
 				if l := d.lineages.table[id]; err == nil && lineage.Pending(l).GetTriggerId() == e.TriggerId {
-					c.lineage = lineage.WithOutcome(d.loop.Now(), l, s, settings.SavepointRetention)
+					c.Lineage = lineage.WithOutcome(d.loop.Now(), l, s, settings.SavepointRetention)
 				}
 				return c, err
 			}, func(err error) {
@@ -168,12 +168,12 @@ func (d *Dispatcher) updateSchedules(ctx context.Context, expire, unlist []strin
 			var c change
 			d.changeLineage(func() (change, error) {
 				for _, l := range d.lineages.table { // one lineage in each round
-					if c.lineage = lineage.Collected(l, expire, unlist); c.lineage != nil {
+					if c.Lineage = lineage.Collected(l, expire, unlist); c.Lineage != nil {
 						break
 					}
 				}
 				return c, nil
-			}, func(err error) { respond(c.lineage != nil, err) })
+			}, func(err error) { respond(c.Lineage != nil, err) })
 		})
 		if err != nil {
 			return err

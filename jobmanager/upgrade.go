@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
@@ -50,7 +51,7 @@ func (d *Dispatcher) startUpgrade(id string, u *metapb.Upgrade) {
 	g := &upgrader{d: d, lineage: id, wake: make(chan done, 1), u: u, unpin: func() {}}
 	d.lineages.upgraders[id] = g
 	// The upgrade needs the old job's snapshots, so invalidate deletions that were already decided.
-	d.collector.version++
+	d.collector.interlock.Invalidate()
 	d.loop.Go("upgrade", func(ctx context.Context) event {
 		g.run(ctx)
 		return func(d *Dispatcher) {
@@ -224,7 +225,7 @@ func (g *upgrader) persist(ctx context.Context, u *metapb.Upgrade, newest, accep
 	}
 	_, err := askLeader(ctx, g.d, func(d *Dispatcher, respond func(done, error)) {
 		d.changeLineage(func() (change, error) {
-			return change{lineage: lineage.Advanced(d.lineages.table[g.lineage], u, newest), job: accept}, nil
+			return change{Lineage: lineage.Advanced(d.lineages.table[g.lineage], u, newest), Job: accept}, nil
 		}, func(err error) { respond(done{}, err) })
 	})
 	if err != nil && !errors.Is(err, errNotStarted) {
@@ -251,87 +252,116 @@ func (g *upgrader) persist(ctx context.Context, u *metapb.Upgrade, newest, accep
 	return nil
 }
 
-// prepare returns a copy of rec without its restore options, and the job's graph.
-func (g *upgrader) prepare(rec *metapb.JobRecord) (*metapb.JobRecord, *job.Graph, error) {
+// prepare returns the start of a copy of rec without its restore options.
+func (g *upgrader) prepare(rec *metapb.JobRecord) (*start, error) {
 	plan, err := g.d.manager.submissions.LoadPlan(rec)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	settings, err := submission.SettingsOfRecord(rec)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", ErrRefused, err)
+		return nil, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	rec = proto.CloneOf(rec)
 	rec.UidMap, rec.AllowNonRestored = nil, false
 	graph, err := submission.GraphOf(plan, settings.Parallelism, rec)
-	return rec, graph, err
+	if err != nil {
+		return nil, err
+	}
+	return &start{
+		Facts: g.jobs.Facts(g.u, rec, plan), graph: graph, seen: []*ha.JobState{g.jobs.Old, g.jobs.New}, release: func() {},
+	}, nil
 }
 
-// start accepts the job a.Record and persists a.Upgrade in the same transaction. If the old job
-// took its snapshot for this upgrade, start does not call Dispatcher.hold, because the upgrade
-// already protects that snapshot from deletion.
+// decide gathers the facts about a start from the given snapshot, and decides it. The caller must
+// call s.release if the old job had ended before the upgrade.
+func (g *upgrader) decide(ctx context.Context, s *start, from api.Restore) (_ lineage.Verdict, err error) {
+	switch {
+	case g.u.OldEnded: // nothing protects the snapshot yet
+		err = g.d.gather(ctx, s, from)
+	case s.WithoutState:
+		err = g.d.readLastState(ctx, s)
+	default: // the upgrade protects the snapshot, and the output must not pause for other jobs or listings
+		err = g.d.compare(ctx, s, from)
+	}
+	if err != nil {
+		return lineage.Verdict{}, err
+	}
+	return g.d.decide(ctx, s)
+}
+
+// start accepts the job a.Record and persists a.Upgrade in the same transaction.
 func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 	rec := proto.CloneOf(a.Record)
-	var losses []string
-	if !rec.Standby {
-		var graph *job.Graph
-		var err error
-		if a.Upgrade.Phase == metapb.Upgrade_PHASE_FAILED { // a rollback, with the old job's settings
-			if err := g.d.replaceOutsideFolders(ctx, g.u.OldJob, rec); err != nil {
-				return err
-			}
-		}
-		if rec, graph, err = g.prepare(rec); err != nil {
-			return err
-		}
-		if a.Restore.Path != "" {
-			a.Restore = g.d.manager.orEqualCheckpoint(ctx, g.jobs.Old, a.Restore)
-			a.Restore.Path = g.d.manager.resolve(a.Restore.Path, rec)
-		}
-		var warnings []string
-		// If the old job ended before the upgrade began, nothing protects its snapshot yet.
-		if g.u.OldEnded {
-			var release func()
-			warnings, losses, release, err = g.d.startFrom(ctx, a.Restore, rec, graph)
-			defer release()
-		} else {
-			_, warnings, err = g.d.manager.submissions.Restore(ctx, a.Restore, rec, graph)
-		}
-		if err == nil && rec.JobId == g.u.NewJob && (g.u.WithoutState || !g.u.OldEnded) { // startFrom has checked the rest
-			losses, err = g.d.checkReplaced(ctx, g.jobs.Old, a.Record, g.u.WithoutState)
-		}
-		if err != nil {
-			return err
-		}
-		for _, w := range append(warnings, losses...) {
-			if w = "warning: " + w; rec.JobId == g.u.NewJob && !slices.Contains(a.Upgrade.Notes, w) {
-				a.Upgrade.Notes = append(a.Upgrade.Notes, w)
-			}
-		}
-		if err := g.announceRepeats(ctx, a.Upgrade, rec, graph.Plan); err != nil {
+	if rec.Standby { // promote decides its start
+		rec.SubmittedAtMs = time.Now().UnixMilli()
+		return g.persist(ctx, a.Upgrade, rec, rec)
+	}
+	if a.Upgrade.Phase == metapb.Upgrade_PHASE_FAILED { // a rollback, with the old job's settings
+		if err := g.d.replaceOutsideFolders(ctx, g.u.OldJob, rec); err != nil {
 			return err
 		}
 	}
+	s, err := g.prepare(rec)
+	if err != nil {
+		return err
+	}
+	if a.Restore.Path != "" {
+		a.Restore = g.d.manager.orEqualCheckpoint(ctx, g.jobs.Old, a.Restore)
+		a.Restore.Path = g.d.manager.resolve(a.Restore.Path, rec)
+	}
+	v, err := g.decide(ctx, s, a.Restore)
+	defer s.release()
+	if err != nil {
+		return err
+	}
+	rec = v.Record
+	a.Upgrade.Notes = withWarnings(a.Upgrade.Notes, v.AllWarnings())
 	rec.SubmittedAtMs = time.Now().UnixMilli()
 	if err := g.persist(ctx, a.Upgrade, rec, rec); err != nil {
 		return err
 	}
-	g.d.logLosses(job.ID(rec.JobId), losses)
+	if rec.JobId == g.u.NewJob { // the warnings of the earlier phases are about this job too
+		v.Warnings = slices.DeleteFunc(warningsIn(a.Upgrade.Notes), func(w string) bool { return w == rec.RepeatWarning })
+	}
+	g.d.logWarnings(job.ID(rec.JobId), v.Warnings)
 	return nil
 }
 
-// check verifies that the new program can restore the old job's newest snapshot. It returns
-// informational messages for the user.
-func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bool) (notes []string, _ error) {
-	g.d.post(func(d *Dispatcher) { d.prefetchBinary(job.ID(g.u.OldJob), next.BinarySha256) })
-	// The stop is checked again when it has happened. To refuse now spares the job a rollback.
-	if !aligned || !g.d.stopPublishes(g.jobs.Old) {
-		if _, err := g.d.checkReplaced(ctx, g.jobs.Old, next, g.u.WithoutState); err != nil {
-			return nil, err
+// warningPrefix marks the warnings among the notes of an upgrade.
+const warningPrefix = "warning: "
+
+// withWarnings appends the warnings that notes lacks.
+func withWarnings(notes, warnings []string) []string {
+	for _, w := range warnings {
+		if !slices.Contains(notes, warningPrefix+w) {
+			notes = append(notes, warningPrefix+w)
 		}
 	}
-	if g.u.WithoutState {
-		return nil, nil
+	return notes
+}
+
+func warningsIn(notes []string) (warnings []string) {
+	for _, note := range notes {
+		if w, ok := strings.CutPrefix(note, warningPrefix); ok {
+			warnings = append(warnings, w)
+		}
+	}
+	return warnings
+}
+
+// check decides whether the new program could start from the old job's newest snapshot, because to
+// refuse now spares the job a rollback. It returns informational messages for the user.
+func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bool) (notes []string, _ error) {
+	g.d.post(func(d *Dispatcher) { d.prefetchBinary(job.ID(g.u.OldJob), next.BinarySha256) })
+	s, err := g.prepare(next)
+	if err != nil {
+		return nil, err
+	}
+	s.Stops = aligned
+	if s.WithoutState {
+		_, err := g.decide(ctx, s, api.Restore{})
+		return nil, err
 	}
 	last, unpin, err := g.d.pinLatestState(ctx, job.ID(g.u.OldJob))
 	if err != nil {
@@ -343,43 +373,18 @@ func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bo
 		return nil, err
 	}
 	from = g.d.manager.orEqualCheckpoint(ctx, last, from)
-	src, found, err := g.compare(ctx, lineage.Adapted(from, next), next, aligned)
-	if err == nil {
-		err = src.CheckFiles(ctx, next)
-	}
-	if err != nil {
+	if err := g.d.compare(ctx, s, lineage.Adapted(from, next)); err != nil {
 		return nil, err
 	}
-	for _, w := range found.Warnings {
-		notes = append(notes, "warning: "+w)
+	s.Snapshot.Damage = s.source.CheckFiles(ctx, next)
+	if _, err := g.d.decide(ctx, s); err != nil {
+		return nil, err
 	}
 	const mib = 1 << 20
-	return append(notes,
+	found := s.report.View()
+	return append(withWarnings(nil, found.Warnings),
 		fmt.Sprintf("checked: the new program can continue from job %q, with %.1f MiB of state, %.1f MiB dropped",
 			last.Record.Name, float64(found.Bytes)/mib, float64(found.Dropped)/mib)), nil
-}
-
-// compare returns an error if the job that rec describes can't start from the snapshot. If aligned
-// is true, it ignores the snapshot's in-flight records.
-func (g *upgrader) compare(
-	ctx context.Context, from api.Restore, rec *metapb.JobRecord, aligned bool,
-) (_ *submission.SnapshotSource, none api.StartCheck, _ error) {
-	rec, graph, err := g.prepare(rec)
-	if err != nil {
-		return nil, none, err
-	}
-	compare := g.d.manager.submissions.Compare
-	if aligned {
-		compare = g.d.manager.submissions.CompareAligned
-	}
-	src, report, err := compare(ctx, from, rec, graph)
-	if err != nil {
-		return nil, none, err
-	}
-	if err := report.Err(); err != nil {
-		return nil, none, api.NewError(api.ErrIncompatible, "SNAPSHOT_INCOMPATIBLE", err.Error(), report.Hints()...)
-	}
-	return src, report.View(), nil
 }
 
 // preload makes the standby job of a blue/green upgrade load the old job's newest checkpoint. It
@@ -461,11 +466,20 @@ func (g *upgrader) promote(ctx context.Context, from api.Restore) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err := g.compare(ctx, lineage.Adapted(from, standby.Accepted()), standby.Accepted(), false); err != nil {
+	s, err := g.prepare(standby.Accepted())
+	if err != nil {
 		return err
 	}
-	if _, err := g.d.checkReplaced(ctx, g.jobs.Old, standby.Accepted(), g.u.WithoutState); err != nil {
+	v, err := g.decide(ctx, s, lineage.Adapted(from, standby.Accepted()))
+	if err != nil {
 		return err
 	}
-	return standby.Promote(ctx, from.Path)
+	if err := standby.Promote(ctx, from.Path); err != nil {
+		return err
+	}
+	// The notes are persisted with the next phase.
+	g.u = proto.CloneOf(g.u)
+	g.u.Notes = withWarnings(g.u.Notes, v.AllWarnings())
+	g.d.logWarnings(standby.ID(), warningsIn(g.u.Notes))
+	return nil
 }

@@ -162,7 +162,7 @@ const policy = `
 	jobmanager/submission < jobmanager, jobmanager/session, jobmanager/jobmaster, jobmanager/rest;
 	# What happens between jobs, and which files they need; pure.
 	coordinator/ha < jobmanager/retention < jobmanager/submission, jobmanager/lineage;
-	client/api, internal/config < jobmanager/lineage < jobmanager;
+	client/api, internal/config, internal/statecheck, proto/weirpb < jobmanager/lineage < jobmanager;
 	# The streams of TaskManagers. The leader interprets the messages.
 	proto/weirpb, internal/loop < jobmanager/session < jobmanager;
 	# Merges profiles of processes, with a library that job programs must not link: they link the JobManager for local mode.

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,6 +56,12 @@ type Request struct {
 	Replaces bool
 	// Recovery is set instead of After if the earlier job is known from a replica only.
 	Recovery *Recovery
+}
+
+// From sets the snapshot, or "", with which the new job continues the ended job last.
+func (r *Request) From(last *ha.JobState, snapshot string) {
+	r.Snapshot = snapshot
+	r.Finished = snapshot == "" && last.Result.State == api.StateFinished
 }
 
 // Admission is the decision on a Request. Either Existing is set, or Lineage and Record are.
@@ -346,14 +353,20 @@ const noStateLeft = "NO_STATE_LEFT"
 
 // noStateError offers the job's last savepoint, if it has taken one, and a start without state.
 func noStateError(s *ha.JobState, why string) error {
-	last, path := uint64(0), "PATH"
+	path := cmp.Or(LastSavepoint(s), "PATH")
+	return api.NewError(api.ErrConflict, noStateLeft,
+		fmt.Sprintf("job %s has no state that it could continue from: %s", s.ID, why),
+		advice.Lines(advice.StartFromSnapshot(string(s.ID), advice.HasEnded, path),
+			advice.StartWithoutState(string(s.ID), advice.HasEnded))...)
+}
+
+// LastSavepoint returns the path of the last savepoint that a job has taken while it ran, or "".
+func LastSavepoint(s *ha.JobState) (path string) {
+	var last uint64
 	for _, o := range s.Operations {
 		if o.Kind == metapb.Operation_KIND_SAVEPOINT && o.State == metapb.Operation_STATE_COMPLETED && o.CheckpointId > last {
 			last, path = o.CheckpointId, o.Location
 		}
 	}
-	return api.NewError(api.ErrConflict, noStateLeft,
-		fmt.Sprintf("job %s has no state that it could continue from: %s", s.ID, why),
-		advice.Lines(advice.StartFromSnapshot(string(s.ID), advice.HasEnded, path),
-			advice.StartWithoutState(string(s.ID), advice.HasEnded))...)
+	return path
 }

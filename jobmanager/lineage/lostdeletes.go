@@ -1,6 +1,20 @@
 package lineage
 
-import "github.com/weirstream/weir/proto/metapb"
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// A source that fails with advice.ErrLostDeletes may be unable to find the loss a second time, and
+// its job takes no further checkpoint. So the lineage keeps the finding, and each start from an
+// affected snapshot must load the table again or accept the loss.
 
 // DeletesLost is the error code of a start that ignores a result of Cluster.LostDeletes.
 const DeletesLost = "DELETES_LOST"
@@ -33,4 +47,40 @@ func (b *branch) descendsFrom(owner *branch, at *metapb.SnapshotPoint) bool {
 		}
 	}
 	return false
+}
+
+// checkLostDeletes refuses to continue a source that may have lost deletes, unless the user accepts that.
+func (d *decision) checkLostDeletes() error {
+	if d.Record.RestorePoint == nil {
+		return nil
+	}
+	plan := d.Facts.Plan
+	foundBy := d.LostDeletes(d.Record.RestorePoint)
+	for _, m := range d.Record.UidMap {
+		if id := foundBy[m.From]; id != "" {
+			foundBy[m.To] = id
+		}
+	}
+	reloaded := job.ReloadedSources(setting(d.Record, config.Reload))
+	needed := slices.Clone(reloaded)
+	var losses []string
+	for _, op := range plan.Operators {
+		if id := foundBy[op.Uid]; id != "" && !slices.Contains(reloaded, op.Uid) {
+			losses = append(losses, fmt.Sprintf("job %s has found that source %q may have lost deletes, "+
+				"so deleted rows may remain in the state and the sinks", id, op.Uid))
+			needed = append(needed, job.ReloadedWith(plan, op.Uid)...)
+		}
+	}
+	if len(losses) == 0 || d.acceptsLoss() {
+		d.warnings = append(d.warnings, losses...)
+		return nil
+	}
+	slices.Sort(needed)
+	needed = slices.Compact(needed)
+	reload := advice.AddReload(needed...).String()
+	if _, err := job.ReloadOf(plan, needed); err != nil {
+		reload = fmt.Sprintf("to load the table again, empty the sinks and start the job without state, because %v", err)
+	}
+	return api.NewError(api.ErrConflict, DeletesLost, strings.Join(losses, "; "),
+		reload, advice.KeepDeletedRows().String())
 }

@@ -64,6 +64,7 @@ func publicationOf(s *ha.JobState, plan func(*metapb.JobRecord) *metapb.Plan) *m
 	p := &metapb.Publication{
 		JobId: r.JobId, JobName: r.Name, PlanSha256: r.PlanSha256, Origin: originOf(r), BeganAtMs: r.SubmittedAtMs,
 		EndedAtMs: s.Result.GetEndedAtMs(), Held: s.Result.GetHeld(), LostDeletes: s.Result.GetLostDeletes(),
+		RunId: r.RunId,
 	}
 	if s.Result == nil || s.Following() {
 		return p

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -25,19 +25,17 @@ import (
 //
 // What remains are branches that began before the snapshot was taken. They were announced when the
 // two branches parted, so a job that has gone back once is stopped and upgraded without a warning.
+// The same holds for what this cluster has published before another site took the lineage over.
+//
+// A drill has targets of its own, so it repeats no job, and no job repeats it.
 
 // Cluster is what a cluster knows about published results.
 type Cluster struct {
 	Lineages, Retired Table
-	// State returns the state of a job that its lineage has not recorded yet, or nil.
+	// State returns the state of a job in the job history, or nil.
 	State func(job string) *ha.JobState
 	// Plan returns the plan of a job, or nil if it can't be read.
 	Plan func(*metapb.JobRecord) *metapb.Plan
-}
-
-// Continued returns the lineage whose results the job of r continues, or nil.
-func (t Table) Continued(r Request) *metapb.Lineage {
-	return cmp.Or(t.Of(r.After), t.Named(setting(r.Record, config.InstallName)))
 }
 
 // Repeats returns a warning about the published results that the job rec, with the given plan, will
@@ -46,7 +44,7 @@ func (t Table) Continued(r Request) *metapb.Lineage {
 func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage) (warning string, jobs []string) {
 	from := originOf(rec)
 	sinks, immediate := sinksOf(plan)
-	if len(sinks) == 0 || from == nil && l == nil {
+	if len(sinks) == 0 || from == nil && l == nil || job.IsDrill(rec.Name) {
 		return "", nil
 	}
 	f := c.forest()
@@ -79,10 +77,15 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 			r.addWay(b)
 		}
 	}
+	for b := own; b != nil && job.IsDrill(b.JobName) && b.parent != nil; b = b.parent {
+		r.add(b.parent, b.Origin) // the start of the drill has not announced that
+	}
 	beside := len(r.jobs)
-	if newest := f.byID[l.GetJobId()]; covered[newest] != nil {
+	switch newest := f.byID[l.GetJobId()]; {
+	case newest == nil, !newest.runs && max(newest.BeganAtMs, newest.CommittedAtMs) < own.takenOverAt():
+	case covered[newest] != nil:
 		r.add(newest, covered[newest])
-	} else {
+	default:
 		r.addWay(newest)
 	}
 	if !r.committed && len(immediate) > 0 && len(from.GetMovedSources()) == 0 {
@@ -93,13 +96,11 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 		warning = r.moved(own, from.MovedSources, sinks)
 	case len(r.jobs) == 0:
 	case from == nil:
-		warning = r.text(sinks) + ", as far as the sources read the same input again: the job starts without state, " +
-			"so results that were pending in the state, and input that the sources skip, are dropped"
-	case len(r.jobs) > ahead && (len(r.jobs) > beside || own.lineage != l.GetId()) && l != nil:
-		warning = r.text(sinks) + ", as far as that goes beyond the snapshot, which is from another line of jobs; " +
-			"if the snapshot is ahead instead, the results in between may be dropped"
+		warning = r.text(sinks) + " for input that is read again, and the start without state drops pending results and skipped input"
+	case len(r.jobs) > ahead && (len(r.jobs) > beside && !own.Elsewhere || own.lineage != l.GetId()) && l != nil:
+		warning = r.text(sinks) + " for input that the snapshot has not read, and input that only the snapshot has read is skipped"
 	case len(r.jobs) > ahead:
-		warning = r.text(sinks) + ", as far as that goes beyond the snapshot"
+		warning = r.text(sinks) + " for input that the snapshot has not read"
 	default:
 		warning = r.text(sinks)
 	}
@@ -122,6 +123,15 @@ func (b *branch) first(covered map[*branch]*metapb.SnapshotPoint) *branch {
 	return b
 }
 
+// takenOverAt returns when other clusters began to run the jobs that lead to b. It returns 0 if b is
+// nil or a job of this cluster.
+func (b *branch) takenOverAt() (ms int64) {
+	for ; b != nil && b.Elsewhere; b = b.parent {
+		ms = b.BeganAtMs
+	}
+	return ms
+}
+
 // forest holds all jobs of a cluster.
 type forest struct {
 	all  []*branch // in the order of their beginnings
@@ -132,19 +142,7 @@ func (c Cluster) forest() forest {
 	f := forest{byID: map[string]*branch{}}
 	for _, t := range []Table{c.Retired, c.Lineages} {
 		for _, l := range t { // sorted below
-			for _, p := range l.Published {
-				f.byID[p.JobId] = &branch{Publication: p, lineage: l.Id}
-			}
-			for _, id := range l.Jobs {
-				if f.byID[id] != nil {
-					continue
-				}
-				if s := c.State(id); s != nil && s.Record != nil {
-					f.byID[id] = &branch{
-						Publication: publicationOf(s, c.Plan), lineage: l.Id, runs: s.Result == nil && !s.Following(),
-					}
-				}
-			}
+			f.add(c.branchesOf(l))
 		}
 	}
 	f.all = slices.SortedFunc(maps.Values(f.byID), byBeginning)
@@ -158,6 +156,33 @@ func (c Cluster) forest() forest {
 		}
 	}
 	return f
+}
+
+// branchesOf returns the jobs that l has recorded, and its other jobs.
+func (c Cluster) branchesOf(l *metapb.Lineage) (all []*branch) {
+	for _, p := range l.Published {
+		all = append(all, &branch{Publication: p, lineage: l.Id})
+	}
+	for _, id := range l.Jobs {
+		if Recorded(l, id) {
+			continue
+		}
+		if s := c.State(id); s != nil && s.Record != nil {
+			all = append(all, &branch{Publication: publicationOf(s, c.Plan), lineage: l.Id, runs: s.Result == nil && !s.Following()})
+		}
+	}
+	return all
+}
+
+// add adds the jobs of one lineage. What a replica has shown of a job gives way to the cluster's own
+// entry, and what it has shown to a drill gives way to any other entry.
+func (f forest) add(jobs []*branch) {
+	drill := slices.ContainsFunc(jobs, func(b *branch) bool { return job.IsDrill(b.JobName) })
+	for _, b := range jobs {
+		if known := f.byID[b.JobId]; known == nil || !b.Elsewhere || known.Elsewhere && !drill {
+			f.byID[b.JobId] = b
+		}
+	}
 }
 
 func byBeginning(a, b *branch) int {
@@ -198,11 +223,12 @@ type repetition struct {
 	from, to   int64
 	committed  bool // otherwise only sinks without two-phase commit have published
 	runs, held bool
+	unended    bool // a replica has not shown the end of one of the jobs
 }
 
 // add adds what b has published after the point at, or all that it has published if at is nil.
 func (r *repetition) add(b *branch, at *metapb.SnapshotPoint) {
-	if slices.Contains(r.asked, b) {
+	if slices.Contains(r.asked, b) || job.IsDrill(b.JobName) {
 		return
 	}
 	r.asked = append(r.asked, b)
@@ -221,6 +247,7 @@ func (r *repetition) add(b *branch, at *metapb.SnapshotPoint) {
 	}
 	r.jobs, r.to = append(r.jobs, b), max(r.to, from, to)
 	r.committed, r.runs, r.held = r.committed || committed, r.runs || b.runs, r.held || b.Held
+	r.unended = r.unended || b.Held && b.Elsewhere
 }
 
 // addWay adds b and the jobs before it, back to where they part from the way to the snapshot.
@@ -244,8 +271,8 @@ func (r *repetition) moved(own *branch, sources, sinks []string) string {
 	if len(all.jobs) > 0 {
 		text = all.text(sinks)
 	}
-	return text + ", as far as an edit has moved " + quoted("source", sources) +
-		" back; if it has moved forward, the results of the skipped input are dropped"
+	return text + " for input that is read again after the edit of " + quoted("source", sources) +
+		", and the results of skipped input are dropped"
 }
 
 // quoted returns a noun, in the plural if there are several names, and the names.
@@ -293,6 +320,8 @@ func (r *repetition) text(sinks []string) string {
 	to := format(r.to)
 	if r.runs {
 		to = "now, and whatever follows"
+	} else if r.unended {
+		to = "its end on the other cluster"
 	} else if r.held {
 		to = "its end at the earlier location of the storage folder"
 	}

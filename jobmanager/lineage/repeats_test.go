@@ -86,7 +86,7 @@ func TestRepeats(t *testing.T) {
 	const (
 		stopped, cancelled = api.StateFinished, api.StateCanceled
 		both               = `sinks "a", "b" publish again what `
-		beyond             = ", as far as that goes beyond the snapshot"
+		beyond             = " for input that the snapshot has not read"
 	)
 	upgraded := func(p *past) {
 		p.run("L", "A", nil, 1, 10, stopped)
@@ -117,8 +117,8 @@ func TestRepeats(t *testing.T) {
 		"an edit of the last state": {jobs: upgraded, lineage: "L", from: edited(20)},
 		"an edit of an older one":   {jobs: upgraded, from: edited(15), want: both + "job B published from 00:15 to 00:20"},
 		"a moved source": {
-			jobs: upgraded, lineage: "L", from: moved, want: both + "jobs A, B published from 00:01 to 00:20, as far as an " +
-				`edit has moved source "in" back; if it has moved forward, the results of the skipped input are dropped`,
+			jobs: upgraded, lineage: "L", from: moved, want: both + "jobs A, B published from 00:01 to 00:20 for input that is " +
+				`read again after the edit of source "in", and the results of skipped input are dropped`,
 		},
 		"after going back": {jobs: wentBack, lineage: "L", from: point("C", 40)},
 		"the branch that was left": {
@@ -158,13 +158,13 @@ func TestRepeats(t *testing.T) {
 		},
 		"without state": {
 			jobs: upgraded, lineage: "L",
-			want: both + "jobs A, B published from 00:01 to 00:20, as far as the sources read the same input again: ",
+			want: both + "jobs A, B published from 00:01 to 00:20 for input that is read again, ",
 		},
 		"a new job":                    {jobs: upgraded},
 		"an unknown job, in a new one": {jobs: upgraded, from: point("X", 50)},
 		"an unknown job": {
 			jobs: upgraded, lineage: "L", from: point("X", 50), want: both + "jobs A, B published from 00:01 to 00:20" + beyond +
-				", which is from another line of jobs; if the snapshot is ahead instead, the results in between may be dropped",
+				", and input that only the snapshot has read is skipped",
 		},
 		"a job of an earlier release": {
 			jobs: func(p *past) {

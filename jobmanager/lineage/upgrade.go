@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -34,6 +35,16 @@ type Jobs struct {
 	OldRuns, NewRuns bool
 	// Superseded is true if another upgrade waits for this one to give way; see Table.Supersedes.
 	Superseded bool
+}
+
+// Facts returns what the upgrade u knows about the start of the job rec, which is its new job or the
+// job of its rollback. The caller adds the facts about the snapshot.
+func (j Jobs) Facts(u *metapb.Upgrade, rec *metapb.JobRecord, plan *metapb.Plan) Facts {
+	s := Facts{Record: rec, Plan: plan, After: u.OldJob, WithoutState: u.WithoutState && rec.JobId == u.NewJob}
+	if s.WithoutState || !u.OldEnded {
+		s.Replaces = j.Old
+	}
+	return s
 }
 
 // Action is the next step of an upgrade. The zero value tells the caller to wait until something
@@ -176,7 +187,7 @@ func (s step) applyResult(r Result) (Action, bool) {
 		case rollingBack:
 			return s.notRestarted(r.Err), true
 		case kind == Start && !s.previous.Record.Standby, kind == Promote:
-			return s.enterRollback(failed("the new program was refused: " + r.Err.Error())), true
+			return s.enterRollback(refused(r.Err)), true
 		default:
 			return s.enterRollback(r.Err), true
 		}
@@ -469,11 +480,14 @@ func (s step) resume() Action {
 
 // restart takes end, the action that ends the upgrade, and extends it to also start a job. That job
 // runs the same program as the given job, and starts from the given snapshot.
-func (s step) restart(end Action, job *ha.JobState, from api.Restore) Action {
-	r := job.Record
+func (s step) restart(end Action, ended *ha.JobState, from api.Restore) Action {
+	r := ended.Record
 	end.Kind, end.Restore, end.Record = Start, from, &metapb.JobRecord{
 		JobId: RestartID(s.u), Name: r.Name, PlanSha256: r.PlanSha256, Plan: r.Plan, BinarySha256: r.BinarySha256,
 		Config: r.Config, Parallelism: r.Parallelism, JobParallelism: r.JobParallelism,
+	}
+	if ended.Checkpointed() { // those settings were about the snapshot that the job has started from
+		end.Record.Config = slices.DeleteFunc(slices.Clone(r.Config), func(kv *metapb.Setting) bool { return config.ForOneStart(kv.Key) })
 	}
 	if r.RunId != "" {
 		end.Record.RunId = DerivedID(r.RunId, s.u.TriggerId)
@@ -552,14 +566,20 @@ func (s step) fail(outcome string) Action {
 	return a
 }
 
+// notRestarted ends a rollback whose job is refused. The hints of the refusal lead on, whereas a plain
+// start would meet the same refusal.
 func (s step) notRestarted(cause error) Action {
-	a := s.fail(fmt.Sprintf("job %q has ended and can't be started again: %v", s.Old.Record.Name, cause))
+	why := ": " + cause.Error()
+	if s.u.Failure == refused(cause).Error() || s.u.Failure == cause.Error() {
+		why = ", for the same reason"
+	}
+	a := s.fail(fmt.Sprintf("job %q has ended and can't be started again%s", s.Old.Record.Name, why))
 	newest := s.u.OldJob
 	if s.New != nil && s.New.Checkpointed() {
 		newest = s.u.NewJob
 	}
 	a.Upgrade.Code, a.Upgrade.Hints = NotStarted, advice.Lines(advice.StartAgain(newest).For("when the cause is fixed"))
-	if e, ok := errors.AsType[*api.Error](cause); ok && (e.Code == noStateLeft || e.Code == DeletesLost) {
+	if e, ok := errors.AsType[*api.Error](cause); ok && len(e.Hints) > 0 {
 		a.Upgrade.Hints = e.Hints
 	}
 	return a
@@ -572,6 +592,8 @@ const (
 )
 
 func failed(why string) *api.Error { return api.NewError(api.ErrConflict, Failed, why) }
+
+func refused(cause error) error { return failed("the new program was refused: " + cause.Error()) }
 
 func (s step) oldEnded() error {
 	return api.NewError(api.ErrConflict, "JOB_ENDED",

@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
+	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // SnapshotSource is the snapshot from which a job was started: a savepoint, or a checkpoint of
@@ -101,6 +102,40 @@ func (s *SnapshotSource) CheckFiles(ctx context.Context, rec *metapb.JobRecord) 
 		return SnapshotError(err)
 	}
 	return nil
+}
+
+// AbsentOwned maps the uid of each operator that lacks task-owned files to the name of one. CheckFiles
+// tolerates that in a checkpoint, because a sink deletes the files whose results it has published.
+func (s *SnapshotSource) AbsentOwned(ctx context.Context) (map[string]string, error) {
+	absent := map[string]string{}
+	for _, op := range s.Metadata.Operators {
+		for _, sub := range op.Subtasks {
+			for _, f := range sub.Owned {
+				found, err := hasObject(ctx, cmp.Or(f.BasePath, s.Base), cmp.Or(f.File, f.Name))
+				if err != nil && !errors.Is(err, objstore.ErrNotFound) {
+					return nil, SnapshotError(err)
+				}
+				if !found {
+					absent[op.Uid] = f.Name
+				}
+			}
+		}
+	}
+	return absent, nil
+}
+
+func hasObject(ctx context.Context, folder, name string) (bool, error) {
+	store, err := objstore.OpenExisting(folder)
+	if err != nil {
+		return false, err
+	}
+	defer objstore.Close(store)
+	for o, err := range store.List(ctx, name) {
+		if err != nil || o.Name == name {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // SetAsOrigin stores s in rec as the snapshot that the job starts from.

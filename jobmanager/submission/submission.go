@@ -106,23 +106,8 @@ func (k *Submissions) CheckWritable(ctx context.Context, folder string) error {
 	return errors.Join(objstore.Probe(ctx, store), objstore.Close(store))
 }
 
-// Restore checks that the snapshot in r is readable and that the program can restore its state, and
-// stores it in rec as the job's origin. It returns a nil source if r names no snapshot.
-func (k *Submissions) Restore(
-	ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph,
-) (_ *SnapshotSource, warnings []string, _ error) {
-	src, report, err := k.Compare(ctx, r, rec, g)
-	if err != nil || src == nil {
-		return nil, nil, err
-	}
-	if err := report.Err(); err != nil {
-		return nil, nil, api.NewError(api.ErrIncompatible, "SNAPSHOT_INCOMPATIBLE", err.Error(), report.Hints()...)
-	}
-	return src, report.View().Warnings, nil
-}
-
-// Compare is like Restore, but returns incompatibilities between program and state in the report
-// instead of as an error.
+// Compare reads the snapshot in r, stores it in rec as the job's origin, and reports whether the
+// program can restore its state. It returns a nil source if r names no snapshot.
 func (k *Submissions) Compare(
 	ctx context.Context, r api.Restore, rec *metapb.JobRecord, g *job.Graph,
 ) (*SnapshotSource, *statecheck.Report, error) {

@@ -1,0 +1,67 @@
+package jobmanager
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/lineage"
+	"github.com/weirstream/weir/statebackend/objstore"
+)
+
+// withWayOut revises the hints of err, which has refused to continue the job last from its own newest
+// state. It adds the other states that are there, and keeps only the starts that would be accepted.
+func (a API) withWayOut(ctx context.Context, err error, last *ha.JobState, from api.Restore) error {
+	e, ok := errors.AsType[*api.Error](err)
+	if !ok {
+		return err
+	}
+	id := last.Record.JobId
+	hints := slices.Clone(e.Hints)
+	switch j, ok := withFolder(last); {
+	case e.Code == lineage.Replaced && from.Path != "":
+		hints = append(hints, advice.StartFromSnapshot(id, advice.HasEnded, from.Path).String())
+	case ok && last.Result.Held && (e.Code == "SNAPSHOT_NOT_FOUND" || e.Code == "SNAPSHOT_DAMAGED"):
+		hints = append(hints, advice.RecoverLineage("if the copy has lagged, continue from its newest whole snapshot",
+			objstore.Parent(j.Folder), id, "--start").String())
+	}
+	// After an error no hint matches, and the user's next command fails too.
+	newest, _ := ask(ctx, a.m, func(d *Dispatcher, respond func(string, error)) {
+		respond(d.lineages.table.Of(id).GetJobId(), nil)
+	})
+	hints = a.checkHint(ctx, hints, advice.StartAgain(newest), newest, api.StartRequest{})
+	hints = a.checkHint(ctx, hints, advice.StartWithoutState(id, advice.HasEnded), id, api.StartRequest{WithoutState: true})
+	for _, path := range []string{from.Path, lineage.LastSavepoint(last)} {
+		r := api.StartRequest{Restore: api.Restore{Path: path}}
+		hints = a.checkHint(ctx, hints, advice.StartFromSnapshot(id, advice.HasEnded, path), id, r)
+	}
+	with := api.NewError(api.MarkOf(e), e.Code, "", hints...)
+	with.Errors = e.Errors
+	with.Cause = e.Cause
+	return with
+}
+
+// checkHint looks in lines for the command of start, which sends the request r for the job id. If r
+// would be refused, the line is removed, or replaced with the reason.
+func (a API) checkHint(ctx context.Context, lines []string, start advice.Hint, id string, r api.StartRequest) (checked []string) {
+	for _, line := range lines {
+		h, _ := advice.Parse(line)
+		if h.Command != start.Command {
+			checked = append(checked, line)
+			continue
+		}
+		if c, err := a.checkStart(ctx, job.ID(id), r); err == nil && c.Possible {
+			checked = append(checked, line)
+		} else if len(c.Problems) > 0 {
+			checked = append(checked, fmt.Sprintf("a start of job %s from %s would be refused too: %s",
+				id, cmp.Or(c.From, "scratch"), c.Problems[0]))
+		}
+	}
+	return checked
+}
