@@ -178,9 +178,13 @@ type written struct {
 
 // Open implements operator.Opener.
 func (w *writer[T]) Open() error {
+	rt := w.setup.Runtime()
+	if rt.Drill && rt.OnCopy { // the restored batches belong in the original job's target
+		w.pending.Set(nil)
+		w.taken.Set(nil)
+	}
 	// Each subtask gets the batches of all subtasks. All batches of one subtask number are kept by
 	// the same subtask, so that they are written in order.
-	rt := w.setup.Runtime()
 	other := func(subtask int32) bool { return int(subtask)%rt.Parallelism != rt.Subtask }
 	w.pending.Set(slices.DeleteFunc(w.pending.Get(), func(p promise) bool { return other(p.Subtask) }))
 	w.taken.Set(slices.DeleteFunc(w.taken.Get(), func(t taken) bool { return other(t.Subtask) }))
