@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/internal/recovery"
@@ -196,6 +197,9 @@ func (v *recoverer) fromCluster(ctx context.Context) (_ api.Submitted, err error
 			e.Hints = append(slices.Clip(e.Hints), again.String())
 		}
 	}()
+	if err := identity.CheckAllowed(ctx, old.BinarySha256); err != nil {
+		return api.Submitted{}, err
+	}
 	r := api.StartRequest{ID: v.asked.ID, Settings: v.asked.Settings, Args: v.asked.Args}
 	if v.lineage.ChangedArgs != "" && !v.hadArgs(r.Args) { // the first recovery may have been a drill
 		return api.Submitted{}, api.NewError(api.ErrConflict, "JOB_ENDED",

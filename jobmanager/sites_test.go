@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/weirpb"
 )
@@ -91,6 +92,10 @@ func TestRecoveryContinuesOwnState(t *testing.T) {
 			t.Errorf("with -s: %v", err)
 		}
 		r.Recovery.Chosen = false
+		revoked := identity.WithAllowList(t.Context(), func([]byte) error { return api.ErrDenied })
+		if _, err := w.manager.API().StartAgain(revoked, id, r); !errors.Is(err, api.ErrDenied) {
+			t.Errorf("with a program that may no longer run: %v", err)
+		}
 		if c := must(w.manager.API().CheckStart(t.Context(), id, r))(t); c.From != savepoint || len(w.live()) > 0 {
 			t.Errorf("the dry run: %+v", c)
 		}

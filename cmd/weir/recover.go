@@ -39,6 +39,9 @@ type recovered struct {
 	Started  string   `json:"started,omitempty"`
 	Existing bool     `json:"existing,omitempty"`
 	Warnings []string `json:"warnings,omitempty"` // of the start
+
+	// withheld is set if a JobManager of an earlier release can't be asked without passwords or variables.
+	withheld bool
 }
 
 func (c *cli) recoverCommand() *cobra.Command {

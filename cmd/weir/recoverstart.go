@@ -77,7 +77,10 @@ func (c *cli) continueLineage(
 ) error {
 	refusal := r.refusal(root, f)
 	if refusal == nil {
-		return c.startLineage(ctx, cl, root, r, f)
+		refusal = c.startLineage(ctx, cl, root, r, f)
+		if !r.withheld {
+			return refusal
+		}
 	}
 	i := slices.IndexFunc(known, func(l api.Lineage) bool { return l.ID == r.ID || slices.Contains(l.Jobs, r.Job) })
 	if i < 0 || f.drill {
@@ -188,10 +191,14 @@ func (c *cli) startLineage(ctx context.Context, cl *client.Client, root string, 
 		return nil
 	}
 	e, ok := errors.AsType[*api.Error](err)
-	earlierRelease := ok && e.Code == "BAD_REQUEST" // it always needs the program
+	earlierRelease := ok && e.Code == "UPLOAD_NOT_FOUND" // it always needs the program
+	if earlierRelease && f.dryRun {
+		return usage("--dry-run needs JobManagers of Weir 0.4 or later")
+	}
 	if !earlierRelease && (!ok || e.Code != recovery.UploadNeeded) {
 		return err
 	}
+	r.withheld = earlierRelease && withheld != nil
 	if e, ok := errors.AsType[*api.Error](withheld); ok && e.Code == recovery.ArgumentsWithheld {
 		return failure(exitUsage, e.Code, e.Error(), advice.RecoverWithPasswords(root, r.ID, r.Args, f.flags()...).String())
 	} else if withheld != nil {

@@ -14,3 +14,19 @@ func NameIn(ctx context.Context) string {
 	name, _ := ctx.Value(nameKey{}).(string)
 	return name
 }
+
+type allowListKey struct{}
+
+// WithAllowList returns a context for a request that does not name the binary that it may start.
+// check returns an error unless the binary with a SHA-256 may run.
+func WithAllowList(ctx context.Context, check func(sum []byte) error) context.Context {
+	return context.WithValue(ctx, allowListKey{}, check)
+}
+
+// CheckAllowed calls the function that WithAllowList has stored in ctx, if there is one.
+func CheckAllowed(ctx context.Context, sum []byte) error {
+	if check, ok := ctx.Value(allowListKey{}).(func([]byte) error); ok {
+		return check(sum)
+	}
+	return nil
+}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 )
 
@@ -69,7 +70,7 @@ func (s *Server) startAgain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	submitted, err := s.opts.Cluster.StartAgain(r.Context(), id, q)
+	submitted, err := s.opts.Cluster.StartAgain(s.withAllowList(r), id, q)
 	if err != nil {
 		return err
 	}
@@ -83,7 +84,7 @@ func (s *Server) checkStart(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	c, err := s.opts.Cluster.CheckStart(r.Context(), id, q)
+	c, err := s.opts.Cluster.CheckStart(s.withAllowList(r), id, q)
 	if err != nil {
 		return err
 	}
@@ -102,12 +103,21 @@ func (s *Server) readStart(w http.ResponseWriter, r *http.Request) (id job.ID, q
 	if q.Recovery == nil {
 		return id, q, s.checkNextBinaryAllowed(w, r, id, q.Upload)
 	}
+	extendDeadline(w)
+	if q.Upload == "" && q.Recovery.Replica != "" { // see withAllowList
+		return id, q, nil
+	}
 	u, err := s.findUpload(r, q.Upload) // the cluster need not know the job
 	if err != nil {
 		return id, q, err
 	}
-	extendDeadline(w)
 	return id, q, s.checkBinaryAllowed(r, u.SHA256)
+}
+
+// withAllowList returns the context of a request for a start. A recovery may continue a job of this
+// cluster, whose binary the request does not name.
+func (s *Server) withAllowList(r *http.Request) context.Context {
+	return identity.WithAllowList(r.Context(), func(sum []byte) error { return s.checkBinaryAllowed(r, sum) })
 }
 
 // checkNextBinaryAllowed checks that the allow-list permits the binary with which a job is to be
