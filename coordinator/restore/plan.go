@@ -184,8 +184,11 @@ func hasState(op *metapb.OperatorSnapshot) bool {
 		if len(s.Runs) > 0 || len(s.ChannelStates) > 0 || len(s.Results) > 0 {
 			return true
 		}
+		if slices.ContainsFunc(s.OperatorStates, NeedsRestore) {
+			return true
+		}
 	}
-	return hasEntries(op)
+	return false
 }
 
 func stateOf(op *metapb.Operator, name string) *metapb.State {

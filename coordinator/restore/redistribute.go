@@ -16,6 +16,7 @@ func redistribute(
 	op *metapb.Operator, snapshot *metapb.OperatorSnapshot, parallelism int, o Options,
 ) ([]Operator, error) {
 	kinds := map[string]metapb.StateKind{}
+	needed := map[string]bool{}
 	for _, s := range snapshot.Subtasks {
 		for _, state := range s.OperatorStates {
 			if k, known := kinds[state.Name]; known && k != state.Kind {
@@ -23,6 +24,7 @@ func redistribute(
 					ErrIncompatible, state.Name, op.Uid, state.Kind, s.Index, k)
 			}
 			kinds[state.Name] = state.Kind
+			needed[state.Name] = needed[state.Name] || NeedsRestore(state)
 		}
 	}
 	divided := make([]Operator, parallelism)
@@ -31,7 +33,7 @@ func redistribute(
 		declared := stateOf(op, name)
 		entries := entriesOf(snapshot, name)
 		switch {
-		case declared == nil && len(entries) == 0:
+		case declared == nil && !needed[name]:
 			continue
 		case declared == nil && o.AllowNonRestored:
 			continue

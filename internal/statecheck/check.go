@@ -326,7 +326,7 @@ func hasState(op *metapb.OperatorSnapshot) bool {
 		if len(s.Runs) > 0 || len(s.ChannelStates) > 0 || len(s.Results) > 0 {
 			return true
 		}
-		if slices.ContainsFunc(s.OperatorStates, func(st *metapb.OperatorState) bool { return len(st.Entries) > 0 }) {
+		if slices.ContainsFunc(s.OperatorStates, restore.NeedsRestore) {
 			return true
 		}
 	}

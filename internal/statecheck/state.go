@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
@@ -47,6 +48,9 @@ func (c *checker) stored() map[string]*storedState {
 			}
 		}
 		for _, st := range sub.OperatorStates {
+			if restore.Disposable(st) && (c.now == nil || !declares(c.now, st.Name)) {
+				continue
+			}
 			s, known := all[st.Name]
 			if !known {
 				s = at(all, st.Name, st.Kind)
