@@ -198,8 +198,12 @@ func (w *writer[T]) Open() error {
 			return err
 		}
 	}
-	var err error
-	if w.target, err = w.sink.open(w.setup); err == nil && w.target == nil {
+	return w.openTarget()
+}
+
+func (w *writer[T]) openTarget() (err error) {
+	w.target, err = w.sink.open(w.setup)
+	if err == nil && w.target == nil {
 		err = errors.New("it is nil")
 	}
 	if err != nil {
