@@ -1,9 +1,11 @@
 package file
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -109,7 +111,7 @@ func (b *bucket) number() uint64 { return 0 }
 const publishers = 16
 
 func (b *bucket) publish(all []pending, restored bool) error {
-	return b.each(all, func(p pending) error {
+	return inParallel(all, func(p pending) error {
 		if !isRemote(p.Finished) {
 			return b.publishLocal(p)
 		}
@@ -140,8 +142,8 @@ func (b *bucket) publishLocal(p pending) error {
 	return (&folder{dir: dir, setup: b.setup}).publish([]pending{p}, true)
 }
 
-// each calls f for all files, up to publishers at the same time.
-func (b *bucket) each(all []pending, f func(pending) error) error {
+// inParallel calls f for all files, up to publishers at the same time.
+func inParallel[F any](all []F, f func(F) error) error {
 	errs := make([]error, len(all))
 	turn := make(chan struct{}, publishers)
 	var wg sync.WaitGroup
@@ -184,4 +186,31 @@ func (b *bucket) restore(all []pending) ([]pending, error) {
 		}
 	}
 	return all, b.remove(left...)
+}
+
+func (b *bucket) salvage(s salvage) error {
+	if s.replaces {
+		if err := b.store.Delete(b.context(), s.target); err != nil {
+			return err
+		}
+	}
+	if s.original != "" {
+		return b.store.Publish(b.context(), s.original)
+	}
+	r, err := objstore.Browse(b.store).Open(b.context(), s.name)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	const readSize = 8 << 20 // bytes; each read is a request
+	content := bufio.NewReaderSize(io.NewSectionReader(r, 0, s.size), int(min(s.size, readSize)))
+	if err := objstore.Put(b.context(), b.store, s.target, content); err != nil {
+		return err
+	}
+	return b.remove(s.token)
+}
+
+// discard leaves the drafts of another kind of store, because a store does not delete such names.
+func (b *bucket) discard(all []hiddenFile) error {
+	return inParallel(all, func(h hiddenFile) error { return b.remove(h.token) })
 }

@@ -23,4 +23,6 @@ var (
 	_ operator.Committer = (*files)(nil)
 	_ operator.Ender     = (*files)(nil)
 	_ operator.Closer    = (*files)(nil)
+
+	_ connector.TargetChecker = (*files)(nil)
 )

@@ -89,13 +89,31 @@ func (c *compactor) open() {
 	}
 	slices.SortStableFunc(c.held, func(a, b batch) int { return cmp.Compare(a.Begun, b.Begun) }) // they may come from several subtasks
 	c.older = len(c.held)
-	if c.foreign {
+	if c.foreign && len(rt.Predecessors) == 0 { // a recovery has its own warning about repeats
 		rt.Warn(c.w.setup.UID(), "results were waiting in the snapshot that the job was started from; this job publishes them in its folder "+c.w.config.dir+
 			". If the snapshot's job has published them there since, they are there twice")
 	}
 	if c.holds = c.every > 0 && (isRemote(c.w.config.dir) || c.w.ending != nil); c.holds {
 		c.w.config.interval, c.w.config.roll = 0, batchSize
 	}
+}
+
+// lacks says in one clause which restored results have lost their batches, or returns "".
+func (c *compactor) lacks() (string, error) {
+	var size int64
+	for _, b := range c.state.Get() {
+		c.owned.Keep(b.File)
+		_, err := c.owned.Get(b.File)
+		if errors.Is(err, operator.ErrNotOwned) {
+			size += b.Size
+		} else if err != nil {
+			return "", err
+		}
+	}
+	if size == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf("up to %d bytes of results that were waiting beside the snapshot and are no longer there", size), nil
 }
 
 // holds reports whether results are held back.
@@ -257,8 +275,13 @@ func (m *merge) write(ctx context.Context, reads []func() ([]byte, error), write
 		if errors.Is(err, operator.ErrNotOwned) && i < m.older {
 			// The batch was removed after its results had been published: the restored checkpoint
 			// is not the newest.
-			m.to.setup.Runtime().Warn(m.to.setup.UID(), fmt.Sprintf("a file with held results is missing; the results count as published: %s, %d bytes",
-				m.batches[i].File, m.batches[i].Size))
+			rt := m.to.setup.Runtime()
+			outcome := "count as published"
+			if rt.OnCopy {
+				outcome = "are lost unless the folder has them from a later checkpoint of the first site"
+			}
+			rt.Warn(m.to.setup.UID(), fmt.Sprintf("a file with held results is missing; the results %s: %s, %d bytes",
+				outcome, m.batches[i].File, m.batches[i].Size))
 			continue
 		}
 		if err != nil {

@@ -90,6 +90,15 @@
 // include them. Subtasks do not merge their files with each other: a sink that should write fewer
 // files needs a lower parallelism.
 //
+// # Copies of the output
+//
+// Each snapshot has a ledger of the published files (ledger.go). Names have consecutive numbers, so a
+// few intervals with counts and sizes stand for any number of files. On a copy (takeover.go), subtask 0
+// lists the present folder (inventory.go) and compares it with the ledger and the pending files
+// (audit.go). It publishes the drafts that are whole, and takes what is missing out of the ledger, so
+// that a loss is announced by one recovery only. Incomplete drafts of missing files stay, because an
+// older snapshot may need no more than they have. CheckTarget makes the same comparison.
+//
 // # Bounds
 //
 // An enumerator with Watch has one goroutine that lists files. Up to eight probe ranges, and as many

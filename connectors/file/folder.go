@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
@@ -180,7 +181,7 @@ func (f *folder) remove(drafts ...string) error {
 func (f *folder) published(p pending, restored bool) error {
 	info, err := os.Lstat(p.Finished)
 	switch {
-	case err == nil && (info.Size() == p.Size || restored && info.Size() == 0): // empty: see missing
+	case err == nil && (info.Size() == p.Size || restored && info.Size() == 0): // empty: the user has given it up
 		return nil
 	case err == nil:
 		return fmt.Errorf("%s is gone, and %s has %d bytes instead of %d", p.Unfinished, p.Finished, info.Size(), p.Size)
@@ -206,7 +207,7 @@ func consumed(setup *operator.Setup, p pending) {
 func (f *folder) missing(p pending) error {
 	if p.Folder != 0 && p.Folder != f.number() && strings.HasPrefix(p.Finished, f.dir+string(filepath.Separator)) {
 		return fmt.Errorf("%s is missing, and %s is not the folder that it was written to: mount its share to continue the job. "+
-			"If the folder was replaced on purpose and the file is not needed, create an empty file with its name", p.Finished, f.dir)
+			"If the folder was replaced on purpose, there is another way, but %v", p.Finished, f.dir, advice.ContinueOnCopy(f.setup.Runtime().JobID))
 	}
 	consumed(f.setup, p)
 	return nil
@@ -307,6 +308,7 @@ func publishedByRelease(p pending, listed map[string][]fs.DirEntry) bool {
 // name that is the same in every job. It returns false if that part has been published before. See
 // "Growing files" in the package documentation.
 func (f *folder) cutOff(p *pending, published bool) (there bool, err error) {
+	growing := *p
 	from, whole := p.Unfinished, p.Finished
 	dir, name := filepath.Split(whole)
 	p.Finished, p.Growing = dir+partName(name, p.Size), false
@@ -329,10 +331,8 @@ func (f *folder) cutOff(p *pending, published bool) (there bool, err error) {
 	if err == nil {
 		defer r.Close()
 	}
-	for _, path := range []string{p.Finished, whole} {
-		if info, err := os.Lstat(path); err == nil && info.Size() >= p.Size {
-			return false, nil // published after another restore, or with a later checkpoint
-		}
+	if growing.partPublished() {
+		return false, nil
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, f.missing(*p)
@@ -351,6 +351,17 @@ func (f *folder) cutOff(p *pending, published bool) (there bool, err error) {
 	}
 	_, err = io.CopyN(c, r, p.Size)
 	return true, errors.Join(err, c.Sync(), c.Close())
+}
+
+// partPublished reports whether the restored part of a growing file was published after another
+// restore, or with a later checkpoint.
+func (p pending) partPublished() bool {
+	for _, path := range []string{filepath.Join(filepath.Dir(p.Finished), p.restoredName()), p.Finished} {
+		if info, err := os.Lstat(path); err == nil && info.Size() >= p.Size {
+			return true
+		}
+	}
+	return false
 }
 
 // elsewhere reports whether p was written by a sink with another folder that is still there. below
@@ -427,4 +438,38 @@ func (f *folder) sweep(restored []pending) error {
 		return fmt.Errorf("sweep output folder: %w", err)
 	}
 	return nil
+}
+
+func (f *folder) salvage(s salvage) error {
+	from := filepath.Join(f.dir, s.name)
+	to := filepath.Join(f.dir, s.target)
+	if s.grows || filepath.Dir(from) != filepath.Dir(to) {
+		r, err := os.Open(from)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		d, err := f.create(filepath.Dir(s.target), f.names.next())
+		if err != nil {
+			return err
+		}
+		_, err = io.CopyN(d, r, s.size)
+		err = errors.Join(err, d.Sync(), d.Close())
+		if err != nil {
+			return err
+		}
+		from = d.Name()
+	}
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return f.settle([]string{to})
+}
+
+func (f *folder) discard(all []hiddenFile) error {
+	var paths []string
+	for _, h := range all {
+		paths = append(paths, filepath.Join(f.dir, h.name))
+	}
+	return f.remove(paths...)
 }

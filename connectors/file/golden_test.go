@@ -7,7 +7,7 @@ import (
 	"github.com/weirstream/weir/internal/codectest"
 )
 
-// TestSinkStateGolden reads the elements of the states "pending" and "held".
+// TestSinkStateGolden reads the elements of the states "pending", "held" and "published".
 func TestSinkStateGolden(t *testing.T) {
 	codectest.Older(t,
 		"\x01\x01\apending\x00Sstruct{Unfinished string;Finished string;Size int64;Checkpoint uint64;Growing bool}",
@@ -21,6 +21,15 @@ func TestSinkStateGolden(t *testing.T) {
 		"\x01\x01\x05batch\x008struct{File string;Size int64;Begun int64;Subtask int32}",
 		"\x06held-1\x02\x01\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00\x04\x00\x00\x00",
 		batch{File: "held-1", Size: 258, Begun: 3, Subtask: 4})
+	codectest.Golden(t,
+		"\x01\x01\x06ledger\x00\x95\x02struct{Location string;Subfolders bool;Tallies []struct{Series struct{Owner string;Suffix string};"+
+			"First struct{Incarnation uint64;Subtask uint64;Number uint64};Last struct{Incarnation uint64;Subtask uint64;Number uint64};"+
+			"Files int64;Bytes int64;From int64;To int64;Dense bool}}",
+		"\x04/out\x01\x01\x02a-\x03.gz"+
+			"\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00"+
+			"\x04\x00\x00\x00\x00\x00\x00\x00\x05\x00\x00\x00\x00\x00\x00\x00\x06\x00\x00\x00\x00\x00\x00\x00"+
+			"\x07\x00\x00\x00\x00\x00\x00\x00\x08\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00\x00\x00\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x01",
+		ledger{Location: "/out", Subfolders: true, Tallies: []tally{{series{"a-", ".gz"}, serial{1, 2, 3}, serial{4, 5, 6}, 7, 8, 9, 10, true}}})
 }
 
 // TestSectionsGolden fixes the layout of a file with results that are held back.

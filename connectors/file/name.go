@@ -3,6 +3,7 @@ package file
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"regexp"
 	"strconv"
 	"strings"
@@ -33,12 +34,16 @@ type namer struct {
 const jobDigits = 12
 
 func newNamer(uid, suffix string, rt *operator.Runtime) namer {
+	id := cmp.Or(rt.RunID, rt.JobID, "0") // a test harness has neither
+	return namer{owner: ownerOf(uid, id), incarnation: rt.Incarnation, subtask: rt.Subtask, suffix: suffix}
+}
+
+// ownerOf returns the common prefix of the names of one sink of one job.
+func ownerOf(uid, job string) string {
 	if strings.HasPrefix(uid, ".") {
 		uid = "_" + uid
 	}
-	id := cmp.Or(rt.RunID, rt.JobID, "0") // a test harness has neither
-	id = id[:min(len(id), jobDigits)]
-	return namer{owner: uid + "-" + id + "-", incarnation: rt.Incarnation, subtask: rt.Subtask, suffix: suffix}
+	return uid + "-" + job[:min(len(job), jobDigits)] + "-"
 }
 
 // next returns the name of the next finished file.
@@ -83,4 +88,49 @@ func (n *namer) leftover(name string) bool {
 		numbers[i] = v
 	}
 	return numbers[0] < n.incarnation
+}
+
+// fileID identifies a file of a sink in any folder. A growing file and its parts have the same id.
+type fileID struct {
+	series
+	serial
+}
+
+// series is what the names of one sink of one job have in common.
+type series struct{ Owner, Suffix string }
+
+// serial has the numbers in a name.
+type serial struct{ Incarnation, Subtask, Number uint64 }
+
+func (s serial) compare(t serial) int {
+	return cmp.Or(cmp.Compare(s.Incarnation, t.Incarnation), cmp.Compare(s.Subtask, t.Subtask), cmp.Compare(s.Number, t.Number))
+}
+
+func (a fileID) compare(b fileID) int {
+	return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Suffix, b.Suffix), a.serial.compare(b.serial))
+}
+
+// finishedNames match the name of a finished file. The second is for the short job ids of test
+// harnesses; it may take a number at the end of a uid for the id.
+var finishedNames = []*regexp.Regexp{
+	regexp.MustCompile(`(?s)^(.+-[0-9a-f]{12}-)(\d+)-(\d+)-(\d+)(-\d+)?(\..*)?$`),
+	regexp.MustCompile(`(?s)^(.+?-[^-]+-)(\d+)-(\d+)-(\d+)(-\d+)?(\..*)?$`),
+}
+
+// identifyFile returns the id of a finished file, and whether it has a partName. A file with another
+// kind of name is a series of its own.
+func identifyFile(file string) (id fileID, part bool) {
+	name := path.Base(file)
+	for _, pattern := range finishedNames {
+		m := pattern.FindStringSubmatch(name)
+		if m == nil {
+			continue
+		}
+		number := func(digits string) uint64 {
+			n, _ := strconv.ParseUint(digits, 10, 64) // no sink writes a number that overflows
+			return n
+		}
+		return fileID{series{m[1], m[6]}, serial{number(m[2]), number(m[3]), number(m[4])}}, m[5] != ""
+	}
+	return fileID{series: series{Owner: name}}, false
 }

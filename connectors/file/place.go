@@ -24,6 +24,10 @@ type place interface {
 	// restore takes over the drafts of a restored checkpoint, and removes all others that older
 	// incarnations of the same job and sink have left behind.
 	restore(all []pending) ([]pending, error)
+	// salvage publishes a draft that an audit has found. It replaces an incomplete copy of the file.
+	salvage(s salvage) error
+	// discard removes drafts that an audit has found, and ignores missing ones.
+	discard(all []hiddenFile) error
 	// number distinguishes folders that have the same path; 0 for a store.
 	number() uint64
 }

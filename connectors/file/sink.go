@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -198,6 +199,14 @@ func (p pending) publishedBy() stream.CheckpointID {
 	return stream.CheckpointID(p.Checkpoint)
 }
 
+// restoredName returns the name, without a folder, under which a restore publishes p.
+func (p pending) restoredName() string {
+	if p.Growing {
+		return partName(filepath.Base(p.Finished), p.Size)
+	}
+	return filepath.Base(p.Finished)
+}
+
 // files is the part of a writer that does not depend on the type of the records. Its files have
 // these states:
 //
@@ -214,6 +223,10 @@ type files struct {
 	at      place
 	// list is the sink's state. At a snapshot it has the files that this subtask must publish.
 	list *operator.OperatorList[pending]
+	// ledgers is the state that has ledger at a snapshot. It is nil for the files of a merge.
+	ledgers   *operator.OperatorList[ledger]
+	ledger    ledger
+	inherited int // number of tallies that ledger had after Open
 
 	restored bool // list holds elements of an earlier attempt
 	opened   bool // Open has succeeded, so the growing files in list are this writer's
@@ -244,11 +257,21 @@ func newFiles(c sinkConfig, folders bool, setup *operator.Setup) (*files, error)
 	w := &files{config: c, folders: folders, setup: setup, names: &names, list: setup.UnionList[pending]("pending"), replay: replayText}
 	w.list.MarkResults(pending.publishedBy)
 	w.compact = newCompactor(w)
+	w.ledgers = setup.UnionList[ledger]("published").MarkBookkeeping()
 	return w, nil
 }
 
 // Open implements operator.Opener.
 func (w *files) Open() (err error) {
+	w.ledger.Location, err = locateFolder(w.config.dir)
+	if err != nil {
+		return operator.Fatal(fmt.Errorf("open output folder %q: %w", w.config.dir, err))
+	}
+	if rt := w.setup.Runtime(); rt.Drill && rt.OnCopy {
+		if err := w.beginDrill(); err != nil {
+			return err
+		}
+	}
 	if w.at, err = placeOf(w.config, w.folders, w.names, w.setup); err != nil {
 		return fatalUnlessTransient(fmt.Errorf("open output folder %q: %w", w.config.dir, err), w.setup.Runtime().Restored)
 	}
@@ -263,12 +286,9 @@ func (w *files) Open() (err error) {
 		w.opened = true
 		return nil
 	}
-	all := w.list.Get()
-	w.restored = len(all) > 0
-	if all, err = w.at.restore(all); err != nil {
+	if err := w.takeOver(); err != nil {
 		return err
 	}
-	w.list.Set(all)
 	w.opened = true
 	return nil
 }
@@ -301,6 +321,7 @@ func (w *files) Prepare(id stream.CheckpointID) error {
 		if err := w.compact.prepare(id); err != nil {
 			return err
 		}
+		w.ledgers.Set([]ledger{w.ledger})
 	}
 	rewritten := map[string]bool{}
 	for _, p := range w.list.Get() {
@@ -335,6 +356,14 @@ func (w *files) Commit(id stream.CheckpointID) error {
 		return fmt.Errorf("publish output files: %w", err)
 	}
 	w.list.Set(left)
+	at := w.nowMs()
+	for _, p := range now {
+		if inFolder(w.ledger.Location, p.Finished) { // a restored file may be in the previous folder
+			w.ledger.add(p.Finished, p.Size, at)
+		}
+	}
+	w.ledger.shorten(w.inherited+newTallies, at)
+	w.ledgers.Set([]ledger{w.ledger})
 	w.restored = false // the restored files are published now
 	return w.compact.commit(id)
 }

@@ -49,6 +49,13 @@ func openIn(t testing.TB, id, dir string, p int, incarnation uint64, from *snaps
 // openSink is like openIn, for a sink with task-owned files.
 func openSink(t testing.TB, sink *SinkOf[string], owned operator.OwnedStore, id string, p int, incarnation uint64, from *snapshotOf) (*attempt, error) {
 	t.Helper()
+	a := makeSink(t, sink, owned, id, p, incarnation, from)
+	return a, a.open(from)
+}
+
+// makeSink is like openSink, but does not open the writers.
+func makeSink(t testing.TB, sink *SinkOf[string], owned operator.OwnedStore, id string, p int, incarnation uint64, from *snapshotOf) *attempt {
+	t.Helper()
 	plan := operator.PlanSetup("counts", operator.KeyInfo{})
 	if _, err := sink.NewWriter(plan); err != nil || plan.Err() != nil {
 		t.Fatal(err, plan.Err())
@@ -81,19 +88,24 @@ func openSink(t testing.TB, sink *SinkOf[string], owned operator.OwnedStore, id 
 		a.setups = append(a.setups, setup)
 		a.writers = append(a.writers, w.(*writer[string]))
 	}
+	return a
+}
+
+// open opens the writers, and commits the restored snapshot if from is not nil.
+func (a *attempt) open(from *snapshotOf) error {
 	for _, w := range a.writers {
 		if err := w.Open(); err != nil {
-			return a, err
+			return err
 		}
 	}
 	if from != nil {
 		for i := range a.writers {
 			if err := a.writers[i].Commit(from.id); err != nil {
-				return a, err
+				return err
 			}
 		}
 	}
-	return a, nil
+	return nil
 }
 
 func mustOpen(t testing.TB, dir string, p int, incarnation uint64, from *snapshotOf, opts ...SinkOption) *attempt {

@@ -62,3 +62,32 @@ func TestBrokenFile(t *testing.T) {
 		t.Error(r)
 	}
 }
+
+// TestReplacedOutput follows the hint of a sink whose folder was replaced by one without its files.
+func TestReplacedOutput(t *testing.T) {
+	t.Parallel()
+	b := newBank(t, newCluster(t))
+	b.deliver(0)
+	b.start("-D", "execution.checkpointing.interval=1h")
+	b.AwaitJob(b.id, "runs", harness.IsRunning)
+	harness.Until(t, "the last checkpoint has files", func() bool {
+		if b.Run("checkpoint", b.id).Code != 0 {
+			return false
+		}
+		entries, _ := os.ReadDir(b.path("out"))
+		return len(entries) > 0
+	})
+	b.Must("cancel", b.id)
+	if err := os.Rename(b.path("out"), b.path("away")); err != nil {
+		t.Fatal(err)
+	}
+	b.mkdir("out")
+	b.Must("start", b.id, "-d")
+	b.id = b.RunningJob(t)
+	b.AwaitJob(b.id, "restarts", func(j *api.Job) bool { return j.Restarts > 0 })
+	b.Follow(b.Must("describe", b.id).Stdout, advice.ContinueOnCopy(b.id))
+	b.id = b.RunningJob(t)
+	harness.Until(t, "the loss is an event", func() bool {
+		return strings.Contains(b.Must("events", b.id).Stdout, "that the snapshot has prepared")
+	})
+}

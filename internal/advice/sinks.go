@@ -24,3 +24,11 @@ func DropFields(job string) Hint {
 func GiveUpTransaction(job string) Hint {
 	return Hint{"this gives those records up", "to continue without them", weir("start", job, "-D", acceptLoss)}
 }
+
+// ContinueOnCopy starts a job again whose sink waits for a folder that a copy has replaced.
+func ContinueOnCopy(job string) Hint {
+	return Hint{
+		Loss: "this gives up all results that the folder lacks, also those of earlier checkpoints", Purpose: "to continue and have them counted",
+		Command: weir("cancel", job) + "; " + weir("start", job, "-d", "-D", "execution.state-recovery.on-copy=true"),
+	}
+}
