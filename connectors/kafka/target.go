@@ -89,7 +89,7 @@ func (t *transactions) checkKnown(ctx context.Context, e *ender) error {
 }
 
 var errNoTrace = errors.New("the snapshot names no transaction, and the brokers list none of its job: " +
-		"if they are another cluster, they have only those results that a mirror has copied")
+	"if they are another cluster, they have only those results that a mirror has copied")
 
 // summarize names the first transaction with the given fate and counts the others. It returns "" if
 // there is none.
