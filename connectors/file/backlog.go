@@ -72,15 +72,23 @@ func (e *enumerator) Backlog() (watermark.Backlog, error) {
 			b.Floor = e.left[0].floor
 		}
 	}
+	if len(e.awaited) > 0 || e.undecided > 0 { // their times are not known
+		b = watermark.Backlog{Pending: true, Floor: watermark.Min, ListedAt: b.ListedAt}
+	}
 	return b, err
 }
 
 // noteOrder is called once if the files are listed only once. The ranges of a single file are in
 // order, and a file of rows is divided only if it is the only one.
 func (e *enumerator) noteOrder(single bool) {
-	if e.backlog != nil {
-		e.backlog.ordered = single || len(e.left) > 0 && !slices.ContainsFunc(e.left, func(r fileRange) bool { return !r.rows })
+	if e.backlog == nil {
+		return
 	}
+	left := slices.Clip(e.left)
+	for _, ranges := range e.awaited {
+		left = append(left, ranges...)
+	}
+	e.backlog.ordered = single || len(left) > 0 && !slices.ContainsFunc(left, func(r fileRange) bool { return !r.rows })
 }
 
 // sorts reports whether ranges are assigned in the order of their first times.

@@ -71,7 +71,7 @@ func (r *reading) continueInChanged(mtime int64) error {
 		if !entire {
 			return fmt.Errorf("%w, but it is divided into ranges, so a correction must keep its length", r.shorter())
 		}
-		if r.length == 0 {
+		if r.length == 0 || r.c.OnCopy { // a copy may be incomplete
 			return r.shorter()
 		}
 		if err := r.checkLastLine(); err != nil {
@@ -211,7 +211,7 @@ func (e *enumerator) noteCorrected(named *selection) {
 	for _, r := range slices.CompactFunc(slices.Concat(e.assigned, e.left), func(a, b fileRange) bool { return a.listed() == b.listed() }) {
 		path, ok := named.spell(r.path)
 		known := e.known.files[path]
-		if !ok || len(known) == 0 {
+		if !ok || len(known) == 0 || known[len(known)-1].detached {
 			continue
 		}
 		if isRemote(path) {
@@ -238,7 +238,7 @@ func (e *enumerator) noteCorrected(named *selection) {
 func (e *enumerator) withdraw(f foundFile) {
 	var left int64
 	for i := range e.left {
-		if e.left[i].listed() == f {
+		if e.left[i].listed() == f && !e.left[i].begun() {
 			left += e.left[i].left()
 		}
 	}

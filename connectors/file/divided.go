@@ -35,14 +35,16 @@ const measureTime = 30 * time.Second
 
 // isDividedText reports whether r is one of several ranges of a file of lines or CSV.
 func (e *enumerator) isDividedText(r *fileRange) bool {
-	parquet := e.config.rows && e.config.rangeEnd == nil
-	return !parquet && !r.whole && (r.next > r.sum.length || r.end < r.size)
+	return !e.config.isParquet() && !r.whole && (r.next > r.sum.length || r.end < r.size)
 }
 
 // assign returns ranges as a split for a reader, and starts to measure them.
 func (e *enumerator) assign(reader int, ranges ...fileRange) []byte {
 	added := map[*dividedFile][]*edges{}
 	for _, r := range ranges {
+		if r.measured {
+			continue
+		}
 		if !e.isDividedText(&r) {
 			if r.next == 0 {
 				delete(e.divided, r.path)

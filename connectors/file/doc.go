@@ -41,6 +41,11 @@
 // With Watch the enumerator remembers the files that it has found (memory.go). A listing alone does
 // not show whether a file is new: the mount point of an unmounted share is an empty folder.
 //
+// On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
+// (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).
+// Watch keeps the files of the snapshot for ever (inherited.go), and recognizes their copies
+// (recognize.go) by checksums that it takes of every file that it finds (fingerprint.go).
+//
 // A path such as s3://bucket/key names a file of an object store (remote.go). All features work
 // there as well.
 //
@@ -92,16 +97,17 @@
 //
 // # Bounds
 //
-// An enumerator with Watch has one goroutine that lists files. Up to eight probe ranges, and as many
-// measure them. A sink that holds back results has at most one that writes them.
+// An enumerator with Watch has one goroutine that lists files. Up to eight probe ranges, as many
+// measure them, and as many take fingerprints.
+// A sink that holds back results has at most one that writes them.
 //
 // The package uses the runtime only through
 // package operator. It maintains invariants I22 (a split is in one place at each cut), I24 (only
 // files of a completed checkpoint are published, and publishing twice changes nothing) and I26 (the
 // sweep removes only files of this sink).
 //
-// Persisted layouts are in split.go, memory.go and divided.go (source), pending (sink.go) and batch
-// (compact.go).
+// Persisted layouts are in split.go, memory.go, awaited.go and divided.go (source), pending (sink.go)
+// and batch (compact.go).
 //
 // Read source.go, enumerator.go, memory.go, reading.go and reader.go first. For charsets and rows
 // read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go and

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/internal/snapshot/handover"
@@ -30,9 +31,22 @@ type enumerator struct {
 	leftovers leftoverLog // used by the goroutine that lists
 
 	// See upgrade.go.
-	suspended    []fileRange
-	patterns     []position.Listed // all that were ever listed, without Watch
-	warnedOfCopy bool
+	suspended []fileRange
+	patterns  []position.Listed // all that were ever listed, without Watch
+
+	// See fingerprint.go.
+	sampling       chan struct{}     // has an element for each goroutine that reads a sample
+	fingerprinting []<-chan struct{} // a checkpoint waits until these are closed
+
+	// See awaited.go, inherited.go and recognize.go.
+	awaited     map[string][]fileRange // by path, in ascending order
+	inherited   map[nameAndSize][]string
+	relocated   bool                  // this attempt has given the files other roots
+	comparisons map[foundFile]*sample // for the files of the last listing
+	undecided   int                   // number of those without a result
+	repeated    []watchedFile         // the last listing, while files of it are undecided
+	compared    atomic.Bool           // comparisons have ended since then
+	warned      map[string]bool       // see warnOnce
 
 	// For the goroutines that watch, probe and measure.
 	ctx    context.Context
@@ -56,6 +70,7 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 	return &enumerator{
 		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},
 		divided: map[string]*dividedFile{}, measuring: make(chan struct{}, maxProbes),
+		sampling: make(chan struct{}, maxProbes), awaited: map[string][]fileRange{}, warned: map[string]bool{},
 	}
 }
 
@@ -64,6 +79,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	e.ctx, e.cancel = context.WithCancel(e.c.Context)
 	e.notify = notify
 	watched, imported := len(state) == 0, false
+	var awaited map[string]bool
 	for _, b := range state {
 		switch {
 		case handover.Is(b):
@@ -73,6 +89,8 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 			e.patterns, err = position.DecodeListed(b)
 		case position.IsDivided(b):
 			err = decodeDivided(e.divided, b)
+		case position.IsAwaited(b):
+			awaited, err = decodeAwaited(b)
 		case position.IsFound(b):
 			watched = true
 			err = e.known.decode(b)
@@ -84,15 +102,11 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		}
 	}
 	if len(state) > 0 {
-		named := newSelection(e.config.patterns)
-		e.known.respell(named)
-		e.left, e.suspended = suspend(e.c, named, e.left, nil)
-		e.noteCorrected(named)
-		if err := e.restoreDivided(named); err != nil {
+		if err := e.restore(awaited); err != nil {
 			return err
 		}
-		e.assigned = nil
 	}
+	e.known.roots = rootsOf(e.config.patterns)
 	if e.config.watch > 0 {
 		if !watched {
 			return operator.Fatal(errors.New("the job was started without Watch, so it is not known which files it has read: " +
@@ -106,6 +120,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		if len(e.patterns) <= 1 { // otherwise readers may have files that an upgrade has added
 			e.noteOrder(false)
 		}
+		e.pollAwaited(0)
 		return err
 	}
 	files, err := e.list(e.config.patterns, false)
@@ -121,6 +136,24 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	e.noteOrder(len(files) == 1)
 	e.c.Log.Info("files listed", "files", len(files), "bytes", bytes, "ranges", len(e.left))
 	return nil
+}
+
+// restore adapts the decoded state to today's patterns and files.
+func (e *enumerator) restore(awaited map[string]bool) error {
+	named := newSelection(e.config.patterns)
+	if e.c.OnCopy {
+		if err := e.continueOnCopy(named); err != nil {
+			return err
+		}
+	}
+	e.known.respell(named)
+	e.inherited = e.known.indexInherited()
+	e.left, e.suspended = suspend(e.c, named, e.left, nil)
+	e.holdAwaited(named, awaited)
+	e.noteCorrected(named)
+	err := e.restoreDivided(named)
+	e.assigned = nil
+	return err
 }
 
 // list lists files, and logs the leftovers among them.
@@ -219,15 +252,28 @@ func (e *enumerator) take() error {
 	if err != nil {
 		return fatalUnlessTransient(err, e.c.Restored)
 	}
-	if files == nil {
+	switch {
+	case files == nil && e.compared.Swap(false) && e.repeated != nil:
+		files = e.repeated
+	case files == nil:
 		return nil
-	}
-	for i := range e.left {
-		e.left[i].fresh = false
+	case e.config.watch == 0:
+		return e.takeAwaited(files)
+	default:
+		e.dropComparisons()
+		for i := range e.left {
+			e.left[i].fresh = false
+		}
 	}
 	found, err := e.newFiles(files, at)
 	if err != nil {
 		return err
+	}
+	e.startFingerprints()
+	e.repeated = files
+	if e.undecided == 0 {
+		e.repeated = nil
+		e.reportAwaited()
 	}
 	old := len(e.left)
 	e.add(found...)
@@ -242,6 +288,10 @@ func (e *enumerator) take() error {
 
 // changed logs that a file was modified after it was found.
 func (e *enumerator) changed(f *watchedFile) {
+	if e.known.mayLag(time.Now()) { // it may have been found while it was copied
+		e.warnOfGrowth(f)
+		return
+	}
 	e.c.Log.Warn("file was written to since it was found: a watched file is read once, as it is when it is found; write it elsewhere and rename it into the folder",
 		"file", f.path, "bytes", f.size)
 }
@@ -269,7 +319,8 @@ func (e *enumerator) Next(reader, readers, want int) (splits [][]byte, none bool
 	}
 	for ; !e.sorts() && want > 0 && len(e.left) > 0; want-- {
 		first := &e.left[0]
-		if first.rows && e.config.rangeEnd != nil {
+		divisible := first.rows && !first.begun()
+		if divisible && e.config.rangeEnd != nil {
 			piece := *first
 			piece.end = e.config.rangeEnd(e.config, e.c, piece)
 			if first.next = piece.end; first.next == first.end {
@@ -278,7 +329,7 @@ func (e *enumerator) Next(reader, readers, want int) (splits [][]byte, none bool
 			splits = append(splits, e.assign(reader, piece))
 			continue
 		}
-		if first.rows && readers > 1 {
+		if divisible && readers > 1 {
 			if size := max(minPiece, e.share(readers, first.left())); first.left() >= size+minPiece {
 				piece := *first
 				piece.end = piece.next + size
@@ -291,7 +342,7 @@ func (e *enumerator) Next(reader, readers, want int) (splits [][]byte, none bool
 		splits = append(splits, e.assign(reader, e.left[:n]...))
 		e.left = e.left[n:]
 	}
-	return splits, len(e.left) == 0 && e.config.watch == 0, nil
+	return splits, len(e.left) == 0 && len(e.awaited) == 0 && e.config.watch == 0, nil
 }
 
 // share returns the size of a split, in bytes: limit, or less near the end; see pieces.
@@ -308,11 +359,14 @@ func (e *enumerator) share(readers int, limit int64) int64 {
 func (e *enumerator) Snapshot(dst [][]byte) ([][]byte, error) {
 	dst = append(dst, encodeSplit(nil)) // an empty split records that the files have been listed
 	if e.config.watch > 0 {
+		for _, done := range e.fingerprinting {
+			<-done
+		}
 		dst = append(dst, e.known.encode())
 	} else {
 		dst = append(dst, position.EncodeListed(e.patterns))
 	}
-	dst = e.appendDivided(dst)
+	dst = e.appendAwaited(e.appendDivided(dst))
 	return appendSplits(appendSplits(dst, e.left), e.suspended), nil
 }
 

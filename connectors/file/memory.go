@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/connectors/persisted"
@@ -26,6 +27,8 @@ const (
 	// shares that are mounted at one place by mistake. Without a limit, a file that is replaced
 	// every second would have 600,000 predecessors.
 	maxSameName = 16
+	// maxForgotten is how many forgotten files are kept for a restore on a copy. They take some 500 KB.
+	maxForgotten = 10_000
 )
 
 // origin distinguishes a file from another one with the same name, by its creation time, or by its
@@ -59,9 +62,20 @@ type knownFile struct {
 	origin
 	gone int64 // time since which it is missing from listings, in ms since 1970; 0: it was in the last one
 
-	look   uint64 // number of the last listing with this file
-	warned bool   // its modification was logged
-	aside  bool   // the patterns do not name it, so listings say nothing about it
+	first, latest fingerprint // as it was found, and as it was after its last modification
+	inherited     bool        // another site has found it; see inherited.go
+	detached      bool        // its times and origin are those of no file here, so only its contents identify it
+
+	sample *sample // for latest; it stays if it has failed
+	look   uint64  // number of the last listing with this file
+	warned bool    // its modification was logged
+	aside  bool    // the patterns do not name it, so listings say nothing about it
+}
+
+// pathFile is a known file with its path.
+type pathFile struct {
+	path string
+	knownFile
 }
 
 // unknownSize is the size of a file from a snapshot in the first format.
@@ -70,6 +84,8 @@ const unknownSize = -1
 // is reports whether f, a file with the same path, is the file k.
 func (k *knownFile) is(f *watchedFile) bool {
 	switch {
+	case k.detached:
+		return false
 	case k.size == unknownSize:
 		return k.gone == 0 || f.mtime < k.gone*int64(time.Millisecond)
 	case k.size == f.size && k.mtime == f.mtime:
@@ -87,6 +103,13 @@ type memory struct {
 	looks uint64 // number of listings so far
 	// unnamed has the files that the patterns do not name, by the last part of their paths.
 	unnamed map[string][]foundFile
+
+	// The rest is for a restore on a copy.
+	roots      []string   // of the patterns; see roots.go
+	wanted     []*sample  // fingerprints that are to be taken
+	forgotten  []pathFile // the latest ones, oldest first
+	incomplete bool       // files were forgotten that are not in forgotten
+	copiedAt   int64      // time of the last restore on a copy, in ms since 1970; 0: there was none
 }
 
 // take compares a listing with the known files, and returns the new ones. It calls changed once for
@@ -103,22 +126,69 @@ func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedF
 			}
 			continue
 		}
-		now := knownFile{size: f.size, mtime: f.mtime, origin: f.origin, look: m.looks}
 		at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
 		if at < 0 {
 			found = append(found, f.foundFile)
-			m.files[f.path] = append(known[max(0, len(known)+1-maxSameName):], now)
+			m.note(m.add(f.path), f)
 			continue
 		}
 		k := &known[at]
-		if now.warned = k.warned; k.size != unknownSize && k.size != f.size && !k.warned {
-			now.warned = true
+		if k.size != unknownSize && k.size != f.size && !k.warned {
+			k.warned = true
 			changed(f)
 		}
-		*k = now
+		m.note(k, f)
 	}
 	m.forget(at.UnixMilli(), len(listed) > 0)
 	return found
+}
+
+// add returns a new known file with a path.
+func (m *memory) add(path string) *knownFile {
+	excess := 1 - maxSameName
+	for _, k := range m.files[path] {
+		if !k.inherited {
+			excess++
+		}
+	}
+	m.drop(path, func(knownFile) bool {
+		excess--
+		return excess >= 0
+	})
+	known := append(m.files[path], knownFile{})
+	m.files[path] = known
+	return &known[len(known)-1]
+}
+
+// note records that the last listing has k as f.
+func (m *memory) note(k *knownFile, f *watchedFile) {
+	k.collect()
+	if k.size != f.size || k.mtime != f.mtime || k.latest.length == 0 && k.sample == nil {
+		k.latest = fingerprint{}
+		k.sample = newSample(f.foundFile, nil)
+		m.wanted = append(m.wanted, k.sample)
+	}
+	k.size = f.size
+	k.mtime = f.mtime
+	k.origin = f.origin
+	k.gone = 0
+	k.look = m.looks
+	k.aside = false
+}
+
+// drop forgets the files of a path that are not inherited, and for which expired returns true.
+func (m *memory) drop(path string, expired func(knownFile) bool) {
+	m.keep(path, slices.DeleteFunc(m.files[path], func(k knownFile) bool {
+		if k.inherited || !expired(k) {
+			return false
+		}
+		m.forgotten = append(m.forgotten, pathFile{path, k})
+		return true
+	}))
+	if excess := len(m.forgotten) - maxForgotten; excess > 0 {
+		m.forgotten = m.forgotten[excess:]
+		m.incomplete = true
+	}
 }
 
 // respell gives the known files the paths with which s lists them, and sets the others aside.
@@ -136,6 +206,9 @@ func (m *memory) respell(s *selection) {
 		}
 	}
 	m.files = files
+	for i := range m.forgotten {
+		m.forgotten[i].path, _ = s.spell(m.forgotten[i].path)
+	}
 }
 
 // doubt forgets deleted objects. Stores have no times, so an object that comes back with the same
@@ -144,7 +217,9 @@ func (m *memory) respell(s *selection) {
 func (m *memory) doubt(listed []watchedFile) {
 	type group struct{ gone, back, same int }
 	groups := map[int64]*group{} // by knownFile.gone
-	object := func(k *knownFile) bool { return !k.aside && k.gone != 0 && k.mtime == 0 && k.size != unknownSize }
+	object := func(k *knownFile) bool {
+		return !k.aside && !k.detached && k.gone != 0 && k.mtime == 0 && k.size != unknownSize
+	}
 	for _, known := range m.files {
 		for i := range known {
 			if k := &known[i]; object(k) {
@@ -169,14 +244,14 @@ func (m *memory) doubt(listed []watchedFile) {
 			}
 		}
 	}
-	for path, known := range m.files {
-		m.keep(path, slices.DeleteFunc(known, func(k knownFile) bool {
+	for path := range m.files {
+		m.drop(path, func(k knownFile) bool {
 			if !object(&k) {
 				return false
 			}
 			g := groups[k.gone]
 			return g.back > 0 && (g.gone == 1 || g.same < g.gone)
-		}))
+		})
 	}
 }
 
@@ -190,20 +265,41 @@ func (m *memory) keep(path string, known []knownFile) {
 // forget marks the files that are missing from the last listing, and forgets those that have been
 // missing for long. After an empty listing it forgets none: a share may be unmounted.
 func (m *memory) forget(now int64, some bool) {
-	for path, known := range m.files {
-		known = slices.DeleteFunc(known, func(k knownFile) bool {
+	for path := range m.files {
+		m.drop(path, func(k knownFile) bool {
 			return some && !k.aside && k.gone != 0 && k.look != m.looks && now-k.gone > rememberGone.Milliseconds()
 		})
+		known := m.files[path]
 		for i := range known {
-			if k := &known[i]; k.look != m.looks && k.gone == 0 && !k.aside {
+			if k := &known[i]; k.look != m.looks && k.gone == 0 && !k.aside && !k.detached {
 				k.gone = now
 			}
 		}
-		m.keep(path, known)
 	}
 }
 
-// encode returns the known files as position.FoundFormat, followed by the files, sorted by path:
+// Flags of a file in position.FoundCopiesFormat.
+const (
+	flagInherited = 1 << iota
+	flagDetached
+	flagForgotten
+	flagModified // latest differs from first
+)
+
+func flagIf(set bool, flag byte) byte {
+	if set {
+		return flag
+	}
+	return 0
+}
+
+// encode returns the known files as position.FoundCopiesFormat, followed by
+//
+//	uvarint   copiedAt
+//	1 byte    1 for incomplete, otherwise 0
+//	uvarint   number of roots, then each with a slash at its end; see position.AppendPath
+//
+// and the files, sorted by path, and then the forgotten ones:
 //
 //	uvarint   length of the prefix that the path shares with the previous one (0 for the first)
 //	uvarint   length of the rest of the path, then the rest
@@ -212,42 +308,97 @@ func (m *memory) forget(now int64, some bool) {
 //	varint    modification time minus creation time; the latter is 0 if it is not known
 //	uvarint   inode number; 0 if the creation time is known
 //	uvarint   time since which listings lack it, ms since 1970; 0: it was in the last one
+//	1 byte    flags
+//	bytes     first and, with flagModified, latest; see fingerprint.appendTo
 //
-// Format 0x81 has only the paths of the existing files.
+// Format 0x82 has only the files, without flags and fingerprints. Format 0x81 has only the paths of the
+// existing files.
 //
 // NB: persisted; a new layout takes a new format number.
 func (m *memory) encode() []byte {
-	b, before := []byte{position.FoundFormat}, ""
+	b := binary.AppendUvarint([]byte{position.FoundCopiesFormat}, uint64(m.copiedAt))
+	b = append(b, flagIf(m.incomplete, 1))
+	b = binary.AppendUvarint(b, uint64(len(m.roots)))
+	for _, root := range m.roots {
+		b = position.AppendPath(b, "", root+"/")
+	}
+	before := ""
 	for _, path := range slices.Sorted(maps.Keys(m.files)) {
 		for _, k := range m.files[path] {
-			b = position.AppendPath(b, before, path)
+			b = k.appendTo(position.AppendPath(b, before, path), 0)
 			before = path
-			b = binary.AppendUvarint(b, uint64(k.size+1))
-			b = binary.AppendVarint(b, k.mtime)
-			b = binary.AppendVarint(b, k.mtime-k.born)
-			b = binary.AppendUvarint(b, k.inode)
-			b = binary.AppendUvarint(b, uint64(k.gone))
 		}
+	}
+	for _, k := range m.forgotten {
+		b = k.appendTo(position.AppendPath(b, before, k.path), flagForgotten)
+		before = k.path
+	}
+	return b
+}
+
+func (k *knownFile) appendTo(b []byte, flags byte) []byte {
+	k.collect()
+	b = binary.AppendUvarint(b, uint64(k.size+1))
+	b = binary.AppendVarint(b, k.mtime)
+	b = binary.AppendVarint(b, k.mtime-k.born)
+	b = binary.AppendUvarint(b, k.inode)
+	b = binary.AppendUvarint(b, uint64(k.gone))
+	flags |= flagIf(k.inherited, flagInherited) | flagIf(k.detached, flagDetached) | flagIf(k.latest != k.first, flagModified)
+	b = k.first.appendTo(append(b, flags))
+	if k.latest != k.first {
+		b = k.latest.appendTo(b)
 	}
 	return b
 }
 
 func (m *memory) decode(b []byte) error {
-	d, before := position.FileDecoder{Reader: persisted.Reader{Rest: b[1:]}}, ""
-	for len(d.Rest) > 0 {
-		before = d.Path(before)
-		k := knownFile{size: unknownSize}
-		if b[0] == position.FoundFormat {
-			k.size = d.Count() - 1
-			k.mtime = d.Varint()
-			k.born = k.mtime - d.Varint()
-			k.inode = d.Uvarint()
-			k.gone = d.Count()
+	format := b[0]
+	d := &position.FileDecoder{Reader: persisted.Reader{Rest: b[1:]}}
+	if format == position.FoundCopiesFormat {
+		m.copiedAt = d.Count()
+		m.incomplete = d.Byte() == 1
+		for n := d.Count(); n > 0 && !d.Bad; n-- {
+			m.roots = append(m.roots, strings.TrimSuffix(d.Path(""), "/"))
 		}
-		if d.Bad {
-			return fmt.Errorf("%w: the files that were found", position.ErrRanges)
+	}
+	for path := ""; len(d.Rest) > 0 && !d.Bad; {
+		path = d.Path(path)
+		k, forgotten := decodeKnown(d, format)
+		if forgotten {
+			m.forgotten = append(m.forgotten, pathFile{path, k})
+		} else {
+			m.files[path] = append(m.files[path], k)
 		}
-		m.files[before] = append(m.files[before], k)
+		// This format does not tell whether files were forgotten. That is likely if one is about to be.
+		if format == position.FoundFormat && k.gone != 0 && time.Since(time.UnixMilli(k.gone)) > rememberGone/2 {
+			m.incomplete = true
+		}
+	}
+	if d.Bad {
+		return fmt.Errorf("%w: the files that were found", position.ErrRanges)
 	}
 	return nil
+}
+
+func decodeKnown(d *position.FileDecoder, format byte) (k knownFile, forgotten bool) {
+	if format == position.FoundNamesFormat {
+		return knownFile{size: unknownSize}, false
+	}
+	k.size = d.Count() - 1
+	k.mtime = d.Varint()
+	k.born = k.mtime - d.Varint()
+	k.inode = d.Uvarint()
+	k.gone = d.Count()
+	if format == position.FoundFormat {
+		return k, false
+	}
+	flags := d.Byte()
+	k.inherited = flags&flagInherited != 0
+	k.detached = flags&flagDetached != 0
+	k.first = decodeFingerprint(d)
+	k.latest = k.first
+	if flags&flagModified != 0 {
+		k.latest = decodeFingerprint(d)
+	}
+	return k, flags&flagForgotten != 0
 }

@@ -123,8 +123,10 @@ func TestMemoryGolden(t *testing.T) {
 	m.files["/d/a"] = []knownFile{{size: 258, mtime: 5, origin: origin{inode: 9}, gone: 300}, {size: 2, mtime: 1000, origin: origin{born: 990}}}
 	m.files["/d/b"] = []knownFile{{size: unknownSize}}
 	const want = "82" + "00042f642f61" + "8302" + "0a" + "0a" + "09" + "ac02" + "0400" + "03" + "d00f" + "14" + "00" + "00" + "030162" + "00" + "00" + "00" + "00" + "00"
-	if got := hex.EncodeToString(m.encode()); got != want {
-		t.Errorf("encoded\n%s, want\n%s", got, want)
+	stored, _ := hex.DecodeString(want)
+	released := newMemory()
+	if err := released.decode(stored); err != nil || !maps.EqualFunc(released.files, m.files, slices.Equal) {
+		t.Errorf("decoded %+v, %v; want %+v", released.files, err, m.files)
 	}
 	if got := again(t, m); !maps.EqualFunc(got.files, m.files, slices.Equal) {
 		t.Errorf("decoded %+v, want %+v", got.files, m.files)

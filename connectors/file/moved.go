@@ -30,7 +30,7 @@ func (e *enumerator) restoreDivided(named *selection) error {
 	for _, r := range slices.Backward(e.left) {
 		unassigned[r.path] = r.next
 	}
-	maps.DeleteFunc(e.divided, func(path string, _ *dividedFile) bool { return unread[path] == nil })
+	maps.DeleteFunc(e.divided, func(path string, _ *dividedFile) bool { return unread[path] == nil && e.awaited[path] == nil })
 	for _, path := range slices.Sorted(maps.Keys(unread)) {
 		_, wanted := named.spell(path)
 		assignedTo, ok := unassigned[path]

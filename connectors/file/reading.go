@@ -106,6 +106,11 @@ func (r *reading) AddSplits(splits [][]byte) (err error) {
 			return err
 		}
 	}
+	if r.named != nil && r.c.OnCopy {
+		if err := r.findCopies(added); err != nil {
+			return err
+		}
+	}
 	if r.named != nil {
 		added, r.suspended = suspend(r.c, r.named, added, r.suspended)
 	}

@@ -36,6 +36,8 @@ type sourceConfig struct {
 	err error // error in an option
 }
 
+func (c *sourceConfig) isParquet() bool { return c.rows && c.rangeEnd == nil }
+
 type optionFunc func(*sourceConfig)
 
 func (f optionFunc) apply(c *sourceConfig) { f(c) }
@@ -69,6 +71,9 @@ func Patterns(patterns ...string) Option {
 // Object stores have no such times. There a deleted object that comes back is new, unless all
 // missing objects come back together with their old sizes. An object that was overwritten between
 // two looks is not new.
+//
+// After weir recover, copies of the files are recognized by their names and contents, whatever their
+// times, and also in another folder or store.
 func Watch(every time.Duration) Option {
 	return optionFunc(func(c *sourceConfig) { c.watch = max(time.Millisecond, every) })
 }

@@ -6,23 +6,27 @@ import (
 
 // fileRange is the unread part of a range of a file: the lines whose first byte is in [next, end).
 type fileRange struct {
-	path    string
-	next    int64
-	end     int64
-	size    int64 // size of the file when it was listed; only the rest of an incomplete last record is read beyond it
-	mtime   int64 // ns since 1970
-	row     int64 // with rows: the next row, if the format counts rows; 0 before the first one
-	floor   int64 // a watermark that holds for the range; see backlog.go
-	aligned bool  // a line or row is known to begin at next
-	whole   bool  // one reader reads the file from its beginning to its end
-	rows    bool  // the range is part of a divided file of rows
-	fresh   bool  // the last listing has found it; see takeEarliest
+	path     string
+	next     int64
+	end      int64
+	size     int64 // size of the file when it was listed; only the rest of an incomplete last record is read beyond it
+	mtime    int64 // ns since 1970
+	row      int64 // with rows: the next row, if the format counts rows; 0 before the first one
+	floor    int64 // a watermark that holds for the range; see backlog.go
+	aligned  bool  // a line or row is known to begin at next
+	whole    bool  // one reader reads the file from its beginning to its end
+	rows     bool  // the range is part of a divided file of rows
+	fresh    bool  // the last listing has found it; see takeEarliest
+	measured bool  // it was assigned before, so its dividedFile has its edges
 
 	sum checksum // of the part that was read
 }
 
 // listed returns the range's file as it was listed.
 func (r *fileRange) listed() foundFile { return foundFile{r.path, r.size, r.mtime} }
+
+// begun reports whether a reader is known to have read records of the range.
+func (r *fileRange) begun() bool { return r.sum.length > 0 || r.row > 0 || r.whole && r.next > 0 }
 
 // left returns approximately how many bytes are left to read.
 func (r *fileRange) left() int64 {

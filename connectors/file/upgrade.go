@@ -85,7 +85,7 @@ func (e *enumerator) listAdded(watched bool) error {
 	}
 	var fresh []foundFile
 	if watched {
-		fresh, err = e.newFiles(withOrigins(files), time.Now())
+		fresh, err = e.lastNewFiles(withOrigins(files))
 	} else {
 		fresh, err = e.unlistedFiles(added, files)
 	}
@@ -109,30 +109,77 @@ func (e *enumerator) unlistedFiles(added []string, files []foundFile) (fresh []f
 			if err := checkNotMoved(foundFile{l.Path, l.Size, l.Modified}, f); err != nil {
 				return nil, err
 			}
+			if e.c.OnCopy && l.Size == f.size && filepath.Base(l.Path) == filepath.Base(f.path) {
+				return nil, misplaced(f.path, l.Path)
+			}
 		}
 		fresh = append(fresh, f)
 	}
 	e.c.Warn(e.c.UID, fmt.Sprintf("the source has the new patterns %s: it reads %s from the beginning, even copies of files that it has read, "+
-		"and leaves out %s that its earlier patterns match", quoted(added), countFiles(len(fresh)), countFiles(len(files)-len(fresh))))
+		"and leaves out %s that its earlier patterns match; %s", quoted(added), countFiles(len(fresh)), countFiles(len(files)-len(fresh)), wayToCopy))
 	return fresh, nil
+}
+
+// wayToCopy ends the messages about files that may be copies.
+const wayToCopy = "to continue in a copy of the input, start from the same snapshot with the setting execution.state-recovery.on-copy=true"
+
+// lastNewFiles is newFiles for the only listing of a source that had Watch before.
+func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
+	files, err := e.newFiles(listed, time.Now())
+	if err != nil || e.undecided == 0 {
+		return files, err
+	}
+	for _, s := range e.comparisons {
+		<-s.done
+		if s.err != nil {
+			return nil, fmt.Errorf("compare file %s: %v", s.file.path, s.err)
+		}
+	}
+	more, err := e.newFiles(listed, time.Now())
+	return append(files, more...), err
 }
 
 // newFiles returns the new files of a listing for Watch.
 func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]foundFile, error) {
+	listed, err := e.recognize(listed, at)
+	if err != nil {
+		return nil, err
+	}
 	files := e.known.take(listed, at, e.changed)
 	for _, f := range files {
 		for _, old := range e.known.unnamed[filepath.Base(f.path)] {
 			if err := checkNotMoved(old, f); err != nil {
 				return nil, err
 			}
-			if old.size == f.size && !e.warnedOfCopy {
-				e.warnedOfCopy = true
-				e.c.Warn(e.c.UID, fmt.Sprintf("%q is read as a new file, although it has the name and size of %q, which an earlier pattern has found; "+
-					"if it is a copy, its records are read twice, and so may those of other files", f.path, old.path))
+			if old.size == f.size {
+				e.warnOnce(warnedCopy, "%q is read as a new file, although it has the name and size of %q, which an earlier pattern has found; "+
+					"if it is a copy, its records are read twice, and so may those of other files; %s", f.path, old.path, wayToCopy)
 			}
 		}
 	}
+	if e.known.looks == 1 {
+		e.warnOfCopies(files, at)
+	}
 	return files, nil
+}
+
+// warnOfCopies warns if the new files of the first listing after a restore are copies of those that
+// they have replaced. It reads at most one of them.
+func (e *enumerator) warnOfCopies(files []foundFile, at time.Time) {
+	for _, f := range files {
+		known := e.known.files[f.path]
+		i := slices.IndexFunc(known, func(k knownFile) bool { return !k.detached && k.size == f.size && k.gone == at.UnixMilli() })
+		if i < 0 {
+			continue
+		}
+		s := newSample(f, nil)
+		err := s.read(e.ctx) // its reader reports an error
+		if err == nil && s.likenessTo(&known[i]) >= sameSize {
+			e.warnOnce(warnedCopy, "%q is read as a new file, although it seems to be a copy of the one that it has replaced, so its records "+
+				"may count twice, as may those of other files; %s", f.path, wayToCopy)
+		}
+		return
+	}
 }
 
 // checkNotMoved returns an error if f, a new file, is the file old under another path. Positions in
@@ -145,5 +192,5 @@ func checkNotMoved(old, f foundFile) error {
 		return nil
 	}
 	return operator.Fatal(fmt.Errorf("%q seems to be the file %q, which the source has found before it was moved, and would be read twice: "+
-		"make the old folder a symbolic link to the new one, or give the source another uid to begin with all files", f.path, old.path))
+		"make the old folder a symbolic link to the new one, or give the source another uid to begin with all files; %s", f.path, old.path, wayToCopy))
 }

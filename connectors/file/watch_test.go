@@ -1,10 +1,12 @@
 package file_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +14,8 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/file"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"
 )
 
@@ -130,4 +134,68 @@ func TestUpgradeAddsFolder(t *testing.T) {
 	if _, got := run([]string{dir + "/b"}, weirtest.From(savepoint)); !slices.Equal(got, []string{"b"}) {
 		t.Errorf("the second program has read %q", got)
 	}
+}
+
+// TestJobContinuesOnCopy checks that the runtime returns the readers' splits to the enumerator: the job
+// reads another file and takes checkpoints while the copy of a half-read one is missing.
+func TestJobContinuesOnCopy(t *testing.T) {
+	var want []string
+	for i := range 20_000 {
+		want = append(want, fmt.Sprintf("%05d", i))
+	}
+	put := func(dir, name string, lines ...string) {
+		err := os.WriteFile(dir+"/.new", []byte(strings.Join(lines, "\n")), 0o666)
+		if err := errors.Join(err, os.Rename(dir+"/.new", dir+"/"+name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(source operator.Source[string], got *[]string, opts ...weirtest.Option) *weirtest.Job {
+		return weirtest.Run(t, func(env *weir.Env) error {
+			env.From("lines", source).Print()
+			return nil
+		}, append(opts, weirtest.Capture("lines-print", got))...)
+	}
+	original := t.TempDir()
+	put(original, "1", want...)
+	var before, after []string
+	j := run(oneBatch{file.Lines(original, file.Watch(5*time.Millisecond))}, &before)
+	j.AwaitCaptured("lines-print", 1)
+	savepoint, _ := j.Stop()
+
+	replica := t.TempDir()
+	put(replica, "2", "other")
+	j = run(file.Lines(replica, file.Watch(5*time.Millisecond)), &after,
+		weirtest.From(savepoint), weirtest.Setting("execution.state-recovery.on-copy", "true"))
+	j.AwaitCaptured("lines-print", 1)
+	j.AwaitCheckpoint(1)
+	j.Rescale(2)
+	put(replica, "1", want...)
+	j.AwaitCaptured("lines-print", len(want)+1-len(before))
+	j.Stop()
+	got := slices.Sorted(slices.Values(slices.Concat(before, after)))
+	if len(before) == len(want) || !slices.Equal(got, append(want, "other")) {
+		t.Errorf("%d lines and then %d, want %d in all", len(before), len(after), len(want)+1)
+	}
+}
+
+// oneBatch is a source whose readers pause after their first records.
+type oneBatch struct{ *file.Source[string] }
+
+func (s oneBatch) NewReader(c *operator.SourceContext) (operator.Reader[string], error) {
+	r, err := s.Source.NewReader(c)
+	return &oneBatchReader{Reader: r}, err
+}
+
+type oneBatchReader struct {
+	operator.Reader[string]
+	paused bool
+}
+
+func (r *oneBatchReader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
+	if r.paused {
+		return operator.Polled{Status: operator.PollWait}, nil
+	}
+	p, err := r.Reader.Poll(b)
+	r.paused = b.Len() > 0
+	return p, err
 }

@@ -120,7 +120,16 @@ var storedFormats = []storedFormat{
 		test:    "connectors/file.TestMemoryGolden", literal: `"81" + "00042f642f61"`,
 	}, {
 		number: "0x82", commit: "31a95663", constants: []string{"internal/snapshot/position.FoundFormat"},
-		test: "connectors/file.TestMemoryGolden", literal: `"82" + "00042f642f61"`,
+		written: noLonger,
+		test:    "connectors/file.TestMemoryGolden", literal: `"82" + "00042f642f61"`,
+	}, {
+		number: "0x83", constants: []string{"internal/snapshot/position.FoundCopiesFormat"},
+		test: "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
+	}}},
+	{name: "the files whose copies a source awaits", first: 0xa1, versions: []formatVersion{{
+		number: "0xa1", constants: []string{"internal/snapshot/position.AwaitedFormat"},
+		written: "while the copy of an unfinished file is missing",
+		test:    "connectors/file.TestCopiesGolden", literal: `"a1" + "00042f642f61"`,
 	}}},
 	{name: "the patterns that a file source has listed", first: 0x81, versions: []formatVersion{{
 		number: "0x81", commit: "d571ff13", constants: []string{"internal/snapshot/position.FoundNamesFormat"},

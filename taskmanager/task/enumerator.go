@@ -3,12 +3,14 @@ package task
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream/watermark"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
@@ -83,13 +85,32 @@ func (h *enumeratorHead) newCore() sourcecore.Core {
 	return h.core
 }
 
+// returnsSplits reports whether the restored splits of the source's readers go back to its enumerator.
+// On a copy, only the enumerator of files knows where they are now, and whether they have arrived.
+func (t *Task) returnsSplits() bool {
+	return t.rt.OnCopy && slices.ContainsFunc(t.o.Graph.Plan.Operators, func(op *metapb.Operator) bool {
+		return op.Uid == t.sourceUID() && op.Connector == "file" // as in restore.showAssigned
+	})
+}
+
 func (h *enumeratorHead) open() error {
+	state := h.splits.Get()
 	for _, s := range h.t.chain[0].restored.OperatorStates {
-		if s.Name == job.AssignedSplits {
-			h.e.Assigned(s.Entries)
+		if s.Name != job.AssignedSplits {
+			continue
 		}
+		assigned := s.Entries
+		if h.t.returnsSplits() {
+			n := len(assigned)
+			if n > 0 && len(assigned[n-1]) == 0 { // this entry says that no split is in flight
+				n--
+			}
+			state = slices.Concat(state, assigned[:n])
+			assigned = assigned[n:]
+		}
+		h.e.Assigned(assigned)
 	}
-	if err := h.e.Start(h.splits.Get(), h.notify); err != nil {
+	if err := h.e.Start(state, h.notify); err != nil {
 		return fmt.Errorf("start enumerator: %w", err)
 	}
 	if h.e.Repeatable() {

@@ -84,6 +84,9 @@ type readerHead[T any] struct {
 }
 
 func (h *readerHead[T]) open() error {
+	if h.t.returnsSplits() && len(h.t.vertex.Inputs) > 0 {
+		h.splits.Set(nil)
+	}
 	if err := h.r.Start(h.splits.Get(), h.notify); err != nil {
 		return fmt.Errorf("start reader: %w", unreadable(err))
 	}

@@ -45,8 +45,9 @@ const FilesFormat = 4
 
 // Format bytes of the element in an enumerator's state that lists the files found by file.Watch.
 const (
-	FoundFormat      = 0x82
-	FoundNamesFormat = 0x81
+	FoundCopiesFormat = 0x83
+	FoundFormat       = 0x82
+	FoundNamesFormat  = 0x81
 )
 
 // DividedFormat is the format byte of an element in an enumerator's state that describes the assigned
@@ -55,6 +56,13 @@ const DividedFormat = 0x91
 
 // IsDivided reports whether an element of an enumerator's state has DividedFormat.
 func IsDivided(b []byte) bool { return len(b) > 0 && b[0] == DividedFormat }
+
+// AwaitedFormat is the format byte of an element in an enumerator's state that lists the unfinished
+// files whose copies have not arrived.
+const AwaitedFormat = 0xa1
+
+// IsAwaited reports whether an element of an enumerator's state has AwaitedFormat.
+func IsAwaited(b []byte) bool { return len(b) > 0 && b[0] == AwaitedFormat }
 
 func dividedPath(b []byte) string {
 	d := FileDecoder{persisted.Reader{Rest: b[1:]}}
@@ -242,7 +250,9 @@ func (d *FileDecoder) Count() int64 {
 }
 
 // IsFound reports whether an element of an enumerator's state lists the files that were found.
-func IsFound(b []byte) bool { return len(b) > 0 && (b[0] == FoundFormat || b[0] == FoundNamesFormat) }
+func IsFound(b []byte) bool {
+	return len(b) > 0 && b[0] >= FoundNamesFormat && b[0] <= FoundCopiesFormat
+}
 
 func showFiles(b []byte, _ bool) any {
 	ranges, err := DecodeRanges(b)
@@ -256,6 +266,8 @@ func showFiles(b []byte, _ bool) any {
 		return note{fmt.Sprintf("the patterns %q have been listed", patterns)}
 	case IsDivided(b):
 		return note{fmt.Sprintf("checksums of the assigned ranges of %q", dividedPath(b))}
+	case IsAwaited(b):
+		return note{"the unfinished files whose copies have not arrived"}
 	case err != nil:
 		return note{"the files that Watch has found"}
 	case len(ranges) == 0:

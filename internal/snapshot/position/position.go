@@ -55,7 +55,7 @@ type connector struct {
 
 var connectors = map[string]*connector{
 	Kafka:       {"Kafka", func(b []byte) bool { return len(b) == 0 || valid(DecodePartition(b)) }, showKafka, moveKafka},
-	Files:       {"files", func(b []byte) bool { return IsFound(b) || IsDivided(b) || valid(DecodeRanges(b)) }, showFiles, moveFiles},
+	Files:       {"files", func(b []byte) bool { return IsFound(b) || IsDivided(b) || IsAwaited(b) || valid(DecodeRanges(b)) }, showFiles, moveFiles},
 	Generator:   {"a generator", func(b []byte) bool { return valid(DecodeSpan(b)) }, showSpan, moveSpans},
 	Interleaved: {"a generator", func(b []byte) bool { return valid(DecodeStripe(b)) }, showStripe, moveStripes},
 	RabbitMQ:    {"RabbitMQ", func(b []byte) bool { return valid(DecodeQueue(b)) }, showQueue, moveQueues},
