@@ -220,6 +220,10 @@ var storedFormats = []storedFormat{
 		commit: "976f3511",
 		test:   "connectors/file.TestSectionsGolden", literal: `"\x03d=1\x02a`,
 	}}},
+	{name: "the counts of the files that a file sink has published", versions: []formatVersion{{
+		commit: "132d5979",
+		test:   "connectors/file.TestSinkStateGolden", literal: "struct{Location string;",
+	}}},
 	{name: "tokens of objects staged in S3", versions: []formatVersion{{
 		commit: "b3540634",
 		test:   "statebackend/objstore/s3.TestReleasedTokens", literal: `{"Name":"a","Key":"out/a"`,
