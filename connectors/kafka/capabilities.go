@@ -32,4 +32,6 @@ var (
 	_ operator.Preparer  = (*exactWriter[int])(nil)
 	_ operator.Committer = (*exactWriter[int])(nil)
 	_ operator.Closer    = (*exactWriter[int])(nil)
+
+	_ connector.TargetChecker = (*exactWriter[int])(nil)
 )

@@ -48,6 +48,13 @@
 // If a transaction of a completed checkpoint was aborted nevertheless, the job fails with its name
 // and the number of lost records.
 //
+// # On a copy
+//
+// With operator.Runtime.OnCopy, the source checks that its offsets mean the same on these brokers;
+// see copied.go. The sink asks what has become of the restored transactions (target.go), commits
+// the open ones, and aborts the others of its predecessors (recovery.go). A drill drops them
+// instead, and refuses the original's topic (drill.go).
+//
 // # Settings of the brokers
 //
 // transaction.max.timeout.ms must be at least as long as TransactionTimeout. With access control:
@@ -68,8 +75,8 @@
 // A reader has one goroutine that fetches, and one for each running request of its watcher or
 // guard. A reader of changes has one for its auditor.
 // An enumerator has one that looks for partitions. A writer has one that prepares the next
-// transaction and one that aborts old transactions. They end before Close of their owner returns. The
-// client library has its own.
+// transaction and one that aborts old transactions, or two in a recovery. They end before Close of
+// their owner returns. The client library has its own.
 //
 // The package maintains I22 (a partition is in one state at each cut, and its beginning is
 // determined once), I23 (an error of an asynchronous write fails the checkpoint), I24 and I26.

@@ -21,6 +21,8 @@ import (
 type ender struct {
 	client *kgo.Client
 	second bool // the cluster uses the second protocol of transactions; see bumpsEpochs
+	// singleStep is set if each abort raises the epoch only by one, as it does since Kafka 4.1.
+	singleStep bool
 	// timeout is sent when a transactional id is taken over, because the request needs one. Brokers
 	// limit it.
 	timeout time.Duration
@@ -31,13 +33,18 @@ func newEnder(s *session, timeout time.Duration) (*ender, error) {
 	if err != nil {
 		return nil, err
 	}
-	second, err := bumpsEpochs(s.rt.Context, client)
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName = "weir"
+	req.ClientSoftwareVersion = "1"
+	features, err := req.RequestWith(s.rt.Context, client)
 	if err != nil {
 		client.Close()
 		return nil, fmt.Errorf("ask Kafka for its features: %w", err)
 	}
-	if second {
-		return &ender{client, true, timeout}, nil
+	if bumpsEpochs(features) {
+		// Brokers do not tell their release. Kafka 4.1 has added version 2 of this request.
+		version, _ := kversion.FromApiVersionsResponse(features).LookupMaxKeyVersion(int16(kmsg.ListTransactions))
+		return &ender{client: client, second: true, singleStep: version >= 2, timeout: timeout}, nil
 	}
 	// A broker takes version 5 of EndTxn as a promise that the client follows the second protocol,
 	// even if the cluster has not been switched to it.
@@ -47,32 +54,39 @@ func newEnder(s *session, timeout time.Duration) (*ender, error) {
 	if client, err = s.connect(keepConnections(), kgo.MaxVersions(versions)); err != nil {
 		return nil, err
 	}
-	return &ender{client, false, timeout}, nil
+	return &ender{client: client, timeout: timeout}, nil
 }
 
 // bumpsEpochs reports whether the cluster has the second protocol of transactions (KIP-890),
 // in which each end raises the producer's epoch.
-func bumpsEpochs(ctx context.Context, client *kgo.Client) (bool, error) {
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "weir", "1"
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		return false, err
-	}
+func bumpsEpochs(resp *kmsg.ApiVersionsResponse) bool {
 	for _, f := range resp.FinalizedFeatures {
 		if f.Name == "transaction.version" {
-			return f.MaxVersionLevel >= 2, nil
+			return f.MaxVersionLevel >= 2
 		}
 	}
-	return false, nil
+	return false
+}
+
+// endsRaiseEpoch reports whether the sink uses the second protocol, which ClientOptions can prevent.
+func (e *ender) endsRaiseEpoch() bool {
+	versions, _ := e.client.OptValue(kgo.MaxVersions).(*kversion.Versions)
+	if versions == nil {
+		return e.second
+	}
+	version, _ := versions.LookupMaxKeyVersion(int16(kmsg.EndTxn))
+	return e.second && version >= 5
 }
 
 // maxParallel limits how many transactions are ended at the same time. After a restore one subtask
 // ends those of all subtasks.
 const maxParallel = 16
 
-// ongoing is Kafka's name for the state of an open transaction.
-const ongoing = "Ongoing"
+// These are Kafka's names for states of a transactional id.
+const (
+	ongoing = "Ongoing" // it has an open transaction
+	empty   = "Empty"   // it has had none since it was last registered
+)
 
 // each calls do for 0 to n-1, up to maxParallel at the same time.
 func each(n int, do func(i int)) {

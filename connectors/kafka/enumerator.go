@@ -60,6 +60,7 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {
+	var restored []split
 	for _, b := range state {
 		if len(b) == 0 { // see Snapshot
 			e.lookedOnce = true
@@ -73,10 +74,17 @@ func (e *enumerator) Start(state [][]byte, notify func()) error {
 		if err != nil {
 			return err
 		}
-		e.splits[s.partition] = &s
+		restored = append(restored, s)
 	}
 	e.session = newSession(&e.config.connection, e.c.Runtime, e.c.UID)
 	e.session.running.Store(e.lookedOnce)
+	restored, err := adoptCopy(e.c, e.config, e.session, restored, true)
+	if err != nil {
+		return err
+	}
+	for _, s := range restored {
+		e.splits[s.partition] = &s
+	}
 	client, err := e.session.connect(e.options...)
 	if err != nil {
 		return err

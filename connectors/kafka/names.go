@@ -3,6 +3,7 @@ package kafka
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -38,6 +39,35 @@ type reserved struct {
 // uids.
 const jobDigits = 12
 
+// drillMark precedes the digits of a drill's job, so that the next drill may write to the same topic.
+const drillMark = "drill-"
+
+func shortID(job string) string { return job[:min(len(job), jobDigits)] }
+
+// jobOf returns the job's part of a transactional id of the sink uid, with any prefix and cluster.
+// For other ids it returns "".
+func jobOf(name, uid string) string {
+	for range 3 {
+		at := strings.LastIndexByte(name, '/')
+		_, err := strconv.ParseUint(name[at+1:], 10, 64)
+		if at < 0 || err != nil {
+			return ""
+		}
+		name = name[:at]
+	}
+	name, ok := strings.CutSuffix(name, "/"+uid)
+	if !ok {
+		return ""
+	}
+	return name[strings.LastIndexByte(name, '/')+1:]
+}
+
+// ofJobs reports whether name is a transactional id of the sink uid in one of the jobs.
+func ofJobs(name, uid string, jobs []string) bool {
+	job := jobOf(name, uid)
+	return job != "" && slices.ContainsFunc(jobs, func(id string) bool { return shortID(id) == job })
+}
+
 // lastEpoch is the producer epoch from which an id is not used again. After its last epoch the id
 // would get another producer, whose epochs begin with 0 and say nothing about earlier transactions.
 const lastEpoch = math.MaxInt16 - 16
@@ -49,8 +79,10 @@ func newNames(prefix, uid string, rt *operator.Runtime) names {
 		}
 		return s
 	}
-	id := or(rt.RunID, or(rt.JobID, "0"))
-	id = id[:min(len(id), jobDigits)]
+	id := shortID(or(rt.RunID, or(rt.JobID, "0")))
+	if rt.Drill {
+		id = drillMark + id
+	}
 	return names{
 		owner:       fmt.Sprintf("%s/%s/%s/%s/", prefix, or(rt.ClusterID, "local"), id, uid),
 		incarnation: rt.Incarnation, subtask: rt.Subtask,

@@ -116,7 +116,8 @@ func Discover(interval time.Duration) SourceOption {
 }
 
 // Group commits the offsets of each completed checkpoint under this consumer group, so that other
-// tools can show the job's lag. The job itself reads them only with FromCommitted.
+// tools can show the job's lag. The job itself reads them only with FromCommitted. A drill commits
+// none.
 func Group(name string) SourceOption {
 	return sourceOption(func(c *sourceConfig) { c.group = name })
 }

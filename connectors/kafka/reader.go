@@ -37,7 +37,7 @@ type reader[T any] struct {
 	queue   []fetched // oldest first
 	asked   bool      // a request for splits is open
 	noMore  bool
-	commits *committer // nil without the option Group
+	commits *committer // nil without the option Group, and in a drill
 	lag     *operator.Counter
 	behind  uint64    // the current value of lag
 	loading bool      // Loaded has been called, and has not returned true yet
@@ -64,7 +64,7 @@ type reading struct {
 
 func newReader[T any](c *operator.SourceContext, s *SourceOf[T]) *reader[T] {
 	r := &reader[T]{c: c, source: s, decode: s.read, lag: c.Counter("records-lag")}
-	if s.config.group != "" {
+	if s.config.group != "" && !c.Drill {
 		r.commits = &committer{config: &s.config, log: c.Log}
 	}
 	return r
@@ -80,7 +80,15 @@ var (
 // Start implements operator.Reader.
 func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 	r.notify, r.session = notify, newSession(&r.source.config.connection, r.c.Runtime, r.c.UID)
-	err := r.AddSplits(splits)
+	restored, err := decodeSplits(splits)
+	if err != nil {
+		return err
+	}
+	restored, err = adoptCopy(r.c, &r.source.config, r.session, restored, false)
+	if err != nil {
+		return err
+	}
+	err = r.add(restored)
 	for _, s := range r.active {
 		s.accepts = r.c.AcceptLoss
 	}
@@ -89,15 +97,19 @@ func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 
 // AddSplits implements operator.Reader.
 func (r *reader[T]) AddSplits(splits [][]byte) error {
+	decoded, err := decodeSplits(splits)
+	if err != nil {
+		return err
+	}
+	return r.add(decoded)
+}
+
+func (r *reader[T]) add(splits []split) error {
 	r.asked = false
 	r.notify() // so that Poll asks for more splits
 	var news, unnamed []split
 	named := r.source.config.selector()
-	for _, b := range splits {
-		s, err := decodeSplit(b)
-		if err != nil {
-			return err
-		}
+	for _, s := range splits {
 		if s.ended() {
 			continue
 		}

@@ -198,8 +198,9 @@ type writer[T any] struct {
 	topic      string
 	pinned     *pinned // nil unless the records are changes
 	limits     topicLimits
-	learned    string  // topic of the last record
-	limit      *limits // of that topic
+	learned    string   // topic of the last record
+	limit      *limits  // of that topic
+	drilled    []string // the topics that have passed checkDrill
 	replaced   *operator.Counter
 	failure    failure
 	largest    map[string]int // by topic: the size of the largest record of the careful replay
@@ -307,6 +308,9 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 		return poison.OfRecord(operator.Fatal(fmt.Errorf("a record for topic %s has the time %v; the client library writes those from 1678 to 2262", w.record.Topic, userdata.Of(at.UTC()))))
 	}
 	if w.record.Topic != w.learned {
+		if err := w.checkDrill(client, w.record.Topic); err != nil {
+			return err
+		}
 		w.learned, w.limit = w.record.Topic, w.limits.of(w.session.ctx, client, w.record.Topic)
 	}
 	r.Topic, r.Value, r.Timestamp = w.record.Topic, w.record.Value, w.timestamp()
@@ -439,6 +443,9 @@ func (w *plainWriter[T]) Open() (err error) {
 	if err := w.client.Ping(w.setup.Runtime().Context); err != nil {
 		return w.session.classify(fmt.Errorf("connect to Kafka: %w", err))
 	}
+	if err := w.checkDrill(w.client, w.topic); err != nil {
+		return err
+	}
 	return w.checkTopic(w.client)
 }
 
@@ -487,9 +494,13 @@ type exactWriter[T any] struct {
 func (w *exactWriter[T]) Open() error {
 	base := w.writer
 	base.session = newSession(&base.config.connection, base.setup.Runtime(), base.setup.UID())
-	if err := w.start(base.session); err != nil {
+	if err := w.connect(base.session); err != nil {
 		return err
 	}
+	if err := w.checkDrill(w.ender.client, w.topic); err != nil {
+		return err
+	}
+	w.start()
 	return w.checkTopic(w.ender.client)
 }
 
@@ -499,8 +510,11 @@ func (w *exactWriter[T]) Write(v T) error {
 	if err != nil {
 		return err
 	}
+	if err := w.write(t.client, v); err != nil {
+		return err
+	}
 	t.records++
-	return w.write(t.client, v)
+	return nil
 }
 
 // Prepare implements operator.Preparer.
@@ -514,4 +528,16 @@ func (w *exactWriter[T]) Prepare(id stream.CheckpointID) error {
 		return err
 	}
 	return w.transactions.prepare(id)
+}
+
+// Commit implements operator.Committer. On a copy, the first call ends the other site's transactions.
+func (w *exactWriter[T]) Commit(id stream.CheckpointID) error {
+	t := w.transactions
+	if t.recovery != nil {
+		if err := t.recovery.run(); err != nil {
+			return t.session.classify(err)
+		}
+		t.recovery = nil
+	}
+	return t.Commit(id)
 }

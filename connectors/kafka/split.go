@@ -71,3 +71,14 @@ func decodeSplit(b []byte) (split, error) {
 	p, err := position.DecodePartition(b)
 	return split{partition{p.Topic, p.Number}, p.Known, p.Deleted, p.Next, p.Epoch, p.End, p.ID, period{p.SkipTo, p.From, p.Until}, p.Since}, err
 }
+
+func decodeSplits(encoded [][]byte) (splits []split, err error) {
+	for _, b := range encoded {
+		s, err := decodeSplit(b)
+		if err != nil {
+			return nil, err
+		}
+		splits = append(splits, s)
+	}
+	return splits, nil
+}

@@ -47,14 +47,15 @@ type transaction struct {
 // A client has one transactional id, so each id has its own client. It is kept, with its connections,
 // for the next transaction of that id, which a goroutine begins in advance.
 type transactions struct {
-	config  *sinkConfig
-	setup   *operator.Setup
-	limits  *topicLimits
-	names   names
-	list    *operator.OperatorList[prepared]
-	session *session
-	ender   *ender
-	kept    map[string]*transaction // the last transaction of each id that is prepared or committed
+	config   *sinkConfig
+	setup    *operator.Setup
+	limits   *topicLimits
+	names    names
+	list     *operator.OperatorList[prepared]
+	session  *session
+	ender    *ender
+	recovery *recovery               // on a copy, until the restored checkpoint is committed
+	kept     map[string]*transaction // the last transaction of each id that is prepared or committed
 
 	current *transaction // nil until there is a record
 	ready   chan made    // the next transaction, made in advance
@@ -103,8 +104,8 @@ func (t *transactions) measure() {
 	}
 }
 
-// start checks the settings, connects, and begins the first transaction in advance.
-func (t *transactions) start(s *session) error {
+// connect checks the settings and connects.
+func (t *transactions) connect(s *session) error {
 	rt := t.setup.Runtime()
 	t.session = s
 	if need := rt.CheckpointWithin + t.config.restart; rt.CheckpointWithin > 0 && need > t.config.timeout {
@@ -113,20 +114,30 @@ func (t *transactions) start(s *session) error {
 			"and the brokers' transaction.max.timeout.ms", rt.CheckpointWithin, t.config.restart, t.config.timeout))
 	}
 	var err error
-	if t.ender, err = newEnder(s, t.config.timeout); err != nil {
-		return s.classify(err)
-	}
+	t.ender, err = newEnder(s, t.config.timeout)
+	return s.classify(err)
+}
+
+// start begins the first transaction in advance, and takes over those of earlier attempts.
+func (t *transactions) start() {
+	rt := t.setup.Runtime()
 	t.makeReady()
 	if t.setup.Subtask() != 0 {
 		t.list.Set(nil) // subtask 0 commits the restored transactions of all subtasks
-		return nil
+		return
 	}
 	keep := map[string]bool{}
 	for _, p := range t.list.Get() {
 		keep[p.Name] = true
 	}
 	t.done.Go(func() { t.sweep(rt.Context, keep) })
-	return nil
+	if !rt.OnCopy {
+		return
+	}
+	if !rt.Drill {
+		t.recovery = &recovery{t: t, rt: rt, uid: t.setup.UID(), restored: t.list.Get()}
+	}
+	t.list.Set(nil)
 }
 
 // sweep aborts the open transactions of older incarnations that the state does not contain. It

@@ -23,6 +23,7 @@ type sourceDriver[T any] struct {
 	readers  int // 0 means 1
 	capacity int // of a batch; 0 means 1
 	careful  bool
+	adjust   func(*operator.Runtime) // may be nil
 	monitor  operator.Monitor
 	screen   func(operator.Position, []byte) bool
 	wanted   []operator.Position // the only records that screen wants; nil means all
@@ -59,7 +60,10 @@ func (d *sourceDriver[T]) notify() {
 }
 
 // start starts the source, from a snapshot unless m is nil.
-func (d *sourceDriver[T]) start(m *metapb.CheckpointMetadata) {
+func (d *sourceDriver[T]) start(m *metapb.CheckpointMetadata) { d.must(d.tryStart(m)) }
+
+// tryStart is start for a source that may refuse its state.
+func (d *sourceDriver[T]) tryStart(m *metapb.CheckpointMetadata) error {
 	if d.close(); d.wake == nil {
 		d.wake = make(chan struct{}, 1)
 		d.t.Cleanup(d.close)
@@ -70,15 +74,21 @@ func (d *sourceDriver[T]) start(m *metapb.CheckpointMetadata) {
 		screen = d
 	}
 	context := func(i int) *operator.SourceContext {
-		return &operator.SourceContext{UID: "in", Restored: m != nil, Screen: screen, Runtime: &operator.Runtime{
+		c := &operator.SourceContext{UID: "in", Restored: m != nil, Screen: screen, Runtime: &operator.Runtime{
 			Context: d.t.Context(), Log: slog.New(slog.DiscardHandler), Now: time.Now, Subtask: i, Parallelism: n, Careful: d.careful,
 			Monitor: d.monitor,
 		}}
+		if d.adjust != nil {
+			d.adjust(c.Runtime)
+		}
+		return c
 	}
 	var err error
 	d.enumerator, err = d.source.NewEnumerator(context(0))
 	if d.must(err); d.enumerator != nil {
-		d.must(d.enumerator.Start(entries(m, "in#splits"), d.notify))
+		if err := d.enumerator.Start(entries(m, "in#splits"), d.notify); err != nil {
+			return err
+		}
 	}
 	d.asking = make([]bool, n)
 	shares := make([][][]byte, n)
@@ -89,8 +99,11 @@ func (d *sourceDriver[T]) start(m *metapb.CheckpointMetadata) {
 		r, err := d.source.NewReader(context(i))
 		d.must(err)
 		d.open = append(d.open, r)
-		d.must(r.Start(shares[i], d.notify))
+		if err := r.Start(shares[i], d.notify); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 func entries(m *metapb.CheckpointMetadata, uid string) [][]byte {

@@ -58,8 +58,11 @@ func TestKafka(t *testing.T) {
 		{"screen", testKafkaScreen}, {"move", testKafkaMove},
 		{"then", testFilesThenKafka}, {"table", testKafkaTable}, {"expired tombstones", testExpiredTombstones},
 		{"key in two partitions", testKeyInTwoPartitions},
-		{"exactly once", testKafkaExactlyOnce},                                                // kills the broker
-		{"racks", testRacks}, {"transactions v1", testTransactionsV1}, {"idle", testIdleSink}, // these reconfigure the cluster
+		{"recovery", testKafkaRecovery}, {"recovery with strangers", testRecoveryWithStrangers}, {"recovery without ACL", testRecoveryWithoutACL},
+		{"drill", testKafkaDrill}, {"mirror", testMirroredInput}, {"older copy", testOlderCopy}, // the last one kills the broker
+		{"exactly once", testKafkaExactlyOnce}, // kills the broker
+		{"racks", testRacks}, {"transactions v1", testTransactionsV1}, {"recovery v1", testKafkaRecovery},
+		{"idle", testIdleSink}, // these reconfigure the cluster
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			b := *b

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -143,6 +144,26 @@ func (k *Kafka) Configure(settings ...string) {
 
 // Kill ends the broker with SIGKILL.
 func (k *Kafka) Kill() { k.broker.kill() }
+
+// Backup copies the data of an idle broker. restore restarts the broker on that copy.
+func (k *Kafka) Backup() (restore func()) {
+	k.t.Helper()
+	data := filepath.Join(k.dir, "data")
+	backup := filepath.Join(k.t.TempDir(), "data")
+	// The broker is suspended, because it renames files even while it is idle. The indexes are sparse.
+	broker := k.broker.cmd.Process
+	err := errors.Join(broker.Signal(syscall.SIGSTOP), run(k.dir, "cp", "-a", data, backup), broker.Signal(syscall.SIGCONT))
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return func() {
+		k.Kill()
+		if err := errors.Join(os.RemoveAll(data), os.Rename(backup, data)); err != nil {
+			k.t.Fatal(err)
+		}
+		k.Start()
+	}
+}
 
 // PID returns the id of the broker's process.
 func (k *Kafka) PID() int { return k.broker.cmd.Process.Pid }
