@@ -529,3 +529,15 @@ func (w *exactWriter[T]) Prepare(id stream.CheckpointID) error {
 	}
 	return w.transactions.prepare(id)
 }
+
+// Commit implements operator.Committer. On a copy, the first call ends the other site's transactions.
+func (w *exactWriter[T]) Commit(id stream.CheckpointID) error {
+	t := w.transactions
+	if t.recovery != nil {
+		if err := t.recovery.run(); err != nil {
+			return t.session.classify(err)
+		}
+		t.recovery = nil
+	}
+	return t.Commit(id)
+}
