@@ -177,6 +177,8 @@ func (database) ComparesRows() bool { return false }
 
 func (database) Composites() bool { return false }
 
+func (database) DefaultSchema() string { return "SELECT DATABASE()" }
+
 func (database) Immediate() string { return "" }
 
 func (database) Interval(text string) (time.Duration, error) {

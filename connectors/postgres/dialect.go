@@ -204,6 +204,8 @@ func (database) ComparesRows() bool { return true }
 
 func (database) Composites() bool { return true }
 
+func (database) DefaultSchema() string { return "SELECT COALESCE(current_schema(), '')" }
+
 func (database) Immediate() string { return "SET CONSTRAINTS ALL IMMEDIATE" }
 
 // Interval takes a day for 24 hours, as the server does when it compares intervals.

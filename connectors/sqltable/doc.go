@@ -85,5 +85,6 @@
 // PgBouncer: no setting that affects results, no prepared statement, no lock.
 //
 // Read database.go, then sink.go, fence.go, insert.go, stage.go and changes.go; writer.go, check.go
-// and refused.go; then scan.go, enumerator.go and reader.go; then lookup.go.
+// and refused.go; then scan.go, enumerator.go and reader.go; then lookup.go. copy.go and drill.go
+// have the checks for a recovery at another site.
 package sqltable

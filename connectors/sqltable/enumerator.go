@@ -73,6 +73,11 @@ func (e *enumerator) find(ctx context.Context, notify func()) error {
 		if left, err = e.whole(ctx); err != nil {
 			return err
 		}
+	} else if e.c.OnCopy {
+		err := e.scan.checkEnd(ctx, e.pool, *left)
+		if err != nil {
+			return err
+		}
 	}
 	for rest := *left; ; {
 		next := rest

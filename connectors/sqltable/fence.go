@@ -22,6 +22,7 @@ import (
 // Subtask −1 stands for the whole operator. An attempt begins by locking that row. So if two
 // attempts begin at the same time, the newer one wins, also for subtasks that only the older one
 // has. The checkpoint of that row is a hash of the name of the sink's table; 0 means unknown.
+// A drill negates the hash, so that the next drill does not take the table for production's.
 //
 // A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
 //
@@ -170,7 +171,11 @@ func (f *fence) lock(ctx context.Context, tx *sql.Tx, job, operator string, subt
 
 // awaitTurn returns when no other transaction that has called it for this table is open, in any job.
 func (f *fence) awaitTurn(ctx context.Context, tx *sql.Tx, table string) error {
-	table = fmt.Sprintf("%.100s", table[strings.LastIndexByte(table, '.')+1:]) // the length of the column
+	table = table[strings.LastIndexByte(table, '.')+1:]
+	if f.pool.rt.Drill { // production's table may have the same name in another schema
+		table = "drill:" + table
+	}
+	table = fmt.Sprintf("%.100s", table) // the length of the column
 	if err := f.add(ctx, tx, "", table, all, 0); err != nil {
 		return err
 	}
@@ -212,23 +217,34 @@ func (f *fence) begin(ctx context.Context, tx *sql.Tx, b *wal.Batch) error {
 	return nil
 }
 
+// progress is what the table says about the job, sink and subtask of a batch.
+type progress struct {
+	job, uid   string // of the row
+	checkpoint int64
+	recorded   bool // false if the job wrote to another database, or the row was lost or deleted
+}
+
+func (f *fence) progressOf(ctx context.Context, b wal.Batch) (progress, error) {
+	job, before, err := f.jobOf(ctx, f.pool, b)
+	if err != nil {
+		return progress{}, err
+	}
+	uid := cmp.Or(b.Operator, f.operator)
+	checkpoint, there, err := f.read(ctx, f.pool, job, uid, b.Subtask)
+	return progress{job, uid, max(checkpoint, before), there}, err
+}
+
 // verify returns an error if the results of the last batch are no longer in the database.
 func (f *fence) verify(ctx context.Context, last wal.Batch) error {
-	from, before, err := f.jobOf(ctx, f.pool, last)
-	uid := cmp.Or(last.Operator, f.operator)
-	var checkpoint int64
-	var there bool
-	if err == nil {
-		checkpoint, there, err = f.read(ctx, f.pool, from, uid, last.Subtask)
-	}
+	p, err := f.progressOf(ctx, last)
 	f.pool.report(err)
-	switch checkpoint = max(checkpoint, before); {
+	switch {
 	case err != nil:
 		return fmt.Errorf("read table %s: %w", f.table, f.pool.classified(ctx, err))
-	case !there && (from != f.job || uid != f.operator): // the batch is from a job that wrote to another database, or the row was deleted
+	case !p.recorded && (p.job != f.job || p.uid != f.operator):
 		return nil
-	case checkpoint < int64(last.Checkpoint):
-		return f.lost(from, uid, last.Subtask, checkpoint, int64(last.Checkpoint))
+	case p.checkpoint < int64(last.Checkpoint):
+		return f.lost(p.job, p.uid, last.Subtask, p.checkpoint, int64(last.Checkpoint))
 	}
 	return nil
 }
@@ -238,9 +254,13 @@ func (f *fence) verify(ctx context.Context, last wal.Batch) error {
 func (f *fence) lost(job, uid string, subtask int, has, had int64) error {
 	text := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
 	d := f.pool.database
+	start := "Start the job from a snapshot that is no newer than checkpoint %[2]d"
+	if len(f.pool.rt.Predecessors) > 0 {
+		start = "Recover the job again, with --again and -s, from the snapshot that the recovery's warning names, or one that is no newer than checkpoint %[2]d"
+	}
 	return operator.Fatal(fmt.Errorf("the database has lost results that it had committed: those of subtask %d after checkpoint %d, up to checkpoint %d. "+
 		"The reason may be a failover to a replica without the last commits, or a restored backup. "+
-		"Start the job from a snapshot that is no newer than checkpoint %[2]d, which writes them again; or continue without them: UPDATE %[4]s SET %[5]s = %[3]d WHERE %[6]s = %[7]s AND %[8]s = %[9]s AND %[10]s = %[1]d",
+		start+", which writes them again; or continue without them: UPDATE %[4]s SET %[5]s = %[3]d WHERE %[6]s = %[7]s AND %[8]s = %[9]s AND %[10]s = %[1]d",
 		subtask, has, had, name(d, f.table), d.Quote("checkpoint"), d.Quote("job"), text(job), d.Quote("operator"), text(uid), d.Quote("subtask")))
 }
 

@@ -112,6 +112,12 @@ func (r *reader[T]) send(p page[T]) {
 // read reads a range. If a query is interrupted, read continues after the last row that was sent,
 // and the time for retries starts again.
 func (r *reader[T]) read(s split) error {
+	if r.c.OnCopy {
+		err := r.scan.checkEnd(r.ctx, r.pool, s)
+		if err != nil {
+			return err
+		}
+	}
 	for cut := true; cut; {
 		err := r.pool.retry(r.ctx, func() error {
 			sent, err := r.query(r.ctx, &s)

@@ -121,8 +121,17 @@ func newSink[T any](db Database, table string, columns []string, row func([]any,
 	return s
 }
 
-// open returns the target of a subtask.
-func (s *sink[T]) open(setup *operator.Setup) (*target[T], error) {
+// newFence returns the fence of the attempt that p belongs to.
+func (s *sink[T]) newFence(p *pool) fence {
+	f := fence{pool: p, table: s.config.fence, target: hashOf(s.table), job: cmp.Or(p.rt.RunID, p.rt.JobID), operator: p.uid, epoch: int64(p.rt.Incarnation)}
+	if p.rt.Drill {
+		f.target = -f.target
+	}
+	return f
+}
+
+// open returns the target of a subtask. accepted and waiting are the restored batches of all subtasks.
+func (s *sink[T]) open(setup *operator.Setup, accepted, waiting []wal.Batch) (*target[T], error) {
 	rt := setup.Runtime()
 	p, err := open(s.database, 1, s.config.patience, rt, setup.UID())
 	if err != nil {
@@ -131,7 +140,7 @@ func (s *sink[T]) open(setup *operator.Setup) (*target[T], error) {
 	t := &target[T]{
 		pool: p, table: s.table, columns: s.columns, row: s.row, fill: filler(reflect.TypeFor[T](), 0),
 		insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
-		fence:  fence{pool: p, table: s.config.fence, target: hashOf(s.table), job: cmp.Or(rt.RunID, rt.JobID), operator: setup.UID(), epoch: int64(rt.Incarnation)},
+		fence:  s.newFence(p),
 	}
 	if s.fields == nil { // other records have their dates when they enter the log
 		t.insert.zone = s.config.zone
@@ -139,7 +148,16 @@ func (s *sink[T]) open(setup *operator.Setup) (*target[T], error) {
 	if s.deletes != nil {
 		t.deletes, t.remove = s.deletes, t.insert.removal()
 	}
-	if err := t.open(rt.Context, rt.Subtask); err != nil {
+	switch {
+	case rt.Drill && (rt.OnCopy || !rt.Restored):
+		err = t.checkDrill(rt.Context, slices.Concat(accepted, waiting))
+	case rt.OnCopy:
+		err = t.checkCopy(rt.Context, accepted)
+	}
+	if err == nil {
+		err = t.open(rt.Context, rt.Subtask)
+	}
+	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
 	p.worked.Store(true)
@@ -151,12 +169,13 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 	if s.err != nil {
 		return nil, fmt.Errorf("write to table %q: %w", s.table, s.err)
 	}
-	w := &writer[T]{sink: s}
+	w := &writer[T]{sink: s, setup: setup}
 	if s.fields != nil {
 		w.fields = s.fields(&w.record)
 	}
 	log, err := wal.Sink(func(setup *operator.Setup) (_ wal.Target[T], err error) {
-		if w.target, err = s.open(setup); err != nil {
+		w.target, err = s.open(setup, w.accepted, w.waiting)
+		if err != nil {
 			return nil, err
 		}
 		return w.target, nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
@@ -20,6 +21,8 @@ type logWriter[T any] interface {
 	operator.Committer
 	operator.Ender
 	operator.Closer
+	Restored() (accepted, waiting []wal.Batch)
+	Gone(wal.Batch) (bool, error)
 }
 
 // writer checks each record before it enters the log. So no checkpoint contains a value that its
@@ -27,12 +30,21 @@ type logWriter[T any] interface {
 type writer[T any] struct {
 	logWriter[T]
 	sink   *sink[T]
+	setup  *operator.Setup
 	codec  codec.Codec[T]
 	target *target[T] // set by Open
+
+	accepted, waiting []wal.Batch // the restored batches of all subtasks
 
 	record T               // the record that is being checked
 	fields []reflect.Value // its fields, by column; nil for RowSink
 	row    []any           // its values, for RowSink
+}
+
+// Open implements operator.Opener.
+func (w *writer[T]) Open() error {
+	w.accepted, w.waiting = w.Restored() // the log keeps only those of this subtask
+	return w.logWriter.Open()
 }
 
 // Write implements operator.Writer.

@@ -308,6 +308,10 @@ func (w *writer[T]) Commit(id stream.CheckpointID) error {
 func (w *writer[T]) verify(now []promise) error {
 	rt := w.setup.Runtime()
 	v, verifies := w.target.(Verifier)
+	_, remembers := w.target.(rememberer)
+	own := func(t taken) bool {
+		return t.Job == runOf(rt) && t.Operator == w.setup.UID() && int(t.Subtask) == rt.Subtask
+	}
 	var keep []taken
 	for _, t := range w.taken.Get() {
 		fresh := slices.ContainsFunc(now, t.of)
@@ -324,7 +328,8 @@ func (w *writer[T]) verify(now []promise) error {
 			}
 		}
 		// Batches of earlier jobs, and of subtasks that no longer exist, have no successors.
-		if fresh || t.Job == runOf(rt) && t.Operator == w.setup.UID() && int(t.Subtask) == rt.Subtask {
+		followed := slices.ContainsFunc(w.taken.Get(), func(u taken) bool { return own(u) && u.Checkpoint > t.Checkpoint })
+		if fresh || own(t) || remembers && !followed {
 			keep = append(keep, t)
 		}
 	}

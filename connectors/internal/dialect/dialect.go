@@ -30,6 +30,8 @@ type Dialect interface {
 	ComparesRows() bool
 	// Composites reports whether the driver converts slices, maps and structs.
 	Composites() bool
+	// DefaultSchema returns a query for the schema of the tables that are named without one, or "".
+	DefaultSchema() string
 	// Immediate returns a statement after which a transaction defers no constraint, or "".
 	Immediate() string
 	// Interval converts the text of an interval.

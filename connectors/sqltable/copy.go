@@ -1,0 +1,118 @@
+package sqltable
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weirstream/weir/connectors/wal"
+)
+
+// This file compares restored state with a database that may be a copy which is behind.
+
+// gap is a batch that the fence table does not record as written.
+type gap struct {
+	batch wal.Batch
+	progress
+}
+
+// gaps returns the batches that the database lacks, beginning with the subtask that is furthest
+// behind. It only reads.
+func (f *fence) gaps(ctx context.Context, batches []wal.Batch) ([]gap, error) {
+	var found []gap
+	for _, b := range batches {
+		var p progress
+		err := f.pool.retry(ctx, func() (err error) {
+			p, err = f.progressOf(ctx, b)
+			return err
+		})
+		if err != nil && f.pool.fault(err) != NoTable {
+			return nil, fmt.Errorf("read table %s: %w", f.table, err)
+		}
+		if p.checkpoint < int64(b.Checkpoint) {
+			found = append(found, gap{b, p})
+		}
+	}
+	slices.SortStableFunc(found, func(a, b gap) int { return cmp.Compare(a.checkpoint, b.checkpoint) })
+	return found, nil
+}
+
+// describe names the missing rows in one clause.
+func (g gap) describe(table string) string {
+	if !g.recorded {
+		return fmt.Sprintf("any record of the rows that job %s wrote to table %s up to checkpoint %d", g.batch.Job, table, g.batch.Checkpoint)
+	}
+	return fmt.Sprintf("rows that were written to table %s after checkpoint %d", table, g.checkpoint)
+}
+
+// CheckTarget implements connector.TargetChecker. It also works on a read-only replica.
+func (w *writer[T]) CheckTarget() (lacks string, err error) {
+	rt := w.setup.Runtime()
+	p, err := open(w.sink.database, 1, 0, rt, w.setup.UID()) // a command waits, so nothing is retried
+	if err != nil {
+		return "", err
+	}
+	defer p.Close()
+	f := w.sink.newFence(p)
+	accepted, waiting := w.Restored()
+	lost, err := f.gaps(rt.Context, accepted)
+	if err != nil {
+		return "", err
+	}
+	if len(lost) > 0 {
+		return lost[0].describe(w.sink.table), nil
+	}
+	unwritten, err := f.gaps(rt.Context, waiting)
+	if err != nil {
+		return "", err
+	}
+	for _, g := range unwritten {
+		gone, err := w.Gone(g.batch)
+		if err != nil {
+			return "", err
+		}
+		if gone {
+			return g.describe(w.sink.table), nil
+		}
+	}
+	return "", nil
+}
+
+// RememberEarlierJobs is a marker for package wal, so that an idle sink can check a copy too.
+func (*target[T]) RememberEarlierJobs() {}
+
+// checkCopy refuses a database that has lost a batch of any subtask. If each subtask checked only
+// its own, the others would write rows that a start from an older snapshot then doubles.
+func (t *target[T]) checkCopy(ctx context.Context, accepted []wal.Batch) error {
+	lost, err := t.fence.gaps(ctx, accepted)
+	if err != nil {
+		return err
+	}
+	for _, g := range lost {
+		if g.recorded {
+			return t.fence.lost(g.job, g.uid, g.batch.Subtask, g.checkpoint, int64(g.batch.Checkpoint))
+		}
+	}
+	if len(lost) > 0 && t.pool.rt.Subtask == 0 {
+		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s lacks %s, and this job does not write them again; "+
+			"if the rows are missing too, copy them from the first site", t.fence.table, lost[0].describe(t.table)))
+	}
+	return nil
+}
+
+// checkEnd warns if the table ends before a restored range does, whose last key a row has had. The
+// loss is not certain, because that row may have been deleted.
+func (s *scan) checkEnd(ctx context.Context, p *pool, r split) error {
+	if r.until == nil {
+		return nil
+	}
+	var args []any
+	condition := s.compare(r.key, ">=", parts(r.until), &args)
+	rows, err := p.texts(ctx, 1, "SELECT 1 FROM "+name(s.database, s.table)+" WHERE "+condition+" LIMIT 1", args)
+	if err == nil && len(rows) == 0 {
+		p.rt.Warn(p.uid, fmt.Sprintf("table %s ends before a row that it had when the scan began; unless its last rows were deleted, "+
+			"this copy is behind and the scan misses rows: complete the copy, and recover the job again", s.table))
+	}
+	return err
+}

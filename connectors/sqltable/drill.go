@@ -1,0 +1,61 @@
+package sqltable
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/operator"
+)
+
+// checkDrill refuses a table that, according to the fence table, the original job writes to. That
+// includes the table's replicas, which a real recovery needs unchanged. It only reads.
+func (t *target[T]) checkDrill(ctx context.Context, restored []wal.Batch) error {
+	spellings, err := t.spellings(ctx)
+	if err != nil {
+		return fmt.Errorf("find the schema of table %s: %w", t.table, err)
+	}
+	sinks, err := t.pool.texts(ctx, 3, t.fence.statement("SELECT %j, %o, %c FROM %t WHERE %s = ?"), []any{all})
+	if t.pool.fault(err) == NoTable {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read table %s: %w", t.fence.table, err)
+	}
+	inState := func(row []string) bool {
+		return slices.ContainsFunc(restored, func(b wal.Batch) bool { return b.Job == row[0] })
+	}
+	if len(restored) > 0 && !slices.ContainsFunc(sinks, inState) {
+		return nil // the database is unrelated, even if the same program has written to it
+	}
+	for _, row := range sinks {
+		sameTable := slices.ContainsFunc(spellings, func(table string) bool { return fmt.Sprint(hashOf(table)) == row[2] })
+		// The state does not name a job that has had no results, so the uid counts too.
+		if sameTable && (inState(row) || row[1] == t.fence.operator) {
+			return operator.Fatal(fmt.Errorf("a drill must not write to table %s of %s: according to table %s it is the table of job %s, "+
+				"or a copy of it; give the drill another table or an empty database with the program's arguments after --",
+				t.table, t.pool.server, t.fence.table, row[0]))
+		}
+	}
+	return nil
+}
+
+// spellings returns the name of the table and, if the table is in the default schema, its other name.
+func (t *target[T]) spellings(ctx context.Context) ([]string, error) {
+	query := t.pool.dialect.DefaultSchema()
+	if query == "" {
+		return []string{t.table}, nil
+	}
+	rows, err := t.pool.texts(ctx, 1, query, nil)
+	if err != nil {
+		return nil, err
+	}
+	prefix := rows[0][0] + "."
+	short := strings.TrimPrefix(t.table, prefix)
+	if strings.Contains(short, ".") {
+		return []string{t.table}, nil
+	}
+	return []string{short, prefix + short}, nil
+}
