@@ -25,6 +25,7 @@ func TestSource(t *testing.T) {
 			"behind": s.testBehind, "retained checkpoints": s.testRetainedCheckpoints, "second job": s.testSecondJob,
 			"no checkpoints": s.testNoCheckpoints, "large transaction": s.testLargeTransaction, "partition": s.testPartition,
 			"generated": s.testGenerated, "retained log": s.testRetained, "undone load": s.testUndoneLoad, "reload": s.testReload,
+			"drill": s.testDrill,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()

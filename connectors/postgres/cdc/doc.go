@@ -29,5 +29,5 @@
 // the state that checkpoints contain belongs to the subtask's goroutine.
 //
 // Read position.go, visibility.go, origin.go, pgoutput.go and changes.go, which decide and do no I/O;
-// then enumerator.go and prepare.go; then reader.go, load.go and log.go.
+// then enumerator.go and prepare.go; then reader.go, load.go, log.go and drill.go.
 package cdc

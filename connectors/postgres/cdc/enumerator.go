@@ -2,6 +2,7 @@ package cdc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 )
@@ -43,6 +44,9 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		if e.state, err = e.restore(b); err != nil {
 			return err
 		}
+	}
+	if e.drill && e.c.OnCopy && e.c.Restored && (e.state.kind == noSplit || e.state.kind == claimedSplit) {
+		return e.failure(e.refuseDrill(errors.New("the snapshot is older than the slot, which the original job creates")))
 	}
 	switch rest := e.state; rest.kind {
 	case noSplit:

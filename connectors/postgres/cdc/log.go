@@ -138,6 +138,9 @@ func (f *follower[K, V]) open(ctx context.Context) (*replication, *translator[K,
 		r.close()
 		return nil, nil, err
 	}
+	if s.drill {
+		slot = r.copiedAt
+	}
 	t.cursor = newCursor(f.at, slot)
 	f.keepFacts(table)
 	return r, t, nil

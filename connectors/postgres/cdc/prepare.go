@@ -122,6 +122,9 @@ func (s *session) claim(ctx context.Context) error {
 }
 
 func (c *config) taken() error {
+	if c.drill {
+		return c.refuseDrill(errors.New("the slot exists, and the job's state does not know it"))
+	}
 	return refuse("replication slot %s exists, and the job's state does not know it, so it belongs to another job or source, whose changes this one would take, "+
 		"or to an earlier load; start from that job's checkpoint, give the source another name for its slot, or drop the slot if nothing needs it any more; "+
 		"a job without state also needs empty sinks: %s", c.slot, c.dropStatement())

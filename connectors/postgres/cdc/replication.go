@@ -20,6 +20,7 @@ type replication struct {
 	conn     net.Conn
 	buffer   *bufio.Reader
 	frontend *pgproto3.Frontend
+	copiedAt lsn // in a drill, the confirmed position of the slot's copy
 }
 
 // replicate takes the slot, and asks for the transactions from its confirmed position on. That is
@@ -34,6 +35,11 @@ func (e env) replicate(ctx context.Context, o *origin) (*replication, error) {
 	if err == nil { // the address may have several hosts
 		err = e.sameServer(o, fmt.Sprintf("%s/%s", system[0].Rows[0][0], system[0].Rows[0][1]))
 	}
+	slot := e.slot
+	var copiedAt lsn
+	if err == nil && e.drill {
+		slot, copiedAt, err = e.copySlot(ctx, conn)
+	}
 	if err == nil {
 		err = conn.SyncConn(ctx)
 	}
@@ -45,11 +51,11 @@ func (e env) replicate(ctx context.Context, o *origin) (*replication, error) {
 		hangUp(conn)
 		return nil, err
 	}
-	r := &replication{conn: raw.Conn, buffer: bufio.NewReaderSize(raw.Conn, 1<<18)}
+	r := &replication{conn: raw.Conn, buffer: bufio.NewReaderSize(raw.Conn, 1<<18), copiedAt: copiedAt}
 	r.frontend = pgproto3.NewFrontend(r.buffer, io.Discard)
 	defer context.AfterFunc(ctx, r.close)()
 	err = r.send(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION SLOT %s LOGICAL 0/0 (proto_version '1', publication_names '%s', messages 'true')",
-		e.db.Quote(e.slot), e.db.Quote(o.publication))})
+		e.db.Quote(slot), e.db.Quote(o.publication))})
 	for started := false; err == nil && !started; {
 		var m pgproto3.BackendMessage
 		m, err = r.next()

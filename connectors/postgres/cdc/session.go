@@ -50,6 +50,11 @@ type env struct {
 	c *operator.SourceContext
 }
 
+func newEnv(config config, c *operator.SourceContext) env {
+	config.drill = c != nil && c.Runtime != nil && c.Drill
+	return env{&config, c}
+}
+
 // connect opens a connection, if replication is set for the replication protocol.
 func (e env) connect(ctx context.Context, replication bool) (*pgconn.PgConn, error) {
 	c, err := e.db.Config()

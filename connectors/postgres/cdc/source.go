@@ -67,6 +67,7 @@ type config struct {
 	table, slot string
 	chunkRows   int
 	mapping     mapping
+	drill       bool // set by newEnv
 }
 
 type source[K comparable, V any] struct {
@@ -85,7 +86,7 @@ func (*source[K, V]) Connector() string { return connectorName }
 
 // NewReader implements operator.Source.
 func (s *source[K, V]) NewReader(c *operator.SourceContext) (operator.Reader[stream.Change[K, V]], error) {
-	return connector.Note(c, s, &reader[K, V]{env: env{&s.config, c}, pages: make(chan *page[K, V], 1)}), nil
+	return connector.Note(c, s, &reader[K, V]{env: newEnv(s.config, c), pages: make(chan *page[K, V], 1)}), nil
 }
 
 // NewEnumerator implements operator.Source.
@@ -93,7 +94,7 @@ func (s *source[K, V]) NewEnumerator(c *operator.SourceContext) (operator.Enumer
 	if s.err != nil {
 		return nil, s.failure(s.err)
 	}
-	return connector.Note(c, s, &enumerator{env: env{&s.config, c}, found: make(chan finding, chunksAhead)}), nil
+	return connector.Note(c, s, &enumerator{env: newEnv(s.config, c), found: make(chan finding, chunksAhead)}), nil
 }
 
 // failure names the table in an error that leaves the source.
@@ -106,6 +107,9 @@ func refuse(format string, args ...any) error { return operator.Fatal(fmt.Errorf
 
 // reload is refuse for a state that the job can't continue from.
 func (c *config) reload(format string, args ...any) error {
+	if c.drill {
+		return c.refuseDrill(fmt.Errorf(format, args...))
+	}
 	return refuse("%w; %w, and before that the slot dropped, unless another job uses it: %s",
 		fmt.Errorf(format, args...), advice.ErrReload, c.dropStatement())
 }
