@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/pushed"
 	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -25,6 +26,7 @@ type message struct {
 	offset     int64 // offset in the stream
 
 	began   bool      // event: the consumer has subscribed on a new connection
+	cluster string    // with began: the name that the server has reported
 	settled *response // event: the server's response to an acknowledgement
 	err     error     // event: the consumer has ended with this error
 
@@ -49,6 +51,9 @@ type consumer struct {
 
 	restored    bool  // the queue is in the restored state
 	harmlessGap int64 // the longest gap in the offsets of this connection that was no loss; see checkGap
+
+	origin position.QueueOrigin // as restored
+	broker position.Broker      // of the present connection
 
 	// For a stream whose position was moved in a snapshot.
 	unchecked bool  // offset may not be in the stream
@@ -104,15 +109,11 @@ func (c *consumer) consume(ctx context.Context) error {
 	defer conn.end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if c.unchecked {
-		if err := c.checkOffset(ctx, conn); err != nil {
-			return err
-		}
-		c.unchecked = false
-	} else if c.offset > 0 && c.since == 0 && !c.plain {
-		if err := c.checkEnd(ctx, conn); err != nil {
-			return err
-		}
+	cluster, _ := conn.Properties["cluster_name"].(string)
+	c.broker = c.config.broker(cluster)
+	err = c.checkPosition(ctx, conn)
+	if err != nil {
+		return err
 	}
 	var ch *amqp.Channel
 	var uncounted <-chan amqp.Delivery
@@ -126,10 +127,11 @@ func (c *consumer) consume(ctx context.Context) error {
 	helpers.Go(func() { counted(ctx, uncounted, deliveries, c.room) })
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
 	c.known = true
+	c.origin.Unverified = false
 	c.harmlessGap = 0
 	c.report(nil)
 	number := connections.Add(1)
-	if !c.send(ctx, message{connection: number, began: true}) {
+	if !c.send(ctx, message{connection: number, began: true, cluster: cluster}) {
 		return ctx.Err()
 	}
 	helpers.Go(func() { failed <- c.acknowledgeAll(ctx, ch, number) })
@@ -184,6 +186,12 @@ func (c *consumer) acknowledgeAll(ctx context.Context, ch *amqp.Channel, connect
 
 // subscribe starts to read the queue.
 func (c *consumer) subscribe(conn *link) (*amqp.Channel, <-chan amqp.Delivery, error) {
+	if c.plain {
+		err := c.checkQueue()
+		if err != nil {
+			return nil, nil, err
+		}
+	}
 	ch, err := conn.Channel()
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a channel: %w", err)

@@ -17,7 +17,8 @@
 // The server deletes acknowledged messages. So a job can continue from its last checkpoint, or from
 // a savepoint that it was stopped with. If it starts from an older snapshot, messages are missing.
 //
-// State: for each queue its name, ids and offset. The number of ids is Prefetch times the number of
+// State: for each queue its name, ids and offset, and what tells it from a copy (copy.go).
+// The number of ids is Prefetch times the number of
 // pending checkpoints, plus about 33,000 of the newest acknowledged ones, because a server that is
 // killed may have forgotten that they were acknowledged. After a failure the ids from before it are
 // kept, too, until all messages have been delivered again. If a message was delivered several times

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/weirstream/weir/internal/snapshot/position"
 )
 
 // TestQueueGolden fixes the layout of format 2, with ids and a message.
@@ -39,5 +41,23 @@ func TestMovedQueueGolden(t *testing.T) {
 	}
 	if got := q.encode(); string(got) != stored {
 		t.Errorf("written as %q", got)
+	}
+}
+
+// TestQueueOriginGolden fixes the layout of format 4, and the digest.
+func TestQueueOriginGolden(t *testing.T) {
+	const stored = "\x04\x06orders\x0a\x00\x06\x07\x03h:1\x01c\x01/\x00\x00"
+	want := position.QueueOrigin{
+		Broker: position.Broker{Address: "h:1", Cluster: "c", VirtualHost: "/"}, Digest: 7, Stopped: true, Unverified: true,
+	}
+	q, err := decodeQueue([]byte(stored))
+	if err != nil || q.offset != 5 || q.moved || q.origin != want {
+		t.Fatalf("read as %+v, %v", q, err)
+	}
+	if got := q.encode(); string(got) != stored {
+		t.Errorf("written as %q", got)
+	}
+	if got := digestOf(&amqp.Delivery{Body: []byte("123456789"), MessageId: "m"}); got != 0x4fab11af {
+		t.Errorf("the digest is %#x", got)
 	}
 }

@@ -3,6 +3,7 @@ package rabbitmq
 import (
 	"slices"
 
+	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -34,6 +35,8 @@ type queue struct {
 	offset int64 // next offset of a stream, or one of the constants below
 	moved  bool  // the position was moved in a snapshot, and no message was read since
 	since  int64 // the time that it was moved to, in seconds; 0: none
+
+	origin position.QueueOrigin // see copy.go
 }
 
 // cut has the messages that were read between two checkpoints.

@@ -82,6 +82,7 @@ func (r *reader[T]) addQueues(splits [][]byte, restored bool) error {
 		if err != nil {
 			return err
 		}
+		r.adopt(q, restored)
 		config := &r.source.config
 		if !slices.Contains(config.queues, q.name) {
 			r.keep(q)
@@ -95,6 +96,7 @@ func (r *reader[T]) addQueues(splits [][]byte, restored bool) error {
 		c := &consumer{
 			c: r.c, config: config, queue: q.name, offset: q.offset, out: r.in, notify: r.notify, acks: s.acks, restored: restored,
 			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued, room: s.room, outages: &r.outages,
+			origin: q.origin,
 		}
 		s.begin = func() {
 			s.begin = nil
@@ -210,6 +212,10 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 		return nil, m.err
 	case m.began:
 		s.connected(m.connection)
+		s.origin.Unverified = false
+		if !r.c.Drill {
+			s.origin.Broker = r.source.config.broker(m.cluster)
+		}
 		for i := range s.later { // they will be delivered again
 			s.room.Remove(sizeOf(&s.later[i].delivery))
 		}
@@ -233,6 +239,7 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 		if !s.readAt(m.offset) {
 			return nil, nil
 		}
+		s.origin.Digest = digestOf(d) // before the program can change the body
 		return s, r.emitAt(b, s, m.offset, d)
 	}
 	if d.MessageId == "" && !r.source.config.atLeastOnce {
@@ -305,6 +312,9 @@ func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
 func (r *reader[T]) Prepare(id stream.CheckpointID) error {
 	for _, s := range r.queues {
 		s.prepare(id)
+		if !s.origin.Unverified {
+			s.origin.Stopped = r.c.Stopping
+		}
 		if s.clear == 0 && len(s.taken) == 0 {
 			s.clear = id
 		}

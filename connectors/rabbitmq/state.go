@@ -26,7 +26,7 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 //
 // NB: persisted; a new layout takes a new format number.
 func (q *queue) encode() []byte {
-	b := position.Queue{Name: q.name, Offset: q.offset, Moved: q.moved, Since: q.since}.Encode()
+	b := position.Queue{Name: q.name, Offset: q.offset, Moved: q.moved, Since: q.since, Origin: q.origin}.Encode()
 	cuts := append(slices.Clip(q.cuts), q.open)
 	cuts = slices.DeleteFunc(cuts, func(c *cut) bool { return c.live == 0 })
 	b = binary.AppendUvarint(b, uint64(len(cuts)))
@@ -53,6 +53,7 @@ func decodeQueue(b []byte) (*queue, error) {
 	}
 	r, q := persisted.Reader{Rest: stored.Rest}, newQueue(stored.Name)
 	q.offset, q.moved, q.since = stored.Offset, stored.Moved, stored.Since
+	q.origin = stored.Origin
 	cuts := uint64(1)
 	if !stored.Old {
 		cuts = r.Uvarint()

@@ -54,7 +54,7 @@ func (c *consumer) place(ctx context.Context, ch *amqp.Channel, m *message) erro
 	offset, ok := m.delivery.Headers[offsetName].(int64)
 	if !ok { // servers without streams accept any argument
 		c.plain = true
-		return nil
+		return c.checkQueue()
 	}
 	// A restored source may have found the stream empty, and so have no offset yet.
 	expected := c.offset > 0 || c.restored && c.offset == fromFirst && c.since == 0
@@ -96,6 +96,24 @@ func (c *consumer) checkGap(ctx context.Context, next int64) error {
 		"the job continues without them: publish them again, and raise the stream's max-age or max-length-bytes",
 		c.queue, next-c.offset, c.offset, next-1))
 	return nil
+}
+
+// checkPosition checks the offset of a stream before the consumer subscribes.
+func (c *consumer) checkPosition(ctx context.Context, conn *link) error {
+	switch {
+	case c.unchecked:
+		err := c.checkOffset(ctx, conn)
+		if err == nil && c.origin.Unverified && c.origin.Digest != 0 { // the stream was set aside, and not moved
+			err = c.checkCopy(ctx, conn)
+		}
+		c.unchecked = err != nil
+		return err
+	case c.offset <= 0 || c.since != 0 || c.plain:
+		return nil
+	case c.origin.Unverified:
+		return c.checkCopy(ctx, conn)
+	}
+	return c.checkEnd(ctx, conn)
 }
 
 // checkEnd warns if the stream lacks the message that was read last. The server would skip all new
@@ -148,9 +166,15 @@ func (c *consumer) checkOffset(ctx context.Context, conn *link) error {
 // probe reads the stream from a place until it gets an offset of at least enough, or no more
 // messages. It returns the offset of the last one, or -1.
 func (c *consumer) probe(ctx context.Context, conn *link, from string, enough int64) (offset int64, err error) {
+	offset, _, err = c.probeMessage(ctx, conn, from, enough)
+	return offset, err
+}
+
+// probeMessage is like probe, and also returns the digest of that message. from may be an offset.
+func (c *consumer) probeMessage(ctx context.Context, conn *link, from any, enough int64) (offset int64, digest uint32, err error) {
 	ch, err := conn.Channel()
 	if err != nil {
-		return 0, fmt.Errorf("open a channel: %w", err)
+		return 0, 0, fmt.Errorf("open a channel: %w", err)
 	}
 	defer ch.Close()
 	var deliveries <-chan amqp.Delivery
@@ -161,25 +185,26 @@ func (c *consumer) probe(ctx context.Context, conn *link, from string, enough in
 	for offset = -1; err == nil && offset < enough; {
 		select {
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return 0, 0, ctx.Err()
 		case d, open := <-deliveries:
 			if !open {
-				return 0, errors.New("the connection has ended")
+				return 0, 0, errors.New("the connection has ended")
 			}
 			offset, _ = d.Headers[offsetName].(int64)
+			digest = digestOf(&d)
 			confirmed, err = false, d.Ack(false)
 		case <-time.After(streamQuiet):
 			if confirmed {
-				return offset, nil
+				return offset, digest, nil
 			}
 			_, err = ch.QueueDeclarePassive(c.queue, false, false, false, false, nil)
 			confirmed = true
 		}
 	}
 	if err != nil {
-		return 0, fmt.Errorf("find the %s offset of stream %s: %w", from, c.queue, err)
+		return 0, 0, fmt.Errorf("find the offset \"%v\" of stream %s: %w", from, c.queue, err)
 	}
-	return offset, nil
+	return offset, digest, nil
 }
 
 // describe returns the parts of a message that a record may contain, as JSON.

@@ -154,12 +154,16 @@ var storedFormats = []storedFormat{
 		test:    "connectors/rabbitmq.TestFormat1", literal: `"\x01\x06orders`,
 	}, {
 		number: "2", commit: "fa3dc8e2",
-		written: "by default",
+		written: "for the list of assigned queues",
 		test:    "connectors/rabbitmq.TestQueueGolden", literal: `"\x02\x06orders`,
 	}, {
-		number: "3", commit: "3c8dbeb4", constants: []string{"internal/snapshot/position.queueFormat"},
-		written: "for a stream, from a [move](reference/snapshots.md#moving-a-source) until the next message",
+		number: "3", commit: "3c8dbeb4",
+		written: "by a [move](reference/snapshots.md#moving-a-source) of a stream in format 2",
 		test:    "connectors/rabbitmq.TestMovedQueueGolden", literal: `"\x03\x06orders`,
+	}, {
+		number: "4", commit: "", constants: []string{"internal/snapshot/position.queueFormat"},
+		written: "by default",
+		test:    "connectors/rabbitmq.TestQueueOriginGolden", literal: `"\x04\x06orders`,
 	}}},
 	{name: "splits of a table scan", versions: []formatVersion{{
 		number: "1", commit: "e40a991f", constants: []string{"internal/snapshot/position.keysFormat"},

@@ -12,16 +12,37 @@ import (
 
 // queueFormat is the format of a queue in the state of the enumerator and the readers:
 //
-//	1 byte    format: 2; 3 from a move until the next message is read
+//	1 byte    format: 4; without an Origin 2, or 3 from a move until the next message is read
 //	uvarint   length of the queue's name, then the name
 //	varint    next offset of a stream; 0: the first one, -1: the next one that is written
-//	varint    only in format 3: the time that it was moved to, in seconds; 0: it was moved to the offset
+//	varint    from format 3 on: the time that it was moved to, in seconds; 0: it was moved to the offset
+//	1 byte    from format 4 on, as the next two: the flags below
+//	uvarint   Origin.Digest
+//	3 texts   the address, cluster and virtual host of the broker, each like the name
 //	rest      the ids and messages of a queue that is not a stream; see package rabbitmq
 //
 // Format 1 has no offset, and another rest.
 //
 // NB: persisted; a new layout takes a new format number.
-const queueFormat = 3
+const queueFormat = 4
+
+// The flags of format 4.
+const (
+	queueMoved = 1 << iota
+	queueStopped
+	queueUnverified
+)
+
+// Broker identifies a virtual host of RabbitMQ.
+type Broker struct{ Address, Cluster, VirtualHost string }
+
+// QueueOrigin is what tells a queue from its copies.
+type QueueOrigin struct {
+	Broker     Broker // in a drill, that of the original job
+	Digest     uint32 // of a stream's message before Offset; 0: unknown
+	Stopped    bool   // the snapshot is that of a stop, so no later message was acknowledged
+	Unverified bool   // the job continues on a copy, which it has not checked yet
+}
 
 // Queue is a split of RabbitMQ.
 type Queue struct {
@@ -29,6 +50,7 @@ type Queue struct {
 	Offset int64
 	Moved  bool  // the reader must check Offset, or begin at Since
 	Since  int64 // seconds since 1970, or 0
+	Origin QueueOrigin
 	Rest   []byte
 	Old    bool // Rest is in format 1
 }
@@ -36,11 +58,32 @@ type Queue struct {
 // Encode returns q as a split. Rest must not be in format 1.
 func (q Queue) Encode() []byte {
 	b := binary.AppendVarint(appendText([]byte{2}, q.Name), q.Offset)
-	if q.Moved {
-		b = binary.AppendVarint(b, q.Since)
+	switch o := q.Origin; {
+	case o != QueueOrigin{}:
 		b[0] = queueFormat
+		b = append(binary.AppendVarint(b, q.Since), q.flags())
+		b = binary.AppendUvarint(b, uint64(o.Digest))
+		for _, text := range []string{o.Broker.Address, o.Broker.Cluster, o.Broker.VirtualHost} {
+			b = appendText(b, text)
+		}
+	case q.Moved:
+		b[0] = 3
+		b = binary.AppendVarint(b, q.Since)
 	}
 	return append(b, q.Rest...)
+}
+
+func (q Queue) flags() (flags byte) {
+	if q.Moved {
+		flags |= queueMoved
+	}
+	if q.Origin.Stopped {
+		flags |= queueStopped
+	}
+	if q.Origin.Unverified {
+		flags |= queueUnverified
+	}
+	return flags
 }
 
 // ErrQueue means that bytes are not those of a queue.
@@ -56,8 +99,15 @@ func DecodeQueue(b []byte) (Queue, error) {
 	if !q.Old {
 		q.Offset = r.Varint()
 	}
-	if q.Moved {
+	if b[0] >= 3 {
 		q.Since = r.Varint()
+	}
+	if b[0] >= 4 {
+		flags := r.Byte()
+		q.Moved = flags&queueMoved != 0
+		q.Origin = QueueOrigin{Stopped: flags&queueStopped != 0, Unverified: flags&queueUnverified != 0, Digest: uint32(r.Uvarint())}
+		q.Origin.Broker = Broker{string(r.Text()), string(r.Text()), string(r.Text())}
+		r.Bad = r.Bad || flags != q.flags() || !q.Moved && q.Since != 0
 	}
 	if q.Rest = r.Rest; r.Bad || q.Name == "" || q.Offset < -1 || q.Since < 0 {
 		return Queue{}, ErrQueue
@@ -112,6 +162,7 @@ func moveQueues(s *source, target Target) error {
 			s.rewound, q.Offset, q.Since = target.Offset < q.Offset || q.Since > 0, target.Offset, 0
 		}
 		q.Moved = true
+		q.Origin.Digest = 0
 		e.b = q.Encode()
 	}
 	return err
