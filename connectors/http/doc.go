@@ -41,5 +41,5 @@
 // responses about the records themselves do that, such as 413.
 //
 // Read position.go, address.go, events.go, reader.go, parse.go, response.go and webhook.go.
-// websocket.go reads WebSockets.
+// websocket.go reads WebSockets, and copy.go finds the streams at a second site.
 package http

@@ -94,17 +94,26 @@ func (*enumerator) Connector() string { return "http" }
 // Start implements operator.Enumerator.
 func (e *enumerator) Start(state [][]byte, notify func()) error {
 	e.notify = notify
+	if len(state) > 0 && e.c.OnCopy {
+		err := e.checkCopy(state)
+		if err != nil {
+			return err
+		}
+	}
 	for _, b := range state {
 		old, err := decodePosition(b)
 		if err != nil {
 			return err
 		}
-		a, p := e.addresses.resolve(old)
+		a, p, moved := e.addresses.restore(old, e.c.OnCopy)
 		_, twice := e.given[p.Sum]
 		switch {
 		case twice && a != nil:
 			return operator.Fatal(fmt.Errorf("the snapshot has several streams that differ from %s only in credentials, so it is not clear "+
 				"which one to continue; run the program once with all their URLs in http.Events, and then remove those that it shall not read", a.shown))
+		case moved:
+			e.c.Warn(e.c.UID, fmt.Sprintf("%s continues from the position of the same path on another server; "+
+				"events are lost or repeated unless both give them the same ids", p.URL))
 		case a == nil && !old.Unused:
 			e.c.Warn(e.c.UID, fmt.Sprintf("%s is not read any more, because the program does not name it; its position is kept. "+
 				"A new URL is read from its start, even if it has the same events", p.URL))

@@ -62,7 +62,7 @@ func (r *reader) AddSplits(splits [][]byte) error {
 		if err != nil {
 			return err
 		}
-		a, p := r.addresses.resolve(p)
+		a, p, _ := r.addresses.restore(p, r.c.OnCopy)
 		if a == nil {
 			r.unused = append(r.unused, p.encode())
 			continue

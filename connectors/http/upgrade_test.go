@@ -56,6 +56,7 @@ func (q quiet) Read([]byte) (int, error) {
 // lineage runs programs one after the other, each with two readers and the state of the one before.
 type lineage struct {
 	monitor
+	onCopy, drill    bool
 	assigned, splits [][]byte
 	requests         []string // the URLs of the last run, each with its Last-Event-ID
 	names            []string // of the splits of all runs
@@ -73,7 +74,7 @@ func (l *lineage) run(t *testing.T, urls ...string) error {
 	})}
 	source := http.Events(urls, http.Client(client))
 	c := &operator.SourceContext{Restored: l.assigned != nil, Runtime: &operator.Runtime{
-		Context: t.Context(), Log: slog.New(slog.DiscardHandler), Monitor: l,
+		Context: t.Context(), Log: slog.New(slog.DiscardHandler), Monitor: l, OnCopy: l.onCopy, Drill: l.drill,
 	}}
 	e, err := source.NewEnumerator(c)
 	if err == nil {
@@ -227,5 +228,35 @@ func TestBackAgain(t *testing.T) {
 		if slices.Sort(got); strings.Join(got, " ") != c.want {
 			t.Fatalf("%s: read %q, want %s", c.paths, got, c.want)
 		}
+	}
+}
+
+// TestOnCopy checks that a recovery continues a stream on another server, or refuses.
+func TestOnCopy(t *testing.T) {
+	for _, c := range []struct {
+		first, second, requests string // no requests: refused
+		drill                   bool
+		warnings                int
+	}{
+		{"http://x/a", "http://x/a http://x/b", "http://x/a 1 http://x/b 0", false, 0},
+		{"http://x/a http://x/b", "http://y/a https://z/b", "http://y/a 1 https://z/b 1", false, 2},
+		{"http://x/a", "http://y/b", "", false, 0},
+		{"http://x/a", "http://y/b", "http://y/b 0", true, 1},
+		{"http://w/a http://x/a", "http://y/a http://z/a", "", false, 0},
+		{"http://w/a http://x/a", "http://y/a", "", false, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := &lineage{}
+			err := l.run(t, strings.Fields(c.first)...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			l.onCopy = true
+			l.drill = c.drill
+			err = l.run(t, strings.Fields(c.second)...)
+			if operator.IsFatal(err) != (c.requests == "") || strings.Join(l.requests, " ") != c.requests || len(l.warnings) != c.warnings {
+				t.Errorf("%+v: requests %q, warnings %q, %v", c, l.requests, l.warnings, err)
+			}
+		})
 	}
 }

@@ -55,6 +55,12 @@ const (
 // Start implements operator.Reader.
 func (r *reader) Start(splits [][]byte, notify func()) error {
 	r.Init(r.c.Context, notify, ahead)
+	for _, address := range splits {
+		if r.c.Drill && r.c.OnCopy && slices.Contains(r.addresses, string(address)) {
+			return operator.Fatal(fmt.Errorf("a drill must not read from %s, because it could take the lines of the original job; "+
+				"give the drill another address with the program's arguments after --", address))
+		}
+	}
 	return r.AddSplits(splits)
 }
 

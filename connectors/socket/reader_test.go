@@ -92,3 +92,21 @@ func TestLongLines(t *testing.T) {
 		t.Errorf("with more memory: %d lines, %v", lines, err)
 	}
 }
+
+// TestDrill checks that a drill refuses the original's address, and keeps its own over a restart.
+func TestDrill(t *testing.T) {
+	original := sends(t, "a\n")
+	own := sends(t, "b\n")
+	for _, c := range []struct {
+		stored, address string
+		onCopy, refused bool
+	}{{original, original, true, true}, {original, own, true, false}, {own, own, false, false}} {
+		rt := &operator.Runtime{Context: t.Context(), Log: slog.New(slog.DiscardHandler), Drill: true, OnCopy: c.onCopy}
+		r, _ := Lines([]string{c.address}).NewReader(&operator.SourceContext{Runtime: rt})
+		err := r.Start([][]byte{[]byte(c.stored)}, func() {})
+		if operator.IsFatal(err) != c.refused {
+			t.Errorf("%+v: %v", c, err)
+		}
+		r.Close()
+	}
+}
