@@ -23,6 +23,9 @@ type sourceDriver[T any] struct {
 	readers  int // 0 means 1
 	capacity int // of a batch; 0 means 1
 	careful  bool
+	onCopy   bool
+	drill    bool
+	stopping bool
 	monitor  operator.Monitor
 	screen   func(operator.Position, []byte) bool
 	wanted   []operator.Position // the only records that screen wants; nil means all
@@ -72,7 +75,7 @@ func (d *sourceDriver[T]) start(m *metapb.CheckpointMetadata) {
 	context := func(i int) *operator.SourceContext {
 		return &operator.SourceContext{UID: "in", Restored: m != nil, Screen: screen, Runtime: &operator.Runtime{
 			Context: d.t.Context(), Log: slog.New(slog.DiscardHandler), Now: time.Now, Subtask: i, Parallelism: n, Careful: d.careful,
-			Monitor: d.monitor,
+			Monitor: d.monitor, OnCopy: d.onCopy, Drill: d.drill, Stopping: d.stopping,
 		}}
 	}
 	var err error

@@ -35,6 +35,7 @@ func TestRabbitMQ(t *testing.T) {
 	t.Run("stream", func(t *testing.T) { testStream(t, s) })
 	t.Run("retention", func(t *testing.T) { testStreamRetention(t, s) })
 	t.Run("positions", func(t *testing.T) { testStreamPositions(t, s) })
+	t.Run("copies", func(t *testing.T) { testRabbitCopies(t, s) })
 	t.Run("other queues", func(t *testing.T) { testOtherQueues(t, s) })
 	t.Run("long messages", func(t *testing.T) { testLongMessages(t, s) })
 	t.Run("too long", func(t *testing.T) { testMessageTooLarge(t, s) })

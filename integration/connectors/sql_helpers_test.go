@@ -161,6 +161,15 @@ type attemptID struct {
 
 // startAttempt opens an attempt, restored from the given subtask snapshots if there are any.
 func startAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at attemptID, from ...*metapb.SubtaskSnapshot) (*attempt, error) {
+	a, err := newAttempt(t, sink, disk, at, from...)
+	if err != nil {
+		return a, err
+	}
+	return a, a.w.(operator.Opener).Open()
+}
+
+// newAttempt is like startAttempt, but does not open the writer.
+func newAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at attemptID, from ...*metapb.SubtaskSnapshot) (*attempt, error) {
 	a := &attempt{t: t, log: &bytes.Buffer{}, monitor: &sqlMonitor{}}
 	plan := operator.PlanSetup("out", operator.KeyInfo{})
 	if _, err := sink.NewWriter(plan); err != nil {
@@ -187,7 +196,7 @@ func startAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at a
 			t.Error(err)
 		}
 	})
-	return a, a.w.(operator.Opener).Open()
+	return a, nil
 }
 
 func must(a *attempt, err error) *attempt {
