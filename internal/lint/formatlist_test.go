@@ -161,7 +161,7 @@ var storedFormats = []storedFormat{
 		written: "by a [move](reference/snapshots.md#moving-a-source) of a stream in format 2",
 		test:    "connectors/rabbitmq.TestMovedQueueGolden", literal: `"\x03\x06orders`,
 	}, {
-		number: "4", commit: "", constants: []string{"internal/snapshot/position.queueFormat"},
+		number: "4", commit: "9f707497", constants: []string{"internal/snapshot/position.queueFormat"},
 		written: "by default",
 		test:    "connectors/rabbitmq.TestQueueOriginGolden", literal: `"\x04\x06orders`,
 	}}},
