@@ -23,7 +23,7 @@
 // verification.go.
 //
 // Two more state machines make the decisions that involve several jobs. Package lineage admits jobs
-// (accept.go) and decides the steps of upgrades (upgrade.go). Package retention decides which
+// (decide.go) and decides the steps of upgrades (upgrade.go). Package retention decides which
 // snapshot files are deleted (collector.go).
 //
 // # Takeover

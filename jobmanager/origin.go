@@ -113,6 +113,9 @@ func (d *Dispatcher) isShared(ctx context.Context, src *submission.SnapshotSourc
 
 // pin asks the running job that owns the origin to keep it for as long as the new job needs it.
 func (d *Dispatcher) pin(ctx context.Context, s *start) error {
+	if s.Record.RestoreMode != metapb.RestoreMode_RESTORE_MODE_NO_CLAIM {
+		return nil // the start is refused
+	}
 	f, err := d.manager.findJob(ctx, job.ID(s.Snapshot.Owner))
 	switch {
 	case err != nil:

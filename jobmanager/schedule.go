@@ -167,11 +167,7 @@ func (d *Dispatcher) updateSchedules(ctx context.Context, expire, unlist []strin
 		more, err = askLeader(ctx, d, func(d *Dispatcher, respond func(bool, error)) {
 			var c change
 			d.changeLineage(func() (change, error) {
-				for _, l := range d.lineages.table { // one lineage in each round
-					if c.Lineage = lineage.Collected(l, expire, unlist); c.Lineage != nil {
-						break
-					}
-				}
+				c.Lineage = d.lineages.table.Collected(expire, unlist)
 				return c, nil
 			}, func(err error) { respond(c.Lineage != nil, err) })
 		})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
@@ -118,5 +119,20 @@ func TestDecideAbsentFiles(t *testing.T) {
 		if len(v.Warnings) != want || !v.Record.OnCopy {
 			t.Errorf("committed up to %d: %+v", committed, v)
 		}
+	}
+}
+
+// TestRefusedRollback checks that a refusal of both programs is stated once, and keeps its hints.
+func TestRefusedRollback(t *testing.T) {
+	cause := api.NewError(api.ErrConflict, "ANY", "the cause", "the way out")
+	old := newPast(false).run("L", "A", nil, 1, 10, api.StateFailed)
+	u := &metapb.Upgrade{OldJob: "A", NewJob: "B", OldEnded: true, Phase: metapb.Upgrade_PHASE_STOP, Record: &metapb.JobRecord{}}
+	var core Upgrader
+	for range 2 {
+		core.Step(time.Time{}, u, Jobs{Old: old}, Result{})
+		u = core.Step(time.Time{}, u, Jobs{Old: old}, Result{Err: cause}).Upgrade
+	}
+	if u.Code != NotStarted || strings.Count(u.Failure, "the cause") != 1 || !slices.Equal(u.Hints, cause.Hints) {
+		t.Errorf("the upgrade ends as %v", u)
 	}
 }

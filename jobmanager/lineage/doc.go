@@ -2,6 +2,9 @@
 // through upgrades and starts, form a lineage (metapb.Lineage). Only the newest job of a lineage
 // publishes results.
 //
+//	decide.go     whether a job may start, and what it repeats or drops; read this first
+//	waiting.go, lostdeletes.go, oncopy.go  steps of that decision
+//	queue.go      the order in which changes are decided and persisted
 //	lineage.go    whether a job may join a lineage, and which state an ended job left behind
 //	published.go  what the jobs of a lineage have published
 //	repeats.go    which of these results a new job repeats or drops

@@ -162,6 +162,16 @@ func Collected(l *metapb.Lineage, expire, unlist []string) *metapb.Lineage {
 	return l
 }
 
+// Collected applies the function Collected to the first lineage that it changes, or returns nil.
+func (t Table) Collected(expire, unlist []string) *metapb.Lineage {
+	for _, id := range slices.Sorted(maps.Keys(t)) {
+		if l := Collected(t[id], expire, unlist); l != nil {
+			return l
+		}
+	}
+	return nil
+}
+
 func count(s *metapb.Schedule, state metapb.ScheduledSavepoint_State) (n int) {
 	for _, e := range s.GetSavepoints() {
 		if e.State == state {

@@ -30,7 +30,7 @@
 // Invariants: I34 (no file that a root references is deleted), I35 (every claimed file that no root
 // references is eventually deleted).
 //
-// Read roots.go, then collect.go.
+// Read roots.go, then collect.go. interlock.go orders deletions and starts from snapshots.
 //
 // This package is not for import.
 package retention

@@ -39,6 +39,7 @@ type facts struct {
 	claims, owes          bool // origin may (claims) or must (owes) be deleted after the first checkpoint
 	checkpointed          bool
 	published             bool
+	lostDeletes           bool          // its result has that finding
 	cuts                  []*cut        // of its completed checkpoints
 	startedAt, endedAt    time.Duration // endedAt is the end of its clean-up
 	released              bool          // release 0.1 has accepted the job
@@ -186,6 +187,8 @@ func (w *world) checkLineage(before, l *metapb.Lineage) {
 		w.fail("I36", "upgrade %s is rolled back after %s has published", u.TriggerId, next.id)
 	case u.Cancel && u.Code == lineage.NotStarted && w.lostOrigin(old):
 		// The origin was deleted after the check, or the job was down already: see checkCancel.
+	case u.Code == lineage.NotStarted && strings.Contains(u.Failure, "lost deletes"):
+		// No program may continue from that state, which checkLosses has confirmed.
 	case len(live) == 0 && !u.OldEnded && !ends(old) && !(ends(next) && next.checkpointed):
 		w.fail("I36", "upgrade %s ends as %v, and no program runs: %s", u.TriggerId, u.Phase, u.Failure)
 	case u.Phase == metapb.Upgrade_PHASE_COMPLETED && u.WithoutState && !u.OldEnded:
@@ -198,7 +201,7 @@ func (w *world) checkLineage(before, l *metapb.Lineage) {
 
 // checkReleased checks that s may be deleted, when its deletion begins (I34).
 func (w *world) checkReleased(s *snapshot) {
-	if !s.released && !w.disposed[s.path] {
+	if !s.released && !w.disposed[s.path] && !w.hasExpired(s) {
 		w.fail("I34", "%s is deleted, and neither has a user asked for that nor has a claim taken effect", s.path)
 	}
 }

@@ -16,13 +16,12 @@ import (
 
 // collector models the snapshot collector of package jobmanager.
 type collector struct {
-	known            map[string]*metapb.Retention
-	holds            []*retention.Hold
-	version, renames int
-	begun, done      int // number of collection passes started and finished
-	again, busy      bool
-	searched         bool
-	inheriting       []string
+	known       map[string]*metapb.Retention
+	interlock   retention.Interlock
+	begun, done int // number of collection passes started and finished
+	again, busy bool
+	searched    bool
+	inheriting  []string
 }
 
 func withFolder(s *ha.JobState) retention.Job {
@@ -88,6 +87,12 @@ func (l *leader) collectRounds() bool {
 			delete(l.known, id)
 		}
 		failed := false
+		for _, at := range plan.Leftovers {
+			if l.remove(at, l.objects(at)) {
+				plan.Unlist = append(plan.Unlist, at)
+			}
+		}
+		l.updateSchedules(plan.Expire, plan.Unlist)
 		for _, d := range plan.Deletions {
 			l.checkRecoverable(d)
 			failed = errors.Is(l.delete(d, version), errUnavailable) || failed
@@ -107,8 +112,8 @@ func (l *leader) putRetention(e *metapb.Retention) {
 	l.known[e.JobId] = e
 }
 
-func (l *leader) unpinAll(version int, pins []retention.Pin) {
-	if l.version != version {
+func (l *leader) unpinAll(version uint64, pins []retention.Pin) {
+	if l.interlock.Version() != version {
 		l.collect()
 		return
 	}
@@ -119,35 +124,33 @@ func (l *leader) unpinAll(version int, pins []retention.Pin) {
 	}
 }
 
-func (l *leader) delete(d retention.Deletion, version int) error {
+func (l *leader) delete(d retention.Deletion, version uint64) error {
 	if d.Rename {
-		if l.lag(); l.version != version {
+		l.lag()
+		if !l.interlock.BeginRename(version) {
 			return errNewHold
 		}
-		l.renames++
-		defer func() { l.renames-- }()
+		defer l.interlock.EndRename()
 	}
 	return l.carryOut(d)
 }
 
 func (l *leader) hold(by, snapshot string) (release func()) {
-	l.until(func() bool { return l.renames == 0 || snapshot == "" })
 	h := &retention.Hold{Job: by, Snapshot: snapshot}
-	l.holds = append(l.holds, h)
-	l.version++
+	granted := false
+	l.interlock.Hold(h, func() { granted = true })
+	l.until(func() bool { return granted })
 	return func() {
-		l.holds = slices.DeleteFunc(l.holds, func(x *retention.Hold) bool { return x == h })
+		l.interlock.Release(h)
 		l.collect()
 	}
 }
 
 // snapshotUsers returns the input of package retention. As in the real JobManager, the read is not
 // atomic: jobs that have a master are read last, one at a time.
-func (l *leader) snapshotUsers() (c retention.Cluster, version int) {
-	c.Entries, version = values(l.known), l.version
-	for _, h := range l.holds {
-		c.Holds = append(c.Holds, *h)
-	}
+func (l *leader) snapshotUsers() (c retention.Cluster, version uint64) {
+	c = retention.Cluster{Entries: values(l.known), Holds: l.interlock.Holds(), Schedules: l.table.Schedules()}
+	version = l.interlock.Version()
 	for _, id := range slices.Sorted(maps.Keys(l.ended)) {
 		c.Jobs = append(c.Jobs, withFolder(l.ended[id]))
 	}
@@ -208,6 +211,7 @@ func (l *leader) dispose(at string, again bool) error {
 		}
 		if err := l.delete(d, version); err == nil {
 			again = true
+			l.updateSchedules(nil, users.Listed(store, at))
 		} else if !errors.Is(err, errNewHold) {
 			return err
 		}

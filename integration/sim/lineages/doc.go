@@ -13,8 +13,9 @@
 //
 // The cores are the real ones: lineage and retention for the cluster, and a jobcore.Core for each
 // job. The I/O that a JobMaster does for its core is modelled in master.go and writes.go, which
-// decide nothing. The dispatcher is modelled after package jobmanager (leader.go, upgrade.go,
-// collector.go, location.go), so a change there must be made here too. Goroutines are modelled as
+// decide nothing. The dispatcher's I/O is modelled around lineage.Queue (leader.go),
+// lineage.Cluster.Decide (start.go), lineage.Upgrader (upgrade.go), the schedule of savepoints
+// (schedule.go) and retention.Interlock (collector.go). Goroutines are modelled as
 // coroutines of one event loop (world.go), and the store may change between any two reads of a
 // decision. A job has one worker, which dies with its leader, and one subtask with state: a list of
 // files that it merges at random (subtask.go). Adoption, deposed leaders, lost messages and unknown
@@ -30,7 +31,8 @@
 //   - I56: no cluster changes a file of another one, a held job publishes nothing until it is
 //     released, and a job comes to depend on nothing outside its checkpoint folder (owners.go).
 //   - I57: a job that repeats or drops published results is accepted with a warning, and no other
-//     (published.go).
+//     (published.go). The same holds for refusals and warnings about waiting results and lost
+//     deletes (losses.go).
 //
 // The same seed always gives the same trace. The mutants for this simulation are patches to the
 // cores, in tools/mutants.

@@ -17,7 +17,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// leader models the dispatcher of package jobmanager.
+// leader does the I/O of the dispatcher of package jobmanager, around its real cores.
 type leader struct {
 	process
 	*world
@@ -28,8 +28,9 @@ type leader struct {
 	ended      map[job.ID]*ha.JobState
 	forgetting map[string]*ha.JobState
 	table      lineage.Table
-	queue      []*change // changes that are waiting to be decided
-	writing    *change
+	queue      *lineage.Queue
+	writing    lineage.Change  // the last one that queue has returned
+	scheduling map[string]bool // by lineage
 	upgrading  map[string]bool // by lineage
 }
 
@@ -48,8 +49,9 @@ func (w *world) lead() {
 	l := &leader{
 		world: w, epoch: uint64(w.ids), masters: map[string]*master{}, ended: map[job.ID]*ha.JobState{},
 		forgetting: map[string]*ha.JobState{},
-		table:      lineage.Table{}, upgrading: map[string]bool{},
+		table:      lineage.Table{}, upgrading: map[string]bool{}, scheduling: map[string]bool{},
 	}
+	l.queue = lineage.NewQueue(l.table, maps.Clone(w.retired))
 	w.leader = l
 	l.run(func() {
 		l.claimLocation()
@@ -87,16 +89,9 @@ func (l *leader) soon(f func()) { l.after(&l.process, l.latency(), f) }
 
 func (l *leader) loadLineages(all []*ha.JobState) {
 	for _, x := range values(l.lineages) {
-		id := x.Id
-		for _, j := range x.Jobs {
-			if x != nil && l.jobs[j] == nil {
-				x = lineage.Without(x, j)
-			}
-		}
-		if l.table[id] = x; x == nil {
-			l.retire(id)
-			delete(l.table, id)
-			delete(l.lineages, id)
+		if c, deletes := l.queue.Load(x, func(id string) bool { return l.jobs[id] != nil }); deletes {
+			l.putLineage(c)
+			l.queue.Apply(c)
 		}
 	}
 	if l.release {
@@ -114,63 +109,82 @@ func (l *leader) loadLineages(all []*ha.JobState) {
 
 // change is one transaction on a lineage.
 type change struct {
-	lineage *metapb.Lineage
-	job     *metapb.JobRecord
-	delete  string
-	intent  intent
+	lineage.Change
+	intent intent
 }
 
 // changeLineage waits until all earlier changes are persisted, calls decide, and persists the
 // resulting change. If first is set, the change goes to the front of the queue.
-func (l *leader) changeLineage(first bool, decide func(*change) error) error {
-	c := &change{}
+func (l *leader) changeLineage(first bool, decide func(*change) error) (err error) {
+	var c change
+	var decided, done bool
+	add := l.queue.Add
 	if first {
-		l.queue = slices.Insert(l.queue, 0, c)
-	} else {
-		l.queue = append(l.queue, c)
+		add = l.queue.AddFirst
 	}
-	l.until(func() bool { return l.writing == nil && l.queue[0] == c })
-	l.queue = l.queue[1:]
-	if err := decide(c); err != nil || c.lineage == nil && c.job == nil && c.delete == "" {
-		return err
-	}
-	l.writing = c
-	defer func() { l.writing = nil }()
-	if l.lag(); c.job != nil && l.accepted[c.job.JobId] != ha.NotAccepted {
-		return errConflict
-	}
-	put := func(into map[string]*metapb.Lineage) {
-		if delete(into, c.delete); c.lineage != nil {
-			into[c.lineage.Id] = c.lineage
+	add(func() (lineage.Change, error) {
+		decided = true
+		err := decide(&c)
+		return c.Change, err
+	}, func(outcome error) {
+		done = true
+		err = outcome
+	})
+	l.until(func() bool {
+		if !decided {
+			l.nextChange()
 		}
+		return decided
+	})
+	if !done {
+		l.queue.Done(l.persistChange(l.writing, c.intent))
 	}
-	if c.job != nil {
-		l.accepted[c.job.JobId], l.jobs[c.job.JobId] = ha.Accepted, &ha.JobState{ID: job.ID(c.job.JobId), Record: c.job}
-		l.started(c.job, c.intent)
-		l.checkAnnounced(c.job, c.intent)
+	return err
+}
+
+func (l *leader) nextChange() {
+	if c, write := l.queue.Next(); write {
+		l.writing = c
 	}
-	l.checkLineage(l.lineages[c.lineage.GetId()], c.lineage)
-	l.retire(c.delete)
-	put(l.lineages)
+}
+
+func (l *leader) persistChange(c lineage.Change, in intent) error {
 	l.lag()
-	if put(l.table); c.job != nil {
-		l.startMaster(&ha.JobState{ID: job.ID(c.job.JobId), Record: c.job})
+	if rec := c.Job; rec != nil {
+		if l.accepted[rec.JobId] != ha.NotAccepted {
+			return errConflict
+		}
+		l.accepted[rec.JobId] = ha.Accepted
+		l.jobs[rec.JobId] = &ha.JobState{ID: job.ID(rec.JobId), Record: rec}
+		l.started(rec, in)
+		l.checkAnnounced(rec, in)
 	}
-	l.resume(c.lineage.GetId())
+	l.checkLineage(l.lineages[c.Lineage.GetId()], c.Lineage)
+	l.putLineage(c)
+	l.lag()
+	l.queue.Apply(c)
+	if c.Job != nil {
+		l.startMaster(&ha.JobState{ID: job.ID(c.Job.JobId), Record: c.Job})
+	}
+	l.resume(c.Lineage.GetId())
 	return nil
 }
+
+// putLineage applies c to the lineages in the HA store.
+func (w *world) putLineage(c lineage.Change) { lineage.NewQueue(w.lineages, w.retired).Apply(c) }
 
 func (l *leader) resume(id string) {
 	if u := lineage.InProgress(l.table[id]); u != nil && !l.upgrading[id] {
 		l.startUpgrade(id, u)
 	}
+	l.runSchedule(id)
 	withEnds := func() *metapb.Lineage {
-		return lineage.WithEnds(l.table[id], func(id string) *ha.JobState { return l.ended[job.ID(id)] }, sinkPlanOf)
+		return lineage.WithEnds(l.table[id], func(id string) *ha.JobState { return l.ended[job.ID(id)] }, planOf)
 	}
 	if withEnds() != nil {
 		l.run(func() {
 			_ = l.changeLineage(true, func(c *change) error { // it can't fail
-				c.lineage = withEnds()
+				c.Lineage = withEnds()
 				return nil
 			})
 			l.forgetOld()
@@ -225,6 +239,7 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 	if l.release {
 		return l.submitAsReleased(rec, from, in)
 	}
+	l.chooseLoss(rec)
 	var a lineage.Admission
 	err := l.changeLineage(false, func(*change) (err error) {
 		a, err = l.table.Admit(r, l.ended)
@@ -233,86 +248,35 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 	if err != nil || a.Existing != "" {
 		return err
 	}
-	if from.Path != "" {
-		from.Path = l.resolve(from.Path)
-		defer l.hold(rec.JobId, from.Path)()
-		if err := l.startFrom(from, rec); err != nil {
-			return err
+	s := newStart(lineage.Facts{Record: rec, Request: &r, After: r.After, WithoutState: r.Chosen && from.Path == ""})
+	err = l.holdOrigin(s, from)
+	defer s.release()
+	if err != nil {
+		return err
+	}
+	if s.WithoutState {
+		s.Replaces = l.status(r.After)
+		if s.Replaces == nil {
+			return errNotFound
 		}
+		l.readLastState(s)
+	}
+	if v, err := l.decide(s); err != nil || v.Existing != "" {
+		return err
 	}
 	if l.lag(); l.faulty && l.chance(0.03) {
 		return errUnavailable // the client has disconnected
 	}
 	in.since = l.now
-	seen := l.activeStates()
-	return l.changeLineage(false, func(c *change) (err error) {
-		if !known() {
-			a, err = l.table.Admit(r, l.ended)
-			if c.lineage, c.job, c.intent = a.Lineage, a.Record, in; c.job != nil {
-				c.job.RepeatWarning = l.repeats(c.job, l.table.Continued(r), seen)
-			}
+	s.seen = l.activeStates()
+	return l.changeLineage(false, func(c *change) error {
+		if known() {
+			return nil
 		}
+		v, err := l.decide(s)
+		*c = change{lineage.Change{Lineage: v.Lineage, Job: v.Record}, in}
 		return err
 	})
-}
-
-// restore models Submissions.Restore: it checks that the job can start from a snapshot, and records
-// the snapshot in rec.
-func (l *leader) restore(from api.Restore, rec *metapb.JobRecord) (*snapshot, error) {
-	l.lag()
-	s, err := l.open(from.Path)
-	if err != nil {
-		return nil, err
-	}
-	if (s.by.program == incompatible) != (string(rec.BinarySha256) == incompatible) {
-		return nil, api.NewError(api.ErrIncompatible, "SNAPSHOT_INCOMPATIBLE", "the program does not take the state")
-	}
-	mode := "RESTORE_MODE_" + cmp.Or(from.Mode, api.RestoreNoClaim)
-	rec.RestoreMode = metapb.RestoreMode(metapb.RestoreMode_value[mode])
-	if rec.RestoreFrom = from.Path; !l.release {
-		l.source(s, from.Path).SetAsOrigin(rec)
-	}
-	return s, nil
-}
-
-// startFrom is like restore, but also checks who owns the snapshot, and pins a checkpoint of a
-// running job.
-func (l *leader) startFrom(from api.Restore, rec *metapb.JobRecord) error {
-	s, err := l.restore(from, rec)
-	if err != nil {
-		return err
-	}
-	if l.resolve(from.Path) != from.Path {
-		return errUnavailable
-	}
-	users, _ := l.snapshotUsers()
-	l.limitClaim(s, rec)
-	store, owner := &view{leader: l}, ""
-	if !s.savepoint {
-		owner = users.Owner(store, from.Path)
-	}
-	if owner != "" {
-		if _, err := l.awaitEnded(owner); err == nil {
-			owner = ""
-		}
-	}
-	if _, err := l.open(from.Path); owner == "" && !s.savepoint && err != nil {
-		return err
-	}
-	others := slices.ContainsFunc(users.StartedFrom(store, from.Path), func(o *metapb.JobRecord) bool {
-		return o.JobId != rec.JobId && !o.SourceReleased
-	})
-	switch m := l.masters[owner]; {
-	case owner != "" && (m == nil || rec.RestoreMode != metapb.RestoreMode_RESTORE_MODE_NO_CLAIM),
-		others && rec.RestoreMode == claim:
-		return errInUse
-	case owner != "":
-		err = m.pin(s.metadata.CheckpointId, rec.JobId)
-	}
-	if err == nil && !l.whole(s, from.Path) {
-		return errDamaged
-	}
-	return err
 }
 
 // startRequest models api.StartRequest.
@@ -337,7 +301,7 @@ func (l *leader) startAgain(old string, r startRequest) error {
 		from = l.orEqualCheckpoint(last, from)
 		in.after, from.Mode = old, cmp.Or(r.from.Mode, from.Mode)
 	}
-	request.Snapshot, request.Finished = from.Path, from.Path == "" && last.Result.State == api.StateFinished
+	request.From(last, from.Path)
 	request.Record = l.successorOf(last.Record, r.id, r.program)
 	l.lag()
 	return l.submit(request, from, in)
@@ -352,7 +316,7 @@ func (l *leader) uninstall(name string) error {
 		if l.table[id] == nil {
 			return errNotFound
 		}
-		c.lineage, err = lineage.Uninstalled(l.table[id], nil)
+		c.Lineage, err = lineage.Uninstalled(l.table[id], nil)
 		return err
 	})
 }
@@ -368,18 +332,12 @@ func (l *leader) forgetOld() {
 		if l.dead || i < l.history && s.Result.EndedAtMs >= l.expired || l.table.Held(s) {
 			continue
 		}
-		if l.release || !l.keeps(id) && users.Settled(withFolder(s)) {
+		if l.release || !l.queue.Keeps(id) && users.Settled(withFolder(s)) {
 			delete(l.ended, s.ID)
 			l.forgetting[id] = s
 			l.run(func() { l.forget(id) })
 		}
 	}
-}
-
-func (l *leader) keeps(id string) bool {
-	c := l.writing
-	return lineage.Keeps(l.table.Of(id), id) ||
-		c != nil && slices.Contains(c.lineage.GetJobs(), id) && lineage.Keeps(c.lineage, id)
 }
 
 // forget deletes a job's metadata in one transaction, as ha.Jobs.Forget does if it has few keys.
@@ -396,11 +354,7 @@ func (l *leader) forget(id string) {
 	l.lag()
 	delete(l.forgetting, id)
 	_ = l.changeLineage(false, func(c *change) error { // it can't fail
-		if x := l.table.Of(id); x != nil {
-			if c.lineage = lineage.Without(x, id); c.lineage == nil {
-				c.delete = x.Id
-			}
-		}
+		c.Change = l.table.Forget(id)
 		return nil
 	})
 	l.collect()

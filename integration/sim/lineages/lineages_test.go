@@ -3,6 +3,8 @@ package lineages
 import (
 	"flag"
 	"testing"
+
+	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
 var seeds = flag.Uint64("seeds", 600, "number of seeds that TestSeeds runs")
@@ -20,6 +22,7 @@ func TestSeeds(t *testing.T) {
 		"rescaled-checkpoints", "commits-with-deletions", "announced-repeats", "silent-continuations",
 		"drills", "torn-copies", "moves", "interrupted-moves", "neighbours", "travels-in-upgrades", "travels-in-deletions",
 		"releases", "kept-for-others", "limited-claims", "dropped-folders", "claims-from-outside", "inherited-files",
+		"expired-savepoints", lineage.ResultsWaiting, lineage.DeletesLost,
 	}
 	if n := sum.Counts["recoveries"]; n < sum.Seeds/200 {
 		t.Errorf("only %d recoveries from an older snapshot in %d seeds", n, sum.Seeds)

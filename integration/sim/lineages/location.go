@@ -78,14 +78,6 @@ func (l *leader) ownerOf(at, id string) retention.Owner {
 	return retention.OwnerOf(l.accepted[retention.Snapshot{ID: id}.Job()], l.inside(at))
 }
 
-// limitClaim changes the restore mode of rec from CLAIM to NO_CLAIM if another cluster may need s.
-func (l *leader) limitClaim(s *snapshot, rec *metapb.JobRecord) {
-	if rec.RestoreMode == claim && l.ownerOf(rec.RestoreFrom, s.id) == retention.Original {
-		rec.RestoreMode = metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
-		l.Counts["limited-claims"]++
-	}
-}
-
 // successorOf returns the JobRecord of a job that continues before. If program is set, the job runs
 // that program and has no install revision.
 func (l *leader) successorOf(before *metapb.JobRecord, id, program string) *metapb.JobRecord {

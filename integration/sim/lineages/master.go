@@ -43,6 +43,7 @@ type master struct {
 	cuts                   map[stream.CheckpointID]*cut
 	worker                 uint64 // id of the job's worker, or 0
 	task                   *subtask
+	lostDeletes            []string // for the result
 
 	// For the oracle.
 	failures int
@@ -169,7 +170,14 @@ func (m *master) apply(f jobcore.Effect) {
 	case operations.Respond:
 		m.responses[f.Request](f.Problem)
 	case operations.Copy:
-		m.run(func() { m.feed(operations.Copied{Trigger: f.Trigger, Problem: m.copy(f.From, f.To)}) })
+		m.run(func() {
+			e := operations.Copied{Trigger: f.Trigger, Problem: m.copy(f.From, f.To)}
+			if s := m.snapshots[f.To]; s != nil && f.Identify {
+				e.ID = s.id
+				m.scheduled[f.Trigger].written = true
+			}
+			m.feed(e)
+		})
 	case operations.PersistEnd:
 		m.statistics.SavepointEnded(f.Operation)
 	case operations.RescaleNow:

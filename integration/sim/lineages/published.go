@@ -4,60 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 )
-
-// sinkPlan shows package lineage the transactional sink that is part of the only operator of plan.
-var sinkPlan = &metapb.Plan{Operators: []*metapb.Operator{
-	{Uid: "sink", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true},
-}}
-
-func sinkPlanOf(*metapb.JobRecord) *metapb.Plan { return sinkPlan }
-
-// retire persists what remains of a lineage that is about to be deleted.
-func (w *world) retire(id string) {
-	if x, _ := w.retired.Retire(w.lineages[id]); x != nil { // a run has too few lineages to evict one
-		w.retired[id] = x
-	}
-}
-
-func (l *leader) activeStates() (all []*ha.JobState) {
-	for _, id := range keys(l.masters) {
-		all = append(all, l.status(id))
-	}
-	return all
-}
-
-// repeats models Dispatcher.repeats.
-func (l *leader) repeats(rec *metapb.JobRecord, continued *metapb.Lineage, seen []*ha.JobState) string {
-	c := lineage.Cluster{Lineages: l.table, Retired: l.retired, Plan: sinkPlanOf}
-	c.State = func(id string) *ha.JobState {
-		m := l.masters[id]
-		if m == nil {
-			return l.ended[job.ID(id)]
-		}
-		if i := slices.IndexFunc(seen, func(s *ha.JobState) bool { return s != nil && s.ID == job.ID(id) }); i >= 0 {
-			return seen[i]
-		}
-		return &ha.JobState{ID: job.ID(id), Record: m.core.Record()}
-	}
-	warning, _ := c.Repeats(rec, sinkPlan, continued)
-	return warning
-}
-
-// orEqualCheckpoint replaces a savepoint of the job s that is gone with the equal checkpoint.
-func (l *leader) orEqualCheckpoint(s *ha.JobState, from api.Restore) api.Restore {
-	if equal := lineage.EqualCheckpoint(s, from.Path); equal != "" {
-		if s, err := l.open(from.Path); err != nil || !l.whole(s, from.Path) {
-			from.Path = equal
-		}
-	}
-	return from
-}
 
 // follows reports whether c is earlier, or was computed from it. Each cut follows nil.
 func (c *cut) follows(earlier *cut) bool {
@@ -85,8 +33,9 @@ func (w *world) checkAnnounced(rec *metapb.JobRecord, in intent) {
 	if f.origin != nil {
 		from = f.origin.cut
 	}
-	var repeated *cut // a published result that the job would publish again
-	possible := false // a job has published, or may publish, a result that the state does not cover
+	var repeated *cut     // a published result that the job would publish again
+	news := false         // one of the jobs in possible has not been announced before
+	var possible []string // the jobs that have published, or may publish, a result that the state does not cover
 	for _, other := range values(w.facts) {
 		if other == f || other.output == nil {
 			continue
@@ -108,14 +57,19 @@ func (w *world) checkAnnounced(rec *metapb.JobRecord, in intent) {
 		old := in.after != "" && from != nil && from.by.id == in.after && !replaced && other.branchedAt(from).Milliseconds() < f.origin.metadata.TriggeredAtMs
 		// The leader may have seen a job running that has ended since.
 		s := w.jobs[other.id]
-		runs := s != nil && s.Result == nil || !replaced && (w.leader.masters[other.id] != nil || other.endedAt >= in.since)
-		possible = possible || other.held || !old && (len(uncovered) > 0 || runs)
+		beside := !replaced || in.start && in.after == ""
+		runs := s != nil && s.Result == nil || beside && (w.leader.masters[other.id] != nil || other.endedAt >= in.since)
+		if other.held || len(uncovered) > 0 || runs {
+			news = news || other.held || !old
+			possible = append(possible, other.id)
+		}
 	}
+	wrong := slices.ContainsFunc(rec.RepeatedJobs, func(id string) bool { return !slices.Contains(possible, id) })
 	switch warned := rec.RepeatWarning != ""; {
 	case repeated != nil && !warned:
 		w.fail("I57", "%s repeats record %d of %s without a warning", f.id, repeated.position, repeated.by.id)
-	case warned && !possible:
-		w.fail("I57", "%s repeats nothing, and is told: %s", f.id, rec.RepeatWarning)
+	case wrong && w.traceable(from, nil), warned && !news:
+		w.fail("I57", "%s may repeat only %v, and is told: %s", f.id, possible, rec.RepeatWarning)
 	case repeated != nil:
 		w.Counts["announced-repeats"]++
 	case !warned && from != nil:

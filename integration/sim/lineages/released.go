@@ -1,6 +1,7 @@
 package lineages
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,13 +16,13 @@ import (
 // snapshot ids. The simulated users avoid that release's known bugs, so it leaves consistent state.
 
 func (l *leader) submitAsReleased(rec *metapb.JobRecord, from api.Restore, in intent) error {
-	if from.Path != "" {
-		if _, err := l.restore(from, rec); err != nil {
-			return err
-		}
+	s := newStart(lineage.Facts{Record: rec})
+	err := l.compare(s, from)
+	if err != nil || s.Snapshot.Incompatible != nil {
+		return cmp.Or(err, s.Snapshot.Incompatible)
 	}
 	return l.changeLineage(false, func(c *change) error {
-		c.job, c.intent = rec, in
+		*c = change{lineage.Change{Job: s.Record}, in}
 		return nil
 	})
 }

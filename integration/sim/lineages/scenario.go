@@ -90,6 +90,8 @@ func (w *world) fault() {
 				w.Counts["outages"]++
 			}
 		})
+	case n < 7 && w.losses:
+		w.loseDeletes(w.someJob(true))
 	}
 }
 

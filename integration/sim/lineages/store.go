@@ -41,9 +41,10 @@ type store struct {
 	target    string               // the target of link
 
 	// For the oracle.
-	owners    map[string]int // the number of the site that each folder belongs to
-	deletedBy map[file]int   // the site that has deleted an object; a _metadata has no Name
-	changed   bool           // since the last check
+	owners    map[string]int                 // the number of the site that each folder belongs to
+	deletedBy map[file]int                   // the site that has deleted an object; a _metadata has no Name
+	scheduled map[string]*scheduledSavepoint // by trigger id
+	changed   bool                           // since the last check
 }
 
 // snapshot models a snapshot's _metadata file, or the _deleting file that it is renamed to when its

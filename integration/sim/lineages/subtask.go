@@ -38,6 +38,7 @@ type cut struct {
 	files     []file // the job's own files have no Folder
 	last      bool   // the input has ended
 	published bool
+	waits     bool // results wait in the second sink
 	neverFull bool // it is taken for a savepoint or at the job's end
 }
 
@@ -110,7 +111,7 @@ func (t *subtask) report(newEvent func(job.Execution) jobcore.Event) {
 
 func (t *subtask) reportStatus(state execgraph.ExecutionState, failure string) {
 	for _, x := range t.executions {
-		t.feed(execgraph.Status{Execution: x, TaskManager: taskManager, State: state, Failure: failure})
+		t.feed(execgraph.Status{Execution: x, TaskManager: taskManager, State: state, Failure: failure, Fatal: t.lostDeletes != nil})
 	}
 }
 
@@ -154,6 +155,7 @@ func (t *subtask) barrier(b stream.Barrier) {
 		neverFull: b.Kind != stream.CheckpointBarrier && b.Kind != stream.FullBarrier,
 		last:      b.Kind == stream.TerminalBarrier && t.facts.output.ends,
 	}
+	t.newest.waits = t.losses && t.facts.program != bare && b.Kind != stream.TerminalBarrier && b.Kind != stream.StopBarrier
 	t.cuts[b.ID] = t.newest
 	runs := runsOf(t.runs)
 	t.report(func(x job.Execution) jobcore.Event {

@@ -3,8 +3,6 @@ package lineages
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
@@ -72,11 +70,12 @@ func (l *leader) beginUpgrade(id string, r upgradeRequest) error {
 	if r.mode != "" || r.outside {
 		l.setDir(u.Record, r.outside)
 	}
+	l.chooseLoss(u.Record)
 	l.sleep(l.upTo(300 * time.Millisecond)) // the time that the program takes to build its plan
 	return l.changeLineage(false, func(c *change) error {
 		begins, err := decide()
 		if begins {
-			c.lineage = lineage.Begin(l.clock(), l.table.Of(id), u, old)
+			c.Lineage = lineage.Begin(l.clock(), l.table.Of(id), u, old)
 		}
 		return err
 	})
@@ -97,7 +96,7 @@ type upgrader struct {
 
 func (l *leader) startUpgrade(id string, u *metapb.Upgrade) {
 	l.upgrading[id] = true
-	l.version++
+	l.interlock.Invalidate()
 	g := &upgrader{leader: l, lineage: id, u: u, unpin: func() {}}
 	l.run(func() {
 		var core lineage.Upgrader
@@ -141,32 +140,9 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 	case lineage.Persist:
 		return g.persist(a.Upgrade, a.Record, nil)
 	case lineage.Start:
-		rec := proto.CloneOf(a.Record)
-		if a.Upgrade.Phase == metapb.Upgrade_PHASE_FAILED {
-			g.dropOutsideFolder(g.u.OldJob, rec)
-		}
-		a.Restore = g.orEqualCheckpoint(g.observed.Old, a.Restore)
-		if a.Restore.Path = g.resolve(a.Restore.Path); a.Restore.Path != "" {
-			if g.u.OldEnded {
-				defer g.hold(rec.JobId, a.Restore.Path)()
-				err = g.startFrom(a.Restore, rec)
-			} else {
-				_, err = g.restore(a.Restore, rec)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if seen := []*ha.JobState{g.observed.Old, g.observed.New}; !rec.Standby {
-			if g.u.OldEnded {
-				seen = append(seen, g.activeStates()...)
-			}
-			rec.RepeatWarning = g.repeats(rec, g.table[g.lineage], seen)
-		}
-		rec.SubmittedAtMs = g.clock().UnixMilli()
-		return g.persist(a.Upgrade, rec, rec)
+		return g.start(a)
 	case lineage.Check:
-		return g.check(a.Record)
+		return g.check(a)
 	case lineage.Wait:
 	default:
 		if m == nil {
@@ -180,7 +156,7 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 		}
 		return m.operate(a.Operation)
 	case lineage.Promote:
-		if _, err := g.restore(a.Restore, proto.CloneOf(m.core.Record())); err != nil {
+		if _, err := g.decideFrom(g.prepare(m.core.Record()), a.Restore); err != nil {
 			return err
 		}
 		return m.promote(a.Restore.Path)
@@ -202,7 +178,7 @@ func (g *upgrader) persist(u *metapb.Upgrade, newest, accept *metapb.JobRecord) 
 		g.putRetention(e)
 	}
 	err := g.changeLineage(false, func(c *change) error {
-		c.lineage, c.job, c.intent = lineage.Advanced(g.table[g.lineage], u, newest), accept, g.intentOf(u, accept)
+		c.Lineage, c.Job, c.intent = lineage.Advanced(g.table[g.lineage], u, newest), accept, g.intentOf(u, accept)
 		c.intent.since = g.since
 		return nil
 	})
@@ -215,9 +191,57 @@ func (g *upgrader) persist(u *metapb.Upgrade, newest, accept *metapb.JobRecord) 
 	return err
 }
 
-func (g *upgrader) check(next *metapb.JobRecord) error {
-	if g.u.WithoutState {
-		return nil
+func (g *upgrader) prepare(rec *metapb.JobRecord) *start {
+	s := newStart(g.observed.Facts(g.u, rec, planOf(rec)))
+	s.seen = []*ha.JobState{g.observed.Old, g.observed.New}
+	return s
+}
+
+func (g *upgrader) decideFrom(s *start, from api.Restore) (lineage.Verdict, error) {
+	gather := g.compare
+	if g.u.OldEnded {
+		gather = g.holdOrigin
+	}
+	if err := gather(s, from); err != nil {
+		return lineage.Verdict{}, err
+	}
+	if s.WithoutState {
+		g.readLastState(s)
+	}
+	v, err := g.decide(s)
+	if err != nil || !g.u.OldEnded {
+		return v, err
+	}
+	s.seen = append(s.seen, g.activeStates()...)
+	return g.decide(s)
+}
+
+func (g *upgrader) start(a lineage.Action) error {
+	s := g.prepare(a.Record)
+	rec := s.Record
+	if a.Upgrade.Phase == metapb.Upgrade_PHASE_FAILED {
+		g.dropOutsideFolder(g.u.OldJob, rec)
+	}
+	if !rec.Standby {
+		from := g.orEqualCheckpoint(g.observed.Old, a.Restore)
+		from.Path = g.resolve(from.Path)
+		v, err := g.decideFrom(s, from)
+		defer s.release()
+		if err != nil {
+			return err
+		}
+		rec = v.Record
+	}
+	rec.SubmittedAtMs = g.clock().UnixMilli()
+	return g.persist(a.Upgrade, rec, rec)
+}
+
+func (g *upgrader) check(a lineage.Action) error {
+	s := g.prepare(a.Record)
+	s.Stops = a.Aligned
+	if s.WithoutState {
+		_, err := g.decideFrom(s, api.Restore{})
+		return err
 	}
 	last, unpin, err := g.pinNewest(g.u.OldJob)
 	defer unpin()
@@ -226,7 +250,7 @@ func (g *upgrader) check(next *metapb.JobRecord) error {
 	}
 	from, err := lineage.LastState(last)
 	if err == nil && from.Path != "" {
-		_, err = g.restore(g.orEqualCheckpoint(last, from), proto.CloneOf(next))
+		_, err = g.decideFrom(s, g.orEqualCheckpoint(last, from))
 	}
 	return err
 }

@@ -33,6 +33,8 @@ type settings struct {
 	history     int     // ended jobs that the job history keeps
 	restarts    int     // number of restarts after which a job fails permanently
 	timeout     time.Duration
+	savepoints  lineage.Policy // of all jobs
+	losses      bool           // see losses.go
 }
 
 // simulation is the state of one run, which its clusters share.
@@ -92,6 +94,7 @@ func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 		now: time.Second, routines: map[*routine]bool{},
 		store: store{
 			snapshots: map[string]*snapshot{}, files: map[file]bool{}, owners: map[string]int{}, deletedBy: map[file]int{},
+			scheduled: map[string]*scheduledSavepoint{},
 		},
 	}
 	w := sim.newCluster(site{}, settings{})
@@ -108,6 +111,10 @@ func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 		timeout: pick(w, 2*time.Second, 12*time.Second), outside: pick(w, 0, 0.15, 0.15, 0.7),
 	}
 	w.release = w.chance(0.25)
+	if seed%2 == 1 { // the other seeds have fewer refusals, and so longer lineages
+		w.losses = true
+		w.savepoints = lineage.Policy{Interval: pick(w, 0, 2*time.Second, 6*time.Second), Keep: pick(w, 1, 2)}
+	}
 	w.log("settings: %+v", w.settings)
 	defer func() {
 		if p := recover(); p != nil {

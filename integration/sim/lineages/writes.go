@@ -61,12 +61,14 @@ func (m *master) persist(w jobcore.Write) {
 		m.write(func(s *ha.JobState) bool { return v.Pointer == nil || indexOf(s, v.Pointer) >= 0 },
 			func(s *ha.JobState) { m.endOperation(s, v) }, written)
 	case *metapb.JobResult:
+		v.LostDeletes = m.lostDeletes
 		stats := m.statistics.Statistics(nil)
 		if m.core.Committing() {
 			stats = nil
 		}
 		m.write(active, func(s *ha.JobState) {
 			m.log("%s is %s, retain=%v", m.id, v.State, v.Retain)
+			m.facts.lostDeletes = v.LostDeletes != nil
 			s.Result, s.Statistics, s.Intent = v, cmp.Or(stats, s.Statistics), nil
 		}, func(err error) {
 			m.state.Statistics = cmp.Or(stats, m.state.Statistics)
@@ -97,6 +99,9 @@ func (m *master) endOperation(s *ha.JobState, e ha.OperationEnd) {
 	m.log("%s: %s %s is %v %s%s", m.id, operations.Name(o.Kind), o.TriggerId, o.State, o.Location, o.Failure)
 	if putOperation(s, o, e.Forget...); e.Pointer != nil {
 		s.Pointers[indexOf(s, e.Pointer)] = e.Pointer
+	}
+	if o.Scheduled && o.State == metapb.Operation_STATE_COMPLETED {
+		m.scheduled[o.TriggerId].completedBy = m.number
 	}
 	s.Intent = cmp.Or(e.Intent, s.Intent)
 	m.putRecord(s, cmp.Or(e.Record, s.Record))

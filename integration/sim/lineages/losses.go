@@ -1,0 +1,124 @@
+package lineages
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/lineage"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// This file has the two losses that a start is refused for, and the oracle's checks of them. With
+// settings.losses, a program keeps results in a second sink until it is stopped, and a
+// source may find that it has lost deletes.
+
+// bare is the program that lacks the second sink. It is started with -n.
+const bare = "v2"
+
+// fullPlan and barePlan show package lineage the parts of the only operator of plan.
+var (
+	fullPlan = &metapb.Plan{Operators: []*metapb.Operator{
+		plan.Operators[0],
+		{Uid: "sink", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true},
+		{Uid: "roll", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true, States: []*metapb.State{{Name: "open"}}},
+	}}
+	barePlan = &metapb.Plan{Operators: fullPlan.Operators[:2]}
+)
+
+func planOf(rec *metapb.JobRecord) *metapb.Plan {
+	if string(rec.BinarySha256) == bare {
+		return barePlan
+	}
+	return fullPlan
+}
+
+// sinkMetadata returns the metadata of s with the state of the second sink.
+func (s *snapshot) sinkMetadata() *metapb.CheckpointMetadata {
+	m := &metapb.CheckpointMetadata{JobId: s.metadata.JobId, CheckpointId: s.metadata.CheckpointId}
+	if s.waits {
+		open := &metapb.OperatorState{Name: "open", Mark: metapb.OperatorState_MARK_RESULTS, Entries: [][]byte{nil}, PublishedBy: []uint64{0}}
+		m.Operators = []*metapb.OperatorSnapshot{
+			{Uid: "roll", Subtasks: []*metapb.SubtaskSnapshot{{OperatorStates: []*metapb.OperatorState{open}}}},
+		}
+	}
+	return m
+}
+
+// chooseLoss lets the user accept losses for the job rec: now and then, and always at the end of a run.
+func (w *world) chooseLoss(rec *metapb.JobRecord) {
+	rec.Config = without(rec.Config, config.AcceptLoss.Key)
+	if w.losses && (!w.faulty || w.chance(0.4)) {
+		rec.Config = append(rec.Config, &metapb.Setting{Key: config.AcceptLoss.Key, Value: "true"})
+	}
+}
+
+// loseDeletes makes the source of a job fail for good, because it has lost deletes.
+func (w *world) loseDeletes(id string) {
+	if l := w.leader; !l.dead && l.runs(id) {
+		m := l.masters[id]
+		m.lostDeletes = []string{"source"}
+		m.facts.disturbed = true
+		m.task.end(execgraph.TaskFailed, "the source may have lost deletes")
+	}
+}
+
+// checkLosses checks that a certain loss is refused, or accepted with a warning, and that no start is
+// told of a loss that it does not have (I57).
+func (l *leader) checkLosses(s *start, v lineage.Verdict, err error) {
+	id := s.Record.JobId
+	check := func(code, phrase string, certain, possible bool) {
+		e, refused := errors.AsType[*api.Error](err)
+		refused = refused && e.Code == code
+		warned := slices.ContainsFunc(v.Warnings, func(w string) bool { return strings.Contains(w, phrase) })
+		accepts := settingOf(s.Record, config.AcceptLoss) == "true"
+		switch {
+		case (refused || warned) && !possible, refused && accepts:
+			l.fail("I57", "%s is wrongly told of %s: %v %q", id, code, err, v.Warnings)
+		case certain && v.Record != nil && !(accepts && warned):
+			l.fail("I57", "%s starts despite %s, and is told %q", id, code, v.Warnings)
+		case refused:
+			l.Counts[code]++
+		}
+	}
+	certain, possible := l.dropsResults(s)
+	check(lineage.ResultsWaiting, `sink "roll"`, certain, possible)
+	certain, possible = l.missesDeletes(s)
+	check(lineage.DeletesLost, "lost deletes", certain, possible)
+}
+
+// dropsResults reports whether the start loses results that wait in the second sink.
+func (l *leader) dropsResults(s *start) (certain, possible bool) {
+	if s.read == nil || !s.read.waits || s.Stops || !s.WithoutState && string(s.Record.BinarySha256) != bare {
+		return false, false
+	}
+	if s.Replaces != nil { // a bare job has given them up at its own start
+		return string(s.Replaces.Record.BinarySha256) != bare, true
+	}
+	owner := l.ended[job.ID(s.read.by.id)]
+	finished := owner != nil && owner.Result.State == api.StateFinished
+	return owner != nil && !finished, !finished
+}
+
+// missesDeletes reports whether the job starts from a state that has led to lost deletes.
+func (l *leader) missesDeletes(s *start) (certain, possible bool) {
+	if s.read == nil || s.WithoutState {
+		return false, false
+	}
+	from := s.read.cut
+	for _, f := range values(l.facts) {
+		if !f.lostDeletes {
+			continue
+		}
+		leads := f.id == from.by.id || f.origin != nil && f.origin.follows(from)
+		known := l.masters[f.id] == nil && (f.id == from.by.id || leads && !f.released && l.traceable(f.origin.cut, from))
+		certain = certain || known
+		// A checkpoint that was never completed leads nowhere, but the cluster can't tell.
+		possible = possible || leads || !slices.Contains(from.by.cuts, from)
+	}
+	return certain, possible
+}
