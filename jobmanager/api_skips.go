@@ -2,6 +2,7 @@ package jobmanager
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -89,14 +90,21 @@ func (a API) skipsOfJob(ctx context.Context, id job.ID) (_ *jobmaster.Skips, fol
 	return f.skips, f.skips.Folder(settings.CheckpointDir), err
 }
 
-// Poison implements rest.Cluster. It returns nil if no record is named.
+// Poison implements rest.Cluster. It returns nil if no record is named. If a start of a failed job
+// would not name one either, it returns an error whose hint is the reason.
 func (a API) Poison(ctx context.Context, id job.ID) (*api.PoisonRecord, error) {
 	p, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (*metapb.Poison, error) { return m.Poison(ctx) })
 	if err != nil {
 		return nil, apiError(err)
 	}
 	if f.ended != nil {
-		if p = f.skips.Named(f.ended); f.view.Poison == nil || f.view.Poison.Advice == nil {
+		p = f.skips.Named(f.ended)
+		if p == nil && f.ended.Replays() && f.ended.Result.State == api.StateFailed {
+			if why := a.whyNoSearch(ctx, f.ended); why != "" {
+				return nil, api.NewError(api.ErrNotFound, "NO_POISON_RECORD", fmt.Sprintf("job %s is not known to fail at a record", id), why)
+			}
+		}
+		if f.view.Poison == nil || f.view.Poison.Advice == nil {
 			return diagnosis.View(p, true), nil
 		}
 	}
@@ -172,8 +180,8 @@ func (a API) skipForEnded(ctx context.Context, f jobLookup, r api.SkipRequest, b
 	if named == nil && f.ended.Replays() && f.ended.Result.State == api.StateFailed {
 		return nil, api.NewError(api.ErrConflict, "NO_POISON_RECORD",
 			fmt.Sprintf("job %s has failed, and names no record that is not skipped yet", id),
-			advice.Describe(string(id)).For("if a source can't read its input, no skip helps; the failure says what to correct").String(),
-			fmt.Sprintf("if an operator has failed, Weir looks for the record when you %v", advice.StartAgain(string(id))))
+			advice.Describe(string(id)).For("to see the failure").String(),
+			cmp.Or(a.whyNoSearch(ctx, f.ended), fmt.Sprintf("Weir looks for the record when you %v", advice.StartAgain(string(id)))))
 	}
 	p, err := diagnosis.MaySkip(string(id), &metapb.Diagnosis{Named: named}, f.ended.Replays(), r.ID)
 	if err != nil {

@@ -110,12 +110,12 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	if d == nil {
 		return c, ErrNotLeader
 	}
-	last, unpin, err := d.pinLatestState(ctx, id)
+	request := requestOf(id, r)
+	last, unpin, err := d.stateToCheck(ctx, request)
 	if err != nil {
 		return c, err
 	}
 	defer unpin()
-	request := requestOf(id, r)
 	if r.Restore, err = a.chooseRestore(ctx, last, r); err != nil {
 		return c, err
 	}
@@ -155,6 +155,18 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 		d.post(func(d *Dispatcher) { d.prefetchBinary(id, p.BinarySHA256) })
 	}
 	return c, err
+}
+
+// stateToCheck returns the state of the job that r continues. If the check needs the job's newest
+// checkpoint, the job keeps that until unpin is called.
+func (d *Dispatcher) stateToCheck(ctx context.Context, r lineage.Request) (_ *ha.JobState, unpin func(), _ error) {
+	id := job.ID(r.After)
+	d.manager.awaitNewest(ctx, func(t lineage.Table) *metapb.Lineage { return t.Of(r.After) })
+	if !r.Chosen {
+		return d.pinLatestState(ctx, id)
+	}
+	s, err := d.status(ctx, id)
+	return s.JobState, func() {}, err
 }
 
 // check decides s, and returns the verdict as the REST API shows it.

@@ -1,6 +1,7 @@
 package jobmanager
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
 // repeatsOf returns the lines that announce repeated results.
@@ -132,4 +134,22 @@ func TestEqualCheckpoint(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestCheckSubmit checks that a dry run has the warning of the start, and starts nothing.
+func TestCheckSubmit(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.upgradable()
+		s := Submission{ID: secondJob, Restore: api.Restore{Path: w.savepoint(w.dir + "/sp")}}
+		s.Plan = must(w.manager.findJob(t.Context(), testJob))(t).master.Plan()
+		w.stop(string(testJob))
+		checked := repeatsOf(must(w.manager.checkSubmit(t.Context(), s, lineage.Request{}))(t).Warnings)
+		if _, err := w.manager.findJob(t.Context(), secondJob); !errors.Is(err, ErrNoJob) {
+			t.Fatalf("the job after the check: %v", err)
+		}
+		said := repeatsOf(must(w.submitJob(secondJob, s.Restore))(t))
+		if checked == "" || !strings.HasPrefix(said, checked) {
+			t.Errorf("the check says %q, and the start %q", checked, said)
+		}
+	})
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/lineage"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
@@ -64,4 +66,32 @@ func (a API) checkHint(ctx context.Context, lines []string, start advice.Hint, i
 		}
 	}
 	return checked
+}
+
+// whyNoSearch returns why a start of the failed job s would not find a poison record, or "".
+func (a API) whyNoSearch(ctx context.Context, s *ha.JobState) string {
+	if !diagnosis.MayFind(s.Diagnosis) || failedInCommit(s) {
+		return "no skip helps, because a replay can't trace the failure to a record: the failure says what to correct"
+	}
+	c, err := a.checkStart(ctx, s.ID, api.StartRequest{})
+	if len(c.Problems) > 0 {
+		err = errors.New(c.Problems[0])
+	}
+	if err != nil {
+		return "the job can't be started again to look for a record: " + err.Error()
+	}
+	return ""
+}
+
+// failedInCommit reports whether the job has failed in a sink that has not committed the newest
+// checkpoint. The next job commits the same results before it reads a record.
+func failedInCommit(s *ha.JobState) bool {
+	newest := s.Record.RestorePoint.GetCheckpointId()
+	for _, p := range s.Pointers {
+		newest = p.CheckpointId
+	}
+	return slices.ContainsFunc(s.Failures, func(f *metapb.FailureRecord) bool {
+		committed, commits := s.Result.Committed[f.GetUid()]
+		return f.Fatal && commits && committed < newest
+	})
 }

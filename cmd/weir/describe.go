@@ -33,14 +33,16 @@ JOB is a name, an id, or a unique prefix of either.`,
 			}
 			if !cmd.Flags().Changed("checkpoint") {
 				var last *api.Recovery
+				var search string
 				if j.LastFailure != nil && c.output != "json" && c.output != "yaml" {
 					last = lastRecovery(cmd.Context(), cl, j.ID)
+					search = searchLine(cmd.Context(), cl, j)
 				}
 				denied, err := addPoisonData(cmd.Context(), cl, j)
 				if err != nil {
 					return err
 				}
-				return c.describe(j, last, denied)
+				return c.describe(j, last, poisonRows(j, denied, search))
 			}
 			d, err := cl.CheckpointDetails(cmd.Context(), j.ID, checkpoint)
 			if err != nil {
@@ -200,13 +202,13 @@ func recoveryLine(r *api.Recovery) string {
 	return text
 }
 
-// describe prints the job j. last is its most recent recovery, or nil. denied tells that the token
-// may not see the data of a poison record.
-func (c *cli) describe(j *api.Job, last *api.Recovery, denied bool) error {
+// describe prints the job j. last is its most recent recovery, or nil. poison has the rows about
+// poison records.
+func (c *cli) describe(j *api.Job, last *api.Recovery, poison [][]string) error {
 	if done, err := c.printStructured(j, []string{j.ID}); done {
 		return err
 	}
-	c.printTable(append(summaryRows(j, last), poisonRows(j, denied)...))
+	c.printTable(append(summaryRows(j, last), poison...))
 	for i := range j.Waits {
 		if w := &j.Waits[i]; w.Stack != "" {
 			text := fmt.Sprintf("stack of %s[%d] on host %s:\n%s", w.UID, w.Subtask, w.Host, strings.TrimSpace(w.Stack))

@@ -54,9 +54,29 @@ func addPoisonData(ctx context.Context, cl *client.Client, j *api.Job) (denied b
 	return false, nil
 }
 
+// searchLine says how to find the record that a failed job has not named, or why that is not
+// possible. It returns "" for other jobs, and if the cluster does not tell.
+func searchLine(ctx context.Context, cl *client.Client, j *api.Job) string {
+	if j.Poison != nil || j.State != api.StateFailed || j.LastFailure == nil || j.LastFailure.Task == "" {
+		return ""
+	}
+	if strings.HasPrefix(j.WeirVersion, "0.1.") {
+		return fmt.Sprintf("that needs a program that is built again with this release; %v", advice.ReplaceFailing(j.ID))
+	}
+	_, err := cl.Poison(ctx, j.ID)
+	e, ok := errors.AsType[*api.Error](err)
+	if err != nil && !errors.Is(err, api.ErrNotFound) {
+		return ""
+	}
+	if ok && len(e.Hints) > 0 && e.Hints[0] != advice.Describe(j.ID).String() {
+		return printable(e.Hints[0])
+	}
+	return fmt.Sprintf("if an operator has failed, Weir looks for the record when you %v", advice.StartAgain(j.ID))
+}
+
 // poisonRows returns the rows of `weir describe` about poison records. denied tells that the token
-// may not see key and content.
-func poisonRows(j *api.Job, denied bool) (rows [][]string) {
+// may not see key and content. search is the result of searchLine.
+func poisonRows(j *api.Job, denied bool, search string) (rows [][]string) {
 	if p := j.Poison; p != nil {
 		rows = recordRows("poison record", p)
 		if denied {
@@ -73,12 +93,8 @@ func poisonRows(j *api.Job, denied bool) (rows [][]string) {
 		}
 	} else if j.Careful {
 		rows = append(rows, []string{"replay", carefulLine})
-	} else if f := j.LastFailure; j.State == api.StateFailed && f != nil && f.Task != "" {
-		next := fmt.Sprintf("if an operator has failed, Weir looks for the record when you %v", advice.StartAgain(j.ID))
-		if strings.HasPrefix(j.WeirVersion, "0.1.") {
-			next = fmt.Sprintf("that needs a program that is built again with this release; %v", advice.ReplaceFailing(j.ID))
-		}
-		rows = append(rows, []string{"poison record", "none is named; " + next})
+	} else if search != "" {
+		rows = append(rows, []string{"poison record", "none is named; " + search})
 	}
 	if j.Skipped > 0 {
 		rows = append(rows, []string{"skipped", advice.ListSkips(j.ID).For(plural(j.Skipped, "record")).String()})

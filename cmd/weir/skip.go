@@ -150,12 +150,14 @@ func (c *cli) continueAfterSkip(ctx context.Context, cl *client.Client, id strin
 	}
 	submitted, err := cl.Start(ctx, id, api.StartRequest{})
 	if err != nil {
-		hint := advice.StartAgain(id).String()
+		hints := advice.Lines(advice.StartAgain(id))
 		if errors.Is(err, api.ErrDenied) {
-			hint = "with a token that may, " + hint
+			hints[0] = "with a token that may, " + hints[0]
+		} else if errors.Is(err, api.ErrConflict) { // the same start would be refused again
+			hints = advice.Lines(advice.Describe(id))
 		}
 		return "", failure(exitFailed, "NOT_STARTED",
-			fmt.Sprintf("the record is skipped, but job %q is FAILED and was not started again: %v", j.Name, err), hint)
+			fmt.Sprintf("the record is skipped, but job %q is FAILED and was not started again: %v", j.Name, err), hints...)
 	}
 	c.sayStartedFrom(submitted)
 	c.sayAccepted(j.Name, submitted)

@@ -190,7 +190,7 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 	}
 	switch e := status.Error; {
 	case status.Phase == api.UpgradeUnchanged:
-		u.sayNotDone(j, false)
+		u.sayNotDone(ctx, j, false)
 		return status, nil
 	case e != nil && (e.Code == "UPGRADE_FAILED" || e.Code == "NOT_STARTED"):
 		return nil, failure(exitJob, e.Code, e.Error(), e.Hints...)
@@ -204,7 +204,7 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 		return nil, jobError(j)
 	}
 	u.c.say(fmt.Sprintf("upgraded: job %q has the program %s, and is %s", j.Name, u.name, stateLine(j)))
-	u.sayNotDone(j, !doneBefore)
+	u.sayNotDone(ctx, j, !doneBefore)
 	return status, u.printJob(j)
 }
 

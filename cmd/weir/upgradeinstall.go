@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client"
@@ -198,31 +199,57 @@ func (u *upgrade) rescale(ctx context.Context, j *api.Job) error {
 
 // sayNotDone tells the user if -s or --mode stateless has had no effect, and which command has that
 // effect. j is the job that has the program now, and started is set if this command has started it.
-func (u *upgrade) sayNotDone(j *api.Job, started bool) {
+func (u *upgrade) sayNotDone(ctx context.Context, j *api.Job, started bool) {
 	if typed := string(u.first.path); typed != "" {
 		path, err := absoluteFolder(typed)
 		if err != nil {
-			path = typed // the command that is printed reports it
+			path = typed // wayToSnapshot reports the error
 		}
 		if !started || j.StartedFrom == nil || j.StartedFrom.Path != path {
-			var flags []string
-			if u.first.mode != "" {
-				flags = append(flags, "--restore-mode", u.first.mode)
-			}
-			if u.first.allowNonRestored {
-				flags = append(flags, "-n")
-			}
-			for _, pair := range u.first.mapped {
-				flags = append(flags, "--map-uid", pair)
-			}
-			u.c.say(fmt.Sprintf("notice: %s is not used, because -s applies only to a name that is not installed yet; %v",
-				exit.Quote(typed), advice.StartFromSnapshot(j.ID, endingOf(j), path, flags...)))
+			u.c.say(fmt.Sprintf("notice: %s is not used, because -s applies only to a name that is not installed yet; %s",
+				exit.Quote(typed), u.wayToSnapshot(ctx, j)))
 		}
 	}
 	if u.request.Mode == api.ModeStateless && (!started || j.StartedFrom != nil) {
 		u.c.say("notice: the state is not dropped, because --mode stateless applies only to a change of the program, " +
 			"its arguments or its settings; " + advice.StartWithoutState(j.ID, endingOf(j)).String())
 	}
+}
+
+// wayToSnapshot returns the hint that starts the job j from the snapshot of -s, or the reason why
+// that would fail.
+func (u *upgrade) wayToSnapshot(ctx context.Context, j *api.Job) string {
+	const refused = "the job can't be started from it either: "
+	from, err := u.first.request()
+	var check api.StartCheck
+	if err == nil {
+		check, err = u.cl.CheckStart(ctx, j.ID, api.StartRequest{Restore: from})
+	}
+	switch {
+	case err != nil:
+		return refused + firstLine(err.Error())
+	case len(check.Problems) > 0:
+		return refused + firstLine(check.Problems[0])
+	case deletesByItsEnd(j, check.From):
+		return refused + "the snapshot belongs to the running job, which may delete it before it has ended"
+	}
+	var flags []string
+	if u.first.mode != "" {
+		flags = append(flags, "--restore-mode", u.first.mode)
+	}
+	if from.AllowNonRestored {
+		flags = append(flags, "-n")
+	}
+	for _, old := range slices.Sorted(maps.Keys(from.MapUIDs)) {
+		flags = append(flags, "--map-uid", old+"="+from.MapUIDs[old])
+	}
+	return advice.StartFromSnapshot(j.ID, endingOf(j), from.Path, flags...).String()
+}
+
+// deletesByItsEnd reports whether a job runs, and has claimed the snapshot or has it as a checkpoint.
+func deletesByItsEnd(j *api.Job, snapshot string) bool {
+	claimed := j.StartedFrom != nil && j.StartedFrom.Path == snapshot && j.StartedFrom.Mode == api.RestoreClaim
+	return !api.Terminal(j.State) && (claimed || strings.Contains(snapshot, "/"+j.ID+"/chk-"))
 }
 
 // endingOf returns how the job can be ended. A stop needs a folder for its savepoint, and a checkpoint,

@@ -247,6 +247,18 @@ func TestAdviceOnUnchangedInstallations(t *testing.T) {
 	id := a.continues()
 	covered := len(a.times)
 	savepoint := a.Must("savepoint", id).LastLine()
+	gone := a.Must("savepoint", id).LastLine()
+	stale := advicetest.Command(t, a.Must(a.command("upgrade", "--install", "orders", "-s", gone)...).Stderr,
+		advice.StartFromSnapshot(id, advice.ByStop, gone))
+	a.Must("snapshot", "delete", gone, "--yes")
+	if r := a.Shell(stale).Await(); r.Code == 0 || a.RunningJob(t) != id {
+		t.Fatalf("the hint for a savepoint that is gone must leave the job running: %v", r)
+	}
+	for _, path := range []string{gone, a.AwaitJob(id, "has a checkpoint", harness.HasCheckpoint(1)).LastCheckpoint.Path} {
+		if r := a.Must(a.command("upgrade", "--install", "orders", "-s", path)...); !strings.Contains(r.Stderr, "can't be started from it") {
+			t.Errorf("a start from %s is advised: %v", path, r)
+		}
+	}
 	a.follow(a.Must(a.command("upgrade", "--install", "orders", "-s", savepoint)...).Stderr, advice.StartFromSnapshot(id, advice.ByStop, savepoint))
 	id = a.repeatsFrom(covered)
 	a.follow(a.Must(a.command("upgrade", "--install", "orders", "--mode", "stateless")...).Stderr, advice.StartWithoutState(id, advice.ByStop))

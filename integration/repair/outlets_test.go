@@ -81,6 +81,12 @@ func TestHintsOfTables(t *testing.T) {
 	const all, without7, no7 = "100 100 100 4950", "99 99 99 4943", "id BIGINT CHECK (id <> 7), name TEXT"
 
 	id := start("dropped", no7)
+	for range 2 { // the second job fails while it restores the row
+		if said := o.failure(id) + o.Run("skip", id).Stderr; strings.Count(said, "no skip helps") != 2 {
+			t.Errorf("a search for the refused row is advised:\n%s", said)
+		}
+		id = o.Must("start", id, "-d").LastLine()
+	}
 	o.Follow(o.failure(id), advice.DropRefusedRows(id))
 	check("dropped", without7)
 

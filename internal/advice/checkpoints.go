@@ -20,7 +20,7 @@ func ReturnToWhole(job string, id uint64, checkpoint string) Hint {
 	return Hint{
 		Loss:    fmt.Sprintf("this gives up the running state, and publishes the results since checkpoint %d again", id),
 		Purpose: "to return to it",
-		Command: weir("cancel", job) + " && " + weir("start", job, "-s", checkpoint, "-d"),
+		Command: ByCancel.thenStart(job, "-s", checkpoint),
 	}
 }
 

@@ -31,6 +31,16 @@ func (e Ending) before(job string) string {
 	return ""
 }
 
+// thenStart returns the command that ends the job and starts it with these flags. The start is checked
+// first, so that a refusal leaves the job running.
+func (e Ending) thenStart(job string, flags ...string) string {
+	start := weir(append([]string{"start", job}, flags...)...)
+	if e == HasEnded {
+		return start + " -d"
+	}
+	return start + " --check && " + e.before(job) + start + " -d"
+}
+
 // StopFirst ends a job without a loss. savepointDir is the job's folder for savepoints, or "".
 func StopFirst(job, savepointDir string) Hint {
 	h := Hint{Purpose: "stop it first", Command: weir("stop", job)}
@@ -46,7 +56,7 @@ func StartFromSnapshot(job string, e Ending, snapshot string, flags ...string) H
 	return Hint{
 		Loss:    "this gives up any later state, and publishes again the results since the snapshot",
 		Purpose: "to start from it",
-		Command: e.before(job) + weir(append(append([]string{"start", job, "-s", snapshot}, flags...), "-d")...),
+		Command: e.thenStart(job, append([]string{"-s", snapshot}, flags...)...),
 	}
 }
 
@@ -55,11 +65,11 @@ func StartWithoutState(job string, e Ending) Hint {
 	h := Hint{
 		Loss:    "this drops the state, and publishes again the results of all input that is read again",
 		Purpose: "to start without state",
-		Command: e.before(job) + weir("start", job, "--without-state", "-d"),
+		Command: e.thenStart(job, "--without-state"),
 	}
 	if e == ByCancel {
 		h.Loss += ", and gives up results that wait in sinks"
-		h.Command += " " + acceptLossFlag
+		h.Command = e.thenStart(job, "--without-state", "-D", acceptLoss)
 	}
 	return h
 }

@@ -51,8 +51,7 @@ func DroppedUnmarked(m *metapb.CheckpointMetadata, plan *metapb.Plan) (warnings 
 					continue
 				}
 				warnings = appendNew(warnings, fmt.Sprintf("sink %q may lose results that it has not published, "+
-					"because its state %q is not empty and is not restored: look for the last results of job %s in the sink's target. "+
-					"A sink declares what a state holds with MarkResults or MarkBookkeeping", op.Uid, st.Name, m.JobId))
+					"because its state %q is not empty, is not restored, and has neither MarkResults nor MarkBookkeeping", op.Uid, st.Name))
 			}
 		}
 	}

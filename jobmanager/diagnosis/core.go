@@ -223,6 +223,12 @@ func Inherit(failed *metapb.Diagnosis, skipped bool) *metapb.Diagnosis {
 	return d
 }
 
+// MayFind reports whether a job that inherits the state of a FAILED job may name a record. It may not
+// if no failure was about a record.
+func MayFind(failed *metapb.Diagnosis) bool {
+	return len(failed.GetPlaces()) > 0
+}
+
 // State returns the state, which the caller must not modify or keep.
 func (c *Core) State() *metapb.Diagnosis { return c.state }
 

@@ -288,7 +288,7 @@ func (c *Core) persistResult(r *metapb.JobResult) {
 	r.Restarts, r.Following = uint32(c.Graph.Restarts()), c.Following()
 	r.Retain = c.state.Intent.GetRetain() && !r.Following
 	if r.State == api.StateCanceled && c.cfg.Settings.DeletesOnCancellation() && !r.Retain && !r.Following {
-		if uid := c.waitingSink(); uid != "" {
+		if uid := c.waitingSink(r); uid != "" {
 			r.Retain = true
 			c.emit(Note{api.Event{Type: api.EventWarning, Text: fmt.Sprintf("the newest checkpoint is kept despite DELETE_ON_CANCELLATION, "+
 				"because sink %q has not published its results yet, which the next job does; %v", uid, advice.StartAgain(string(c.state.ID)))}})
@@ -305,12 +305,13 @@ func (c *Core) persistResult(r *metapb.JobResult) {
 	})
 }
 
-// waitingSink returns the uid of a sink whose results wait in the job's newest snapshot for a later
-// checkpoint, or "".
-func (c *Core) waitingSink() string {
+// waitingSink returns the uid of a sink whose results only the newest snapshot has, or "". They wait
+// for a later checkpoint, or the job has failed before and has not committed them.
+func (c *Core) waitingSink(r *metapb.JobResult) string {
 	if newest, _ := c.newestSnapshot(); newest != nil {
 		for _, o := range statecheck.DroppedOutput(newest, nil) {
-			if o.Checkpoint == 0 {
+			committed, known := r.Committed[o.UID]
+			if o.Checkpoint == 0 || r.Restarts > 0 && known && committed < o.Checkpoint {
 				return o.UID
 			}
 		}

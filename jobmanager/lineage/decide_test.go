@@ -126,6 +126,7 @@ func TestDecideAbsentFiles(t *testing.T) {
 func TestRefusedRollback(t *testing.T) {
 	cause := api.NewError(api.ErrConflict, "ANY", "the cause", "the way out")
 	old := newPast(false).run("L", "A", nil, 1, 10, api.StateFailed)
+	old.Pointers[0].Path = "/chk-10"
 	u := &metapb.Upgrade{OldJob: "A", NewJob: "B", OldEnded: true, Phase: metapb.Upgrade_PHASE_STOP, Record: &metapb.JobRecord{}}
 	var core Upgrader
 	for range 2 {
