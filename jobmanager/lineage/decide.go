@@ -127,7 +127,6 @@ func (d *decision) admit() (Admission, error) {
 	}
 	r := *d.Request
 	r.Record = d.Record
-	r.Recovery.Mark(r.Record)
 	a, err := d.Lineages.Admit(r, d.Ended)
 	if err != nil || a.Existing != "" {
 		return a, err
