@@ -24,6 +24,9 @@ type sourceDriver[T any] struct {
 	capacity int // of a batch; 0 means 1
 	careful  bool
 	adjust   func(*operator.Runtime) // may be nil
+	onCopy   bool
+	drill    bool
+	stopping bool
 	monitor  operator.Monitor
 	screen   func(operator.Position, []byte) bool
 	wanted   []operator.Position // the only records that screen wants; nil means all
@@ -76,7 +79,7 @@ func (d *sourceDriver[T]) tryStart(m *metapb.CheckpointMetadata) error {
 	context := func(i int) *operator.SourceContext {
 		c := &operator.SourceContext{UID: "in", Restored: m != nil, Screen: screen, Runtime: &operator.Runtime{
 			Context: d.t.Context(), Log: slog.New(slog.DiscardHandler), Now: time.Now, Subtask: i, Parallelism: n, Careful: d.careful,
-			Monitor: d.monitor,
+			Monitor: d.monitor, OnCopy: d.onCopy, Drill: d.drill, Stopping: d.stopping,
 		}}
 		if d.adjust != nil {
 			d.adjust(c.Runtime)
