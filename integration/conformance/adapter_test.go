@@ -46,6 +46,8 @@ type adapter struct {
 
 	holdsBack bool // the sink's results may wait over checkpoints, until the job stops
 
+	exclusive bool // the connector refuses a drill that has the target of the original job
+
 	replaces bool // the target is a table: a record replaces the earlier one with the same id
 	deletes  bool // rows of the table are also deleted
 
@@ -58,6 +60,12 @@ type adapter struct {
 // system is the other system of a connector. A target is a folder, topic, table, queue or URL there.
 type system struct {
 	create func(target string) // nil if targets need not be created
+	// replicate makes a new target that is a copy of another. The connector must continue on it.
+	replicate func(from, to string)
+	// backUp replaces replicate if a copy has the same name. restore puts the copy in the target's place.
+	backUp func(target string) (restore func())
+	// uploads is set if a copy lacks the sink's prepared transactions, because they are not files.
+	uploads bool
 
 	// A source has these.
 	read func(b build) *weir.Stream[record]
@@ -73,6 +81,9 @@ type system struct {
 	// is called again.
 	write     func(b build, in *weir.Stream[record])
 	published func(target string) ([]record, error)
+	// prepared returns the sorted names of a target's unpublished transactions. It is nil if the sink
+	// keeps none there.
+	prepared func(target string) []string
 
 	// proxy carries the connector's connections. It is nil if there is no server.
 	proxy *servers.Proxy

@@ -15,6 +15,9 @@
 // ledger. The ledger can also block a barrier or a commit, so that a fault hits a chosen moment. Jobs
 // take no periodic checkpoints: the steps request them.
 //
+// The steps of copy_test.go recover the job on another cluster, with a copy of its target or with
+// one that has survived, and run a drill beside it.
+//
 // The connectors of tables also get updates and deletes (table_test.go). Half of a run's jobs have
 // the connector behind wrappers (wrapper_test.go), and a bounded source is always behind one that
 // throttles it. faulty_test.go shows that the oracle finds sinks that ignore changes.

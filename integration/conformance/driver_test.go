@@ -51,6 +51,7 @@ type run struct {
 	names     int    // the number of names that were given
 	jobs      uint64 // the number of programs that were submitted
 	passwords []string
+	copies    map[string]string // by target: the copy that has replaced it
 
 	cluster *minicluster.Cluster
 	members int // the number of TaskManagers that the cluster has had
@@ -73,7 +74,7 @@ func newRun(t *testing.T, a adapter, seed uint64) *run {
 		t: t, ctx: t.Context(), adapter: a, seed: seed, rand: rand.New(rand.NewPCG(seed, uint64(name.Sum32()))),
 		id: fmt.Sprintf("r%08xs%d", name.Sum32(), seed), step: "start",
 		ledger: &ledger{accounts: map[string]*account{}, entered: map[int]bool{}, commits: map[subtask]stream.CheckpointID{}},
-		oracle: newOracle(),
+		oracle: newOracle(), copies: map[string]string{},
 	}
 	r.system = a.open(t, r.id)
 	r.source, r.bounded, r.reads = r.system, a.bounded, a.guarantee
@@ -81,7 +82,7 @@ func newRun(t *testing.T, a adapter, seed uint64) *run {
 		r.source, r.sink, r.bounded, r.reads = openGenerator(), r.system, true, exactlyOnce
 	}
 	if r.sink == nil {
-		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit"))
+		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit", "predecessor", "target-behind"))
 	}
 	if r.system.loseDeletes == nil {
 		r.adapter.without = except(r.adapter.without, because("only the source of a table before WithOldRows is loaded again", "reload"))
@@ -491,9 +492,9 @@ func (r *run) offer(p *pipeline) (ids []int64) {
 	}
 	records := r.oracle.produce(p.program.Input, n)
 	if r.adapter.replaces {
-		r.source.add(p.program.Input, r.oracle.changeTable(p.program.Input, records))
+		r.source.add(r.locate(p.program.Input), r.oracle.changeTable(p.program.Input, records))
 	} else {
-		r.source.add(p.program.Input, records)
+		r.source.add(r.locate(p.program.Input), records)
 	}
 	for _, rec := range records {
 		ids = append(ids, rec.ID)
@@ -597,7 +598,7 @@ func (r *run) published(output string) (all []record) {
 	r.t.Helper()
 	r.await(func() string {
 		var err error
-		all, err = r.sink.published(output)
+		all, err = r.sink.published(r.locate(output))
 		return unless(err == nil, fmt.Sprintf("%s can't be read: %v", output, err))
 	})
 	return all

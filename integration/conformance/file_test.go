@@ -29,12 +29,38 @@ type place struct {
 	path  string // for the connector
 	put   func(name string, content []byte)
 	get   func(name string) ([]byte, error)
-	list  func(target string) ([]listed, error) // without hidden files
+	list  func(target string) ([]listed, error)
 	proxy *servers.Proxy
+
+	uploads bool // as in system
 }
 
 // listed is a file in a place. It is read again if its version has changed.
 type listed struct{ name, version string }
+
+func isHidden(name string) bool { return strings.Contains(name, "/.") }
+
+// names returns the sorted names of a target's files.
+func (at place) names(t *testing.T, target string) (names []string) {
+	files, err := at.list(target)
+	check(t, err)
+	for _, f := range files {
+		names = append(names, f.name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// replicator returns system.replicate. The copies have new modification times.
+func (at place) replicator(t *testing.T) func(from, to string) {
+	return func(from, to string) {
+		for _, name := range at.names(t, from) {
+			content, err := at.get(name)
+			check(t, err)
+			at.put(to+strings.TrimPrefix(name, from), content)
+		}
+	}
+}
 
 // folderModes combines each format with each option that changes the state of a source or a sink.
 func folderModes() (all []string) {
@@ -53,12 +79,12 @@ func fileAdapters(prefix string, modes []string, open func(t *testing.T, id stri
 		kind, has := words[1], func(word string) bool { return slices.Contains(words, word) }
 		all = append(all, adapter{
 			name: prefix + "-" + mode, covers: []string{"file", prefix}, without: without,
-			holdsBack: has("roll"), bounded: has("source") && !has("watch"),
+			holdsBack: has("roll"), bounded: has("source") && !has("watch"), exclusive: has("sink"),
 			open: func(t *testing.T, id string) *system {
 				if has("source") {
 					return openFileSource(t, open(t, id), kind, has("watch"))
 				}
-				return openFileSink(open(t, id), kind, has("roll"), has("subfolders"))
+				return openFileSink(t, open(t, id), kind, has("roll"), has("subfolders"))
 			},
 		})
 	}
@@ -81,13 +107,14 @@ func folderAt(dir string) place {
 	list := func(target string) (all []listed, err error) {
 		err = fs.WalkDir(files, target, func(name string, d fs.DirEntry, err error) error {
 			switch {
-			case name == target && errors.Is(err, fs.ErrNotExist):
+			case (name == target || isHidden(name)) && errors.Is(err, fs.ErrNotExist):
 				return nil
 			case err != nil:
 				return err
-			case d.Name()[0] == '.' && d.IsDir():
-				return fs.SkipDir
-			case d.Name()[0] == '.' || d.IsDir():
+			case d.IsDir():
+				return nil
+			case isHidden(name): // it may vanish at any time
+				all = append(all, listed{name: name})
 				return nil
 			}
 			info, err := d.Info()
@@ -101,14 +128,17 @@ func folderAt(dir string) place {
 	return place{path: dir, list: list, get: func(name string) ([]byte, error) { return fs.ReadFile(files, name) }}
 }
 
-func openFileSink(at place, kind string, roll, subfolders bool) *system {
+func openFileSink(t *testing.T, at place, kind string, roll, subfolders bool) *system {
 	var opts []file.SinkOption
 	if roll {
 		opts = append(opts, file.RollInterval(time.Hour))
 	}
 	known := map[listed][]record{}
 	return &system{
-		proxy: at.proxy,
+		proxy: at.proxy, replicate: at.replicator(t), uploads: at.uploads,
+		prepared: func(target string) []string {
+			return slices.DeleteFunc(at.names(t, target), func(name string) bool { return !isHidden(name) })
+		},
 		write: func(b build, in *weir.Stream[record]) {
 			first, other := fileSink[record](kind, at.path+"/"+b.target, opts), fileSink[renamed](kind, at.path+"/"+b.target, opts)
 			if subfolders {
@@ -120,7 +150,7 @@ func openFileSink(at place, kind string, roll, subfolders bool) *system {
 		published: func(target string) (all []record, err error) {
 			files, err := at.list(target)
 			for _, f := range files {
-				if known[f] == nil && err == nil {
+				if known[f] == nil && err == nil && !isHidden(f.name) {
 					known[f], err = readFile(at, kind, f.name)
 				}
 				all = append(all, known[f]...)
@@ -188,7 +218,7 @@ func openFileSource(t *testing.T, at place, kind string, watch bool) *system {
 	}
 	files := 0
 	return &system{
-		proxy:  at.proxy,
+		proxy: at.proxy, replicate: at.replicator(t),
 		create: func(target string) { at.put(target+"/_SUCCESS", nil) }, // a leftover, which is not read
 		add: func(target string, records []record) {
 			for part := range slices.Chunk(records, len(records)/3+1) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ func kafkaAdapters(owner *testing.T) []adapter {
 	})
 	mode := func(a adapter, format string, setUp func(*kafkaSystem)) adapter {
 		a.covers = []string{"kafka", format}
+		a.without = because("transactions are copied only with a whole broker; see integration/connectors", "target-behind")
 		a.open = func(t *testing.T, id string) *system {
 			k := openKafka(t, start(t), id)
 			k.compacted = a.replaces
@@ -47,10 +49,10 @@ func kafkaAdapters(owner *testing.T) []adapter {
 			url := startRegistry(k.t)
 			k.writeRecords(parseAvro, format.Avro[record](format.Registry(url, "first")), format.Avro[renamed](format.Registry(url, "other")))
 		}),
-		mode(adapter{name: "kafka-sink-exactly-once"}, "JSON", func(k *kafkaSystem) {
+		mode(adapter{name: "kafka-sink-exactly-once", exclusive: true}, "JSON", func(k *kafkaSystem) {
 			k.writeRecords(parse, format.JSON[record](), format.JSON[renamed](), kafka.ExactlyOnce())
 		}),
-		mode(adapter{name: "kafka-sink-changes", replaces: true, deletes: true}, "Changes", (*kafkaSystem).writeChanges),
+		mode(adapter{name: "kafka-sink-changes", exclusive: true, replaces: true, deletes: true}, "Changes", (*kafkaSystem).writeChanges),
 	}
 }
 
@@ -133,7 +135,7 @@ func openKafka(t *testing.T, server *servers.Kafka, user string) *kafkaSystem {
 	k := &kafkaSystem{t: t, server: server, user: user, topics: map[string]*consumed{}}
 	k.client = k.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 	k.admin = kadm.NewClient(k.client)
-	k.system = system{proxy: servers.NewProxy(t, server.Login), create: k.createTopic, setPassword: k.alterUser}
+	k.system = system{proxy: servers.NewProxy(t, server.Login), create: k.createTopic, setPassword: k.alterUser, prepared: k.openTransactions}
 	_, err := k.admin.CreateACLs(t.Context(), kadm.NewACLs().Allow("User:"+user).AllowHosts("*").
 		Topics(user).TransactionalIDs("weir").ResourcePatternType(kadm.ACLPatternPrefixed).
 		Operations(kadm.OpRead, kadm.OpWrite, kadm.OpDescribe, kadm.OpDescribeConfigs))
@@ -188,6 +190,19 @@ func (k *kafkaSystem) stableOffsets(topic string) (ends [partitions]int64, err e
 	}
 	listed.Each(func(o kadm.ListedOffset) { ends[o.Partition] = o.Offset })
 	return ends, nil
+}
+
+// openTransactions is system.prepared.
+func (k *kafkaSystem) openTransactions(topic string) (names []string) {
+	all, err := k.admin.DescribeProducers(k.t.Context(), kadm.TopicsSet{topic: nil})
+	check(k.t, err)
+	all.EachProducer(func(p kadm.DescribedProducer) {
+		if p.CurrentTxnStartOffset >= 0 {
+			names = append(names, fmt.Sprintf("partition %d from offset %d", p.Partition, p.CurrentTxnStartOffset))
+		}
+	})
+	slices.Sort(names)
+	return names
 }
 
 // producer returns system.add for an encoding.

@@ -72,15 +72,25 @@ type program struct {
 	UID       string // of the connector under test
 	OtherType bool
 	Broken    bool // it fails at its first barrier
-	Wrapped   bool // the connector under test is behind wrappers; args sets it
+
+	// The method encode sets these.
+	Wrapped  bool   // the connector under test is behind wrappers
+	From, To string // Input and Output, or the copies that have replaced them
 }
 
 // args returns the arguments of the next job. Two jobs with wrappers alternate with two without, so
 // each kind continues from the state of each. The seed shifts the pattern.
 func (r *run) args(p program) []string {
 	r.jobs++
-	p.Wrapped = (r.seed+r.jobs)%4 >= 2
-	r.t.Logf("%s: the next program is %+v", r.step, p)
+	args := r.encode(p, (r.seed+r.jobs)%4 >= 2)
+	r.t.Logf("%s: the next program is %s", r.step, args[0])
+	return args
+}
+
+func (r *run) encode(p program, wrapped bool) []string {
+	p.Wrapped = wrapped
+	p.From = r.locate(p.Input)
+	p.To = r.locate(p.Output)
 	b, _ := json.Marshal(p) // strings and booleans can't fail
 	return []string{string(b)}
 }
@@ -161,7 +171,7 @@ func (r *run) programOf(args []string) (*task.Program, error) {
 		if r.sink != nil {
 			source = build{env: env, uid: "feed"}
 		}
-		if source.target = p.Input; r.bounded {
+		if source.target = p.From; r.bounded {
 			source.valve = r.ledger.account(p.Output).valve
 		}
 		in := r.source.read(source)
@@ -172,7 +182,7 @@ func (r *run) programOf(args []string) (*task.Program, error) {
 			in = withOldRows(in)
 		}
 		in.To("ledger", ledgerSink{r.ledger, p}) // before the sink, so that it is called first
-		if tested.target = p.Output; r.sink != nil {
+		if tested.target = p.To; r.sink != nil {
 			r.sink.write(tested, in)
 		}
 		return nil
@@ -258,6 +268,7 @@ type account struct {
 	valve   *valve
 	written int     // records that have reached the ledger's sink, committed or not
 	batches []batch // committed, and not yet taken by the oracle
+	dropped []batch // restored by a drill, and not committed by the original
 
 	holdAt   moment
 	held     map[uint64]*held // by checkpoint
@@ -390,6 +401,22 @@ type ledgerWriter struct {
 	prepared bool                // this attempt has prepared a checkpoint
 	last     stream.CheckpointID // the newest that was committed
 	pending  *operator.OperatorList[batch]
+}
+
+func (w *ledgerWriter) Open() error {
+	if rt := w.setup.Runtime(); !rt.Drill || !rt.OnCopy {
+		return nil
+	}
+	a := w.account(w.program.Output)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, b := range w.pending.Get() {
+		if !w.entered[b.Number] {
+			a.dropped = append(a.dropped, b)
+		}
+	}
+	w.pending.Set(nil)
+	return nil
 }
 
 func (w *ledgerWriter) Write(r record) error {

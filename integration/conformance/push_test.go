@@ -26,6 +26,8 @@ import (
 var (
 	withOneType   = because("its records have one type", "type", "type-from-savepoint")
 	withoutReplay = because("the server does not keep a record that was read", "older-savepoint", "fork")
+	withOneReader = because("the server decides which connection gets a record, and the source can't tell", "drill")
+	withoutCheck  = because("the sink can't read its target", "target-behind")
 )
 
 func pushAdapters() []adapter {
@@ -38,11 +40,11 @@ func pushAdapters() []adapter {
 		{name: "http-events-token-in-url", covers: covers, without: withOneType, open: events("http", true)},
 		{
 			name: "websocket", covers: covers, guarantee: atMostOnce, consumes: true,
-			without: except(withOneType, withoutReplay), open: events("ws", false),
+			without: except(withOneType, withoutReplay, withOneReader), open: events("ws", false),
 		},
-		{name: "webhook", covers: covers, guarantee: atLeastOnce, open: openWebhook},
+		{name: "webhook", covers: covers, guarantee: atLeastOnce, without: withoutCheck, open: openWebhook},
 		{
-			name: "socket", covers: []string{"socket"}, guarantee: atMostOnce, consumes: true,
+			name: "socket", covers: []string{"socket"}, guarantee: atMostOnce, consumes: true, exclusive: true,
 			without: except(withOneType, withoutReplay, because("the protocol has no login", "password")), open: openSocket,
 		},
 	}

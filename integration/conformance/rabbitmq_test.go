@@ -38,13 +38,13 @@ func rabbitAdapters(owner *testing.T) []adapter {
 	}
 	covers := []string{"rabbitmq"}
 	return []adapter{
-		{name: "rabbitmq-queue", covers: covers, consumes: true, without: withoutReplay, open: source("quorum")},
+		{name: "rabbitmq-queue", covers: covers, consumes: true, exclusive: true, without: withoutReplay, open: source("quorum")},
 		{
-			name: "rabbitmq-queue-at-least-once", covers: covers, guarantee: atLeastOnce, consumes: true,
+			name: "rabbitmq-queue-at-least-once", covers: covers, guarantee: atLeastOnce, consumes: true, exclusive: true,
 			without: withoutReplay, open: source("classic", rabbitmq.AtLeastOnce()),
 		},
 		{name: "rabbitmq-stream", covers: covers, open: source("stream")},
-		{name: "rabbitmq-sink", covers: covers, guarantee: atLeastOnce, open: sink},
+		{name: "rabbitmq-sink", covers: covers, guarantee: atLeastOnce, without: withoutCheck, open: sink},
 	}
 }
 

@@ -35,7 +35,7 @@ func sqlAdapters(owner *testing.T) (all []adapter) {
 		for _, mode := range []string{"insert", "upsert", "changes", "scan"} {
 			all = append(all, adapter{
 				name: d.name + "-" + mode, covers: []string{"sqltable", d.name}, replaces: mode == "upsert" || mode == "changes",
-				deletes: mode == "changes", bounded: mode == "scan", tied: mode == "scan",
+				deletes: mode == "changes", bounded: mode == "scan", tied: mode == "scan", exclusive: mode != "scan",
 				open: func(t *testing.T, id string) *system { return openSQL(t, d, start(t), id, mode) },
 			})
 		}
@@ -94,8 +94,23 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 		}
 		b.toEither(in, sqltable.Sink[record](database(b), b.target, opts...), sqltable.Sink[renamed](database(b), b.target, opts...))
 	}
+	s.backUp = func(table string) func() { return backUpTable(exec, user, table) }
 	s.published = func(table string) ([]record, error) { return selectAll(admin, table) }
 	return s
+}
+
+// backUpTable is system.backUp. It includes the rows of the run id in the fence table, which all runs share.
+func backUpTable(exec func(string, ...any), id, table string) (restore func()) {
+	fence := fmt.Sprintf("weir_fence WHERE LEFT(operator, %d) = '%s_'", len(id)+1, id)
+	exec("CREATE TABLE %s_rows AS SELECT * FROM %[1]s", table)
+	exec("CREATE TABLE %s_fence AS SELECT * FROM %s", table, fence)
+	return func() {
+		exec("DELETE FROM %s", table)
+		exec("DELETE FROM %s", fence)
+		exec("INSERT INTO %s SELECT * FROM %[1]s_rows", table)
+		exec("INSERT INTO weir_fence SELECT * FROM %s_fence", table)
+		exec("DROP TABLE %s_rows, %[1]s_fence", table)
+	}
 }
 
 func selectAll(db *sql.DB, table string) (all []record, err error) {

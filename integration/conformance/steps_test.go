@@ -40,6 +40,10 @@ var steps = []step{
 	{"older-savepoint", (*run).restoreOlder},
 	{"fork", (*run).fork},
 	{"same-job-id", (*run).sameJobID},
+	{"on-copy", (*run).continueOnCopy},
+	{"predecessor", (*run).abortPredecessor},
+	{"target-behind", (*run).recoverBehind},
+	{"drill", (*run).drill},
 	{"reload", (*run).reload},
 	{"quiet", (*run).quiet},
 	{"outage", (*run).outage},
@@ -476,7 +480,7 @@ func (r *run) reload() {
 	r.stop()
 	input := r.main.program.Input
 	vanished := func(c record) bool { return c.Amount == deleted && r.main.read[c.ID] != 0 }
-	r.source.loseDeletes(input, func() {
+	r.source.loseDeletes(r.locate(input), func() {
 		r.await(func() string {
 			r.offer(r.main)
 			return unless(slices.ContainsFunc(r.oracle.last[input].records(), vanished), "no row of the job was deleted")

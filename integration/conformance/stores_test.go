@@ -67,6 +67,7 @@ func openS3(owner *testing.T) func(*testing.T, string) place {
 		check(t, err)
 		at := folderAt(server.Bucket(bucket))
 		at.path = "s3://" + bucket
+		at.uploads = true
 		at.put = func(name string, content []byte) {
 			check(t, objstore.Put(t.Context(), store, name, bytes.NewReader(content)))
 		}
@@ -131,9 +132,7 @@ func openStore(owner *testing.T, startServer func(testing.TB) *storeServer) func
 					if err != nil {
 						return nil, err
 					}
-					if !strings.Contains(o.Name, "/.") {
-						all = append(all, listed{o.Name, fmt.Sprint(o.Size)})
-					}
+					all = append(all, listed{o.Name, fmt.Sprint(o.Size)})
 				}
 				return all, nil
 			},

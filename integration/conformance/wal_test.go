@@ -12,7 +12,9 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-var withoutConnections = because("connections belong to the wal.Target, such as that of sqltable", "outage", "password")
+var withoutConnections = except(
+	because("connections belong to the wal.Target, such as that of sqltable", "outage", "password"),
+	because("only a wal.Verifier, such as that of sqltable, knows what it has lost", "target-behind"))
 
 func walAdapters() []adapter {
 	return []adapter{{
