@@ -254,12 +254,15 @@ func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
 	if err != nil {
 		return api.Submitted{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
+	same := slices.Equal(manifest.HidePasswords(s.Plan.Args), v.manifest.Args)
+	if v.drill && same && len(v.manifest.Sinks) > 0 {
+		v.request.Losses = []string{"the drill has production's arguments, so a sink that can't recognize production's target writes there"}
+	}
 	if !v.drill {
 		checked, err := v.checkTargets(ctx, program, settings.Effective)
 		if err != nil {
 			return api.Submitted{}, err
 		}
-		same := slices.Equal(manifest.HidePasswords(s.Plan.Args), v.manifest.Args)
 		v.request.Args = s.Plan.Args
 		v.request.Changed = !same && len(checked.agree) < len(manifest.Sinks(s.Plan))
 		v.request.Losses = slices.Concat(v.facts.Warnings, checked.warnings)

@@ -85,7 +85,7 @@ func newestAgreed(ctx context.Context, snapshots, behind []string, ask func([]st
 
 // wayBack says how to start from the snapshot that the sinks agree with, which may be "".
 func (v *recoverer) wayBack(agreed string) string {
-	const purpose = "unless those results were archived, start from the newest snapshot that the sinks agree with"
+	const purpose = "unless the missing ones were archived, start from the newest snapshot that the sinks agree with"
 	from, id := v.request.From, v.request.Lineage
 	switch {
 	case agreed == "":

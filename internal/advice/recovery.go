@@ -56,7 +56,7 @@ func RecoverAfterDrill(job string, e Ending, replica, lineage string) Hint {
 // RecoverFrom starts a lineage from a replica. words are further flags and arguments of weir recover.
 func RecoverFrom(purpose, replica, lineage string, words ...string) Hint {
 	return Hint{
-		Loss: repeatsFirstSite, Purpose: purpose,
+		Loss: "this command repeats the results since its snapshot", Purpose: purpose,
 		Command: weir(append([]string{"recover", "--start", "--again", replica, lineage}, words...)...),
 	}
 }
@@ -65,7 +65,7 @@ func RecoverFrom(purpose, replica, lineage string, words ...string) Hint {
 // flags and arguments of weir recover.
 func RecoverAgain(purpose, job string, e Ending, replica, lineage string, words ...string) Hint {
 	return Hint{
-		Loss:    "this gives up the state of job " + job + ", and publishes again the results since that snapshot",
+		Loss:    "this command gives up the state of job " + job + ", and repeats the results since its snapshot",
 		Purpose: purpose,
 		Command: e.before(job) + RecoverFrom(purpose, replica, lineage, words...).Command,
 	}
