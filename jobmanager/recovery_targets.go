@@ -49,6 +49,11 @@ func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, 
 			c.agree = append(c.agree, a.Uid)
 		}
 	}
+	for _, uid := range v.manifest.Sinks {
+		if !slices.ContainsFunc(answers, func(a *weirpb.TargetCheck) bool { return a.Uid == uid }) {
+			c.notices = append(c.notices, fmt.Sprintf("sink %q can't check its target; if that is a copy, compare it with the snapshot's time", uid))
+		}
+	}
 	if len(behind) == 0 {
 		return c, nil
 	}
