@@ -183,7 +183,7 @@ func (j *movingJob) run(n int, onCopy bool, patterns ...string) {
 	j.stop()
 }
 
-// refused checks that a start on a copy fails for good with a text.
+// refused checks that a start on a copy fails permanently with a text.
 func (j *movingJob) refused(text string, patterns ...string) {
 	j.t.Helper()
 	if err := j.start(true, patterns...); !operator.IsFatal(err) || !strings.Contains(err.Error(), text) {

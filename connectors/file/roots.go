@@ -80,7 +80,7 @@ func pairRoots(before, now []string) (m relocation, err error) {
 	gone := unrelated(before, now)
 	added := unrelated(now, before)
 	for _, from := range gone {
-		if to := mostSimilar(from, added); to != "" && mostSimilar(to, gone) == from {
+		if to := closestRoot(from, added); to != "" && closestRoot(to, gone) == from {
 			m.add(from, to)
 		}
 	}
@@ -99,8 +99,8 @@ func pairRoots(before, now []string) (m relocation, err error) {
 	return m, nil
 }
 
-// mostSimilar returns the one of others that shares the most trailing parts with root, or "".
-func mostSimilar(root string, others []string) string {
+// closestRoot returns the one of others that shares the most trailing parts with root, or "".
+func closestRoot(root string, others []string) string {
 	shared := map[string]int{}
 	for _, other := range others {
 		for i := range root {

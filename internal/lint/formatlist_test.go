@@ -123,11 +123,11 @@ var storedFormats = []storedFormat{
 		written: noLonger,
 		test:    "connectors/file.TestMemoryGolden", literal: `"82" + "00042f642f61"`,
 	}, {
-		number: "0x83", constants: []string{"internal/snapshot/position.FoundCopiesFormat"},
+		number: "0x83", commit: "de04be3f", constants: []string{"internal/snapshot/position.FoundCopiesFormat"},
 		test: "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
 	}}},
 	{name: "the files whose copies a source awaits", first: 0xa1, versions: []formatVersion{{
-		number: "0xa1", constants: []string{"internal/snapshot/position.AwaitedFormat"},
+		number: "0xa1", commit: "de04be3f", constants: []string{"internal/snapshot/position.AwaitedFormat"},
 		written: "while the copy of an unfinished file is missing",
 		test:    "connectors/file.TestCopiesGolden", literal: `"a1" + "00042f642f61"`,
 	}}},
