@@ -57,7 +57,7 @@ func (w *world) chooseLoss(rec *metapb.JobRecord) {
 	}
 }
 
-// loseDeletes makes the source of a job fail for good, because it has lost deletes.
+// loseDeletes makes the source of a job fail permanently, because it has lost deletes.
 func (w *world) loseDeletes(id string) {
 	if l := w.leader; !l.dead && l.runs(id) {
 		m := l.masters[id]
