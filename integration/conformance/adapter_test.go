@@ -64,7 +64,7 @@ type system struct {
 	replicate func(from, to string)
 	// backUp replaces replicate if a copy has the same name. restore puts the copy in the target's place.
 	backUp func(target string) (restore func())
-	// uploads is set if a copy lacks the sink's prepared transactions, because they are not files.
+	// uploads is set if a copy lacks the sink's prepared transactions, because the store does not list them.
 	uploads bool
 
 	// A source has these.

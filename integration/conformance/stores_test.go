@@ -122,7 +122,7 @@ func openStore(owner *testing.T, startServer func(testing.TB) *storeServer) func
 		proxy := servers.NewProxy(t, server.address)
 		storeProxies.Store(id, proxy)
 		return place{
-			path: server.root + "/" + id, proxy: proxy,
+			path: server.root + "/" + id, proxy: proxy, uploads: true,
 			put: func(name string, content []byte) {
 				check(t, objstore.Put(t.Context(), store, name, bytes.NewReader(content)))
 			},
