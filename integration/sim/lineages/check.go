@@ -47,6 +47,11 @@ type facts struct {
 	disturbed             bool          // something other than an upgrade has ended the job, or tried to
 	inherited, held       bool          // it is a job of an earlier site, and it or its upgrade was running there
 	original              *facts        // the same job at the first site of a drill
+
+	// In a journey.
+	site  *world
+	drill bool
+	left  map[*cut]bool // what its start has left behind with a warning; see leftBehind
 }
 
 // intent describes why a job is started.
@@ -54,7 +59,9 @@ type intent struct {
 	after          string // the job that it must continue; empty if the user has chosen its state
 	replaces       string // the newest job of the lineage in which the user has asked to start it
 	start, upgrade bool
-	since          time.Duration // when the leader began to look at the other jobs
+	since          time.Duration   // when the leader began to look at the other jobs
+	recovery       *recoverRequest // nil for other commands
+	warnings       []string        // of the verdict on a submission
 }
 
 func nameOf(rec *metapb.JobRecord) string { return settingOf(rec, config.InstallName) }
@@ -150,9 +157,18 @@ func (w *world) publish(o *output, c *cut) {
 		f.origin.due = true
 	}
 	c.published, c.by.published, o.position, o.finished = true, true, c.position, o.finished || c.last
+	w.addResult(c.by, c)
+}
+
+// addResult notes that the job f has put the result of c into the output of its site.
+func (w *world) addResult(f *facts, c *cut) {
+	if w.journey != nil && !f.drill {
+		w.results[c] = true
+	}
 }
 
 func (w *world) checkRestored(f *facts, c *cut) {
+	w.addResult(f, c)
 	if w.publish(f.output, c); c.at() != f.output.position {
 		w.fail("I33", "%s continues after record %d, and the output has %d", f.id, c.at(), f.output.position)
 	}

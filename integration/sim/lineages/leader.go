@@ -157,7 +157,11 @@ func (l *leader) persistChange(c lineage.Change, in intent) error {
 		l.accepted[rec.JobId] = ha.Accepted
 		l.jobs[rec.JobId] = &ha.JobState{ID: job.ID(rec.JobId), Record: rec}
 		l.started(rec, in)
-		l.checkAnnounced(rec, in)
+		if l.journey != nil {
+			l.checkJourneyStart(rec, in)
+		} else {
+			l.checkAnnounced(rec, in)
+		}
 	}
 	l.checkLineage(l.lineages[c.Lineage.GetId()], c.Lineage)
 	l.putLineage(c)
@@ -274,6 +278,7 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 			return nil
 		}
 		v, err := l.decide(s)
+		in.warnings = v.Warnings
 		*c = change{lineage.Change{Lineage: v.Lineage, Job: v.Record}, in}
 		return err
 	})
@@ -350,6 +355,7 @@ func (l *leader) forget(id string) {
 	}
 	l.log("%s is forgotten", id)
 	l.Counts["forgotten-jobs"]++
+	l.releaseStopped(l.forgetting[id])
 	delete(l.jobs, id)
 	l.lag()
 	delete(l.forgetting, id)

@@ -44,6 +44,7 @@ type master struct {
 	worker                 uint64 // id of the job's worker, or 0
 	task                   *subtask
 	lostDeletes            []string // for the result
+	manifestRevision       int
 
 	// For the oracle.
 	failures int
@@ -145,6 +146,7 @@ func (m *master) feed(e jobcore.Event) {
 		}
 	}
 	m.stepping = false
+	m.updateManifest()
 }
 
 // deliver feeds an event after the duration of one effect.
@@ -307,6 +309,7 @@ func (m *master) copy(from, to string) string {
 }
 
 func (m *master) cleanUp(folder bool) {
+	m.writeManifest()
 	if folder {
 		for !m.remove(m.folder, m.objects(m.folder)) {
 			m.sleep(time.Second)
@@ -317,6 +320,7 @@ func (m *master) cleanUp(folder bool) {
 	} else if m.unread {
 		m.ignoreOrphans(m.id, m.folder)
 	}
+	m.releaseManifest(m.folder)
 	r := proto.CloneOf(m.state.Result)
 	r.Cleaned = true
 	m.lag()

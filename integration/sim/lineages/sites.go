@@ -230,8 +230,13 @@ func (t transfer) copyMetadata(first *world) {
 // host with another value of high-availability.location.
 func (w *world) move() {
 	w.killLeader()
+	w.moveTo(pick(w, "", "", "", w.storage))
+}
+
+// moveTo gives a cluster without a leader a new site. storage is as for newSite.
+func (w *world) moveTo(storage string) {
 	t := transfer{world: w, from: w.site}
-	w.site = w.newSite(w.clusterID, pick(w, "", "", "", w.storage))
+	w.site = w.newSite(w.clusterID, storage)
 	w.log("%s is moved to %s", t.from.storage, w.storage)
 	w.movingFrom = append(w.movingFrom, t.from.storage)
 	var moved []*snapshot

@@ -279,6 +279,7 @@ func (w *world) carryOut(d retention.Deletion) error {
 		w.lag()
 		w.log("delete %s/_deleting", d.Path)
 		w.checkChange(s.base(s.path), path.Base(s.path))
+		w.releaseManifest(s.base(s.path))
 		delete(w.snapshots, s.path)
 	}
 	return nil

@@ -45,6 +45,7 @@ type simulation struct {
 	tracing  bool
 	clusters []*world
 	ids      int
+	journey  *journey // nil in other runs
 
 	now      time.Duration
 	queue    events
@@ -59,6 +60,7 @@ type world struct {
 	*simulation
 	settings
 	site
+	station
 	oracle
 
 	// The HA store.
@@ -83,10 +85,29 @@ type world struct {
 }
 
 // Run simulates one seed.
-func Run(seed uint64) Result { return play(seed, false, (*world).scenario) }
+func Run(seed uint64) Result { return playSeed(seed, false) }
 
 // Replay simulates one seed and records its trace.
-func Replay(seed uint64) Result { return play(seed, true, (*world).scenario) }
+func Replay(seed uint64) Result { return playSeed(seed, true) }
+
+// journeyEvery is the distance between the seeds that also have a journey.
+const journeyEvery = 4
+
+func playSeed(seed uint64, tracing bool) Result {
+	first := play(seed, tracing, (*world).scenario)
+	if first.Violation != "" || seed%journeyEvery != 0 {
+		return first
+	}
+	r := play(seed, tracing, (*world).thereAndBack)
+	r.Steps += first.Steps
+	for name, n := range first.Counts {
+		r.Counts[name] += n
+	}
+	if r.Violation == "" {
+		r.Trace = append(first.Trace, r.Trace...)
+	}
+	return r
+}
 
 func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 	sim := &simulation{
