@@ -47,6 +47,14 @@ func (r *Replica) Facts(ctx context.Context, id, at string) (f Facts, err error)
 	if f.Warnings, err = r.continuedApart(ctx, id, f.Point); err != nil {
 		return f, err
 	}
+	unknown, err := r.unknownSuccessor(ctx, f.Published, chosen)
+	if err != nil {
+		return f, err
+	}
+	if unknown != "" {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("job %s has the same name and a later snapshot, but no manifest in the replica: "+
+			"if it has continued the lineage, its results are published again", unknown))
+	}
 	all, err := r.candidates(ctx, l)
 	i := slices.IndexFunc(all, func(c candidate) bool { return c.snapshot == r.chosen })
 	if err != nil || i < 0 {
@@ -68,7 +76,7 @@ func (r *Replica) Facts(ctx context.Context, id, at string) (f Facts, err error)
 func (r *Replica) history(ctx context.Context, jobs []*jobFolder) ([]*metapb.Publication, error) {
 	all := map[string]*metapb.Publication{}
 	add := func(p *metapb.Publication) {
-		if known := all[p.JobId]; known == nil || known.Held && !p.Held {
+		if known := all[p.JobId]; known == nil || known.Held && (!p.Held || known.Origin == nil && p.Origin != nil) {
 			all[p.JobId] = proto.CloneOf(p)
 		}
 	}
@@ -81,9 +89,11 @@ func (r *Replica) history(ctx context.Context, jobs []*jobFolder) ([]*metapb.Pub
 		add(entryOf(j.manifest))
 	}
 	for _, j := range jobs {
-		if p, next := all[j.id], j.manifest.Successor; next != "" {
+		if p, next := all[j.id], j.manifest.Successor; next != "" && all[next] == nil {
 			origin := p.Origin
-			if p.CheckpointId > 0 {
+			if j.manifest.EndedAtMs == 0 {
+				origin = nil // the successor of a held job may have the state of another site
+			} else if p.CheckpointId > 0 {
 				origin = &metapb.SnapshotPoint{JobId: j.id, CheckpointId: p.CheckpointId, TriggeredAtMs: p.CommittedAtMs}
 			}
 			add(&metapb.Publication{JobId: next, JobName: p.JobName, Origin: origin, BeganAtMs: max(p.BeganAtMs+1, p.EndedAtMs), Held: true})
@@ -153,4 +163,36 @@ func (r *Replica) continuedApart(ctx context.Context, id string, at *metapb.Snap
 		}
 	}
 	return warnings, nil
+}
+
+// unknownSuccessor returns a job that seems to have continued a lineage after the end that its
+// history shows, or "". The snapshots of a job may arrive before its manifest.
+func (r *Replica) unknownSuccessor(ctx context.Context, history []*metapb.Publication, chosen *metapb.CheckpointMetadata) (string, error) {
+	if len(history) == 0 || history[len(history)-1].Held {
+		return "", nil
+	}
+	end := history[len(history)-1].EndedAtMs
+	unknown := map[string]bool{}
+	for _, s := range r.savepoints {
+		unknown[s.job] = true
+	}
+	for _, j := range r.jobs {
+		unknown[j.id] = true
+	}
+	for _, j := range r.jobs {
+		delete(unknown, j.manifest.GetJob().GetJobId())
+		for _, p := range j.manifest.GetPublished() {
+			delete(unknown, p.JobId)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(unknown)) {
+		last, err := r.lastOf(ctx, id)
+		if err != nil {
+			return "", err
+		}
+		if last != nil && last.meta.JobName == chosen.JobName && last.checkpoint > chosen.CheckpointId && last.meta.TriggeredAtMs > end {
+			return id, nil
+		}
+	}
+	return "", nil
 }

@@ -127,6 +127,7 @@ func (d *decision) admit() (Admission, error) {
 	}
 	r := *d.Request
 	r.Record = d.Record
+	r.Recovery = d.withRetired(r.Recovery)
 	a, err := d.Lineages.Admit(r, d.Ended)
 	if err != nil || a.Existing != "" {
 		return a, err
@@ -142,7 +143,7 @@ func (d *decision) admit() (Admission, error) {
 	// Only the admitted lineage has the jobs that the replica shows.
 	id := a.Lineage.Id
 	d.continued = proto.CloneOf(a.Lineage)
-	d.continued.JobId = d.Lineages[id].GetJobId()
+	d.continued.JobId = d.replaced(*d.Request.Recovery)
 	d.Lineages = maps.Clone(d.Lineages)
 	d.Lineages[id] = d.continued
 	d.warnings = append(d.warnings, r.Recovery.Losses...)

@@ -57,6 +57,17 @@ func (r *Recovery) note(l *metapb.Lineage) *metapb.Lineage {
 	return l
 }
 
+// withRetired returns r, which may be nil, with the entries that the cluster has kept of its lineage if
+// that has left the job history.
+func (c Cluster) withRetired(r *Recovery) *Recovery {
+	if r == nil || c.Lineages[r.Lineage] != nil || c.Retired[r.Lineage] == nil {
+		return r
+	}
+	with := *r
+	with.Elsewhere = r.merged(c.Retired[r.Lineage])
+	return &with
+}
+
 func argsDigest(l *metapb.Lineage, args []string) string {
 	return DerivedID(l.RecoveredJob, fmt.Sprintf("%q", args))
 }
@@ -95,10 +106,12 @@ func (t Table) Resume(r Recovery, newest *ha.JobState) (Resumption, error) {
 	switch {
 	case r.Again && !runs, held && r.Point == nil:
 		return Resumption{}, nil
+	case r.Point != nil && newest == nil && !runs:
+		return Resumption{}, api.NewError(api.ErrUnavailable, "LINEAGE_CHANGED", "the lineage is leaving the job history", "try again")
 	case r.Point == nil || newest == nil:
 		return Resumption{Existing: l.JobId}, nil
 	}
-	newer := newerSite(l, newest, r)
+	newer := newerSite(l, newest.Record, r)
 	switch {
 	case runs && newer == inBoth && r.From == l.RecoveredFrom: // the command is repeated
 		return Resumption{Existing: l.JobId, Warning: fmt.Sprintf("%s; %v", r.bothRan(l), r.again(l, advice.ByCancel))}, nil

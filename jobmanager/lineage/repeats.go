@@ -25,7 +25,8 @@ import (
 //
 // What remains are branches that began before the snapshot was taken. They were announced when the
 // two branches parted, so a job that has gone back once is stopped and upgraded without a warning.
-// The same holds for what this cluster has published before another site took the lineage over.
+// The same holds for what this cluster has published before another site took the lineage over; see
+// Cluster.replaced.
 //
 // A drill has targets of its own, so it repeats no job, and no job repeats it.
 
@@ -69,6 +70,8 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 			r.addWay(b)
 		case related && first.BeganAtMs > from.GetTriggeredAtMs():
 			side = append(side, b)
+		case related && b.Elsewhere && b.BeganAtMs > from.GetTriggeredAtMs(): // the other site has returned to an old branch
+			side = append(side, b)
 		}
 	}
 	ahead := len(r.jobs)
@@ -81,8 +84,9 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 		r.add(b.parent, b.Origin) // the start of the drill has not announced that
 	}
 	beside := len(r.jobs)
-	switch newest := f.byID[l.GetJobId()]; {
-	case newest == nil, !newest.runs && max(newest.BeganAtMs, newest.CommittedAtMs) < own.takenOverAt():
+	newest := f.byID[l.GetJobId()]
+	switch {
+	case newest == nil:
 	case covered[newest] != nil:
 		r.add(newest, covered[newest])
 	default:
@@ -97,7 +101,7 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 	case len(r.jobs) == 0:
 	case from == nil:
 		warning = r.text(sinks) + " for input that is read again, and the start without state drops pending results and skipped input"
-	case len(r.jobs) > ahead && (len(r.jobs) > beside && !own.Elsewhere || own.lineage != l.GetId()) && l != nil:
+	case len(r.jobs) > ahead && (len(r.jobs) > beside && !own.Elsewhere && !newest.Elsewhere || own.lineage != l.GetId()) && l != nil:
 		warning = r.text(sinks) + " for input that the snapshot has not read, and input that only the snapshot has read is skipped"
 	case len(r.jobs) > ahead:
 		warning = r.text(sinks) + " for input that the snapshot has not read"
@@ -121,15 +125,6 @@ func (b *branch) first(covered map[*branch]*metapb.SnapshotPoint) *branch {
 		b = b.parent
 	}
 	return b
-}
-
-// takenOverAt returns when other clusters began to run the jobs that lead to b. It returns 0 if b is
-// nil or a job of this cluster.
-func (b *branch) takenOverAt() (ms int64) {
-	for ; b != nil && b.Elsewhere; b = b.parent {
-		ms = b.BeganAtMs
-	}
-	return ms
 }
 
 // forest holds all jobs of a cluster.

@@ -1,10 +1,10 @@
 package lineage
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
-	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -58,58 +58,123 @@ func (a ancestry) covers(other ancestry) bool {
 	return len(other) == 0 || a.of(other[0].JobId).GetCheckpointId() >= other[0].CheckpointId
 }
 
-// beganAfter reports whether a has parted from other with a job that began after other's snapshot.
-func (h history) beganAfter(a, other ancestry) bool {
-	var began int64
+// parting returns the last job whose start has preferred a to other, or nil. That is the job with
+// which a has parted from other, or a later job that has taken a from one site to the other.
+func (h history) parting(a, other ancestry) (found *metapb.Publication) {
 	for _, at := range a {
-		if other.of(at.JobId) != nil || h[at.JobId] == nil {
+		p := h[at.JobId]
+		if other.of(at.JobId) != nil || p == nil {
 			break
 		}
-		began = h[at.JobId].BeganAtMs
+		found = p
+		if before := h[p.Origin.GetJobId()]; before != nil && before.Elsewhere != p.Elsewhere {
+			break
+		}
 	}
-	return began > other[0].TriggeredAtMs
+	return found
 }
 
-// expects reports whether a site with the history h and the state a knows of the snapshot of other, or
-// knows that it has not seen the end of the jobs that have led to it.
-func (h history) expects(a, other ancestry) bool {
-	if p := h[other[0].JobId]; p.GetHeld() || p.GetCheckpointId() >= other[0].CheckpointId {
+// lastAt returns the last of the jobs that have begun before a time, in ms, at the other site or, if
+// elsewhere is false, on this cluster. It returns nil if there is none.
+func (h history) lastAt(jobs []*metapb.Publication, elsewhere bool, before int64) (last *metapb.Publication) {
+	for _, p := range jobs {
+		if h[p.JobId].GetElsewhere() == elsewhere && p.BeganAtMs < before && p.BeganAtMs >= last.GetBeganAtMs() {
+			last = p
+		}
+	}
+	return last
+}
+
+// givesUp reports whether a site with the state a and the entries known has left the state other behind
+// knowingly. It has then seen that snapshot, or has seen no end of the lineage at the snapshot's site.
+func (h history) givesUp(known []*metapb.Publication, a, other ancestry) bool {
+	at := other[0]
+	start := h.parting(a, other)
+	if start.GetBeganAtMs() <= at.TriggeredAtMs {
+		return false
+	}
+	if p := historyOf(known)[at.JobId]; p.GetHeld() || p.GetCheckpointId() >= at.CheckpointId {
 		return true
 	}
-	for _, at := range other {
-		if p := h[at.JobId]; p.GetHeld() && p.Elsewhere {
-			return true
-		}
-		if a.of(at.JobId) != nil {
-			break
-		}
+	last := h.lastAt(known, h[at.JobId].GetElsewhere(), start.BeganAtMs)
+	if !last.GetHeld() {
+		return false
 	}
-	return false
+	// The job of an earlier loss has no end either, but the start has not announced its results.
+	from := start.Origin
+	return last.JobId == from.GetJobId() || last.Origin.GetJobId() == from.GetJobId() || last.BeganAtMs > from.GetTriggeredAtMs()
 }
 
-// newerSite compares the state of l, whose newest job is newest, with the snapshot of r.
-func newerSite(l *metapb.Lineage, newest *ha.JobState, r Recovery) site {
-	here, all := historyOf(l.Published), historyOf(r.merged(l))
+// lastPoint returns the last state of the job p, or nil if it has none.
+func lastPoint(p *metapb.Publication) *metapb.SnapshotPoint {
+	if p.CheckpointId == 0 {
+		return p.Origin
+	}
+	return &metapb.SnapshotPoint{JobId: p.JobId, CheckpointId: p.CheckpointId, TriggeredAtMs: p.CommittedAtMs}
+}
+
+// newerSite compares the state of l with the snapshot of r. newest is the entry of the newest job of l,
+// and may be nil if l has recorded the end of that job.
+func newerSite(l *metapb.Lineage, newest *metapb.JobRecord, r Recovery) site {
+	all := historyOf(r.merged(l))
 	if all[l.JobId] == nil {
 		all[l.JobId] = &metapb.Publication{
-			JobId: l.JobId, Origin: originOf(newest.Record), BeganAtMs: newest.Record.SubmittedAtMs,
+			JobId: l.JobId, Origin: originOf(newest), BeganAtMs: newest.SubmittedAtMs,
 			CheckpointId: math.MaxUint64, CommittedAtMs: math.MaxInt64, // it runs
 		}
 	}
-	last := all[l.JobId].Origin
-	if p := all[l.JobId]; p.CheckpointId > 0 {
-		last = &metapb.SnapshotPoint{JobId: p.JobId, CheckpointId: p.CheckpointId, TriggeredAtMs: p.CommittedAtMs}
-	}
-	own, other := all.ancestry(last), all.ancestry(r.Point)
+	own := all.ancestry(lastPoint(all[l.JobId]))
+	other := all.ancestry(r.Point)
 	switch {
 	case other.covers(own):
 		return inReplica
-	case own.covers(other), all.beganAfter(own, other) && here.expects(own, other):
+	case own.covers(other), all.givesUp(l.Published, own, other):
 		return inCluster
-	case all.beganAfter(other, own) && historyOf(r.Elsewhere).expects(other, own):
+	case all.givesUp(r.Elsewhere, other, own):
 		return inReplica
 	}
 	return inBoth
+}
+
+// replaced returns the job whose place the recovery r takes, and whose results it may repeat. Mostly
+// that is the lineage's newest job on this cluster. It returns "" if there is none, or if the other
+// site has announced those results when it took the lineage over.
+func (c Cluster) replaced(r Recovery) string {
+	l := c.Lineages[r.Lineage]
+	if l == nil {
+		l = &metapb.Lineage{Published: c.Retired[r.Lineage].GetPublished()}
+		for _, p := range l.Published {
+			if !p.Elsewhere {
+				l.JobId = p.JobId
+			}
+		}
+	}
+	all := historyOf(r.merged(l))
+	newest := all[l.JobId]
+	if r.Continues != "" && newest != nil {
+		return cmp.Or(all.unannounced(l, r).GetJobId(), l.JobId)
+	}
+	if newest == nil || !all[r.Point.GetJobId()].GetElsewhere() || newerSite(l, nil, r) != inReplica {
+		return l.JobId
+	}
+	if newest.WroteAhead && newest.BeganAtMs > all.parting(all.ancestry(r.Point), nil).GetBeganAtMs() {
+		return l.JobId // it has results, although it has no checkpoint
+	}
+	return ""
+}
+
+// unannounced returns the other site's last job if no start in l has known or expected it, or else
+// nil. That site has then gone on, although the replica has no newer state.
+func (h history) unannounced(l *metapb.Lineage, r Recovery) *metapb.Publication {
+	last := h.lastAt(r.Elsewhere, true, math.MaxInt64)
+	if last == nil || Recorded(l, last.JobId) {
+		return nil
+	}
+	recovered := h[l.RecoveredJob].GetBeganAtMs()
+	if last.Origin != nil && last.BeganAtMs < recovered && h.lastAt(l.Published, true, recovered).GetHeld() {
+		return nil
+	}
+	return last
 }
 
 // merged returns the entries of l together with those of the other site. What a cluster knows about
@@ -122,7 +187,7 @@ func (r Recovery) merged(l *metapb.Lineage) []*metapb.Publication {
 		case slices.Contains(l.Jobs, p.JobId):
 		case i < 0:
 			all = append(all, p)
-		case all[i].Elsewhere && all[i].Held && (!p.Held || p.CheckpointId > all[i].CheckpointId):
+		case all[i].Elsewhere && all[i].Held && (!p.Held || p.CheckpointId > all[i].CheckpointId || all[i].Origin == nil && p.Origin != nil):
 			all[i] = p
 		}
 	}

@@ -46,7 +46,7 @@ func (w *world) thereAndBack() {
 	}
 	for w.newestJob() == nil {
 		w.try("install", func(l *leader) error {
-			rec := installed(w.journey.lineage, "v1", "a")
+			rec := installed(w.journey.lineage, "v1", pick(w, "a", "a", ""))
 			l.setDir(rec, false)
 			return l.submit(lineage.Request{Record: rec}, api.Restore{}, intent{})
 		})

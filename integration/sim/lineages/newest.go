@@ -1,6 +1,7 @@
 package lineages
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -97,6 +98,8 @@ func (l *leader) checkResumption(r recoverRequest, other *cut, x *metapb.Lineage
 	switch {
 	case r.again && !runs:
 		expect("recoveries-again", fromReplica)
+	case hasCode(err, "LINEAGE_CHANGED"):
+		expect("recoveries-postponed", !runs && l.ended[job.ID(f.id)] == nil)
 	case both:
 		expect("both-sites-ran", !here && (runs || !there))
 	case runs:
@@ -171,12 +174,30 @@ func (w *world) checkRecovered(rec *metapb.JobRecord, in intent) {
 		w.Counts["outputs-behind"]++
 		want = []string{targetLacks}
 	}
-	if !slices.Equal(in.warnings, want) {
+	if !slices.Equal(w.checkUnknown(rec, in), want) {
 		w.fail("I57", "%s is told %q instead of %q", rec.JobId, in.warnings, want)
 	}
 	if in.recovery.older {
 		w.Counts["recoveries-from-older"]++
 	}
+}
+
+// checkUnknown checks the warning about later snapshots whose manifest has not arrived. It returns
+// the other warnings.
+func (w *world) checkUnknown(rec *metapb.JobRecord, in intent) []string {
+	from := w.facts[rec.JobId].state()
+	others := slices.Clone(in.warnings)
+	for _, at := range keys(in.recovery.snapshots) {
+		c := w.snapshots[at].cut
+		if c.by.drill || from.follows(c) || in.recovery.manifestOf(c.by.id) != nil {
+			continue
+		}
+		others = slices.DeleteFunc(others, func(text string) bool { return strings.HasPrefix(text, "job "+c.by.id+" has the same name") })
+		if c.published && c.follows(from) && rec.RepeatWarning == "" && len(in.warnings) == 0 {
+			w.fail("I57", "%s repeats the results of %s without a warning", rec.JobId, at)
+		}
+	}
+	return others
 }
 
 // checkRepeats checks that a job is told of the results that it repeats, as far as its cluster can
@@ -186,6 +207,9 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 	from := f.state()
 	warned := rec.RepeatWarning != ""
 	openEnded := strings.Contains(rec.RepeatWarning, "its end on the other cluster")
+	if before := w.facts[cmp.Or(in.replaces, in.after)]; before != nil && !before.checkpointed && from.follows(before.state()) {
+		f.left = before.left // the start is tried again, and may repeat its warning
+	}
 	left := map[*cut]bool{}
 	news := false // the job leaves a cut behind of which the user may not have been told
 	for _, other := range w.journey.jobs {
@@ -193,14 +217,17 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 		uncovered := slices.DeleteFunc(slices.Clone(other.cuts), from.follows)
 		for _, c := range uncovered {
 			certain, possible := f.leftBehind(c)
-			left[c] = known && (other.site == w || in.recovery != nil) || openEnded && in.recovery != nil && c.follows(from)
-			news = news || !certain
+			left[c] = certain || known && (other.site == w || in.recovery != nil) || openEnded && in.recovery != nil && c.follows(from)
+			news = news || !certain || f.left[c]
 			if c.published && known && !possible && !warned && (in.after == "" || other.site == w && c.follows(from)) {
 				w.fail("I57", "%s repeats record %d of %s without a warning", f.id, c.position, other.id)
 			}
 		}
 		unended := other.held || other.site != w && !w.shownEnded[other.id]
-		if slices.Contains(rec.RepeatedJobs, other.id) && len(uncovered) == 0 && !unended {
+		named := slices.Contains(rec.RepeatedJobs, other.id)
+		news = news || named && unended && other.site != w && in.recovery != nil && in.recovery.last == nil
+		news = news || named && other.held && other.state() == from
+		if named && len(uncovered) == 0 && !unended {
 			w.fail("I57", "%s repeats nothing of %s, and is told: %s", f.id, other.id, rec.RepeatWarning)
 		}
 	}

@@ -79,7 +79,7 @@ type replica struct {
 	root      string
 	manifests map[string]*metapb.Manifest
 	snapshots map[string]*metapb.CheckpointMetadata
-	// last is the last state of the site if the replica is complete, and the lineage has ended there.
+	// last is the last state of the site if the replica is complete, and shows the lineage's end.
 	last *cut
 }
 
@@ -98,7 +98,7 @@ func (w *world) receive(from *world, complete bool) *replica {
 		for _, send := range m.parts() {
 			send(1)
 		}
-		if f := from.newestJob(); from.idle() && f != nil && !f.held && f.checkpointed {
+		if f := from.newestJob(); from.idle() && f != nil && !f.held && f.checkpointed && m.manifests[f.dir+"/"+f.id].GetEndedAtMs() > 0 {
 			r.last = f.state()
 		}
 	}
