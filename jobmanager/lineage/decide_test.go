@@ -19,7 +19,8 @@ func (p *past) decide(t *testing.T, name, after string, from *metapb.SnapshotPoi
 	t.Helper()
 	r := Request{After: after, Chosen: true}
 	if after == "" {
-		r = Request{Recovery: &Recovery{Lineage: "L", Again: true}}
+		lost := &metapb.Publication{JobId: "A", Elsewhere: true, Held: true} // as the other site has seen it
+		r = Request{Recovery: &Recovery{Lineage: "L", Again: true, Point: from, Elsewhere: []*metapb.Publication{lost}}}
 	}
 	state := func(id string) *ha.JobState { return p.jobs[id] }
 	p.table["L"] = cmp.Or(WithEnds(p.table["L"], state, p.planOf), p.table["L"])

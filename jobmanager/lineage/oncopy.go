@@ -30,6 +30,9 @@ func (d *decision) markCopy() {
 		}
 		earlier := d.State(b.JobId)
 		if earlier == nil {
+			if b.JobId == d.continued.GetRecoveredJob() && own.Elsewhere { // it has left the job history
+				rec.Predecessors = predecessors(d.continued, rec)
+			}
 			continue
 		}
 		rec.OnCopy = rec.OnCopy || earlier.Record.GetOnCopy() || setting(earlier.Record, config.OnCopy) == "true"

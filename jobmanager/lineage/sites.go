@@ -58,6 +58,12 @@ func (a ancestry) covers(other ancestry) bool {
 	return len(other) == 0 || a.of(other[0].JobId).GetCheckpointId() >= other[0].CheckpointId
 }
 
+// crosses reports whether the job p has started from a snapshot of another site than its own.
+func (h history) crosses(p *metapb.Publication) bool {
+	before := h[p.Origin.GetJobId()]
+	return before != nil && before.Elsewhere != p.Elsewhere
+}
+
 // parting returns the last job whose start has preferred a to other, or nil. That is the job with
 // which a has parted from other, or a later job that has taken a from one site to the other.
 func (h history) parting(a, other ancestry) (found *metapb.Publication) {
@@ -67,7 +73,7 @@ func (h history) parting(a, other ancestry) (found *metapb.Publication) {
 			break
 		}
 		found = p
-		if before := h[p.Origin.GetJobId()]; before != nil && before.Elsewhere != p.Elsewhere {
+		if h.crosses(p) {
 			break
 		}
 	}
@@ -92,6 +98,11 @@ func (h history) givesUp(known []*metapb.Publication, a, other ancestry) bool {
 	start := h.parting(a, other)
 	if start.GetBeganAtMs() <= at.TriggeredAtMs {
 		return false
+	}
+	for _, p := range h {
+		if p.Elsewhere == start.Elsewhere && p.BeganAtMs > start.BeganAtMs && h.crosses(p) && !h.crosses(start) {
+			return false // only this later recovery may have told the site of other
+		}
 	}
 	if p := historyOf(known)[at.JobId]; p.GetHeld() || p.GetCheckpointId() >= at.CheckpointId {
 		return true
@@ -164,7 +175,7 @@ func (c Cluster) replaced(r Recovery) string {
 }
 
 // unannounced returns the other site's last job if no start in l has known or expected it, or else
-// nil. That site has then gone on, although the replica has no newer state.
+// nil. That site has then continued, although the replica has no newer state.
 func (h history) unannounced(l *metapb.Lineage, r Recovery) *metapb.Publication {
 	last := h.lastAt(r.Elsewhere, true, math.MaxInt64)
 	if last == nil || Recorded(l, last.JobId) {

@@ -138,6 +138,7 @@ func (w *world) checkpointed(rec *metapb.JobRecord, p *metapb.CheckpointPointer)
 	f := w.facts[rec.JobId]
 	w.checkSelfContained(rec, w.snapshots[p.Path])
 	w.log("%s completes %s: %v", f.id, p.Path, w.snapshots[p.Path].files)
+	w.snapshots[p.Path].completedAtMs = w.clock().UnixMilli()
 	f.cuts = append(f.cuts, w.snapshots[p.Path].cut)
 	if f.checkpointed, w.changed = true, true; f.claims && f.origin != nil {
 		f.origin.released = true

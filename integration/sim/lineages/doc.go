@@ -11,6 +11,13 @@
 // on a copy of the folder, whose files may arrive late and in any order, or as an unrelated one in the
 // same checkpoint folder (sites.go). Each cluster has its own users and oracle.
 //
+// Every fourth seed also plays a journey (journey.go): one lineage goes to a second site and back
+// several times, by planned moves and after losses. The lost site returns held or unattended. Files,
+// metadata, manifests and the output are replicated with lags of their own (replica.go), and package
+// recovery reads the history from what has arrived (recover.go). A recovery must continue the newest
+// state or say that both sites have run, and a false warning fails as a missing one does (newest.go).
+// No decision depends on the input, so the oracle only checks that a job knows when it is a copy.
+//
 // The cores are the real ones: lineage and retention for the cluster, and a jobcore.Core for each
 // job. The I/O that a JobMaster does for its core is modelled in master.go and writes.go, which
 // decide nothing. The dispatcher's I/O is modelled around lineage.Queue (leader.go),

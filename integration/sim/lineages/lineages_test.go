@@ -23,6 +23,14 @@ func TestSeeds(t *testing.T) {
 		"drills", "torn-copies", "moves", "interrupted-moves", "neighbours", "travels-in-upgrades", "travels-in-deletions",
 		"releases", "kept-for-others", "limited-claims", "dropped-folders", "claims-from-outside", "inherited-files",
 		"expired-savepoints", lineage.ResultsWaiting, lineage.DeletesLost,
+		"lost-sites", "lost-in-upgrades", "held-returns", "unattended-returns", "both-sites-ran", "newest-in-cluster",
+		"newest-in-replica", "repeated-recoveries", "recoveries-again", "recovery-drills", "repeats-across-sites",
+		"silent-moves", "silent-ways-back",
+	}
+	for _, name := range []string{"silent-moves-after-losses", "outputs-behind", "recoveries-from-older", "older-refused"} {
+		if n := sum.Counts[name]; n < sum.Seeds/100 {
+			t.Errorf("%s happened only %d times in %d seeds", name, n, sum.Seeds)
+		}
 	}
 	if n := sum.Counts["recoveries"]; n < sum.Seeds/200 {
 		t.Errorf("only %d recoveries from an older snapshot in %d seeds", n, sum.Seeds)
@@ -37,9 +45,16 @@ func TestSeeds(t *testing.T) {
 // TestRareSeeds runs seeds with sequences that those of TestSeeds lack.
 func TestRareSeeds(t *testing.T) {
 	for seed, what := range map[uint64]string{
-		1310: "a held job's checkpoint lacks a file, and the snapshot that it has claimed is whole",
-		2346: "an upgrade cancels a job whose origin has kept its path in a move",
-		8024: "a copy upgrades a job whose hand-over checkpoint belongs to the original",
+		1310:  "a held job's checkpoint lacks a file, and the snapshot that it has claimed is whole",
+		2346:  "an upgrade cancels a job whose origin has kept its path in a move",
+		8024:  "a copy upgrades a job whose hand-over checkpoint belongs to the original",
+		1768:  "a replica shows only that a held job has a successor",
+		2656:  "an upgrade continues unattended at a site that knows of an earlier loss",
+		2696:  "the newest whole snapshot is of a branch that the other site has given up",
+		3232:  "the replica's last job has no checkpoint, and a later one has run",
+		4328:  "a lineage returns to a cluster whose job history it has left",
+		8960:  "the other site has returned to an old branch, whose state has not arrived",
+		14880: "a recovered job leaves the job history while it is started again",
 	} {
 		if r := Run(seed); r.Violation != "" {
 			t.Errorf("%s:\n%s", what, r.Explain())

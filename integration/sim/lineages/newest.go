@@ -11,7 +11,7 @@ import (
 )
 
 // This file has the oracle of a journey. It judges by the tree of cuts and by what the user has been
-// told, and uses neither checkpoint ids nor clocks.
+// told, and knows nothing of checkpoint ids.
 
 const bothSitesRan = "BOTH_SITES_RAN"
 
@@ -206,9 +206,15 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 	f := w.facts[rec.JobId]
 	from := f.state()
 	warned := rec.RepeatWarning != ""
+	// A start from the cluster's own state does not take over from the other site, so both have run.
+	fromReplica := in.recovery != nil && in.after == ""
 	openEnded := strings.Contains(rec.RepeatWarning, "its end on the other cluster")
-	if before := w.facts[cmp.Or(in.replaces, in.after)]; before != nil && !before.checkpointed && from.follows(before.state()) {
-		f.left = before.left // the start is tried again, and may repeat its warning
+	if before := w.facts[cmp.Or(in.replaces, in.after)]; before != nil && !before.checkpointed {
+		// The start is tried again. The user has been told, and may be told once more.
+		f.left = map[*cut]bool{}
+		for c := range before.left {
+			f.left[c] = false
+		}
 	}
 	left := map[*cut]bool{}
 	news := false // the job leaves a cut behind of which the user may not have been told
@@ -217,8 +223,9 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 		uncovered := slices.DeleteFunc(slices.Clone(other.cuts), from.follows)
 		for _, c := range uncovered {
 			certain, possible := f.leftBehind(c)
-			left[c] = certain || known && (other.site == w || in.recovery != nil) || openEnded && in.recovery != nil && c.follows(from)
-			news = news || !certain || f.left[c]
+			told := other.site == w || fromReplica && (known || openEnded && c.follows(from))
+			left[c] = certain || told && c.completedAtMs < rec.SubmittedAtMs
+			news = news || !certain
 			if c.published && known && !possible && !warned && (in.after == "" || other.site == w && c.follows(from)) {
 				w.fail("I57", "%s repeats record %d of %s without a warning", f.id, c.position, other.id)
 			}
@@ -231,7 +238,7 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 			w.fail("I57", "%s repeats nothing of %s, and is told: %s", f.id, other.id, rec.RepeatWarning)
 		}
 	}
-	planned := in.recovery != nil && in.after == "" && in.recovery.last == from
+	planned := fromReplica && in.recovery.last == from
 	ordinary := from != nil && from.by.id == in.after && !from.by.held
 	switch {
 	case warned && (planned || ordinary) && !news:

@@ -32,14 +32,15 @@ var plan = &metapb.Plan{FormatVersion: 1, Name: "sim", Operators: []*metapb.Oper
 // cut is the state of a subtask at a barrier. It has read one record since the previous cut, and
 // the sink has prepared the result.
 type cut struct {
-	previous  *cut
-	position  int // the source's position
-	by        *facts
-	files     []file // the job's own files have no Folder
-	last      bool   // the input has ended
-	published bool
-	waits     bool // results wait in the second sink
-	neverFull bool // it is taken for a savepoint or at the job's end
+	previous      *cut
+	position      int // the source's position
+	by            *facts
+	files         []file // the job's own files have no Folder
+	last          bool   // the input has ended
+	published     bool
+	completedAtMs int64 // of its checkpoint
+	waits         bool  // results wait in the second sink
+	neverFull     bool  // it is taken for a savepoint or at the job's end
 }
 
 // subtask models one attempt of a job's first subtask. It also reports for the second one.
