@@ -233,7 +233,8 @@ func (w *world) checkRepeats(rec *metapb.JobRecord, in intent) {
 		unended := other.held || other.site != w && !w.shownEnded[other.id]
 		named := slices.Contains(rec.RepeatedJobs, other.id)
 		news = news || named && unended && other.site != w && in.recovery != nil && in.recovery.last == nil
-		news = news || named && other.held && other.state() == from
+		// The cluster does not know the end of a held job, and the other site has not known a later one.
+		news = news || named && other.held && (from == nil || other.startedAt.Milliseconds() >= from.completedAtMs)
 		if named && len(uncovered) == 0 && !unended {
 			w.fail("I57", "%s repeats nothing of %s, and is told: %s", f.id, other.id, rec.RepeatWarning)
 		}
