@@ -234,6 +234,7 @@ func (r *reader[T]) look() {
 			s.quiet, s.emptyAt = now, a.asked
 		}
 		if a.next > a.from {
+			s.epoch = a.epoch      // with an earlier one, the log would seem to be truncated
 			r.looked = time.Time{} // ask again immediately: more offsets without records may follow
 		}
 		r.end(id)

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"slices"
 	"sync"
 	"time"
@@ -46,6 +47,7 @@ type response struct {
 // quietPartition is a partition without new records, with its offsets.
 type quietPartition struct {
 	partition
+	epoch int32 // in a response, the leader epoch of the offset before next
 	id    kadm.TopicID
 	asked time.Time
 	from  int64 // the reader's next offset when the request was sent
@@ -120,9 +122,22 @@ func (w *watcher) request(ctx context.Context, broker int32, asked []quietPartit
 			got, next := kgo.ProcessFetchPartition(o, &p, kgo.DefaultDecompressor(), nil)
 			if got.Err == nil && len(got.Records) == 0 && s.topic != "" {
 				s.next, s.high = next, got.HighWatermark
+				s.epoch = epochBefore(p.RecordBatches, next)
 				stands = append(stands, s)
 			}
 		}
 	}
 	return stands
+}
+
+// epochBefore returns the leader epoch of the last batch that begins before an offset, or -1.
+func epochBefore(batches []byte, offset int64) int32 {
+	const lengthAt, epochAt, magicAt = 8, 12, 16 // a batch begins with its first offset
+	epoch := int32(-1)
+	for len(batches) > magicAt && batches[magicAt] == 2 && int64(binary.BigEndian.Uint64(batches)) < offset {
+		epoch = int32(binary.BigEndian.Uint32(batches[epochAt:]))
+		size := epochAt + int64(binary.BigEndian.Uint32(batches[lengthAt:]))
+		batches = batches[min(size, int64(len(batches))):]
+	}
+	return epoch
 }
