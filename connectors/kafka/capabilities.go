@@ -33,5 +33,6 @@ var (
 	_ operator.Committer = (*exactWriter[int])(nil)
 	_ operator.Closer    = (*exactWriter[int])(nil)
 
+	_ connector.TargetChecker = (*plainWriter[int])(nil)
 	_ connector.TargetChecker = (*exactWriter[int])(nil)
 )

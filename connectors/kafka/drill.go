@@ -14,23 +14,25 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// This file keeps the sink of a drill from writing to a topic of the original job. The state does
-// not name the topic, except in a sink of changes, so the sink asks the brokers who writes to it.
+// This file keeps the sink of a drill from writing to a topic of the original job.
 
 const otherTopic = "give the drill arguments after -- that change kafka.Topics or kafka.Brokers of this sink"
 
 // checkDrill is called before the first record for a topic. In a drill it returns a fatal error if
-// the topic is the original job's, and warns if the topic has records of unknown origin.
+// the topic is the original job's, and warns if it may be.
 func (w *writer[T]) checkDrill(client *kgo.Client, topic string) error {
 	rt := w.setup.Runtime()
 	if !rt.Drill || topic == "" || slices.Contains(w.drilled, topic) {
 		return nil
 	}
-	admin := kadm.NewClient(client)
-	topics, err := admin.ListTopics(w.session.ctx, topic)
-	err = cmp.Or(err, topics[topic].Err)
-	if err == nil {
-		err = w.checkWriters(admin, topics[topic])
+	found, err := findTopics(w.session.ctx, client, []writtenTopic{{Topic: topicIdentity{Name: topic}}})
+	err = cmp.Or(err, found[topic].err)
+	switch {
+	case err != nil:
+	case w.isProduction(found[topic].topicIdentity):
+		err = operator.Fatal(errors.New("it is the topic of the original job; " + otherTopic))
+	case rt.OnCopy: // later the topic has the drill's own records
+		err = w.warnOfProduction(client, topic)
 	}
 	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return w.session.classify(fmt.Errorf("write to topic %s in a drill: %w", topic, err))
@@ -39,59 +41,30 @@ func (w *writer[T]) checkDrill(client *kgo.Client, topic string) error {
 	return nil
 }
 
-func (w *writer[T]) checkWriters(admin *kadm.Client, topic kadm.TopicDetail) error {
-	rt := w.setup.Runtime()
-	if rt.OnCopy && w.pinned != nil && slices.ContainsFunc(w.pinned.list.Get(), func(l layout) bool { return l.ID == topic.ID.String() }) {
-		return operator.Fatal(errors.New("it is the topic of the original job; " + otherTopic))
+// isProduction reports whether the state of the original job has the topic.
+func (w *writer[T]) isProduction(topic topicIdentity) bool {
+	if slices.Contains(w.books.Production, topic) {
+		return true
 	}
-	names, err := w.writersOf(admin, topic.Topic)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if !strings.HasPrefix(jobOf(name, w.setup.UID()), drillMark) {
-			return operator.Fatal(fmt.Errorf("a job that is no drill writes to it, with the transactional id %s; %s", name, otherTopic))
-		}
-	}
-	if len(names) > 0 || !rt.OnCopy || topic.Topic == w.topic && rt.Subtask > 0 {
-		return nil
-	}
-	ends, err := admin.ListEndOffsets(w.session.ctx, topic.Topic)
-	for _, end := range ends[topic.Topic] {
-		if end.Offset > 0 {
-			rt.Warn(w.setup.UID(), fmt.Sprintf("the drill writes to topic %s, which has records already. "+
-				"If it is production's topic or a mirror of it, cancel the drill, and %s", topic.Topic, otherTopic))
-			return nil
-		}
-	}
-	return err
+	// A sink of changes has the id even in a snapshot without a ledger.
+	return w.setup.Runtime().OnCopy && w.pinned != nil && topic.ID != "" &&
+		slices.ContainsFunc(w.pinned.list.Get(), func(l layout) bool { return l.ID == topic.ID })
 }
 
-// writersOf returns the transactional ids with which sinks of the same uid write to a topic. Without
-// the ACL Read on the topic it finds only those that have an open transaction.
-func (w *writer[T]) writersOf(admin *kadm.Client, topic string) (names []string, err error) {
-	ctx := w.session.ctx
-	listed, err := admin.ListTransactions(ctx, nil, nil)
-	if err != nil && !withheld(err) {
-		return nil, fmt.Errorf("list transactions: %w", err)
+// warnOfProduction warns of a topic that has records, if its name is that of a mirror or the
+// snapshot does not have all topics of the original job.
+func (w *writer[T]) warnOfProduction(client *kgo.Client, topic string) error {
+	rt := w.setup.Runtime()
+	b := w.books
+	unknown := b.Late && (len(b.Production) == 0 || topic != w.topic)
+	mirror := slices.ContainsFunc(b.Production, func(t topicIdentity) bool { return strings.HasSuffix("."+topic, "."+t.Name) })
+	if !unknown && !mirror || topic == w.topic && rt.Subtask > 0 {
+		return nil
 	}
-	sinks := slices.DeleteFunc(listed.TransactionalIDs(), func(name string) bool { return jobOf(name, w.setup.UID()) == "" })
-	if len(sinks) == 0 {
-		return nil, nil
+	used, err := hasHadRecords(w.session.ctx, kadm.NewClient(client), topic)
+	if used {
+		rt.Warn(w.setup.UID(), fmt.Sprintf("the drill writes to topic %s, which has records already. "+
+			"If it is production's topic or a mirror of it, cancel the drill, and %s", topic, otherTopic))
 	}
-	producers, err := activeProducers(ctx, admin, kadm.TopicsSet{topic: nil})
-	if err != nil && !withheld(err) {
-		return nil, err
-	}
-	described, err := admin.DescribeTransactions(ctx, sinks...)
-	if err != nil {
-		return nil, fmt.Errorf("describe transactions: %w", err)
-	}
-	for _, name := range sinks {
-		_, open := described[name].Topics[topic]
-		if open || slices.ContainsFunc(producers, func(p kadm.DescribedProducer) bool { return p.ProducerID == listed[name].ProducerID }) {
-			names = append(names, name)
-		}
-	}
-	return names, nil
+	return err
 }

@@ -39,9 +39,6 @@ type reserved struct {
 // uids.
 const jobDigits = 12
 
-// drillMark precedes the digits of a drill's job, so that the next drill may write to the same topic.
-const drillMark = "drill-"
-
 func shortID(job string) string { return job[:min(len(job), jobDigits)] }
 
 // jobOf returns the job's part of a transactional id of the sink uid, with any prefix and cluster.
@@ -80,9 +77,6 @@ func newNames(prefix, uid string, rt *operator.Runtime) names {
 		return s
 	}
 	id := shortID(or(rt.RunID, or(rt.JobID, "0")))
-	if rt.Drill {
-		id = drillMark + id
-	}
 	return names{
 		owner:       fmt.Sprintf("%s/%s/%s/%s/", prefix, or(rt.ClusterID, "local"), id, uid),
 		incarnation: rt.Incarnation, subtask: rt.Subtask,

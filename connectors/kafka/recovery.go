@@ -24,6 +24,8 @@ type recovery struct {
 	rt       *operator.Runtime
 	uid      string
 	restored []prepared
+	earlier  []prepared // see ledger.Committed
+	behind   bool       // the brokers lack records of the ledger
 	begun    time.Time
 	// strangers has the transactions that were open at the first sweep, and are not known to be a
 	// predecessor's.
@@ -53,8 +55,6 @@ func (r *recovery) run() error {
 		}
 		r.rt.Warn(r.uid, fmt.Sprintf("the jobs that this one replaces may have left open transactions, "+
 			"which hide new results from consumers for up to %v: %v. %s", r.t.config.timeout, err, remedy))
-	} else if len(r.restored) == 0 && errors.Is(r.t.checkKnown(ctx, r.t.ender, r.rt.Predecessors), errNoTrace) {
-		r.rt.Warn(r.uid, errNoTrace.Error())
 	}
 	r.t.done.Go(func() { r.keepSweeping(ctx) })
 	return nil
@@ -63,9 +63,9 @@ func (r *recovery) run() error {
 // commit commits the restored transactions that are open, and reports those that the brokers lack.
 func (r *recovery) commit() error {
 	t := r.t
-	findings, err := t.ender.inspect(t.session.ctx, r.restored, r.rt.Now())
+	findings, err := t.ender.inspect(t.session.ctx, r.restored, r.earlier)
 	if tooOld(err) {
-		return t.ender.commit(t.session.ctx, r.restored, t.names.own, t.lost)
+		return t.commit(r.restored, t.lost)
 	}
 	if err != nil {
 		return err
@@ -76,7 +76,12 @@ func (r *recovery) commit() error {
 			open = append(open, f.prepared)
 		}
 	}
-	err = t.ender.commit(t.session.ctx, open, t.names.own, func(p prepared, why string) error {
+	if r.behind && len(open) > 0 && !r.acceptsLoss() {
+		what, _ := summarize(findings, fateOpen)
+		return r.refuse(fmt.Sprintf("results are lost: the brokers run on a copy of their data that is older than the snapshot, "+
+			"and may have only a part of %s. %s", what, recoverOlder))
+	}
+	err = t.commit(open, func(p prepared, why string) error {
 		findings = append(findings, finding{p, fateLost, why})
 		return nil
 	})
@@ -88,32 +93,34 @@ func (r *recovery) commit() error {
 
 // report returns an error for a certain loss that the job has not accepted, and warns of the others.
 func (r *recovery) report(findings []finding) error {
-	const (
-		older = "A recovery from an older snapshot writes them again, and also all other results since then"
-		look  = "Look for the results of that time in the topic. "
-	)
 	for _, x := range []struct {
 		fate        fate
 		are, remedy string
 		fatal       bool
 	}{
-		{fateLost, "are", older, true},
+		{fateLost, "are", recoverOlder, true},
 		{fateDenied, "may be", "Grant them and recover again, before the brokers abort the transaction", true},
-		{fateAbsent, "may be", look + older, false},
-		{fateUnknown, "may be", look + older, false},
+		{fateUnknown, "may be", "Look for the results of that time in the topic. " + recoverOlder, false},
 	} {
 		what, why := summarize(findings, x.fate)
 		if what == "" {
 			continue
 		}
 		text := fmt.Sprintf("results %s lost: %s was to be committed, but %s. %s", x.are, what, why, x.remedy)
-		if x.fatal && !r.rt.AcceptLoss && !r.t.config.acceptLoss {
-			hint := advice.AcceptKafkaCopy(r.rt.JobID, "this gives those records up", "to continue without them")
-			return operator.Fatal(fmt.Errorf("%s\n%v", text, hint))
+		if x.fatal && !r.acceptsLoss() {
+			return r.refuse(text)
 		}
 		r.rt.Warn(r.uid, text)
 	}
 	return nil
+}
+
+func (r *recovery) acceptsLoss() bool { return r.rt.AcceptLoss || r.t.config.acceptLoss }
+
+// refuse returns the error for a loss that the job has not accepted.
+func (r *recovery) refuse(loss string) error {
+	hint := advice.AcceptKafkaCopy(r.rt.JobID, "this gives those records up", "to continue without them")
+	return operator.Fatal(fmt.Errorf("%s\n%v", loss, hint))
 }
 
 // checkAccess returns an error if the brokers may have left the predecessors' ids out of their list,
@@ -179,8 +186,8 @@ func (r *recovery) abort(ctx context.Context, name string) error {
 	if err != nil || d.State != ongoing {
 		return err
 	}
-	follows := slices.ContainsFunc(r.restored, func(p prepared) bool { return p.Name == name && p.Epoch+1 == d.ProducerEpoch })
-	if follows && !e.singleStep {
+	follows := slices.ContainsFunc(slices.Concat(r.restored, r.earlier), func(p prepared) bool { return p.Name == name && p.Epoch+1 == d.ProducerEpoch })
+	if follows && (!e.singleStep || !e.endsRaiseEpoch()) {
 		err = e.fence(ctx, name) // or else the next attempt would find the restored transaction ambiguous
 	} else {
 		err = e.end(ctx, prepared{Name: name, ProducerID: d.ProducerID, Epoch: d.ProducerEpoch}, false)

@@ -180,8 +180,9 @@ func (s *SinkOf[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error)
 		config.client = append([]kgo.Opt{kgo.RecordPartitioner(w.pinned)}, config.client...)
 		w.config = &config
 	}
+	w.books = newBookkeeper(setup)
 	if s.config.exactlyOnce {
-		t := newTransactions(w.config, setup, &w.limits)
+		t := newTransactions(w.config, setup, &w.limits, &w.books.ledger)
 		return connector.NoteWriter(setup, &exactWriter[T]{writer: w, transactions: t}), nil
 	}
 	return connector.NoteWriter(setup, &plainWriter[T]{writer: w}), nil
@@ -197,6 +198,7 @@ type writer[T any] struct {
 	appendsKey bool
 	topic      string
 	pinned     *pinned // nil unless the records are changes
+	books      *bookkeeper
 	limits     topicLimits
 	learned    string   // topic of the last record
 	limit      *limits  // of that topic
@@ -228,6 +230,9 @@ func (w *writer[T]) checkTopic(client *kgo.Client) error {
 // next one.
 func (w *writer[T]) use(r *kgo.Record, err error) {
 	w.failure.note(r, err)
+	if err == nil {
+		w.books.acks.note(r)
+	}
 	next := kgo.Record{}
 	if w.appends {
 		next.Value = r.Value[:0]
@@ -388,6 +393,9 @@ func (w *writer[T]) probe(client *kgo.Client, r *kgo.Record) (refused bool, err 
 		return true, nil
 	}
 	w.limit.ahead = unlimited
+	if err == nil {
+		w.books.acks.note(&trial)
+	}
 	w.failure.note(r, err)
 	return false, w.failed(client)
 }
@@ -418,12 +426,13 @@ func (w *writer[T]) flush(client *kgo.Client) error {
 }
 
 // passBarrier is called when all records before a barrier are written. From then on the job counts as
-// running, even if this subtask has had no records.
-func (w *writer[T]) passBarrier() error {
+// running, even if this subtask has had no records. For the clients, see bookkeeper.update.
+func (w *writer[T]) passBarrier(client, producer *kgo.Client) error {
 	if w.pinned != nil {
 		w.keepLayout()
 	}
 	w.session.running.Store(true)
+	w.books.update(w.session.ctx, client, producer, w.setup.Runtime().Now())
 	return w.session.err()
 }
 
@@ -443,7 +452,8 @@ func (w *plainWriter[T]) Open() (err error) {
 	if err := w.client.Ping(w.setup.Runtime().Context); err != nil {
 		return w.session.classify(fmt.Errorf("connect to Kafka: %w", err))
 	}
-	if err := w.checkDrill(w.client, w.topic); err != nil {
+	_, err = w.openOutput(w.client)
+	if err != nil {
 		return err
 	}
 	return w.checkTopic(w.client)
@@ -458,7 +468,7 @@ func (w *plainWriter[T]) Prepare(stream.CheckpointID) error {
 	if err := w.flush(w.client); err != nil {
 		return err
 	}
-	return w.passBarrier()
+	return w.passBarrier(w.client, w.client)
 }
 
 // Close implements operator.Closer.
@@ -497,10 +507,11 @@ func (w *exactWriter[T]) Open() error {
 	if err := w.connect(base.session); err != nil {
 		return err
 	}
-	if err := w.checkDrill(w.ender.client, w.topic); err != nil {
+	behind, err := w.openOutput(w.ender.client)
+	if err != nil {
 		return err
 	}
-	w.start()
+	w.start(behind)
 	return w.checkTopic(w.ender.client)
 }
 
@@ -519,12 +530,14 @@ func (w *exactWriter[T]) Write(v T) error {
 
 // Prepare implements operator.Preparer.
 func (w *exactWriter[T]) Prepare(id stream.CheckpointID) error {
+	var producer *kgo.Client
 	if t := w.transactions.current; t != nil {
+		producer = t.client
 		if err := w.flush(t.client); err != nil {
 			return err
 		}
 	}
-	if err := w.passBarrier(); err != nil {
+	if err := w.passBarrier(w.ender.client, producer); err != nil {
 		return err
 	}
 	return w.transactions.prepare(id)

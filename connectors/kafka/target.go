@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -25,7 +24,6 @@ const (
 	fateOpen      fate = iota // it waits for its commit
 	fateCommitted             // its id may have a later transaction by now
 	fateLost                  // it is aborted, or the brokers have only a part of it
-	fateAbsent                // the brokers have never had it, but a mirror may have copied its records
 	fateUnknown               // the brokers can't tell any more
 	fateDenied                // the job may neither see nor commit it
 )
@@ -40,7 +38,20 @@ type finding struct {
 const olderCopy = "the brokers run on a copy of their data that ends before its last record"
 
 // CheckTarget implements connector.TargetChecker.
-func (t *transactions) CheckTarget() (lacks string, err error) {
+func (w *exactWriter[T]) CheckTarget() (lacks string, err error) {
+	lacks, doubt := w.writer.CheckTarget()
+	if lacks != "" {
+		return lacks, nil
+	}
+	lacks, err = w.checkFates(uniteLedgers(w.books.list.Get()).Committed)
+	if lacks != "" {
+		return lacks, nil
+	}
+	return "", cmp.Or(doubt, err)
+}
+
+// checkFates is CheckTarget for the restored transactions, and for earlier ones; see inspect.
+func (t *transactions) checkFates(earlier []prepared) (lacks string, err error) {
 	s := newSession(&t.config.connection, t.setup.Runtime(), t.setup.UID())
 	defer s.cancel()
 	e, err := newEnder(s, t.config.timeout)
@@ -48,18 +59,12 @@ func (t *transactions) CheckTarget() (lacks string, err error) {
 		return "", s.classify(err)
 	}
 	defer e.close()
-	if len(t.list.Get()) == 0 {
-		// A snapshot does not have the run id of its job.
-		return "", s.classify(t.checkKnown(s.ctx, e, nil))
-	}
-	findings, err := e.inspect(s.ctx, t.list.Get(), s.rt.Now())
+	findings, err := e.inspect(s.ctx, t.list.Get(), earlier)
 	if err != nil {
 		return "", s.classify(err)
 	}
-	for _, lacking := range []fate{fateLost, fateAbsent} {
-		if what, why := summarize(findings, lacking); what != "" {
-			return what + ", because " + why, nil
-		}
+	if what, why := summarize(findings, fateLost); what != "" {
+		return what + ", because " + why, nil
 	}
 	for _, doubtful := range []fate{fateDenied, fateUnknown} {
 		if what, why := summarize(findings, doubtful); what != "" {
@@ -68,28 +73,6 @@ func (t *transactions) CheckTarget() (lacks string, err error) {
 	}
 	return "", nil
 }
-
-// checkKnown returns an error unless the brokers know this sink from one of the jobs or, if jobs
-// is nil, from any job but a drill. A sink registers an id even if it has no records.
-func (t *transactions) checkKnown(ctx context.Context, e *ender, jobs []string) error {
-	all, err := kadm.NewClient(e.client).ListTransactions(ctx, nil, nil)
-	for name := range all {
-		job := jobOf(name, t.setup.UID())
-		if job == "" || strings.HasPrefix(job, drillMark) {
-			continue
-		}
-		if jobs == nil || ofJobs(name, t.setup.UID(), jobs) {
-			return nil
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("list transactions: %w", err)
-	}
-	return errNoTrace
-}
-
-var errNoTrace = errors.New("the snapshot names no transaction, and the brokers list none of its job: " +
-	"if they are another cluster, they have only those results that a mirror has copied")
 
 // summarize names the first transaction with the given fate and counts the others. It returns "" if
 // there is none.
@@ -110,36 +93,32 @@ func summarize(findings []finding, wanted fate) (what, why string) {
 	return what + ")", first.why
 }
 
-// inspect returns the fate of each transaction.
-func (e *ender) inspect(ctx context.Context, all []prepared, now time.Time) ([]finding, error) {
+// inspect returns the fate of each pending transaction. The original job has committed the earlier
+// ones, so inspect returns only those of them whose commit the brokers certainly lack.
+func (e *ender) inspect(ctx context.Context, pending, earlier []prepared) ([]finding, error) {
+	all := slices.Concat(pending, earlier)
 	findings := make([]finding, len(all))
 	errs := make([]error, len(all))
-	each(len(all), func(i int) { findings[i], errs[i] = e.inspectOne(ctx, all[i], now) })
-	return findings, cmp.Or(errs...)
+	each(len(all), func(i int) { findings[i], errs[i] = e.inspectOne(ctx, all[i]) })
+	uncommitted := slices.DeleteFunc(findings[len(pending):], func(f finding) bool {
+		// The offsets show an older copy, and an id is also empty when it is about to be used again.
+		aborted := f.fate == fateLost && f.why != olderCopy && f.why != abortedIn(empty)
+		return f.fate != fateOpen && !aborted
+	})
+	return findings[:len(pending)+len(uncommitted)], cmp.Or(errs...)
 }
 
-func (e *ender) inspectOne(ctx context.Context, p prepared, now time.Time) (finding, error) {
+func (e *ender) inspectOne(ctx context.Context, p prepared) (finding, error) {
 	d, err := e.describe(ctx, p.Name)
 	switch {
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
 		return finding{p, fateDenied, "the job lacks the ACLs Write and Describe on that transactional id"}, nil
 	case errors.Is(err, kerr.TransactionalIDNotFound):
-		if now.Sub(p.Begun) >= e.idExpiration(ctx, d.Coordinator) {
-			return finding{p, fateUnknown, "the brokers are another cluster, or have forgotten it after their transactional.id.expiration.ms"}, nil
-		}
-		return finding{p, fateAbsent, "the brokers are another cluster or an older copy, which has only the results that were copied to it"}, nil
+		return finding{p, fateUnknown, "the brokers are another cluster or an older copy, or have forgotten it after their transactional.id.expiration.ms"}, nil
 	case err != nil:
 		return finding{}, err
 	}
-	f := e.judge(p, &d)
-	if f.fate != fateOpen {
-		return f, nil
-	}
-	partial, err := e.isPartial(ctx, p, d.Topics)
-	if partial {
-		return finding{p, fateLost, olderCopy}, nil
-	}
-	return f, err
+	return e.judge(p, &d), nil
 }
 
 // describe returns the state of a transactional id.
@@ -180,58 +159,5 @@ func (e *ender) judge(p prepared, d *kadm.DescribedTransaction) finding {
 	return finding{p, fateLost, why}
 }
 
-// isPartial reports whether the partitions of an open transaction have fewer records than p. In
-// each partition, a producer numbers the records of an epoch from 0. Without the ACL Read on the
-// topics, the transaction counts as whole.
-func (e *ender) isPartial(ctx context.Context, p prepared, partitions kadm.TopicsSet) (bool, error) {
-	if len(partitions) == 0 { // the brokers leave out topics that the job may not describe
-		return false, nil
-	}
-	producers, err := activeProducers(ctx, kadm.NewClient(e.client), partitions)
-	if withheld(err) {
-		return false, nil
-	}
-	var records uint64
-	for _, d := range producers {
-		switch {
-		case d.ProducerID != p.ProducerID:
-		case d.ProducerEpoch > p.Epoch: // the transaction has ended meanwhile
-			return false, nil
-		case d.ProducerEpoch == p.Epoch:
-			records += uint64(int64(d.LastSequence) + 1)
-		}
-	}
-	return err == nil && records < p.Records, err
-}
-
-// activeProducers returns the producers that have recently written to partitions. By default
-// brokers remember them for a day.
-func activeProducers(ctx context.Context, admin *kadm.Client, partitions kadm.TopicsSet) ([]kadm.DescribedProducer, error) {
-	all, err := admin.DescribeProducers(ctx, partitions)
-	all.EachPartition(func(p kadm.DescribedProducersPartition) {
-		if !errors.Is(p.Err, kerr.UnknownTopicOrPartition) {
-			err = cmp.Or(err, p.Err)
-		}
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list the producers of topic %s: %w", strings.Join(partitions.Topics(), ", "), err)
-	}
-	return all.SortedProducers(), nil
-}
-
 // withheld reports whether the brokers refuse a query for lack of an ACL, or do not support it.
 func withheld(err error) bool { return isOneOf(err, deniedErrors) || tooOld(err) }
-
-// idExpiration returns for how long a broker remembers an idle transactional id.
-func (e *ender) idExpiration(ctx context.Context, broker int32) time.Duration {
-	all, _ := kadm.NewClient(e.client).DescribeBrokerConfigs(ctx, broker) // without an ACL the default applies
-	for _, resource := range all {
-		for _, c := range resource.Configs {
-			ms, err := strconv.ParseInt(c.MaybeValue(), 10, 32)
-			if c.Key == "transactional.id.expiration.ms" && err == nil {
-				return time.Duration(ms) * time.Millisecond
-			}
-		}
-	}
-	return 7 * 24 * time.Hour
-}

@@ -50,6 +50,7 @@ type transactions struct {
 	config   *sinkConfig
 	setup    *operator.Setup
 	limits   *topicLimits
+	ledger   *ledger
 	names    names
 	list     *operator.OperatorList[prepared]
 	session  *session
@@ -73,12 +74,12 @@ type made struct {
 	err error
 }
 
-func newTransactions(config *sinkConfig, setup *operator.Setup, limits *topicLimits) *transactions {
+func newTransactions(config *sinkConfig, setup *operator.Setup, limits *topicLimits, ledger *ledger) *transactions {
 	list := setup.UnionList[prepared]("transactions")
 	list.MarkResults(func(p prepared) stream.CheckpointID { return stream.CheckpointID(p.Checkpoint) })
 	return &transactions{
 		config: config, setup: setup, limits: limits, kept: map[string]*transaction{}, names: newNames(config.prefix, setup.UID(), setup.Runtime()),
-		list: list, ready: make(chan made, 1), closing: make(chan struct{}),
+		list: list, ledger: ledger, ready: make(chan made, 1), closing: make(chan struct{}),
 		number: setup.Gauge("weir.open-transactions"), deadline: setup.Gauge("weir.transaction-deadline"),
 	}
 }
@@ -118,8 +119,9 @@ func (t *transactions) connect(s *session) error {
 	return s.classify(err)
 }
 
-// start begins the first transaction in advance, and takes over those of earlier attempts.
-func (t *transactions) start() {
+// start begins the first transaction in advance, and takes over those of earlier attempts. behind
+// is the result of openOutput.
+func (t *transactions) start(behind bool) {
 	rt := t.setup.Runtime()
 	t.makeReady()
 	if t.setup.Subtask() != 0 {
@@ -135,7 +137,8 @@ func (t *transactions) start() {
 		return
 	}
 	if !rt.Drill {
-		t.recovery = &recovery{t: t, rt: rt, uid: t.setup.UID(), restored: t.list.Get()}
+		t.recovery = &recovery{t: t, rt: rt, uid: t.setup.UID(), restored: t.list.Get(), earlier: t.ledger.Committed, behind: behind}
+		t.ledger.Committed = nil
 	}
 	t.list.Set(nil)
 }
@@ -334,7 +337,7 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 			left = append(left, p)
 		}
 	}
-	if err := t.ender.commit(t.setup.Runtime().Context, due, t.names.own, t.lost); err != nil {
+	if err := t.commit(due, t.lost); err != nil {
 		return t.session.classify(err)
 	}
 	t.list.Set(left)
@@ -342,6 +345,20 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 	t.names.committed(due, t.barrier)
 	t.names.completed(id)
 	return nil
+}
+
+// commit is ender.commit, and notes the committed transactions in the ledger.
+func (t *transactions) commit(due []prepared, lost func(p prepared, why string) error) error {
+	rt := t.setup.Runtime()
+	committed := slices.Clone(due)
+	err := t.ender.commit(rt.Context, due, t.names.own, func(p prepared, why string) error {
+		committed = slices.DeleteFunc(committed, func(q prepared) bool { return q.Name == p.Name })
+		return lost(p, why)
+	})
+	if err == nil {
+		t.ledger.noteCommits(committed, rt.Parallelism)
+	}
+	return err
 }
 
 // lost handles a transaction of a completed checkpoint that the brokers have aborted or forgotten:

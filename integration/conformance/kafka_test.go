@@ -45,7 +45,7 @@ func kafkaAdapters(owner *testing.T) []adapter {
 		mode(adapter{name: "kafka-source-changes", replaces: true, deletes: true}, "Changes", func(k *kafkaSystem) {
 			k.readChanges(asJSON, jsonChanges[record](), jsonChanges[reordered]())
 		}),
-		mode(adapter{name: "kafka-sink-avro", guarantee: atLeastOnce}, "Avro", func(k *kafkaSystem) {
+		mode(adapter{name: "kafka-sink-avro", exclusive: true, guarantee: atLeastOnce}, "Avro", func(k *kafkaSystem) {
 			url := startRegistry(k.t)
 			k.writeRecords(parseAvro, format.Avro[record](format.Registry(url, "first")), format.Avro[renamed](format.Registry(url, "other")))
 		}),

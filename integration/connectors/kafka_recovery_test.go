@@ -84,6 +84,10 @@ func (b *broker) exactSink(topic string, more ...kafka.SinkOption) operator.Sink
 	return kafka.Sink(format.Text(), append(more, kafka.Brokers(b.Address), kafka.Topics(topic), kafka.ExactlyOnce())...)
 }
 
+func (b *broker) plainSink(topic string) operator.Sink[string] {
+	return kafka.Sink(format.Text(), kafka.Brokers(b.Address), kafka.Topics(topic))
+}
+
 // sinkSubtask is a subtask of a Kafka sink. It is closed only at the end of the test, so its
 // transactions stay open, as those of a lost site do.
 type sinkSubtask struct {
@@ -151,7 +155,9 @@ func (s *sinkSubtask) prepare(values ...string) *metapb.SubtaskSnapshot {
 func (s *sinkSubtask) publish(values ...string) *metapb.SubtaskSnapshot {
 	s.b.t.Helper()
 	snapshot := s.prepare(values...)
-	s.b.ok(s.w.(operator.Committer).Commit(s.last))
+	if c, ok := s.w.(operator.Committer); ok {
+		s.b.ok(c.Commit(s.last))
+	}
 	return snapshot
 }
 
@@ -266,7 +272,7 @@ func testRecoveryWithoutACL(t *testing.T, b *broker) {
 	idle := lost.publish()
 	busy := lost.prepare("open")
 	until(t, "the check names the ACL", func() bool { return strings.Contains(b.lacks(sink, busy), "lacks the ACLs") })
-	b.says(b.lacks(sink, idle), "can't tell")
+	b.says(b.lacks(sink, idle), "")
 	b.refused(b.subtask(sink, replacing(lost), busy).open(), "lacks the ACLs")
 	rt := replacing(lost)
 	rt.ClusterID = "narrow"
@@ -299,18 +305,22 @@ func testKafkaDrill(t *testing.T, b *broker) {
 	b.refused(drill(b.exactSink("production"), snapshot).open(), "change kafka.Topics or kafka.Brokers")
 	production.publish()
 	idle := production.publish()
-	b.refused(drill(b.exactSink("production"), idle).open(), "a job that is no drill writes to it")
+	b.refused(drill(b.exactSink("production"), idle).open(), "the topic of the original job")
 	routed := kafka.RecordSink(func(topic string, r *kafka.Record) error {
 		r.Topic = topic
 		return nil
 	}, kafka.Brokers(b.Address), kafka.ExactlyOnce())
-	b.refused(drill(routed, idle).opened().w.Write("production"), "a job that is no drill writes to it")
+	restarted := b.subtask(routed, &operator.Runtime{Drill: true, Subtask: 1}, drill(routed, idle).opened().publish("drill")).opened()
+	restarted.publish("drill")
+	b.refused(restarted.w.Write("production"), "the topic of the original job")
 	production.publish("2")
 	b.shows("production", "1", "2")
 
-	b.createTopic("unclear", map[string]string{"retention.ms": "-1"})
-	b.produce("unclear", 0, "1")
-	plain := kafka.Sink(format.Text(), kafka.Brokers(b.Address), kafka.Topics("unclear"))
+	plain := b.plainSink("production")
+	unused := b.subtask(plain, &operator.Runtime{}).opened().publish()
+	b.refused(drill(plain, unused).open(), "the topic of the original job")
+	b.says(drill(b.plainSink("drill"), unused).opened().warned(), "")
+	b.says(b.lacks(plain, &metapb.SubtaskSnapshot{}), "can't tell: the snapshot has no offsets")
 	b.says(drill(plain, &metapb.SubtaskSnapshot{}).opened().warned(), "has records already")
 
 	for _, isDrill := range []bool{true, false} {
@@ -336,7 +346,7 @@ func (b *broker) driver(topic string, more ...kafka.SourceOption) *sourceDriver[
 	}
 }
 
-// testMirroredInput continues a source in topics that have another id or name.
+// testMirroredInput continues a source and a sink in topics that have another id or name.
 func testMirroredInput(t *testing.T, b *broker) {
 	forever := map[string]string{"retention.ms": "-1"}
 	b.createTopic("mirrored", forever)
@@ -359,15 +369,27 @@ func testMirroredInput(t *testing.T, b *broker) {
 	renamed.start(snapshot)
 	renamed.expect("0")
 
-	_, err := b.admin.DeleteTopic(t.Context(), "mirrored")
+	sink := b.plainSink("mirrored")
+	written := b.subtask(sink, &operator.Runtime{}).opened().publish("4")
+	_, err := b.admin.DeleteRecords(t.Context(), kadm.Offsets{"mirrored": {0: {Topic: "mirrored", At: 5}}})
+	b.ok(err)
+	b.says(b.lacks(sink, written), "")
+
+	_, err = b.admin.DeleteTopic(t.Context(), "mirrored")
 	b.ok(err)
 	until(t, "the topic is deleted", func() bool {
 		all, err := b.admin.ListTopics(t.Context())
 		return err == nil && !all.Has("mirrored")
 	})
+	b.says(b.lacks(sink, written), "can't tell: topic mirrored was deleted")
+	b.says(b.subtask(sink, replacing(), written).opened().warned(), "")
 	b.client.PurgeTopicsFromClient("mirrored")
 	b.createTopic("mirrored", forever)
+	b.says(b.lacks(sink, written), "a new, empty topic")
 	b.produce("mirrored", 1, "1", "2", "3") // the mirror has begun after the first record
+	moved := b.subtask(sink, replacing(), written).opened()
+	b.says(moved.warned(), "such as a mirror")
+	b.says(b.lacks(sink, moved.publish()), "")
 	printed := b.refused(d.tryStart(snapshot), "another topic of that name")
 	d.adjust = b.followAccept(printed)
 	d.start(snapshot)
@@ -381,8 +403,39 @@ func testMirroredInput(t *testing.T, b *broker) {
 	d.expect("3")
 }
 
-// testOlderCopy restarts the broker on a copy of its data that is behind the snapshots. For a job
-// that has begun after the copy was made, the broker is the same as a new cluster.
+// awaitLeaders waits until a restarted broker serves all partitions and transactions.
+func (b *broker) awaitLeaders() {
+	b.t.Helper()
+	ctx := b.t.Context()
+	until(b.t, "all partitions have leaders", func() bool {
+		topics, err := b.admin.ListTopicsWithInternal(ctx)
+		if err != nil || len(topics) == 0 {
+			return false
+		}
+		ends, endsErr := b.admin.ListEndOffsets(ctx, topics.Names()...)
+		_, err = b.admin.ListTransactions(ctx, nil, nil)
+		return err == nil && endsErr == nil && ends.Error() == nil
+	})
+}
+
+// checkPlainCopy recovers an at-least-once sink on a copy that has only its first record.
+func (b *broker) checkPlainCopy(topic string, copied, behind *metapb.SubtaskSnapshot) {
+	const loss = "from offset 1 on"
+	sink := b.plainSink(topic)
+	b.says(b.lacks(sink, copied), "")
+	b.says(b.subtask(sink, replacing(), copied).opened().warned(), "")
+	rescaled := b.subtask(sink, &operator.Runtime{}, behind, copied).opened()
+	b.says(rescaled.warned(), "")
+	b.says(b.lacks(sink, rescaled.publish()), loss)
+	recovered := b.subtask(sink, replacing(), behind).opened()
+	b.says(recovered.warned(), loss)
+	b.says(b.lacks(sink, recovered.publish()), "")
+	continued := recovered.publish("3", "4")
+	b.says(b.subtask(sink, replacing(), continued, copied).opened().warned(), "")
+	b.says(b.lacks(sink, behind), loss) // although other records have taken its offsets
+}
+
+// testOlderCopy restarts the broker on a copy of its data that is behind the snapshots.
 func testOlderCopy(t *testing.T, b *broker) {
 	b.createTopic("copied-in", map[string]string{"retention.ms": "-1"})
 	b.createTopic("copied-out", nil)
@@ -397,7 +450,16 @@ func testOlderCopy(t *testing.T, b *broker) {
 		ends, _ := b.admin.ListEndOffsets(t.Context(), "copied-out")
 		return ends["copied-out"][0].Offset == 7 // with three markers
 	})
+	b.createTopic("copied-plain", nil)
+	plain := b.subtask(b.plainSink("copied-plain"), &operator.Runtime{}).opened()
+	plainCopied := plain.publish("1")
+	b.createTopic("copied-open", nil)
+	uncommitted := b.subtask(b.exactSink("copied-open"), &operator.Runtime{}).opened()
+	uncommitted.prepare("committed after the copy")
 	restore := b.Backup()
+	plainBehind := plain.publish("2")
+	uncommitted.publish()
+	committed := uncommitted.publish()
 	var behind []*metapb.SubtaskSnapshot
 	for i := range 5 {
 		behind = append(behind, lost.publish(fmt.Sprint("late ", i)))
@@ -412,15 +474,20 @@ func testOlderCopy(t *testing.T, b *broker) {
 	read := d.snapshot()
 	d.close()
 	restore()
-	b.awaitTopics("copied-in", "copied-out")
+	b.awaitLeaders()
+
+	b.checkPlainCopy("copied-plain", plainCopied, plainBehind)
+	b.says(b.lacks(b.exactSink("copied-open"), committed), "")
+	b.subtask(b.exactSink("copied-open"), replacing(uncommitted), committed).opened().publish("new")
+	b.shows("copied-open", "committed after the copy", "new")
 
 	b.says(b.lacks(sink, copied), "")
 	for _, snapshot := range behind {
 		b.says(b.lacks(sink, snapshot), "a copy of their data")
 		b.refused(b.subtask(sink, replacing(lost), snapshot).open(), "a copy of their data")
 	}
-	b.says(b.lacks(sink, elsewhere), "because the brokers are another cluster")
-	b.says(b.subtask(sink, replacing(unknown), idle).opened().warned(), "if they are another cluster")
+	b.says(b.lacks(sink, idle), "from offset 7 on")
+	b.says(b.subtask(sink, replacing(unknown), idle).opened().warned(), "from offset 7 on")
 	b.says(b.subtask(sink, replacing(unknown), elsewhere).opened().warned(), "the brokers are another cluster")
 	b.subtask(sink, replacing(lost), copied).opened().publish("new")
 	b.shows("copied-out", "1", "2", "3", "new")

@@ -395,8 +395,9 @@ func (b *broker) awaitSettled(topic string) {
 		open, err1 := b.admin.ListTransactions(b.t.Context(), nil, []string{"Ongoing"})
 		committed, err2 := b.admin.ListCommittedOffsets(b.t.Context(), topic)
 		end, err3 := b.admin.ListEndOffsets(b.t.Context(), topic)
-		if err := errors.Join(err1, err2, err3); err != nil {
-			b.t.Fatal(err)
+		if err := errors.Join(err1, err2, err3, committed.Error(), end.Error()); err != nil {
+			b.t.Log(err) // a busy broker may miss its heartbeats, and has no leaders until the next one
+			return false
 		}
 		stuck := 0
 		end.Each(func(o kadm.ListedOffset) {

@@ -1,0 +1,200 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/weirstream/weir/operator"
+)
+
+// idleLookUp is how often a subtask without records looks for deleted topics.
+const idleLookUp = 5 * time.Minute
+
+// bookkeeper keeps the ledger of a subtask up to date.
+type bookkeeper struct {
+	ledger
+	list     *operator.OperatorList[ledger]
+	acks     acks
+	lookedUp time.Time
+	missing  map[string]time.Time // since when the brokers have not shown a topic
+}
+
+func newBookkeeper(setup *operator.Setup) *bookkeeper {
+	return &bookkeeper{list: setup.UnionList[ledger](unusedName(setup, "kafka-written")).MarkBookkeeping()}
+}
+
+// unusedName numbers the name of a state if necessary. A user's sink may wrap several Kafka sinks.
+func unusedName(setup *operator.Setup, base string) string {
+	used := map[string]bool{}
+	for _, s := range setup.Declared() {
+		used[s.Name] = true
+	}
+	name := base
+	for n := 2; used[name]; n++ {
+		name = fmt.Sprint(base, "-", n)
+	}
+	return name
+}
+
+// restore gives the restored offsets to subtask 0. A drill keeps only the identities of the topics.
+func (b *bookkeeper) restore(rt *operator.Runtime) {
+	b.ledger = uniteLedgers(b.list.Get())
+	b.Late = b.Late && rt.Restored
+	if !rt.Drill {
+		b.Production = nil
+	} else if rt.OnCopy {
+		for _, t := range b.Topics {
+			b.Production = append(b.Production, t.Topic)
+		}
+	}
+	if rt.Drill && rt.OnCopy || rt.Subtask > 0 {
+		b.Topics = nil
+		b.Committed = nil
+	}
+}
+
+// acks has the end offsets that the brokers have acknowledged since the last barrier. It needs no
+// lock: a client calls its callbacks one at a time, and the writer flushes the client before it
+// reads acks or uses another client.
+type acks struct {
+	byTopic map[string][]int64 // indexed by partition; 0 without a record
+	topic   string             // of the last record
+	ends    []int64            // of that topic
+}
+
+func (a *acks) note(r *kgo.Record) {
+	if r.Topic != a.topic {
+		a.topic = r.Topic
+		a.ends = a.byTopic[r.Topic]
+	}
+	if lacking := int(r.Partition) + 1 - len(a.ends); lacking > 0 {
+		if a.byTopic == nil {
+			a.byTopic = map[string][]int64{}
+		}
+		a.ends = append(a.ends, make([]int64, lacking)...)
+		a.byTopic[r.Topic] = a.ends
+	}
+	a.ends[r.Partition] = max(a.ends[r.Partition], r.Offset+1)
+}
+
+// update puts the acknowledged offsets into the state. producer has written the records, and is
+// flushed. The response to a write has no leader epoch, so update asks client for metadata. Without
+// an answer, it keeps the offsets without epochs.
+func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, now time.Time) {
+	for name := range b.acks.byTopic {
+		b.topic(name).At = now
+	}
+	var found map[string]foundTopic
+	if len(b.acks.byTopic) > 0 || now.Sub(b.lookedUp) >= idleLookUp {
+		timeout := askTimeout
+		if slices.ContainsFunc(b.Topics, func(t writtenTopic) bool { return t.Topic.Cluster == "" }) {
+			timeout *= 10 // offsets say little without the identity of their topic
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		found, _ = findTopics(ctx, client, b.Topics)
+		b.lookedUp = now
+		b.follow(found, now)
+	}
+	for name, ends := range b.acks.byTopic {
+		t := b.topic(name)
+		for i, end := range ends {
+			if end == 0 {
+				continue
+			}
+			p := t.partition(int32(i))
+			p.End = end
+			p.Epoch = -1
+			if epoch, ok := found[name].epochs[p.Number]; ok {
+				_, seen, _ := producer.PartitionLeader(name, p.Number) // either may lag behind an election
+				p.Epoch = max(epoch, seen)
+			}
+		}
+	}
+	b.acks = acks{}
+	b.bound()
+	stored := b.ledger
+	stored.Committed = slices.Clone(b.Committed) // a commit may precede the snapshot
+	b.list.Set([]ledger{stored})
+}
+
+// follow updates the identities of the topics, and forgets deleted ones; see recheckAfter.
+func (b *bookkeeper) follow(found map[string]foundTopic, now time.Time) {
+	missing := map[string]time.Time{}
+	var kept []writtenTopic
+	for _, t := range b.Topics {
+		name := t.Topic.Name
+		f, answered := found[name]
+		switch {
+		case answered && f.err == nil:
+			t.identify(f.topicIdentity)
+		case f.hidden() && b.acks.byTopic[name] == nil:
+			since, ok := b.missing[name]
+			if !ok {
+				since = now
+			}
+			if now.Sub(since) >= recheckAfter {
+				continue
+			}
+			missing[name] = since
+		}
+		kept = append(kept, t)
+	}
+	b.Topics = kept
+	b.missing = missing
+}
+
+// foundTopic is what the brokers say about a topic.
+type foundTopic struct {
+	topicIdentity
+	epochs map[int32]int32 // the leader epoch of each partition
+	err    error
+}
+
+// hidden reports whether the topic does not exist, or the job may not see it.
+func (f foundTopic) hidden() bool {
+	return errors.Is(f.err, kerr.UnknownTopicOrPartition) || errors.Is(f.err, kerr.TopicAuthorizationFailed)
+}
+
+// findTopics asks for the metadata of topics. Unlike package kadm it uses no cache, and a missing
+// ACL affects only its topic.
+func findTopics(ctx context.Context, client *kgo.Client, topics []writtenTopic) (map[string]foundTopic, error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	for _, t := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: new(t.Topic.Name)})
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return nil, fmt.Errorf("list topics: %w", err)
+	}
+	found := map[string]foundTopic{}
+	for _, t := range resp.Topics {
+		f := foundTopic{epochs: map[int32]int32{}, err: kerr.ErrorForCode(t.ErrorCode)}
+		if t.Topic != nil {
+			f.Name = *t.Topic
+		}
+		if resp.ClusterID != nil {
+			f.Cluster = *resp.ClusterID
+		}
+		if t.TopicID != [16]byte{} {
+			f.ID = kadm.TopicID(t.TopicID).String()
+		}
+		for _, p := range t.Partitions {
+			f.epochs[p.Partition] = p.LeaderEpoch
+		}
+		found[f.Name] = f
+	}
+	return found, nil
+}
