@@ -257,6 +257,10 @@ var storedFormats = []storedFormat{
 		commit: "8e1bb4ee",
 		test:   "connectors/kafka.TestSinkStateGolden", literal: "struct{Topic string;",
 	}}},
+	{name: "the offsets that a Kafka sink has written", versions: []formatVersion{{
+		commit: "91b9eed8",
+		test:   "connectors/kafka.TestSinkStateGolden", literal: "struct{Topics []struct",
+	}}},
 	{name: "batch files of a write-ahead sink", versions: []formatVersion{{
 		number: "1", commit: "bf20a4e5", constants: []string{"connectors/wal.fileFormat"},
 		test: "connectors/wal.TestFileGolden", literal: `"\x01\x23\x01\x01\x03row`,
