@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -13,8 +14,8 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// This file has the source's checks after a recovery and in a drill. They depend on the state and
-// not on Runtime.OnCopy, because a checkpoint can complete before the server has responded.
+// This file has the source's checks after a recovery and in a drill. Those that ask the server depend
+// on the state and not on Runtime.OnCopy, because a checkpoint can complete before the response.
 
 // broker identifies the virtual host of the URL. cluster is the name that the server has reported,
 // or "" without a connection.
@@ -49,6 +50,23 @@ func (r *reader[T]) adopt(q *queue, restored bool) {
 	if q.origin.Broker.Address == "" && (onCopy || named && !r.c.Drill) {
 		q.origin.Broker = r.source.config.broker("")
 	}
+}
+
+// checkRenamed refuses a recovery in which a new queue takes the place of one in the snapshot. A drill
+// may read other queues, because its results do not count.
+func (e *enumerator) checkRenamed() error {
+	gone := slices.DeleteFunc(slices.Sorted(maps.Keys(e.given)), func(name string) bool { return slices.Contains(e.names, name) })
+	added := slices.IndexFunc(e.names, func(name string) bool { return !e.given[name] })
+	if len(gone) == 0 || added < 0 || !e.c.OnCopy || e.c.Drill {
+		return nil
+	}
+	text := fmt.Sprintf("queue %s may be a copy of %s in the snapshot, so its messages could count twice", e.names[added], gone[0])
+	if e.c.AcceptLoss {
+		e.c.Warn(e.c.UID, text)
+		return nil
+	}
+	return operator.Fatal(fmt.Errorf("%s; give the copy the original's name, or recover the job with "+
+		"-D execution.state-recovery.accept-loss=true to read it as a new queue", text))
 }
 
 // checkQueue is called before the consumer takes messages from a queue that is no stream.

@@ -71,7 +71,7 @@ func (s *SourceOf[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], 
 }
 
 // NewEnumerator implements operator.Source.
-func (s *SourceOf[T]) NewEnumerator(*operator.SourceContext) (operator.Enumerator, error) {
+func (s *SourceOf[T]) NewEnumerator(c *operator.SourceContext) (operator.Enumerator, error) {
 	err := s.config.check()
 	switch {
 	case s.read == nil:
@@ -81,12 +81,13 @@ func (s *SourceOf[T]) NewEnumerator(*operator.SourceContext) (operator.Enumerato
 	case err != nil:
 		return nil, fmt.Errorf("read from RabbitMQ: %w", err)
 	}
-	return &enumerator{names: s.config.queues, given: map[string]bool{}}, nil
+	return &enumerator{c: c, names: s.config.queues, given: map[string]bool{}}, nil
 }
 
 // enumerator assigns each queue to one reader, by the queue's index in names. Its state has the
 // assigned queues.
 type enumerator struct {
+	c      *operator.SourceContext
 	names  []string // sorted
 	given  map[string]bool
 	notify func()
@@ -105,7 +106,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) error {
 		}
 		e.given[q.name] = true
 	}
-	return nil
+	return e.checkRenamed()
 }
 
 // Next implements operator.Enumerator.
