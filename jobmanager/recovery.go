@@ -172,6 +172,9 @@ func (v *recoverer) resume(ctx context.Context) (_ lineage.Resumption, err error
 		return lineage.Resumption{}, err
 	}
 	v.newest = s.JobState
+	if v.dryRun && v.asked.Recovery.Again { // it asks whether the replica can replace a job that may still run
+		return lineage.Resumption{}, nil
+	}
 	return lineage.Table{id: v.lineage}.Resume(v.request, v.newest)
 }
 

@@ -83,7 +83,7 @@ func (c *cli) continueLineage(
 		}
 	}
 	i := slices.IndexFunc(known, func(l api.Lineage) bool { return l.ID == r.ID || slices.Contains(l.Jobs, r.Job) })
-	if i < 0 || f.drill {
+	if i < 0 || f.drill || f.dryRun && f.again {
 		return refusal
 	}
 	switch j, err := cl.Job(ctx, known[i].Job); {
@@ -130,6 +130,8 @@ func (c *cli) sayRecovered(ctx context.Context, cl *client.Client, r *recovered,
 	}
 	name := cmp.Or(j.Name, r.Name) // commands do not find a job by its install name
 	switch from := printable(cmp.Or(s.StartedFrom, r.Snapshot)); {
+	case f.dryRun && s.Existing && f.again:
+		c.say(fmt.Sprintf("job %q can continue from %s once it has ended on this cluster", name, from))
 	case f.dryRun && s.Existing:
 		c.say(fmt.Sprintf("job %q would not be started: it runs on this cluster, or its input has ended", name))
 	case f.dryRun:

@@ -144,16 +144,16 @@ func TestOutputBehind(t *testing.T) {
 				}
 			}
 			said := s.Must("recover", flag, s.replica).Stderr
-			hint := advice.RecoverFrom(advicetest.Any, s.replica, s.lineage, "-s", advicetest.Any)
-			if flag == "--start" {
-				id := s.RunningJob(t)
-				said = s.Must("events", id).Stdout
-				hint = advice.RecoverAgain(advicetest.Any, id, advice.ByCancel, s.replica, s.lineage, "-s", advicetest.Any)
-			} else if len(s.List()) > 0 {
+			const lacks = `the target of sink "out" lacks `
+			if id := s.RunningJob(t); flag == "--start" {
+				_, warning, _ := strings.Cut(s.Must("events", id).Stdout, lacks)
+				s.follow(warning, advice.RecoverAgain(advicetest.Any, id, advice.ByCancel, s.replica, s.lineage, "-s", advicetest.Any))
+			} else if id == "" {
+				_, warning, _ := strings.Cut(said, lacks)
+				s.follow(warning, advice.RecoverFrom(advicetest.Any, s.replica, s.lineage, "-s", advicetest.Any))
+			} else {
 				t.Fatal("the dry run has started a job")
 			}
-			_, warning, _ := strings.Cut(said, `the target of sink "out" lacks `)
-			s.follow(warning, hint)
 			s.repeatsFrom(covered)
 		})
 	}

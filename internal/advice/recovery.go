@@ -49,7 +49,7 @@ func RecoverAfterDrill(job string, e Ending, replica, lineage string) Hint {
 	return Hint{
 		Loss:    "this gives up the state of job " + job + ", and publishes again the results since the replica's snapshot",
 		Purpose: "if that was a drill",
-		Command: e.before(job) + weir("recover", "--start", "--again", replica, lineage),
+		Command: recoverInPlace(job, e, replica, lineage),
 	}
 }
 
@@ -67,8 +67,18 @@ func RecoverAgain(purpose, job string, e Ending, replica, lineage string, words 
 	return Hint{
 		Loss:    "this command gives up the state of job " + job + ", and repeats the results since its snapshot",
 		Purpose: purpose,
-		Command: e.before(job) + RecoverFrom(purpose, replica, lineage, words...).Command,
+		Command: recoverInPlace(job, e, append([]string{replica, lineage}, words...)...),
 	}
+}
+
+// recoverInPlace returns the commands that replace a job with a recovery. A job that runs is ended only
+// after a dry run has succeeded.
+func recoverInPlace(job string, e Ending, words ...string) string {
+	start := weir(append([]string{"recover", "--start", "--again"}, words...)...)
+	if e == HasEnded {
+		return start
+	}
+	return weir(append([]string{"recover", "--dry-run", "--again"}, words...)...) + " && " + e.before(job) + start
 }
 
 // RecoverInsteadOfInstalled replaces a job that was installed under name without the state that a
