@@ -36,6 +36,7 @@ type command struct {
 	warns    string
 	mayWarn  bool
 	goesBack bool // the results that the warning announces are published again
+	mayLack  bool // the output may be behind the snapshot; the caller checks a warning about that
 
 	once  bool // the command must not be repeated, because that would start another job
 	alone bool // the command must not run concurrently with another one
@@ -311,6 +312,7 @@ func (u *user) startWithoutState() *command {
 		u.T.Fatal(err)
 	}
 	*old = *u.outputIn(old.dir)
+	old.input = aside.input
 	u.outputs = slices.Insert(u.outputs, 0, &aside)
 	return u.withoutState(&command{args: []string{"start", "-d", "--without-state", u.job.ID}, starts: true, once: true}, &aside)
 }

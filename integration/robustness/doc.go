@@ -17,7 +17,8 @@
 //
 // TestOperations tests user commands: upgrades, stops, starts, repairs and deletions in a random
 // order must lose no result and leave no file behind (operations_test.go). Its job also moves to other
-// folders and sites, and a second cluster must not disturb it (travels_test.go).
+// folders, and a second cluster must not disturb it (travels_test.go). It goes to a second site and
+// back, with replicas of its input and its output (journeys_test.go).
 //
 // TestChanges tests PostgreSQL as a source of changes: a job copies and sums two tables while pgbench
 // changes them, through kills and upgrades (changes_test.go).

@@ -33,8 +33,9 @@ var (
 // determines which commands can follow.
 //
 // commands_test.go defines the commands and their expected effects, and repairs_test.go adds poison
-// records, edits and damaged files. travels_test.go adds other folders, second clusters and the loss
-// of the site. outcome_test.go has the checks that run after each step and at the end.
+// records, edits and damaged files. travels_test.go adds other folders and second clusters, and
+// journeys_test.go the way to a second site and back. outcome_test.go and warnings_test.go have the
+// checks that run after each step and at the end.
 func TestOperations(t *testing.T) {
 	first, last := 1, *operationSeeds
 	if *operationSeed != 0 {
@@ -47,8 +48,14 @@ func TestOperations(t *testing.T) {
 			for i := range *operationSteps {
 				u.rand = rand.New(rand.NewPCG(uint64(seed), uint64(i+1)))
 				u.step()
-				if (i+seed)%stepsPerTravel == 0 {
-					u.travel()
+				switch {
+				case (i+seed)%stepsPerTravel != 0:
+				case i/stepsPerTravel%travelsPerJourney == seed/2%travelsPerJourney:
+					j := journeys[(seed-1+i/stepsPerTravel/travelsPerJourney)%len(journeys)]
+					u.travel(travel{fmt.Sprintf("a journey %+v", j), j.run})
+				default:
+					u.travel(travels[u.travels%len(travels)])
+					u.travels++
 				}
 			}
 			u.finish()
@@ -94,6 +101,8 @@ type user struct {
 	job      *api.Job
 	earlier  []string          // ids of all jobs that have been the current one
 	lineages map[string]string // the lineage of each job that has been seen
+	// truths has, by the id of a job or a lineage, a part of each warning that is true for it.
+	truths map[string][]string
 
 	savepoints map[string]bool // paths that must exist until the user deletes them
 	claimed    map[string]bool // the paths of claimed snapshots; true once the claiming job has a checkpoint
@@ -115,7 +124,7 @@ func newUser(t *testing.T, seed uint64) *user {
 		visits:  harness.Binary(t, "./integration/robustness/jobs/visits"),
 		repairs: int(seed + (seed-1)/3), version: 1, references: map[string]*output{}, savepoints: map[string]bool{}, claimed: map[string]bool{},
 		retained: map[string]bool{}, damaged: map[string]bool{}, frozen: harness.Digests{}, lineages: map[string]string{},
-		travels: int(seed-1) * *operationSteps / stepsPerTravel, scheduled: seed%4 < 2,
+		travels: 2 * int(seed-1+(seed-1)/3), scheduled: seed%4 < 2, truths: map[string][]string{},
 	}
 	retention := oneOf(u, "RETAIN_ON_CANCELLATION", "DELETE_ON_CANCELLATION")
 	u.deletesOnCancel = retention == "DELETE_ON_CANCELLATION"
@@ -183,7 +192,7 @@ func (u *user) breakProgram(p *program) {
 // programArgs returns the binary and the arguments that run p, for the end of a weir command line.
 func (u *user) programArgs(p *program) []string {
 	words := []string{u.visits, "--", "--name", p.name, "--version", strconv.Itoa(p.version), "--out", p.output.dir,
-		"--fails-if", p.trigger, "--poison", p.output.dir + ".poison"}
+		"--in", p.output.input.dir, "--fails-if", p.trigger, "--poison", p.output.dir + ".poison"}
 	if p.flaw == "incompatible" {
 		words = append(words, "--incompatible")
 	}

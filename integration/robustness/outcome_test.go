@@ -104,7 +104,7 @@ func (u *user) trackCheckpoints() {
 }
 
 // output is a folder of results. A job that starts without state gets a new output, and the jobs
-// that continue its state write to the same one.
+// that continue its state write to the same one, or to its copy at another site.
 type output struct {
 	dir     string
 	files   map[string]bool        // the names of the files that have been read
@@ -112,6 +112,13 @@ type output struct {
 	clicks  int                    // the highest number of a published click, plus one
 	due     int                    // the highest number at the beginning of a line
 	drained bool
+
+	// files and lines cover all sites. These two have only what is in dir.
+	presentFiles, presentLines map[string]bool
+	lost                       map[string]bool // the lines that dir may lack, because a warning has announced that
+
+	input *input
+	paid  []string // the results of payments that are due
 
 	lastUser string   // the user of the highest published click
 	repairs  []string // the flags that make an undisturbed run match the skips and edits
@@ -127,12 +134,16 @@ func (u *user) outputIn(dir string) *output {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		u.T.Fatal(err)
 	}
-	return &output{dir: dir, files: map[string]bool{}, lines: map[string][]time.Time{}, since: time.Now()}
+	return &output{
+		dir: dir, files: map[string]bool{}, lines: map[string][]time.Time{}, since: time.Now(),
+		presentFiles: map[string]bool{}, presentLines: map[string]bool{}, lost: map[string]bool{},
+	}
 }
 
 // newOutput adds an empty output, for a job that starts without state.
 func (u *user) newOutput() *output {
 	o := u.outputIn(filepath.Join(u.Dir, fmt.Sprint("out-", len(u.programs), "-", len(u.outputs))))
+	o.input = u.newInput()
 	u.outputs = append(u.outputs, o)
 	return o
 }
@@ -145,10 +156,12 @@ func (u *user) readOutput(o *output) {
 		u.T.Fatal(err)
 	}
 	for _, e := range entries {
-		if o.files[e.Name()] || e.IsDir() || strings.HasPrefix(e.Name(), ".") {
+		if o.presentFiles[e.Name()] || e.IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
+		copied := o.files[e.Name()]
 		o.files[e.Name()] = true
+		o.presentFiles[e.Name()] = true
 		text, err := os.ReadFile(filepath.Join(o.dir, e.Name()))
 		if err != nil {
 			u.T.Fatal(err)
@@ -158,6 +171,10 @@ func (u *user) readOutput(o *output) {
 			u.T.Fatal(err)
 		}
 		for line := range strings.Lines(string(text)) {
+			o.presentLines[line] = true
+			if copied && o.lines[line] != nil {
+				continue
+			}
 			if o.lines[line] != nil && !o.announced(line) {
 				u.T.Fatalf("%q, written at %v, is published again in %s/%s without a warning", line, o.lines[line], o.dir, e.Name())
 			}
@@ -218,15 +235,19 @@ func (u *user) missing(o *output, before int) (lines []string) {
 	}
 	want := u.undisturbed(n, o.repairs)
 	for line := range o.lines {
-		if want.lines[line] == nil {
+		if want.lines[line] == nil && !slices.Contains(o.input.results, line) {
 			u.T.Fatalf("%s has %q, which an undisturbed run of %d clicks does not publish", o.dir, line, n)
 		}
 	}
 	for line := range want.lines {
-		if o.lines[line] == nil && (o.drained || dueOf(line) < before) {
+		if o.drained || dueOf(line) < before {
 			lines = append(lines, line)
 		}
 	}
+	if o.drained || before > 0 {
+		lines = append(lines, o.paid...)
+	}
+	lines = slices.DeleteFunc(lines, func(line string) bool { return o.presentLines[line] || o.lost[line] })
 	slices.Sort(lines)
 	return lines
 }
@@ -240,15 +261,18 @@ func (u *user) checkOutputs() {
 	}
 }
 
-// awaitOutput waits until the running job has published new clicks, as well as all lines that were
-// due before them. It returns immediately if the job is meant to fail.
+// awaitOutput adds payments, and waits until the running job has published them, new clicks, and all
+// lines that were due before those. It returns immediately if the job is meant to fail.
 func (u *user) awaitOutput() {
 	p := u.programOf(u.job)
 	if p.flaw != "" || u.poison != nil {
 		return
 	}
 	u.readOutput(p.output)
-	published, end := p.output.clicks, time.Now().Add(harness.Patience)
+	u.pay(p.output.input)
+	p.output.paid = p.output.input.results
+	published := max(1, p.output.clicks)
+	end := time.Now().Add(harness.Patience)
 	for asked := time.Now(); ; <-time.After(2 * harness.PollInterval) {
 		repeated := p.output.repeated
 		lost := u.missing(p.output, published)
@@ -259,6 +283,7 @@ func (u *user) awaitOutput() {
 		if err == nil && len(lost) == 0 && p.output.clicks > published && j.Checkpoints.Completed > 0 && harness.IsRunning(j) {
 			u.job = j
 			u.trackCheckpoints()
+			u.checkClaims(u.loggedWarnings())
 			return
 		}
 		if time.Now().After(end) {
@@ -316,7 +341,7 @@ func (u *user) checkSnapshots() {
 
 // finish drains the job, which makes the output complete. It then checks that the cluster keeps
 // only snapshots that the user is responsible for, and that deleting those leaves no file behind
-// but the skipped records.
+// but the skipped records and the manifests of stopped jobs.
 func (u *user) finish() {
 	u.awaitHealthy()
 	u.checkSchedule()
@@ -341,7 +366,7 @@ func (u *user) finish() {
 		u.checkSnapshots()
 		for _, dir := range u.folders() {
 			_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error { // folders may vanish during the walk
-				if err == nil && !e.IsDir() && !below(path, filepath.Join(dir, skippedFolder)) {
+				if err == nil && !e.IsDir() && !below(path, filepath.Join(dir, skippedFolder)) && !u.servesMove(path) {
 					left = append(left, path)
 				}
 				return nil
@@ -352,6 +377,19 @@ func (u *user) finish() {
 	u.checkStored()
 	u.checkFrozen()
 	u.T.Logf("clean: %d lines in the last of %d outputs, %d programs, checkpoints shared files between jobs at %d checks", len(last.lines), len(u.outputs), len(u.programs), u.shared)
+}
+
+// servesMove reports whether a file is the manifest or the program of a stopped job that is the
+// newest of its lineage. Another site may still continue such a job.
+func (u *user) servesMove(path string) bool {
+	folder, _, ok := strings.Cut(path, "/_job/")
+	if !ok {
+		return false
+	}
+	all, _ := u.Client.Lineages(u.T.Context()) // the caller retries
+	return slices.ContainsFunc(all, func(l api.Lineage) bool {
+		return l.Job == filepath.Base(folder) && l.State == api.StateFinished && l.Job != u.job.ID // that one is drained
+	})
 }
 
 // awaitNone waits until list returns nothing.

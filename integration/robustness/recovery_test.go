@@ -4,7 +4,6 @@ package robustness
 
 import (
 	"encoding/json"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +14,7 @@ import (
 	"github.com/weirstream/weir/savepoint"
 )
 
-// This file has the steps of TestOperations that use weir recover.
+// This file has the drill of TestOperations, and the checks of what weir recover lists and restores.
 
 // recoverable is an element of the output of weir recover.
 type recoverable struct {
@@ -27,15 +26,22 @@ type recoverable struct {
 	alone   bool     // no other lineage has a state that a start of all would refuse
 }
 
-// replicate returns a replica that has lagged while the job has published results, and perhaps was
-// upgraded. Before the last scan it calls end.
-func (u *user) replicate(end func()) *replica {
+// newStateReplica returns a replica of the running job's checkpoints that is up to date.
+func (u *user) newStateReplica() *replica {
 	u.awaitSelfContained()
 	from := u.jobCheckpointDir()
 	if below(from, u.storage) && u.oneIn(2) {
 		from = u.storage
 	}
-	r, lag := newReplica(u.T, from, u.newFolder(), u.rand.Uint64()), oneOf(u, 5, 20, 40, 80)
+	u.pauseJobManagers() // a scan beside deletions may miss a file of each checkpoint
+	defer u.resumeJobManagers()
+	return newReplica(u.T, from, u.newFolder(), u.rand.Uint64())
+}
+
+// replicate lets r lag while the job publishes results, and perhaps is upgraded. Before the last scan
+// it calls end.
+func (u *user) replicate(r *replica, end func()) {
+	lag := oneOf(u, 5, 20, 40, 80)
 	r.follow(u.T, lag, func() {
 		u.awaitOutput()
 		if u.oneIn(2) {
@@ -45,7 +51,6 @@ func (u *user) replicate(end func()) *replica {
 	u.awaitOutput() // replication stalls, so that the replica lacks the newest checkpoint
 	end()
 	r.lastScan(u.T, lag)
-	return r
 }
 
 // awaitRecoverable lists the replica, and lets more changes arrive until it has a snapshot of the current
@@ -108,65 +113,30 @@ func (u *user) wholeIn(r *replica, path string) bool {
 
 // drillRecovery lets a second cluster continue from a replica while the job runs, with another output.
 func (u *user) drillRecovery() {
-	r := u.replicate(u.pauseJobManagers) // a scan beside deletions may miss a file of each checkpoint
+	r := u.newStateReplica()
+	u.replicate(r, u.pauseJobManagers)
 	u.resumeJobManagers()
 	l := u.awaitRecoverable(r)
 	u.freeze(r.to)
 	published, p := l.program.output, *l.program
 	p.output = u.outputIn(u.newFolder())
+	u.pay(published.input)
+	p.output.input = &input{dir: u.copyOf(published.input.dir), results: published.input.results}
 	u.undisturbedBy(func() {
 		s := newSite(u.T, u.smallLayout())
 		defer s.Close()
 		s.start()
 		other := u.at(s)
-		args := slices.Concat([]string{"recover", "--start", "-o", "name", r.to, l.ID, "-D", "execution.checkpointing.interval=300ms"},
+		args := slices.Concat([]string{"recover", "--drill", "-o", "name", r.to, l.ID, "-D", "execution.checkpointing.interval=300ms"},
 			u.programArgs(&p)[1:], hurried)
-		id := other.must(args...).LastLine()
-		s.AwaitJob(id, "runs", harness.IsRunning)
+		started := other.must(args...)
+		other.job = s.AwaitJob(started.LastLine(), "runs", harness.IsRunning)
 		u.checkContinuation(published, p.output, func() {})
-		other.must("cancel", id)
+		other.checkClaims(append(claimsIn(started), other.loggedWarnings()...))
+		other.must("cancel", other.job.ID)
 		u.deleteAt(other)
 		other.deleteUnneeded("", ^uint64(0))
 	})
-	u.checkFrozen()
-}
-
-// loseSite kills the cluster, and continues on a new one from a lagging replica.
-func (u *user) loseSite() {
-	r := u.replicate(u.Close)
-	lost := append(u.folders(), u.storage)
-	u.skips = 0
-	clear(u.savepoints)
-	clear(u.claimed)
-	// If the folders are only cut off, the new cluster must not use them either.
-	if u.oneIn(2) {
-		u.freeze(lost...)
-	} else {
-		for _, folder := range lost {
-			u.remove(folder)
-		}
-	}
-	l := u.awaitRecoverable(r)
-	digests := harness.DigestsOf(u.T, r.to)
-	u.site, u.otherDirs = newSite(u.T, u.layout), nil
-	u.start()
-	o := &command{args: []string{"recover", "--start", r.to}, program: l.program, starts: true, goesBack: true, warns: "the first site"}
-	if !l.alone || u.oneIn(3) {
-		o.args = append(o.args, l.ID)
-	}
-	before := u.lineage
-	u.executeStep(&step{commands: []*command{o}, how: oneOf(u, "", "twice")})
-	if u.lineage.ID != before.ID || u.lineage.Name != before.Name || u.job.StartedFrom.Path != l.Snapshot {
-		u.T.Fatalf("%+v is recovered from %s as %+v, from %+v", before, l.Snapshot, u.lineage, u.job.StartedFrom)
-	}
-	u.awaitSelfContained()
-	if changes := digests.Changes(harness.DigestsOf(u.T, r.to)); len(changes) > 0 {
-		u.T.Fatalf("the recovery has changed the replica: %q", changes)
-	}
-	maps.DeleteFunc(u.savepoints, func(path string, _ bool) bool { return below(path, r.to) })
-	u.remove(r.to)
-	u.restartJob()
-	u.awaitRepeats()
 	u.checkFrozen()
 }
 
@@ -179,6 +149,8 @@ func (u *user) checkState() {
 	p := *u.programOf(u.job)
 	published, from := p.output, u.must("savepoint", u.job.ID).LastLine()
 	p.output = u.outputIn(u.newFolder())
+	p.output.input = published.input
+	u.pay(published.input)
 	job := &harness.Process{
 		Name: "visits", Log: p.output.dir + ".log", Program: u.visits, Args: append(u.programArgs(&p)[2:], hurried...),
 		Env: append(slices.Clone(u.Env), "WEIR_EXECUTION_STATE_RECOVERY_PATH="+from),
@@ -194,7 +166,8 @@ func (u *user) checkState() {
 
 // checkContinuation checks the output rest of a running job that has started from a snapshot of the
 // output published. Together they must be the output of an undisturbed run, for so many clicks that every
-// timer and session of the snapshot ends, and nearly every account is read. poll is called while it waits.
+// timer and session of the snapshot ends, and nearly every account is read. The last payment must be
+// newer than the snapshot. poll is called while it waits.
 func (u *user) checkContinuation(published, rest *output, poll func()) {
 	u.readOutput(published)
 	end := published.due + 5000
@@ -204,14 +177,17 @@ func (u *user) checkContinuation(published, rest *output, poll func()) {
 		u.readOutput(rest)
 		u.readOutput(published)
 		for line := range rest.lines {
-			if want.lines[line] == nil && dueOf(line) < end {
+			if want.lines[line] == nil && dueOf(line) < end && !slices.Contains(rest.input.results, line) {
 				u.T.Fatalf("the state differs from the oracle's: %s has %q", rest.dir, line)
 			}
 		}
 		for line := range want.lines {
-			if rest.lines[line] == nil && published.lines[line] == nil && dueOf(line) < end {
+			if rest.lines[line] == nil && published.lines[line] == nil && !published.lost[line] && dueOf(line) < end {
 				left = append(left, line)
 			}
+		}
+		if last := rest.input.results[len(rest.input.results)-1]; rest.lines[last] == nil {
+			left = append(left, last)
 		}
 		return left
 	})

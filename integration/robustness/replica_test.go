@@ -19,13 +19,15 @@ import (
 )
 
 // replica copies a folder as the replication of a bucket does. Each new, changed or deleted file
-// arrives after a random delay. Only the changes of one file keep their order.
+// arrives after a random delay. Only the changes of one file keep their order. A copy has the time
+// at which it was made.
 type replica struct {
 	from, to string
 	rand     *rand.Rand
 	now      int                    // counts the scans
 	seen     map[string]fs.FileInfo // the files of the last scan, by their relative paths
 	pending  []change               // in the order of their arrival
+	keeps    bool                   // deletions are not replicated
 }
 
 // change is a version of a file that is on its way to a replica.
@@ -45,7 +47,7 @@ func newReplica(t testing.TB, from, to string, seed uint64) *replica {
 	if err := errors.Join(os.MkdirAll(to, 0o700), os.MkdirAll(r.staging(), 0o700), r.scan(0)); err != nil {
 		t.Fatal(err)
 	}
-	r.deliver(t, func(change) bool { return true })
+	r.catchUp(t)
 	return r
 }
 
@@ -86,7 +88,7 @@ func (r *replica) scan(lag int) error {
 		return err
 	})
 	for _, name := range slices.Sorted(maps.Keys(r.seen)) {
-		if found[name] == nil {
+		if found[name] == nil && !r.keeps {
 			r.send(change{name: name}, lag)
 		}
 	}
@@ -163,6 +165,12 @@ func (r *replica) deliver(t testing.TB, arrives func(change) bool) {
 	if err := r.apply(arrives); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// catchUp lets all pending changes arrive.
+func (r *replica) catchUp(t testing.TB) {
+	t.Helper()
+	r.deliver(t, func(change) bool { return true })
 }
 
 // lastScan is a scan after the writer of the folder has ended or was frozen.

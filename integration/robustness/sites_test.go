@@ -24,6 +24,7 @@ type site struct {
 	*cluster
 	storage                     string // high-availability.storageDir
 	checkpointDir, savepointDir string // the cluster's settings
+	location                    string // high-availability.location, or ""
 }
 
 // newSite returns a cluster that is not started. Its folders are below its storage folder, unless
@@ -31,7 +32,10 @@ type site struct {
 func newSite(t testing.TB, l layout) *site {
 	c := newCluster(t, l)
 	c.Env = []string{"HOME=" + c.Dir, "TMPDIR=" + c.Dir} // killed commands leave temporary files
-	return &site{c, c.Storage(), filepath.Join(c.Storage(), "checkpoints"), filepath.Join(c.Storage(), "savepoints")}
+	return &site{
+		cluster: c, storage: c.Storage(),
+		checkpointDir: filepath.Join(c.Storage(), "checkpoints"), savepointDir: filepath.Join(c.Storage(), "savepoints"),
+	}
 }
 
 // smallLayout is the layout of a second cluster that suffers no faults.
@@ -41,17 +45,17 @@ func (u *user) smallLayout() layout {
 	return l
 }
 
-// configure puts the site's folders into the command lines of its JobManagers.
+// configure puts the site's folders and location into the command lines of its JobManagers.
 func (s *site) configure() {
 	for _, p := range s.JobManagers {
-		for key, folder := range map[string]string{
+		for key, value := range map[string]string{
 			"high-availability.storageDir=": s.storage, "execution.checkpointing.dir=": s.checkpointDir,
-			"execution.checkpointing.savepoint-dir=": s.savepointDir,
+			"execution.checkpointing.savepoint-dir=": s.savepointDir, "high-availability.location=": s.location,
 		} {
 			if i := slices.IndexFunc(p.Args, func(arg string) bool { return strings.HasPrefix(arg, key) }); i >= 0 {
-				p.Args[i] = key + folder
-			} else {
-				p.Args = append(p.Args, "-D", key+folder)
+				p.Args[i] = key + value
+			} else if value != "" {
+				p.Args = append(p.Args, "-D", key+value)
 			}
 		}
 	}

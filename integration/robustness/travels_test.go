@@ -20,13 +20,15 @@ import (
 // This file has the steps of TestOperations in which the job's state goes to another folder or back in
 // time. sites_test.go and recovery_test.go have those with a second cluster.
 
-// travels lists these steps. Seeds take them in turn, so three seeds in a row have all of them. Their
-// number and that of the HA stores have no common divisor, so 21 seeds have each pair.
-var travels = []struct {
+// travel is such a step.
+type travel struct {
 	name string
 	run  func(*user)
-}{
-	{"the site is lost", (*user).loseSite},
+}
+
+// travels lists these steps. Each seed takes two, so the first three seeds have all of them, and the
+// first nine have each with each HA store.
+var travels = []travel{
 	{"a second cluster shares the folders", (*user).shareFolders},
 	{"an upgrade to another folder", (*user).changeFolder},
 	{"a drill on a copy of the storage folder", (*user).drillOnCopy},
@@ -35,13 +37,13 @@ var travels = []struct {
 	{"a drill with weir recover", (*user).drillRecovery},
 }
 
-// stepsPerTravel is the number of ordinary steps for each element of travels.
-const stepsPerTravel = 4
+const (
+	stepsPerTravel    = 4 // the number of ordinary steps for each travel
+	travelsPerJourney = 3 // one of so many travels is a journey
+)
 
-// travel runs the next element of travels.
-func (u *user) travel() {
-	next := travels[u.travels%len(travels)]
-	u.travels++
+// travel runs a travel with a healthy job.
+func (u *user) travel(next travel) {
 	u.awaitHealthy()
 	began := time.Now()
 	u.T.Logf("== %s", next.name)
@@ -148,6 +150,30 @@ func (u *user) moveStorage() {
 	if err := errors.Join(os.Mkdir(filepath.Dir(to), 0o700), os.Rename(from, to)); err != nil {
 		u.T.Fatal(err)
 	}
+	u.freeze(from)
+	if u.location != "" {
+		u.location += "-moved"
+	}
+	u.relocate(to)
+	u.start()
+	u.settle()
+	held := filepath.Dir(u.lineage.Snapshot)
+	u.retained[u.job.ID] = true
+	u.checkHeld(u)
+	u.checkSnapshots()
+	u.perform(u.nextCommand())
+	u.awaitHealthy()
+	harness.Until(u.T, "weir recover no longer takes the held job for running", func() bool {
+		m, err := manifest.Read(u.T.Context(), held) // the folder may be deleted
+		running := err == nil && m.State == ""
+		return !running || !below(held, to)
+	})
+	u.checkFrozen()
+}
+
+// relocate tells the model that the cluster has a new location, with the storage folder to.
+func (u *user) relocate(to string) {
+	from := u.storage
 	moved := func(path string) string {
 		if below(path, from) {
 			return to + path[len(from):]
@@ -167,7 +193,6 @@ func (u *user) moveStorage() {
 	if len(u.otherDirs) > 0 && !below(u.jobCheckpointDir(), from) {
 		inside = append(inside, moved(u.checkpointDir))
 	}
-	u.freeze(from)
 	u.storage, u.checkpointDir, u.savepointDir, u.otherDirs = to, moved(u.checkpointDir), moved(u.savepointDir), inside
 	maps.DeleteFunc(u.claimed, func(path string, _ bool) bool { return !below(path, from) })
 	for _, paths := range []map[string]bool{u.savepoints, u.claimed, u.damaged} {
@@ -176,20 +201,6 @@ func (u *user) moveStorage() {
 			paths[moved(path)] = value
 		}
 	}
-	u.start()
-	u.settle()
-	held := filepath.Dir(u.lineage.Snapshot)
-	u.retained[u.job.ID] = true
-	u.checkHeld(u)
-	u.checkSnapshots()
-	u.perform(u.nextCommand())
-	u.awaitHealthy()
-	harness.Until(u.T, "weir recover no longer takes the held job for running", func() bool {
-		m, err := manifest.Read(u.T.Context(), held) // the folder may be deleted
-		running := err == nil && m.State == ""
-		return !running || !below(held, to)
-	})
-	u.checkFrozen()
 }
 
 // release returns the command that starts a held job. It warns that the job may still run at the
@@ -210,6 +221,7 @@ func (u *user) goBack() {
 		u.must("snapshot", "copy", from, copied)
 		from = copied
 	}
+	takenAt := u.takenAt(from)
 	u.awaitOutput()
 	if u.oneIn(2) {
 		u.executeStep(&step{commands: []*command{u.upgrade("")}})
@@ -227,15 +239,33 @@ func (u *user) goBack() {
 		o.once, o.goesBack, o.warns = true, true, "again"
 		u.perform(o)
 	}
-	u.awaitRepeats()
+	w := u.awaitRepeats(takenAt)
+	if len(w.used) == 0 {
+		u.T.Fatalf("no result is repeated, but the command says:\n%s", w.text)
+	}
 }
 
-// awaitRepeats waits until a job that has gone back has new results, and checks its state.
-func (u *user) awaitRepeats() {
+// takenAt returns when a snapshot was triggered.
+func (u *user) takenAt(snapshot string) time.Time {
+	d, err := savepoint.Describe(u.T.Context(), snapshot)
+	if err != nil {
+		u.T.Fatal(err)
+	}
+	return d.TriggeredAt
+}
+
+// awaitRepeats waits until a job that has gone back to a snapshot of the time takenAt has new
+// results, and checks its state. It returns the warning of the start.
+func (u *user) awaitRepeats(takenAt time.Time) *warning {
 	u.awaitOutput()
 	o := u.programOf(u.job).output
-	u.T.Logf("%d results are repeated, as announced", len(o.warnings[len(o.warnings)-1].used))
+	w := o.warnings[len(o.warnings)-1]
+	if w.from.Add(fileClockLag).Before(takenAt.Truncate(time.Second)) {
+		u.T.Fatalf("the snapshot covers the results up to %v, but the command says:\n%s", takenAt, w.text)
+	}
+	u.T.Logf("%d results are repeated, as announced", len(w.used))
 	u.checkState()
+	return w
 }
 
 func isScheduled(path string) bool { return strings.Contains(filepath.Base(path), "-scheduled-") }

@@ -8,10 +8,30 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/integration/harness"
 )
 
 // This file has the part of the oracle of TestOperations that concerns I57: a result may be published
-// again only if a warning has named its sink and the time at which it was written.
+// again only if a warning has named its sink and the time at which it was written. Each warning about
+// results must be true, and be in the job's events. losses_test.go checks those about missing results.
+
+// These are parts of warnings.
+const (
+	saysRepeats    = `sink "out" publishes again`
+	saysUnended    = "to its end" // the job may have published results that this cluster can't know of
+	saysLacks      = " lacks "
+	saysAwaits     = "the source and its event time wait"
+	saysCopiedOver = "were written again with the same contents"
+	saysDiverted   = "may have gone elsewhere"
+)
+
+// claim matches the warnings which say that records or results are repeated or missing.
+var claim = regexp.MustCompile(`publish|\b(results|records|twice|lacks|lost|read)\b`)
+
+// fileClockLag is how far the clock for the times of files may be behind, which is a tick of the kernel.
+const fileClockLag = 50 * time.Millisecond
 
 // warning is a line in which a command has announced that results are published again.
 type warning struct {
@@ -20,7 +40,7 @@ type warning struct {
 	used     map[string]bool // the results that were repeated since; each may be repeated once
 }
 
-var repeatWarning = regexp.MustCompile(`(?m)^warning: sink "out" publishes again what jobs? .* published from (\S+ \S+) UTC (?:to|on,) (.*)$`)
+var repeatWarning = regexp.MustCompile(`(?m)^warning: sink "out" publishes again what jobs? .* published from (\S+ \S+) UTC to (.*)$`)
 
 // warningIn returns the warning in the output of a command that has ended at the time now, or nil.
 func warningIn(stderr string, now time.Time) *warning {
@@ -33,20 +53,20 @@ func warningIn(stderr string, now time.Time) *warning {
 	if err != nil {
 		return nil
 	}
-	// The kernel takes the times of files from a clock that is up to a tick behind.
-	w.from = from.Add(-50 * time.Millisecond)
-	end, rest, _ := strings.Cut(m[2], " UTC")
-	if to, err := time.Parse(time.DateTime, end); err == nil && !strings.Contains(rest, "published later") {
+	w.from = from.Add(-fileClockLag)
+	end, _, _ := strings.Cut(m[2], " UTC")
+	if to, err := time.Parse(time.DateTime, end); err == nil {
 		w.to = to.Add(time.Second) // the warning drops the fraction
 	}
 	return w
 }
 
+func (w *warning) covers(at time.Time) bool { return !at.Before(w.from) && !at.After(w.to) }
+
 // announced reports whether a warning allows line to be published once more, and uses that up.
 func (o *output) announced(line string) bool {
 	for _, w := range slices.Backward(o.warnings) {
-		within := func(at time.Time) bool { return !at.Before(w.from) && !at.After(w.to) }
-		if !w.used[line] && slices.ContainsFunc(o.lines[line], within) {
+		if !w.used[line] && slices.ContainsFunc(o.lines[line], w.covers) {
 			w.used[line] = true
 			o.repeated++
 			return true
@@ -55,27 +75,127 @@ func (o *output) announced(line string) bool {
 	return false
 }
 
-// checkWarnings checks that a step that has started a job has printed a warning if it had to, and
-// otherwise none. If the job goes back, the oracle accepts the repetitions that were announced.
-func (u *user) checkWarnings(s *step, started bool) {
-	o := s.commands[0]
-	var w *warning
-	for _, r := range s.results {
-		if found := warningIn(r.Stderr, time.Now()); found != nil {
-			w = found
+// claimsIn returns the warnings about results in the output of a command.
+func claimsIn(r harness.Result) (all []string) {
+	for line := range strings.Lines(r.Stderr) {
+		text, ok := strings.CutPrefix(strings.TrimSpace(line), "warning: ")
+		if ok && claim.MatchString(text) {
+			all = append(all, text)
 		}
 	}
-	switch expected := slices.ContainsFunc(s.commands, func(o *command) bool { return o.warns != "" || o.mayWarn }); {
-	case w != nil && !expected:
-		u.T.Fatalf("no result is repeated or dropped, but the command says:\n%s", w.text)
-	case !started || o.warns == "":
-	case w == nil && !o.once && strings.HasPrefix(s.how, "with a kill"):
-		// The warning may have gone to the first try. A repetition would still fail the test.
-	case w == nil || !strings.Contains(w.text, o.warns):
+	return all
+}
+
+// saying returns the first of the warnings that contains part, or "".
+func saying(warnings []string, part string) string {
+	for _, text := range warnings {
+		if strings.Contains(text, part) {
+			return text
+		}
+	}
+	return ""
+}
+
+// loggedWarnings returns the warnings about results in the events of the current job.
+func (u *user) loggedWarnings() (all []string) {
+	harness.Until(u.T, "the events are listed", func() bool {
+		events, err := u.Client.Events(u.T.Context(), u.job.ID, 0)
+		for _, e := range events {
+			if e.Type == api.EventWarning && claim.MatchString(e.Text) {
+				all = append(all, e.Text)
+			}
+		}
+		return err == nil
+	})
+	return all
+}
+
+// allow notes that the warnings which contain part are true for a job or a lineage.
+func (u *user) allow(id, part string) { u.truths[id] = append(u.truths[id], part) }
+
+// checkClaims fails the test unless the model has a reason for each warning of the current job.
+func (u *user) checkClaims(warnings []string) {
+	truths := slices.Concat(u.truths[u.job.ID], u.truths[u.lineage.ID])
+	for _, text := range warnings {
+		if !slices.ContainsFunc(truths, func(part string) bool { return strings.Contains(text, part) }) {
+			u.T.Fatalf("job %s has a false warning:\n%s", u.job.ID, text)
+		}
+	}
+}
+
+// checkLogged checks that the printed warnings are in the events of the current job. A command may
+// have appended a hint.
+func (u *user) checkLogged(printed []string) {
+	u.awaitNone("warnings that are not in the events of job "+u.job.ID, func() []string {
+		logged := u.loggedWarnings()
+		return slices.DeleteFunc(slices.Clone(printed), func(text string) bool {
+			sentence, _, _ := strings.Cut(text, "; ")
+			return saying(logged, sentence) != ""
+		})
+	})
+}
+
+// publishedDuring reports whether any result was written in the period that w names.
+func (u *user) publishedDuring(w *warning) bool {
+	for _, o := range u.outputs {
+		for _, times := range o.lines {
+			if slices.ContainsFunc(times, w.covers) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// claims returns the warnings about results that the starts among the commands of s have printed.
+func (s *step) claims() (all []string) {
+	for i, r := range s.results {
+		if slices.Contains([]string{"run", "start", "upgrade", "recover"}, s.commands[i].args[0]) {
+			all = append(all, claimsIn(r)...)
+		}
+	}
+	return all
+}
+
+// checkWarnings checks that a step that has started a job has printed and logged a warning if it had
+// to, and otherwise none. If the job goes back, the oracle accepts the announced repetitions.
+func (u *user) checkWarnings(s *step, started bool) {
+	o := s.commands[0]
+	printed := s.claims()
+	repeats := saying(printed, saysRepeats)
+	if o.warns != "" || o.mayWarn {
+		u.allow(u.job.ID, saysRepeats)
+	} else if repeats != "" {
+		u.T.Fatalf("no result is repeated or dropped, but the command says:\n%s", repeats)
+	}
+	if o.mayLack && saying(printed, saysLacks) != "" {
+		u.allow(u.job.ID, saysLacks)
+	}
+	u.checkClaims(slices.Concat(printed, u.loggedWarnings()))
+	if !started || o.program != nil && o.program != u.programOf(u.job) {
+		return
+	}
+	if o == s.commands[len(s.commands)-1] { // another command may have replaced the job
+		u.checkLogged(printed)
+	}
+	if repeats == "" && !o.once && strings.HasPrefix(s.how, "with a kill") { // the first try has printed it
+		repeats = saying(u.loggedWarnings(), saysRepeats)
+	}
+	if repeats == "" && o.warns == "" {
+		return
+	}
+	w := warningIn("warning: "+repeats, time.Now())
+	if w == nil || !strings.Contains(w.text, o.warns) {
 		u.T.Fatalf("no warning with %q: %v", o.warns, s.results)
-	case o.goesBack:
+	}
+	if o.goesBack {
 		out := u.programOf(u.job).output
-		out.warnings, out.since = append(out.warnings, w), time.Now()
+		out.warnings = append(out.warnings, w)
+		out.since = time.Now()
+	}
+	u.checkOutputs()
+	if !strings.Contains(w.text, saysUnended) && !u.publishedDuring(w) {
+		u.T.Fatalf("nothing was published in that period, but the command says:\n%s", w.text)
 	}
 }
 
@@ -85,8 +205,7 @@ func TestWarnings(t *testing.T) {
 	const span = `sink "out" publishes again what job 0123ab published from 2026-03-02 09:15:10 UTC to `
 	for text, want := range map[string]string{
 		"warning: " + span + "2026-03-02 09:15:20 UTC; if that is not meant:  weir cancel 4567cd": "bc",
-		"warning: " + span + "2026-03-02 09:15:20 UTC, and what the first site published later":   "bcd",
-		"warning: " + strings.TrimSuffix(span, "to ") + "on, at the first site":                   "bcd",
+		"warning: " + span + "its end on the other cluster":                                       "bcd",
 		"warning: " + span + "now, and whatever follows":                                          "bcd",
 		"notice: " + span + "2026-03-02 09:15:20 UTC":                                             "",
 		"warning: " + strings.Replace(span, `"out"`, `"other"`, 1) + "2026-03-02 09:15:20 UTC":    "",

@@ -4,6 +4,9 @@
 //
 // Each output line begins with a click number. The line is due at that click: the job must have
 // emitted the line by the time the watermark has passed the click.
+//
+// With --in it also reads payments from a watched folder, and publishes how often its state has
+// counted each one. Those lines have no click number.
 package main
 
 import (
@@ -64,6 +67,7 @@ func build(env *weir.Env) error {
 	flags := flag.NewFlagSet("visits", flag.ContinueOnError)
 	n := flags.Int64("n", -1, "number of `clicks`; -1 for no end")
 	rate := flags.Float64("rate", 80, "`clicks` a second; 0 for no limit")
+	in := flags.String("in", "", "watched `folder` of payments")
 	out := flags.String("out", "", "`folder` of the results")
 	interval := flags.String("interval", "", "`time` between checkpoints, for a job in one process")
 	name := flags.String("name", "clicks", "`name` of the source, which tells programs apart")
@@ -107,7 +111,27 @@ func build(env *weir.Env) error {
 	if *incompatible {
 		accounts = processAccounts[unfit]
 	}
-	accounts(users, o).Union(sessions).To("out", file.LineSink(*out))
+	results := accounts(users, o).Union(sessions)
+	if *in != "" {
+		results = results.Union(countPayments(env, *in))
+	}
+	results.To("out", file.LineSink(*out))
+	return nil
+}
+
+func countPayments(env *weir.Env, folder string) *weir.Stream[string] {
+	return env.From("payments", file.Lines(folder, file.Watch(100*time.Millisecond))).
+		KeyBy(func(id string) string { return id }).
+		Process("counts", func(s *weir.Setup) *counts { return &counts{s.Value[int64]("count")} })
+}
+
+type counts struct{ state *weir.Value[int64] }
+
+// Process implements weir.KeyedOperator.
+func (p *counts) Process(_ *weir.Ctx[string], id string, out *weir.Collector[string]) error {
+	n, _ := p.state.Get()
+	p.state.Set(n + 1)
+	out.Emit(fmt.Sprintf("payment %s count=%d", id, n+1))
 	return nil
 }
 
