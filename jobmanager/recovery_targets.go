@@ -49,6 +49,11 @@ func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, 
 			c.agree = append(c.agree, a.Uid)
 		}
 	}
+	for _, uid := range v.manifest.Sinks {
+		if !slices.ContainsFunc(answers, func(a *weirpb.TargetCheck) bool { return a.Uid == uid }) {
+			c.notices = append(c.notices, fmt.Sprintf("sink %q can't check its target; if that is a copy, compare it with the snapshot's time", uid))
+		}
+	}
 	if len(behind) == 0 {
 		return c, nil
 	}
@@ -85,7 +90,7 @@ func newestAgreed(ctx context.Context, snapshots, behind []string, ask func([]st
 
 // wayBack says how to start from the snapshot that the sinks agree with, which may be "".
 func (v *recoverer) wayBack(agreed string) string {
-	const purpose = "unless those results were archived, start from the newest snapshot that the sinks agree with"
+	const purpose = "unless the missing ones were archived, start from the newest snapshot that the sinks agree with"
 	from, id := v.request.From, v.request.Lineage
 	switch {
 	case agreed == "":

@@ -53,7 +53,7 @@ func (r *recovery) run() error {
 		}
 		r.rt.Warn(r.uid, fmt.Sprintf("the jobs that this one replaces may have left open transactions, "+
 			"which hide new results from consumers for up to %v: %v. %s", r.t.config.timeout, err, remedy))
-	} else if len(r.restored) == 0 && errors.Is(r.t.checkKnown(ctx, r.t.ender), errNoTrace) {
+	} else if len(r.restored) == 0 && errors.Is(r.t.checkKnown(ctx, r.t.ender, r.rt.Predecessors), errNoTrace) {
 		r.rt.Warn(r.uid, errNoTrace.Error())
 	}
 	r.t.done.Go(func() { r.keepSweeping(ctx) })

@@ -49,7 +49,8 @@ func (t *transactions) CheckTarget() (lacks string, err error) {
 	}
 	defer e.close()
 	if len(t.list.Get()) == 0 {
-		return "", s.classify(t.checkKnown(s.ctx, e))
+		// A snapshot does not have the run id of its job.
+		return "", s.classify(t.checkKnown(s.ctx, e, nil))
 	}
 	findings, err := e.inspect(s.ctx, t.list.Get(), s.rt.Now())
 	if err != nil {
@@ -68,17 +69,16 @@ func (t *transactions) CheckTarget() (lacks string, err error) {
 	return "", nil
 }
 
-// checkKnown returns an error unless the brokers know this sink from a predecessor or, if
-// those are not given, from any job but a drill. A sink registers an id even if it has no records.
-func (t *transactions) checkKnown(ctx context.Context, e *ender) error {
-	rt := t.setup.Runtime()
+// checkKnown returns an error unless the brokers know this sink from one of the jobs or, if jobs
+// is nil, from any job but a drill. A sink registers an id even if it has no records.
+func (t *transactions) checkKnown(ctx context.Context, e *ender, jobs []string) error {
 	all, err := kadm.NewClient(e.client).ListTransactions(ctx, nil, nil)
 	for name := range all {
 		job := jobOf(name, t.setup.UID())
 		if job == "" || strings.HasPrefix(job, drillMark) {
 			continue
 		}
-		if len(rt.Predecessors) == 0 || ofJobs(name, t.setup.UID(), rt.Predecessors) {
+		if jobs == nil || ofJobs(name, t.setup.UID(), jobs) {
 			return nil
 		}
 	}
@@ -89,7 +89,7 @@ func (t *transactions) checkKnown(ctx context.Context, e *ender) error {
 }
 
 var errNoTrace = errors.New("the snapshot names no transaction, and the brokers list none of its job: " +
-		"if they are another cluster, they have only those results that a mirror has copied")
+	"if they are another cluster, they have only those results that a mirror has copied")
 
 // summarize names the first transaction with the given fate and counts the others. It returns "" if
 // there is none.

@@ -326,12 +326,6 @@ func writtenAgain(p prepared) string {
 
 // Commit implements operator.Committer.
 func (t *transactions) Commit(id stream.CheckpointID) error {
-	if t.recovery != nil {
-		if err := t.recovery.run(); err != nil {
-			return t.session.classify(err)
-		}
-		t.recovery = nil
-	}
 	var due, left []prepared
 	for _, p := range t.list.Get() {
 		if p.Checkpoint <= uint64(id) {
