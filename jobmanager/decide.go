@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -13,6 +14,7 @@ import (
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
@@ -147,5 +149,19 @@ func fateOf(o statecheck.Output) lineage.Fate {
 func (d *Dispatcher) logWarnings(id job.ID, warnings []string) {
 	for _, text := range warnings {
 		d.events.Append(id, api.Event{Time: time.Now().UTC(), Type: api.EventWarning, Text: text})
+	}
+}
+
+// logLostWarning adds the warning of a job's start to its events, if the leader that has accepted the
+// job was lost before it wrote the warning.
+func (d *Dispatcher) logLostWarning(id job.ID, text string) {
+	const limit = 1000 // a longer log has had the warning, and may have dropped its beginning
+	events, err := history.ReadEvents(d.manager.cfg.Storage, d.manager.cfg.ClusterID, id, 0, limit)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.log.Warn("look for the warning of a start in the job's events", "job", string(id), "warning", text, "error", err)
+		return
+	}
+	if len(events) < limit && !slices.ContainsFunc(events, func(e api.Event) bool { return e.Text == text }) {
+		d.logWarnings(id, []string{text})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -71,6 +72,31 @@ func TestRepeatsAreAnnounced(t *testing.T) {
 		u = w.upgrade(s.JobID, api.UpgradeRequest{Args: []string{"fail"}})
 		expect("a rollback", u.Notes, u.NewJob) // the sink of the test plan writes immediately
 		expect("a stateless upgrade", w.upgrade(u.Job, api.UpgradeRequest{Mode: api.ModeStateless}).Notes, u.Job)
+	})
+}
+
+// TestRepeatsOutliveLeader checks that the events have the warning once, whether or not the leader
+// that has accepted the job has written it.
+func TestRepeatsOutliveLeader(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.upgradable()
+		back := api.StartRequest{ID: string(secondJob), Restore: api.Restore{Path: w.savepoint(w.dir + "/sp")}}
+		w.stop(string(testJob))
+		must(w.manager.API().StartAgain(t.Context(), testJob, back))(t)
+		for _, lost := range []bool{false, true} {
+			w.stopManager()
+			if lost {
+				must(0, os.RemoveAll(w.dir+"/events"))(t)
+			}
+			w.startManager()
+			w.until("it leads", w.manager.Leads)
+			synctest.Wait()
+			events := must(w.manager.API().Events(t.Context(), secondJob, 0, 100))(t).Events
+			events = slices.DeleteFunc(events, func(e api.Event) bool { return repeatsOf([]string{e.Text}) == "" })
+			if len(events) != 1 {
+				t.Errorf("lost=%t: the warnings are %+v, want one", lost, events)
+			}
+		}
 	})
 }
 
