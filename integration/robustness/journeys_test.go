@@ -90,7 +90,7 @@ type home struct {
 	input  string  // the watched folder
 	output *output // as that site sees it
 
-	untouched []string        // folders that must not change while the job is away
+	untouched []string        // folders that must not change until the job returns
 	digests   harness.Digests // their files
 }
 
@@ -115,7 +115,7 @@ func (u *user) enter(h *home) {
 	u.skips = h.skips
 }
 
-// protect notes folders that must not change while the job is away.
+// protect notes folders that must not change until the job returns.
 func (h *home) protect(folders ...string) {
 	h.untouched = folders
 	h.digests = harness.DigestsOf(h.T, folders...)
