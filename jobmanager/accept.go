@@ -50,7 +50,7 @@ func (m *JobManager) submitOrCheck(ctx context.Context, s Submission, r lineage.
 	if s.ID == "" {
 		s.ID = job.ID(randomHex(16))
 	} else if f, err := m.findJob(ctx, s.ID); err == nil { // a repeated submission
-		return acceptedResponse(f.accepted(), nil), checkSameProgram(f.accepted(),
+		return acceptedResponse(f.accepted()), checkSameProgram(f.accepted(),
 			&metapb.JobRecord{PlanSha256: s.PlanSHA256(), BinarySha256: s.BinarySHA256})
 	}
 	if r.After == "" {
@@ -94,13 +94,11 @@ func (m *JobManager) submitOrCheck(ctx context.Context, s Submission, r lineage.
 	if err := m.submissions.StorePlan(s, rec); err != nil {
 		return api.Submitted{}, err
 	}
-	v, err = d.accept(ctx, next)
+	v, err = d.accept(ctx, next, warnings)
 	if err != nil || v.Existing != "" {
 		return existingJobResponse(v.Admission, rec), err
 	}
-	warnings = append(v.Warnings, warnings...)
-	d.logWarnings(s.ID, warnings)
-	return acceptedResponse(v.Record, warnings), nil
+	return acceptedResponse(v.Record), nil
 }
 
 // admit checks the lineage before the snapshot is read. If another job has already continued from the
@@ -125,7 +123,8 @@ func (d *Dispatcher) checkSurroundings(ctx context.Context, s Submission, r line
 }
 
 // accept decides s in its turn among the changes of lineages, and persists the job with its lineage.
-func (d *Dispatcher) accept(ctx context.Context, s *start) (lineage.Verdict, error) {
+// The job's entry has the given warnings and those of the verdict, so that they outlive this leader.
+func (d *Dispatcher) accept(ctx context.Context, s *start, warnings []string) (lineage.Verdict, error) {
 	id := job.ID(s.Record.JobId)
 	// The transaction may succeed even if the client disconnects. Ignore the cancellation of ctx,
 	// so that the snapshot stays protected from deletion until the outcome is known.
@@ -140,18 +139,21 @@ func (d *Dispatcher) accept(ctx context.Context, s *start) (lineage.Verdict, err
 				return change{}, brokenJobError(id, e.cause)
 			}
 			v, err = d.verdict(s)
+			if v.Record != nil {
+				v.Record.Warnings = slices.Concat(v.Warnings, warnings)
+			}
 			return change{Lineage: v.Lineage, Job: v.Record}, err
 		}, func(err error) { respond(v, err) })
 	})
 }
 
 // acceptedResponse returns the response to the submission of the job rec.
-func acceptedResponse(rec *metapb.JobRecord, warnings []string) api.Submitted {
+func acceptedResponse(rec *metapb.JobRecord) api.Submitted {
 	s := api.Submitted{JobID: rec.JobId, StartedFrom: rec.RestoreFrom, RepeatedJobs: rec.RepeatedJobs}
 	if rec.RepeatWarning != "" {
 		s.Warnings = []string{fmt.Sprintf("%s; %v", rec.RepeatWarning, advice.CancelUnintended(rec.JobId))}
 	}
-	s.Warnings = append(s.Warnings, warnings...)
+	s.Warnings = append(s.Warnings, rec.Warnings...)
 	return s
 }
 

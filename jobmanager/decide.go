@@ -152,16 +152,25 @@ func (d *Dispatcher) logWarnings(id job.ID, warnings []string) {
 	}
 }
 
-// logLostWarning adds the warning of a job's start to its events, if the leader that has accepted the
-// job was lost before it wrote the warning.
-func (d *Dispatcher) logLostWarning(id job.ID, text string) {
-	const limit = 1000 // a longer log has had the warning, and may have dropped its beginning
+// warningsOf returns the warnings that are persisted in a job's entry, which may be nil.
+func warningsOf(rec *metapb.JobRecord) []string {
+	v := lineage.Verdict{Warnings: rec.GetWarnings()}
+	v.Record = rec
+	return v.AllWarnings()
+}
+
+// logLostWarnings adds the warnings of a job's start to its events, if the leader that has accepted the
+// job was lost before it wrote them.
+func (d *Dispatcher) logLostWarnings(id job.ID, warnings []string) {
+	const limit = 1000 // a longer log has had the warnings, and may have dropped its beginning
 	events, err := history.ReadEvents(d.manager.cfg.Storage, d.manager.cfg.ClusterID, id, 0, limit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.log.Warn("look for the warning of a start in the job's events", "job", string(id), "warning", text, "error", err)
+		d.log.Warn("cannot look for the warnings of a start in the job's events", "job", string(id), "cause", err)
 		return
 	}
-	if len(events) < limit && !slices.ContainsFunc(events, func(e api.Event) bool { return e.Text == text }) {
-		d.logWarnings(id, []string{text})
+	for _, text := range warnings {
+		if len(events) < limit && !slices.ContainsFunc(events, func(e api.Event) bool { return e.Text == text }) {
+			d.logWarnings(id, []string{text})
+		}
 	}
 }

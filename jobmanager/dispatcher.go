@@ -195,8 +195,8 @@ func (d *Dispatcher) run() {
 			d.jobTable.set(s.ID, &jobEntry{phase: jobEnded, state: s})
 		default: // the job is running, or its clean-up is incomplete
 			d.startOrRetry(s)
-			if w := s.Record.GetRepeatWarning(); w != "" && s.Result == nil {
-				go d.logLostWarning(s.ID, w) // the end of the term must not wait for a stalled storage
+			if w := warningsOf(s.Record); len(w) > 0 && s.Result == nil {
+				go d.logLostWarnings(s.ID, w) // the end of the term must not wait for a stalled storage
 			}
 		}
 	}

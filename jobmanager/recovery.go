@@ -86,7 +86,7 @@ func (v *recoverer) run(ctx context.Context, id job.ID) (api.Submitted, error) {
 	}
 	v.asked.ID = cmp.Or(v.asked.ID, randomHex(16))
 	if f, err := v.m.findJob(ctx, job.ID(v.asked.ID)); err == nil { // a repeated request
-		return acceptedResponse(f.accepted(), nil), nil
+		return acceptedResponse(f.accepted()), nil
 	}
 	if err := v.readReplica(ctx, id); err != nil {
 		return api.Submitted{}, err

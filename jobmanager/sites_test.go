@@ -130,6 +130,9 @@ func TestAgreedSnapshotIsWhole(t *testing.T) {
 			}
 		})
 		id, r := w.recoveryOf(first, nil)
+		r.ID = string(secondJob)
+		must(w.manager.API().StartAgain(t.Context(), id, r))(t)
+		w.depose() // the client repeats its request
 		s := must(w.manager.API().StartAgain(t.Context(), id, r))(t)
 		if s.StartedFrom != r.Restore.Path || !slices.ContainsFunc(s.Warnings, func(text string) bool {
 			return strings.HasPrefix(text, `the target of sink "out" lacks a file`) && strings.HasSuffix(text, "-s "+folder+"/chk-2")

@@ -154,8 +154,9 @@ func (l *OperatorList[E]) MarkResults(publishedBy func(E) stream.CheckpointID) *
 	return l
 }
 
-// MarkBookkeeping declares that no results are lost if the list is dropped. Weir warns when it drops
-// a list of a committing sink that has neither this mark nor that of MarkResults. It returns l.
+// MarkBookkeeping declares that no results are lost if the list is dropped, so a program that lacks the
+// list starts without -n. Weir warns when it drops a list of a committing sink that has neither this
+// mark nor that of MarkResults. It returns l.
 func (l *OperatorList[E]) MarkBookkeeping() *OperatorList[E] {
 	l.mark = metapb.OperatorState_MARK_BOOKKEEPING
 	l.publishedBy = nil

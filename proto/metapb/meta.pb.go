@@ -2448,6 +2448,7 @@ type JobRecord struct {
 	// The snapshot at restore_from was taken at another site; see operator.Runtime.OnCopy.
 	OnCopy        bool     `protobuf:"varint,170,opt,name=on_copy,json=onCopy,proto3" json:"on_copy,omitempty"`
 	Predecessors  []string `protobuf:"bytes,171,rep,name=predecessors,proto3" json:"predecessors,omitempty"` // see operator.Runtime.Predecessors
+	Warnings      []string `protobuf:"bytes,172,rep,name=warnings,proto3" json:"warnings,omitempty"`         // of a submitted job: those of its start besides repeat_warning
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2646,6 +2647,13 @@ func (x *JobRecord) GetOnCopy() bool {
 func (x *JobRecord) GetPredecessors() []string {
 	if x != nil {
 		return x.Predecessors
+	}
+	return nil
+}
+
+func (x *JobRecord) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -5369,7 +5377,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xbb\a\n" +
+	"\x05value\"\xd8\a\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -5397,7 +5405,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x0erepeat_warning\x18) \x01(\tR\rrepeatWarning\x12$\n" +
 	"\rrepeated_jobs\x18\xa0\x01 \x03(\tR\frepeatedJobs\x12\x18\n" +
 	"\aon_copy\x18\xaa\x01 \x01(\bR\x06onCopy\x12#\n" +
-	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessorsJ\x04\b\b\x10\t\"\xe1\x01\n" +
+	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessors\x12\x1b\n" +
+	"\bwarnings\x18\xac\x01 \x03(\tR\bwarningsJ\x04\b\b\x10\t\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +
