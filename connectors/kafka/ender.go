@@ -26,6 +26,8 @@ type ender struct {
 	// timeout is sent when a transactional id is taken over, because the request needs one. Brokers
 	// limit it.
 	timeout time.Duration
+	// committed is called by commit for each transaction that is committed.
+	committed func(prepared)
 }
 
 func newEnder(s *session, timeout time.Duration) (*ender, error) {
@@ -110,11 +112,14 @@ func (e *ender) commit(ctx context.Context, all []prepared, own func(name string
 	each(len(all), func(i int) { errs[i] = e.end(ctx, all[i], true) })
 	for i, p := range all {
 		if errs[i] == nil {
+			e.committed(p)
 			continue
 		}
 		why, err := e.whyLost(ctx, p, own(p.Name), errs[i])
 		if err == nil && why != "" {
 			err = lost(p, why)
+		} else if err == nil {
+			e.committed(p)
 		}
 		if err != nil {
 			return err

@@ -127,11 +127,9 @@ func (l *ledger) bound() {
 	}
 }
 
-// noteCommits keeps the last transaction of each id, for as many ids as the subtasks usually have.
-func (l *ledger) noteCommits(committed []prepared, parallelism int) {
-	for _, p := range committed {
-		l.Committed = slices.DeleteFunc(l.Committed, func(q prepared) bool { return q.Name == p.Name })
-		l.Committed = append(l.Committed, p)
-	}
+// noteCommit keeps the last transaction of each id, for as many ids as the subtasks usually have.
+func (l *ledger) noteCommit(p prepared, parallelism int) {
+	l.Committed = slices.DeleteFunc(l.Committed, func(q prepared) bool { return q.Name == p.Name })
+	l.Committed = append(l.Committed, p)
 	l.Committed = l.Committed[max(0, len(l.Committed)-4*(parallelism+1)):]
 }

@@ -32,7 +32,7 @@ func TestLedgerForgets(t *testing.T) {
 	var b bookkeeper
 	for i := range 1000 {
 		b.topic(fmt.Sprint(i)).At = time.Unix(int64(i), 0)
-		b.noteCommits([]prepared{{Name: fmt.Sprint(i)}}, 1)
+		b.noteCommit(prepared{Name: fmt.Sprint(i)}, 1)
 	}
 	b.bound()
 	if len(b.Topics) != ledgerTopics || len(b.Committed) != 8 {

@@ -65,7 +65,7 @@ func (r *recovery) commit() error {
 	t := r.t
 	findings, err := t.ender.inspect(t.session.ctx, r.restored, r.earlier)
 	if tooOld(err) {
-		return t.commit(r.restored, t.lost)
+		return t.ender.commit(t.session.ctx, r.restored, t.names.own, t.lost)
 	}
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (r *recovery) commit() error {
 		return r.refuse(fmt.Sprintf("results are lost: the brokers run on a copy of their data that is older than the snapshot, "+
 			"and may have only a part of %s. %s", what, recoverOlder))
 	}
-	err = t.commit(open, func(p prepared, why string) error {
+	err = t.ender.commit(t.session.ctx, open, t.names.own, func(p prepared, why string) error {
 		findings = append(findings, finding{p, fateLost, why})
 		return nil
 	})

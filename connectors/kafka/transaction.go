@@ -116,7 +116,11 @@ func (t *transactions) connect(s *session) error {
 	}
 	var err error
 	t.ender, err = newEnder(s, t.config.timeout)
-	return s.classify(err)
+	if err != nil {
+		return s.classify(err)
+	}
+	t.ender.committed = func(p prepared) { t.ledger.noteCommit(p, rt.Parallelism) }
+	return nil
 }
 
 // start begins the first transaction in advance, and takes over those of earlier attempts. behind
@@ -337,7 +341,7 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 			left = append(left, p)
 		}
 	}
-	if err := t.commit(due, t.lost); err != nil {
+	if err := t.ender.commit(t.setup.Runtime().Context, due, t.names.own, t.lost); err != nil {
 		return t.session.classify(err)
 	}
 	t.list.Set(left)
@@ -345,20 +349,6 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 	t.names.committed(due, t.barrier)
 	t.names.completed(id)
 	return nil
-}
-
-// commit is ender.commit, and notes the committed transactions in the ledger.
-func (t *transactions) commit(due []prepared, lost func(p prepared, why string) error) error {
-	rt := t.setup.Runtime()
-	committed := slices.Clone(due)
-	err := t.ender.commit(rt.Context, due, t.names.own, func(p prepared, why string) error {
-		committed = slices.DeleteFunc(committed, func(q prepared) bool { return q.Name == p.Name })
-		return lost(p, why)
-	})
-	if err == nil {
-		t.ledger.noteCommits(committed, rt.Parallelism)
-	}
-	return err
 }
 
 // lost handles a transaction of a completed checkpoint that the brokers have aborted or forgotten:
