@@ -132,9 +132,9 @@ func (w *watcher) request(ctx context.Context, broker int32, asked []quietPartit
 
 // epochBefore returns the leader epoch of the last batch that begins before an offset, or -1.
 func epochBefore(batches []byte, offset int64) int32 {
-	const lengthAt, epochAt, magicAt = 8, 12, 16 // a batch begins with its first offset
+	const lengthAt, epochAt, layoutAt = 8, 12, 16 // a batch begins with its first offset
 	epoch := int32(-1)
-	for len(batches) > magicAt && batches[magicAt] == 2 && int64(binary.BigEndian.Uint64(batches)) < offset {
+	for len(batches) > layoutAt && batches[layoutAt] == 2 && int64(binary.BigEndian.Uint64(batches)) < offset {
 		epoch = int32(binary.BigEndian.Uint32(batches[epochAt:]))
 		size := epochAt + int64(binary.BigEndian.Uint32(batches[lengthAt:]))
 		batches = batches[min(size, int64(len(batches))):]
