@@ -338,6 +338,12 @@ func (s *Setup) declare(st *metapb.State) bool {
 	return true
 }
 
+// MayDeclare reports whether the job is being planned, or its plan has the state. A connector that is
+// made only at run time can then do without optional state.
+func (s *Setup) MayDeclare(name string) bool {
+	return s.planning || slices.ContainsFunc(s.o.Declared, func(p *metapb.State) bool { return p.Name == name })
+}
+
 // given notes the mistake of a state without a function that it needs.
 func (s *Setup) given(name string, ok bool) {
 	if !ok {

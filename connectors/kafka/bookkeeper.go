@@ -28,7 +28,11 @@ type bookkeeper struct {
 }
 
 func newBookkeeper(setup *operator.Setup) *bookkeeper {
-	return &bookkeeper{list: setup.UnionList[ledger](unusedName(setup, "kafka-written")).MarkBookkeeping()}
+	name := unusedName(setup, "kafka-written")
+	if !setup.MayDeclare(name) { // a user's sink may make at-least-once writers on demand
+		return &bookkeeper{list: &operator.OperatorList[ledger]{}}
+	}
+	return &bookkeeper{list: setup.UnionList[ledger](name).MarkBookkeeping()}
 }
 
 // unusedName numbers the name of a state if necessary. A user's sink may wrap several Kafka sinks.
