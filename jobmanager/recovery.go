@@ -74,7 +74,7 @@ func (a API) checkRecovered(ctx context.Context, id job.ID, r api.StartRequest) 
 	v := recoverer{API: a, asked: r, dryRun: true}
 	s, err := v.run(ctx, id)
 	return api.StartCheck{
-		Possible: err == nil, From: s.StartedFrom, Warnings: append([]string{}, s.Warnings...),
+		Possible: err == nil, From: s.StartedFrom, Warnings: append([]string{}, s.Warnings...), Notices: s.Notices,
 		Operators: []api.OperatorCheck{}, Problems: []string{}, Hints: []string{},
 	}, err
 }
@@ -99,6 +99,9 @@ func (v *recoverer) run(ctx context.Context, id job.ID) (api.Submitted, error) {
 		s := api.Submitted{JobID: how.Existing, Existing: how.Existing != v.asked.ID}
 		if how.Warning != "" {
 			s.Warnings = []string{how.Warning}
+		}
+		if v.asked.Args != nil && !v.drill && v.lineage.State == "" && !v.hadArgs(v.asked.Args) {
+			s.Notices = []string{"the job keeps its own arguments", v.request.Instead(v.lineage, advice.ByCancel).String()}
 		}
 		return s, nil
 	case how.Continues != "":
@@ -134,6 +137,15 @@ func (v *recoverer) readReplica(ctx context.Context, id job.ID) (err error) {
 	replica, err := recovery.Scan(ctx, v.request.From)
 	if err != nil {
 		return unreadableReplica(err)
+	}
+	own, err := askLeader(ctx, v.d, func(d *Dispatcher, respond func(string, error)) {
+		respond(d.lineages.table[v.request.Lineage].GetSnapshot(), nil)
+	})
+	if err != nil {
+		return err
+	}
+	if isWhole(ctx, own) {
+		replica.Include(own) // the sinks may agree with the savepoint with which the lineage has left this cluster
 	}
 	v.facts, err = replica.Facts(ctx, v.manifest.Lineage, r.Restore.Path)
 	v.request.Elsewhere = v.facts.Published
@@ -185,7 +197,10 @@ func (v *recoverer) submit(ctx context.Context, s Submission, notices []string) 
 		submit = v.m.checkSubmit
 	}
 	submitted, err := submit(ctx, s, lineage.Request{Recovery: &v.request, After: v.request.Continues})
-	if !submitted.Existing {
+	if v.dryRun && submitted.Existing { // the recovery would replace that job
+		submitted.Warnings = v.request.Losses
+	}
+	if v.dryRun || !submitted.Existing {
 		submitted.Notices = notices
 	}
 	return submitted, err
@@ -196,22 +211,19 @@ func (v *recoverer) fromCluster(ctx context.Context) (_ api.Submitted, err error
 	old := v.newest.Record
 	defer func() {
 		if e, ok := errors.AsType[*api.Error](err); ok && !errors.Is(err, api.ErrUnavailable) {
-			again := advice.RecoverAgain("to continue from the replica", old.JobId, advice.HasEnded, v.request.From, v.lineage.Id, v.request.Words...)
-			e.Hints = append(slices.Clip(e.Hints), again.String())
+			e.Hints = append(slices.Clip(e.Hints), v.request.Instead(v.lineage, advice.HasEnded).String())
 		}
 	}()
 	if err := identity.CheckAllowed(ctx, old.BinarySha256); err != nil {
 		return api.Submitted{}, err
 	}
-	r := api.StartRequest{ID: v.asked.ID, Settings: v.asked.Settings, Args: v.asked.Args}
-	if v.lineage.ChangedArgs != "" && !v.hadArgs(r.Args) { // the first recovery may have been a drill
+	// Other arguments may name other targets, and the job may have been a drill or a mistake.
+	if (v.asked.Args != nil || v.lineage.ChangedArgs != "") && !v.hadArgs(v.asked.Args) {
 		return api.Submitted{}, api.NewError(api.ErrConflict, "JOB_ENDED",
 			fmt.Sprintf("it has run on this cluster with other arguments, as job %s, which is %s", old.JobId, v.lineage.State),
-			advice.StartAgain(old.JobId).String())
+			advice.StartAgain(old.JobId).For("to continue that job with its own arguments").String())
 	}
-	if v.hadArgs(r.Args) {
-		r.Args = nil // the job keeps its revision
-	}
+	r := api.StartRequest{ID: v.asked.ID, Settings: v.asked.Settings}
 	r.Restore, err = v.chooseRestore(ctx, v.newest, r)
 	if err != nil {
 		return api.Submitted{}, err

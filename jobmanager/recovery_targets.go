@@ -58,7 +58,12 @@ func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, 
 		return c, nil
 	}
 	agreed, err := newestAgreed(ctx, v.facts.Older, behind, ask)
-	c.warnings = []string{strings.Join(clauses, ", and ") + ", which the job does not publish again; " + v.wayBack(agreed)}
+	older := "the sinks agree with no older snapshot"
+	if agreed != "" {
+		older = "the newest snapshot that the sinks agree with is " + agreed
+		c.notices = append(c.notices, v.goBack(agreed).String())
+	}
+	c.warnings = []string{strings.Join(clauses, ", and ") + ", which the job does not publish again; " + older}
 	return c, err
 }
 
@@ -88,15 +93,11 @@ func newestAgreed(ctx context.Context, snapshots, behind []string, ask func([]st
 	return "", nil
 }
 
-// wayBack says how to start from the snapshot that the sinks agree with, which may be "".
-func (v *recoverer) wayBack(agreed string) string {
-	const purpose = "unless the missing ones were archived, start from the newest snapshot that the sinks agree with"
-	from, id := v.request.From, v.request.Lineage
-	switch {
-	case agreed == "":
-		return "the sinks agree with no older snapshot in the replica"
-	case v.dryRun:
-		return advice.RecoverFrom(purpose, from, id, v.words(agreed)...).String()
+// goBack returns the hint that starts from the snapshot that the sinks agree with.
+func (v *recoverer) goBack(agreed string) advice.Hint {
+	const purpose = "unless the missing results were archived, start from the snapshot that the sinks agree with"
+	if v.dryRun {
+		return advice.RecoverFrom(purpose, v.request.From, v.request.Lineage, v.words(agreed)...)
 	}
-	return advice.RecoverAgain(purpose, v.asked.ID, advice.ByCancel, from, id, v.words(agreed)...).String()
+	return advice.RecoverAgain(purpose, v.asked.ID, advice.ByCancel, v.request.From, v.request.Lineage, v.words(agreed)...)
 }

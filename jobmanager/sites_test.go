@@ -92,6 +92,11 @@ func TestRecoveryContinuesOwnState(t *testing.T) {
 			t.Errorf("with -s: %v", err)
 		}
 		r.Recovery.Chosen = false
+		other := r
+		other.Args = []string{"elsewhere"}
+		if _, err := w.manager.API().StartAgain(t.Context(), id, other); code(err) != "JOB_ENDED" {
+			t.Errorf("with other arguments: %v", err)
+		}
 		revoked := identity.WithAllowList(t.Context(), func([]byte) error { return api.ErrDenied })
 		if _, err := w.manager.API().StartAgain(revoked, id, r); !errors.Is(err, api.ErrDenied) {
 			t.Errorf("with a program that may no longer run: %v", err)
@@ -135,7 +140,7 @@ func TestAgreedSnapshotIsWhole(t *testing.T) {
 		w.depose() // the client repeats its request
 		s := must(w.manager.API().StartAgain(t.Context(), id, r))(t)
 		if s.StartedFrom != r.Restore.Path || !slices.ContainsFunc(s.Warnings, func(text string) bool {
-			return strings.HasPrefix(text, `the target of sink "out" lacks a file`) && strings.HasSuffix(text, "-s "+folder+"/chk-2")
+			return strings.HasPrefix(text, `the target of sink "out" lacks a file`) && strings.HasSuffix(text, " is "+folder+"/chk-2")
 		}) {
 			t.Errorf("%+v", s)
 		}

@@ -83,7 +83,8 @@ type StartCheck struct {
 	Problems  []string        `json:"problems"` // problems that prevent the start
 	Hints     []string        `json:"hints"`    // flags of weir start that solve the problems
 	// Params are the names of the environment variables that the program reads with Env.Param.
-	Params []string `json:"params,omitempty"`
+	Params  []string `json:"params,omitempty"`
+	Notices []string `json:"notices,omitempty"` // as in Submitted
 }
 
 // Verdict classifies how a program uses the state in a snapshot.

@@ -115,7 +115,7 @@ func (f recoverFlags) send(ctx context.Context, cl *client.Client, id string, r 
 	if err == nil && !check.Possible {
 		err = failure(exitConflict, "NOT_RECOVERED", strings.Join(check.Problems, "; "), check.Hints...)
 	}
-	return api.Submitted{StartedFrom: check.From, Existing: check.From == "", Warnings: check.Warnings}, err
+	return api.Submitted{StartedFrom: check.From, Existing: check.From == "", Warnings: check.Warnings, Notices: check.Notices}, err
 }
 
 // sayRecovered notes the job that continues a lineage, and tells the user.

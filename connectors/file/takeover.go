@@ -160,7 +160,7 @@ func (w *files) continueOnCopy(old ledger) error {
 	}
 	if lacks := a.lacks(); lacks != "" {
 		rt.Warn(w.setup.UID(), fmt.Sprintf("the folder %s lacks %s: unless a reader has moved them, their results are lost "+
-			"until you copy them from the first site or start from an older snapshot", a.location, lacks))
+			"until you copy them from the other site or start from an older snapshot", a.location, lacks))
 	}
 	if old.Location == "" {
 		rt.Warn(w.setup.UID(), fmt.Sprintf("%v, so check yourself that %s has them", errNoLedger, a.location))

@@ -145,11 +145,13 @@ func TestOutputBehind(t *testing.T) {
 			}
 			said := s.Must("recover", flag, s.replica).Stderr
 			const lacks = `the target of sink "out" lacks `
+			_, warning, _ := strings.Cut(said, lacks)
 			if id := s.RunningJob(t); flag == "--start" {
-				_, warning, _ := strings.Cut(s.Must("events", id).Stdout, lacks)
+				if events := s.Must("events", id).Stdout; !strings.Contains(events, lacks) {
+					t.Errorf("the events lack the warning:\n%s", events)
+				}
 				s.follow(warning, advice.RecoverAgain(advicetest.Any, id, advice.ByCancel, s.replica, s.lineage, "-s", advicetest.Any))
 			} else if id == "" {
-				_, warning, _ := strings.Cut(said, lacks)
 				s.follow(warning, advice.RecoverFrom(advicetest.Any, s.replica, s.lineage, "-s", advicetest.Any))
 			} else {
 				t.Fatal("the dry run has started a job")

@@ -10,7 +10,7 @@ import (
 
 const (
 	repeatsOriginal  = "this publishes again what the original has published since the checkpoint"
-	repeatsFirstSite = "this publishes again what the first site has published since the snapshot"
+	repeatsFirstSite = "this publishes again whatever the other site has published since the snapshot"
 )
 
 // ReleaseHeld starts a job that a cluster on a copied storage folder holds.

@@ -62,13 +62,7 @@ func (r *Replica) Choose(ctx context.Context, at string) (*metapb.CheckpointMeta
 	if err != nil {
 		return nil, err
 	}
-	all := slices.Concat(r.savepoints, r.checkpointsOf(path.Base(objstore.Parent(at))))
-	if i := slices.IndexFunc(all, func(s *snapshot) bool { return s.path == at }); i >= 0 {
-		r.chosen = all[i]
-	} else {
-		r.chosen = &snapshot{path: at, savepoint: true}
-		r.savepoints = append(r.savepoints, r.chosen)
-	}
+	r.chosen = r.snapshotAt(at)
 	if err := r.chosen.open(ctx); err != nil {
 		return nil, err
 	}
@@ -77,6 +71,21 @@ func (r *Replica) Choose(ctx context.Context, at string) (*metapb.CheckpointMeta
 			fmt.Sprintf("%s is neither a checkpoint in %s nor a savepoint: %v", at, r.root, problem), advice.ListReplica(r.root).String())
 	}
 	return r.chosen.meta, nil
+}
+
+// Include treats the savepoint at a location as a part of the replica.
+func (r *Replica) Include(at string) { r.snapshotAt(at) }
+
+// snapshotAt returns the snapshot at a location. It adds one that is not in the replica to the savepoints.
+func (r *Replica) snapshotAt(at string) *snapshot {
+	for _, s := range slices.Concat(r.savepoints, r.checkpointsOf(path.Base(objstore.Parent(at)))) {
+		if s.path == at {
+			return s
+		}
+	}
+	s := &snapshot{path: at, savepoint: true}
+	r.savepoints = append(r.savepoints, s)
+	return s
 }
 
 // originJob returns the id of the job from whose snapshot the job of m has started, or "".

@@ -121,3 +121,19 @@ func TestLinkedCheckpointFolder(t *testing.T) {
 		t.Errorf("an empty span of time: %s", w)
 	}
 }
+
+// TestIncludedSavepoint checks that a savepoint of the recovering cluster takes its place among the
+// replica's older snapshots.
+func TestIncludedSavepoint(t *testing.T) {
+	s := newSite(t)
+	s.start()
+	s.checkpoint(false)
+	s.savepoint()
+	s.checkpoint(false)
+	at := func(i int) string { return filepath.Join(s.root, s.taken[i].folder) }
+	r := ok(Scan(t.Context(), filepath.Join(s.root, "checkpoints")))
+	r.Include(at(1))
+	if f := ok(r.Facts(t.Context(), s.jobs[0].Lineage, at(2))); len(f.Older) != 2 || f.Older[0] != at(1) || f.Older[1] != at(0) {
+		t.Errorf("the older snapshots are %q", f.Older)
+	}
+}

@@ -114,18 +114,18 @@ func (t Table) Resume(r Recovery, newest *ha.JobState) (Resumption, error) {
 	newer := newerSite(l, newest.Record, r)
 	switch {
 	case runs && newer == inBoth && r.From == l.RecoveredFrom: // the command is repeated
-		return Resumption{Existing: l.JobId, Warning: fmt.Sprintf("%s; %v", r.bothRan(l), r.again(l, advice.ByCancel))}, nil
+		return Resumption{Existing: l.JobId, Warning: fmt.Sprintf("%s; %v", r.bothRan(l), r.Instead(l, advice.ByCancel))}, nil
 	case runs && newer == inBoth:
-		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.again(l, advice.ByCancel).String())
+		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.Instead(l, advice.ByCancel).String())
 	case runs:
 		return Resumption{Existing: l.JobId}, nil
 	case newer == inBoth:
-		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.again(l, advice.HasEnded).String())
+		return Resumption{}, api.NewError(api.ErrConflict, bothSitesRan, r.bothRan(l), r.Instead(l, advice.HasEnded).String())
 	case newer == inReplica, held: // the state of a held job is a copy too, and need not be whole
 		return Resumption{}, nil
 	case r.Chosen:
 		return Resumption{}, api.NewError(api.ErrConflict, "JOB_ENDED",
-			fmt.Sprintf("job %s has run on this cluster, and has newer state than the snapshot", l.JobId), r.again(l, advice.HasEnded).String())
+			fmt.Sprintf("job %s has run on this cluster, and has newer state than the snapshot", l.JobId), r.Instead(l, advice.HasEnded).String())
 	case finishedWithoutStop(newest) || drained(newest):
 		return Resumption{Existing: l.JobId}, nil
 	}
@@ -140,8 +140,8 @@ func (r Recovery) bothRan(l *metapb.Lineage) string {
 		time.UnixMilli(r.Point.TriggeredAtMs).UTC().Format(time.DateTime))
 }
 
-// again returns the hint that prefers the replica's state to that of l.
-func (r Recovery) again(l *metapb.Lineage, e advice.Ending) advice.Hint {
+// Instead returns the hint that prefers the replica's state to that of l.
+func (r Recovery) Instead(l *metapb.Lineage, e advice.Ending) advice.Hint {
 	return advice.RecoverAgain("to continue from the replica", l.JobId, e, r.From, l.Id, r.Words...)
 }
 
