@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
@@ -24,10 +25,11 @@ func (c *connection) broker(cluster string) position.Broker {
 	return position.Broker{Address: fmt.Sprintf("%s:%d", u.Host, u.Port), Cluster: cluster, VirtualHost: u.Vhost}
 }
 
-// sameBroker reports whether a and b are one virtual host. A cluster can have several addresses, and
-// its nodes may report different names.
-func sameBroker(a, b position.Broker) bool {
-	return a.VirtualHost == b.VirtualHost && (a.Address == b.Address || a.Cluster != "" && a.Cluster == b.Cluster)
+// sameBroker reports whether now is certainly the virtual host of the snapshot. A standby can take over
+// the address, and gets the cluster's name with its exported definitions, so neither suffices.
+func sameBroker(before, now position.Broker) bool {
+	before.Cluster = cmp.Or(before.Cluster, now.Cluster)
+	return before == now
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -69,19 +71,17 @@ func (e *enumerator) checkRenamed() error {
 		"-D execution.state-recovery.accept-loss=true to read it as a new queue", text))
 }
 
-// checkQueue is called before the consumer takes messages from a queue that is no stream.
+// checkQueue is called before the consumer takes messages from a queue that is no stream. A drill
+// refuses the snapshot's queues on any broker: the nodes of one cluster may differ in address and name,
+// and a federated queue takes its messages from the original.
 func (c *consumer) checkQueue() error {
-	same := sameBroker(c.origin.Broker, c.broker)
 	switch {
-	case c.c.Drill && same:
-		return operator.Fatal(fmt.Errorf("a drill must not read queue %s of %s, because it would take the messages of the original job; "+
-			"give the drill another queue, virtual host or cluster with the program's arguments after --", c.queue, c.config.server()))
+	case c.c.Drill && c.origin.Broker.Address != "":
+		return operator.Fatal(fmt.Errorf("a drill must not read queue %s of %s, because the original job or its recovery would miss those messages; "+
+			"give the drill a queue with another name, with the program's arguments after --", c.queue, c.config.server()))
 	case !c.origin.Unverified:
-	case c.c.Drill:
-		c.c.Warn(c.c.UID, fmt.Sprintf("the drill takes the messages of queue %s of %s, so a real recovery will not find them there",
-			c.queue, c.config.server()))
-	case !same:
-		c.c.Warn(c.c.UID, fmt.Sprintf("queue %s is on another broker than in the snapshot, and a queue has no positions: the job misses the messages "+
+	case !sameBroker(c.origin.Broker, c.broker):
+		c.c.Warn(c.c.UID, fmt.Sprintf("queue %s may be on another broker than in the snapshot, and a queue has no positions: the job misses the messages "+
 			"that this one lacks, and processes again those whose ids it does not remember; compare the results with what was published", c.queue))
 	case !c.origin.Stopped:
 		c.c.Warn(c.c.UID, fmt.Sprintf("if the first site has acknowledged messages of queue %s after the snapshot, "+
@@ -116,7 +116,7 @@ func (c *consumer) checkCopy(ctx context.Context, conn *link) error {
 			"the original's; use a copy of the server's files, or move the source to the first message that it has not read "+
 			"(docs/reference/snapshots.md)", c.queue, want))
 	case !sameBroker(c.origin.Broker, c.broker):
-		c.c.Warn(c.c.UID, fmt.Sprintf("stream %s is on another broker than in the snapshot, and the message at offset %d can't be compared; "+
+		c.c.Warn(c.c.UID, fmt.Sprintf("stream %s may be on another broker than in the snapshot, and the message at offset %d can't be compared; "+
 			"check that its offsets are the original's, or the job skips or repeats messages", c.queue, want))
 	}
 	return nil

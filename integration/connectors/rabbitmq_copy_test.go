@@ -59,23 +59,25 @@ func testCopiedQueue(t *testing.T, first, second *servers.RabbitMQ) {
 	d.start(running)
 	d.expect("1")
 	warnings.expect(t, "acknowledged messages of queue payments after the snapshot")
-	d.source = textsOfQueue(second.URL, "payments")
-	d.start(running)
-	d.expect("1")
-	warnings.expect(t, "on another broker")
+	_, alias := first.Far()
+	for _, url := range []string{alias, second.URL} {
+		d.source = textsOfQueue(url, "payments")
+		d.start(stopped)
+		d.expect("1")
+		warnings.expect(t, "on another broker")
+	}
 
 	d.drill = true
+	fillQueue(t, second, "rehearsal", nil, 5, 7)
+	d.source = textsOfQueue(second.URL, "rehearsal")
 	d.start(running)
-	d.expect("1")
-	warnings.expect(t, "the drill takes the messages")
+	d.expect("5")
 	d.onCopy = false
 	own := d.snapshot()
 	d.start(own)
-	d.expect("2")
-	warnings.expect(t, "")
+	d.expect("6")
 
-	_, alias := first.Far()
-	for _, url := range []string{first.URL, alias} {
+	for _, url := range []string{first.URL, alias, second.URL} {
 		d.source = textsOfQueue(url, "payments")
 		d.onCopy = true
 		d.start(running)
