@@ -74,6 +74,9 @@ func (s *session) verifySlot(ctx context.Context, t *table, at lsn) (lsn, error)
 			"so the changes since the job's position %v are lost", s.slot, at)
 	case slot.confirmed == 0:
 		return 0, fmt.Errorf("replication slot %s is being created: %w", s.slot, errBusy)
+	case slot.confirmed > at && s.drill:
+		return 0, s.reload("the job's state at %v is behind replication slot %s at %v, because the replica is older than "+
+			"the checkpoints that the original job retains", at, s.slot, slot.confirmed)
 	case slot.confirmed > at:
 		return 0, s.reload("the job's state at %v is behind replication slot %s at %v, and the server would skip the changes in between: "+
 			"the checkpoint or savepoint is too old, or another job uses the slot; start from the newest checkpoint of the slot's job "+
