@@ -57,6 +57,8 @@ var causes = map[uint16]dialect.Cause{
 	1369: dialect.Row, // a view with CHECK OPTION
 	1526: dialect.Row, // no partition for the row
 	3819: dialect.Row, // a check constraint
+
+	1062: dialect.Duplicate,
 }
 
 // argument finds the number of a value that the driver can't convert.
@@ -177,7 +179,7 @@ func (database) ComparesRows() bool { return false }
 
 func (database) Composites() bool { return false }
 
-func (database) DefaultSchema() string { return "SELECT DATABASE()" }
+func (database) DefaultSchema(string) (string, []any) { return "SELECT DATABASE()", nil }
 
 func (database) Immediate() string { return "" }
 

@@ -63,6 +63,8 @@ func (database) Cause(err error) dialect.Cause {
 	case e.Routine == "ExecWithCheckOptions", // a policy of row-level security
 		e.Routine == "exec_stmt_raise" && !strings.HasPrefix(e.Code, "40"):
 		return dialect.Row
+	case e.Code == "23505":
+		return dialect.Duplicate
 	case e.Code == "42501":
 		return dialect.Denied
 	}
@@ -204,7 +206,10 @@ func (database) ComparesRows() bool { return true }
 
 func (database) Composites() bool { return true }
 
-func (database) DefaultSchema() string { return "SELECT COALESCE(current_schema(), '')" }
+func (database) DefaultSchema(table string) (string, []any) {
+	return `SELECT COALESCE(max(n.nspname::text), '') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE c.oid = to_regclass($1)`, []any{quoted(table)}
+}
 
 func (database) Immediate() string { return "SET CONSTRAINTS ALL IMMEDIATE" }
 

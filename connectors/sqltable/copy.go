@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/weirstream/weir/connectors/wal"
 )
@@ -38,9 +39,12 @@ func (f *fence) gaps(ctx context.Context, batches []wal.Batch) ([]gap, error) {
 	return found, nil
 }
 
+// certain reports whether the fence table knows the batch's job, possibly with another name of the table.
+func (g gap) certain() bool { return g.recorded || g.checkpoint > 0 }
+
 // describe names the missing rows in one clause.
 func (g gap) describe(table string) string {
-	if !g.recorded {
+	if !g.certain() {
 		return fmt.Sprintf("any record of the rows that job %s wrote to table %s up to checkpoint %d", g.batch.Job, table, g.batch.Checkpoint)
 	}
 	return fmt.Sprintf("rows that were written to table %s after checkpoint %d", table, g.checkpoint)
@@ -90,15 +94,46 @@ func (t *target[T]) checkCopy(ctx context.Context, accepted []wal.Batch) error {
 		return err
 	}
 	for _, g := range lost {
-		if g.recorded {
-			return t.fence.lost(g.job, g.uid, g.batch.Subtask, g.checkpoint, int64(g.batch.Checkpoint))
+		if g.certain() {
+			return t.fence.lost(g.progress, g.batch.Subtask, int64(g.batch.Checkpoint))
 		}
 	}
-	if len(lost) > 0 && t.pool.rt.Subtask == 0 {
+	if len(lost) == 0 {
+		return nil
+	}
+	// The database is either new, or a copy from the time of an earlier job of the lineage.
+	g := lost[0]
+	g.checkpoint, err = t.fence.lastOfPredecessors(ctx, g.uid)
+	if err != nil {
+		return err
+	}
+	if g.checkpoint > 0 && g.checkpoint < int64(g.batch.Checkpoint) {
+		return t.fence.lost(g.progress, g.batch.Subtask, int64(g.batch.Checkpoint))
+	}
+	if t.pool.rt.Subtask == 0 {
 		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s lacks %s, and this job does not write them again; "+
-			"if the rows are missing too, copy them from the other site", t.fence.table, lost[0].describe(t.table)))
+			"if the rows are missing too, copy them from the other site", t.fence.table, g.describe(t.table)))
 	}
 	return nil
+}
+
+// lastOfPredecessors returns the newest checkpoint that the jobs which a recovery replaces have recorded
+// for a sink, or 0.
+func (f *fence) lastOfPredecessors(ctx context.Context, uid string) (last int64, _ error) {
+	rows, err := f.pool.texts(ctx, 2, f.statement("SELECT %j, MAX(%c) FROM %t WHERE %o = ? AND %s >= 0 GROUP BY %j"), []any{uid})
+	if err != nil && f.pool.fault(err) != NoTable {
+		return 0, fmt.Errorf("read table %s: %w", f.table, err)
+	}
+	for _, row := range rows {
+		checkpoint, err := strconv.ParseInt(row[1], 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("read table %s: %w", f.table, err)
+		}
+		if slices.Contains(f.pool.rt.Predecessors, row[0]) {
+			last = max(last, checkpoint)
+		}
+	}
+	return last, nil
 }
 
 // checkEnd warns if the table ends before a restored range does, whose last key a row has had. The

@@ -26,7 +26,7 @@ func (unknownDialect) Cause(error) dialect.Cause            { return dialect.Oth
 func (unknownDialect) CompositeKeys(string) (string, []any) { return "", nil }
 func (unknownDialect) ComparesRows() bool                   { return false }
 func (unknownDialect) Composites() bool                     { return true }
-func (unknownDialect) DefaultSchema() string                { return "" }
+func (unknownDialect) DefaultSchema(string) (string, []any) { return "", nil }
 func (unknownDialect) Immediate() string                    { return "" }
 
 func (unknownDialect) Blame(context.Context, *sql.Tx, string, []string, error) []string { return nil }

@@ -27,9 +27,6 @@ func (t *target[T]) checkDrill(ctx context.Context, restored []wal.Batch) error 
 	inState := func(row []string) bool {
 		return slices.ContainsFunc(restored, func(b wal.Batch) bool { return b.Job == row[0] })
 	}
-	if len(restored) > 0 && !slices.ContainsFunc(sinks, inState) {
-		return nil // the database is unrelated, even if the same program has written to it
-	}
 	for _, row := range sinks {
 		sameTable := slices.ContainsFunc(spellings, func(table string) bool { return fmt.Sprint(hashOf(table)) == row[2] })
 		// The state does not name a job that has had no results, so the uid counts too.
@@ -42,13 +39,13 @@ func (t *target[T]) checkDrill(ctx context.Context, restored []wal.Batch) error 
 	return nil
 }
 
-// spellings returns the name of the table and, if the table is in the default schema, its other name.
+// spellings returns the name of the table and, if the server also finds it without a schema, its other name.
 func (t *target[T]) spellings(ctx context.Context) ([]string, error) {
-	query := t.pool.dialect.DefaultSchema()
+	query, args := t.pool.dialect.DefaultSchema(t.table[strings.LastIndexByte(t.table, '.')+1:])
 	if query == "" {
 		return []string{t.table}, nil
 	}
-	rows, err := t.pool.texts(ctx, 1, query, nil)
+	rows, err := t.pool.texts(ctx, 1, query, args)
 	if err != nil {
 		return nil, err
 	}

@@ -210,7 +210,7 @@ func (f *fence) begin(ctx context.Context, tx *sql.Tx, b *wal.Batch) error {
 	case ours && epoch > f.epoch:
 		return fmt.Errorf("%w: it has number %d, this one %d", errFenced, epoch, f.epoch)
 	case (ours || there) && checkpoint < int64(b.After):
-		return f.lost(from, uid, b.Subtask, checkpoint, int64(b.After))
+		return f.lost(progress{from, uid, checkpoint, there}, b.Subtask, int64(b.After))
 	case ours && epoch < f.epoch: // the database has lost the row that raise has written
 		return f.raiseIn(ctx, tx, b.Subtask)
 	}
@@ -244,24 +244,29 @@ func (f *fence) verify(ctx context.Context, last wal.Batch) error {
 	case !p.recorded && (p.job != f.job || p.uid != f.operator):
 		return nil
 	case p.checkpoint < int64(last.Checkpoint):
-		return f.lost(p.job, p.uid, last.Subtask, p.checkpoint, int64(last.Checkpoint))
+		return f.lost(p, last.Subtask, int64(last.Checkpoint))
 	}
 	return nil
 }
 
-// lost returns the error for a database that has results up to checkpoint has, and earlier had them
+// lost returns the error for a database that has the progress p of a subtask, and earlier had its results
 // up to checkpoint had.
-func (f *fence) lost(job, uid string, subtask int, has, had int64) error {
+func (f *fence) lost(p progress, subtask int, had int64) error {
 	text := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
 	d := f.pool.database
-	start := "Start the job from a snapshot that is no newer than checkpoint %[2]d"
+	start := "Start the job from a snapshot"
 	if len(f.pool.rt.Predecessors) > 0 {
-		start = "Recover the job again, with --again and -s, from the snapshot that the recovery's warning names, or one that is no newer than checkpoint %[2]d"
+		start = "Recover the job again, with --again and -s, from the snapshot that the recovery's warning names, or one"
+	}
+	accept := fmt.Sprintf("UPDATE %s SET %s = %d WHERE %s = %s AND %s = %s AND %s = %d", name(d, f.table), d.Quote("checkpoint"), had,
+		d.Quote("job"), text(p.job), d.Quote("operator"), text(p.uid), d.Quote("subtask"), subtask)
+	if !p.recorded && p.job != f.job {
+		accept = f.statement("INSERT INTO %t (%j, %o, %s, %c, %e) ") + fmt.Sprintf("VALUES (%s, %s, %d, %d, 0)", text(p.job), text(p.uid), subtask, had)
 	}
 	return operator.Fatal(fmt.Errorf("the database has lost results that it had committed: those of subtask %d after checkpoint %d, up to checkpoint %d. "+
 		"The reason may be a failover to a replica without the last commits, or a restored backup. "+
-		start+", which writes them again; or continue without them: UPDATE %[4]s SET %[5]s = %[3]d WHERE %[6]s = %[7]s AND %[8]s = %[9]s AND %[10]s = %[1]d",
-		subtask, has, had, name(d, f.table), d.Quote("checkpoint"), d.Quote("job"), text(job), d.Quote("operator"), text(uid), d.Quote("subtask")))
+		"%s that is no newer than checkpoint %d, which writes them again; or continue without them: %s",
+		subtask, p.checkpoint, had, start, p.checkpoint, accept))
 }
 
 // record records in tx that a batch is written.

@@ -30,7 +30,7 @@ func (e *rowError) Unwrap() error { return e.err }
 // refusesRow reports whether err is about the content of a row.
 func (p *pool) refusesRow(err error) bool {
 	c := p.cause(err)
-	return c == dialect.Value || c == dialect.Row
+	return c == dialect.Value || c == dialect.Row || c == dialect.Duplicate
 }
 
 // careful writes a batch that the server has refused. It writes all rows in order, also those that

@@ -60,6 +60,9 @@ func (s *server) testCopyBehind(t *testing.T) {
 
 	_, err := must(newAttempt(t, sink, disk, attemptID{"newest", 1, 0, 2}, snapshots[3]...)).openOnCopy(false)
 	sqlErrorHas(t, err, "those of subtask 1 after checkpoint 1", "Recover the job again", "no newer than checkpoint 1,")
+	renamed := sqltable.Sink[Row](s.Database(servers.SQLLogin), "renamed_lagging")
+	_, err = must(newAttempt(t, renamed, disk, attemptID{"newest", 1, 0, 2}, snapshots[3]...)).openOnCopy(false)
+	sqlErrorHas(t, err, "those of subtask 1 after checkpoint 1")
 	a := must(must(newAttempt(t, sink, disk, attemptID{"agreed", 1, 0, 1}, snapshots[2]...)).openOnCopy(false))
 	a.mustCommit(2)
 	s.checkIDs(t, "after the recovery", "lagging", 10, 11, 20, 21)
@@ -91,6 +94,20 @@ func (s *server) testCopyWithoutJob(t *testing.T) {
 	if len(a.monitor.warnings) != 1 {
 		t.Errorf("the warnings are %q", a.monitor.warnings)
 	}
+
+	// The copy was made before an upgrade, so it knows only the earlier job.
+	a = must(startAttempt(t, sink, disk, attemptID{"lost", 1, 0, 1}))
+	must(a, a.publish(row(2)))
+	a = must(startAttempt(t, sink, disk, attemptID{"upgraded", 1, 0, 1}, a.snapshot(2)))
+	a.snapshot(3, row(3))
+	a.mustCommit(3)
+	from = a.snapshot(4)
+	s.exec(t, "DELETE FROM young_fence WHERE job = 'upgraded'")
+	_, err := must(newAttempt(t, sink, disk, attemptID{"after upgraded", 1, 0, 1}, from)).openOnCopy(false)
+	sqlErrorHas(t, err, "after checkpoint 1, up to checkpoint 3")
+	_, statement, _ := strings.Cut(err.Error(), "continue without them: ")
+	s.exec(t, statement)
+	must(must(newAttempt(t, sink, disk, attemptID{"after upgraded", 2, 0, 1}, from)).openOnCopy(false))
 }
 
 // testDrill runs drills in the database of a job that continues afterwards.
@@ -130,6 +147,13 @@ func (s *server) testDrill(t *testing.T) {
 	}
 	original.mustCommit(3)
 	s.checkIDs(t, "after the drills", "drilled", 1, 2)
+
+	// After an upgrade, the state of an idle sink names only the earlier job, whose rows may be deleted.
+	idle := must(startAttempt(t, sqltable.Sink[Row](db, "drilled"), &memoryFiles{}, attemptID{"idle", 1, 0, 1}, original.snapshot(4)))
+	s.exec(t, "DELETE FROM weir_fence WHERE job = 'undisturbed'")
+	a := must(newAttempt(t, sqltable.Sink[Row](db, "drilled"), &memoryFiles{}, attemptID{"refused", 2, 0, 1}, idle.snapshot(5)))
+	_, err := a.openOnCopy(true)
+	sqlErrorHas(t, err, "a drill must not write")
 }
 
 // testScanOnCopy checks that a scan warns if a copy lacks the last rows, and only then.

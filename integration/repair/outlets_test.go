@@ -22,6 +22,7 @@ import (
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/exit"
 )
 
 // outlets runs jobs of the program outlets.
@@ -90,9 +91,19 @@ func TestHintsOfTables(t *testing.T) {
 	o.Follow(o.failure(id), advice.DropRefusedRows(id))
 	check("dropped", without7)
 
+	// The table has the row already, as after a recovery.
+	exec("CREATE TABLE repeated (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO repeated VALUES (7, 'n7')")
+	id = o.start(args("repeated")...)
+	upgraded := o.Follow(o.failure(id), advice.UpgradeFromLastState(id, "name it in sqltable.Upsert"),
+		"PROGRAM", o.program, "last-state", "last-state -- --upsert "+exit.Quote(args("repeated")...))
+	o.AwaitFinished(upgraded.LastLine())
+	check("repeated", all)
+
 	// A foreign key may be satisfied later, so the job keeps restarting.
 	exec("CREATE TABLE owners AS SELECT id FROM generate_series(0, 99) id WHERE id <> 7; ALTER TABLE owners ADD PRIMARY KEY (id)")
-	id = start("foreign_key", "id BIGINT REFERENCES owners, name TEXT")
+	exec("CREATE TABLE foreign_key (id BIGINT REFERENCES owners, name TEXT)")
+	const deletes = "execution.checkpointing.externalized-checkpoint-retention=DELETE_ON_CANCELLATION" // the rows must be kept
+	id = o.Submit(slices.Concat(harness.FastRecovery, []string{"-D", deletes, o.program, "--"}, args("foreign_key"))...)
 	o.AwaitJob(id, "restarts", func(j *api.Job) bool { return j.Restarts > 0 })
 	o.Follow(o.Must("describe", id).Stdout, advice.CancelAndDropRefusedRows(id))
 	check("foreign_key", without7)

@@ -30,8 +30,9 @@ type Dialect interface {
 	ComparesRows() bool
 	// Composites reports whether the driver converts slices, maps and structs.
 	Composites() bool
-	// DefaultSchema returns a query for the schema of the tables that are named without one, or "".
-	DefaultSchema() string
+	// DefaultSchema returns a query for the schema in which the server finds a table that is named
+	// without one, or "".
+	DefaultSchema(table string) (query string, args []any)
 	// Immediate returns a statement after which a transaction defers no constraint, or "".
 	Immediate() string
 	// Interval converts the text of an interval.
@@ -43,11 +44,12 @@ type Cause uint8
 
 // Values of Cause.
 const (
-	Other    Cause = iota
-	Denied         // the login is refused, or a permission is missing
-	Deadlock       // the server has aborted the transaction to end a deadlock
-	Value          // a column can't hold a value
-	Row            // a constraint or a trigger refuses a row, or a value has the wrong Go type
+	Other     Cause = iota
+	Denied          // the login is refused, or a permission is missing
+	Deadlock        // the server has aborted the transaction to end a deadlock
+	Value           // a column can't hold a value
+	Row             // a constraint or a trigger refuses a row, or a value has the wrong Go type
+	Duplicate       // the table has another row with the same value of a unique key
 )
 
 // CauseOfState returns the cause for a SQLSTATE.

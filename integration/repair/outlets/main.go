@@ -36,6 +36,7 @@ func build(env *weir.Env) error {
 	database := fs.String("database", "", "`address` of PostgreSQL")
 	table := fs.String("table", "", "`name` of the table")
 	narrow := fs.Bool("narrow", false, "write only the ids")
+	upsert := fs.Bool("upsert", false, "replace rows with the same id")
 	patience := fs.Duration("patience", 0, "sqltable.Patience")
 	broker := fs.String("kafka", "", "`address` of a broker")
 	out := fs.String("out", "", "`folder` that all topics are copied to")
@@ -58,8 +59,12 @@ func build(env *weir.Env) error {
 	case *narrow:
 		ids.Map("rows", func(id int64) Narrow { return Narrow{id} }).To("out", sqltable.Sink[Narrow](db, *table))
 	default:
+		options := []sqltable.SinkOption{sqltable.Patience(*patience)}
+		if *upsert {
+			options = append(options, sqltable.Upsert("id"))
+		}
 		ids.Map("rows", func(id int64) Row { return Row{id, "n" + strconv.FormatInt(id, 10)} }).
-			To("out", sqltable.Sink[Row](db, *table, sqltable.Patience(*patience)))
+			To("out", sqltable.Sink[Row](db, *table, options...))
 	}
 	return nil
 }
