@@ -150,6 +150,7 @@ func TestOutputBehind(t *testing.T) {
 				if events := s.Must("events", id).Stdout; !strings.Contains(events, lacks) {
 					t.Errorf("the events lack the warning:\n%s", events)
 				}
+				s.Must("cancel", id) // the hint must also work if the job has ended since
 				s.follow(warning, advice.RecoverAgain(advicetest.Any, id, advice.ByCancel, s.replica, s.lineage, "-s", advicetest.Any))
 			} else if id == "" {
 				s.follow(warning, advice.RecoverFrom(advicetest.Any, s.replica, s.lineage, "-s", advicetest.Any))

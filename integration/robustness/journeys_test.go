@@ -198,14 +198,14 @@ func (u *user) moveAway() *home {
 	return first
 }
 
-// recoverWith runs the recovery o, and returns its warnings.
-func (u *user) recoverWith(o *command) []string {
+// recoverWith runs the recovery o.
+func (u *user) recoverWith(o *command) *step {
 	s := &step{commands: []*command{o}}
 	if u.oneIn(3) {
 		s = &step{commands: []*command{o, o}, how: "twice at the same time"}
 	}
 	u.executeStep(s)
-	return s.claims()
+	return s
 }
 
 // arrive calls start, which recovers the job. It then repeats the command of m, and removes the
@@ -218,7 +218,7 @@ func (u *user) arrive(m move, start func()) {
 	}
 	u.awaitSelfContained()
 	recovered := u.job.ID
-	warnings := u.recoverWith(m.command())
+	warnings := u.recoverWith(m.command()).claims()
 	if u.job.ID != recovered || len(warnings) > 0 {
 		u.T.Fatalf("job %s was recovered, and after the same command job %s runs, with the warnings %q", recovered, u.job.ID, warnings)
 	}
@@ -311,19 +311,21 @@ func (u *user) preferReplica(o *command) *command {
 	}
 }
 
-// followHint returns the arguments of the weir recover that text advises. If the hint cancels the
-// current job first, followHint does that.
+// followHint returns the arguments of the weir recover that text advises. If the hint makes a dry run
+// and cancels the current job first, followHint does that.
 func (u *user) followHint(text string) []string {
-	_, hint, _ := strings.Cut(text, ":  weir ")
-	hint, _, _ = strings.Cut(hint, "\n")
-	hint, cancels := strings.CutPrefix(hint, "cancel "+u.job.ID+" && weir ")
-	if !strings.HasPrefix(hint, "recover ") {
+	_, hint, found := strings.Cut(text, ":  weir recover ")
+	if !found {
 		u.T.Fatalf("no hint to weir recover in:\n%s", text)
 	}
-	if cancels {
+	hint, _, _ = strings.Cut(hint, "\n")
+	hint = "recover " + strings.ReplaceAll(hint, "'", "") // no argument has a space or a quote
+	if check, start, cancels := strings.Cut(hint, " && { weir cancel "+u.job.ID+"; weir "); cancels {
+		hint, _, _ = strings.Cut(start, "; }")
+		u.must(strings.Fields(check)...)
 		u.must("cancel", u.job.ID)
 		u.settle()
 		u.retained[u.job.ID] = !u.deletesOnCancel || u.lineage.Snapshot != ""
 	}
-	return strings.Fields(strings.ReplaceAll(hint, "'", "")) // no argument has a space or a quote
+	return strings.Fields(hint)
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weirstream/weir/integration/harness"
 )
 
 // This file has the step of TestOperations in which the site is lost. The checkpoints, the input and
@@ -140,14 +142,18 @@ func (l *loss) startJob(m move, from string) {
 	o.goesBack = true
 	o.warns = saysUnended + " on the other cluster"
 	o.mayLack = l.output == outputBehind || l.output == outputLags
+	var printed harness.Result
 	if l.hint == hintOfDryRun {
-		l.lacks = saying(claimsIn(l.must(slices.Concat([]string{"recover", "--dry-run"}, o.args[2:])...)), saysLacks)
+		printed = l.must(slices.Concat([]string{"recover", "--dry-run"}, o.args[2:])...)
 		if live := l.liveJobs(); len(live) > 0 {
 			l.T.Fatalf("a dry run has started job %s", live[0].ID)
 		}
 	} else {
-		l.lacks = saying(l.recoverWith(o), saysLacks)
+		for _, r := range l.recoverWith(o).results {
+			printed.Stderr += r.Stderr
+		}
 	}
+	l.lacks = saying(claimsIn(printed), saysLacks)
 	follows := l.hint != "" && l.lacks != ""
 	if follows {
 		if lackedFiles(l.lacks) > len(l.unarrived) {
@@ -156,7 +162,7 @@ func (l *loss) startJob(m move, from string) {
 		if l.hint == hintOfStart && l.oneIn(2) {
 			l.awaitCheckpoint(l.job.ID)
 		}
-		o.args = l.followHint(l.lacks)
+		o.args = l.followHint(printed.Stderr)
 		from = o.args[slices.Index(o.args, "-s")+1]
 		l.lacks = ""
 		l.checkOutputs()

@@ -72,13 +72,15 @@ func RecoverAgain(purpose, job string, e Ending, replica, lineage string, words 
 }
 
 // recoverInPlace returns the commands that replace a job with a recovery. A job that runs is ended only
-// after a dry run has succeeded.
+// after a dry run has succeeded. The start does not depend on the cancel, which is refused if the job has
+// failed in the meantime.
 func recoverInPlace(job string, e Ending, words ...string) string {
 	start := weir(append([]string{"recover", "--start", "--again"}, words...)...)
 	if e == HasEnded {
 		return start
 	}
-	return weir(append([]string{"recover", "--dry-run", "--again"}, words...)...) + " && " + e.before(job) + start
+	check := weir(append([]string{"recover", "--dry-run", "--again"}, words...)...)
+	return check + " && { " + weir("cancel", job) + "; " + start + "; }"
 }
 
 // RecoverInsteadOfInstalled replaces a job that was installed under name without the state that a
