@@ -231,6 +231,8 @@ func (r *run) drill() {
 	output := r.main.program.Output
 	path, release := r.holdCommit()
 	defer release()
+	r.absorb(r.main) // the job may have taken and committed an earlier checkpoint by itself
+	r.verify(output, !r.adapter.holdsBack)
 	waiting := r.unpublished(output)
 	prepared := r.prepared()
 	restarts := r.alive(r.main).Restarts
