@@ -155,6 +155,9 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 	}
 	c, err = d.check(ctx, s, r.Restore)
 	c.Params = history.ParamNames(p.Plan)
+	if request.Chosen {
+		c.Notices = s.Unchecked()
+	}
 	if c.Possible && c.From != "" {
 		d.post(func(d *Dispatcher) { d.prefetchBinary(id, p.BinarySHA256) })
 	}

@@ -132,6 +132,18 @@ func TestUpgradeUnderNewLeaders(t *testing.T) {
 	}
 }
 
+// TestRollbackAcceptsNoLoss checks that a rollback does not repeat a setting that holds for one start.
+func TestRollbackAcceptsNoLoss(t *testing.T) {
+	const key = "execution.state-recovery.accept-loss"
+	inWorld(t, func(t *testing.T, w *world) {
+		w.upgradable(key + "=true")
+		u := w.upgrade(string(testJob), api.UpgradeRequest{Args: []string{"fail"}})
+		if got := w.viewOf(job.ID(u.Job)).Settings[key]; u.Job == u.OldJob || got == "true" {
+			t.Errorf("the setting is %q after %+v", got, u)
+		}
+	})
+}
+
 // TestUpgradeTwice checks that repeating a request returns the same upgrade, both while it runs and
 // afterwards, and that a different request is refused.
 func TestUpgradeTwice(t *testing.T) {

@@ -117,6 +117,9 @@ func (c *cli) start(ctx context.Context, f runFlags, ref string, withoutState, c
 		if found.From != "" {
 			possible = fmt.Sprintf("%s can be started from %s", j.Name, found.From)
 		}
+		for _, notice := range found.Notices {
+			c.say("notice: " + printable(notice))
+		}
 		return c.printCheck(found, found, possible)
 	}
 	c.sayTarget("start", j)

@@ -232,6 +232,8 @@ func (u *upgrade) wayToSnapshot(ctx context.Context, j *api.Job) string {
 		return refused + firstLine(check.Problems[0])
 	case deletesByItsEnd(j, check.From):
 		return refused + "the snapshot belongs to the running job, which may delete it before it has ended"
+	case len(check.Notices) > 0 && !api.Terminal(j.State):
+		return "the running job may not be able to go back to it: " + firstLine(check.Notices[0])
 	}
 	var flags []string
 	if u.first.mode != "" {

@@ -47,9 +47,13 @@ func TestDecideAcrossSites(t *testing.T) {
 		"back after a loss":         {lastOfA: 15, from: point("B", 30)},
 		"both sites have run":       {lastOfA: 25, from: point("B", 30), want: "job A published from 00:10 to 00:25 for input that the snapshot has not read"},
 		"the other site is lost":    {lastOfA: 15, unended: true, from: point("B", 30), want: "job B published from 00:30 to its end on the other cluster"},
-		"an older snapshot":         {lastOfA: 15, from: point("B", 25), want: "job B published from 00:25 to 00:30"},
-		"a drill":                   {lastOfA: 15, unended: true, drill: true, from: point("B", 25)},
-		"the stale job":             {lastOfA: 10, after: "A", from: point("A", 10), want: "job B published from 00:20 to 00:30"},
+		"both have run, one is lost": {
+			lastOfA: 25, unended: true, from: point("B", 30),
+			want: "jobs A, B published from 00:10 to its end on the other cluster or on this one for input that the snapshot has not read",
+		},
+		"an older snapshot": {lastOfA: 15, from: point("B", 25), want: "job B published from 00:25 to 00:30"},
+		"a drill":           {lastOfA: 15, unended: true, drill: true, from: point("B", 25)},
+		"the stale job":     {lastOfA: 10, after: "A", from: point("A", 10), want: "job B published from 00:20 to 00:30"},
 	} {
 		p := newPast(false)
 		p.run("L", "A", nil, 1, c.lastOfA, api.StateCanceled)
@@ -136,5 +140,19 @@ func TestRefusedRollback(t *testing.T) {
 	}
 	if u.Code != NotStarted || strings.Count(u.Failure, "the cause") != 1 || !slices.Equal(u.Hints, cause.Hints) {
 		t.Errorf("the upgrade ends as %v", u)
+	}
+}
+
+func TestUnchecked(t *testing.T) {
+	s := Facts{
+		Record: &metapb.JobRecord{RestoreFrom: "/savepoint", Config: []*metapb.Setting{{Key: config.Reload.Key, Value: "rates"}}},
+		Plan:   &metapb.Plan{Operators: []*metapb.Operator{{Uid: "orders"}, {Uid: "rates", Reloads: true}, {Uid: "customers", Reloads: true}}},
+	}
+	if got := s.Unchecked(); len(got) != 1 || !strings.Contains(got[0], `"customers"`) {
+		t.Errorf("from a snapshot: %q", got)
+	}
+	s.Record.RestoreFrom = ""
+	if got := s.Unchecked(); len(got) > 0 {
+		t.Errorf("without state: %q", got)
 	}
 }

@@ -49,6 +49,18 @@ func (b *branch) descendsFrom(owner *branch, at *metapb.SnapshotPoint) bool {
 	return false
 }
 
+// Unchecked returns a notice for each source that may refuse the snapshot although Decide accepts it.
+// A replication slot or a compacted topic keeps the changes of a table only for a while.
+func (s Facts) Unchecked() (notices []string) {
+	reloaded := job.ReloadedSources(setting(s.Record, config.Reload))
+	for _, op := range s.Plan.Operators {
+		if op.Reloads && s.Record.RestoreFrom != "" && !slices.Contains(reloaded, op.Uid) {
+			notices = append(notices, fmt.Sprintf("source %q fails unless its server still has all changes since the snapshot, which is not checked", op.Uid))
+		}
+	}
+	return notices
+}
+
 // checkLostDeletes refuses to continue a source that may have lost deletes, unless the user accepts that.
 func (d *decision) checkLostDeletes() error {
 	if d.Record.RestorePoint == nil {

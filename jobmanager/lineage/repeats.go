@@ -170,11 +170,10 @@ func (c Cluster) branchesOf(l *metapb.Lineage) (all []*branch) {
 }
 
 // add adds the jobs of one lineage. What a replica has shown of a job gives way to the cluster's own
-// entry, and what it has shown to a drill gives way to any other entry.
+// entry.
 func (f forest) add(jobs []*branch) {
-	drill := slices.ContainsFunc(jobs, func(b *branch) bool { return job.IsDrill(b.JobName) })
 	for _, b := range jobs {
-		if known := f.byID[b.JobId]; known == nil || !b.Elsewhere || known.Elsewhere && !drill {
+		if known := f.byID[b.JobId]; known == nil || !b.Elsewhere || known.Elsewhere {
 			f.byID[b.JobId] = b
 		}
 	}
@@ -317,6 +316,9 @@ func (r *repetition) text(sinks []string) string {
 		to = "now, and whatever follows"
 	} else if r.unended {
 		to = "its end on the other cluster"
+		if slices.ContainsFunc(r.jobs, func(b *branch) bool { return !b.Elsewhere }) {
+			to += " or on this one"
+		}
 	} else if r.held {
 		to = "its end at the earlier location of the storage folder"
 	}
