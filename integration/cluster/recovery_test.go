@@ -119,9 +119,9 @@ func (s *firstSite) follow(c *harness.Cluster, heading string, replace ...string
 		replace = append(replace, wait, wait+" --for=running; weir checkpoint "+name+"; "+wait)
 	}
 	said := shell(s.t, c, strings.NewReplacer(replace...).Replace(harness.DocScript(s.t, "disaster-recovery.md", heading)))
-	if !strings.Contains(said, "\nwarning: sink \"out\" publishes again what job "+s.job+" published from 2") ||
-		!strings.Contains(said, s.newest+" is passed over") {
-		s.t.Errorf("%s: the repeated results or the incomplete checkpoint are not announced", heading)
+	repeats := strings.Contains(said, "\nwarning: sink \"out\" publishes again what job "+s.job+" published from 2")
+	if drill := strings.HasPrefix(heading, "A drill"); repeats == drill || !strings.Contains(said, s.newest+" is passed over") {
+		s.t.Errorf("%s: want a notice of the incomplete checkpoint, and a warning of repeated results unless it is a drill", heading)
 	}
 }
 

@@ -27,7 +27,7 @@ type twoSites struct {
 func newTwoSites(t *testing.T, flags ...string) *twoSites {
 	dir := harness.Folder(t)
 	s := &twoSites{
-		advised: newAdvised(t, harness.Layout{InStorage: true}), b: harness.NewCluster(t, harness.Layout{TaskManagers: 1}),
+		advised: newAdvised(t, harness.Layout{InStorage: true}), b: harness.NewCluster(t, harness.Layout{InStorage: true, TaskManagers: 1}),
 		replica: dir + "/replica", back: dir + "/back", config: dir + "/weir.yaml",
 	}
 	s.a = s.Cluster
