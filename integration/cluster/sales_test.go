@@ -168,7 +168,7 @@ func TestSalesReload(t *testing.T) {
 	id = s.RunningJob(t)
 	s.Must("cancel", id)
 	back := s.Run("start", id, "-s", drained, "-D", "execution.state-recovery.reload=customers", "-d")
-	if !strings.Contains(back.Stderr, "loading the table again does not delete them") {
+	if !strings.Contains(back.Stderr, "the new load does not delete rows") {
 		t.Errorf("a reload from an older savepoint has no warning: %v", back)
 	}
 }

@@ -69,7 +69,7 @@ func TestWaitingResults(t *testing.T) {
 	flags := advicetest.Command(t, c.Run(append(stateless, args("third")...)...).Stderr, advice.DropWaitingResults())
 	r := c.Must(slices.Concat(stateless, strings.Fields(flags), args("third"))...)
 	c.AwaitJob(r.LastLine(), "has a checkpoint", harness.HasCheckpoint(1))
-	if !strings.Contains(r.Stderr, `sink "other" has not published yet; they are given up`) {
+	if !strings.Contains(r.Stderr, `sink "other" has not published yet, and they are given up`) {
 		t.Errorf("no warning of the loss: %v", r)
 	}
 }

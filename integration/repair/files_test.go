@@ -68,15 +68,13 @@ func TestReplacedOutput(t *testing.T) {
 	t.Parallel()
 	b := newBank(t, newCluster(t))
 	b.deliver(0)
-	b.start("-D", "execution.checkpointing.interval=1h")
-	b.AwaitJob(b.id, "runs", harness.IsRunning)
-	harness.Until(t, "the last checkpoint has files", func() bool {
-		if b.Run("checkpoint", b.id).Code != 0 {
-			return false
-		}
+	b.id = b.Submit(append([]string{"-D", "execution.checkpointing.interval=1h"}, b.program...)...)
+	harness.Until(t, "the sink has begun a file", func() bool {
 		entries, _ := os.ReadDir(b.path("out"))
 		return len(entries) > 0
 	})
+	b.AwaitJob(b.id, "runs", harness.IsRunning)
+	b.Must("checkpoint", b.id)
 	b.Must("cancel", b.id)
 	if err := os.Rename(b.path("out"), b.path("away")); err != nil {
 		t.Fatal(err)
