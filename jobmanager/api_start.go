@@ -54,7 +54,7 @@ func (a API) startAgain(ctx context.Context, id job.ID, r api.StartRequest) (api
 		}
 	}
 	if err != nil {
-		return api.Submitted{}, err
+		return api.Submitted{}, a.checkStopHint(ctx, err, id, r)
 	}
 	a.m.awaitNewest(ctx, func(t lineage.Table) *metapb.Lineage { return t.Of(string(id)) })
 	if r.Restore, err = a.chooseRestore(ctx, last, r); err != nil {

@@ -68,6 +68,26 @@ func (a API) checkHint(ctx context.Context, lines []string, start advice.Hint, i
 	return checked
 }
 
+// checkStopHint revises err if it advises stopping the job id for the start r from a chosen snapshot,
+// so that no healthy job is stopped for a start that fails.
+func (a API) checkStopHint(ctx context.Context, err error, id job.ID, r api.StartRequest) error {
+	e, ok := errors.AsType[*api.Error](err)
+	if !ok || e.Code != "JOB_RUNS" || r.Restore.Path == "" {
+		return err
+	}
+	c, refusal := a.checkStart(ctx, id, r)
+	if len(c.Problems) > 0 {
+		refusal = errors.New(c.Problems[0])
+	}
+	switch {
+	case refusal != nil:
+		e.Hints = []string{"the start would be refused after a stop too: " + refusal.Error()}
+	case len(c.Notices) > 0:
+		e.Hints = []string{"the start may fail after a stop too: " + c.Notices[0]}
+	}
+	return e
+}
+
 // whyNoSearch returns why a start of the failed job s would not find a poison record, or "".
 func (a API) whyNoSearch(ctx context.Context, s *ha.JobState) string {
 	if !diagnosis.MayFind(s.Diagnosis) || failedInCommit(s) {

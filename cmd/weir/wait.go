@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 )
 
@@ -105,6 +106,8 @@ func (c *cli) wait(ctx context.Context, ref, condition string, limit time.Durati
 		return err
 	case condition == "finished":
 		return c.printEnded(last)
+	case last.State == api.StateFailed: // the checkpoint exists, and scripts rely on the exit code for that
+		c.warn(fmt.Sprintf("%s; %v", printable(firstLine(jobError(last).Error())), advice.Describe(last.ID)))
 	}
 	_, err = c.printStructured(last, []string{last.ID})
 	return err

@@ -131,6 +131,9 @@ func TestAdviceOnStarts(t *testing.T) {
 	t.Parallel()
 	a := newAdvised(t, harness.Layout{})
 	first := a.run("-D", "execution.checkpointing.externalized-checkpoint-retention=DELETE_ON_CANCELLATION")
+	if said := a.refused("JOB_RUNS", "start", first, "-s", a.Dir+"/absent"); strings.Contains(said, "weir stop") {
+		t.Errorf("the job is to be stopped for a start that fails:\n%s", said)
+	}
 	stop := a.follow(a.refused("JOB_RUNS", "start", first), advice.StopFirst(first, "")).LastLine()
 	stopped := len(a.published())
 	a.Must("start", "-d", first)

@@ -94,7 +94,11 @@ func TestHintsOfTables(t *testing.T) {
 	// The table has the row already, as after a recovery.
 	exec("CREATE TABLE repeated (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO repeated VALUES (7, 'n7')")
 	id = o.start(args("repeated")...)
-	upgraded := o.Follow(o.failure(id), advice.UpgradeFromLastState(id, "name it in sqltable.Upsert"),
+	failure := o.failure(id)
+	if r := o.Must("wait", id, "--for=checkpoint"); !strings.Contains(r.Stderr, "duplicate key") {
+		t.Errorf("the failure after the checkpoint is hidden: %v", r)
+	}
+	upgraded := o.Follow(failure, advice.UpgradeFromLastState(id, "name it in sqltable.Upsert"),
 		"PROGRAM", o.program, "last-state", "last-state -- --upsert "+exit.Quote(args("repeated")...))
 	o.AwaitFinished(upgraded.LastLine())
 	check("repeated", all)

@@ -79,8 +79,8 @@ func (s *session) verifySlot(ctx context.Context, t *table, at lsn) (lsn, error)
 			"the checkpoints that the original job retains", at, s.slot, slot.confirmed)
 	case slot.confirmed > at:
 		return 0, s.reload("the job's state at %v is behind replication slot %s at %v, and the server would skip the changes in between: "+
-			"the checkpoint or savepoint is too old, or another job uses the slot; start from the newest checkpoint of the slot's job "+
-			"if there is one, and otherwise empty the copies of the table, which may have rows that this state does not know", at, s.slot, slot.confirmed)
+			"the checkpoint or savepoint is too old, or another job uses the slot; start the last job that has read the slot again, by its id, "+
+			"if it has left its state, and otherwise empty the copies of the table, which may have rows that this state does not know", at, s.slot, slot.confirmed)
 	}
 	return slot.confirmed, nil
 }
