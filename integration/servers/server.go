@@ -171,6 +171,8 @@ func installOnce(t testing.TB, name string, install func(dir string) error) stri
 func run(dir, command string, args ...string) error {
 	cmd := exec.Command(command, args...)
 	cmd.Dir = dir
+	runtime.LockOSThread() // the command may ask for Pdeathsig; see startProcess
+	defer runtime.UnlockOSThread()
 	out, err := cmd.CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("there is no %s on this machine; install it (Debian: apt-get install %s)", command,
