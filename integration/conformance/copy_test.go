@@ -37,6 +37,9 @@ func (r *run) replicate() (use func()) {
 		return r.system.backUp(target)
 	}
 	name := r.newName("copy")
+	if r.adapter.bounded { // the source also knows the folders of earlier programs, and refuses to guess
+		name += "/" + target
+	}
 	r.system.replicate(r.locate(target), name)
 	return func() { r.copies[target] = name }
 }
