@@ -290,9 +290,9 @@ func (t *target[T]) Write(ctx context.Context, b wal.Batch, records iter.Seq2[T,
 	const kept = "the rows are kept in the job's last checkpoint: change the table, its triggers or its permissions so that it accepts them"
 	switch job := t.pool.rt.JobID; {
 	case t.pool.cause(err) == dialect.Duplicate && len(t.insert.by) == 0 && operator.IsFatal(err):
-		err = fmt.Errorf("%w; the rows are kept in the job's last checkpoint. If the job repeats results, as after a recovery, keep the table's key "+
-			"and %v\nOtherwise change the table so that it accepts them, and start the job again. There is another way, but %v",
-			err, advice.UpgradeFromLastState(job, "name it in sqltable.Upsert"), advice.DropRefusedRows(job))
+		err = fmt.Errorf("%w; if the job repeats results, as after a recovery, keep the table's key, and upgrade the job with --mode last-state "+
+			"to a program that names the key in sqltable.Upsert. Otherwise %s, and start the job again. There is another way, but %v",
+			err, kept, advice.DropRefusedRows(job))
 	case t.pool.refusesRow(err) && operator.IsFatal(err):
 		err = fmt.Errorf("%w; %s, and start the job again. There is another way, but %v", err, kept, advice.DropRefusedRows(job))
 	case t.pool.refusesRow(err):

@@ -22,7 +22,6 @@ import (
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/exit"
 )
 
 // outlets runs jobs of the program outlets.
@@ -94,12 +93,11 @@ func TestHintsOfTables(t *testing.T) {
 	// The table has the row already, as after a recovery.
 	exec("CREATE TABLE repeated (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO repeated VALUES (7, 'n7')")
 	id = o.start(args("repeated")...)
-	failure := o.failure(id)
-	if r := o.Must("wait", id, "--for=checkpoint"); !strings.Contains(r.Stderr, "duplicate key") {
+	o.failure(id)
+	if r := o.Must("wait", id, "--for=checkpoint"); !strings.Contains(r.Stderr, "sqltable.Upsert") {
 		t.Errorf("the failure after the checkpoint is hidden: %v", r)
 	}
-	upgraded := o.Follow(failure, advice.UpgradeFromLastState(id, "name it in sqltable.Upsert"),
-		"PROGRAM", o.program, "last-state", "last-state -- --upsert "+exit.Quote(args("repeated")...))
+	upgraded := o.Must(append([]string{"upgrade", id, o.program, "--mode", "last-state", "--", "--upsert"}, args("repeated")...)...)
 	o.AwaitFinished(upgraded.LastLine())
 	check("repeated", all)
 
