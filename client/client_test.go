@@ -96,6 +96,31 @@ func TestWaitsForTheTakeover(t *testing.T) {
 	})
 }
 
+// TestSlowRecovery checks that a recovery and its dry run wait while the sinks check their targets.
+func TestSlowRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := client(t, Options{Address: "127.0.0.1:1",
+			HTTP: &http.Client{Transport: transport(func(r *http.Request) (*http.Response, error) {
+				io.Copy(io.Discard, r.Body)
+				select {
+				case <-r.Context().Done():
+					return nil, r.Context().Err()
+				case <-time.After(time.Minute):
+				}
+				a := httptest.NewRecorder()
+				respond(a, 200, struct{}{})
+				return a.Result(), nil
+			})}})
+		r := api.StartRequest{Recovery: &api.RecoveryRequest{}}
+		if _, err := c.CheckStart(t.Context(), id, r); err != nil {
+			t.Errorf("the dry run: %v", err)
+		}
+		if _, err := c.Start(t.Context(), id, r); err != nil {
+			t.Errorf("the start: %v", err)
+		}
+	})
+}
+
 // TestKnowsTheOthers checks that a client with a single configured address finds the next leader
 // after the JobManager at that address has gone down.
 func TestKnowsTheOthers(t *testing.T) {

@@ -81,6 +81,7 @@ func (c *Client) CheckStart(ctx context.Context, id string, r api.StartRequest) 
 	if err != nil {
 		return check, err
 	}
+	b.small = r.Recovery == nil // as in Start
 	err = c.do(ctx, "POST", jobPath(id, "/start/check"), b, &check)
 	return check, err
 }
