@@ -253,7 +253,7 @@ func (u *user) comeBack(first *home, how string) {
 	u.settle()
 	if how == firstHeld {
 		u.relocate(u.storage)
-		u.retained[u.job.ID] = true
+		u.noteHeld()
 		u.checkHeld(u)
 	}
 	out := m.program.output

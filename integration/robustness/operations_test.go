@@ -85,6 +85,7 @@ type user struct {
 	references map[string]*output
 	poison     *poison         // the click that the job fails at until it is skipped, or nil
 	skips      int             // counts the skipped clicks that are stored in the cluster's folders
+	unlisted   []string        // names of files; see noteHeld
 	repairs    int             // selects the next case of nextRepair
 	repaired   bool            // nextRepair has been called
 	damaged    map[string]bool // the paths of the files that the test has damaged or deleted

@@ -55,6 +55,9 @@ func (u *user) checkStep(s *step, before *api.Job, newLeader bool) {
 	if !slices.Contains(u.outputs, p.output) {
 		u.outputs = append(u.outputs, p.output)
 	}
+	if from := u.job.StartedFrom; from != nil && from.Path == first.from && len(first.repairs) > 0 {
+		p.output.repairs, p.output.since = append(p.output.repairs, first.repairs...), time.Now()
+	}
 	u.checkWarnings(s, u.running() && (before == nil || before.ID != u.job.ID))
 	if ran && !u.running() && u.lineage.Snapshot == "" {
 		p.output.drained = u.job.State == api.StateFinished && some(func(o *command) bool { return o.drains })
@@ -77,9 +80,6 @@ func (u *user) checkStep(s *step, before *api.Job, newLeader bool) {
 	}
 	if u.lineage.Snapshot != "" { // this may be the previous job's, if the last job had no checkpoint
 		u.retained[filepath.Base(filepath.Dir(u.lineage.Snapshot))] = true
-	}
-	if from := u.job.StartedFrom; from != nil && from.Path == first.from && len(first.repairs) > 0 {
-		p.output.repairs, p.output.since = append(p.output.repairs, first.repairs...), time.Now()
 	}
 	for _, id := range u.lineage.Jobs {
 		u.lineages[id] = u.lineage.ID
@@ -341,7 +341,7 @@ func (u *user) checkSnapshots() {
 
 // finish drains the job, which makes the output complete. It then checks that the cluster keeps
 // only snapshots that the user is responsible for, and that deleting those leaves no file behind
-// but the skipped records and the manifests of stopped jobs.
+// but the skipped records, the manifests of stopped jobs, and the unlisted files of held jobs.
 func (u *user) finish() {
 	u.awaitHealthy()
 	u.checkSchedule()
@@ -366,7 +366,8 @@ func (u *user) finish() {
 		u.checkSnapshots()
 		for _, dir := range u.folders() {
 			_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error { // folders may vanish during the walk
-				if err == nil && !e.IsDir() && !below(path, filepath.Join(dir, skippedFolder)) && !u.servesMove(path) {
+				if err == nil && !e.IsDir() && !below(path, filepath.Join(dir, skippedFolder)) && !u.servesMove(path) &&
+					!slices.Contains(u.unlisted, e.Name()) {
 					left = append(left, path)
 				}
 				return nil
@@ -377,6 +378,26 @@ func (u *user) finish() {
 	u.checkStored()
 	u.checkFrozen()
 	u.T.Logf("clean: %d lines in the last of %d outputs, %d programs, checkpoints shared files between jobs at %d checks", len(last.lines), len(u.outputs), len(u.programs), u.shared)
+}
+
+// noteHeld notes what the current job, which is held, leaves in its folder. It gets no clean-up, because
+// in a copy a file that no checkpoint lists may belong to one that has not arrived.
+func (u *user) noteHeld() {
+	u.retained[u.job.ID] = true
+	folder := filepath.Dir(u.lineage.Snapshot)
+	var listed []string
+	checkpoints, _ := filepath.Glob(folder + "/chk-*/_metadata") // the patterns are valid
+	for _, metadata := range checkpoints {
+		if !u.damaged[metadata] {
+			listed = append(listed, harness.CheckpointFiles(u.T, filepath.Dir(metadata))...)
+		}
+	}
+	files, _ := filepath.Glob(folder + "/[^_]*/[^_]*")
+	for _, path := range files {
+		if !slices.Contains(listed, path) {
+			u.unlisted = append(u.unlisted, filepath.Base(path))
+		}
+	}
 }
 
 // servesMove reports whether a file is the manifest or the program of a stopped job that is the

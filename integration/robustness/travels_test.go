@@ -158,7 +158,7 @@ func (u *user) moveStorage() {
 	u.start()
 	u.settle()
 	held := filepath.Dir(u.lineage.Snapshot)
-	u.retained[u.job.ID] = true
+	u.noteHeld()
 	u.checkHeld(u)
 	u.checkSnapshots()
 	u.perform(u.nextCommand())
