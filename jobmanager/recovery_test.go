@@ -274,7 +274,7 @@ func TestDrill(t *testing.T) {
 			u := w.upgrade(id, api.UpgradeRequest{
 				Args: []string{c.arg}, Settings: map[string]string{"execution.checkpointing.num-retained": strconv.Itoa(5 + i)},
 			})
-			command := "weir cancel " + u.NewJob + "; weir recover --start --again " + first + " " + string(testJob)
+			command := "weir cancel " + u.NewJob + "; weir recover --start --again " + first + " " + string(testJob) + "; }"
 			if id = u.NewJob; c.warns != slices.ContainsFunc(u.Notes, func(n string) bool {
 				return strings.HasPrefix(n, "warning: ") && strings.HasSuffix(n, command)
 			}) {
