@@ -817,9 +817,11 @@ export interface RecoveryPhase {
 
 export interface RecoveryRequest {
   again?: boolean | null;
+  chosen?: boolean | null;
   folder: string | null;
   "newest-folder"?: string | null;
   params?: Record<string, string | null> | null;
+  replica?: string | null;
 }
 
 export interface RescaleRequest {
@@ -941,6 +943,7 @@ export interface StartCheck {
   dropped: number;
   from: string;
   hints: string[];
+  notices?: string[];
   operators: OperatorCheck[];
   params?: string[];
   possible: boolean;
@@ -1015,6 +1018,7 @@ export interface StopRequest {
 export interface Submitted {
   existing?: boolean;
   jobid: string;
+  notices?: string[];
   "repeated-jobs"?: string[];
   "started-from"?: string;
   warnings?: string[];
