@@ -258,10 +258,14 @@ func (c Cluster) Claimed(store Store, path string) bool {
 	})
 }
 
-// Active reports whether any job that still has a JobMaster may reference files of other jobs. If
-// so, these files can become deletable at any time.
+// Active reports whether files can become deletable at any time. That is so if a job that still has a
+// JobMaster may reference files of other jobs, or has a pinned checkpoint: the last user of that may
+// be in another cluster, whose deletions this one does not notice.
 func (c Cluster) Active() bool {
-	return slices.ContainsFunc(c.Jobs, func(j Job) bool { return j.managed() && j.inherits() })
+	pinned := func(p *metapb.CheckpointPointer) bool { return len(PinnedBy(p)) > 0 }
+	return slices.ContainsFunc(c.Jobs, func(j Job) bool {
+		return j.managed() && (j.inherits() || slices.ContainsFunc(j.Pointers, pinned))
+	})
 }
 
 // jobObjects matches the names under which a job writes into its checkpoint folder.
