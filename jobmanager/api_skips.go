@@ -93,6 +93,10 @@ func (a API) skipsOfJob(ctx context.Context, id job.ID) (_ *jobmaster.Skips, fol
 // Poison implements rest.Cluster. It returns nil if no record is named. If a start of a failed job
 // would not name one either, it returns an error whose hint is the reason.
 func (a API) Poison(ctx context.Context, id job.ID) (*api.PoisonRecord, error) {
+	// The answer for a job that has just failed needs its final state. After an error its JobMaster answers.
+	brief, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	_, _ = a.m.awaitCleanUp(brief, id)
 	p, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (*metapb.Poison, error) { return m.Poison(ctx) })
 	if err != nil {
 		return nil, apiError(err)

@@ -82,8 +82,6 @@ func TestHintsOfTables(t *testing.T) {
 
 	id := start("dropped", no7)
 	for range 2 { // the second job fails while it restores the row
-		o.failure(id)
-		o.Must("start", id, "--check") // it waits for the job's clean-up, after which the cluster checks the advice
 		if said := o.failure(id) + o.Run("skip", id).Stderr; strings.Count(said, "no skip helps") != 2 {
 			t.Errorf("a search for the refused row is advised:\n%s", said)
 		}
