@@ -69,11 +69,14 @@ func TestReplacedOutput(t *testing.T) {
 	b := newBank(t, newCluster(t))
 	b.deliver(0)
 	b.id = b.Submit(append([]string{"-D", "execution.checkpointing.interval=1h"}, b.program...)...)
-	harness.Until(t, "the sink has begun a file", func() bool {
-		entries, _ := os.ReadDir(b.path("out"))
-		return len(entries) > 0
+	// The sink buffers its results, so the folder is empty until the checkpoint.
+	b.AwaitJob(b.id, "has results in its sink", func(j *api.Job) bool {
+		if !harness.IsRunning(j) {
+			return false
+		}
+		sink := j.Vertices[len(j.Vertices)-1].Subtasks[0].Metrics
+		return sink != nil && sink.ReadRecords > 0
 	})
-	b.AwaitJob(b.id, "runs", harness.IsRunning)
 	b.Must("checkpoint", b.id)
 	b.Must("cancel", b.id)
 	if err := os.Rename(b.path("out"), b.path("away")); err != nil {
