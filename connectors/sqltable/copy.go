@@ -112,7 +112,7 @@ func (t *target[T]) checkCopy(ctx context.Context, accepted []wal.Batch) error {
 	}
 	if t.pool.rt.Subtask == 0 {
 		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s lacks %s, and this job does not write them again; "+
-			"if the rows are missing too, copy them from the other site", t.fence.table, g.describe(t.table)))
+			"if the rows are missing too, copy them from the other site", t.fence.table, lost[0].describe(t.table)))
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/operator"
@@ -108,6 +109,13 @@ func (s *server) testCopyWithoutJob(t *testing.T) {
 	_, statement, _ := strings.Cut(err.Error(), "continue without them: ")
 	s.exec(t, statement)
 	must(must(newAttempt(t, sink, disk, attemptID{"after upgraded", 2, 0, 1}, from)).openOnCopy(false))
+
+	// A later checkpoint of a predecessor does not say which rows are missing.
+	s.exec(t, "DELETE FROM young_fence WHERE job = 'upgraded'", "UPDATE young_fence SET checkpoint = 9 WHERE job = 'lost' AND subtask = 0")
+	a = must(must(newAttempt(t, sink, disk, attemptID{"after upgraded", 3, 0, 1}, from)).openOnCopy(false))
+	if w := a.monitor.warnings; len(w) != 1 || !strings.Contains(w[0], "job upgraded wrote to table unknown_job up to checkpoint 3") {
+		t.Errorf("the warnings are %q", w)
+	}
 }
 
 // testDrill runs drills in the database of a job that continues afterwards.
@@ -124,6 +132,11 @@ func (s *server) testDrill(t *testing.T) {
 	schema := "weir"
 	if s.Name == "postgres" {
 		schema = "public"
+		// The table's schema need not be the first of the search path.
+		second := postgres.Database(s.Address(servers.SQLLogin) + "&search_path=information_schema,public")
+		a := must(newAttempt(t, sqltable.Sink[Row](second, "public.drilled"), &memoryFiles{}, attemptID{"refused", 2, 0, 1}, waiting))
+		_, err := a.openOnCopy(true)
+		sqlErrorHas(t, err, "a drill must not write")
 	}
 	for i, from := range []*metapb.SubtaskSnapshot{waiting, empty} {
 		for _, table := range []string{"drilled", schema + ".drilled"} {
