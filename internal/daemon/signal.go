@@ -13,8 +13,14 @@ import (
 // SignalContext returns a context that is cancelled by SIGTERM or Ctrl-C. A second signal
 // terminates the process immediately.
 func SignalContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
-	context.AfterFunc(ctx, stop)
+	signalled, unregister := signal.NotifyContext(ctx, syscall.SIGTERM, os.Interrupt)
+	ctx, cancel := context.WithCancelCause(ctx)
+	// The handler is removed before anything reacts to the first signal, or it would swallow the second.
+	stop := func() {
+		unregister()
+		cancel(context.Cause(signalled))
+	}
+	context.AfterFunc(signalled, stop)
 	return ctx, stop
 }
 

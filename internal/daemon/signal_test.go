@@ -2,8 +2,10 @@ package daemon
 
 import (
 	"os"
+	"os/exec"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // TestStopCause checks that stopCause names the signal that stopped a daemon.
@@ -17,6 +19,31 @@ func TestStopCause(t *testing.T) {
 		stop()
 		if got := stopCause(ctx); got != want {
 			t.Errorf("stopped by %q, want %s", got, want)
+		}
+	}
+}
+
+// TestSecondSignal checks that a second signal terminates a process as soon as it has seen the first.
+func TestSecondSignal(t *testing.T) {
+	const child = "SIGNAL_TWICE"
+	if os.Getenv(child) != "" {
+		ctx, stop := SignalContext(t.Context())
+		defer stop()
+		for range 2 {
+			if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
+			<-ctx.Done()
+		}
+		time.Sleep(10 * time.Second) // until the signal is delivered
+		return
+	}
+	for range 50 {
+		cmd := exec.Command(os.Args[0], "-test.run=^TestSecondSignal$")
+		cmd.Env = append(os.Environ(), child+"=1")
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+			t.Fatalf("the second signal has not terminated the process: %v\n%s", err, out)
 		}
 	}
 }
