@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // TestStopCause checks that stopCause names the signal that stopped a daemon.
@@ -35,11 +34,10 @@ func TestSecondSignal(t *testing.T) {
 			}
 			<-ctx.Done()
 		}
-		time.Sleep(10 * time.Second) // until the signal is delivered
-		return
+		select {} // until the signal is delivered, or the test times out
 	}
 	for range 50 {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestSecondSignal$")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestSecondSignal$", "-test.timeout=1m")
 		cmd.Env = append(os.Environ(), child+"=1")
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
