@@ -215,6 +215,7 @@ func (b *bank) failInTimer(place string, failed bool) {
 		b.endDayUntil("has failed again", isFailed)
 	}
 	b.endDayUntil("names a timer", func(j *api.Job) bool { return j.Poison != nil })
+	b.awaitPoison()
 }
 
 // endDay delivers a payment of the next week.
