@@ -34,6 +34,8 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	splits.Splits()
 	d := declaration{identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, opts: o, states: splits.Declared()}
 	can := connector.ResolveSource(src)
+	d.source = src
+	d.slot = can.Slot
 	d.bounded = can.Bounded
 	d.ends = can.Bounded || declared.Bounded
 	d.loads = can.Loads || declared.Loads
@@ -51,6 +53,7 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 			kind:     metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR, hidden: true, states: splits.Declared(),
 			opts: options{name: "splits of " + uid, parallelism: 1},
 			link: func(l *task.Linker) error {
+				connector.NoteSources(l.Runtime(), e.sources())
 				en, err := task.FromEnumerator(l, src, e.splitsMixed(index))
 				if err != nil {
 					return err
@@ -70,6 +73,16 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	d.link = func(l *task.Linker) error { return task.FromReader(l, src) }
 	index = e.declare(d)
 	return e.streamOf[T](index)
+}
+
+// sources returns the sources of the program.
+func (e *Env) sources() (all []any) {
+	for i := range e.declared {
+		if source := e.declared[i].source; source != nil {
+			all = append(all, source)
+		}
+	}
+	return all
 }
 
 // planContext returns the context for calling NewEnumerator when the job is planned. That

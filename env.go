@@ -288,6 +288,8 @@ type declaration struct {
 	ends, loads bool      // as the program has declared the source, or as a test has replaced it
 	reloads     bool      // see metapb.Operator
 	connector   string    // of a source
+	source      any       // the operator.Source
+	slot        string    // the replication slot of a source
 	async       bool      // it emits results after the call that gave it the record
 	combines    bool      // it pre-aggregates records, always in the subtask of its producer
 	probe       probeLink // nil if it must not see a record twice
@@ -325,7 +327,7 @@ func (e *Env) declare(d declaration) int {
 	op := &metapb.Operator{
 		Uid: d.uid, AutoUid: d.auto, Name: d.opts.name, Kind: d.kind, Hidden: d.hidden,
 		Parallelism: uint32(d.opts.parallelism), States: d.states, Commits: d.commits, KeySchema: d.key, StateShape: d.shape,
-		Connector: d.connector, Reloads: d.reloads, KeepsTable: d.opts.keepsTable,
+		Connector: d.connector, Reloads: d.reloads, KeepsTable: d.opts.keepsTable, ReplicationSlot: d.slot,
 	}
 	if op.Name == "" && d.auto {
 		op.Name = d.verb

@@ -49,6 +49,11 @@ type SourceContext struct {
 	// job as a whole: it is also set for a source that was added to the program later and
 	// must start from the beginning.
 	Restored bool
+	// AddedTables and ReloadedTables are for a restored source of several tables; see weir.Picker. It
+	// must load both kinds before it reports that it is loaded. AddedTables are those whose Pick is new
+	// in the program, and ReloadedTables those whose Pick is in execution.state-recovery.reload. Both are
+	// empty once the job restores its own checkpoints.
+	AddedTables, ReloadedTables []string
 	// SplitsMixed is set for an enumerator if the job assigns event time only after the records of
 	// the readers were mixed. The enumerator should then not divide input that is ordered by time,
 	// because the records of the reader that is behind would be late.
@@ -152,6 +157,7 @@ type Reader[T any] interface {
 // A source whose records can vanish before they are read again, such as the rows of a table, says so with a method
 // Repeatable() bool of its enumerator, which is called after Start. If that returns false, the job is refused
 // the mode AT_LEAST_ONCE, and after a restore it warns of sinks that do not commit with checkpoints.
+// A reader that loads such records later has the same method, which is called after each poll with records.
 type Enumerator interface {
 	// Start passes the state that Snapshot returned, nil if the job starts without a
 	// snapshot.

@@ -59,6 +59,8 @@ type Operator struct {
 	ReleasedBy []string
 	// Reloads is set if the operator's table is loaded again; see job.Reload.
 	Reloads bool
+	// AddedTables and ReloadedTables are the results of TablesToLoad, for a source and its enumerator.
+	AddedTables, ReloadedTables []string
 
 	spans []span // for each of States, where its entries are in the snapshot
 }
@@ -98,7 +100,8 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 	if m == nil {
 		return all, nil
 	}
-	m, tables, err := Reloaded(m, g.Plan, o.Reload)
+	whole := m
+	m, tables, err := Reloaded(whole, g.Plan, o.Reload)
 	if err != nil {
 		return nil, err
 	}
@@ -129,11 +132,7 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 			}
 		}
 	}
-	for _, s := range all {
-		for i := range s.Operators {
-			s.Operators[i].Reloads = slices.Contains(tables, s.Operators[i].UID)
-		}
-	}
+	markLoads(all, whole, g.Plan, o.Reload, tables)
 	nameChannels(m, all)
 	return all, nil
 }

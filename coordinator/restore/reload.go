@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -31,7 +32,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 		tables = append(tables, plan.Operators[i].Uid)
 	}
 	for _, h := range job.Holds(plan) {
-		if slices.ContainsFunc(h.Awaited, func(s int) bool { return slices.Contains(r.Reset, s) }) {
+		if slices.ContainsFunc(job.Origins(plan, h.Operator), func(s int) bool { return slices.Contains(r.Reset, s) }) {
 			holding = append(holding, plan.Operators[h.Operator].Uid)
 		}
 	}
@@ -45,6 +46,43 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 		}
 	}
 	return m, tables, nil
+}
+
+// TablesToLoad returns the tables that the source with this uid loads although it is restored from m;
+// see operator.SourceContext. reload is Options.Reload.
+func TablesToLoad(m *metapb.CheckpointMetadata, plan *metapb.Plan, source, reload string) (added, reloaded []string) {
+	picks := job.Picks(plan, source)
+	stored := func(op *metapb.Operator) bool { return snapshotOf(m, op.Uid) != nil }
+	listsPicks := slices.ContainsFunc(picks, stored) // an imported snapshot has only operators with state
+	for _, op := range picks {
+		switch {
+		case slices.Contains(job.ReloadedSources(reload), op.Uid):
+			reloaded = append(reloaded, op.PickedTable)
+		case listsPicks && !stored(op):
+			added = append(added, op.PickedTable)
+		}
+	}
+	return added, reloaded
+}
+
+// markLoads tells the restored operators which tables are loaded. m is the snapshot before Reloaded,
+// and tables is the result of that function.
+func markLoads(all []Subtask, m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string, tables []string) {
+	added, reloaded := map[string][]string{}, map[string][]string{}
+	for _, op := range plan.Operators {
+		if op.Reloads {
+			added[op.Uid], reloaded[op.Uid] = TablesToLoad(m, plan, op.Uid, reload)
+		}
+	}
+	for _, s := range all {
+		for i := range s.Operators {
+			op := &s.Operators[i]
+			source := cmp.Or(job.EnumeratorOf(op.UID), op.UID)
+			op.Reloads = slices.Contains(tables, op.UID)
+			op.AddedTables = added[source]
+			op.ReloadedTables = reloaded[source]
+		}
+	}
 }
 
 // checkTablesKnown refuses a table that is new in the program, if its consumer has got rows before.

@@ -11,6 +11,21 @@ import (
 // emitted. The runtime then adds how to continue, which depends on the program.
 var ErrReload = errors.New("the table must be loaded again")
 
+// StaleTables is ErrReload for some tables of a source, whose other tables can continue. Its elements are
+// their names.
+type StaleTables []string
+
+// Error implements error.
+func (t StaleTables) Error() string {
+	if len(t) > 1 {
+		return "these tables must be loaded again"
+	}
+	return ErrReload.Error()
+}
+
+// Unwrap returns ErrReload.
+func (StaleTables) Unwrap() error { return ErrReload }
+
 // ErrLostDeletes is wrapped in addition if the source may be unable to find the loss again after a
 // restore. The job's lineage then keeps the finding.
 var ErrLostDeletes = errors.New("may have lost deletes")
@@ -29,6 +44,14 @@ func ReloadIncompleteTable(job string, sources ...string) Hint {
 	return Hint{
 		Loss: "this deletes the rows that the source lacks", Purpose: "to load the table all the same",
 		Command: weir("start", job, "-D", reload(sources), "-D", acceptLoss, "-d"),
+	}
+}
+
+// KeepRows starts a failed job without a new load, although rows may have changed without a trace in the log.
+func KeepRows(job string) Hint {
+	return Hint{
+		Loss: "this keeps rows that the table may no longer have", Purpose: "to continue without a new load",
+		Command: weir("start", job, "-D", acceptLoss, "-d"),
 	}
 }
 

@@ -115,7 +115,7 @@ var (
 			"Each loss becomes an event. It holds for one start: jobs that continue this one do not inherit it.")
 	Reload = stringKey("execution.state-recovery.reload", "", Job,
 		"The uids of sources, separated by commas, that load their tables again instead of continuing from the job's first snapshot. "+
-			"Rows that were deleted meanwhile are then deleted. It holds for one start.")
+			"The uid of a Pick stands for one table of a source. Rows that were deleted meanwhile are then deleted. It holds for one start.")
 	OnCopy = enumKey("execution.state-recovery.on-copy", []string{"false", "true"}, nil, Job,
 		"Whether the job's input and output may be copies of those that its first snapshot was taken with. "+
 			"It holds for one start, and weir recover implies it.")

@@ -20,6 +20,8 @@ type (
 	Reloader interface{ Reloads() bool }
 	// Namer names the format of the splits. An enumerator may do so in place of its source.
 	Namer interface{ Connector() string }
+	// SlotReader names the replication slot of PostgreSQL that the source advances.
+	SlotReader interface{ ReplicationSlot() string }
 )
 
 // LoadReporter is an enumerator that tells whether it has assigned the splits with the rows that its
@@ -44,7 +46,8 @@ type (
 	ClockFollower interface{ FollowClock() }
 	// AssignmentRestorer gets the restored splits of all readers before Start.
 	AssignmentRestorer interface{ Assigned(splits [][]byte) }
-	// Repeater tells whether a restore finds all records that the source has emitted before.
+	// Repeater tells whether a restore finds all records that the source has emitted before. A
+	// reader may tell that of its last poll.
 	Repeater interface{ Repeatable() bool }
 	// PhasedEnumerator divides its splits into phases.
 	PhasedEnumerator interface {
@@ -116,6 +119,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	add(t.MethodByName("ReadOnly"))
 	add(t.MethodByName("Reloads"))
 	add(t.MethodByName("Repeatable"))
+	add(t.MethodByName("ReplicationSlot"))
 	add(t.MethodByName("ResumeWatermark"))
 	add(t.MethodByName("SmallBatches"))
 	add(t.MethodByName("Snapshot"))

@@ -21,6 +21,7 @@ type made struct {
 type notes struct {
 	mu      sync.Mutex
 	current *made // nil unless a constructor is running
+	program []any // see NoteSources
 }
 
 type notesKey struct{}
@@ -52,6 +53,20 @@ func Note[P any](c *operator.SourceContext, source any, part P) P {
 // when the source does not.
 func NoteFiniteSplits(c *operator.SourceContext) {
 	notesOf(c.Runtime).update(func(m *made) { m.finite = true })
+}
+
+// NoteSources is called with all sources of the program, before a subtask makes an enumerator.
+func NoteSources(rt *operator.Runtime, sources []any) { notesOf(rt).program = sources }
+
+// Sources returns the sources of the program that have the type S, also within wrappers. With them an
+// enumerator can check what the whole job needs of a server.
+func Sources[S any](rt *operator.Runtime) (all []S) {
+	for _, source := range notesOf(rt).program {
+		if s, ok := first[S](Layers(source)); ok {
+			all = append(all, s)
+		}
+	}
+	return all
 }
 
 // NoteWriter is called by a built-in sink with the writer that it has made. It returns w.

@@ -13,6 +13,7 @@ type Source struct {
 	Loads   bool
 	Reloads bool
 	Name    string // of the format of its splits; "" if it has none
+	Slot    string // see SlotReader
 
 	declaresBounded bool
 	wrapsBounded    bool // it hides that a built-in source is bounded
@@ -40,6 +41,9 @@ func resolveSource(source any, builtIn []any, uses Uses) Source {
 		r.incomplete("Reloads", "Loads() bool")
 	}
 	s.Name = findName(r)
+	if m := find[SlotReader](r, "ReplicationSlot() string", noRisk); m != nil {
+		s.Slot = m.ReplicationSlot()
+	}
 	s.warnings = r.warnings()
 	return s
 }
@@ -185,6 +189,7 @@ type Reader struct {
 	SplitName    func(id int32) string
 	Preparer     operator.Preparer
 	Committer    operator.Committer
+	Repeatable   func() bool
 
 	// Loaded is nil if the reader of a table lacks it.
 	Loaded      func() bool
@@ -215,6 +220,9 @@ func resolveReader(part any, s Source, made *made, uses Uses) *Reader {
 	can.findSplits(r, uses)
 	can.findPhases(r)
 	can.findCommits(r)
+	if m := find[Repeater](r, "Repeatable() bool", noRisk); m != nil {
+		can.Repeatable = m.Repeatable
+	}
 	switch m := find[BatchSizer](r, "SmallBatches() bool", noRisk); {
 	case m == nil:
 	case m.SmallBatches():

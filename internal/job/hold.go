@@ -31,7 +31,7 @@ func Holds(plan *metapb.Plan) (all []Hold) {
 		}
 		h := Hold{Operator: i, Held: sourcesBefore(plan, i, true), Awaited: sourcesBefore(plan, i, false), Table: len(op.KeySchema) > 0}
 		if op.KeepsTable {
-			h.Tables = append(before(plan, i, false, (*metapb.Operator).GetKeepsTable), i)
+			h.Tables = append(before(plan, i, false, (*metapb.Operator).GetKeepsTable, isSource), i)
 		}
 		all = append(all, h)
 	}
@@ -41,11 +41,13 @@ func Holds(plan *metapb.Plan) (all []Hold) {
 // sourcesBefore returns the sources whose records reach the inputs of an operator that are held, or
 // those that are not.
 func sourcesBefore(plan *metapb.Plan, operator int, held bool) []int {
-	return before(plan, operator, held, func(op *metapb.Operator) bool { return op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE })
+	return before(plan, operator, held, isSource, isSource)
 }
 
-// before is sourcesBefore for the operators that match.
-func before(plan *metapb.Plan, operator int, held bool, match func(*metapb.Operator) bool) (all []int) {
+func isSource(op *metapb.Operator) bool { return op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE }
+
+// before is sourcesBefore for the operators that match. It does not look beyond those that are last.
+func before(plan *metapb.Plan, operator int, held bool, match, last func(*metapb.Operator) bool) (all []int) {
 	reaches := make([]bool, operator)
 	for _, in := range plan.Operators[operator].Inputs {
 		reaches[in.From] = reaches[in.From] || in.Held == held
@@ -57,6 +59,9 @@ func before(plan *metapb.Plan, operator int, held bool, match func(*metapb.Opera
 		op := plan.Operators[i]
 		if match(op) {
 			all = append(all, i)
+		}
+		if last(op) {
+			continue
 		}
 		for _, in := range op.Inputs {
 			reaches[in.From] = true

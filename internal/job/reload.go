@@ -12,9 +12,11 @@ import (
 // first operator that keeps their rows marks each row that arrives. When the sources have loaded, it
 // deletes the rows without the mark. Joins hold their streams again until that is done.
 //
+// One table of a source of several is named by the uid of its Pick. That source keeps its state.
+//
 // All numbers are indices into Plan.Operators.
 type Reload struct {
-	// Reset has the sources, their enumerators, and the operators between the sources and Tables.
+	// Reset has the sources with their enumerators, or the Picks, and the operators between these and Tables.
 	Reset []int
 	// Tables has the operators that delete the rows which the load lacks.
 	Tables []int
@@ -31,21 +33,27 @@ func ReloadedSources(setting string) (uids []string) {
 	return uids
 }
 
-// ReloadOf returns the reload of the sources with these uids. It returns an error if a row that
-// was deleted meanwhile could remain in an operator or a sink.
+// ReloadOf returns the reload of the sources and Picks with these uids. It returns an error if a row
+// that was deleted meanwhile could remain in an operator or a sink.
 func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 	from := make([]string, len(plan.Operators)) // the uid of a source whose load the operator passes on
 	for _, uid := range uids {
 		i := slices.IndexFunc(plan.Operators, func(op *metapb.Operator) bool {
-			return op.Uid == uid && op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE
+			return op.Uid == uid && (isSource(op) || op.PickedTable != "")
 		})
 		switch {
 		case i < 0:
 			return r, fmt.Errorf("the program has no source %q", uid)
-		case !plan.Operators[i].Reloads:
+		case !plan.Operators[SourceOf(plan, i)].Reloads:
 			return r, fmt.Errorf("source %q does not begin with a load of its whole table, or it ends", uid)
 		}
 		from[i], r.Reset = uid, append(r.Reset, i)
+		if plan.Operators[i].PickedTable != "" {
+			if err := checkOnlyPicked(plan, SourceOf(plan, i)); err != nil {
+				return r, err
+			}
+			continue
+		}
 		for _, enumerator := range plan.Operators[i].Inputs {
 			r.Reset = append(r.Reset, int(enumerator.From))
 		}
@@ -60,7 +68,7 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 			return r, fmt.Errorf("%q gets the changes of source %q without weir.WithOldRows before it, "+
 				"so nothing would tell it which rows were deleted meanwhile", op.Uid, source)
 		}
-		for _, s := range sourcesBefore(plan, i, false) {
+		for _, s := range Origins(plan, i) {
 			if other := plan.Operators[s].Uid; from[s] == "" {
 				return r, fmt.Errorf("%q gets the changes of both %q and %q, so these can only be loaded again together", op.Uid, source, other)
 			}
@@ -72,6 +80,42 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 		}
 	}
 	return r, nil
+}
+
+// checkOnlyPicked returns an error if the plan does not show which tables of a source an operator gets.
+func checkOnlyPicked(plan *metapb.Plan, source int) error {
+	for _, op := range plan.Operators {
+		reads := slices.ContainsFunc(op.Inputs, func(in *metapb.Input) bool { return int(in.From) == source })
+		if reads && op.PickedTable == "" {
+			return fmt.Errorf("%q gets all tables of source %q, because it is no Pick, so they can only be loaded again together",
+				op.Uid, plan.Operators[source].Uid)
+		}
+	}
+	return nil
+}
+
+// SourceOf returns the source of a Pick. For any other operator it returns that operator.
+func SourceOf(plan *metapb.Plan, operator int) int {
+	if op := plan.Operators[operator]; op.PickedTable != "" && len(op.Inputs) > 0 {
+		return int(op.Inputs[0].From)
+	}
+	return operator
+}
+
+// Picks returns the Picks of the source with this uid.
+func Picks(plan *metapb.Plan, source string) (picks []*metapb.Operator) {
+	for i, op := range plan.Operators {
+		if op.PickedTable != "" && plan.Operators[SourceOf(plan, i)].Uid == source {
+			picks = append(picks, op)
+		}
+	}
+	return picks
+}
+
+// Origins returns the nearest Pick or source on each path to the inputs of an operator that are not held.
+func Origins(plan *metapb.Plan, operator int) []int {
+	isOrigin := func(op *metapb.Operator) bool { return isSource(op) || op.PickedTable != "" }
+	return before(plan, operator, false, isOrigin, isOrigin)
 }
 
 // keepsRecords reports whether op may remember records that it has processed. The states of an unkeyed
@@ -89,16 +133,24 @@ func TableSources(plan *metapb.Plan, operator int) []int {
 	return sourcesBefore(plan, operator, false)
 }
 
-// ReloadedWith returns the uids of a source and of those that fill the same tables, in the order of the plan.
-func ReloadedWith(plan *metapb.Plan, uid string) (uids []string) {
-	in := map[string]bool{uid: true}
+// ReloadedWith returns the given uids of sources or Picks, and those of the others that fill the same
+// tables, in the order of the plan.
+func ReloadedWith(plan *metapb.Plan, given ...string) (uids []string) {
+	in := map[string]bool{}
+	for _, uid := range given {
+		in[uid] = true
+	}
+	reloaded := func(i int) bool { return in[plan.Operators[i].Uid] || in[plan.Operators[SourceOf(plan, i)].Uid] }
 	for known := 0; known < len(in); {
 		known = len(in)
-		for i := range plan.Operators {
-			sources := TableSources(plan, i)
-			if slices.ContainsFunc(sources, func(s int) bool { return in[plan.Operators[s].Uid] }) {
-				for _, s := range sources {
-					in[plan.Operators[s].Uid] = true
+		for i, op := range plan.Operators {
+			if !op.KeepsTable {
+				continue
+			}
+			origins := Origins(plan, i)
+			if slices.ContainsFunc(origins, reloaded) {
+				for _, other := range slices.DeleteFunc(origins, reloaded) {
+					in[plan.Operators[other].Uid] = true
 				}
 			}
 		}

@@ -34,7 +34,8 @@ type Options struct {
 // the uids under which the program looks for them.
 func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 	r := &Report{Checkpoint: m.CheckpointId, JobName: m.JobName, Operators: []Operator{}, Warnings: []string{}}
-	m, _, err := restore.Reloaded(m, plan, o.Reload)
+	whole := m
+	m, _, err := restore.Reloaded(whole, plan, o.Reload)
 	if err != nil {
 		r.Reason = strings.TrimPrefix(err.Error(), restore.ErrIncompatible.Error()+": ")
 		return r
@@ -62,7 +63,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		}
 	}
 	r.checkEnded(m, plan, stored)
-	r.checkTables(plan, stored)
+	r.checkTables(whole, plan, stored, o.Reload)
 	slices.SortFunc(r.Operators, func(a, b Operator) int { return cmp.Compare(a.UID, b.UID) })
 	r.suggest(m, plan, stored)
 	for _, op := range r.Operators {

@@ -817,9 +817,13 @@ type Operator struct {
 	// For a source: it has no end, and reads its whole table when it starts without state.
 	Reloads bool `protobuf:"varint,32,opt,name=reloads,proto3" json:"reloads,omitempty"`
 	// The operator keeps the rows of a table in keyed state, and can delete those that a new load lacks.
-	KeepsTable    bool `protobuf:"varint,33,opt,name=keeps_table,json=keepsTable,proto3" json:"keeps_table,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepsTable bool `protobuf:"varint,33,opt,name=keeps_table,json=keepsTable,proto3" json:"keeps_table,omitempty"`
+	// For an operator of Stream.Pick: the table that it takes from its source, which reads several.
+	PickedTable string `protobuf:"bytes,34,opt,name=picked_table,json=pickedTable,proto3" json:"picked_table,omitempty"`
+	// For a source: the name of the replication slot that it advances. Empty in the plans of release 0.3.
+	ReplicationSlot string `protobuf:"bytes,35,opt,name=replication_slot,json=replicationSlot,proto3" json:"replication_slot,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Operator) Reset() {
@@ -962,6 +966,20 @@ func (x *Operator) GetKeepsTable() bool {
 		return x.KeepsTable
 	}
 	return false
+}
+
+func (x *Operator) GetPickedTable() string {
+	if x != nil {
+		return x.PickedTable
+	}
+	return ""
+}
+
+func (x *Operator) GetReplicationSlot() string {
+	if x != nil {
+		return x.ReplicationSlot
+	}
+	return ""
 }
 
 type Input struct {
@@ -5201,7 +5219,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\x92\x04\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xe0\x04\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -5223,7 +5241,9 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tconnector\x18\x1f \x01(\tR\tconnector\x12\x18\n" +
 	"\areloads\x18  \x01(\bR\areloads\x12\x1f\n" +
 	"\vkeeps_table\x18! \x01(\bR\n" +
-	"keepsTableB\r\n" +
+	"keepsTable\x12!\n" +
+	"\fpicked_table\x18\" \x01(\tR\vpickedTable\x12)\n" +
+	"\x10replication_slot\x18# \x01(\tR\x0freplicationSlotB\r\n" +
 	"\v_event_time\"\xdd\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +

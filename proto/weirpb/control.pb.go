@@ -4892,7 +4892,10 @@ type RestoredOperator struct {
 	Owned          []*metapb.OwnedFile     `protobuf:"bytes,8,rep,name=owned,proto3" json:"owned,omitempty"`                             // the files of all old subtasks, with their folders
 	ReleasedBy     []string                `protobuf:"bytes,9,rep,name=released_by,json=releasedBy,proto3" json:"released_by,omitempty"` // of all old subtasks; see SubtaskSnapshot
 	Reloads        bool                    `protobuf:"varint,10,opt,name=reloads,proto3" json:"reloads,omitempty"`                       // the operator's table is loaded again; see job.Reload
-	Spans          []*EntrySpan            `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"`                            // with Deploy.snapshot: the entries of each of operator_states
+	// For a source of several tables and its enumerator; see operator.SourceContext.
+	AddedTables    []string     `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
+	ReloadedTables []string     `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
+	Spans          []*EntrySpan `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"` // with Deploy.snapshot: the entries of each of operator_states
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4995,6 +4998,20 @@ func (x *RestoredOperator) GetReloads() bool {
 		return x.Reloads
 	}
 	return false
+}
+
+func (x *RestoredOperator) GetAddedTables() []string {
+	if x != nil {
+		return x.AddedTables
+	}
+	return nil
+}
+
+func (x *RestoredOperator) GetReloadedTables() []string {
+	if x != nil {
+		return x.ReloadedTables
+	}
+	return nil
 }
 
 func (x *RestoredOperator) GetSpans() []*EntrySpan {
@@ -8252,7 +8269,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x11SubtaskDeployment\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x12?\n" +
 	"\toperators\x18\x02 \x03(\v2!.weir.control.v1.RestoredOperatorR\toperators\x12\x1b\n" +
-	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xde\x03\n" +
+	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xaa\x04\n" +
 	"\x10RestoredOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x124\n" +
 	"\x05keyed\x18\x02 \x03(\v2\x1e.weir.control.v1.RestoredKeyedR\x05keyed\x12D\n" +
@@ -8265,7 +8282,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\vreleased_by\x18\t \x03(\tR\n" +
 	"releasedBy\x12\x18\n" +
 	"\areloads\x18\n" +
-	" \x01(\bR\areloads\x120\n" +
+	" \x01(\bR\areloads\x12!\n" +
+	"\fadded_tables\x18\v \x03(\tR\vaddedTables\x12'\n" +
+	"\x0freloaded_tables\x18\f \x03(\tR\x0ereloadedTables\x120\n" +
 	"\x05spans\x18( \x03(\v2\x1a.weir.control.v1.EntrySpanR\x05spans\"\xca\x01\n" +
 	"\x0fRestoredChannel\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\rR\x05input\x120\n" +

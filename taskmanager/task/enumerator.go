@@ -24,7 +24,8 @@ func FromEnumerator[T any](l *Linker, s operator.Source[T], splitsMixed bool) (*
 	}
 	edge := t.o.Graph.Edges[t.vertex.Outputs[0]]
 	uses := t.usesOf(edge.ToOperator)
-	c := &operator.SourceContext{Runtime: t.rt, UID: t.sourceUID(), Restored: l.Restored(), SplitsMixed: splitsMixed}
+	c := l.sourceContext()
+	c.SplitsMixed = splitsMixed
 	e, err := connector.NewEnumerator(s, c, uses)
 	if err != nil {
 		return nil, fmt.Errorf("make the enumerator of source %q: %w", c.UID, err)

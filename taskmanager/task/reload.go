@@ -71,19 +71,48 @@ func (t *Task) adviseReload(err error) error {
 	if !errors.Is(err, advice.ErrReload) {
 		return err
 	}
-	return fmt.Errorf("%w\n%s", err, t.reloadHint())
+	tables, _ := errors.AsType[advice.StaleTables](err)
+	return fmt.Errorf("%w\n%s", err, t.reloadHint(tables))
 }
 
-// reloadHint says how the table of the subtask's source can be loaded again.
-func (t *Task) reloadHint() string {
+// reloadHint says how some tables of the subtask's source can be loaded again, or with nil all of them.
+func (t *Task) reloadHint(tables []string) string {
 	plan, uid := t.o.Graph.Plan, t.sourceUID()
+	choices := [][]string{{uid}, job.ReloadedWith(plan, uid)}
+	if picks := t.picksToReload(tables); picks != nil {
+		choices = slices.Insert(choices, 0, job.ReloadedWith(plan, picks...))
+	}
 	var err error
-	for _, uids := range [][]string{{uid}, job.ReloadedWith(plan, uid)} {
+	for _, uids := range choices {
 		if _, err = job.ReloadOf(plan, uids); err == nil {
 			return advice.ReloadTable(t.rt.JobID, uids...).String()
 		}
 	}
 	return fmt.Sprintf("to load the table again, empty the sinks and start the job without state, because %v", err)
+}
+
+// picksToReload returns the uids of the Picks of some tables, or nil if one of the tables has none.
+func (t *Task) picksToReload(tables []string) (uids []string) {
+	if tables != nil && t.rt.OldestRetained == 0 { // the next start has the same snapshot as this one
+		tables = slices.Concat(tables, t.chain[0].restored.ReloadedTables)
+	}
+	picks := job.Picks(t.o.Graph.Plan, t.sourceUID())
+	for _, table := range tables {
+		i := slices.IndexFunc(picks, func(op *metapb.Operator) bool { return op.PickedTable == table })
+		if i < 0 {
+			return nil
+		}
+		uids = append(uids, picks[i].Uid)
+	}
+	return uids
+}
+
+// sourceContext returns the context of the reader or the enumerator that l links.
+func (l *Linker) sourceContext() *operator.SourceContext {
+	return &operator.SourceContext{
+		Runtime: l.t.rt, UID: l.t.sourceUID(), Restored: l.Restored(),
+		AddedTables: l.in.restored.AddedTables, ReloadedTables: l.in.restored.ReloadedTables,
+	}
 }
 
 // sourceUID returns the uid of the source whose reader or enumerator the subtask runs.

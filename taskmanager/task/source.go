@@ -22,7 +22,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if l.in.number != 0 {
 		return fmt.Errorf("source %q is not the head of its chain", l.UID())
 	}
-	c := &operator.SourceContext{Runtime: t.rt, UID: l.UID(), Restored: l.Restored()}
+	c := l.sourceContext()
 	screener := newScreener(t, c)
 	uses := t.usesOf(l.in.index)
 	r, can, err := connector.NewReader(s, c, uses)
@@ -160,6 +160,12 @@ func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 		h.screener.assign()
 	}
 	n := len(h.b.Values)
+	if n > 0 && h.can.Repeatable != nil && !h.can.Repeatable() {
+		h.can.Repeatable = nil // one check is enough
+		if err := t.checkUnrepeatable(); err != nil {
+			return false, 0, err
+		}
+	}
 	t.meter.own.in += uint64(n)
 	// A reader may count on room for a page of its own size. One that fills the largest batch goes by the capacity.
 	if n == stream.MaxBatch && h.can.Batches == connector.BatchesUndeclared {
