@@ -23,15 +23,17 @@ func (s *server) testRefusedTables(t *testing.T) {
 		{"there is no such table", "SELECT", false},
 		{"no primary key", "CREATE TABLE @ (id bigint, n bigint)", false},
 		{"a deferrable one", "CREATE TABLE @ (id bigint PRIMARY KEY DEFERRABLE, n bigint)", false},
-		{"partitions or children", plain + " PARTITION BY HASH (id)", false},
-		{"partitions or children", plain + "; CREATE TABLE @_child () INHERITS (@)", false},
+		{"would hide the TRUNCATE", plain + " PARTITION BY RANGE (id); CREATE TABLE @_rest PARTITION OF @ DEFAULT; " +
+			"CREATE PUBLICATION @ FOR TABLE @ WITH (publish_via_partition_root)", true},
+		{"other tables inherit from it", plain + "; CREATE TABLE @_child () INHERITS (@)", false},
 		{"it is not a table", "CREATE VIEW @ AS SELECT 1 AS id, 2 AS n", false},
 		{"it has no column n", "CREATE TABLE @ (id bigint PRIMARY KEY)", false},
 		{"column n is generated", "CREATE TABLE @ (id bigint PRIMARY KEY, n bigint GENERATED ALWAYS AS (id) STORED)", false},
 		{"it is unlogged", plain + "; ALTER TABLE @ SET UNLOGGED", true},
 		{"replica identity is not the primary key", plain + "; ALTER TABLE @ REPLICA IDENTITY NOTHING", true},
 		{"publication @ exists", plain + "; CREATE PUBLICATION @ FOR TABLE @ WITH (publish = 'insert')", true},
-		{"publication @ exists", plain + "; CREATE PUBLICATION @ FOR TABLE @ WHERE (id > 1)", false},
+		{"publication @ exists", plain + "; CREATE PUBLICATION @ FOR TABLE @ WHERE (id > 1)", true},
+		{"publication @ exists, and lacks tables", plain + "; CREATE PUBLICATION @", true},
 	} {
 		tb := s.table(t, c.create)
 		statement := tb.run().refused(c.want)
@@ -46,14 +48,12 @@ func (s *server) testRefusedTables(t *testing.T) {
 	}
 }
 
-// testRights: each missing right is named with the statement that mends it.
+// testRights: one error has the statements for all missing rights.
 func (s *server) testRights(t *testing.T) {
 	tb := s.table(t, plain, threeRows, "CREATE ROLE @ LOGIN PASSWORD 'secret'",
 		"ALTER TABLE @ ENABLE ROW LEVEL SECURITY", "CREATE POLICY p ON @ USING (id = 1)")
 	tb.login = tb.name + ":secret"
-	for _, want := range []string{"may not read it", "row security", "may not read the log", "may not create the publication"} {
-		tb.do(tb.run().refused(want))
-	}
+	tb.do(tb.run().refused("may not read it"))
 	tb.run().stop(loadedThree...)
 }
 
@@ -265,14 +265,14 @@ func (s *server) testReload(t *testing.T) {
 	}
 }
 
-// testOtherServer: a replica is refused, also after its promotion and with a slot of the same name.
+// testOtherServer: a replica is refused, also after its promotion with a new slot of the same name.
 func (s *server) testOtherServer(t *testing.T) {
 	tb := s.table(t)
 	savepoint := tb.run().stop(loadedThree...)
 	replica, _ := s.Replica(t)
 	source := cdc.Table[int64, row](replica.Database(servers.SQLLogin), tb.name, tb.name)
-	runSource(tb, source, weirtest.From(savepoint)).refused("the server is a standby")
+	runSource(tb, source).refused("the server is a standby")
 	replica.Promote()
 	connect(t, replica).exec(t, tb.sql("SELECT pg_create_logical_replication_slot('@', 'pgoutput')"))
-	runSource(tb, source, weirtest.From(savepoint)).refused("this is another server, or it was promoted or restored")
+	runSource(tb, source, weirtest.From(savepoint)).refused("is behind replication slot @")
 }

@@ -96,7 +96,11 @@ func (s *server) testRetained(t *testing.T) {
 	var gauges []*operator.Gauge
 	var readers []operator.Reader[change]
 	for subtask := range 2 {
-		rt := &operator.Runtime{Context: t.Context(), Subtask: subtask, Gauges: func(g *operator.Gauge) { gauges = append(gauges, g) }}
+		rt := &operator.Runtime{Context: t.Context(), Subtask: subtask, Gauges: func(g *operator.Gauge) {
+			if g.Name() == "weir.retained-log-bytes" {
+				gauges = append(gauges, g)
+			}
+		}}
 		r, err := sourceOf[int64, row](tb).NewReader(&operator.SourceContext{Runtime: rt})
 		if err != nil || r.Start(nil, func() {}) != nil {
 			t.Fatal("the reader does not start: ", err)
@@ -104,7 +108,7 @@ func (s *server) testRetained(t *testing.T) {
 		defer r.Close()
 		readers = append(readers, r)
 	}
-	if len(gauges) != 1 || gauges[0].Name() != "weir.retained-log-bytes" {
+	if len(gauges) != 1 {
 		t.Fatalf("%v", gauges)
 	}
 	until(t, "the gauge", func() bool { return readers[0].(operator.Preparer).Prepare(1) == nil && gauges[0].Value() > 500000 })

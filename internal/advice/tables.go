@@ -26,6 +26,9 @@ func (t StaleTables) Error() string {
 // Unwrap returns ErrReload.
 func (StaleTables) Unwrap() error { return ErrReload }
 
+// ErrStaleRows is wrapped in addition if the source can also continue with the rows that it has; see KeepRows.
+var ErrStaleRows = errors.New("the job's rows may be stale")
+
 // ErrLostDeletes is wrapped in addition if the source may be unable to find the loss again after a
 // restore. The job's lineage then keeps the finding.
 var ErrLostDeletes = errors.New("may have lost deletes")

@@ -72,7 +72,11 @@ func (t *Task) adviseReload(err error) error {
 		return err
 	}
 	tables, _ := errors.AsType[advice.StaleTables](err)
-	return fmt.Errorf("%w\n%s", err, t.reloadHint(tables))
+	err = fmt.Errorf("%w\n%s", err, t.reloadHint(tables))
+	if errors.Is(err, advice.ErrStaleRows) {
+		return fmt.Errorf("%w\n%v", err, advice.KeepRows(t.rt.JobID))
+	}
+	return err
 }
 
 // reloadHint says how some tables of the subtask's source can be loaded again, or with nil all of them.

@@ -3,7 +3,6 @@ package cdc
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -14,127 +13,190 @@ import (
 // yes is true, as the server writes it.
 const yes = "t"
 
-// table is what the catalogue says about the table and its publication.
-type table struct {
-	version int    // of the server: 150004 for 15.4
-	server  string // system identifier and timeline
-	end     lsn    // of the server's log
+// catalog is what the server says about itself, a publication and some tables. No query of this file
+// locks a table, so none delays a migration or waits for one.
+type catalog struct {
+	server
+	version  int // 150004 for 15.4
+	end      lsn // of the log
+	walLevel string
 
-	oid                         uint32
-	name                        string // quoted, with its schema
-	kind, persistence, identity string // relkind, relpersistence, relreplident
-	file                        string
-	inherited                   bool // by other tables
-	readable, secured           bool // the user may read it; row security applies
+	user                string // quoted
+	replicates, creates bool   // the user has the attribute REPLICATION; it may create in the database
 
-	all  []column
-	key  []column // of the primary key; none if that is deferrable
-	read []column // key, and then those of the row's struct; set by resolve
-
-	// publication changes with each change of the publication, even one that is undone; "" if there is none.
-	publication string
-	complete    bool // it has all changes of the table, and nothing else
-	generates   bool // it has the stored generated columns, which only servers from generatedVersion on can publish
+	publication publication
+	tables      []*table
 }
 
-type column struct {
+type publication struct {
 	name      string
-	number    uint32      // attnum
-	oid, base uint32      // of its type, and of that below its domains
-	cast      string      // the type and the collation in SQL, to follow a value
-	identity  string      // its number and type
-	version   string      // changes with ALTER COLUMN … TYPE
-	generated string      // attgenerated: "s" for stored, "v" for virtual, or ""
-	toasted   bool        // its values may be stored out of line
-	ambiguous bool        // it is in the key, and a value can have several texts
-	padded    bool        // it is a numeric whose values may have any number of zeros at the end
-	labels    [][2]string // the ids and labels of its enum
+	revision       // empty if the publication does not exist
+	complete  bool // it has all kinds of changes, and lists its tables
+	viaRoot   bool // publish_via_partition_root
+	generates bool // it has the stored generated columns, which only servers from generatedVersion on can publish
+	owned     bool
+	entries   int
+	relations map[uint32]bool // its tables and their partitions
+}
+
+func (p *publication) exists() bool { return p.version != "" }
+
+// hides reports whether the log may have the changes of t under the name of an ancestor. It then lacks
+// a partition's TRUNCATE.
+func (p *publication) hides(t *table) bool {
+	return p.viaRoot && (t.partitioned() || t.isPartition && p.entries > 1)
+}
+
+func (c *catalog) named(name string) *table {
+	return find(c.tables, func(t *table) bool { return t.name == name })
 }
 
 const (
-	serverQuery = `SELECT pg_is_in_recovery(), CASE WHEN NOT pg_is_in_recovery() THEN system_identifier || '/' ||
-			('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END,
-		CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END, current_setting('server_version_num') FROM pg_control_system()`
+	serverQuery = `SELECT system_identifier, ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint,
+			current_setting('server_version_num'), pg_current_wal_insert_lsn(), current_setting('wal_level'),
+			quote_ident(rolname), rolreplication OR rolsuper, has_database_privilege(current_database(), 'CREATE')
+		FROM pg_control_system(), pg_roles WHERE rolname = session_user`
 
-	tableQuery = `SELECT c.oid, format('%I.%I', nspname, relname), relkind, relpersistence, relreplident, relfilenode,
-			EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid), has_table_privilege(c.oid, 'SELECT'), row_security_active(c.oid)
-		FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass($1)`
+	publicationQuery = `SELECT format('%s.%s', oid, xmin), concat_ws(' ', pubowner, pubviaroot, to_jsonb(p) ->> 'pubgencols'),
+			pubinsert AND pubupdate AND pubdelete AND pubtruncate AND NOT puballtables
+				AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid),
+			pubviaroot, to_jsonb(p) ->> 'pubgencols' = 's', pg_has_role(pubowner, 'USAGE'),
+			(SELECT count(*) FROM pg_publication_rel WHERE prpubid = p.oid),
+			(WITH RECURSIVE r (oid) AS (SELECT prrelid FROM pg_publication_rel WHERE prpubid = p.oid
+				UNION SELECT inhrelid FROM r JOIN pg_inherits ON inhparent = r.oid) SELECT string_agg(oid::text, ' ') FROM r)
+		FROM pg_publication p WHERE pubname = $1`
+
+	// to_regclass would fail for a schema that the user may not use.
+	tableQuery = `SELECT c.oid, format('%I.%I', nspname, relname), quote_ident(nspname), relkind, relispartition,
+			has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'), pg_has_role(relowner, 'USAGE'), row_security_active(c.oid)
+		FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+		WHERE relname = $1 AND (nspname = $2 OR $2 = '' AND c.oid = to_regclass($3))`
+
+	treeQuery = `WITH RECURSIVE tree (oid, attachment) AS (SELECT $1::oid, '' UNION ALL
+			SELECT inhrelid, attachment || '/' || i.xmin FROM tree JOIN pg_inherits i ON inhparent = tree.oid WHERE NOT inhdetachpending)
+		SELECT c.oid, format('%I.%I', nspname, relname), attachment, relfilenode, relkind, relpersistence, relreplident,
+			has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid),
+			CASE WHEN reltoastrelid <> 0 THEN LEAST(current_setting('block_size')::int / 4 - 16,
+				(SELECT option_value::int FROM pg_options_to_table(reloptions) WHERE option_name = 'toast_tuple_target')) END,
+			(SELECT string_agg(t.attnum::text, ' ' ORDER BY a.attnum) FROM pg_attribute a JOIN pg_attribute t USING (attname)
+				WHERE a.attrelid = c.oid AND t.attrelid = $1 AND a.attnum > 0),
+			r.oid, prqual IS NOT NULL OR prattrs IS NOT NULL
+		FROM tree JOIN pg_class c ON c.oid = tree.oid JOIN pg_namespace n ON n.oid = relnamespace
+			LEFT JOIN pg_publication_rel r ON prrelid = c.oid AND prpubid = (SELECT oid FROM pg_publication WHERE pubname = $2)
+		ORDER BY c.oid`
 
 	// A change of the type creates the default again. The id of that is the better version, because
 	// VACUUM FULL updates the entry of a column that was added with a default. Support function 4 of
 	// a B-tree says that equal values are identical.
-	columnsQuery = `SELECT attname, atttypid,
-			(WITH RECURSIVE d (oid, depth) AS (SELECT atttypid, 0 UNION ALL
-				SELECT typbasetype, depth + 1 FROM d JOIN pg_type t ON t.oid = d.oid WHERE typbasetype <> 0) SELECT oid FROM d ORDER BY depth DESC LIMIT 1),
+	columnsQuery = `SELECT attname, atttypid, base.oid,
 			'::' || format_type(atttypid, -1) || COALESCE((SELECT format(' COLLATE %I.%I', nspname, collname)
 				FROM pg_collation l JOIN pg_namespace n ON n.oid = collnamespace WHERE l.oid = attcollation), ''),
 			format('number %s, type %s', attnum, atttypid),
 			COALESCE((SELECT 'default ' || oid FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), a.xmin::text),
-			attgenerated, attstorage <> 'p' AND reltoastrelid <> 0,
+			attgenerated, attstorage,
 			(SELECT n FROM pg_index, unnest(indkey::int2[]) WITH ORDINALITY k (number, n)
 				WHERE indrelid = attrelid AND indisprimary AND indimmediate AND number = attnum AND n <= indnkeyatts) AS place, attcollation, attnum, atttypmod >= 0,
 			NOT EXISTS (SELECT FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic) AND EXISTS (
 				SELECT FROM pg_index, unnest(indkey::int2[], indclass::oid[]) k (number, class), pg_opclass o, pg_amproc
-				WHERE indrelid = attrelid AND indisprimary AND number = attnum AND o.oid = class AND amprocfamily = opcfamily AND amprocnum = 4)
-		FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY place`
+				WHERE indrelid = attrelid AND indisprimary AND number = attnum AND o.oid = class AND amprocfamily = opcfamily AND amprocnum = 4),
+			attlen, base.modifier
+		FROM pg_attribute a, LATERAL (WITH RECURSIVE d (oid, modifier, depth) AS (SELECT atttypid, atttypmod, 0 UNION ALL
+				SELECT typbasetype, typtypmod, depth + 1 FROM d JOIN pg_type t ON t.oid = d.oid WHERE typbasetype <> 0)
+			SELECT * FROM d ORDER BY depth DESC LIMIT 1) base
+		WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY place`
 
 	labelsQuery = `WITH RECURSIVE t (name, type) AS (SELECT attname, atttypid FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
 			UNION SELECT name, GREATEST(typbasetype, typelem) FROM t JOIN pg_type p ON p.oid = type WHERE typbasetype <> 0 OR typelem <> 0)
 		SELECT name, e.oid, enumlabel FROM t JOIN pg_enum e ON enumtypid = type ORDER BY 2`
-
-	publicationQuery = `SELECT format('version %s.%s, entry %s', p.oid, p.xmin, r.oid),
-			pubinsert AND pubupdate AND pubdelete AND pubtruncate AND r.oid IS NOT NULL AND prqual IS NULL AND prattrs IS NULL
-			AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid <> $2)
-			AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid), to_jsonb(p) ->> 'pubgencols' = 's'
-		FROM pg_publication p LEFT JOIN pg_publication_rel r ON prpubid = p.oid AND prrelid = $2 WHERE pubname = $1`
 )
 
 // describe reads the catalogue, in one snapshot.
-func (s *session) describe(ctx context.Context, publication string) (*table, error) {
+func (s *session) describe(ctx context.Context, publication string, tables []*config) (*catalog, error) {
 	if err := s.exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"); err != nil {
 		return nil, err
 	}
-	t := &table{}
-	for _, read := range []func(context.Context, *table) error{s.describeServer, s.describeTable, s.describeColumns} {
-		if err := read(ctx, t); err != nil {
-			return nil, err
-		}
-	}
-	row, err := s.row(ctx, publicationQuery, publication, fmt.Sprint(t.oid))
+	c, err := s.describeServer(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if row != nil {
-		t.publication, t.complete, t.generates = row[0], row[1] == yes, row[2] == yes
+	if c.publication, err = s.describePublication(ctx, publication); err != nil {
+		return nil, err
 	}
-	return t, s.exec(ctx, "COMMIT")
+	for _, config := range tables {
+		t := &table{config: config}
+		if err := s.describeTable(ctx, t, publication); err != nil {
+			return nil, err
+		}
+		c.tables = append(c.tables, t)
+	}
+	return c, s.exec(ctx, "COMMIT")
 }
 
-func (s *session) describeServer(ctx context.Context, t *table) error {
+func (s *session) describeServer(ctx context.Context) (*catalog, error) {
 	row, err := s.row(ctx, serverQuery)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if row[0] == yes {
-		return refuse("the server is a standby; give the address of the primary")
+	c := &catalog{
+		server: server{row[0], uint64(oidOf(row[1]))}, version: numberOf(row[2]), walLevel: row[4],
+		user: row[5], replicates: row[6] == yes, creates: row[7] == yes,
 	}
-	t.server = row[1]
-	t.version, _ = strconv.Atoi(row[3]) // the server has written a number
-	t.end, err = parseLSN(row[2])
-	return err
+	if c.version < minVersion {
+		return nil, refuse("the server has version %d, and the source needs PostgreSQL 15 or later", c.version/10000)
+	}
+	c.end, err = parseLSN(row[3])
+	return c, err
 }
 
-func (s *session) describeTable(ctx context.Context, t *table) error {
-	row, err := s.row(ctx, tableQuery, pgx.Identifier(strings.Split(s.table, ".")).Sanitize())
-	if err != nil {
+func (s *session) describePublication(ctx context.Context, name string) (publication, error) {
+	row, err := s.row(ctx, publicationQuery, name)
+	if row == nil {
+		return publication{name: name}, err
+	}
+	p := publication{
+		name: name, revision: revision{row[0], row[1]}, complete: row[2] == yes, viaRoot: row[3] == yes, generates: row[4] == yes,
+		owned: row[5] == yes, entries: numberOf(row[6]), relations: map[uint32]bool{},
+	}
+	for _, oid := range oidsOf(row[7]) {
+		p.relations[oid] = true
+	}
+	return p, nil
+}
+
+func (s *session) describeTable(ctx context.Context, t *table, publication string) error {
+	parts := strings.Split("."+t.name, ".")
+	schema, name := parts[len(parts)-2], parts[len(parts)-1]
+	row, err := s.row(ctx, tableQuery, name, schema, pgx.Identifier{name}.Sanitize())
+	if row == nil {
 		return err
 	}
-	if row == nil {
-		return refuse("there is no such table; check the database in the address, and write the name as the catalogue has it, with its schema if that is not in the search path")
+	*t = table{
+		config: t.config, oid: oidOf(row[0]), quoted: row[1], schema: row[2], kind: row[3], isPartition: row[4] == yes,
+		reachable: row[5] == yes, readable: row[6] == yes, owned: row[7] == yes, secured: row[8] == yes,
 	}
-	t.oid, t.name, t.kind, t.persistence, t.identity, t.file = oidOf(row[0]), row[1], row[2], row[3], row[4], row[5]
-	t.inherited, t.readable, t.secured = row[6] == yes, row[7] == yes, row[8] == yes
-	return nil
+	if err := s.describeLeaves(ctx, t, publication); err != nil {
+		return err
+	}
+	return s.describeColumns(ctx, t)
+}
+
+func (s *session) describeLeaves(ctx context.Context, t *table, publication string) error {
+	rows, err := s.query(ctx, treeQuery, fmt.Sprint(t.oid), publication)
+	t.inherited = len(rows) > 1 && !t.partitioned()
+	for _, row := range rows {
+		l := &leaf{
+			relation:    relation{oid: oidOf(row[0]), quoted: row[1], attachment: row[2], file: row[3]},
+			persistence: row[5], identity: row[6], readable: row[7] == yes, toastAbove: numberOf(row[8]), order: oidsOf(row[9]),
+		}
+		if row[4] == "r" {
+			t.leaves = append(t.leaves, l)
+		}
+		if l.oid == t.oid {
+			t.entry = row[10]
+		}
+		t.filtered = t.filtered || row[11] == yes
+	}
+	return err
 }
 
 func (s *session) describeColumns(ctx context.Context, t *table) error {
@@ -146,8 +208,9 @@ func (s *session) describeColumns(ctx context.Context, t *table) error {
 	for _, row := range rows {
 		c := column{
 			name: row[0], number: oidOf(row[10]), oid: oidOf(row[1]), base: oidOf(row[2]), cast: row[3], identity: row[4], version: row[5],
-			generated: row[6], toasted: row[7] == yes,
+			generated: row[6], storage: row[7],
 		}
+		c.width = widthOf(c.base, numberOf(row[13]), numberOf(row[14]))
 		c.ambiguous = row[8] != "" && row[12] != yes && c.base != pgtype.NumericOID
 		c.padded = c.base == pgtype.NumericOID && row[11] != yes
 		for _, l := range labels {
@@ -163,78 +226,25 @@ func (s *session) describeColumns(ctx context.Context, t *table) error {
 	return err
 }
 
+// numberOf returns a number that the server has written, or 0 for NULL.
+func numberOf(text string) int {
+	n, _ := strconv.Atoi(text)
+	return n
+}
+
 func oidOf(text string) uint32 {
 	n, _ := strconv.ParseUint(text, 10, 32) // the server has written an oid
 	return uint32(n)
 }
 
-// resolve sets t.read for a struct with these columns.
-func (t *table) resolve(names []string) error {
-	t.read = slices.Clone(t.key)
-	for _, name := range names {
-		i := slices.IndexFunc(t.all, func(c column) bool { return c.name == name })
-		if i < 0 {
-			return refuse("it has no column %s; remove the field, name its column with the tag sql:\"…\", or leave it out with sql:\"-\"", name)
-		}
-		t.read = append(t.read, t.all[i])
+func oidsOf(text string) (oids []uint32) {
+	for field := range strings.FieldsSeq(text) {
+		oids = append(oids, oidOf(field))
 	}
-	return nil
+	return oids
 }
 
-// facts returns the facts of an origin. NB: subjects and values are persisted.
-func (t *table) facts() []fact {
-	var key []string
-	for _, c := range t.key {
-		key = append(key, c.name+" ("+c.identity+")")
-	}
-	facts := []fact{
-		{fixed, "", serverSubject, t.server},
-		{fixed, "", "the table's OID", fmt.Sprint(t.oid)},
-		{fixed, "", "the primary key", strings.Join(key, ", ")},
-		{fixed, "", "the publication", t.publication},
-		{storage, "", "the table's file", t.file},
-	}
-	for i, c := range t.read {
-		of, subject := "", "key column "+c.name
-		if i >= len(t.key) {
-			of, subject = c.name, "column "+c.name
-			facts = append(facts, fact{fixed, of, subject, c.identity})
-		}
-		facts = append(facts, fact{definition, of, "the definition of " + subject, c.version})
-		for _, l := range c.labels {
-			facts = append(facts, fact{fixed, of, "enum label " + l[0] + " of " + subject, l[1]})
-		}
-	}
-	return facts
-}
-
-// list returns the quoted names of columns.
-func list(columns []column) string {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = pgx.Identifier{c.name}.Sanitize()
-	}
-	return strings.Join(names, ", ")
-}
-
-// parameters returns a row of parameters for k, and appends their values to args.
-func (t *table) parameters(k key, args *[]string) string {
-	all := make([]string, len(k))
-	for i, c := range t.key {
-		*args = append(*args, k[i])
-		all[i] = fmt.Sprintf("$%d%s", len(*args), c.cast)
-	}
-	return "(" + strings.Join(all, ", ") + ")"
-}
-
-// selection returns a query for columns of the rows with from < key ≤ until, in the order of their keys.
-func (t *table) selection(columns []column, from, until key) (query string, args []string) {
-	query = "SELECT " + list(columns) + " FROM ONLY " + t.name + " t WHERE true"
-	if from != nil {
-		query += " AND (" + list(t.key) + ") > " + t.parameters(from, &args)
-	}
-	if until != nil {
-		query += " AND (" + list(t.key) + ") <= " + t.parameters(until, &args)
-	}
-	return query + " ORDER BY " + list(t.key), args
+// arrayOf returns an array of OIDs as the server reads it.
+func arrayOf(oids []uint32) string {
+	return strings.NewReplacer("[", "{", " ", ",", "]", "}").Replace(fmt.Sprint(oids))
 }

@@ -28,7 +28,7 @@ func (e env) copySlot(ctx context.Context, conn *pgconn.PgConn) (string, lsn, er
 }
 
 // refuseDrill is reload for a drill.
-func (c *config) refuseDrill(cause error) error {
+func (e env) refuseDrill(cause error) error {
 	return refuse("%w; this is a drill, so leave replication slot %s to the original job: to load the table again, repeat the drill with "+
-		"a new name for the slot in the program's arguments, and with the source's uid in the setting execution.state-recovery.reload", cause, c.slot)
+		"a new name for the slot in the program's arguments, and with the source's uid in the setting execution.state-recovery.reload", cause, e.slot)
 }

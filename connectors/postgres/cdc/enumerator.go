@@ -4,11 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+
+	"github.com/weirstream/weir/internal/connector"
 )
 
-// chunksAhead is how many chunks are found in advance.
-const chunksAhead = 16
+const (
+	// chunksAhead is how many chunks are found in advance.
+	chunksAhead = 16
+	// maxLoaders is how many readers load from a server, with a connection each. The sources of a job
+	// share them, but each has at least one.
+	maxLoaders = 4
+)
 
 // enumerator takes the source through its phases. Its state is one split, whose kind is the stage:
 //
@@ -18,7 +26,8 @@ const chunksAhead = 16
 type enumerator struct {
 	env
 	state    split
-	claiming bool // the phase of the claim is open
+	claiming bool         // the phase of the claim is open
+	peers    []*arguments // the job's other sources on the same server
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -29,7 +38,8 @@ type enumerator struct {
 
 // finding is the next stage or chunk that the goroutine has found.
 type finding struct {
-	split split
+	split split  // the next state
+	chunk []byte // that is assigned with it, or nil
 	err   error
 }
 
@@ -45,6 +55,11 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 			return err
 		}
 	}
+	for _, source := range connector.Sources[anySource](e.c.Runtime) {
+		if peer := source.given(); peer != e.arguments && peer.db.Server() == e.db.Server() {
+			e.peers = append(e.peers, peer)
+		}
+	}
 	if e.drill && e.c.OnCopy && e.c.Restored && (e.state.kind == noSplit || e.state.kind == claimedSplit) {
 		return e.failure(e.refuseDrill(errors.New("the snapshot is older than the slot, which the original job creates")))
 	}
@@ -52,7 +67,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	case noSplit:
 		e.claiming = true
 		e.run(func(s *session) error {
-			err := s.retry(e.ctx, func() error { return s.claim(e.ctx) })
+			err := s.retry(e.ctx, func() error { return s.claim(e.ctx, e.peers) })
 			if err == nil {
 				e.send(finding{split: split{kind: claimedSplit}})
 			}
@@ -85,11 +100,11 @@ func (e *enumerator) send(f finding) {
 	}
 }
 
-// begin prepares the slot, and divides the whole table. own is as for session.prepare.
+// begin prepares the slot, and divides the tables. own is as for session.prepare.
 func (e *enumerator) begin(s *session, own bool) error {
-	all := split{kind: restSplit}
+	var all split
 	if err := s.retry(e.ctx, func() (err error) {
-		all.origin, err = s.prepare(e.ctx, &own)
+		all, err = s.prepare(e.ctx, &own)
 		return err
 	}); err != nil {
 		return err
@@ -98,31 +113,37 @@ func (e *enumerator) begin(s *session, own bool) error {
 	return e.divide(s, all)
 }
 
-// divide finds the chunks of rest. The last one is open, like the first, so that each key has one.
+// divide finds the chunks of rest. The last one of a relation is open, like the first, so that each key has one.
 func (e *enumerator) divide(s *session, rest split) error {
-	var t *table
-	for c := rest.chunk; ; c = (chunk{number: c.number + 1, from: c.until}) {
-		err := s.retry(e.ctx, func() (err error) {
-			if t == nil || s.conn == nil {
-				if t, err = s.verify(e.ctx, &rest.origin, rest.origin.start); err != nil {
-					return err
-				}
-			}
-			query, args := t.selection(t.key, c.from, nil)
-			c.until, err = s.row(e.ctx, fmt.Sprintf("%s LIMIT 1 OFFSET %d", query, e.chunkRows-1), args...)
+	keys := scan{session: s}
+	for len(rest.chunks) > 0 {
+		c := rest.chunks[0]
+		err := keys.try(e.ctx, rest, func() (err error) {
+			query, args := keys.selection(keys.table.key, c.from, nil)
+			c.until, err = s.row(e.ctx, fmt.Sprintf("%s LIMIT 1 OFFSET %d", query, keys.table.chunkRows-1), args...)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if e.send(finding{split: split{kind: chunkSplit, origin: rest.origin, chunk: c}}); c.until == nil {
-			return nil
+		rest.chunks = rest.chunks[1:]
+		if c.until != nil {
+			next := chunk{relation: c.relation, number: c.number + 1, from: c.until}
+			rest.chunks = slices.Concat([]chunk{next}, rest.chunks)
 		}
+		assigned := split{kind: chunkSplit, origin: rest.origin.only(c.relation), chunks: []chunk{c}}
+		e.send(finding{split: rest, chunk: assigned.encode()})
 	}
+	rest.kind = assignedSplit
+	e.send(finding{split: rest})
+	return nil
 }
 
 // Next implements operator.Enumerator. It never says that there are no more splits, because the log has no end.
-func (e *enumerator) Next(_, _, _ int) (splits [][]byte, none bool, err error) {
+func (e *enumerator) Next(reader, _, _ int) (splits [][]byte, none bool, err error) {
+	if reader >= max(1, maxLoaders/(1+len(e.peers))) {
+		return nil, false, nil
+	}
 	if e.state.kind == logSplit {
 		log := e.state.encode()
 		e.state = split{kind: handedSplit}
@@ -135,18 +156,13 @@ func (e *enumerator) Next(_, _, _ int) (splits [][]byte, none bool, err error) {
 		default:
 			return nil, false, nil
 		}
-		switch c := f.split.chunk; {
-		case f.err != nil:
+		if f.err != nil {
 			return nil, false, f.err
-		case f.split.kind != chunkSplit:
-			e.state = f.split
-			continue
-		case c.until == nil:
-			e.state.kind = assignedSplit
-		default:
-			e.state.chunk = chunk{number: c.number + 1, from: c.until}
 		}
-		return [][]byte{f.split.encode()}, false, nil
+		e.state = f.split
+		if f.chunk != nil {
+			return [][]byte{f.chunk}, false, nil
+		}
 	}
 }
 
@@ -163,15 +179,27 @@ func (e *enumerator) NextPhase(results [][]byte) error {
 		return nil
 	}
 	log := split{kind: logSplit, origin: e.state.origin, at: position{end: e.state.origin.start}}
+	var loaded []piece
 	for _, b := range results {
 		s, err := e.restore(b)
 		if err != nil {
 			return err
 		}
-		log.pieces = append(log.pieces, s.pieces...)
+		loaded = append(loaded, s.pieces...)
 	}
-	if err := arrange(log.pieces); err != nil {
-		return e.failure(e.reload("%w", err))
+	for i := range loaded {
+		if loaded[i].relation == onlyRelation {
+			loaded[i].relation = log.origin.tables[0].relations[0].oid
+		}
+	}
+	pieces := byRelation(loaded)
+	for _, t := range log.origin.tables {
+		for _, r := range t.relations {
+			if err := arrange(pieces[r.oid]); err != nil {
+				return e.failure(e.reloadTable(t.name, "%w", err))
+			}
+			log.pieces = append(log.pieces, pieces[r.oid]...)
+		}
 	}
 	e.state = log
 	return nil

@@ -5,11 +5,11 @@ package cdc
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"testing"
 
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
 )
 
 // Loads runs the source's load for single rows. It shares one connection and needs no slot, so that a
@@ -22,39 +22,40 @@ type Loads struct {
 // NewLoads connects to db.
 func NewLoads(t *testing.T, db sqltable.Database) *Loads {
 	l := &Loads{tables: map[string]*table{}}
-	l.config = &config{db: db.(database)}
+	l.arguments = &arguments{db: db.(database)}
 	t.Cleanup(l.close)
 	return l
 }
 
 // LoadRow returns the row of a table whose primary key is id.
 func LoadRow[V any](ctx context.Context, l *Loads, c *operator.SourceContext, name string, id int) (row V, err error) {
-	l.c = c
-	l.table = name
-	l.mapping, err = mappingOf(reflect.TypeFor[int](), reflect.TypeFor[V]())
-	if err != nil {
-		return row, err
+	l.env = newEnv(l.arguments, c)
+	of := new(Of[int, V](name).configured())
+	if of.err != nil {
+		return row, of.err
 	}
 	if l.tables[name] == nil {
-		l.tables[name], err = l.describe(ctx, l.slot)
+		found, err := l.describe(ctx, l.slot, []*config{of})
 		if err != nil {
 			return row, err
 		}
+		l.tables[name] = found.tables[0]
 	}
-	one := loader[int, V]{session: l.session, table: l.tables[name]}
-	err = one.table.resolve(l.mapping.row.names)
+	one := loader{scan: scan{session: &l.session, table: l.tables[name], from: name, where: "true"}}
+	one.table.config = of
+	err = one.table.resolve()
 	if err != nil {
 		return row, err
 	}
-	one.decoder, err = newDecoder(l.config, one.table)
+	one.decoder, err = newDecoder(l.db, one.table)
 	if err != nil {
 		return row, err
 	}
 	one.decoder.watch(l.env)
-	var p page[int, V]
+	var p page
 	_, err = one.fetch(ctx, &p, key{fmt.Sprint(id - 1)}, key{fmt.Sprint(id)})
 	if err != nil {
 		return row, err
 	}
-	return p.changes[0].Row, nil
+	return p.records[0].Change.(*stream.Change[int, V]).Row, nil
 }

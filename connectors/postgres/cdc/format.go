@@ -3,86 +3,77 @@ package cdc
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/weirstream/weir/connectors/persisted"
 	"github.com/weirstream/weir/operator"
 )
 
 // This file has the format of splits. NB: persisted. Numbers are uvarints, and a text is its length
-// and its bytes. A list is its length and its elements.
+// and its bytes. A list, in brackets, is its length and its elements. format1.go reads version 1.
 //
-//	split    = version (1 byte) kind (1 byte) body
-//	claimed  = nothing                    the enumerator may create the slot
-//	rest     = chunk                      the enumerator's: the keys that it has not assigned
-//	assigned = origin                     the enumerator's: it has assigned all chunks
-//	chunk    = origin number part key key the keys after the first, up to the second
-//	pieces   = piece…                     what a reader has loaded; also the result of the phase
-//	log      = origin end commit commit steps piece…   the last transaction, and the partly emitted one
-//	handed   = nothing                    the enumerator has assigned the log
-//
-//	origin   = publication start list of (kind column subject value)
-//	piece    = chunk part last key mark xmax list of (xmax - running)
+//	split    = version (1 byte) kind (1 byte) origin position [relation chunk] [relation piece]
+//	origin   = system timeline publication version traits start [table]
+//	table    = name [kind column subject value] [oid name attachment file since]
+//	position = end commit commit [relation steps]    the last transaction, and the partly emitted one
 //	commit   = start time
-//	key      = list of text; empty: open
-const formatVersion = 1
+//	chunk    = number part key key                   the keys after the first, up to the second
+//	piece    = chunk-number part last key mark xmax [xmax - running]
+//	key      = [text]                                empty: open
+const formatVersion = 2
 
-// connectorName names this format; see operator.Source.
-const connectorName = "postgres-changes"
-
-type splitKind uint8
-
-// NB: persisted; never renumber. The kinds are also the stages of the enumerator.
+// The names of the connectors; see operator.Source. NB: persisted.
 const (
-	noSplit       splitKind = 0
-	claimedSplit  splitKind = 1
-	restSplit     splitKind = 2
-	assignedSplit splitKind = 3
-	chunkSplit    splitKind = 4
-	piecesSplit   splitKind = 5
-	logSplit      splitKind = 6
-	handedSplit   splitKind = 7
+	tableConnector  = "postgres-changes"
+	tablesConnector = "postgres-tables"
 )
 
-// split is the state of the enumerator, or a part of that of a reader. Its kind says which fields it has.
-type split struct {
-	kind   splitKind
-	origin origin
-	chunk  chunk
-	at     position
-	pieces []piece // in the log, nil once the table is loaded
-}
-
-// chunk is the range of keys with from < key ≤ until. part is the number of its next piece.
-type chunk struct {
-	number, part uint64
-	from, until  key
-}
-
-// after returns what is left of c after its piece p.
-func (c chunk) after(p piece) chunk { return chunk{c.number, p.part + 1, p.until, c.until} }
-
 func (s *split) encode() []byte {
+	o := &s.origin
 	b := []byte{formatVersion, byte(s.kind)}
-	switch s.kind {
-	case restSplit, chunkSplit:
-		b = appendNumbers(appendOrigin(b, &s.origin), s.chunk.number, s.chunk.part)
-		b = appendKey(appendKey(b, s.chunk.from), s.chunk.until)
-	case assignedSplit:
-		b = appendOrigin(b, &s.origin)
-	case logSplit:
-		b = appendNumbers(appendOrigin(b, &s.origin), uint64(s.at.end))
-		b = appendNumbers(b, uint64(s.at.last.commit), s.at.last.time, uint64(s.at.next.commit), s.at.next.time, s.at.steps)
+	b = appendNumbers(appendTexts(b, o.system), o.timeline)
+	b = appendTexts(b, o.publication, o.revision.version, o.revision.traits)
+	b = appendNumbers(b, uint64(o.start))
+	b = appendList(b, o.tables, appendTable)
+	b = appendNumbers(b, uint64(s.at.end), uint64(s.at.last.commit), s.at.last.time, uint64(s.at.next.commit), s.at.next.time)
+	b = appendList(b, slices.Sorted(maps.Keys(s.at.steps)), func(b []byte, relation uint32) []byte {
+		return appendNumbers(b, uint64(relation), s.at.steps[relation])
+	})
+	b = appendList(b, s.chunks, func(b []byte, c chunk) []byte {
+		b = appendNumbers(b, uint64(c.relation), c.number, c.part)
+		return appendKey(appendKey(b, c.from), c.until)
+	})
+	return appendList(b, s.pieces, appendPiece)
+}
+
+func appendTable(b []byte, t *tableOrigin) []byte {
+	b = appendTexts(b, t.name)
+	b = appendList(b, t.facts, func(b []byte, f fact) []byte {
+		return appendTexts(append(b, byte(f.kind)), f.column, f.subject, f.value)
+	})
+	return appendList(b, t.relations, func(b []byte, r relation) []byte {
+		b = appendNumbers(b, uint64(r.oid))
+		b = appendTexts(b, r.quoted, r.attachment, r.file)
+		return appendNumbers(b, uint64(r.since))
+	})
+}
+
+func appendPiece(b []byte, p piece) []byte {
+	last := uint64(0)
+	if p.last {
+		last = 1
 	}
-	for _, p := range s.pieces {
-		last := uint64(0)
-		if p.last {
-			last = 1
-		}
-		b = appendKey(appendNumbers(b, p.chunk, p.part, last), p.until)
-		b = appendNumbers(b, p.mark, p.snapshot.xmax, uint64(len(p.snapshot.running)))
-		for _, xid := range p.snapshot.running {
-			b = appendNumbers(b, p.snapshot.xmax-xid)
-		}
+	b = appendNumbers(b, uint64(p.relation), p.chunk, p.part, last)
+	b = appendKey(b, p.until)
+	b = appendNumbers(b, p.mark, p.snapshot.xmax)
+	return appendList(b, p.snapshot.running, func(b []byte, xid uint64) []byte { return appendNumbers(b, p.snapshot.xmax-xid) })
+}
+
+func appendList[T any](b []byte, list []T, element func([]byte, T) []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, e := range list {
+		b = element(b, e)
 	}
 	return b
 }
@@ -94,70 +85,83 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-func appendText[T string | []byte](b []byte, text T) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
+func appendTexts[T string | []byte](b []byte, texts ...T) []byte {
+	for _, text := range texts {
+		b = append(binary.AppendUvarint(b, uint64(len(text))), text...)
+	}
+	return b
 }
 
 func appendKey[T string | []byte](b []byte, k []T) []byte {
-	b = binary.AppendUvarint(b, uint64(len(k)))
-	for _, text := range k {
-		b = appendText(b, text)
-	}
-	return b
-}
-
-func appendOrigin(b []byte, o *origin) []byte {
-	b = appendNumbers(appendText(b, o.publication), uint64(o.start), uint64(len(o.facts)))
-	for _, f := range o.facts {
-		b = appendText(appendText(appendText(append(b, byte(f.kind)), f.column), f.subject), f.value)
-	}
-	return b
+	return appendTexts(binary.AppendUvarint(b, uint64(len(k))), k...)
 }
 
 func decodeSplit(b []byte) (s split, err error) {
-	r := &persisted.Reader{Rest: b}
-	if version := r.Byte(); !r.Bad && version != formatVersion {
-		return s, operator.Fatal(fmt.Errorf("the source's state has format %d, and this version of Weir reads format %d; use the version that wrote it", version, formatVersion))
-	}
-	switch s.kind = splitKind(r.Byte()); s.kind {
-	case restSplit, chunkSplit:
-		s.origin, s.chunk = readOrigin(r), chunk{r.Uvarint(), r.Uvarint(), readKey(r), readKey(r)}
-	case assignedSplit:
-		s.origin = readOrigin(r)
-	case logSplit:
-		s.origin, s.at = readOrigin(r), position{lsn(r.Uvarint()), readTransaction(r), readTransaction(r), r.Uvarint()}
-	case claimedSplit, piecesSplit, handedSplit:
+	r := &splitReader{persisted.Reader{Rest: b}}
+	version := r.Byte()
+	s.kind = splitKind(r.Byte())
+	switch {
+	case r.Bad:
+	case version == 1:
+		r.version1(&s)
+	case version == formatVersion:
+		r.version2(&s)
 	default:
-		r.Bad = true
+		return s, refuse("the source's state has format %d, and this version of Weir reads formats up to %d; use the version that wrote it", version, formatVersion)
 	}
-	for (s.kind == piecesSplit || s.kind == logSplit) && len(r.Rest) > 0 && !r.Bad {
-		p := piece{chunk: r.Uvarint(), part: r.Uvarint(), last: r.Uvarint() != 0, until: readKey(r), mark: r.Uvarint(), snapshot: snapshot{xmax: r.Uvarint()}}
-		for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
-			p.snapshot.running = append(p.snapshot.running, p.snapshot.xmax-r.Uvarint())
-		}
-		s.pieces = append(s.pieces, p)
-	}
-	if r.Bad || len(r.Rest) > 0 {
+	if r.Bad || len(r.Rest) > 0 || s.kind == noSplit || s.kind > handedSplit {
 		return s, operator.Fatal(fmt.Errorf("a split of %d bytes in the source's state is malformed", len(b)))
 	}
 	return s, nil
 }
 
-func readTransaction(r *persisted.Reader) transaction {
-	return transaction{lsn(r.Uvarint()), r.Uvarint()}
+// splitReader reads the parts of a split.
+type splitReader struct{ persisted.Reader }
+
+func (r *splitReader) version2(s *split) {
+	s.origin = origin{server{r.text(), r.Uvarint()}, r.text(), revision{r.text(), r.text()}, lsn(r.Uvarint()), readList(r, r.table)}
+	s.at = r.position()
+	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		s.at.setSteps(r.oid(), r.Uvarint())
+	}
+	s.chunks = readList(r, func() chunk { return r.chunk(r.oid()) })
+	s.pieces = readList(r, func() piece { return r.piece(r.oid()) })
 }
 
-func readKey(r *persisted.Reader) (k key) {
+func readList[T any](r *splitReader, element func() T) (list []T) {
 	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
-		k = append(k, string(r.Text()))
+		list = append(list, element())
 	}
-	return k
+	return list
 }
 
-func readOrigin(r *persisted.Reader) origin {
-	o := origin{publication: string(r.Text()), start: lsn(r.Uvarint())}
-	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
-		o.facts = append(o.facts, fact{factKind(r.Byte()), string(r.Text()), string(r.Text()), string(r.Text())})
-	}
-	return o
+func (r *splitReader) text() string { return string(r.Text()) }
+func (r *splitReader) oid() uint32  { return uint32(r.Uvarint()) }
+func (r *splitReader) key() key     { return readList(r, r.text) }
+func (r *splitReader) fact() fact   { return fact{factKind(r.Byte()), r.text(), r.text(), r.text()} }
+
+func (r *splitReader) table() *tableOrigin {
+	return &tableOrigin{r.text(), readList(r, r.fact), readList(r, r.relation)}
+}
+
+func (r *splitReader) relation() relation {
+	return relation{r.oid(), r.text(), r.text(), r.text(), lsn(r.Uvarint())}
+}
+
+// position reads a position without its steps.
+func (r *splitReader) position() position {
+	return position{end: lsn(r.Uvarint()), last: r.transaction(), next: r.transaction()}
+}
+
+func (r *splitReader) transaction() transaction { return transaction{lsn(r.Uvarint()), r.Uvarint()} }
+
+func (r *splitReader) chunk(relation uint32) chunk {
+	return chunk{relation, r.Uvarint(), r.Uvarint(), r.key(), r.key()}
+}
+
+func (r *splitReader) piece(relation uint32) piece {
+	p := piece{relation: relation, chunk: r.Uvarint(), part: r.Uvarint(), last: r.Uvarint() != 0, until: r.key(), mark: r.Uvarint()}
+	p.snapshot.xmax = r.Uvarint()
+	p.snapshot.running = readList(r, func() uint64 { return p.snapshot.xmax - r.Uvarint() })
+	return p
 }

@@ -22,55 +22,52 @@ const (
 )
 
 // loader reads chunks, one at a time.
-type loader[K comparable, V any] struct {
-	session
-	table   *table // as verified on the session's connection
+type loader struct {
+	scan
 	decoder *decoder
 	rows    int // of the next query
 }
 
-// load sends the pieces of a chunk.
-func (l *loader[K, V]) load(ctx context.Context, s split, send func(*page[K, V])) error {
-	for c := s.chunk; ; {
-		var p *page[K, V]
-		err := l.retry(ctx, func() (err error) {
-			if l.conn == nil {
-				if l.table, err = l.verify(ctx, &s.origin, s.origin.start); err != nil {
-					return err
-				}
-				if l.decoder, err = newDecoder(l.config, l.table); err != nil {
-					return err
+// load sends the pieces of the chunks of s, and returns the state after them.
+func (l *loader) load(ctx context.Context, s split, send func(*page)) (split, error) {
+	for len(s.chunks) > 0 {
+		var p *page
+		err := l.try(ctx, s, func() (err error) {
+			if l.decoder == nil || l.decoder.table != l.table {
+				if l.decoder, err = newDecoder(l.db, l.table); err != nil {
+					return l.about(l.table.name, err)
 				}
 				l.decoder.watch(l.env)
+				l.rows = firstRows
 			}
-			p, err = l.piece(ctx, c)
+			defer l.decoder.release()
+			p, err = l.piece(ctx, s.chunks[0])
 			return err
 		})
 		if err != nil {
-			return err
+			return s, err
 		}
-		last := p.piece.last
-		c = c.after(p.piece)
-		if send(p); last {
-			return nil
-		}
+		s = s.after(*p.piece)
+		p.after = s
+		send(p)
 	}
+	return s, nil
 }
 
 // piece reads the beginning of c with one snapshot.
-func (l *loader[K, V]) piece(ctx context.Context, c chunk) (*page[K, V], error) {
+func (l *loader) piece(ctx context.Context, c chunk) (*page, error) {
 	// The lock precedes the snapshot, to which a table that was truncated or rewritten later would look empty.
-	if err := l.exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK TABLE ONLY "+l.table.name+" IN ACCESS SHARE MODE"); err != nil {
+	if err := l.exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK TABLE "+l.from+" IN ACCESS SHARE MODE"); err != nil {
 		return nil, err
 	}
-	begun, err := l.row(ctx, "SELECT pg_current_snapshot(), $1::regclass::oid", l.table.name)
+	begun, err := l.row(ctx, "SELECT pg_current_snapshot(), $1::regclass::oid", l.target.quoted)
 	if err != nil {
 		return nil, err
 	}
-	if oidOf(begun[1]) != l.table.oid {
-		return nil, l.reload("another table has taken its name")
+	if oidOf(begun[1]) != l.target.oid {
+		return nil, l.reloadTable(l.table.name, "another table has taken the name %s", l.target.quoted)
 	}
-	p := &page[K, V]{piece: piece{chunk: c.number, part: c.part, last: true, until: c.until, mark: rand.Uint64()}}
+	p := &page{piece: &piece{relation: c.relation, chunk: c.number, part: c.part, last: true, until: c.until, mark: rand.Uint64()}}
 	if p.piece.snapshot, err = parseSnapshot(begun[0]); err != nil {
 		return nil, err
 	}
@@ -82,9 +79,9 @@ func (l *loader[K, V]) piece(ctx context.Context, c chunk) (*page[K, V], error) 
 		if !more {
 			break
 		}
-		part := p.upTo(len(p.changes))
+		part := p.upTo(len(p.records))
 		if from = part.until; p.bytes >= pieceBytes {
-			p.piece = part
+			p.piece = &part
 			break
 		}
 	}
@@ -97,18 +94,24 @@ func (l *loader[K, V]) piece(ctx context.Context, c chunk) (*page[K, V], error) 
 }
 
 // fetch adds the first rows of a range to p, and reports whether there may be more.
-func (l *loader[K, V]) fetch(ctx context.Context, p *page[K, V], from, until key) (more bool, err error) {
-	limit, rows, bytes := max(l.rows, 1), len(p.changes), p.bytes
-	query, args := l.table.selection(l.table.read, from, until)
+func (l *loader) fetch(ctx context.Context, p *page, from, until key) (more bool, err error) {
+	limit, rows, bytes := max(l.rows, 1), len(p.records), p.bytes
+	query, args := l.selection(l.table.read, from, until)
 	err = l.each(ctx, fmt.Sprintf("%s LIMIT %d", query, limit), args, func(row [][]byte) error {
 		p.bytes += rowBytes
 		for _, text := range row {
 			p.bytes += len(text)
 		}
-		p.starts, p.keys = append(p.starts, len(p.keys)), appendKey(p.keys, row[:len(l.table.key)])
-		return p.add(l.decoder, stream.Insert, row, row, nil)
+		record, err := l.decoder.record(rawChange{stream.Insert, row, nil})
+		if err != nil {
+			return l.about(l.table.name, refuse("%w; or correct the row, and start the job again", err))
+		}
+		p.records = append(p.records, record)
+		p.starts = append(p.starts, len(p.texts))
+		p.texts = appendKey(p.texts, row[:len(l.table.key)])
+		return nil
 	})
-	if rows = len(p.changes) - rows; rows > 0 {
+	if rows = len(p.records) - rows; rows > 0 {
 		l.rows = min(queryBytes/((p.bytes-bytes)/rows), max(limit, rows*growth))
 	}
 	return rows == limit, err

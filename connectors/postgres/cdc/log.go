@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,114 +16,167 @@ import (
 
 	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/userdata"
-	"github.com/weirstream/weir/stream"
-)
-
-const (
-	// reportEvery is the time between reports to the server, and between checks of its catalogue. It is
-	// far below wal_sender_timeout, which is a minute by default.
-	reportEvery = time.Second
-	// pageBytes ends a page of the log, so that long rows do not fill the memory.
-	pageBytes = 1 << 20
 )
 
 // follower reads the log, and connects again if the server is lost.
-type follower[K comparable, V any] struct {
-	control session // for verifying; it belongs to watch while there is a stream
+type follower struct {
+	env
+	send    func(*page)
+	control session // for verifying and loading; it belongs to watch while there is a stream
 	placing session // for comparing keys
-	at      position
-	pieces  []piece // as of at
+
+	state    split // after the last page
+	policy   stalePolicy
+	verified bool              // a page was sent
+	arrival  *arrival          // that the log must pass next, or nil
+	unread   map[uint32]unread // by OID
+	until    time.Time         // see page
 
 	// These fields are shared with the subtask.
-	origin    atomic.Pointer[origin] // as last verified
-	confirmed atomic.Uint64          // the lsn before which no checkpoint needs the log
-	due       chan struct{}          // signals that a report is due
+	confirmed atomic.Uint64 // the lsn before which no checkpoint needs the log
+	due       chan struct{} // signals that a report is due
 
 	// These fields are about the present stream.
+	observed atomic.Pointer[observation]
 	received atomic.Uint64 // the lsn of the last keepalive
 	// same is set when the cursor has found the log to be the same. A confirmation before that could
 	// discard the evidence, and a restart would accept another log.
 	same atomic.Bool
 }
 
-func newFollower[K comparable, V any](e env, s split) *follower[K, V] {
-	f := &follower[K, V]{control: session{env: e}, placing: session{env: e}, at: s.at, pieces: s.pieces, due: make(chan struct{}, 1)}
-	f.origin.Store(&s.origin)
+func newFollower(e env, s split, acceptLoss bool, send func(*page)) *follower {
+	f := &follower{
+		env: e, send: send, control: session{env: e, worked: true}, placing: session{env: e},
+		state: s, policy: offerStale, unread: map[uint32]unread{}, due: make(chan struct{}, 1),
+	}
+	if acceptLoss {
+		f.policy = acceptStale
+	}
 	return f
 }
 
 // confirm lets the server forget the log before end. It may be called from any goroutine.
-func (f *follower[K, V]) confirm(end lsn) {
+func (f *follower) confirm(end lsn) {
 	f.confirmed.Store(uint64(end))
 	f.wake()
 }
 
-func (f *follower[K, V]) wake() {
+func (f *follower) wake() {
 	select {
 	case f.due <- struct{}{}:
 	default:
 	}
 }
 
+// pass sends a page that leads to the present state.
+func (f *follower) pass(p *page) {
+	p.after = f.state
+	p.arriving = f.arrival != nil
+	p.until = f.until
+	f.verified = true
+	f.send(p)
+}
+
 // follow sends pages until ctx is done or there is a lasting error.
-func (f *follower[K, V]) follow(ctx context.Context, send func(*page[K, V])) error {
+func (f *follower) follow(ctx context.Context) (err error) {
 	s := &f.control
 	defer s.close()
 	defer f.placing.close()
-	if err := s.retry(ctx, func() error { return s.warnOfStandby(ctx) }); err != nil {
-		return err
-	}
-	for {
+	for err == nil {
 		var r *replication
-		var t *translator[K, V]
-		if err := s.retry(ctx, func() (err error) {
-			r, t, err = f.open(ctx)
+		var t *translator
+		err = s.retry(ctx, func() error {
+			c, slot, err := f.prepare(ctx)
+			if err == nil && len(f.state.chunks) == 0 {
+				r, t, err = f.open(ctx, c, slot)
+			}
 			return err
-		}); err != nil {
-			return err
-		}
-		err := f.stream(ctx, r, t, send)
-		s.close()
-		f.placing.close()
-		// Other passing errors, such as a full disk, would come again at the same position.
-		code := state(err)
-		switch lost := s.passing(err) && (code == "" || strings.HasPrefix(code, "57")); {
-		case errors.Is(err, errDiverged):
-			return s.reload("%w", err)
-		case code == undefinedObject:
-			return s.reload("the publication was dropped, or is younger than the slot: %w", err)
-		case !lost || ctx.Err() != nil:
-			return s.classified(err)
-		}
-		s.c.Log.Info("the replication stream has ended; it is opened again", "error", err)
-		if err := backoff.Sleep(ctx, 10*firstPause); err != nil {
-			return err
+		})
+		switch {
+		case err != nil:
+		case r != nil:
+			err = f.ended(ctx, f.stream(ctx, r, t))
+		default:
+			f.pass(&page{})
+			l := loader{scan: scan{session: s}}
+			f.state, err = l.load(ctx, f.state, f.send)
 		}
 	}
+	return err
 }
 
-// open starts a stream at f.at.
-func (f *follower[K, V]) open(ctx context.Context) (*replication, *translator[K, V], error) {
-	s := &f.control
-	table, err := s.verify(ctx, f.origin.Load(), f.at.end)
-	if err != nil {
-		return nil, nil, err
+// ended handles the error that has ended a stream. It returns nil if another stream is to be opened.
+func (f *follower) ended(ctx context.Context, err error) error {
+	f.control.close()
+	f.placing.close()
+	// Other passing errors, such as a full disk, would come again at the same position.
+	code := state(err)
+	switch lost := f.passing(err) && (code == "" || strings.HasPrefix(code, "57")); {
+	case errors.Is(err, errArrived):
+		return nil
+	case errors.Is(err, errDiverged):
+		return f.reload("%w", err)
+	case code == undefinedObject:
+		return f.reload("the publication was dropped, or is younger than the slot: %w", err)
+	case !lost || ctx.Err() != nil:
+		return f.control.classified(err)
 	}
-	t := &translator[K, V]{config: s.config, table: table, page: &page[K, V]{}}
-	if t.decoder, err = newDecoder(s.config, table); err != nil {
-		return nil, nil, err
-	}
-	t.decoder.watch(s.env)
-	if f.pieces != nil {
-		t.filter, t.marks = &filter{pieces: f.pieces, compare: f.comparison(ctx, table)}, map[uint64]bool{}
-		for _, p := range f.pieces {
-			t.marks[p.mark] = true
+	f.c.Log.Info("the replication stream has ended; it is opened again", "error", err)
+	return backoff.Sleep(ctx, 10*firstPause)
+}
+
+// prepare verifies the server, the tables and the slot, and begins the loads that are due.
+func (f *follower) prepare(ctx context.Context) (c *catalog, slot *slot, err error) {
+	for changed := true; changed; {
+		if c, err = f.verify(ctx); err != nil {
+			return nil, nil, err
 		}
-		if t.loadedAt, err = s.flushLog(ctx, 0); err != nil {
+		if slot, err = f.control.verifySlot(ctx, c, f.state.at.end); err != nil {
+			return nil, nil, err
+		}
+		if changed, err = f.publish(ctx, c); err != nil {
 			return nil, nil, err
 		}
 	}
-	r, err := s.replicate(ctx, f.origin.Load())
+	return c, slot, f.beginLoads(ctx, c)
+}
+
+// verify reads the catalogue, and updates the origin.
+func (f *follower) verify(ctx context.Context) (*catalog, error) {
+	c, err := f.control.describe(ctx, f.state.origin.publication, f.tables)
+	if err != nil {
+		return nil, err
+	}
+	if c.server != f.state.origin.server {
+		f.arrival = nil // its position may be lost
+	}
+	if err := f.switchTimeline(ctx, c.server); err != nil {
+		return nil, err
+	}
+	next, warnings, err := f.continued(f.state.origin, c, f.policy)
+	if err != nil {
+		return nil, err
+	}
+	f.warn(warnings...)
+	f.policy = offerStale // a start accepts only what has happened before it
+	f.state.origin = next
+	f.state.dropUnread()
+	return c, nil
+}
+
+// open starts a stream at the state's position.
+func (f *follower) open(ctx context.Context, c *catalog, slot *slot) (_ *replication, _ *translator, err error) {
+	s := &f.control
+	o := &observation{catalog: c, origin: f.state.origin}
+	if o.arrival, err = s.arrivalOf(ctx, o.origin, c); err != nil {
+		return nil, nil, err
+	}
+	f.observed.Store(o)
+	t, err := f.newTranslator(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := f.replicate(ctx, o.origin, slot.local && !slot.active && !f.drill)
 	if state(err) == objectInUse {
 		// A job that runs will confirm this message, and this one is then refused as behind. Otherwise it
 		// would wait on a quiet server, and take the slot when the other restarts.
@@ -132,29 +185,66 @@ func (f *follower[K, V]) open(ctx context.Context) (*replication, *translator[K,
 	if err != nil {
 		return nil, nil, err
 	}
-	// Until now another job could advance the slot.
-	slot, err := s.verifySlot(ctx, table, f.at.end)
+	// Until now another job could advance the slot, or take a sender.
+	slot, err = s.verifySlot(ctx, c, f.state.at.end)
+	if err == nil {
+		err = f.yieldSender(ctx, c)
+	}
 	if err != nil {
 		r.close()
 		return nil, nil, err
 	}
-	if s.drill {
-		slot = r.copiedAt
-	}
-	t.cursor = newCursor(f.at, slot)
-	f.keepFacts(table)
+	t.cursor = newCursor(f.state.at, cmp.Or(r.copiedAt, slot.confirmed))
+	f.warn(c.hazards()...)
 	return r, t, nil
 }
 
-// keepFacts keeps the facts of a verified table, so that two harmless changes do not add up to a harmful one.
-func (f *follower[K, V]) keepFacts(t *table) {
-	o := *f.origin.Load()
-	o.facts = t.facts()
-	f.origin.Store(&o)
+// yieldSender returns a passing error if the stream has taken a sender that a synchronous standby needs.
+func (f *follower) yieldSender(ctx context.Context, c *catalog) error {
+	use, err := f.control.readCapacity(ctx)
+	if err != nil {
+		return err
+	}
+	if use.starves() {
+		return fmt.Errorf("a synchronous standby is not connected, and needs the last of the %d WAL senders (max_wal_senders), so %w", use.maxSenders, errBusy)
+	}
+	f.warn(use.warnings(c.version, nil)...)
+	return nil
+}
+
+// newTranslator returns a translator for the state, without its cursor.
+func (f *follower) newTranslator(ctx context.Context, c *catalog) (t *translator, err error) {
+	t = &translator{
+		env: f.env, relations: map[uint32]*followed{}, names: map[uint32]string{}, unread: f.unread,
+		page: &page{}, marks: map[uint64]bool{},
+	}
+	pieces := byRelation(f.state.pieces)
+	for _, table := range c.tables {
+		d, err := newDecoder(f.db, table)
+		if err != nil {
+			return nil, f.about(table.name, err)
+		}
+		d.watch(f.env)
+		compare := f.comparison(ctx, table)
+		for _, r := range f.state.origin.named(table.name).relations {
+			delete(f.unread, r.oid)
+			t.relations[r.oid] = &followed{relation: r, table: table, decoder: d}
+			if pieces[r.oid] != nil {
+				t.relations[r.oid].filter = &filter{pieces: pieces[r.oid], compare: compare}
+			}
+		}
+	}
+	for _, p := range f.state.pieces {
+		t.marks[p.mark] = true
+	}
+	if len(pieces) > 0 {
+		t.loadedAt, err = f.control.flushLog(ctx, 0)
+	}
+	return t, err
 }
 
 // comparison returns the order of the table's keys. Only the server knows that of most types, and of collations.
-func (f *follower[K, V]) comparison(ctx context.Context, t *table) func([][2]key) ([]int, error) {
+func (f *follower) comparison(ctx context.Context, t *table) func([][2]key) ([]int, error) {
 	if !slices.ContainsFunc(t.key, func(c column) bool { return !isInteger(c.base) && c.base != pgtype.UUIDOID }) {
 		return compareNumbers
 	}
@@ -180,98 +270,5 @@ func (f *follower[K, V]) comparison(ctx context.Context, t *table) func([][2]key
 			return nil, fmt.Errorf("compare keys: %w", userdata.Of(err))
 		}
 		return orders, nil
-	}
-}
-
-// stream reads r until it fails, and closes it.
-func (f *follower[K, V]) stream(ctx context.Context, r *replication, t *translator[K, V], send func(*page[K, V])) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	context.AfterFunc(ctx, r.close)
-	f.received.Store(0)
-	f.same.Store(false)
-	var helpers sync.WaitGroup
-	helpers.Go(func() { fail(f.report(ctx, r)) })
-	helpers.Go(func() { fail(f.watch(ctx)) })
-	fail(f.decode(r, t, send))
-	helpers.Wait()
-	r.close()
-	return context.Cause(ctx)
-}
-
-func (f *follower[K, V]) decode(r *replication, t *translator[K, V], send func(*page[K, V])) error {
-	for {
-		frame, err := r.receive()
-		switch {
-		case err != nil:
-			return err
-		case frame.message != nil:
-			if err := t.translate(frame.message); err != nil {
-				return err
-			}
-		default:
-			if err := t.sent(frame.sent); err != nil {
-				return err
-			}
-			if f.received.Store(uint64(frame.sent)); frame.asks {
-				f.wake()
-			}
-		}
-		if !t.cursor.replays && !f.same.Load() {
-			f.same.Store(true)
-			f.wake()
-		}
-		news := t.cursor.at != f.at || f.pieces != nil && t.filter == nil
-		if news && (r.drained() || len(t.page.changes) >= stream.MaxBatch || t.page.bytes >= pageBytes) {
-			p, err := t.take()
-			if err != nil {
-				return err
-			}
-			if f.at = p.end; p.loaded {
-				f.pieces = nil
-			}
-			send(p)
-		}
-	}
-}
-
-// report keeps the stream alive, also under back pressure, and confirms. It reports 0 as flushed
-// immediately after each confirmation: a position that lags would block the server's shutdown, and
-// the application's commits if synchronous_standby_names matches the source.
-func (f *follower[K, V]) report(ctx context.Context, r *replication) error {
-	tick := time.NewTicker(reportEvery)
-	defer tick.Stop()
-	for told, ask := lsn(0), false; ; {
-		if end := lsn(f.confirmed.Load()); end > told && f.same.Load() {
-			if err := r.report(end, end, false); err != nil {
-				return err
-			}
-			told = end
-		}
-		if err := r.report(lsn(f.received.Load()), 0, ask); err != nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-f.due:
-			ask = false
-		case <-tick.C:
-			ask = true // a busy server sends no keepalive by itself
-		}
-	}
-}
-
-// watch verifies the catalogue while the stream holds the slot. It also ends the stream when the
-// server shuts down, which would otherwise wait until a job under back pressure has read everything.
-func (f *follower[K, V]) watch(ctx context.Context) error {
-	for {
-		if err := backoff.Sleep(ctx, reportEvery); err != nil {
-			return err
-		}
-		t, err := f.control.verifyTable(ctx, f.origin.Load())
-		if err != nil {
-			return err
-		}
-		f.keepFacts(t)
 	}
 }

@@ -39,7 +39,9 @@ type message struct {
 	mark  uint64 // logical; 0 if it is none of the source's
 	table uint32 // relation, insert, update, delete
 
+	name    string         // relation: with its schema
 	columns []loggedColumn // relation
+	tables  []uint32       // truncate
 
 	oldKind  byte // oldKey, oldRow, or 0 if old is empty
 	old, new []value
@@ -104,7 +106,8 @@ func (m *message) decode(b []byte) error {
 		w.Take(8) // time
 	case relationMessage:
 		m.table = uint32(w.number(4))
-		_, _, _ = w.name(), w.name(), w.Byte() // schema, table, kind of the replica identity
+		m.name = w.name() + "." + w.name()
+		w.Byte() // kind of the replica identity
 		for n := w.number(2); n > 0 && !w.Bad; n-- {
 			m.columns = append(m.columns, loggedColumn{identity: w.Byte()&1 != 0, name: w.name(), oid: uint32(w.number(4))})
 			w.Take(4) // modifier
@@ -116,7 +119,13 @@ func (m *message) decode(b []byte) error {
 		if prefix, content := w.name(), w.Take(int(w.number(4))); prefix == markPrefix && len(content) == 8 {
 			m.mark = binary.BigEndian.Uint64(content)
 		}
-	case originMessage, typeMessage, truncateMessage:
+	case truncateMessage:
+		n := w.number(4)
+		w.Byte() // options
+		for ; n > 0 && !w.Bad; n-- {
+			m.tables = append(m.tables, uint32(w.number(4)))
+		}
+	case originMessage, typeMessage:
 		w.Rest = nil
 	default:
 		w.Bad = true

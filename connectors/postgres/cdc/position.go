@@ -3,6 +3,7 @@ package cdc
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/weirstream/weir/stream"
 )
@@ -31,39 +32,50 @@ type transaction struct {
 // share them, and because transactions arrive in the order of their commits.
 type position struct {
 	end  lsn         // the transactions whose commit record begins before it are emitted
-	last transaction // of those
-	// Of the next transaction, steps are emitted; none if next is zero. Each changed row has two steps,
-	// because a changed key is a delete and an insert.
+	last transaction // of those that matter; see cursor
+	// Of the next transaction, steps are emitted; none if next is zero. They are counted for each
+	// relation, so that they stay valid when the job reads other tables.
 	next  transaction
-	steps uint64
+	steps map[uint32]uint64
+}
+
+// stepsOfRow is the number of steps of each changed row. A changed key is a delete and an insert.
+const stepsOfRow = 2
+
+func (p *position) setSteps(relation uint32, steps uint64) {
+	if p.steps == nil {
+		p.steps = map[uint32]uint64{}
+	}
+	p.steps[relation] = steps
 }
 
 // errDiverged means that the server does not send again what it has sent before.
-var errDiverged = errors.New("the server's log differs from the one that the job has read, so the server was restored from a backup")
+var errDiverged = errors.New("the server's log differs from the one that the job has read, " +
+	"so it has lost commits that the job has read, by a failover or a restore from a backup")
 
 // cursor follows the transactions that the server sends, and tells which steps are new. The stream
-// begins at the slot's position, which may be before at. The server decodes that part anyway, and
-// its last transaction shows whether this is still the same log.
+// begins at the slot's position, which may be before at. The server decodes that part anyway, and it
+// shows whether this is still the same log: at.last must come again, and then no other transaction that
+// matters. A transaction matters if it has a mark or a change that the job reads. Others may come and go.
 type cursor struct {
-	at       position
-	open     transaction
-	step     uint64
-	replayed transaction // the last one before at.end
-	replays  bool        // the stream has not reached at.end
+	at      position
+	replays bool // the stream has not reached at
+	found   bool // at.last has come again, or is before the slot
+
+	open    transaction
+	matters bool
+	steps   map[uint32]uint64
 }
 
 func newCursor(at position, slot lsn) cursor {
-	c := cursor{at: at, replays: true}
-	if at.last.commit < slot { // it is not sent again
-		c.replayed = at.last
-	}
-	return c
+	at.steps = maps.Clone(at.steps)
+	return cursor{at: at, replays: true, found: at.last.commit < slot, steps: map[uint32]uint64{}}
 }
 
 // reach notes that all transactions before end were sent.
 func (c *cursor) reach(end lsn) error {
-	if c.replays && end >= c.at.end {
-		if c.replays = false; c.replayed != c.at.last {
+	if c.replays && end >= max(c.at.end, c.at.next.commit) {
+		if c.replays = false; !c.found {
 			return errDiverged
 		}
 	}
@@ -75,34 +87,57 @@ func (c *cursor) begin(t transaction) error {
 	if c.open.commit != 0 || t.commit == 0 || !c.replays && t.commit < c.at.end {
 		return fmt.Errorf("transaction %v is out of order at %v", t.commit, c.at.end)
 	}
-	c.open, c.step = t, 0
+	c.open = t
+	c.matters = t == c.at.next
+	c.found = c.found || t == c.at.last
+	clear(c.steps)
 	if err := c.reach(t.commit); err != nil || !c.replays && c.at.next.commit != 0 && t != c.at.next {
 		return errDiverged
 	}
 	return nil
 }
 
-// next takes a step of the open transaction, and reports whether it is new.
-func (c *cursor) next() bool {
-	if c.step++; c.replays || c.step <= c.at.steps {
-		return false
+// matter notes that the open transaction matters.
+func (c *cursor) matter() error {
+	if c.replays && c.open.commit > c.at.last.commit {
+		return errDiverged
 	}
-	c.at.next, c.at.steps = c.open, c.step
-	return true
+	c.matters = true
+	return nil
+}
+
+// row takes the steps of a row of the open transaction. It returns the number of the last one, and how many are new.
+func (c *cursor) row(relation uint32) (step, fresh uint64) {
+	step = c.steps[relation] + stepsOfRow
+	c.steps[relation] = step
+	emitted := c.at.steps[relation]
+	if c.replays || step <= emitted {
+		return step, 0
+	}
+	c.at.next = c.open
+	c.at.setSteps(relation, step)
+	return step, step - emitted
 }
 
 // finish closes the open transaction, whose commit record ends at end.
 func (c *cursor) finish(end lsn) error {
-	switch {
-	case c.open.commit == 0 || end <= c.open.commit:
+	open := c.open
+	if open.commit == 0 || end <= open.commit {
 		return fmt.Errorf("the end of a transaction at %v is out of order", end)
-	case c.replays:
-		c.replayed, c.open = c.open, transaction{}
-	case c.step < c.at.steps:
-		return errDiverged
-	default:
-		*c = cursor{at: position{end: end, last: c.open}}
 	}
+	c.open = transaction{}
+	if c.replays {
+		return nil
+	}
+	if !maps.Equal(c.steps, c.at.steps) {
+		return errDiverged
+	}
+	if c.matters {
+		c.at.last = open
+	}
+	c.at.end = end
+	c.at.next = transaction{}
+	clear(c.at.steps)
 	return nil
 }
 

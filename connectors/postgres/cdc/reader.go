@@ -3,53 +3,68 @@ package cdc
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/weirstream/weir/connectors/internal/screen"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
 
+// readUntilGauge has the time, in ms since 1970, up to which the server's commits are emitted.
+const readUntilGauge = "weir.read-until"
+
 // reader emits the pages of its chunks, one chunk after the other, or those of the log.
-type reader[K comparable, V any] struct {
+type reader[T any] struct {
 	env
+	convert func(Record) T
+
 	ctx    context.Context
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 	notify func()
-	pages  chan *page[K, V]
-	page   *page[K, V] // that is being emitted, or nil
-	next   int         // index in page
+	pages  chan *page
+	page   *page // that is being emitted, or nil
+	next   int   // index in page
 
-	chunks []split // what is left of them before page; the first is being loaded
-	pieces []piece // that were emitted
-	loader *loader[K, V]
+	splits []split // the chunks or the log, before page; the first is being read
+	pieces []piece // of the finished chunks
+	loader *loader
 	loads  sync.WaitGroup // the goroutine that uses loader
 
-	log         split // as far as it was emitted; the follower has newer facts
-	follower    *follower[K, V]
+	follower    *follower
+	acceptLoss  bool
+	verified    bool // the follower has sent a page, so the position is on the server's timeline
+	arriving    bool // see page
+	loadsLate   bool // the last poll has had rows that the follower has loaded
 	unconfirmed unconfirmed
 
-	gauge    *operator.Gauge // only in subtask 0, because the values of subtasks are added up
-	retained atomic.Int64
+	screened      entry  // the last change that the Screen was asked about
+	screenedSplit string // its entry.split
+
+	readUntil *operator.Gauge
+	gauge     *operator.Gauge // only in subtask 0, because the values of subtasks are added up
+	retained  atomic.Int64
 }
 
 // Start implements operator.Reader.
-func (r *reader[K, V]) Start(splits [][]byte, notify func()) error {
+func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 	r.notify = notify
+	r.acceptLoss = r.c.AcceptLoss
 	r.ctx, r.cancel = context.WithCancel(r.c.Context)
-	r.loader = &loader[K, V]{session: session{env: r.env, worked: true}, rows: firstRows}
+	r.loader = &loader{scan: scan{session: &session{env: r.env, worked: true}}}
 	if r.c.Subtask == 0 {
 		r.gauge = r.c.Gauge(retainedGauge)
 		r.done.Go(func() { r.measureRetained(r.ctx, &r.retained) })
 	}
+	r.readUntil = r.c.Gauge(readUntilGauge)
 	return r.AddSplits(splits)
 }
 
 // AddSplits implements operator.Reader.
-func (r *reader[K, V]) AddSplits(splits [][]byte) error {
-	idle := len(r.chunks) == 0
+func (r *reader[T]) AddSplits(splits [][]byte) error {
+	idle := len(r.splits) == 0
 	for _, b := range splits {
 		s, err := r.restore(b)
 		if err != nil {
@@ -58,31 +73,41 @@ func (r *reader[K, V]) AddSplits(splits [][]byte) error {
 		switch {
 		case s.kind == piecesSplit:
 			r.pieces = append(r.pieces, s.pieces...)
+		case s.kind == chunkSplit && len(s.chunks) == 0: // its table is no longer read, or is loaded later
 		case s.kind == chunkSplit && r.follower == nil:
-			r.chunks = append(r.chunks, s)
-		case s.kind == logSplit && r.follower == nil && len(r.chunks) == 0:
-			r.log, r.follower = s, newFollower[K, V](r.env, s)
-			r.done.Go(func() { r.fail(r.follower.follow(r.ctx, r.send)) })
+			r.splits = append(r.splits, s)
+		case s.kind == logSplit && len(r.splits) == 0:
+			r.splits = []split{s}
+			r.follower = newFollower(r.env, s, r.acceptLoss, r.send)
+			r.readUntil.Set(float64(time.Now().UnixMilli())) // so the lag grows even without a server
+			r.done.Go(func() { r.fail(r.follower.follow(r.ctx)) })
 		default:
 			return r.failure(r.reload("a reader's state has a split of kind %d that does not fit its others", s.kind))
 		}
 	}
-	if idle {
+	if idle && r.follower == nil {
 		r.beginChunk()
 	}
 	return nil
 }
 
-func (r *reader[K, V]) beginChunk() {
-	if len(r.chunks) > 0 {
-		s := r.chunks[0]
-		r.loads.Wait() // short: it has sent its last page
-		r.loads.Go(func() { r.fail(r.loader.load(r.ctx, s, r.send)) })
+func (r *reader[T]) beginChunk() {
+	r.loads.Wait() // short: it has sent its last page
+	if len(r.splits) == 0 {
+		if r.c.Subtask >= maxLoaders { // it had a restored chunk, and gets no other
+			r.loader.close()
+		}
+		return
 	}
+	s := r.splits[0]
+	r.loads.Go(func() {
+		_, err := r.loader.load(r.ctx, s, r.send)
+		r.fail(err)
+	})
 }
 
 // send passes a page to the subtask, unless the attempt has ended.
-func (r *reader[K, V]) send(p *page[K, V]) {
+func (r *reader[T]) send(p *page) {
 	select {
 	case r.pages <- p:
 		r.notify()
@@ -90,21 +115,21 @@ func (r *reader[K, V]) send(p *page[K, V]) {
 	}
 }
 
-func (r *reader[K, V]) fail(err error) {
+func (r *reader[T]) fail(err error) {
 	if err != nil && r.ctx.Err() == nil {
-		r.send(&page[K, V]{err: r.failure(err)})
+		r.send(&page{err: r.failure(err)})
 	}
 }
 
 // NoMoreSplits implements operator.Reader.
-func (r *reader[K, V]) NoMoreSplits() error { return nil }
+func (r *reader[T]) NoMoreSplits() error { return nil }
 
 // SmallBatches is an optional method of operator.Reader.
-func (*reader[K, V]) SmallBatches() bool { return true }
+func (*reader[T]) SmallBatches() bool { return true }
 
 // Poll implements operator.Reader.
-func (r *reader[K, V]) Poll(b *stream.Batch[stream.Change[K, V]]) (operator.Polled, error) {
-	if len(r.chunks) == 0 && r.follower == nil {
+func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
+	if len(r.splits) == 0 {
 		return operator.Polled{Status: operator.PollIdle}, nil
 	}
 	if r.page == nil {
@@ -119,83 +144,103 @@ func (r *reader[K, V]) Poll(b *stream.Batch[stream.Change[K, V]]) (operator.Poll
 	if p.err != nil {
 		return operator.Polled{}, p.err
 	}
-	n := min(len(p.changes)-r.next, cap(b.Values)-len(b.Values))
-	b.Values = append(b.Values, p.changes[r.next:r.next+n]...)
-	switch r.next += n; {
-	case r.next == len(p.changes):
+	r.loadsLate = r.follower != nil && p.piece != nil
+	for ; r.next < len(p.records) && len(b.Values) < cap(b.Values); r.next++ {
+		if p.piece == nil {
+			e := &p.entries[r.next]
+			if r.c.Screen != nil && r.skips(e) {
+				continue
+			}
+			if e.err != nil {
+				err := r.failure(r.about(e.relation.table.name, e.err))
+				return operator.Polled{}, screen.Undecodable(e.position(e.split()), p.content(e), err)
+			}
+		}
+		b.Values = append(b.Values, r.convert(p.records[r.next]))
+	}
+	if r.next == len(p.records) {
 		r.page = nil
 		r.emitted(p)
-	case r.follower != nil && n > 0:
-		r.log.at = p.positions[r.next-1]
 	}
 	return operator.Polled{Status: operator.PollMore}, nil
 }
 
+// skips reports whether the job skips a change of the page.
+func (r *reader[T]) skips(e *entry) bool {
+	if e.relation != r.screened.relation || e.at.next != r.screened.at.next {
+		r.screened = *e
+		r.screenedSplit = e.split()
+	}
+	at := e.position(r.screenedSplit)
+	return r.c.Screen.Wants(at.Split, at.Offset, at.Offset) && r.c.Screen.Skip(at, r.page.content(e))
+}
+
 // emitted moves the state behind a whole page.
-func (r *reader[K, V]) emitted(p *page[K, V]) {
+func (r *reader[T]) emitted(p *page) {
+	r.splits[0] = p.after
 	switch {
 	case r.follower != nil:
-		if r.log.at = p.end; p.loaded {
-			r.log.pieces = nil
+		r.verified = true
+		r.arriving = p.arriving
+		if !p.until.IsZero() {
+			r.readUntil.Set(float64(p.until.UnixMilli()))
 		}
-	case p.piece.last:
-		r.pieces, r.chunks = append(r.pieces, p.piece), r.chunks[1:]
+	case len(p.after.chunks) == 0:
+		r.pieces = append(r.pieces, p.after.pieces...)
+		r.splits = r.splits[1:]
 		r.beginChunk()
-	default:
-		r.pieces, r.chunks[0].chunk = append(r.pieces, p.piece), r.chunks[0].chunk.after(p.piece)
 	}
 }
 
-// Snapshot implements operator.Reader. A piece that is partly emitted ends at its last emitted key,
-// because the rest will be read with another snapshot after a restore.
-func (r *reader[K, V]) Snapshot(dst [][]byte) ([][]byte, error) {
-	if r.follower != nil {
-		r.log.origin = *r.follower.origin.Load()
-		return append(dst, r.log.encode()), nil
-	}
-	done := split{kind: piecesSplit, pieces: r.pieces}
-	for i, s := range r.chunks {
+// Snapshot implements operator.Reader.
+func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
+	for i, s := range r.splits {
 		if i == 0 && r.page != nil && r.next > 0 {
-			part := r.page.upTo(r.next)
-			done.pieces, s.chunk = append(slices.Clip(r.pieces), part), s.chunk.after(part)
+			s = r.page.stateAfter(r.next, s)
 		}
 		dst = append(dst, s.encode())
 	}
-	if len(done.pieces) > 0 {
-		dst = append(dst, done.encode())
+	if len(r.pieces) > 0 && r.follower == nil {
+		dst = append(dst, r.PhaseResult())
 	}
 	return dst, nil
 }
 
 // PhaseResult returns the pieces that the reader has loaded; see operator.Enumerator.
-func (r *reader[K, V]) PhaseResult() []byte {
+func (r *reader[T]) PhaseResult() []byte {
 	return (&split{kind: piecesSplit, pieces: r.pieces}).encode()
 }
 
 // NextPhase forgets the pieces, which the enumerator now has; see operator.Enumerator.
-func (r *reader[K, V]) NextPhase() {
+func (r *reader[T]) NextPhase() {
 	r.pieces = nil
 	r.loads.Wait() // short: it has sent its last page
 	r.loader.close()
 }
 
-// Loaded reports whether the emitted changes amount to a state that the table has had; see operator.Source.
-func (r *reader[K, V]) Loaded() bool { return r.log.pieces == nil }
+// Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.Source.
+func (r *reader[T]) Loaded() bool {
+	return r.follower == nil || r.verified && !r.arriving && r.splits[0].loaded()
+}
+
+// Repeatable reports whether a restore would find the records of the last poll again; see operator.Enumerator.
+// The enumerator answers for the first load.
+func (r *reader[T]) Repeatable() bool { return !r.loadsLate }
 
 // Prepare implements operator.Preparer.
-func (r *reader[K, V]) Prepare(id stream.CheckpointID) error {
+func (r *reader[T]) Prepare(id stream.CheckpointID) error {
 	if r.gauge != nil {
 		r.gauge.Set(float64(r.retained.Load()))
 	}
-	if r.follower != nil && r.Loaded() { // until then, each stream must bring the marks of all pieces
-		r.unconfirmed = append(r.unconfirmed, checkpointed{id, r.log.at.end})
+	if r.verified && r.splits[0].loaded() { // until then, each stream must bring the marks of all pieces
+		r.unconfirmed = append(r.unconfirmed, checkpointed{id, r.splits[0].at.end})
 	}
 	return nil
 }
 
 // Commit implements operator.Committer. What counts is not the completed checkpoint but the oldest
 // retained one, which a restore may fall back to.
-func (r *reader[K, V]) Commit(stream.CheckpointID) error {
+func (r *reader[T]) Commit(stream.CheckpointID) error {
 	if end := r.unconfirmed.release(r.c.OldestRetained); end != 0 {
 		r.follower.confirm(end)
 	}
@@ -203,18 +248,20 @@ func (r *reader[K, V]) Commit(stream.CheckpointID) error {
 }
 
 // Position implements operator.Reader.
-func (r *reader[K, V]) Position() string {
-	switch {
-	case r.follower != nil:
-		return fmt.Sprintf("table %s, log position %v", r.table, r.log.at.end)
-	case len(r.chunks) > 0:
-		return fmt.Sprintf("table %s, chunk %d of the load", r.table, r.chunks[0].chunk.number)
+func (r *reader[T]) Position() string {
+	if len(r.splits) == 0 {
+		return r.subject()
 	}
-	return "table " + r.table
+	s := &r.splits[0]
+	if len(s.chunks) == 0 {
+		return fmt.Sprintf("%s, log position %v", r.subject(), s.at.end)
+	}
+	c := s.chunks[0]
+	return fmt.Sprintf("table %s, chunk %d of the load", s.origin.only(c.relation).tables[0].name, c.number)
 }
 
 // Close implements operator.Reader.
-func (r *reader[K, V]) Close() error {
+func (r *reader[T]) Close() error {
 	if r.cancel != nil {
 		r.cancel()
 		r.done.Wait()

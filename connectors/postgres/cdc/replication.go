@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,6 +16,9 @@ import (
 	"github.com/weirstream/weir/connectors/persisted"
 )
 
+// epoch is that of the server's clock, in microseconds since 1970.
+const epoch = 946684800e6
+
 // replication is a connection on which the server sends its log. One goroutine may receive while another reports.
 type replication struct {
 	conn     net.Conn
@@ -23,17 +27,35 @@ type replication struct {
 	copiedAt lsn // in a drill, the confirmed position of the slot's copy
 }
 
-// replicate takes the slot, and asks for the transactions from its confirmed position on. That is
-// older than the job's, and can fall back when the server crashes; see cursor. Only the load needs
-// the log's messages, but each stream must have the same transactions, and the server omits empty ones.
-func (e env) replicate(ctx context.Context, o *origin) (*replication, error) {
+// connectTo opens a connection for the replication protocol to a server that another connection has
+// found. The address may have several hosts.
+func (e env) connectTo(ctx context.Context, want server) (*pgconn.PgConn, error) {
 	conn, err := e.connect(ctx, true)
 	if err != nil {
 		return nil, err
 	}
-	system, err := conn.Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
-	if err == nil { // the address may have several hosts
-		err = e.sameServer(o, fmt.Sprintf("%s/%s", system[0].Rows[0][0], system[0].Rows[0][1]))
+	results, err := conn.Exec(ctx, "IDENTIFY_SYSTEM").ReadAll()
+	if err == nil {
+		row := keyOf(results[0].Rows[0])
+		if want == (server{row[0], uint64(oidOf(row[1]))}) {
+			return conn, nil
+		}
+		err = errors.New("two connections have reached different servers; give the source an address with one primary")
+	}
+	hangUp(conn)
+	return nil, err
+}
+
+// replicate takes the slot, and asks for the transactions from its confirmed position on. That is
+// older than the job's, and can fall back when the server crashes; see cursor. With setFailover it first
+// lets standbys synchronize the slot.
+func (e env) replicate(ctx context.Context, o origin, setFailover bool) (*replication, error) {
+	conn, err := e.connectTo(ctx, o.server)
+	if err != nil {
+		return nil, err
+	}
+	if setFailover {
+		err = conn.Exec(ctx, "ALTER_REPLICATION_SLOT "+e.db.Quote(e.slot)+" (FAILOVER true)").Close()
 	}
 	slot := e.slot
 	var copiedAt lsn
@@ -133,7 +155,6 @@ func (r *replication) drained() bool {
 // report tells the server what was received, and what it may forget; 0: nothing new. With ask, the server
 // responds with a keepalive.
 func (r *replication) report(received, confirmed lsn, ask bool) error {
-	const epoch = 946684800e6 // of the server's clock, in microseconds since 1970
 	b := []byte{'r'}
 	for _, n := range []uint64{uint64(received), uint64(confirmed), 0, uint64(time.Now().UnixMicro() - epoch)} {
 		b = binary.BigEndian.AppendUint64(b, n)

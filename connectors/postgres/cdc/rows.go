@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/exact"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/stream"
 )
 
 // mapping says which columns the types of the key and the row have.
@@ -47,9 +48,21 @@ func mappingOf(key, row reflect.Type) (m mapping, err error) {
 // decoder turns the texts of the columns table.read into keys and rows. The load and the log both use
 // it, so they give equal values. It belongs to one goroutine.
 type decoder struct {
+	table   *table
 	columns []column
 	keys    int // the first columns
 	targets []target
+	warn    func(text string) // set by watch
+
+	// Changes are allocated in slabs, which grow within a page.
+	slab any // a *[]stream.Change[K, V], or nil
+}
+
+// rawChange has the texts of the columns table.read for a change. For a Delete, only the key of row
+// counts. old is nil if the change has no old row.
+type rawChange struct {
+	kind     stream.ChangeKind
+	row, old [][]byte
 }
 
 // target is where the value of a column goes.
@@ -60,8 +73,8 @@ type target struct {
 }
 
 // newDecoder refuses a type of the key that would not tell all rows apart.
-func newDecoder(c *config, t *table) (*decoder, error) {
-	d, m, types := &decoder{columns: t.read, keys: len(t.key)}, &c.mapping, pgtype.NewMap()
+func newDecoder(db database, t *table) (*decoder, error) {
+	d, m, types := &decoder{table: t, columns: t.read, keys: len(t.key)}, &t.mapping, pgtype.NewMap()
 	if max(1, len(m.key.names)) != len(t.key) {
 		return nil, refuse("its primary key is (%s), which the type %v does not match; give the key a struct with a field for each of these columns, and no other", list(t.key), m.key.of)
 	}
@@ -82,14 +95,14 @@ func newDecoder(c *config, t *table) (*decoder, error) {
 			return nil, refuse("different texts can be the same value of key column %s, as with citext, floats and nondeterministic collations, "+
 				"so the job would take one row for two; give the table a primary key of integers, UUIDs, decimals, times, bytes or texts with a deterministic collation", column.name)
 		}
-		set := setterOf(of, column.base, c.db, types)
+		set := setterOf(of, column.base, db, types)
 		if column.padded {
 			set = withoutZeros(set)
 		}
 		d.targets = append(d.targets, target{field: field, set: set})
 	}
 	for i, field := range m.row.indexes {
-		d.targets = append(d.targets, target{field: field, set: setterOf(m.row.of.Field(field).Type, t.read[d.keys+i].base, c.db, types)})
+		d.targets = append(d.targets, target{field: field, set: setterOf(m.row.of.Field(field).Type, t.read[d.keys+i].base, db, types)})
 	}
 	return d, nil
 }
@@ -97,14 +110,14 @@ func newDecoder(c *config, t *table) (*decoder, error) {
 // watch makes d warn of the values that change in the fields of a row.
 func (d *decoder) watch(e env) {
 	types := pgtype.NewMap()
-	warn := func(text string) { e.c.Warn(e.c.UID, "table "+e.table+": "+text) }
+	d.warn = func(text string) { e.warn("table " + d.table.name + ": " + text) }
 	for i := d.keys; i < len(d.targets); i++ {
 		var typeName string
 		if known, ok := types.TypeForOID(d.columns[i].base); ok {
 			typeName = known.Name
 		}
 		t := &d.targets[i]
-		t.watch = exact.NewWatch(d.columns[i].name, typeName, e.mapping.row.of.Field(t.field).Type, warn)
+		t.watch = exact.NewWatch(d.columns[i].name, typeName, d.table.mapping.row.of.Field(t.field).Type, d.warn)
 	}
 }
 
@@ -135,6 +148,40 @@ func isInteger(oid uint32) bool {
 	return oid == pgtype.Int2OID || oid == pgtype.Int4OID || oid == pgtype.Int8OID || oid == pgtype.OIDOID
 }
 
+func (d *decoder) record(c rawChange) (Record, error) {
+	change, err := d.table.decode(d, c)
+	return Record{d.table.name, change}, err
+}
+
+// release ends the slab, which would keep the rows of a page in memory.
+func (d *decoder) release() { d.slab = nil }
+
+// decodeChange is config.decode.
+func decodeChange[K comparable, V any](d *decoder, raw rawChange) (any, error) {
+	if d.slab == nil {
+		d.slab = new([]stream.Change[K, V])
+	}
+	slab := d.slab.(*[]stream.Change[K, V])
+	if len(*slab) == cap(*slab) {
+		*slab = make([]stream.Change[K, V], 0, min(4*cap(*slab)+2, stream.MaxBatch/4))
+	}
+	*slab = append(*slab, stream.Change[K, V]{Kind: raw.kind})
+	c := &(*slab)[len(*slab)-1]
+	err := d.key(&c.Key, raw.row)
+	if err == nil && raw.kind != stream.Delete {
+		err = d.row(&c.Row, raw.row)
+	}
+	if err != nil || raw.old == nil {
+		return c, err
+	}
+	c.Old = new(V)
+	if d.row(c.Old, raw.old) != nil { // this change corrects the row, so it must not be skipped too
+		c.Old = nil
+		d.warn("a change lacks its old row, which can't be decoded, as after a skipped change; weir.WithOldRows gives it the row that the job has")
+	}
+	return c, nil
+}
+
 // key sets the key that to points to.
 func (d *decoder) key(to any, texts [][]byte) error { return d.fill(to, texts, 0, d.keys) }
 
@@ -149,7 +196,7 @@ func (d *decoder) fill(to any, texts [][]byte, first, end int) error {
 			v = whole.Field(t.field)
 		}
 		if err := t.set(v, texts[i]); err != nil {
-			return refuse("column %s of the row with the key %v: %w; give the field a type that can hold the column's values: a pointer or sql.Null if the column may be NULL",
+			return fmt.Errorf("column %s of the row with the key %v: %w; give the field a type that can hold the column's values: a pointer or sql.Null if the column may be NULL",
 				d.columns[i].name, userdata.Of(fmt.Sprint(keyOf(texts[:d.keys]))), userdata.Of(err))
 		}
 		if t.watch != nil {

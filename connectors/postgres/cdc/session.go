@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -39,6 +40,8 @@ var settings = map[string]string{
 	"synchronous_commit": "local",
 	// The creation of a slot waits for other transactions, however long they take.
 	"statement_timeout": "0", "lock_timeout": "0",
+	// The estimates for the queries of the catalogue are far too high.
+	"jit": "off",
 	// If a host is lost within a transaction, its lock is held for this time.
 	"idle_in_transaction_session_timeout": "60s",
 }
@@ -46,13 +49,34 @@ var settings = map[string]string{
 // env is what the enumerator and a reader work with. Their goroutines use only those parts of c
 // that are immutable or allow it.
 type env struct {
-	*config
-	c *operator.SourceContext
+	*arguments
+	c      *operator.SourceContext
+	drill  bool
+	warned *sync.Map // the texts of the warnings so far
 }
 
-func newEnv(config config, c *operator.SourceContext) env {
-	config.drill = c != nil && c.Runtime != nil && c.Drill
-	return env{&config, c}
+func newEnv(a *arguments, c *operator.SourceContext) env {
+	return env{a, c, c != nil && c.Runtime != nil && c.Drill, new(sync.Map)}
+}
+
+// warn gives the warnings that are new.
+func (e env) warn(texts ...string) {
+	for _, text := range texts {
+		if _, known := e.warned.LoadOrStore(text, true); !known {
+			e.c.Warn(e.c.UID, text)
+		}
+	}
+}
+
+// errStandby passes when the server is promoted, or its name leads to the new primary.
+var errStandby = errors.New("the server is a standby; promote it, or give the address of the primary, or that of all servers")
+
+// requirePrimary makes a connection try the next host of the address if this one is a standby.
+func requirePrimary(_ context.Context, conn *pgconn.PgConn) error {
+	if conn.ParameterStatus("in_hot_standby") == "on" {
+		return errStandby
+	}
+	return nil
 }
 
 // connect opens a connection, if replication is set for the replication protocol.
@@ -62,6 +86,7 @@ func (e env) connect(ctx context.Context, replication bool) (*pgconn.PgConn, err
 		return nil, refuse("address of the database: %w", err)
 	}
 	c.DialFunc = sqltable.Dial
+	c.ValidateConnect = requirePrimary
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = connectWithin
 	}
@@ -160,6 +185,9 @@ func (s *session) retry(ctx context.Context, f func() error) error {
 	pause := backoff.Backoff{Initial: firstPause, Max: lastPause}
 	for {
 		err := f()
+		if errors.Is(err, errStandby) {
+			err = s.c.Refused(err, s.worked)
+		}
 		if err == nil {
 			if s.worked = true; !failing.IsZero() {
 				s.waiting(nil)
@@ -195,7 +223,7 @@ func (e env) passing(err error) bool {
 		return f == sqltable.Passing
 	}
 	_, lost := errors.AsType[net.Error](err)
-	return lost || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errBusy)
+	return lost || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errBusy) || errors.Is(err, errStandby)
 }
 
 // classified returns err, made fatal if a restart can't help.

@@ -49,6 +49,7 @@ func (s *snapshot) sees(xid uint32) bool {
 // piece is a range of keys that was read with one snapshot. It begins after the previous piece. A
 // chunk has several if it is large, or if a restore has interrupted it.
 type piece struct {
+	relation    uint32
 	chunk, part uint64
 	last        bool // of its chunk
 	until       key  // inclusive
@@ -58,7 +59,16 @@ type piece struct {
 	mark uint64
 }
 
-// arrange sorts pieces by their keys, and checks that they cover all keys once.
+// byRelation groups pieces, and keeps their order.
+func byRelation(pieces []piece) map[uint32][]piece {
+	all := map[uint32][]piece{}
+	for _, p := range pieces {
+		all[p.relation] = append(all[p.relation], p)
+	}
+	return all
+}
+
+// arrange sorts the pieces of a relation by their keys, and checks that they cover all keys once.
 func arrange(pieces []piece) error {
 	slices.SortFunc(pieces, func(a, b piece) int { return cmp.Or(cmp.Compare(a.chunk, b.chunk), cmp.Compare(a.part, b.part)) })
 	var chunk, part uint64
@@ -85,6 +95,7 @@ type filter struct {
 	// runs joins the neighbouring pieces that agree about the open transaction. Pieces are read roughly
 	// in their order, so there are few, and a key needs few comparisons.
 	runs []run
+	xid  uint32 // of that transaction
 	// asked has the changes that wait for answer.
 	asked []question
 }
@@ -100,8 +111,12 @@ type run struct {
 	seen  bool
 }
 
-// begin opens a transaction.
+// begin opens a transaction, unless it is open.
 func (f *filter) begin(xid uint32) {
+	if f.runs != nil && f.xid == xid {
+		return
+	}
+	f.xid = xid
 	f.runs = nil // questions refer to the old ones
 	for i := range f.pieces {
 		p := &f.pieces[i]

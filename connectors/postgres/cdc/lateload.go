@@ -1,0 +1,106 @@
+package cdc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// The log's reader itself loads what the first load lacks: a table that was added or is loaded again,
+// and a new partition. It closes its stream meanwhile, so the rows precede their changes.
+
+// arrival has partitions that the origin lacks. They are loaded when the log has passed their
+// attachment, because until then it may delete their keys from the default partition.
+type arrival struct {
+	attachments map[uint32]string // by OID
+	before      lsn               // all were attached before it
+}
+
+// errArrived ends a stream that has passed an arrival.
+var errArrived = errors.New("new partitions are to be loaded")
+
+// arrivalOf returns the new partitions of the tables of o, or nil if there are none.
+func (s *session) arrivalOf(ctx context.Context, o origin, c *catalog) (a *arrival, err error) {
+	a = &arrival{attachments: map[uint32]string{}}
+	known := o.relations()
+	for _, t := range c.tables {
+		for _, l := range t.leaves {
+			if known[l.oid] == nil && o.named(t.name).begun() {
+				a.attachments[l.oid] = l.attachment
+			}
+		}
+	}
+	if len(a.attachments) == 0 {
+		return nil, nil
+	}
+	a.before, err = s.flushLog(ctx, 0)
+	return a, err
+}
+
+// passedBy reports whether a exists, and its partitions can be loaded at a position.
+func (a *arrival) passedBy(at position) bool { return a != nil && at.end >= a.before }
+
+// addingFixed has, by major version, the first release that loses no changes of a table which is
+// added to a publication while a transaction writes to it.
+var addingFixed = map[int]int{15: 13, 16: 9, 17: 5}
+
+// publish checks the tables whose load has not begun, and adds them to the publication.
+func (f *follower) publish(ctx context.Context, c *catalog) (changed bool, err error) {
+	var n needs
+	tables := slices.DeleteFunc(slices.Clone(c.tables), func(t *table) bool { return f.state.origin.named(t.name).begun() })
+	major, minor := c.version/10000, c.version%10000
+	for _, t := range tables {
+		n.addTable(c, t, f.db)
+		if minor < addingFixed[major] && (t.entry == "" || slices.Contains(f.c.AddedTables, t.name)) {
+			n.add(t.name, fmt.Sprintf("PostgreSQL %d.%d can lose changes of a table that is added to a publication; update the server to %[1]d.%[3]d or later",
+				major, minor, addingFixed[major]), "")
+		}
+	}
+	statement := n.addPublication(c, tables, !f.drill)
+	if n.causes != nil || statement == "" {
+		return false, n.err()
+	}
+	f.waiting(errOlder)
+	defer f.waiting(nil)
+	return true, f.control.exec(ctx, statement)
+}
+
+// beginLoads adds the chunks of all that can be loaded now to the state.
+func (f *follower) beginLoads(ctx context.Context, c *catalog) error {
+	leaves := map[*table][]*leaf{}
+	var oids []uint32
+	for _, t := range c.tables {
+		switch {
+		case !f.state.origin.named(t.name).begun():
+			leaves[t] = t.leaves
+		case t.partitioned() && f.arrival.passedBy(f.state.at):
+			leaves[t] = slices.DeleteFunc(slices.Clone(t.leaves), func(l *leaf) bool { return f.arrival.attachments[l.oid] != l.attachment })
+		}
+		for _, l := range leaves[t] {
+			oids = append(oids, l.oid)
+		}
+	}
+	if len(leaves) == 0 {
+		return nil
+	}
+	// The first wait puts the transactions that are partly published before since. The second makes
+	// all transactions before since visible to the load.
+	if err := f.control.awaitWriters(ctx, oids); err != nil {
+		return err
+	}
+	since, err := f.control.flushLog(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if err := f.control.awaitWriters(ctx, oids); err != nil {
+		return err
+	}
+	for _, t := range c.tables {
+		if some, ok := leaves[t]; ok {
+			f.state.beginLoad(t, some, since)
+		}
+	}
+	f.arrival = nil
+	return nil
+}
