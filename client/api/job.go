@@ -243,6 +243,8 @@ type Metrics struct {
 	User map[string]uint64 `json:"user,omitempty"`
 	// Gauges holds the gauges of the program and of its sources and sinks.
 	Gauges map[string]float64 `json:"gauges,omitempty"`
+	// SourceLagMS is how far the subtask is behind the commits of a database; nil unless it reads its log.
+	SourceLagMS *int64 `json:"source-lag-ms,omitempty"`
 	// Watermark is the event time of the subtask in ms since 1970; nil before the first watermark.
 	// HeldBy names the input with the lowest watermark: a split, or an earlier subtask.
 	Watermark *int64 `json:"watermark,omitempty"`

@@ -277,6 +277,7 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 	head = append(head, locationRows(j)...)
 	head = append(head, integrityRows(j.Integrity)...)
 	head = append(head, scheduleRows(j.Schedule)...)
+	head = append(head, lagRows(j)...)
 	if v, s := j.TimeHolder(); s != nil {
 		at := time.UnixMilli(operatorWatermark(j, *s.Metrics.Watermark)).UTC()
 		head = append(head, []string{
@@ -313,6 +314,18 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 		}
 	}
 	return head
+}
+
+// lagRows returns a table row for each running subtask that reads the log of a database.
+func lagRows(j *api.Job) (rows [][]string) {
+	for _, v := range j.Vertices {
+		for _, s := range v.Subtasks {
+			if m := s.Metrics; m != nil && m.SourceLagMS != nil && s.State == api.StateRunning {
+				rows = append(rows, []string{"lag", fmt.Sprintf("source %s is %.1f s behind its database", v.UID, float64(*m.SourceLagMS)/1000)})
+			}
+		}
+	}
+	return rows
 }
 
 // adviceRows returns table rows with the autoscaler's advice, or nil if there is none.

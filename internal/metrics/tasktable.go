@@ -256,6 +256,16 @@ var programRows = []program{
 		same,
 	},
 	{
+		stats.ReadUntil, "operator_lag_seconds", highest, "How far a source is behind the commits of PostgreSQL.", "",
+		func(v float64, now time.Time) float64 {
+			lag, ok := stats.SourceLag(v, now)
+			if !ok {
+				return none
+			}
+			return lag.Seconds()
+		},
+	},
+	{
 		"weir.late-records-dropped", "operator_late_records_dropped_total", counter,
 		"Records that came too late for their window or join.", "numLateRecordsDropped", same,
 	},

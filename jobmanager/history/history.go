@@ -213,6 +213,9 @@ func metricsOf(now time.Time, recent *stats.Recent, id job.SubtaskID, a job.Atte
 			m.Gauges = map[string]float64{}
 		}
 		m.Gauges[g.Name] = g.Value
+		if lag, ok := stats.SourceLag(g.Value, now); ok && g.Name == stats.ReadUntil {
+			m.SourceLagMS = new(lag.Milliseconds())
+		}
 	}
 	return m
 }
