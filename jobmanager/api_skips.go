@@ -112,7 +112,7 @@ func (a API) Poison(ctx context.Context, id job.ID) (*api.PoisonRecord, error) {
 			return diagnosis.View(p, true), nil
 		}
 	}
-	v := diagnosis.Advised(string(id), p, true)
+	v := diagnosis.Advised(string(id), a.planOf(ctx, id), p, true)
 	if timer := p.GetRecord().GetTimer(); timer != nil {
 		d := a.m.leader()
 		if d == nil {
@@ -157,7 +157,25 @@ func (a API) Skip(ctx context.Context, id job.ID, r api.SkipRequest, by string) 
 	if err != nil {
 		return api.SkippedRecord{}, apiError(err)
 	}
-	return jobmaster.ViewOfSkip(k), nil
+	v := jobmaster.ViewOfSkip(k)
+	v.Warning = diagnosis.SkipWarning(a.planOf(ctx, id), k.Poison.Record.Source)
+	return v, nil
+}
+
+// planOf returns the plan of a job, or nil if it can't be read.
+func (a API) planOf(ctx context.Context, id job.ID) *metapb.Plan {
+	f, err := a.m.findJob(ctx, id)
+	if err != nil {
+		return nil
+	}
+	if f.master != nil {
+		return f.master.Plan()
+	}
+	plan, err := a.m.loadPlan(f.accepted())
+	if err != nil {
+		return nil
+	}
+	return plan
 }
 
 // skipForEnded persists the skip of the record that an ended job has named, for the job that will
@@ -200,7 +218,7 @@ func (a API) skipForEnded(ctx context.Context, f jobLookup, r api.SkipRequest, b
 		Poison: p, JobId: string(id), SkippedAtMs: time.Now().UnixMilli(), By: by, Reason: r.Reason, Folder: folder,
 	})
 	if added {
-		d.events.Append(id, jobmaster.EventOfSkip(k))
+		d.events.Append(id, jobmaster.EventOfSkip(k, a.planOf(ctx, id)))
 	}
 	return k, err
 }

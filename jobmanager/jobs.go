@@ -177,7 +177,13 @@ func (d *Dispatcher) endedView(e *jobEntry) *api.Job {
 		v = history.Ended(s, time.Now())
 	}
 	v = new(*v) // other requests share e.view
-	v.Poison, v.Skipped = diagnosis.Advised(v.ID, skips.Named(s), false), skips.Count()
+	v.Poison, v.Skipped = nil, skips.Count()
+	if p := skips.Named(s); p != nil {
+		if e.plan == nil {
+			e.plan = d.planOf(s.Record)
+		}
+		v.Poison = diagnosis.Advised(v.ID, e.plan, p, false)
+	}
 	v.Held = d.lineages.table.Held(s)
 	if v.Poison != nil && (v.Held || d.lineages.table.Of(v.ID).GetJobId() != v.ID) {
 		v.Poison.Advice = nil // no command continues this job

@@ -48,6 +48,8 @@ type jobEntry struct {
 	cause   error             // broken: why the JobMaster could not be started
 	view    *api.Job          // ended: the final REST view, if the job ended under this leader
 	expired bool              // ended: hidden from job lists, but its metadata is still needed
+	// plan caches the plan of an ended job that has named a poison record. A large one is in the store.
+	plan *metapb.Plan
 }
 
 // accepted returns the job's metadata as it was accepted, or nil unless the job has a JobMaster or

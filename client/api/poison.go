@@ -23,6 +23,9 @@ type PoisonRecord struct {
 	// NotSkipped says why the record is not skipped automatically although the job has asked for
 	// that, and is "" otherwise. It is nil if an earlier release has named the record.
 	NotSkipped *string `json:"not-skipped,omitempty"`
+	// Warning says what a skip does besides dropping the record, if anything. Lists of skipped records
+	// do not have it.
+	Warning string `json:"warning,omitempty"`
 	// Stateful is set if the operator, or one upstream of it, has keyed state. The cause may then be
 	// what an earlier record has left there.
 	Stateful bool `json:"stateful,omitempty"`

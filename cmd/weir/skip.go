@@ -105,6 +105,10 @@ func (c *cli) skip(ctx context.Context, cl *client.Client, j *api.Job, before []
 	} else {
 		c.warn("the record is skipped, but its content can't be read: " + firstLine(err.Error()))
 	}
+	if skipped.Warning != "" {
+		out.Warning = skipped.Warning
+		c.warn(printable(skipped.Warning))
+	}
 	repeated := slices.ContainsFunc(before, func(s api.SkippedRecord) bool { return s.ID == r.ID })
 	switch {
 	case repeated:

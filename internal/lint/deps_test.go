@@ -130,6 +130,8 @@ const policy = `
 	internal/snapshot/handover, proto/metapb, codec < internal/snapshot/position < connectors, weir, savepoint;
 	# compatibility of a snapshot with a program, for the JobManager and weir check
 	codec, internal/job, coordinator/restore, internal/config < internal/statecheck < jobmanager, jobmanager/jobmaster, cmd/weir;
+	# It knows which sources read a replication slot.
+	internal/statecheck < internal/recovery, jobmanager/diagnosis;
 	# Its report is a response of the REST API, too.
 	client/api, internal/snapshot/position < internal/statecheck;
 	# So are descriptions of snapshots, whose JSON form is that of weir snapshot.

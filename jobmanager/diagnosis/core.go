@@ -165,6 +165,8 @@ type Config struct {
 	Checkpoints bool // the job takes periodic checkpoints
 	// Stateful has the uids of the operators that have keyed state, or are downstream of one that has.
 	Stateful map[string]bool
+	// Plan is the job's plan, for SkipWarning.
+	Plan *metapb.Plan
 }
 
 // Core is the diagnosis of one job under one leader. It belongs to the JobMaster's goroutine.

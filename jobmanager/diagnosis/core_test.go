@@ -34,6 +34,9 @@ func TestTranscripts(t *testing.T) {
 			r := &transcript{t: t, now: time.Unix(1e6, 0), cfg: Config{Regions: 2, Checkpoints: !d.HasArg("no-checkpoints")}}
 			d.MaybeScanArgs(t, "per-hour", &r.cfg.MaxPerHour)
 			r.cfg.Stateful = map[string]bool{"op": d.HasArg("stateful")}
+			if d.HasArg("changes") {
+				r.cfg.Plan = &metapb.Plan{Operators: []*metapb.Operator{{Uid: "in", Connector: "postgres-changes"}}}
+			}
 			r.c = New(r.cfg, nil)
 			var out strings.Builder
 			for line := range strings.Lines(d.Input) {

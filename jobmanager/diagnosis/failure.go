@@ -59,6 +59,8 @@ func (c *Core) failed(e Failed) {
 	case !automatic, a.careful && r.Source == nil, decode && r.Source == nil:
 	case poison.IsRest(r.Source.GetSplit()):
 		c.refuseSkip("the record is not skipped automatically: it stands for the rest of a file")
+	case SkipWarning(c.cfg.Plan, r.Source) != "":
+		c.refuseSkip("the record is not skipped automatically: it is a change of a table, whose row would stay stale")
 	case !decode && c.state.Doubt:
 		c.refuseSkip(doubtText)
 	case !decode && a.careful && c.followsUnproven(r, e.Skips):

@@ -39,14 +39,17 @@ func View(p *metapb.Poison, data bool) *api.PoisonRecord {
 }
 
 // Advised returns View(p, data) with the ways out that need none of the users' data. job is the id of
-// the newest job of its lineage, which has named p.
-func Advised(job string, p *metapb.Poison, data bool) *api.PoisonRecord {
+// the newest job of its lineage, which has named p, and plan is its plan.
+func Advised(job string, plan *metapb.Plan, p *metapb.Poison, data bool) *api.PoisonRecord {
 	v := View(p, data)
 	if v == nil {
 		return nil
 	}
 	v.NotSkipped = p.NotSkipped
+	v.Warning = SkipWarning(plan, p.Record.Source)
 	switch {
+	case v.Warning != "":
+		v.Advice = &[]api.Hint{api.Hint(advice.SkipChange(job, v.ID))}
 	case v.Source != nil && poison.IsRest(v.Source.Split):
 		v.Advice = &[]api.Hint{api.Hint(advice.ContinueInCorrected(job)), api.Hint(advice.SkipRest(job, v.ID))}
 	case v.Source != nil:

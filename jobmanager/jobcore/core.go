@@ -109,7 +109,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 		Operations: operations.New("job "+string(s.ID), cfg.KeptOperations, s.Operations),
 		Diagnosis: diagnosis.New(diagnosis.Config{
 			Regions: len(g.Regions()), MaxPerHour: set.SkipsPerHour, Checkpoints: set.Checkpoint.Interval > 0,
-			Stateful: statefulOperators(cfg.Plan),
+			Stateful: statefulOperators(cfg.Plan), Plan: cfg.Plan,
 		}, cmp.Or(s.Diagnosis, cfg.Diagnosis)),
 		cfg: cfg, state: s, record: s.Record, ending: s.Result.GetState(), pins: map[string][]uint64{},
 		diagnosed: s.Diagnosis,

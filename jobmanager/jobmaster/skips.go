@@ -262,11 +262,14 @@ func ViewOfSkip(k *metapb.Skip) api.SkippedRecord {
 	}
 }
 
-// EventOfSkip returns the entry of k for the job's events.
-func EventOfSkip(k *metapb.Skip) api.Event {
+// EventOfSkip returns the entry of k for the events of a job with this plan.
+func EventOfSkip(k *metapb.Skip, plan *metapb.Plan) api.Event {
 	text := "skip of " + diagnosis.Describe(recordOf(k)) + requestedBy(k.By)
 	if k.Automatic {
 		text = "automatic " + text
+	}
+	if warning := diagnosis.SkipWarning(plan, recordOf(k)); warning != "" {
+		text += "; " + warning
 	}
 	return api.Event{Type: api.EventSkip, Time: time.UnixMilli(k.SkippedAtMs).UTC(), Text: text}
 }

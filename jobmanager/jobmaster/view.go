@@ -39,7 +39,7 @@ func (m *Master) view() *api.Job {
 	// plan is large.
 	j.WeirVersion, j.Params = m.WeirVersion(), history.ParamNames(m.plan)
 	j.Restarts = m.graph.Restarts()
-	j.Poison, j.Skipped = diagnosis.Advised(j.ID, m.named(), false), m.o.Skips.Count()
+	j.Poison, j.Skipped = diagnosis.Advised(j.ID, m.plan, m.named(), false), m.o.Skips.Count()
 	j.Parallelism = m.graph.Job().Slots()
 	j.Vertices = m.history.Vertices(now, m.graph, &m.recent)
 	m.history.Fill(j, m.state.Pointers)

@@ -161,7 +161,7 @@ func (m *Master) writeSkip(w jobcore.Write, k *metapb.Skip) {
 		k, added, err := m.o.Skips.Add(ctx, k)
 		return func(m *Master) {
 			if added {
-				m.logEvent(EventOfSkip(k))
+				m.logEvent(EventOfSkip(k, m.plan))
 			}
 			m.written(w, err)
 		}

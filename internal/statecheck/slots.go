@@ -1,0 +1,68 @@
+package statecheck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// ReadsSlot reports whether op is a source that advances a replication slot of PostgreSQL. Snapshots,
+// and the plans of release 0.3, have only the name of the connector.
+func ReadsSlot(op *metapb.Operator) bool {
+	return op.ReplicationSlot != "" || op.Connector == "postgres-changes" || op.Connector == "postgres-tables"
+}
+
+// SlotSources returns the uids of the sources that continue on their replication slots from the
+// snapshot m. reload is as in Options. If m is nil, it stands for any snapshot of the program, and if
+// plan is nil, for the program that has taken m.
+func SlotSources(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) (uids []string) {
+	operators := plan.GetOperators()
+	stored := map[string]bool{}
+	for _, op := range m.GetOperators() {
+		stored[op.Uid] = true
+		if plan == nil {
+			operators = append(operators, &metapb.Operator{Uid: op.Uid, Connector: op.Connector})
+		}
+	}
+	for _, op := range operators {
+		if ReadsSlot(op) && (m == nil || stored[op.Uid]) && !slices.Contains(job.ReloadedSources(reload), op.Uid) {
+			uids = append(uids, op.Uid)
+		}
+	}
+	return uids
+}
+
+// SlotNotice says that a snapshot needs a reload if it is behind the slots of the SlotSources. It
+// returns "" if there are none.
+func SlotNotice(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) string {
+	sources := SlotSources(m, plan, reload)
+	if len(sources) == 0 {
+		return ""
+	}
+	return "snapshots retain no log of PostgreSQL: once a job has continued past a snapshot, " + BehindSlot(plan, reload, sources)
+}
+
+// BehindSlot says that a snapshot is behind the slots of some sources, and how to start from it. plan
+// may be nil. The advised setting includes the value reload, which it replaces.
+func BehindSlot(plan *metapb.Plan, reload string, sources []string) string {
+	text := `the snapshot is behind the replication slot of source "` + strings.Join(sources, `" and of "`) + `", and needs a reload`
+	needed := append(job.ReloadedSources(reload), sources...)
+	if plan != nil {
+		needed = job.ReloadedWith(plan, needed...)
+		if _, err := job.ReloadOf(plan, needed); err != nil {
+			return fmt.Sprintf("%s; for that, empty the sinks and start the job without state on a new slot, because %v", text, err)
+		}
+	}
+	return fmt.Sprintf("%s; %v", text, advice.ReloadOnNewSlot(needed...))
+}
+
+// SlotTaken says what a job of another lineage does if its source continues on the slot of the
+// snapshot's job. It ends a sentence that names that job.
+func SlotTaken(source *metapb.Operator) string {
+	return fmt.Sprintf("source %q advances the slot with the new job's first checkpoints, after which the other job can only continue with a reload; %v",
+		source.Uid, advice.CopySlot(source.ReplicationSlot))
+}
