@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -147,6 +148,10 @@ func (c *Upgrader) Step(now time.Time, u *metapb.Upgrade, jobs Jobs, result Resu
 	if !decided {
 		a = s.next()
 	}
+	if a.Upgrade.GetPhase() == metapb.Upgrade_PHASE_COMPLETED {
+		newest := cmp.Or(a.Record.GetJobId(), u.NewJob)
+		a.Upgrade.Notes = append(a.Upgrade.Notes, s.wayBack(newest)...)
+	}
 	c.previous, c.began = a, now
 	return a
 }
@@ -275,6 +280,9 @@ func (s step) check() Action {
 		a.Kind, a.Record, a.Upgrade.Record = Start, proto.CloneOf(s.u.Record), nil
 		a.Record.Follows, a.Record.Standby, a.Record.RestoreMode = s.u.OldJob, true,
 			metapb.RestoreMode_RESTORE_MODE_CLAIM
+		if reloads(a.Record) {
+			a.Record.RestoreMode = metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
+		}
 		return a
 	}
 	a := s.enter(metapb.Upgrade_PHASE_STOP, notes...)
@@ -523,9 +531,12 @@ func Discards(u *metapb.Upgrade, old *ha.JobState) *metapb.Retention {
 }
 
 // Adapted returns a copy of the restore options from, extended by the AllowNonRestored flag and the
-// uid mapping of the job entry rec.
+// uid mapping of the job entry rec. A job with a reload does not claim the snapshot; see reload.go.
 func Adapted(from api.Restore, rec *metapb.JobRecord) api.Restore {
 	from.AllowNonRestored = from.AllowNonRestored || rec.AllowNonRestored
+	if reloads(rec) && from.Path != "" {
+		from.Mode = api.RestoreNoClaim
+	}
 	if len(rec.UidMap) > 0 {
 		from.MapUIDs = map[string]string{}
 	}
