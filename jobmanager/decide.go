@@ -43,7 +43,11 @@ func newStart(rec *metapb.JobRecord, g *job.Graph, after string) *start {
 func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
 	facts := s.Facts
 	facts.Ended = d.jobTable.endedStates()
-	return d.publications(s.seen).Decide(facts)
+	v, err := d.publications(s.seen).Decide(facts)
+	if v.Record != nil {
+		v.Warnings = append(v.Warnings, scheduleWarnings(v.Record, s.Plan)...)
+	}
+	return v, err
 }
 
 // decide is verdict for other goroutines.

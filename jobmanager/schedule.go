@@ -10,6 +10,7 @@ import (
 	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -30,7 +31,9 @@ type schedule struct {
 func (d *Dispatcher) runSchedule(id string) {
 	l := d.lineages.table[id]
 	if m := d.jobTable.get(job.ID(l.GetJobId())).master; m != nil && policyOf(m).Interval > 0 {
-		m.ShowSchedule(lineage.ViewOfSchedule(l, policyOf(m)))
+		view := lineage.ViewOfSchedule(l, policyOf(m))
+		view.Warning = statecheck.SlotNotice(nil, m.Plan(), "")
+		m.ShowSchedule(view)
 	} else if l.GetSchedule() == nil {
 		return
 	}
@@ -40,6 +43,18 @@ func (d *Dispatcher) runSchedule(id string) {
 			d.loop.After(startRetry, func(d *Dispatcher) { d.runSchedule(id) })
 		}
 	})
+}
+
+// scheduleWarnings warns of a schedule whose savepoints fall behind the job's replication slots.
+func scheduleWarnings(rec *metapb.JobRecord, plan *metapb.Plan) []string {
+	notice := statecheck.SlotNotice(nil, plan, "")
+	if notice == "" {
+		return nil
+	}
+	if s, err := submission.SettingsOfRecord(rec); err != nil || s.SavepointInterval == 0 {
+		return nil
+	}
+	return []string{"savepoints are scheduled, but " + notice}
 }
 
 func policyOf(m *jobmaster.Master) lineage.Policy {

@@ -19,4 +19,6 @@ type SavepointSchedule struct {
 	NextAt *time.Time `json:"next-at,omitempty"`
 	// Failure tells why the last attempt has failed. It is absent after a success.
 	Failure string `json:"failure,omitempty"`
+	// Warning says what a start from one of the savepoints needs besides the savepoint, if anything.
+	Warning string `json:"warning,omitempty"`
 }

@@ -138,8 +138,26 @@ func (c *cli) compare(m *metapb.CheckpointMetadata, plan *metapb.Plan, request a
 		return err
 	}
 	report := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: request.AllowNonRestored, Graph: g, Reload: typed[config.Reload.Key]})
+	if report.Restorable {
+		report.Warnings = append(report.Warnings, slotWarnings(m, plan, typed[config.Reload.Key])...)
+	}
 	return c.printCheck(report.View(), report,
 		fmt.Sprintf("%s can be started from checkpoint %d of job %q", plan.Name, report.Checkpoint, report.JobName))
+}
+
+// slotWarnings returns what the check can't find out about replication slots, without server and cluster.
+func slotWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) []string {
+	sources := statecheck.SlotSources(m, plan, reload)
+	if len(sources) == 0 {
+		return nil
+	}
+	warnings := []string{statecheck.SlotNotice(m, plan, reload)}
+	for _, op := range plan.Operators {
+		if slices.Contains(sources, op.Uid) {
+			warnings = append(warnings, "if a new job has the replication slot of the snapshot's job, "+statecheck.SlotTaken(op))
+		}
+	}
+	return warnings
 }
 
 // printCheck prints the result of a compatibility check as a table. If -o selects a structured

@@ -28,5 +28,8 @@ func scheduleRows(s *api.SavepointSchedule) [][]string {
 	if s.Failure != "" {
 		rows = append(rows, []string{"  last attempt", printable(firstLine(s.Failure))})
 	}
+	if s.Warning != "" {
+		rows = append(rows, []string{"  warning", printable(s.Warning)})
+	}
 	return rows
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -370,6 +371,9 @@ func (l *Lineage) use(c candidate, program string) {
 	l.TakenAt, l.Program, l.by = time.UnixMilli(c.meta.TriggeredAtMs).UTC(), program, c.by
 	l.PassedOver = slices.DeleteFunc(l.PassedOver, func(p PassedOver) bool { return p.Snapshot == c.path })
 	l.until = max(l.until, newest.GetEndedAtMs())
+	if notice := statecheck.SlotNotice(c.meta, nil, ""); notice != "" {
+		l.Notes = append(l.Notes, notice)
+	}
 	switch {
 	case m == nil && errors.Is(c.by.problem, objstore.ErrNotFound):
 		l.Problem = "the job has no manifest: it has not arrived, was deleted with the job's checkpoints, " +

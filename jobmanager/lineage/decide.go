@@ -103,6 +103,7 @@ func (c Cluster) Decide(s Facts) (Verdict, error) {
 	d.markCopy()
 	d.announceCopyLosses()
 	d.announceRepeats()
+	d.announceSlots(a.Lineage)
 	return Verdict{Admission: a, Warnings: d.warnings}, nil
 }
 

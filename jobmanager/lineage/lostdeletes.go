@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -49,12 +50,19 @@ func (b *branch) descendsFrom(owner *branch, at *metapb.SnapshotPoint) bool {
 	return false
 }
 
-// Unchecked returns a notice for each source that may refuse the snapshot although Decide accepts it.
+// Unchecked returns notices for the sources that may refuse the snapshot although Decide accepts it.
 // A replication slot or a compacted topic keeps the changes of a table only for a while.
 func (s Facts) Unchecked() (notices []string) {
-	reloaded := job.ReloadedSources(setting(s.Record, config.Reload))
+	if s.Record.RestoreFrom == "" {
+		return nil
+	}
+	reload := setting(s.Record, config.Reload)
+	if notice := statecheck.SlotNotice(s.Snapshot.Metadata, s.Plan, reload); notice != "" {
+		notices = append(notices, notice)
+	}
+	reloaded := job.ReloadedSources(reload)
 	for _, op := range s.Plan.Operators {
-		if op.Reloads && s.Record.RestoreFrom != "" && !slices.Contains(reloaded, op.Uid) {
+		if op.Reloads && !statecheck.ReadsSlot(op) && !slices.Contains(reloaded, op.Uid) {
 			notices = append(notices, fmt.Sprintf("source %q fails unless its server still has all changes since the snapshot, which is not checked", op.Uid))
 		}
 	}

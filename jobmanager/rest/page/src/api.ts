@@ -616,6 +616,7 @@ export interface Metrics {
   "read-bytes": number;
   "read-records": number;
   "read-records-per-second": number;
+  "source-lag-ms"?: number;
   "state-bytes": number;
   "time-idle"?: boolean;
   user?: Record<string, number>;
@@ -779,6 +780,7 @@ export interface PoisonRecord {
   subtask: number;
   untraced?: string;
   value?: string;
+  warning?: string;
 }
 
 export interface Profiling {
@@ -855,6 +857,7 @@ export interface SavepointSchedule {
   "next-at"?: string;
   retention: number;
   since: string;
+  warning?: string;
 }
 
 export interface Setting {
@@ -894,6 +897,7 @@ export interface SkippedRecord {
   subtask: number;
   untraced?: string;
   value?: string;
+  warning?: string;
 }
 
 export interface SkippedRecords {

@@ -87,6 +87,7 @@ function Poison({ job, named }: { job: Flow; named: PoisonRecord }) {
       aside={p.id && way && <Skip job={job} of={p} id={p.id} command={way.command} />}
     >
       <RecordFacts of={p} />
+      {p.warning && <p class="warning">Warning: {p.warning}.</p>}
       {problem && <p class="note">Key and content are not shown: {problem.message}</p>}
       {!p.source && (
         <>
@@ -121,6 +122,7 @@ function Skip({ job, of, id, command }: { job: Flow; of: PoisonRecord; id: strin
       <p>
         The job {failed ? "is started again" : "continues"} from its last checkpoint. {of.source?.["in-flight-to"] ? inFlightSkip : sourceSkip}
       </p>
+      {of.warning && <p class="warning">Warning: {of.warning}.</p>}
       <RecordFacts of={of} />
       <label>
         Reason

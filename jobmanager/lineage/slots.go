@@ -1,0 +1,127 @@
+package lineage
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// A replication slot of PostgreSQL has one position, which follows the oldest retained checkpoint of
+// the job that reads it. Only the source can ask the server, so these steps warn and refuse nothing.
+
+// announceSlots warns of what the job's replication slots mean for snapshots and for other jobs. joined
+// is the lineage that admits the job, or nil in an upgrade.
+func (d *decision) announceSlots(joined *metapb.Lineage) {
+	from := originOf(d.Record)
+	reload := setting(d.Record, config.Reload)
+	plan := d.Facts.Plan
+	if from == nil || !slices.ContainsFunc(plan.GetOperators(), statecheck.ReadsSlot) {
+		return
+	}
+	f := d.forest()
+	own := f.find(from, d.continued.GetId())
+	continuing := statecheck.SlotSources(d.Snapshot.Metadata, plan, reload)
+	var behind []string
+	var passedBy string
+	for _, op := range plan.Operators {
+		if !slices.Contains(continuing, op.Uid) {
+			continue
+		}
+		if joined != nil && d.branchesOff(own, joined) {
+			d.announceTaken(op, own)
+		}
+		if id := d.passedBy(f, own, op); id != "" {
+			behind = append(behind, op.Uid)
+			passedBy = id
+		}
+	}
+	if len(behind) > 0 && d.Replaces == nil { // an upgrade starts from the newest state
+		d.warn("job %s has retained only later checkpoints, so unless it was still loading or the server was idle, %s",
+			passedBy, statecheck.BehindSlot(plan, reload, behind))
+	}
+	if joined == nil && reload != "" && InProgress(d.continued).GetNewJob() == d.Record.JobId {
+		d.announceNoWayBack(own, continuing)
+	}
+}
+
+// branchesOff reports whether the job reads the slots of the job own without continuing its lineage.
+func (d *decision) branchesOff(own *branch, joined *metapb.Lineage) bool {
+	if d.Request.Recovery != nil || job.IsDrill(d.Record.Name) { // a drill reads temporary copies
+		return false
+	}
+	return (d.After == "" || d.Request.Chosen) && own.lineage != joined.Id
+}
+
+// announceTaken warns if a source may advance the slot of the job own, which has taken the snapshot.
+func (d *decision) announceTaken(source *metapb.Operator, own *branch) {
+	other := "the snapshot's job"
+	if own.JobId != "" {
+		other = "job " + own.JobId
+	}
+	switch same, known := d.sameSlot(source, own); {
+	case same:
+		d.warn("the new job has the replication slot of %s: %s", other, statecheck.SlotTaken(source))
+	case !known:
+		d.warn("if the new job has the replication slot of %s, %s", other, statecheck.SlotTaken(source))
+	}
+}
+
+// announceNoWayBack warns of the sources whose slots leave the state of the job old behind, although an
+// upgrade with a reload keeps that state. continuing has the sources that are restored.
+func (d *decision) announceNoWayBack(old *branch, continuing []string) {
+	reloaded := job.ReloadedSources(setting(d.Record, config.Reload))
+	isReloaded := func(op *metapb.Operator) bool { return slices.Contains(reloaded, op.Uid) }
+	var behind []string
+	for _, op := range d.Facts.Plan.Operators {
+		if !statecheck.ReadsSlot(op) {
+			continue
+		}
+		same, known := d.sameSlot(op, old)
+		waits := !isReloaded(op) && slices.ContainsFunc(job.Picks(d.Facts.Plan, op.Uid), isReloaded)
+		if !waits && (same || !known && slices.Contains(continuing, op.Uid)) {
+			behind = append(behind, op.Uid)
+		}
+	}
+	if len(behind) > 0 {
+		d.warn("not every slot waits for the load, so if you go back to the old program, %s", statecheck.BehindSlot(d.Facts.Plan, "", behind))
+	}
+}
+
+// sameSlot reports whether the job b has read a slot with the name that source has, if that is known.
+func (d *decision) sameSlot(source *metapb.Operator, b *branch) (same, known bool) {
+	if len(b.PlanSha256) > 0 && bytes.Equal(b.PlanSha256, d.Record.PlanSha256) {
+		return true, true
+	}
+	s := d.State(b.JobId)
+	if s == nil || s.Record == nil || source.ReplicationSlot == "" {
+		return false, false
+	}
+	for _, op := range d.Cluster.Plan(s.Record).GetOperators() {
+		same = same || op.ReplicationSlot == source.ReplicationSlot
+		known = known || op.ReplicationSlot != ""
+	}
+	return same, known
+}
+
+// passedBy returns the id of a job that has continued from the snapshot of the job own on the slot of
+// source, and has retained only later checkpoints. It returns "" if none is known.
+func (d *decision) passedBy(f forest, own *branch, source *metapb.Operator) string {
+	from := originOf(d.Record)
+	for _, b := range f.all {
+		if b != own && !b.descendsFrom(own, from) || job.IsDrill(b.JobName) {
+			continue
+		}
+		s := d.State(b.JobId)
+		if s == nil || len(s.Pointers) == 0 || s.Pointers[0].CheckpointId <= from.CheckpointId {
+			continue
+		}
+		if same, _ := d.sameSlot(source, b); same {
+			return b.JobId
+		}
+	}
+	return ""
+}
