@@ -270,9 +270,7 @@ type valve[T any] struct {
 
 const unlimited = math.MaxInt
 
-func (v *valve[T]) Loads() bool { return true }
-
-func (v *valve[T]) Connector() string { return v.Source.(interface{ Connector() string }).Connector() }
+func (v *valve[T]) UnwrapConnector() any { return v.Source }
 
 func (v *valve[T]) allow(n int) {
 	v.mu.Lock()

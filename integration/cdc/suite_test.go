@@ -25,7 +25,8 @@ func TestSource(t *testing.T) {
 			"behind": s.testBehind, "retained checkpoints": s.testRetainedCheckpoints, "second job": s.testSecondJob,
 			"no checkpoints": s.testNoCheckpoints, "large transaction": s.testLargeTransaction, "partition": s.testPartition,
 			"generated": s.testGenerated, "retained log": s.testRetained, "undone load": s.testUndoneLoad, "reload": s.testReload,
-			"drill": s.testDrill,
+			"drill": s.testDrill, "omitted values": s.testOmittedValues, "routine": s.testRoutine, "one table": s.testReloadOfOne,
+			"partitions": s.testPartitions, "merged sources": s.testMergedSources,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -35,6 +36,7 @@ func TestSource(t *testing.T) {
 	})
 	// These change the server, or make the creation of slots wait.
 	t.Run("prepared", s.testPrepared)
+	t.Run("added_table", s.testAddedTable)
 	t.Run("invisible_commit", s.testInvisibleCommit)
 	t.Run("any_standby", s.testAnyStandby)
 	t.Run("quiet_table", s.testQuietTable)

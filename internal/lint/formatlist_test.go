@@ -35,6 +35,7 @@ var notStored = map[string]string{
 	"connectors/file.magic":                    "belongs to Parquet",
 	"internal/snapshot/tables.parquetMagic":    "belongs to Parquet",
 	"connectors/postgres/cdc.minVersion":       "a version of PostgreSQL",
+	"connectors/postgres/cdc.failoverVersion":  "a version of PostgreSQL",
 	"connectors/postgres/cdc.generatedVersion": "a version of PostgreSQL",
 	"stores/azure.apiVersion":                  "a version of Azure's API",
 	"operator.VersionsState":                   "names the state of a temporal join",
@@ -183,8 +184,12 @@ var storedFormats = []storedFormat{
 		test: "connectors/sqltable.TestSplitFormat", literal: `"\x02\x00\x01t\x02id`,
 	}}},
 	{name: "splits of PostgreSQL's changes", versions: []formatVersion{{
-		number: "1", commit: "4bf68866", constants: []string{"connectors/postgres/cdc.formatVersion"},
-		test: "connectors/postgres/cdc.TestFormat", literal: `"\x01\x06" + of`,
+		number: "1", commit: "4bf68866",
+		written: noLonger,
+		test:    "connectors/postgres/cdc.TestFormat1", literal: `"\x01\x06" + of`,
+	}, {
+		number: "2", commit: "5b7e0510", constants: []string{"connectors/postgres/cdc.formatVersion"},
+		test: "connectors/postgres/cdc.TestFormat", literal: `"\x02\x06\x015`,
 	}}},
 	{name: "positions of an HTTP source", versions: []formatVersion{{
 		number: "1", commit: "1854ee38",

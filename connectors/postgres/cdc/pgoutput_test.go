@@ -69,19 +69,25 @@ func FuzzTranslate(f *testing.F) {
 		relation = "R\x00\x00\x00\x01public\x00t\x00d\x00\x01\x01id\x00\x00\x00\x00\x14\xff\xff\xff\xff"
 		update   = "U\x00\x00\x00\x01K\x00\x01t\x00\x00\x00\x011N\x00\x01t\x00\x00\x00\x012"
 	)
-	for _, b := range []string{begin, relation, update, "D\x00\x00\x00\x01O\x00\x01u", "I\x00\x00\x00\x01N\x00\x00", "T"} {
+	for _, b := range []string{begin, relation, update, "D\x00\x00\x00\x01O\x00\x01u", "I\x00\x00\x00\x01N\x00\x00", "T\x00\x00\x00\x01\x00\x00\x00\x00\x01"} {
 		f.Add([]byte(b))
 	}
 	type row struct{ ID int64 }
-	s := Table[int64, row](someDatabase, "t", "slot").(*source[int64, row])
+	s := Tables(someDatabase, "slot", Of[int64, row]("t")).(anySource).given()
 	id := column{name: "id", oid: 20, base: 20}
-	tb := &table{oid: 1, key: []column{id}, read: []column{id, id}}
+	l := &leaf{}
+	l.oid = 1
+	tb := &table{config: s.tables[0], oid: 1, key: []column{id}, read: []column{id, id}, leaves: []*leaf{l}}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		d, err := newDecoder(&s.config, tb)
-		tr := translator[int64, row]{config: &s.config, table: tb, decoder: d, page: &page[int64, row]{}}
+		d, err := newDecoder(s.db, tb)
+		d.warn = func(string) {}
+		tr := translator{
+			env: newEnv(s, nil), relations: map[uint32]*followed{1: {relation: l.relation, table: tb, decoder: d}},
+			names: map[uint32]string{}, unread: map[uint32]unread{}, cursor: newCursor(position{}, 1), page: &page{},
+		}
 		if err != nil || tr.translate([]byte(begin)) != nil || tr.translate([]byte(relation)) != nil ||
-			tr.translate([]byte(update)) != nil || len(tr.page.changes) != 2 {
-			t.Fatalf("a changed key gives %v; %v", tr.page.changes, err)
+			tr.translate([]byte(update)) != nil || len(tr.page.records) != 2 {
+			t.Fatalf("a changed key gives %v; %v", tr.page.records, err)
 		}
 		if tr.translate(b) != nil {
 			return

@@ -31,7 +31,7 @@ func TestFilter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := piece{chunk, part, !more || random.IntN(2) == 0, key{fmt.Sprint(end)}, s, 0}
+			p := piece{1, chunk, part, !more || random.IntN(2) == 0, key{fmt.Sprint(end)}, s, 0}
 			if !more {
 				p.until, end = nil, math.MaxInt
 			}
