@@ -17,6 +17,10 @@ func TestLimits(t *testing.T) {
 	s := startPlain(t)
 	s.exec(t, "ALTER SYSTEM SET max_wal_senders = 2", "ALTER SYSTEM SET max_replication_slots = 1")
 	s.restart()
+	t.Run("jobs", s.testLimits) // its clean-up needs the server
+}
+
+func (s *server) testLimits(t *testing.T) {
 	uids := strings.Split("abcdefghijklmn", "")
 	p := newShop(s.table(t, create(uids...), "CREATE ROLE @ LOGIN PASSWORD 'secret'"), uids...)
 	p.login = p.name + ":secret"

@@ -22,6 +22,8 @@ func (s *server) testRefusedTables(t *testing.T) {
 	}{
 		{"there is no such table", "SELECT", false},
 		{"no primary key", "CREATE TABLE @ (id bigint, n bigint)", false},
+		{"an invalid", "CREATE TABLE @ (id bigint NOT NULL, n bigint) PARTITION BY RANGE (id); CREATE TABLE @_rest PARTITION OF @ DEFAULT; " +
+			"ALTER TABLE ONLY @ ADD PRIMARY KEY (id)", false},
 		{"a deferrable one", "CREATE TABLE @ (id bigint PRIMARY KEY DEFERRABLE, n bigint)", false},
 		{"would hide the TRUNCATE", plain + " PARTITION BY RANGE (id); CREATE TABLE @_rest PARTITION OF @ DEFAULT; " +
 			"CREATE PUBLICATION @ FOR TABLE @ WITH (publish_via_partition_root)", true},

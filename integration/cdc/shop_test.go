@@ -24,6 +24,7 @@ type shop struct {
 	savepoint *weirtest.Savepoint
 
 	emitted, kept map[string]*[]change   // by the last job: before and after WithOldRows
+	growth        map[string]int         // of the copies in the last job; valve.mu guards it
 	sums          map[string]map[row]int // how often all jobs have added each row, less how often they have removed it
 }
 
@@ -57,7 +58,8 @@ func (s *shop) start(n int, opts ...weirtest.Option) *shop {
 	v := &valve[cdc.Record]{Source: cdc.Tables(s.Database(s.login), s.name, tables...), left: n}
 	s.valve = v
 	s.log = &logged{TB: s.t}
-	emitted := s.emitted
+	s.growth = map[string]int{}
+	emitted, growth := s.emitted, s.growth
 	s.job = weirtest.Run(s.log, func(env *weir.Env) error {
 		log := env.From("shop", weir.Source[cdc.Record](v))
 		for i, uid := range uids {
@@ -67,7 +69,14 @@ func (s *shop) start(n int, opts ...weirtest.Option) *shop {
 				*emitted[uid] = append(*emitted[uid], c)
 				return c
 			})
-			weir.WithOldRows(uid+"-rows", noted).Print()
+			rows := weir.WithOldRows(uid+"-rows", noted)
+			rows.Print()
+			rows.Filter(uid+"-counted", func(c change) bool {
+				v.mu.Lock()
+				defer v.mu.Unlock()
+				growth[uid] += []int{weir.Insert: 1, weir.Delete: -1}[c.Kind]
+				return false
+			}).Discard(uid + "-end")
 		}
 		return nil
 	}, opts...)
@@ -95,21 +104,25 @@ func (s *shop) suspend() {
 	}
 }
 
-// settle stops the job when it has caught up. The second round covers the partitions that the first
-// has found, and the sweeps.
-func (s *shop) settle() {
+// finish stops the job when it has caught up and swept, and checks that all jobs together have copied the tables.
+func (s *shop) finish() *shop {
 	s.t.Helper()
 	s.valve.allow(unlimited)
 	s.catchUp(s.job)
-	s.catchUp(s.job)
-	s.job.AwaitCheckpoint(3)
+	s.catchUp(s.job) // with the partitions that the job has found meanwhile
+	for _, uid := range s.uids {
+		want := s.value(s.t, s.sql("SELECT count(*) FROM @_"+uid))
+		before := 0
+		for _, n := range s.sums[uid] {
+			before += n
+		}
+		until(s.t, want+" rows of "+uid, func() bool {
+			s.valve.mu.Lock()
+			defer s.valve.mu.Unlock()
+			return fmt.Sprint(before+s.growth[uid]) == want
+		})
+	}
 	s.suspend()
-}
-
-// finish settles, and checks that all jobs together have copied the tables.
-func (s *shop) finish() *shop {
-	s.t.Helper()
-	s.settle()
 	for uid, sums := range s.sums {
 		var got []string
 		for r, n := range sums {

@@ -37,6 +37,7 @@ func TestSource(t *testing.T) {
 	// These change the server, or make the creation of slots wait.
 	t.Run("prepared", s.testPrepared)
 	t.Run("added_table", s.testAddedTable)
+	t.Run("migration_during_load", s.testMigrationDuringLoad)
 	t.Run("invisible_commit", s.testInvisibleCommit)
 	t.Run("any_standby", s.testAnyStandby)
 	t.Run("quiet_table", s.testQuietTable)

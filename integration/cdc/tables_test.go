@@ -97,7 +97,7 @@ func (s *server) testPartitions(t *testing.T) {
 	until(t, "the warning", func() bool { return p.log.has(p.sql("changes of public.@_p20, which was dropped")) })
 	p.finish()
 	for _, c := range []struct{ do, want string }{
-		{"ALTER TABLE @_p DETACH PARTITION @_p10; DELETE FROM @_p10 WHERE id = 11; ALTER TABLE @_p ATTACH PARTITION @_p10 FOR VALUES FROM (10) TO (20)", "was dropped or detached"},
+		{"ALTER TABLE @_p DETACH PARTITION @_p10; DELETE FROM @_p10 WHERE id = 11; ALTER TABLE @_p ATTACH PARTITION @_p10 FOR VALUES FROM (10) TO (20)", "was detached and attached again"},
 		{"TRUNCATE @_p10; INSERT INTO @_p VALUES (12, 0)", "a partition was emptied with TRUNCATE"},
 		{"DROP TABLE @_p10", "partition public.@_p10 was dropped"},
 	} {
@@ -105,6 +105,36 @@ func (s *server) testPartitions(t *testing.T) {
 		_, advised := p.fails(c.want)
 		p.start(unlimited, advised[0]).finish()
 	}
+
+	// With consent the job still reads the last changes of a dropped partition.
+	p.do("INSERT INTO @_p VALUES (2, 0)", "DELETE FROM @_p0", "DROP TABLE @_p0")
+	_, advised := p.fails("rows may be stale")
+	p.start(unlimited, advised[1]).finish().hasEmitted("p", "insert 2 {2 0}", "delete 2")
+}
+
+// testMigrationDuringLoad: the load gives up its lock on the table while it waits for that on a partition.
+// Otherwise the server would abort the migration.
+func (s *server) testMigrationDuringLoad(t *testing.T) {
+	p := newShop(s.table(t, partitioned, "INSERT INTO @_p SELECT i, 0 FROM generate_series(1, 30) i", reader,
+		"GRANT SELECT ON @_p TO @", "CREATE PUBLICATION @ FOR TABLE @_p"), "p")
+	if s.value(t, "current_setting('server_version_num')::int >= 180000") == "true" {
+		p.do("ALTER PUBLICATION @ SET (publish_generated_columns = stored)")
+	}
+	p.login = p.name + ":secret"
+	p.start(0).valve.pass(t, p.job, 1)
+	migration, err := s.db.Begin()
+	if err == nil {
+		_, err = migration.Exec(p.sql("LOCK TABLE @_rest"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.valve.allow(unlimited)
+	until(t, "the wait", func() bool { return p.log.has("the load waits for a lock") })
+	if _, err := migration.Exec(p.sql(attach(10))); err != nil || migration.Commit() != nil {
+		t.Fatal("the migration has failed: ", err)
+	}
+	p.finish()
 }
 
 // testMergedSources replaces a source for each table by one for both.

@@ -51,11 +51,13 @@ func ReloadIncompleteTable(job string, sources ...string) Hint {
 }
 
 // KeepRows starts a failed job without a new load, although rows may have changed without a trace in the log.
-func KeepRows(job string) Hint {
-	return Hint{
-		Loss: "this keeps rows that the table may no longer have", Purpose: "to continue without a new load",
-		Command: weir("start", job, "-D", acceptLoss, "-d"),
+// reloaded has the uids of a reload that the job has not stored in a checkpoint yet.
+func KeepRows(job string, reloaded ...string) Hint {
+	words := []string{"start", job, "-D", acceptLoss}
+	if len(reloaded) > 0 {
+		words = append(words, "-D", reload(reloaded))
 	}
+	return Hint{Loss: "this keeps rows that the table may no longer have", Purpose: "to continue without a new load", Command: weir(append(words, "-d")...)}
 }
 
 // AddReload makes a refused start load the tables of these sources again.

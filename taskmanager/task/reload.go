@@ -74,7 +74,7 @@ func (t *Task) adviseReload(err error) error {
 	tables, _ := errors.AsType[advice.StaleTables](err)
 	err = fmt.Errorf("%w\n%s", err, t.reloadHint(tables))
 	if errors.Is(err, advice.ErrStaleRows) {
-		return fmt.Errorf("%w\n%v", err, advice.KeepRows(t.rt.JobID))
+		return fmt.Errorf("%w\n%v", err, advice.KeepRows(t.rt.JobID, t.picksToReload(nil)...))
 	}
 	return err
 }
@@ -83,7 +83,7 @@ func (t *Task) adviseReload(err error) error {
 func (t *Task) reloadHint(tables []string) string {
 	plan, uid := t.o.Graph.Plan, t.sourceUID()
 	choices := [][]string{{uid}, job.ReloadedWith(plan, uid)}
-	if picks := t.picksToReload(tables); picks != nil {
+	if picks := t.picksToReload(tables); tables != nil && picks != nil {
 		choices = slices.Insert(choices, 0, job.ReloadedWith(plan, picks...))
 	}
 	var err error
@@ -95,9 +95,10 @@ func (t *Task) reloadHint(tables []string) string {
 	return fmt.Sprintf("to load the table again, empty the sinks and start the job without state, because %v", err)
 }
 
-// picksToReload returns the uids of the Picks of some tables, or nil if one of the tables has none.
+// picksToReload returns the uids of the Picks of some tables, and of those whose reload no checkpoint
+// has recorded yet. It returns nil if one of the tables has no Pick.
 func (t *Task) picksToReload(tables []string) (uids []string) {
-	if tables != nil && t.rt.OldestRetained == 0 { // the next start has the same snapshot as this one
+	if t.rt.OldestRetained == 0 { // the next start has the same snapshot as this one
 		tables = slices.Concat(tables, t.chain[0].restored.ReloadedTables)
 	}
 	picks := job.Picks(t.o.Graph.Plan, t.sourceUID())

@@ -95,7 +95,7 @@ const (
 			COALESCE((SELECT 'default ' || oid FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum), a.xmin::text),
 			attgenerated, attstorage,
 			(SELECT n FROM pg_index, unnest(indkey::int2[]) WITH ORDINALITY k (number, n)
-				WHERE indrelid = attrelid AND indisprimary AND indimmediate AND number = attnum AND n <= indnkeyatts) AS place, attcollation, attnum, atttypmod >= 0,
+				WHERE indrelid = attrelid AND indisprimary AND indisvalid AND indimmediate AND number = attnum AND n <= indnkeyatts) AS place, attcollation, attnum, atttypmod >= 0,
 			NOT EXISTS (SELECT FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic) AND EXISTS (
 				SELECT FROM pg_index, unnest(indkey::int2[], indclass::oid[]) k (number, class), pg_opclass o, pg_amproc
 				WHERE indrelid = attrelid AND indisprimary AND number = attnum AND o.oid = class AND amprocfamily = opcfamily AND amprocnum = 4),

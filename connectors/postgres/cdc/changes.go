@@ -160,6 +160,9 @@ func (r *followed) place(m *message) error {
 			return fmt.Errorf("lacks the old values of key column %s, because the replica identity was changed", c.name)
 		}
 	}
+	if r.until != 0 {
+		return nil
+	}
 	// The log has the columns in the order of the relation, so another order shows that names were exchanged.
 	last := -1
 	for _, number := range r.table.leaf(r.oid).order {

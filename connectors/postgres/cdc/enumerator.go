@@ -28,6 +28,7 @@ type enumerator struct {
 	state    split
 	claiming bool         // the phase of the claim is open
 	peers    []*arguments // the job's other sources on the same server
+	place    int          // of this source among them, which spreads their work over the subtasks
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -56,7 +57,10 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 		}
 	}
 	for _, source := range connector.Sources[anySource](e.c.Runtime) {
-		if peer := source.given(); peer != e.arguments && peer.db.Server() == e.db.Server() {
+		switch peer := source.given(); {
+		case peer == e.arguments:
+			e.place = len(e.peers)
+		case peer.db.Server() == e.db.Server():
 			e.peers = append(e.peers, peer)
 		}
 	}
@@ -119,9 +123,15 @@ func (e *enumerator) divide(s *session, rest split) error {
 	for len(rest.chunks) > 0 {
 		c := rest.chunks[0]
 		err := keys.try(e.ctx, rest, func() (err error) {
+			if err := keys.begin(e.ctx); err != nil {
+				return err
+			}
 			query, args := keys.selection(keys.table.key, c.from, nil)
 			c.until, err = s.row(e.ctx, fmt.Sprintf("%s LIMIT 1 OFFSET %d", query, keys.table.chunkRows-1), args...)
-			return err
+			if err != nil {
+				return err
+			}
+			return s.exec(e.ctx, "COMMIT")
 		})
 		if err != nil {
 			return err
@@ -140,8 +150,8 @@ func (e *enumerator) divide(s *session, rest split) error {
 }
 
 // Next implements operator.Enumerator. It never says that there are no more splits, because the log has no end.
-func (e *enumerator) Next(reader, _, _ int) (splits [][]byte, none bool, err error) {
-	if reader >= max(1, maxLoaders/(1+len(e.peers))) {
+func (e *enumerator) Next(reader, readers, _ int) (splits [][]byte, none bool, err error) {
+	if !e.serves(reader, readers) {
 		return nil, false, nil
 	}
 	if e.state.kind == logSplit {
@@ -164,6 +174,16 @@ func (e *enumerator) Next(reader, _, _ int) (splits [][]byte, none bool, err err
 			return [][]byte{f.chunk}, false, nil
 		}
 	}
+}
+
+// serves reports whether a reader may get the next split.
+func (e *enumerator) serves(reader, readers int) bool {
+	if e.state.kind == logSplit {
+		return reader == e.place%readers
+	}
+	loaders := min(readers, maxLoaders)
+	share := max(1, maxLoaders/(1+len(e.peers)))
+	return reader < loaders && (reader+e.place*share)%loaders < share
 }
 
 // PhaseAssigned reports whether a phase can be closed; see operator.Enumerator.

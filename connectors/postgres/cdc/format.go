@@ -15,7 +15,7 @@ import (
 //
 //	split    = version (1 byte) kind (1 byte) origin position [relation chunk] [relation piece]
 //	origin   = system timeline publication version traits start [table]
-//	table    = name [kind column subject value] [oid name attachment file since]
+//	table    = name [kind column subject value] [oid name attachment file since until]
 //	position = end commit commit [relation steps]    the last transaction, and the partly emitted one
 //	commit   = start time
 //	chunk    = number part key key                   the keys after the first, up to the second
@@ -55,7 +55,7 @@ func appendTable(b []byte, t *tableOrigin) []byte {
 	return appendList(b, t.relations, func(b []byte, r relation) []byte {
 		b = appendNumbers(b, uint64(r.oid))
 		b = appendTexts(b, r.quoted, r.attachment, r.file)
-		return appendNumbers(b, uint64(r.since))
+		return appendNumbers(b, uint64(r.since), uint64(r.until))
 	})
 }
 
@@ -145,7 +145,7 @@ func (r *splitReader) table() *tableOrigin {
 }
 
 func (r *splitReader) relation() relation {
-	return relation{r.oid(), r.text(), r.text(), r.text(), lsn(r.Uvarint())}
+	return relation{r.oid(), r.text(), r.text(), r.text(), lsn(r.Uvarint()), lsn(r.Uvarint())}
 }
 
 // position reads a position without its steps.

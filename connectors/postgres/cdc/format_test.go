@@ -18,14 +18,14 @@ func TestFormat(t *testing.T) {
 	want := split{
 		kind: logSplit,
 		origin: origin{server{"5", 2}, "p", revision{"3.4", "o"}, 300, []*tableOrigin{
-			{"t", []fact{{definition, "c", "s", "v"}}, []relation{{9, "q", "/1", "f", 7}}}, {name: "u"},
+			{"t", []fact{{definition, "c", "s", "v"}}, []relation{{9, "q", "/1", "f", 7, 8}}}, {name: "u"},
 		}},
 		at:     position{4, transaction{2, 3}, transaction{5, 7}, map[uint32]uint64{9: 6, 8: 1}},
 		chunks: []chunk{{9, 3, 1, key{"7"}, nil}},
 		pieces: []piece{{9, 1, 2, false, key{"a", ""}, snapshot{9, []uint64{5, 8}}, 11}},
 	}
 	const stored = "\x02\x06\x015\x02\x01p\x033.4\x01o\xac\x02" +
-		"\x02\x01t\x01\x02\x01c\x01s\x01v\x01\x09\x01q\x02/1\x01f\x07\x01u\x00\x00" +
+		"\x02\x01t\x01\x02\x01c\x01s\x01v\x01\x09\x01q\x02/1\x01f\x07\x08\x01u\x00\x00" +
 		"\x04\x02\x03\x05\x07\x02\x08\x01\x09\x06" + "\x01\x09\x03\x01\x01\x017\x00" +
 		"\x01\x09\x01\x02\x00\x02\x01a\x00\x0b\x09\x02\x04\x01"
 	checkDecoding(t, stored, want)

@@ -57,13 +57,13 @@ func (f *follower) publish(ctx context.Context, c *catalog) (changed bool, err e
 				major, minor, addingFixed[major]), "")
 		}
 	}
-	statement := n.addPublication(c, tables, !f.drill)
-	if n.causes != nil || statement == "" {
+	statements := n.addPublication(c, tables, !f.drill)
+	if n.causes != nil || statements == nil {
 		return false, n.err()
 	}
 	f.waiting(errOlder)
 	defer f.waiting(nil)
-	return true, f.control.exec(ctx, statement)
+	return true, f.control.exec(ctx, statements...)
 }
 
 // beginLoads adds the chunks of all that can be loaded now to the state.

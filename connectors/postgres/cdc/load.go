@@ -56,8 +56,7 @@ func (l *loader) load(ctx context.Context, s split, send func(*page)) (split, er
 
 // piece reads the beginning of c with one snapshot.
 func (l *loader) piece(ctx context.Context, c chunk) (*page, error) {
-	// The lock precedes the snapshot, to which a table that was truncated or rewritten later would look empty.
-	if err := l.exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; LOCK TABLE "+l.from+" IN ACCESS SHARE MODE"); err != nil {
+	if err := l.begin(ctx); err != nil {
 		return nil, err
 	}
 	begun, err := l.row(ctx, "SELECT pg_current_snapshot(), $1::regclass::oid", l.target.quoted)

@@ -153,12 +153,20 @@ func (f *follower) verify(ctx context.Context) (*catalog, error) {
 	if err := f.switchTimeline(ctx, c.server); err != nil {
 		return nil, err
 	}
+	if len(f.state.chunks) > 0 {
+		f.policy = refuseStale
+	}
 	next, warnings, err := f.continued(f.state.origin, c, f.policy)
 	if err != nil {
 		return nil, err
 	}
 	f.warn(warnings...)
 	f.policy = offerStale // a start accepts only what has happened before it
+	for _, t := range next.tables {
+		if t.begun() { // continued has made a copy
+			t.relations = slices.DeleteFunc(t.relations, func(r relation) bool { return r.until != 0 && r.until <= f.state.at.end })
+		}
+	}
 	f.state.origin = next
 	f.state.dropUnread()
 	return c, nil

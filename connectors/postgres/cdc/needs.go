@@ -103,7 +103,7 @@ func (t *table) unreadable(c *catalog, db database) error {
 	case t.kind != "r" && !t.partitioned():
 		return refuse("it is not a table, so it has no log; read the tables that it is made of")
 	case len(t.key) == 0:
-		return refuse("it has no primary key, or a deferrable one, so nothing identifies the row of a change; add one with ALTER TABLE %s ADD PRIMARY KEY (…)", t.quoted)
+		return refuse("it has no primary key, or an invalid or a deferrable one, so nothing identifies the row of a change; add one with ALTER TABLE %s ADD PRIMARY KEY (…)", t.quoted)
 	}
 	for _, column := range t.read {
 		if column.generated != "" {
@@ -166,10 +166,10 @@ func (p *publication) statement(verb, rest string) string {
 	return strings.TrimSpace(verb + " PUBLICATION " + pgx.Identifier{p.name}.Sanitize() + " " + rest)
 }
 
-// addPublication adds what the publication lacks for some tables. It returns the statement that
-// publishes them instead, if the source can run that itself. own says whether it may alter an existing
+// addPublication adds what the publication lacks for some tables. It returns the statements that
+// publish them instead, if the source can run these itself. own says whether it may alter an existing
 // publication, which could otherwise be that of another subscriber.
-func (n *needs) addPublication(c *catalog, tables []*table, own bool) (statement string) {
+func (n *needs) addPublication(c *catalog, tables []*table, own bool) (statements []string) {
 	p := &c.publication
 	unfit := p.exists() && (!p.complete || slices.ContainsFunc(tables, func(t *table) bool { return t.filtered }))
 	var missing []string
@@ -184,13 +184,18 @@ func (n *needs) addPublication(c *catalog, tables []*table, own bool) (statement
 		}
 	}
 	if missing == nil || n.unmended {
-		return ""
+		return nil
+	}
+	// A statement that locks several tables could make a migration the victim of a deadlock.
+	for _, name := range missing {
+		statements = append(statements, p.statement("ALTER", "ADD TABLE "+name))
+	}
+	options := ""
+	if c.version >= generatedVersion {
+		options = " WITH (" + publishGenerated + ")"
 	}
 	names := "TABLE " + strings.Join(missing, ", ")
-	create := p.statement("CREATE", "FOR "+names)
-	if c.version >= generatedVersion {
-		create += " WITH (" + publishGenerated + ")"
-	}
+	create := p.statement("CREATE", "FOR "+names+options)
 	add := p.statement("ALTER", "ADD "+names)
 	const rename = "; give the source another name for its slot if something else uses the publication"
 	switch {
@@ -199,17 +204,18 @@ func (n *needs) addPublication(c *catalog, tables []*table, own bool) (statement
 	case unfit:
 		n.add("", "publication "+p.name+" exists, and does not list the tables with all their changes"+rename, p.statement("DROP", "")+"; "+create)
 	case !p.exists() && c.creates && owned:
-		return create
+		statements[0] = p.statement("CREATE", "FOR TABLE "+missing[0]+options)
+		return statements
 	case !p.exists():
 		n.add("", "the user may not create the publication", create)
 	case !own:
 		n.add("", "publication "+p.name+" exists, and lacks tables"+rename, add)
 	case p.owned && owned:
-		return add
+		return statements
 	default:
 		n.add("", "the user may not add tables to the publication", add)
 	}
-	return ""
+	return nil
 }
 
 // hazards returns warnings about the resolved tables of a job that runs. A migration or a new partition

@@ -57,6 +57,8 @@ type relation struct {
 	// The relation's load contains all transactions that have committed before since. Their rows are
 	// ignored: a transaction that spans ALTER PUBLICATION … ADD TABLE decodes differently in each stream.
 	since lsn
+	// until is set if the table has lost this partition, and a user has accepted that. Its changes are before it.
+	until lsn
 }
 
 func (o *origin) named(name string) *tableOrigin {
@@ -177,8 +179,8 @@ type comparison struct {
 	rewritten     []string // partitions
 }
 
-// compare compares t with the resolved table now.
-func (t *tableOrigin) compare(now *table) (c comparison) {
+// compare compares t with the resolved table now, which was described before the log position end.
+func (t *tableOrigin) compare(now *table, end lsn) (c comparison) {
 	c.next = &tableOrigin{name: t.name, facts: now.facts()}
 	altered := ""
 	for _, f := range t.facts {
@@ -187,7 +189,7 @@ func (t *tableOrigin) compare(now *table) (c comparison) {
 			value = c.next.facts[i].value
 		}
 		switch {
-		case value == f.value, widened(value) == widened(f.value):
+		case widened(value) == widened(f.value):
 		case f.kind == definition:
 			altered = f.subject
 		default:
@@ -195,13 +197,28 @@ func (t *tableOrigin) compare(now *table) (c comparison) {
 			return c
 		}
 	}
+	c.addRelations(t.relations, now, altered, end)
+	return c
+}
+
+// addRelations is the part of compare for the relations. altered is the subject of a changed definition, or "".
+func (c *comparison) addRelations(relations []relation, now *table, altered string, end lsn) {
 	var lost, rewritten, causes []string
-	for _, r := range t.relations {
+	remaining := 0
+	for _, r := range relations {
 		l := now.leaf(r.oid)
-		if l == nil || l.attachment != r.attachment {
+		switch {
+		case l == nil && r.until == 0:
 			lost = append(lost, r.quoted)
+			r.until = end
+			fallthrough
+		case l == nil:
+			c.next.relations = append(c.next.relations, r)
 			continue
+		case l.attachment != r.attachment:
+			c.broken = "partition " + l.quoted + " was detached and attached again, and the log lacks its changes in between"
 		}
+		remaining++
 		if l.file != r.file {
 			rewritten = append(rewritten, l.quoted)
 		}
@@ -213,13 +230,12 @@ func (t *tableOrigin) compare(now *table) (c comparison) {
 		causes = append(causes, fmt.Sprintf("partition %s was dropped or detached, which does not log the keys of the rows", some(lost)))
 	}
 	switch {
-	case altered != "" && rewritten != nil && len(rewritten) == len(c.next.relations):
+	case altered != "" && rewritten != nil && len(rewritten) == remaining:
 		causes = append(causes, altered+" changed and the table was rewritten, and the log does not show whether USING has changed the values")
 	case now.partitioned():
 		c.rewritten = rewritten
 	}
 	c.stale = strings.Join(causes, ", and ")
-	return c
 }
 
 // some lists the first names.

@@ -58,6 +58,8 @@ func (p *page) stateAfter(n int, s split) split {
 		}
 	}
 	s.at = at
+	s.origin = p.after.origin // it has the timeline of that position
+	s.dropUnread()
 	return s
 }
 

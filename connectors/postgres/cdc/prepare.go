@@ -10,16 +10,16 @@ import (
 )
 
 // check refuses a server or tables that the job can't read, and changes nothing. peers are the job's
-// other sources on that server: if any of them can't start, none creates a slot. publish is the
-// statement that the source must run before it creates its own, or "".
-func (s *session) check(ctx context.Context, peers []*arguments) (c *catalog, publish string, err error) {
+// other sources on that server: if any of them can't start, none creates a slot. publish has the
+// statements that the source must run before it creates its own. own is as for prepare.
+func (s *session) check(ctx context.Context, peers []*arguments, own bool) (c *catalog, publish []string, err error) {
 	c, err = s.describe(ctx, s.slot, s.tables)
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	use, err := s.readCapacity(ctx)
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	slots := []string{s.slot}
 	catalogs := []*catalog{c}
@@ -30,7 +30,7 @@ func (s *session) check(ctx context.Context, peers []*arguments) (c *catalog, pu
 		}
 		other, err := s.describe(ctx, peer.slot, peer.tables)
 		if err != nil {
-			return nil, "", err
+			return nil, nil, err
 		}
 		catalogs = append(catalogs, other)
 	}
@@ -40,7 +40,9 @@ func (s *session) check(ctx context.Context, peers []*arguments) (c *catalog, pu
 		n.add("", "wal_level is "+c.walLevel+", so the log lacks the rows", "ALTER SYSTEM SET wal_level = logical")
 	}
 	// Released programs with Table must keep working, so they are only warned of what may harm the server.
-	n.addCapacity(use, slots, !s.single)
+	if _, created := use.slots[s.slot]; !created {
+		n.addCapacity(use, slots, !s.single)
+	}
 	if !s.single {
 		n.addGenerated(c)
 	}
@@ -50,14 +52,14 @@ func (s *session) check(ctx context.Context, peers []*arguments) (c *catalog, pu
 		}
 	}
 	if err := s.checkReplication(ctx, c, &n); err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
-	publish = n.addPublication(c, c.tables, s.c.Restored)
+	publish = n.addPublication(c, c.tables, own)
 	for _, other := range catalogs[1:] {
 		n.addPublication(other, other.tables, false)
 	}
 	if err := n.err(); err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	s.warn(use.warnings(c.version, slots)...)
 	return c, publish, nil
@@ -83,7 +85,7 @@ func (s *session) checkReplication(ctx context.Context, c *catalog, n *needs) er
 
 // claim checks that the source can be set up, and that the name of the slot is free.
 func (s *session) claim(ctx context.Context, peers []*arguments) error {
-	if _, _, err := s.check(ctx, peers); err != nil {
+	if _, _, err := s.check(ctx, peers, false); err != nil {
 		return err
 	}
 	slot, err := s.readSlot(ctx)
@@ -96,7 +98,7 @@ func (s *session) claim(ctx context.Context, peers []*arguments) error {
 // prepare creates the publication and then the slot. It returns the whole load when a snapshot contains all
 // that the slot does not. own says whether this job may have created the slot before; prepare sets it when it tries to.
 func (s *session) prepare(ctx context.Context, own *bool) (load split, err error) {
-	c, publish, err := s.check(ctx, nil)
+	c, publish, err := s.check(ctx, nil, *own)
 	if err != nil {
 		return load, err
 	}
@@ -114,7 +116,7 @@ func (s *session) prepare(ctx context.Context, own *bool) (load split, err error
 	if err != nil {
 		return load, err
 	}
-	if c, _, err = s.check(ctx, nil); err != nil {
+	if c, _, err = s.check(ctx, nil, *own); err != nil {
 		return load, err
 	}
 	if slot, err = s.readSlot(ctx); err != nil {
@@ -139,11 +141,11 @@ func (s *session) prepare(ctx context.Context, own *bool) (load split, err error
 // errOlder is shown while the source waits for other transactions.
 var errOlder = errors.New("the load begins when older transactions have ended; see pg_stat_activity and pg_prepared_xacts")
 
-// create runs the statement publish, if there is one, and creates the slot.
-func (s *session) create(ctx context.Context, c *catalog, publish string) error {
+// create runs the statements publish, and creates the slot.
+func (s *session) create(ctx context.Context, c *catalog, publish []string) error {
 	s.waiting(errOlder)
 	defer s.waiting(nil)
-	switch err := s.exec(ctx, publish); {
+	switch err := s.exec(ctx, publish...); {
 	case state(err) == duplicateObject:
 		return s.taken()
 	case err != nil:

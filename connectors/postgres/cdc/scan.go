@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -73,6 +74,30 @@ func (s *scan) moveTo(ctx context.Context, o origin, oid uint32) error {
 	s.from = s.table.quoted
 	s.where = fmt.Sprintf("tableoid = '%d' AND %s", oid, row[0])
 	return nil
+}
+
+// begin begins a transaction, and locks the relation. The lock precedes the snapshot, to which a table that
+// was truncated or rewritten later would look empty. It does not wait long for one partition while it has
+// others, because the server could then abort a migration as a deadlock.
+func (s *scan) begin(ctx context.Context) error {
+	pause := backoff.Backoff{Initial: firstPause, Max: lastPause}
+	for waited := false; ; waited = true {
+		err := s.exec(ctx, "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '100ms'; "+
+			"LOCK TABLE "+s.from+" IN ACCESS SHARE MODE; SET LOCAL lock_timeout = 0")
+		if state(err) != lockTimeout {
+			if waited {
+				s.waiting(nil)
+			}
+			return err
+		}
+		s.waiting(fmt.Errorf("the load waits for a lock on %s; see pg_locks", s.target.quoted))
+		if err := s.exec(ctx, "ROLLBACK"); err != nil {
+			return err
+		}
+		if err := pause.Wait(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // selection returns a query for columns of the rows with from < key ≤ until, in the order of their keys.

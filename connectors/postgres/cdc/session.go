@@ -133,12 +133,17 @@ func hangUp(conn *pgconn.PgConn) {
 	_ = conn.Close(ctx) // the server may be gone
 }
 
-// exec runs statements without results.
-func (s *session) exec(ctx context.Context, statements string) error {
+// exec runs statements without results, with a request for each argument.
+func (s *session) exec(ctx context.Context, statements ...string) error {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
-	return s.conn.Exec(ctx, statements).Close()
+	for _, text := range statements {
+		if err := s.conn.Exec(ctx, text).Close(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // each calls f for each row of a query. The texts are valid during the call; NULL is nil.
@@ -252,6 +257,7 @@ const (
 	duplicateObject = "42710"
 	limitReached    = "53400"
 	objectInUse     = "55006"
+	lockTimeout     = "55P03"
 )
 
 // markPrefix is the prefix of the source's messages in the log.

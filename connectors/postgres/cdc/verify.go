@@ -105,7 +105,7 @@ func (c *catalog) compare(old *tableOrigin) (found comparison, err error) {
 	if t.inherited {
 		return found, fmt.Errorf("another table inherits from it, whose rows would be missing; end that with ALTER TABLE … NO INHERIT %s", t.quoted)
 	}
-	found = old.compare(t)
+	found = old.compare(t, c.end)
 	if t.filtered || c.publication.hides(t) {
 		found.broken = "the publication changed, and hides some of its changes"
 	}
