@@ -93,6 +93,8 @@ type Runtime struct {
 	// Reload has the uids in the job's setting execution.state-recovery.reload. Such a source begins
 	// to load its table again if the job is restored and the source is not; see SourceContext.Restored.
 	Reload []string
+	// KeepRows is the job's setting execution.state-recovery.keep-rows.
+	KeepRows string
 	// OnCopy is set if the attempt restores a snapshot that was taken at another site, as after weir
 	// recover. Input and output may then be copies, at other locations, and behind or ahead of the
 	// snapshot. It is not set in attempts that restore the job's own checkpoints.

@@ -197,7 +197,7 @@ func (u *upgrade) rescale(ctx context.Context, j *api.Job) error {
 	return err
 }
 
-// sayNotDone tells the user if -s or --mode stateless has had no effect, and which command has that
+// sayNotDone tells the user if -s, a reload or --mode stateless has had no effect, and which command has that
 // effect. j is the job that has the program now, and started is set if this command has started it.
 func (u *upgrade) sayNotDone(ctx context.Context, j *api.Job, started bool) {
 	if typed := string(u.first.path); typed != "" {
@@ -209,6 +209,9 @@ func (u *upgrade) sayNotDone(ctx context.Context, j *api.Job, started bool) {
 			u.c.say(fmt.Sprintf("notice: %s is not used, because -s applies only to a name that is not installed yet; %s",
 				exit.Quote(typed), u.wayToSnapshot(ctx, j)))
 		}
+	}
+	if uids := u.request.Settings[config.Reload.Key]; uids != "" && !started {
+		u.c.say("notice: no table is loaded again, because this command has started no job; " + advice.RestartWithReload(j.ID, endingOf(j), uids).String())
 	}
 	if u.request.Mode == api.ModeStateless && (!started || j.StartedFrom != nil) {
 		u.c.say("notice: the state is not dropped, because --mode stateless applies only to a change of the program, " +

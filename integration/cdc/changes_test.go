@@ -277,6 +277,9 @@ type document struct {
 func (s *server) testToast(t *testing.T) {
 	tb := s.table(t, "CREATE TABLE @ (id text PRIMARY KEY, n bigint, body text)", "ALTER TABLE @ ALTER body SET STORAGE EXTERNAL, ALTER id SET STORAGE EXTERNAL",
 		"INSERT INTO @ VALUES (repeat('k', 2500), 1, repeat('x', 10000))")
+	tb.do("CREATE PUBLICATION @_other FOR TABLE @ (id, n)")
+	runSource(tb, sourceOf[string, document](tb)).refused("publication @_other has a list of its columns")
+	tb.do("DROP PUBLICATION @_other")
 	tb.do(runSource(tb, sourceOf[string, document](tb)).refused("column body can have large values (TOAST)"))
 	j := runSource(tb, sourceOf[string, document](tb))
 	tb.catchUp(j.Job)

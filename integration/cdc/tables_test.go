@@ -74,8 +74,15 @@ func (s *server) testReloadOfOne(t *testing.T) {
 		_, advised := p.fails(c.want)
 		p.start(unlimited, advised[c.command]).finish().hasEmitted("a", fmt.Sprintf("update 1 {1 %d}", i))
 	}
+	// A consent does not cover the next step of the migration.
+	p.do("ALTER TABLE @_b ALTER n TYPE int")
+	_, advised := p.fails("rows may be stale")
+	p.do("ALTER TABLE @_b ALTER n TYPE int USING n + 1")
+	_, advised = p.fails("rows may be stale", advised[1])
+	p.start(unlimited, advised[0]).finish()
+
 	p.do("TRUNCATE @_a", "TRUNCATE @_b")
-	_, advised := p.fails("reload=a ")
+	_, advised = p.fails("reload=a ")
 	_, advised = p.fails("reload=a,b", advised[0])
 	p.start(unlimited, advised[0]).finish()
 }
@@ -106,9 +113,16 @@ func (s *server) testPartitions(t *testing.T) {
 		p.start(unlimited, advised[0]).finish()
 	}
 
+	// A reload that lacks a statement prints its command again.
+	p.do("ALTER PUBLICATION @ DROP TABLE @_p")
+	_, advised := p.fails("its entry in the publication changed")
+	cause, advised = p.fails("may not add tables", advised[0])
+	p.do(statementsOf(cause)...)
+	p.start(unlimited, advised[0]).finish()
+
 	// With consent the job still reads the last changes of a dropped partition.
 	p.do("INSERT INTO @_p VALUES (2, 0)", "DELETE FROM @_p0", "DROP TABLE @_p0")
-	_, advised := p.fails("rows may be stale")
+	_, advised = p.fails("rows may be stale")
 	p.start(unlimited, advised[1]).finish().hasEmitted("p", "insert 2 {2 0}", "delete 2")
 }
 
@@ -130,7 +144,7 @@ func (s *server) testMigrationDuringLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.valve.allow(unlimited)
-	until(t, "the wait", func() bool { return p.log.has("the load waits for a lock") })
+	s.await(t, "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'weir' AND query = 'ROLLBACK')")
 	if _, err := migration.Exec(p.sql(attach(10))); err != nil || migration.Commit() != nil {
 		t.Fatal("the migration has failed: ", err)
 	}

@@ -170,6 +170,39 @@ func TestSlotWarnings(t *testing.T) {
 	c.copies()
 }
 
+// TestManyTables follows the hints for a first start, a migration, and the reloads of one table.
+func TestManyTables(t *testing.T) {
+	t.Parallel()
+	const others = 60
+	c := newTableCopy(t)
+	for i := range others {
+		c.exec(fmt.Sprintf("CREATE TABLE other_%d (LIKE customers INCLUDING ALL)", i))
+	}
+	c.args = append(c.args, "--slot", "shop", "--others", fmt.Sprint(others))
+	refused := c.Run(slices.Concat([]string{"run"}, c.args)...)
+	_, statements, _ := strings.Cut(refused.Stderr, "; run: ")
+	statements, _, _ = strings.Cut(statements, "\n")
+	c.exec(statements[:strings.LastIndex(statements, "FULL;")+len("FULL;")])
+	id := c.onSlot("shop", "run", "-d").LastLine()
+	c.copies()
+	c.copies() // this change comes from the log
+
+	c.exec("ALTER TABLE customers ALTER id TYPE int")
+	c.awaitFailed(id)
+	id = c.Follow(c.Must("describe", id).Stdout, advice.KeepRows(id, advicetest.Any)).LastLine()
+	c.copies()
+
+	c.args = append(c.args, "--pick", "renamed")
+	refused = c.Run(slices.Concat([]string{"upgrade", id}, c.args)...)
+	printed, _, _ := strings.Cut(refused.Stderr, `; job "`)
+	upgrade := append([]string{"upgrade", c.Describe(id).Name}, strings.Fields(advicetest.Command(t, printed, advice.AddReload("renamed")))...)
+	id = c.onSlot("shop", upgrade...).LastLine()
+	c.copies()
+	c.exec("DELETE FROM copies")
+	c.Follow(c.onSlot("shop", upgrade...).Stderr, advice.RestartWithReload(id, advice.ByStop, "renamed"))
+	c.await("copies", fmt.Sprintf("(%d,DE)", c.changes))
+}
+
 // TestSkipChange: a change is skipped only by hand, and its row is stale until the next change.
 func TestSkipChange(t *testing.T) {
 	t.Parallel()

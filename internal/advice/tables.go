@@ -26,8 +26,15 @@ func (t StaleTables) Error() string {
 // Unwrap returns ErrReload.
 func (StaleTables) Unwrap() error { return ErrReload }
 
-// ErrStaleRows is wrapped in addition if the source can also continue with the rows that it has; see KeepRows.
-var ErrStaleRows = errors.New("the job's rows may be stale")
+// Migration is wrapped in addition if the source can also continue with the rows that it has. Its value
+// identifies what the source has found; see KeepRows.
+type Migration string
+
+// Error implements error.
+func (Migration) Error() string { return "the job's rows may be stale" }
+
+// ErrOtherProgram is wrapped in addition if the cause is the program, so that its start or upgrade must be repeated.
+var ErrOtherProgram = errors.New("the program does not fit the job's state")
 
 // ErrLostDeletes is wrapped in addition if the source may be unable to find the loss again after a
 // restore. The job's lineage then keeps the finding.
@@ -52,12 +59,17 @@ func ReloadIncompleteTable(job string, sources ...string) Hint {
 
 // KeepRows starts a failed job without a new load, although rows may have changed without a trace in the log.
 // reloaded has the uids of a reload that the job has not stored in a checkpoint yet.
-func KeepRows(job string, reloaded ...string) Hint {
-	words := []string{"start", job, "-D", acceptLoss}
+func KeepRows(job string, found Migration, reloaded ...string) Hint {
+	words := []string{"start", job, "-D", "execution.state-recovery.keep-rows=" + string(found)}
 	if len(reloaded) > 0 {
 		words = append(words, "-D", reload(reloaded))
 	}
-	return Hint{Loss: "this keeps rows that the table may no longer have", Purpose: "to continue without a new load", Command: weir(append(words, "-d")...)}
+	return Hint{Loss: "this keeps the job's rows even if they differ from the table's", Purpose: "to continue without a new load", Command: weir(append(words, "-d")...)}
+}
+
+// RestartWithReload ends a job, and starts it with a new load of the tables of these sources.
+func RestartWithReload(job string, e Ending, sources ...string) Hint {
+	return Hint{Purpose: "to load the table again", Command: e.thenStart(job, "-D", reload(sources))}
 }
 
 // AddReload makes a refused start load the tables of these sources again.

@@ -116,6 +116,9 @@ var (
 	Reload = stringKey("execution.state-recovery.reload", "", Job,
 		"The uids of sources, separated by commas, that load their tables again instead of continuing from the job's first snapshot. "+
 			"The uid of a Pick stands for one table of a source. Rows that were deleted meanwhile are then deleted. It holds for one start.")
+	KeepRows = stringKey("execution.state-recovery.keep-rows", "", Job,
+		"The id that a source's failure has printed for a migration which may have changed rows without a trace in the log. "+
+			"The job then continues after that migration, and no other, without a reload. It holds for one start.")
 	OnCopy = enumKey("execution.state-recovery.on-copy", []string{"false", "true"}, nil, Job,
 		"Whether the job's input and output may be copies of those that its first snapshot was taken with. "+
 			"It holds for one start, and weir recover implies it.")
@@ -400,5 +403,5 @@ var sections = []struct {
 // ForOneStart reports whether a setting is about the snapshot that a job starts from, so that the jobs
 // which continue that job do not inherit it.
 func ForOneStart(key string) bool {
-	return key == AcceptLoss.Key || key == Reload.Key || key == OnCopy.Key
+	return key == AcceptLoss.Key || key == Reload.Key || key == KeepRows.Key || key == OnCopy.Key
 }

@@ -188,7 +188,7 @@ var storedFormats = []storedFormat{
 		written: noLonger,
 		test:    "connectors/postgres/cdc.TestFormat1", literal: `"\x01\x06" + of`,
 	}, {
-		number: "2", commit: "5b7e0510", constants: []string{"connectors/postgres/cdc.formatVersion"},
+		number: "2", commit: "f7e100af", constants: []string{"connectors/postgres/cdc.formatVersion"},
 		test: "connectors/postgres/cdc.TestFormat", literal: `"\x02\x06\x015`,
 	}}},
 	{name: "positions of an HTTP source", versions: []formatVersion{{

@@ -488,6 +488,7 @@ func (h *History) Fail(f execgraph.RegionFailed, g *job.Graph) api.Event {
 	h.failuresDirty = true
 	failed := failure(f.Failure, g)
 	failed.Fatal = f.GivenUp
+	failed.Cause = Cause(f.Failure, f.GivenUp)
 	var others []api.Failure
 	for _, o := range f.Failure.Others {
 		other := failure(o, g)
@@ -521,19 +522,22 @@ func failure(f execgraph.Failure, g *job.Graph) api.Failure {
 		task = allOn + f.TaskManager
 	}
 	return api.Failure{
-		Time: f.Time.UTC(), Task: task, Cause: Cause(f), TaskManager: f.TaskManager, Host: f.Host, Operator: f.UID,
+		Time: f.Time.UTC(), Task: task, Cause: Cause(f, false), TaskManager: f.TaskManager, Host: f.Host, Operator: f.UID,
 	}
 }
 
 // Failures are persisted, so their texts are truncated: to failureBytes for the root cause, and to
-// otherBytes for each failure that followed from it.
+// otherBytes for each failure that followed from it. The failure that ends a job may have a first line of
+// finalBytes in addition, such as the statements that hundreds of tables need.
 const (
+	finalBytes   = 64 << 10
 	failureBytes = 2 << 10
 	otherBytes   = 512
 )
 
-// Cause returns the text of a failure: a one-line cause, followed by the details.
-func Cause(f execgraph.Failure) string {
+// Cause returns the text of a failure: a one-line cause, followed by the details. final means that
+// the failure has ended the job.
+func Cause(f execgraph.Failure, final bool) string {
 	cause := f.Cause
 	if f.Note != "" {
 		cause += "\n" + f.Note
@@ -541,6 +545,9 @@ func Cause(f execgraph.Failure) string {
 	// The details of a subtask's failure repeat its cause at their beginning.
 	if detail := strings.TrimSpace(strings.TrimPrefix(f.Detail, f.Cause)); detail != "" {
 		cause += "\n" + detail
+	}
+	if final && len(f.Cause) > otherBytes {
+		return truncate(cause, min(len(f.Cause), finalBytes)+failureBytes)
 	}
 	return truncate(cause, failureBytes)
 }

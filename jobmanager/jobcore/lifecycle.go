@@ -270,7 +270,7 @@ func (c *Core) terminated(f execgraph.JobTerminal) {
 		c.persistDiagnosis()
 	}
 	c.persistResult(&metapb.JobResult{
-		State: f.State.String(), Failure: history.Cause(f.Failure), Committed: c.Coordinator.CommittedBy(),
+		State: f.State.String(), Failure: history.Cause(f.Failure, true), Committed: c.Coordinator.CommittedBy(),
 	})
 }
 

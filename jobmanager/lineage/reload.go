@@ -41,7 +41,8 @@ func (s step) wayBack(newest string) []string {
 		flags = restoreFlags(s.Old.Record)
 	}
 	return []string{
-		fmt.Sprintf("kept: the program of job %s and its state in %s, because the load may still fail", s.u.OldJob, path),
+		fmt.Sprintf("kept: the program of job %s and its state in %s, because the load may still fail; "+
+			"go back only before the new job's events say that the table is loaded again, or while the old program has a slot of its own", s.u.OldJob, path),
 		"  " + advice.UndoUpgrade(s.u.OldJob, newest, path, flags...).String(),
 		"  " + advice.StartFromSnapshot(s.u.OldJob, advice.HasEnded, path, flags...).For("to go back if the new job has failed").String(),
 		"  " + advice.DeleteKept(path).String(),

@@ -173,4 +173,5 @@ type Options struct {
 	Drill        bool
 	Predecessors []string
 	Reload       []string
+	KeepRows     string
 }

@@ -69,30 +69,40 @@ func (t *Task) sweepTable() (progress bool) {
 // adviseReload adds how to continue to the error of a source whose table must be loaded again.
 func (t *Task) adviseReload(err error) error {
 	if !errors.Is(err, advice.ErrReload) {
+		if t.reader != nil && operator.IsFatal(err) && t.picksToReload(nil) != nil { // a plain start would forget the reload
+			return fmt.Errorf("%w\n%v", err, advice.ReloadTable(t.rt.JobID, t.picksToReload(nil)...))
+		}
 		return err
 	}
 	tables, _ := errors.AsType[advice.StaleTables](err)
-	err = fmt.Errorf("%w\n%s", err, t.reloadHint(tables))
-	if errors.Is(err, advice.ErrStaleRows) {
-		return fmt.Errorf("%w\n%v", err, advice.KeepRows(t.rt.JobID, t.picksToReload(nil)...))
+	uids, impossible := t.uidsToReload(tables)
+	switch {
+	case impossible != nil:
+		err = fmt.Errorf("%w\nto load the table again, empty the sinks and start the job without state, because %v", err, impossible)
+	case errors.Is(err, advice.ErrOtherProgram): // a rollback shows only the first line
+		err = fmt.Errorf("%w; %v", err, advice.AddReload(uids...))
+	default:
+		err = fmt.Errorf("%w\n%v", err, advice.ReloadTable(t.rt.JobID, uids...))
+	}
+	if found, ok := errors.AsType[advice.Migration](err); ok {
+		return fmt.Errorf("%w\n%v", err, advice.KeepRows(t.rt.JobID, found, t.picksToReload(nil)...))
 	}
 	return err
 }
 
-// reloadHint says how some tables of the subtask's source can be loaded again, or with nil all of them.
-func (t *Task) reloadHint(tables []string) string {
+// uidsToReload returns the smallest reload with some tables of the subtask's source, or for nil with all of them.
+func (t *Task) uidsToReload(tables []string) (uids []string, err error) {
 	plan, uid := t.o.Graph.Plan, t.sourceUID()
 	choices := [][]string{{uid}, job.ReloadedWith(plan, uid)}
 	if picks := t.picksToReload(tables); tables != nil && picks != nil {
 		choices = slices.Insert(choices, 0, job.ReloadedWith(plan, picks...))
 	}
-	var err error
-	for _, uids := range choices {
+	for _, uids = range choices {
 		if _, err = job.ReloadOf(plan, uids); err == nil {
-			return advice.ReloadTable(t.rt.JobID, uids...).String()
+			break
 		}
 	}
-	return fmt.Sprintf("to load the table again, empty the sinks and start the job without state, because %v", err)
+	return uids, err
 }
 
 // picksToReload returns the uids of the Picks of some tables, and of those whose reload no checkpoint

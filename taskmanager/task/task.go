@@ -160,7 +160,7 @@ func New(o Options) (*Task, error) {
 		Subtask: o.Subtask.Index, Parallelism: t.vertex.Parallelism,
 		JobID: string(o.JobID), JobName: o.JobName, ClusterID: o.ClusterID,
 		Attempt: o.Attempt.String(), Incarnation: uint64(o.Incarnation),
-		RunID: cmp.Or(o.RunID, string(o.JobID)), Memory: o.Memory, AcceptLoss: o.AcceptLoss, Reload: o.Reload,
+		RunID: cmp.Or(o.RunID, string(o.JobID)), Memory: o.Memory, AcceptLoss: o.AcceptLoss, Reload: o.Reload, KeepRows: o.KeepRows,
 		OnCopy: o.OnCopy, Drill: o.Drill, Predecessors: o.Predecessors,
 		Restored: o.RestoredCheckpoint != 0,
 		Time:     operator.NoTime, Watermark: watermark.Min, WatermarkInterval: o.WatermarkInterval,

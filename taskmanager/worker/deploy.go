@@ -189,8 +189,9 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		JobID: w.o.JobID, JobName: w.start.JobName, ClusterID: d.ClusterId, CheckpointWithin: w.within,
 		RunID: d.RunId, Memory: w.memory.total, AcceptLoss: d.AcceptLoss,
 		OnCopy: d.OnCopy, Drill: d.Drill, Predecessors: d.Predecessors,
-		Reload:  job.ReloadedSources(settingsOf(d.Config)["execution.state-recovery.reload"]),
-		Resolve: resolve, WatermarkInterval: w.watermarks,
+		Reload:   job.ReloadedSources(settingsOf(d.Config)["execution.state-recovery.reload"]),
+		KeepRows: settingsOf(d.Config)["execution.state-recovery.keep-rows"],
+		Resolve:  resolve, WatermarkInterval: w.watermarks,
 		Replay: d.Replay, NotesDir: w.dataDir, LocalDirs: w.localDirs(), Turns: w.turns, HangAfter: w.hangAfter,
 	})
 }

@@ -85,6 +85,14 @@ const (
 			LEFT JOIN pg_publication_rel r ON prrelid = c.oid AND prpubid = (SELECT oid FROM pg_publication WHERE pubname = $2)
 		ORDER BY c.oid`
 
+	// othersQuery finds the other publications of the relations $1 and of the ancestors of the table $2.
+	othersQuery = `WITH c AS (SELECT oid, relnamespace FROM pg_class WHERE oid = ANY ($1::oid[] || ARRAY(SELECT pg_partition_ancestors($2::oid)::oid)))
+		SELECT pubname, EXISTS (SELECT FROM pg_publication_rel JOIN c ON c.oid = prrelid WHERE prpubid = p.oid AND prattrs IS NOT NULL),
+			to_jsonb(p) ->> 'pubgencols' <> 's'
+		FROM pg_publication p WHERE pubname <> $3 AND (pubupdate OR pubdelete) AND (puballtables
+			OR oid IN (SELECT prpubid FROM pg_publication_rel JOIN c ON c.oid = prrelid)
+			OR oid IN (SELECT pnpubid FROM pg_publication_namespace JOIN c ON relnamespace = pnnspid)) ORDER BY 1`
+
 	// A change of the type creates the default again. The id of that is the better version, because
 	// VACUUM FULL updates the entry of a column that was added with a default. Support function 4 of
 	// a B-tree says that equal values are identical.
@@ -182,6 +190,10 @@ func (s *session) describeTable(ctx context.Context, t *table, publication strin
 
 func (s *session) describeLeaves(ctx context.Context, t *table, publication string) error {
 	rows, err := s.query(ctx, treeQuery, fmt.Sprint(t.oid), publication)
+	if err != nil {
+		return err
+	}
+	var tree []uint32
 	t.inherited = len(rows) > 1 && !t.partitioned()
 	for _, row := range rows {
 		l := &leaf{
@@ -195,6 +207,16 @@ func (s *session) describeLeaves(ctx context.Context, t *table, publication stri
 			t.entry = row[10]
 		}
 		t.filtered = t.filtered || row[11] == yes
+		tree = append(tree, l.oid)
+	}
+	rows, err = s.query(ctx, othersQuery, arrayOf(tree), fmt.Sprint(t.oid), publication)
+	for _, row := range rows {
+		if row[1] == yes {
+			t.narrowed = append(t.narrowed, row[0])
+		}
+		if row[2] == yes {
+			t.ungenerated = append(t.ungenerated, row[0])
+		}
 	}
 	return err
 }

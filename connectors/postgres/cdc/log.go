@@ -14,8 +14,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/operator"
 )
 
 // follower reads the log, and connects again if the server is lost.
@@ -25,8 +27,7 @@ type follower struct {
 	control session // for verifying and loading; it belongs to watch while there is a stream
 	placing session // for comparing keys
 
-	state    split // after the last page
-	policy   stalePolicy
+	state    split             // after the last page
 	verified bool              // a page was sent
 	arrival  *arrival          // that the log must pass next, or nil
 	unread   map[uint32]unread // by OID
@@ -44,15 +45,11 @@ type follower struct {
 	same atomic.Bool
 }
 
-func newFollower(e env, s split, acceptLoss bool, send func(*page)) *follower {
-	f := &follower{
+func newFollower(e env, s split, send func(*page)) *follower {
+	return &follower{
 		env: e, send: send, control: session{env: e, worked: true}, placing: session{env: e},
-		state: s, policy: offerStale, unread: map[uint32]unread{}, due: make(chan struct{}, 1),
+		state: s, unread: map[uint32]unread{}, due: make(chan struct{}, 1),
 	}
-	if acceptLoss {
-		f.policy = acceptStale
-	}
-	return f
 }
 
 // confirm lets the server forget the log before end. It may be called from any goroutine.
@@ -116,6 +113,12 @@ func (f *follower) ended(ctx context.Context, err error) error {
 		return nil
 	case errors.Is(err, errDiverged):
 		return f.reload("%w", err)
+	case errors.Is(err, advice.ErrReload):
+		// The catalogue may show a cause that a new load would not mend, such as a dropped column.
+		if _, cause := f.verify(ctx); operator.IsFatal(cause) && !errors.Is(cause, advice.ErrReload) {
+			return cause
+		}
+		return err
 	case code == undefinedObject:
 		return f.reload("the publication was dropped, or is younger than the slot: %w", err)
 	case !lost || ctx.Err() != nil:
@@ -153,15 +156,11 @@ func (f *follower) verify(ctx context.Context) (*catalog, error) {
 	if err := f.switchTimeline(ctx, c.server); err != nil {
 		return nil, err
 	}
-	if len(f.state.chunks) > 0 {
-		f.policy = refuseStale
-	}
-	next, warnings, err := f.continued(f.state.origin, c, f.policy)
+	next, warnings, err := f.continued(f.state.origin, c, len(f.state.chunks) > 0)
 	if err != nil {
 		return nil, err
 	}
 	f.warn(warnings...)
-	f.policy = offerStale // a start accepts only what has happened before it
 	for _, t := range next.tables {
 		if t.begun() { // continued has made a copy
 			t.relations = slices.DeleteFunc(t.relations, func(r relation) bool { return r.until != 0 && r.until <= f.state.at.end })
@@ -214,7 +213,8 @@ func (f *follower) yieldSender(ctx context.Context, c *catalog) error {
 		return err
 	}
 	if use.starves() {
-		return fmt.Errorf("a synchronous standby is not connected, and needs the last of the %d WAL senders (max_wal_senders), so %w", use.maxSenders, errBusy)
+		f.warn(fmt.Sprintf("a synchronous standby is not connected, so the source leaves it the last of the %d WAL senders, and waits; raise max_wal_senders", use.maxSenders))
+		return fmt.Errorf("take the last WAL sender, which a synchronous standby needs: %w", errBusy)
 	}
 	f.warn(use.warnings(c.version, nil)...)
 	return nil

@@ -1,7 +1,6 @@
 package cdc
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -133,12 +132,13 @@ func (n *needs) addLeaf(c *catalog, t *table, l *leaf) {
 	if l.persistence != "p" {
 		n.add(t.name, "it is unlogged", alter+" SET LOGGED")
 	}
-	const refuses = "so with a publication the server refuses the application's updates; make the column a stored one"
 	switch large, virtual := t.omissible(l), t.generated("v"); {
-	case virtual != "" && large != "":
-		n.add(t.name, fmt.Sprintf("column %s needs REPLICA IDENTITY FULL and column %s is a virtual generated one, %s", large, virtual, refuses), "")
+	case large != "" && t.againstFull() != "" && (l.identity != "f" || virtual != ""):
+		n.add(t.name, "column "+large+" needs REPLICA IDENTITY FULL, with which the server refuses the application's updates, because "+
+			t.againstFull()+", or remove the field", "")
 	case virtual != "" && l.identity == "f":
-		n.add(t.name, fmt.Sprintf("column %s is a virtual generated one and the replica identity is FULL, %s, or change the identity", virtual, refuses),
+		n.add(t.name, "the replica identity is FULL, so with a publication the server refuses the application's updates, because "+
+			t.againstFull()+", or change the identity",
 			alter+" REPLICA IDENTITY DEFAULT")
 	case large != "" || l.identity == "f":
 		if t.generated("s") != "" {
@@ -150,6 +150,19 @@ func (n *needs) addLeaf(c *catalog, t *table, l *leaf) {
 	case l.identity != "d":
 		n.add(t.name, "its replica identity is not the primary key, so the log would lack the keys", alter+" REPLICA IDENTITY DEFAULT")
 	}
+}
+
+// againstFull returns why t must not have REPLICA IDENTITY FULL and what mends that, or "".
+func (t *table) againstFull() string {
+	switch {
+	case t.generated("v") != "":
+		return "column " + t.generated("v") + " is a virtual generated one; make it a stored one"
+	case t.narrowed != nil:
+		return "publication " + some(t.narrowed) + " has a list of its columns; publish all columns there"
+	case t.ungenerated != nil && t.generated("s") != "":
+		return "publication " + some(t.ungenerated) + " lacks its generated columns; set " + publishGenerated + " there if its subscribers allow that"
+	}
+	return ""
 }
 
 // addGenerated adds the option that the publication needs for stored generated columns, if it lacks that.
@@ -225,7 +238,7 @@ func (c *catalog) hazards() (warnings []string) {
 	all[0].addGenerated(c)
 	for i, t := range c.tables {
 		n := &all[1+i]
-		full := t.generated("v") == "" && slices.ContainsFunc(t.leaves, func(l *leaf) bool { return l.identity == "f" })
+		full := t.againstFull() == "" && slices.ContainsFunc(t.leaves, func(l *leaf) bool { return l.identity == "f" })
 		for _, l := range t.leaves {
 			n.addLeaf(c, t, l)
 			if full && l.identity == "d" {

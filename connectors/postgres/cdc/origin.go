@@ -176,13 +176,14 @@ type comparison struct {
 	// broken says why the log does not continue the rows. With stale it does, but rows may have changed
 	// or vanished without a trace, which a user can accept.
 	broken, stale string
+	evidence      []string // tells stale from the result of a further migration
 	rewritten     []string // partitions
 }
 
 // compare compares t with the resolved table now, which was described before the log position end.
 func (t *tableOrigin) compare(now *table, end lsn) (c comparison) {
 	c.next = &tableOrigin{name: t.name, facts: now.facts()}
-	altered := ""
+	var altered []string
 	for _, f := range t.facts {
 		value := "none"
 		if i := slices.IndexFunc(c.next.facts, func(n fact) bool { return n.column == f.column && n.subject == f.subject }); i >= 0 {
@@ -191,17 +192,18 @@ func (t *tableOrigin) compare(now *table, end lsn) (c comparison) {
 		switch {
 		case widened(value) == widened(f.value):
 		case f.kind == definition:
-			altered = f.subject
+			altered = append(altered, f.subject)
+			c.evidence = append(c.evidence, f.subject, value)
 		default:
 			c.broken = fmt.Sprintf("%s changed from %q to %q, so the log does not continue the rows that the job has", f.subject, f.value, value)
 			return c
 		}
 	}
-	c.addRelations(t.relations, now, altered, end)
+	c.addRelations(t.relations, now, strings.Join(altered, " and "), end)
 	return c
 }
 
-// addRelations is the part of compare for the relations. altered is the subject of a changed definition, or "".
+// addRelations is the part of compare for the relations. altered lists the changed definitions.
 func (c *comparison) addRelations(relations []relation, now *table, altered string, end lsn) {
 	var lost, rewritten, causes []string
 	remaining := 0
@@ -211,6 +213,7 @@ func (c *comparison) addRelations(relations []relation, now *table, altered stri
 		case l == nil && r.until == 0:
 			lost = append(lost, r.quoted)
 			r.until = end
+			c.evidence = append(c.evidence, fmt.Sprint(r.oid))
 			fallthrough
 		case l == nil:
 			c.next.relations = append(c.next.relations, r)

@@ -34,7 +34,6 @@ type reader[T any] struct {
 	loads  sync.WaitGroup // the goroutine that uses loader
 
 	follower    *follower
-	acceptLoss  bool
 	verified    bool // the follower has sent a page, so the position is on the server's timeline
 	arriving    bool // see page
 	loadsLate   bool // the last poll has had rows that the follower has loaded
@@ -51,7 +50,6 @@ type reader[T any] struct {
 // Start implements operator.Reader.
 func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 	r.notify = notify
-	r.acceptLoss = r.c.AcceptLoss
 	r.ctx, r.cancel = context.WithCancel(r.c.Context)
 	r.loader = &loader{scan: scan{session: &session{env: r.env, worked: true}}}
 	if r.c.Subtask == 0 {
@@ -78,7 +76,7 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 			r.splits = append(r.splits, s)
 		case s.kind == logSplit && len(r.splits) == 0:
 			r.splits = []split{s}
-			r.follower = newFollower(r.env, s, r.acceptLoss, r.send)
+			r.follower = newFollower(r.env, s, r.send)
 			r.readUntil.Set(float64(time.Now().UnixMilli())) // so the lag grows even without a server
 			r.done.Go(func() { r.fail(r.follower.follow(r.ctx)) })
 		default:

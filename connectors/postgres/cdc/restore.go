@@ -4,6 +4,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/internal/advice"
 )
 
 // restore decodes a split, and adapts it to the tables and columns that the program reads now.
@@ -29,6 +32,7 @@ func (e env) adapt(s *split) error {
 		s.origin.tables[0].name = e.tables[0].name
 	}
 	var tables []*tableOrigin
+	var unfit, causes []string
 	for _, c := range e.tables {
 		var err error
 		t := s.origin.named(c.name)
@@ -45,9 +49,13 @@ func (e env) adapt(s *split) error {
 			err = t.narrow(c.mapping.row.names)
 		}
 		if err != nil {
-			return e.refuseProgram(e.about(c.name, err))
+			unfit = append(unfit, c.name)
+			causes = append(causes, e.about(c.name, err).Error())
 		}
 		tables = append(tables, t)
+	}
+	if unfit != nil {
+		return e.refuseProgram(unfit, errors.New(strings.Join(causes, "; ")))
 	}
 	s.origin.tables = tables
 	s.dropUnread()
@@ -56,12 +64,12 @@ func (e env) adapt(s *split) error {
 
 // refuseProgram refuses a program that does not fit the state. It advises no statement, because an
 // upgrade is now rolled back, and the old program needs its slot.
-func (e env) refuseProgram(cause error) error {
+func (e env) refuseProgram(tables []string, cause error) error {
 	if e.single {
 		return refuse("%w; to load the table again, give the source a new name for its slot, start or upgrade the job with the setting "+
 			"execution.state-recovery.reload=%s, and drop the old slot when the table is loaded", cause, e.c.UID)
 	}
-	return refuse("%w; to load the table again, start or upgrade the job with the uid of its Pick in the setting execution.state-recovery.reload", cause)
+	return refuse("%w: %w; %w", advice.ErrOtherProgram, cause, advice.StaleTables(tables))
 }
 
 // dropUnread removes the chunks, pieces and steps of the relations that the origin lacks.

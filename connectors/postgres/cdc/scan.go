@@ -50,7 +50,7 @@ func (s *scan) moveTo(ctx context.Context, o origin, oid uint32) error {
 		if err != nil {
 			return err
 		}
-		if _, _, err := s.continued(o, c, refuseStale); err != nil {
+		if _, _, err := s.continued(o, c, true); err != nil {
 			return err
 		}
 		if _, err := s.verifySlot(ctx, c, s.needed); err != nil {

@@ -25,6 +25,8 @@ type table struct {
 
 	entry    string // in the publication; "" if it has none
 	filtered bool   // the publication omits rows or columns
+	// Other publications with its updates or deletes, which list its columns, or lack generated ones.
+	narrowed, ungenerated []string
 
 	all    []column
 	key    []column // of the primary key; none if that is deferrable

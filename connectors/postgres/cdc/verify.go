@@ -3,6 +3,8 @@ package cdc
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,18 +37,9 @@ func (s *session) readSlot(ctx context.Context) (*slot, error) {
 	return &slot{row[0] == yes, row[1] == yes, confirmed, row[3] == yes, row[4] == yes}, err
 }
 
-// stalePolicy says what happens if rows may have changed or vanished without a trace in the log.
-type stalePolicy uint8
-
-const (
-	refuseStale stalePolicy = iota // during a load
-	offerStale                     // the error also says how to accept them
-	acceptStale
-)
-
 // continued refuses the catalogue c unless the log continues the rows of o. It resolves the tables
-// whose load has begun, and returns o with their present facts.
-func (e env) continued(o origin, c *catalog, policy stalePolicy) (next origin, warnings []string, err error) {
+// whose load has begun, and returns o with their present facts. During a load, a user can't accept stale rows.
+func (e env) continued(o origin, c *catalog, loading bool) (next origin, warnings []string, err error) {
 	p := &c.publication
 	switch {
 	case c.system != o.system:
@@ -62,7 +55,8 @@ func (e env) continued(o origin, c *catalog, policy stalePolicy) (next origin, w
 	next.revision = p.revision
 	next.tables = slices.Clone(o.tables)
 	var tables, causes []string
-	acceptable := policy == offerStale && !e.drill
+	acceptable := !loading && !e.drill
+	evidence := sha256.New()
 	for i, old := range o.tables {
 		if !old.begun() {
 			continue
@@ -73,13 +67,12 @@ func (e env) continued(o origin, c *catalog, policy stalePolicy) (next origin, w
 		}
 		next.tables[i] = found.next
 		switch {
-		case found.broken != "" || found.stale != "" && policy != acceptStale:
+		case found.broken != "" || found.stale != "":
 			cause := errors.New(cmp.Or(found.broken, found.stale))
 			tables = append(tables, old.name)
 			causes = append(causes, e.about(old.name, cause).Error())
 			acceptable = acceptable && found.broken == ""
-		case found.stale != "":
-			warnings = append(warnings, fmt.Sprintf("table %s: %s; the job keeps its rows, because it accepts losses", old.name, found.stale))
+			fmt.Fprintln(evidence, old.name, found.evidence)
 		case found.rewritten != nil:
 			warnings = append(warnings, fmt.Sprintf("table %s: partition %s was rewritten; that is harmless after VACUUM FULL or a migration, "+
 				"but if it was UNLOGGED for a while, the table must be loaded again", old.name, some(found.rewritten)))
@@ -89,8 +82,11 @@ func (e env) continued(o origin, c *catalog, policy stalePolicy) (next origin, w
 		return next, warnings, nil
 	}
 	err = errors.New(strings.Join(causes, "; "))
-	if acceptable {
-		err = fmt.Errorf("%w, so %w", err, advice.ErrStaleRows)
+	switch id := hex.EncodeToString(evidence.Sum(nil)[:6]); {
+	case acceptable && id == e.c.KeepRows:
+		return next, append(warnings, e.subject()+": "+err.Error()+"; the job keeps its rows, as execution.state-recovery.keep-rows says"), nil
+	case acceptable:
+		err = fmt.Errorf("%w, so %w", err, advice.Migration(id))
 	}
 	return o, nil, e.reloadTables(tables, err)
 }

@@ -85,7 +85,7 @@ func (f *follower) reread(ctx context.Context, o *observation) (err error) {
 		return err
 	}
 	var warnings []string
-	if o.origin, warnings, err = f.continued(o.origin, o.catalog, offerStale); err != nil {
+	if o.origin, warnings, err = f.continued(o.origin, o.catalog, false); err != nil {
 		return err
 	}
 	f.warn(warnings...)

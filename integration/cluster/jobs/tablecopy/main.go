@@ -4,6 +4,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/postgres"
@@ -19,12 +20,24 @@ func build(env *weir.Env) error {
 	flags := flag.NewFlagSet("tablecopy", flag.ContinueOnError)
 	database := flags.String("database", "", "`address` of the database")
 	slot := flags.String("slot", "", "`name` of the replication slot")
+	others := flags.Int("others", 0, "also read this `number` of tables other_N, with cdc.Tables")
+	pick := flags.String("pick", "customers", "`uid` of the Pick of customers")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
 	}
 	db := postgres.Database(*database)
-	changes := env.From("customers", cdc.Table[int64, customer](db, "customers", *slot)).
-		Filter("checked", func(c weir.Change[int64, customer]) bool { return c.Kind == weir.Delete || c.Row.Country[0] != '?' })
+	var changes *weir.Stream[weir.Change[int64, customer]]
+	if *others == 0 {
+		changes = env.From("customers", cdc.Table[int64, customer](db, "customers", *slot))
+	} else {
+		customers := cdc.Of[int64, customer]("customers")
+		tables := []cdc.AnyTable{customers}
+		for i := range *others {
+			tables = append(tables, cdc.Of[int64, customer](fmt.Sprint("other_", i)))
+		}
+		changes = env.From("shop", cdc.Tables(db, *slot, tables...)).Pick(*pick, customers)
+	}
+	changes = changes.Filter("checked", func(c weir.Change[int64, customer]) bool { return c.Kind == weir.Delete || c.Row.Country[0] != '?' })
 	weir.WithOldRows("rows", changes).To("copy", sqltable.ChangeSink[int64, customer](db, "copies", sqltable.Upsert("id")))
 	return nil
 }
