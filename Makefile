@@ -135,7 +135,7 @@ operations:
 
 changes:
 	$(SOAK) -run 'TestChanges$$' ./integration/robustness -changes-seed $(or $(SEED),1) \
-		-changes-seeds $(or $(SEEDS),$(if $(SEED),1,20)) -changes-postgres '$(POSTGRES)'
+		-changes-seeds $(or $(SEEDS),$(if $(SEED),1,20)) -changes-postgres $(or $(POSTGRES),18)
 
 orphans:
 	WEIR_TEST_LOSSES=$(or $(LOSSES),84) $(SOAK) -run TestNoOrphans/pebble ./integration/local

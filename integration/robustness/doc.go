@@ -20,8 +20,9 @@
 // folders, and a second cluster must not disturb it (travels_test.go). It goes to a second site and
 // back, with replicas of its input and its output (journeys_test.go).
 //
-// TestChanges tests PostgreSQL as a source of changes: a job copies and sums two tables while pgbench
-// changes them, through kills and upgrades (changes_test.go).
+// TestChanges tests PostgreSQL as a source of changes: a job copies and sums 20 tables (changes_test.go)
+// while an application changes them (changesapp_test.go), through kills, switchovers and upgrades
+// (changesfaults_test.go) and migrations (changesschema_test.go).
 //
 // The tests need the build tags cluster and servers. For long runs, use:
 //

@@ -2,9 +2,9 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"os"
-	"strings"
+	"regexp"
+	"strconv"
 	"time"
 
 	"github.com/weirstream/weir"
@@ -18,6 +18,9 @@ const (
 	pause        = 20 * time.Millisecond
 	limitedBatch = 3
 	freeBatch    = 25
+
+	// stepsPerTable divides the load of a table. Each step is one chunk, and the last has all others.
+	stepsPerTable = 4
 
 	// brokenAfter is the number of records after which a reader of the broken program fails.
 	brokenAfter = 50
@@ -34,13 +37,8 @@ type throttled[T any] struct {
 
 func throttle[T any](s weir.Source[T], o options) weir.Source[T] { return throttled[T]{s, o} }
 
-// Loads reports what the wrapped source does; see operator.Source.
-func (throttled[T]) Loads() bool { return true }
-
-// Connector returns the name that the wrapped source has; see operator.Source.
-func (s throttled[T]) Connector() string {
-	return s.Source.(interface{ Connector() string }).Connector()
-}
+// UnwrapConnector gives the runtime the optional methods of the source.
+func (s throttled[T]) UnwrapConnector() any { return s.Source }
 
 // NewReader implements operator.Source.
 func (s throttled[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], error) {
@@ -48,25 +46,18 @@ func (s throttled[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], 
 	if err != nil {
 		return nil, err
 	}
-	return &throttledReader[T]{wholeReader: r.(wholeReader[T]), options: s.options}, nil
-}
-
-// wholeReader has the optional methods of the reader of cdc.Table.
-type wholeReader[T any] interface {
-	operator.Reader[T]
-	operator.Preparer
-	operator.Committer
-	Loaded() bool
-	PhaseResult() []byte
-	NextPhase()
+	return &throttledReader[T]{Reader: r, options: s.options}, nil
 }
 
 type throttledReader[T any] struct {
-	wholeReader[T]
+	operator.Reader[T]
 	options
 	next    time.Time // of the next batch
 	emitted int
 }
+
+// UnwrapConnector gives the runtime the optional methods of the reader.
+func (r *throttledReader[T]) UnwrapConnector() any { return r.Reader }
 
 // Poll implements operator.Reader.
 func (r *throttledReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
@@ -79,7 +70,7 @@ func (r *throttledReader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 	}
 	before := len(b.Values)
 	part := stream.Batch[T]{Values: b.Values[:before:min(cap(b.Values), before+n)]}
-	p, err := r.wholeReader.Poll(&part)
+	p, err := r.Reader.Poll(&part)
 	if b.Values = b.Values[:len(part.Values)]; len(b.Values) > before {
 		r.next, r.emitted = time.Now().Add(pause), r.emitted+len(b.Values)-before
 	}
@@ -95,12 +86,24 @@ func (r *throttledReader[T]) allowed() int {
 	if err != nil {
 		return freeBatch
 	}
-	var chunk int64
-	_, position, _ := strings.Cut(r.Position(), ", ")
-	if _, err := fmt.Sscanf(position, "chunk %d", &chunk); err == nil && chunk >= limit.Size() {
+	if step(r.Position()) >= limit.Size() {
 		return 0
 	}
 	return limitedBatch
+}
+
+// loadPosition matches the position of a reader that loads. The names of the tables have their order.
+var loadPosition = regexp.MustCompile(`^table \D*(\d+).*, chunk (\d+) of the load`)
+
+// step returns the step of the load to which a reader's position belongs, or -1 if it loads nothing.
+func step(position string) int64 {
+	match := loadPosition.FindStringSubmatch(position)
+	if match == nil {
+		return -1
+	}
+	table, _ := strconv.ParseInt(match[1], 10, 64) // both are digits
+	chunk, _ := strconv.ParseInt(match[2], 10, 64)
+	return table*stepsPerTable + min(chunk, stepsPerTable-1)
 }
 
 // Prepare implements operator.Preparer. It keeps the broken program from completing a checkpoint,
@@ -109,5 +112,5 @@ func (r *throttledReader[T]) Prepare(id stream.CheckpointID) error {
 	if r.broken {
 		return errBroken
 	}
-	return r.wholeReader.Prepare(id)
+	return r.Reader.(operator.Preparer).Prepare(id)
 }
