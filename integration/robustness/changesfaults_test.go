@@ -29,8 +29,11 @@ var mirrorFaults = []mirrorFault{
 	{"attach a partition", (*mirror).attachPartition},
 }
 
+// faultsPerSeed is how many of mirrorFaults a seed takes, so that many seeds fit into a run.
+const faultsPerSeed = 4
+
 // planFaults returns the faults during the load and those after it. Both have harmless migrations and,
-// if the servers can, a switchover. Each of mirrorFaults is in one of them, or with all in both.
+// if the servers can, a switchover. They share a few of mirrorFaults, or with all both have each.
 func (m *mirror) planFaults(all bool) (load, log []mirrorFault) {
 	both := []mirrorFault{{"migrate harmlessly", (*mirror).migrateHarmlessly}}
 	if m.pair.SyncsSlots {
@@ -40,7 +43,7 @@ func (m *mirror) planFaults(all bool) (load, log []mirrorFault) {
 	if all {
 		both = append(both, mirrorFaults...)
 	} else {
-		either = append(either, mirrorFaults...)
+		either = append(either, m.shuffled(mirrorFaults)[:faultsPerSeed]...)
 	}
 	either = m.shuffled(either)
 	half := len(either) / 2
