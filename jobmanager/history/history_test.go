@@ -180,7 +180,7 @@ func TestCauseOnce(t *testing.T) {
 		{"", "it broke"}, {"it broke", "it broke"}, {"it broke\nmain.go:7", "it broke\nmain.go:7"},
 		{"chk-1: torn\nchk-2: torn", "it broke\nchk-1: torn\nchk-2: torn"},
 	} {
-		if got := Cause(execgraph.Failure{Cause: "it broke", Detail: c.detail}); got != c.want {
+		if got := Cause(execgraph.Failure{Cause: "it broke", Detail: c.detail}, false); got != c.want {
 			t.Errorf("%q gives %q, want %q", c.detail, got, c.want)
 		}
 	}

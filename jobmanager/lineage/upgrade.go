@@ -572,7 +572,7 @@ func (s step) enterRollback(cause error) Action {
 func (s step) fail(outcome string) Action {
 	a := s.enter(metapb.Upgrade_PHASE_FAILED)
 	if outcome != "" {
-		a.Upgrade.Failure = strings.TrimSuffix(a.Upgrade.Failure, ";") + "; " + outcome
+		a.Upgrade.Failure += "; " + outcome
 	}
 	return a
 }

@@ -67,7 +67,9 @@ type remoteReader struct {
 
 // NewEnumerator returns an enumerator that no reader has asked yet.
 func NewEnumerator(o EnumeratorOptions) *Enumerator {
-	return &Enumerator{o: o, readers: make([]remoteReader, o.Readers), loading: o.Load != NoLoad}
+	// A restored enumerator may have assigned its load, and then neither notifies nor is asked by a reader.
+	news := o.Load == LoadDeclared
+	return &Enumerator{o: o, readers: make([]remoteReader, o.Readers), loading: o.Load != NoLoad, news: news}
 }
 
 // Status implements Core.

@@ -58,8 +58,7 @@ func (p *page) stateAfter(n int, s split) split {
 		}
 	}
 	s.at = at
-	s.origin = p.after.origin // it has the timeline of that position
-	s.dropUnread()
+	s.origin.server = p.after.origin.server // the position is on its timeline
 	return s
 }
 

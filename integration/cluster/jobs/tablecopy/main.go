@@ -35,7 +35,9 @@ func build(env *weir.Env) error {
 		for i := range *others {
 			tables = append(tables, cdc.Of[int64, customer](fmt.Sprint("other_", i)))
 		}
-		changes = env.From("shop", cdc.Tables(db, *slot, tables...)).Pick(*pick, customers)
+		shop := env.From("shop", cdc.Tables(db, *slot, tables...))
+		shop.Pick("other", cdc.Of[int64, customer]("other_0")).Discard("unused")
+		changes = shop.Pick(*pick, customers)
 	}
 	changes = changes.Filter("checked", func(c weir.Change[int64, customer]) bool { return c.Kind == weir.Delete || c.Row.Country[0] != '?' })
 	weir.WithOldRows("rows", changes).To("copy", sqltable.ChangeSink[int64, customer](db, "copies", sqltable.Upsert("id")))
