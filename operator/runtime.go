@@ -93,6 +93,11 @@ type Runtime struct {
 	// Reload has the uids in the job's setting execution.state-recovery.reload. Such a source begins
 	// to load its table again if the job is restored and the source is not; see SourceContext.Restored.
 	Reload []string
+	// AddedTables and ReloadedTables are for a restored source of several tables; see weir.Picker. It
+	// must load both kinds before it reports that it is loaded. AddedTables are those whose Pick is new
+	// in the program, and ReloadedTables those whose Pick is in execution.state-recovery.reload. Both are
+	// empty once the job restores its own checkpoints.
+	AddedTables, ReloadedTables []string
 	// KeepRows is the job's setting execution.state-recovery.keep-rows.
 	KeepRows string
 	// OnCopy is set if the attempt restores a snapshot that was taken at another site, as after weir

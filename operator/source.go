@@ -49,11 +49,6 @@ type SourceContext struct {
 	// job as a whole: it is also set for a source that was added to the program later and
 	// must start from the beginning.
 	Restored bool
-	// AddedTables and ReloadedTables are for a restored source of several tables; see weir.Picker. It
-	// must load both kinds before it reports that it is loaded. AddedTables are those whose Pick is new
-	// in the program, and ReloadedTables those whose Pick is in execution.state-recovery.reload. Both are
-	// empty once the job restores its own checkpoints.
-	AddedTables, ReloadedTables []string
 	// SplitsMixed is set for an enumerator if the job assigns event time only after the records of
 	// the readers were mixed. The enumerator should then not divide input that is ordered by time,
 	// because the records of the reader that is behind would be late.

@@ -49,7 +49,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 }
 
 // TablesToLoad returns the tables that the source with this uid loads although it is restored from m;
-// see operator.SourceContext. reload is Options.Reload.
+// see operator.Runtime. reload is Options.Reload.
 func TablesToLoad(m *metapb.CheckpointMetadata, plan *metapb.Plan, source, reload string) (added, reloaded []string) {
 	picks := job.Picks(plan, source)
 	stored := func(op *metapb.Operator) bool { return snapshotOf(m, op.Uid) != nil }

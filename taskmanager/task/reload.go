@@ -124,10 +124,9 @@ func (t *Task) picksToReload(tables []string) (uids []string) {
 
 // sourceContext returns the context of the reader or the enumerator that l links.
 func (l *Linker) sourceContext() *operator.SourceContext {
-	return &operator.SourceContext{
-		Runtime: l.t.rt, UID: l.t.sourceUID(), Restored: l.Restored(),
-		AddedTables: l.in.restored.AddedTables, ReloadedTables: l.in.restored.ReloadedTables,
-	}
+	l.t.rt.AddedTables = l.in.restored.AddedTables
+	l.t.rt.ReloadedTables = l.in.restored.ReloadedTables
+	return &operator.SourceContext{Runtime: l.t.rt, UID: l.t.sourceUID(), Restored: l.Restored()}
 }
 
 // sourceUID returns the uid of the source whose reader or enumerator the subtask runs.
