@@ -14,7 +14,7 @@ import (
 // and its bytes. A list, in brackets, is its length and its elements. format1.go reads version 1.
 //
 //	split    = version (1 byte) kind (1 byte) origin position [relation chunk] [relation piece]
-//	origin   = system timeline publication version traits start [table]
+//	origin   = system timeline publication version attributes start [table]
 //	table    = name [kind column subject value] [oid name attachment file since until]
 //	position = end commit commit [relation steps]    the last transaction, and the partly emitted one
 //	commit   = start time
@@ -33,7 +33,7 @@ func (s *split) encode() []byte {
 	o := &s.origin
 	b := []byte{formatVersion, byte(s.kind)}
 	b = appendNumbers(appendTexts(b, o.system), o.timeline)
-	b = appendTexts(b, o.publication, o.revision.version, o.revision.traits)
+	b = appendTexts(b, o.publication, o.revision.version, o.revision.attributes)
 	b = appendNumbers(b, uint64(o.start))
 	b = appendList(b, o.tables, appendTable)
 	b = appendNumbers(b, uint64(s.at.end), uint64(s.at.last.commit), s.at.last.time, uint64(s.at.next.commit), s.at.next.time)

@@ -10,36 +10,36 @@ import (
 // The log's reader itself loads what the first load lacks: a table that was added or is loaded again,
 // and a new partition. It closes its stream meanwhile, so the rows precede their changes.
 
-// arrival has partitions that the origin lacks. They are loaded when the log has passed their
+// newPartitions has the partitions that the origin lacks. They are loaded when the log has passed their
 // attachment, because until then it may delete their keys from the default partition.
-type arrival struct {
+type newPartitions struct {
 	attachments map[uint32]string // by OID
 	before      lsn               // all were attached before it
 }
 
-// errArrived ends a stream that has passed an arrival.
-var errArrived = errors.New("new partitions are to be loaded")
+// errNewPartitions ends a stream that has passed the attachment of new partitions.
+var errNewPartitions = errors.New("new partitions are to be loaded")
 
-// arrivalOf returns the new partitions of the tables of o, or nil if there are none.
-func (s *session) arrivalOf(ctx context.Context, o origin, c *catalog) (a *arrival, err error) {
-	a = &arrival{attachments: map[uint32]string{}}
+// findNewPartitions returns the new partitions of the tables of o, or nil if there are none.
+func (s *session) findNewPartitions(ctx context.Context, o origin, c *catalog) (p *newPartitions, err error) {
+	p = &newPartitions{attachments: map[uint32]string{}}
 	known := o.relations()
 	for _, t := range c.tables {
 		for _, l := range t.leaves {
 			if known[l.oid] == nil && o.named(t.name).begun() {
-				a.attachments[l.oid] = l.attachment
+				p.attachments[l.oid] = l.attachment
 			}
 		}
 	}
-	if len(a.attachments) == 0 {
+	if len(p.attachments) == 0 {
 		return nil, nil
 	}
-	a.before, err = s.flushLog(ctx, 0)
-	return a, err
+	p.before, err = s.flushLog(ctx, 0)
+	return p, err
 }
 
-// passedBy reports whether a exists, and its partitions can be loaded at a position.
-func (a *arrival) passedBy(at position) bool { return a != nil && at.end >= a.before }
+// passedBy reports whether p exists, and its partitions can be loaded at a position.
+func (p *newPartitions) passedBy(at position) bool { return p != nil && at.end >= p.before }
 
 // addingFixed has, by major version, the first release that loses no changes of a table which is
 // added to a publication while a transaction writes to it.
@@ -74,8 +74,8 @@ func (f *follower) beginLoads(ctx context.Context, c *catalog) error {
 		switch {
 		case !f.state.origin.named(t.name).begun():
 			leaves[t] = t.leaves
-		case t.partitioned() && f.arrival.passedBy(f.state.at):
-			leaves[t] = slices.DeleteFunc(slices.Clone(t.leaves), func(l *leaf) bool { return f.arrival.attachments[l.oid] != l.attachment })
+		case t.partitioned() && f.attached.passedBy(f.state.at):
+			leaves[t] = slices.DeleteFunc(slices.Clone(t.leaves), func(l *leaf) bool { return f.attached.attachments[l.oid] != l.attachment })
 		}
 		for _, l := range leaves[t] {
 			oids = append(oids, l.oid)
@@ -101,6 +101,6 @@ func (f *follower) beginLoads(ctx context.Context, c *catalog) error {
 			f.state.beginLoad(t, some, since)
 		}
 	}
-	f.arrival = nil
+	f.attached = nil
 	return nil
 }

@@ -29,7 +29,7 @@ type follower struct {
 
 	state    split             // after the last page
 	verified bool              // a page was sent
-	arrival  *arrival          // that the log must pass next, or nil
+	attached *newPartitions    // that the log must pass next, or nil
 	unread   map[uint32]unread // by OID
 	until    time.Time         // see page
 
@@ -68,7 +68,7 @@ func (f *follower) wake() {
 // pass sends a page that leads to the present state.
 func (f *follower) pass(p *page) {
 	p.after = f.state
-	p.arriving = f.arrival != nil
+	p.lacksPartitions = f.attached != nil
 	p.until = f.until
 	f.verified = true
 	f.send(p)
@@ -109,7 +109,7 @@ func (f *follower) ended(ctx context.Context, err error) error {
 	// Other passing errors, such as a full disk, would come again at the same position.
 	code := state(err)
 	switch lost := f.passing(err) && (code == "" || strings.HasPrefix(code, "57")); {
-	case errors.Is(err, errArrived):
+	case errors.Is(err, errNewPartitions):
 		return nil
 	case errors.Is(err, errDiverged):
 		return f.reload("%w", err)
@@ -151,7 +151,7 @@ func (f *follower) verify(ctx context.Context) (*catalog, error) {
 		return nil, err
 	}
 	if c.server != f.state.origin.server {
-		f.arrival = nil // its position may be lost
+		f.attached = nil // its position may be lost
 	}
 	if err := f.switchTimeline(ctx, c.server); err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (f *follower) verify(ctx context.Context) (*catalog, error) {
 func (f *follower) open(ctx context.Context, c *catalog, slot *slot) (_ *replication, _ *translator, err error) {
 	s := &f.control
 	o := &observation{catalog: c, origin: f.state.origin}
-	if o.arrival, err = s.arrivalOf(ctx, o.origin, c); err != nil {
+	if o.attached, err = s.findNewPartitions(ctx, o.origin, c); err != nil {
 		return nil, nil, err
 	}
 	f.observed.Store(o)

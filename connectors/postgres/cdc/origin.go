@@ -27,14 +27,14 @@ type server struct {
 
 // revision identifies a state of the publication, apart from its tables.
 type revision struct {
-	version string // "OID.xmin"; it changes with each ALTER PUBLICATION, even one that is undone
-	traits  string // the owner, and the options that the source does not depend on; "" if not known
+	version    string // "OID.xmin"; it changes with each ALTER PUBLICATION, even one that is undone
+	attributes string // the owner, and the options that the source does not depend on; "" if not known
 }
 
-// explains reports whether a change of the traits explains that the publication had the revision old.
+// explains reports whether a change of the attributes explains that the publication had the revision old.
 func (r revision) explains(old revision) bool {
 	oid, _, _ := strings.Cut(old.version, ".")
-	return strings.HasPrefix(r.version, oid+".") && old.traits != "" && old.traits != r.traits
+	return strings.HasPrefix(r.version, oid+".") && old.attributes != "" && old.attributes != r.attributes
 }
 
 // tableOrigin is the part of an origin for one table.

@@ -27,9 +27,9 @@ type page struct {
 	starts []int // by record, in texts
 
 	// For the log.
-	entries  []entry   // by record
-	arriving bool      // new partitions are not loaded yet
-	until    time.Time // all commits before it are emitted after the page; zero if that is not known
+	entries         []entry   // by record
+	lacksPartitions bool      // new partitions are not loaded yet
+	until           time.Time // all commits before it are emitted after the page; zero if that is not known
 }
 
 // entry is where a record comes from in the log.

@@ -13,6 +13,7 @@ import (
 )
 
 // readUntilGauge has the time, in ms since 1970, up to which the server's commits are emitted.
+// It equals stats.ReadUntil, which connectors can't import.
 const readUntilGauge = "weir.read-until"
 
 // reader emits the pages of its chunks, one chunk after the other, or those of the log.
@@ -33,11 +34,11 @@ type reader[T any] struct {
 	loader *loader
 	loads  sync.WaitGroup // the goroutine that uses loader
 
-	follower    *follower
-	verified    bool // the follower has sent a page, so the position is on the server's timeline
-	arriving    bool // see page
-	loadsLate   bool // the last poll has had rows that the follower has loaded
-	unconfirmed unconfirmed
+	follower        *follower
+	verified        bool // the follower has sent a page, so the position is on the server's timeline
+	lacksPartitions bool // see page
+	loadsLate       bool // the last poll has had rows that the follower has loaded
+	unconfirmed     unconfirmed
 
 	screened      entry  // the last change that the Screen was asked about
 	screenedSplit string // its entry.split
@@ -179,7 +180,7 @@ func (r *reader[T]) emitted(p *page) {
 	switch {
 	case r.follower != nil:
 		r.verified = true
-		r.arriving = p.arriving
+		r.lacksPartitions = p.lacksPartitions
 		if !p.until.IsZero() {
 			r.readUntil.Set(float64(p.until.UnixMilli()))
 		}
@@ -218,7 +219,7 @@ func (r *reader[T]) NextPhase() {
 
 // Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.Source.
 func (r *reader[T]) Loaded() bool {
-	return r.follower == nil || r.verified && !r.arriving && r.splits[0].loaded()
+	return r.follower == nil || r.verified && !r.lacksPartitions && r.splits[0].loaded()
 }
 
 // Repeatable reports whether a restore would find the records of the last poll again; see operator.Enumerator.

@@ -47,9 +47,9 @@ func (f *follower) decode(r *replication, t *translator) error {
 			f.wake()
 		}
 		o := f.observed.Load()
-		f.arrival = cmp.Or(f.arrival, o.arrival)
-		arrived := f.arrival.passedBy(t.cursor.at) && t.cursor.at.next.commit == 0
-		if !arrived && !r.drained() && len(t.page.records) < stream.MaxBatch && t.page.bytes < pageBytes {
+		f.attached = cmp.Or(f.attached, o.attached)
+		mustLoad := f.attached.passedBy(t.cursor.at) && t.cursor.at.next.commit == 0
+		if !mustLoad && !r.drained() && len(t.page.records) < stream.MaxBatch && t.page.bytes < pageBytes {
 			continue
 		}
 		if t.committed != 0 {
@@ -62,8 +62,8 @@ func (f *follower) decode(r *replication, t *translator) error {
 		if err := f.flush(t, o); err != nil {
 			return err
 		}
-		if arrived {
-			return errArrived
+		if mustLoad {
+			return errNewPartitions
 		}
 	}
 }

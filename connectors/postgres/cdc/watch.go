@@ -10,9 +10,9 @@ import (
 
 // observation is what the source has last seen of the server, apart from its log. It is immutable.
 type observation struct {
-	catalog *catalog
-	origin  origin   // with the facts of catalog
-	arrival *arrival // as of catalog
+	catalog  *catalog
+	origin   origin         // with the facts of catalog
+	attached *newPartitions // as of catalog
 
 	fingerprint string   // of the rows that catalog was read from, or of older ones
 	snapshot    snapshot // catalog has the changes of these transactions
@@ -21,9 +21,9 @@ type observation struct {
 	skew        time.Duration // this host's clock minus the server's
 }
 
-// glanceQuery is cheap enough to run each second. Its last column changes with the rows of the
+// pollQuery is cheap enough to run each second. Its last column changes with the rows of the
 // catalogue that matter to the tables $1 with the relations $2.
-const glanceQuery = `SELECT pg_current_snapshot(), pg_current_wal_flush_lsn(), (extract(epoch FROM clock_timestamp()) * 1000)::bigint,
+const pollQuery = `SELECT pg_current_snapshot(), pg_current_wal_flush_lsn(), (extract(epoch FROM clock_timestamp()) * 1000)::bigint,
 	(SELECT sum(hashtextextended(version::text, 0)) FROM (
 		SELECT xmin FROM pg_class WHERE oid = ANY ($1::oid[] || $2::oid[])
 		UNION ALL SELECT xmin FROM pg_namespace WHERE oid = ANY (ARRAY(SELECT relnamespace FROM pg_class WHERE oid = ANY ($1::oid[])))
@@ -35,8 +35,8 @@ const glanceQuery = `SELECT pg_current_snapshot(), pg_current_wal_flush_lsn(), (
 		UNION ALL SELECT xmin FROM pg_publication
 		UNION ALL SELECT xmin FROM pg_publication_rel) versions (version))`
 
-// glance updates the fields of o that glanceQuery returns.
-func (s *session) glance(ctx context.Context, o *observation) error {
+// poll updates the fields of o that pollQuery returns.
+func (s *session) poll(ctx context.Context, o *observation) error {
 	var tables, relations []uint32
 	for _, t := range o.catalog.tables {
 		tables = append(tables, t.oid)
@@ -44,7 +44,7 @@ func (s *session) glance(ctx context.Context, o *observation) error {
 			relations = append(relations, l.oid)
 		}
 	}
-	row, err := s.row(ctx, glanceQuery, arrayOf(tables), arrayOf(relations))
+	row, err := s.row(ctx, pollQuery, arrayOf(tables), arrayOf(relations))
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (f *follower) watch(ctx context.Context) error {
 		}
 		o := *f.observed.Load()
 		known := o.fingerprint
-		if err := f.control.glance(ctx, &o); err != nil {
+		if err := f.control.poll(ctx, &o); err != nil {
 			return err
 		}
 		if o.fingerprint != known {
@@ -90,7 +90,7 @@ func (f *follower) reread(ctx context.Context, o *observation) (err error) {
 	}
 	f.warn(warnings...)
 	f.warn(o.catalog.hazards()...)
-	o.arrival, err = f.control.arrivalOf(ctx, o.origin, o.catalog)
+	o.attached, err = f.control.findNewPartitions(ctx, o.origin, o.catalog)
 	return err
 }
 
