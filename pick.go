@@ -8,7 +8,9 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Picker takes one table from the records of a source of several tables. cdc.Of returns one.
+// Picker takes one table from the records of a source of several tables. cdc.Of returns one. If the
+// source can reload, it must load the AddedTables and ReloadedTables of its [operator.Runtime] after a
+// restore, because a reload deletes each row that the source does not emit again.
 type Picker[T, U any] interface {
 	// TableIn returns the name of the table, or an error if source does not read it.
 	TableIn(source Source[T]) (string, error)

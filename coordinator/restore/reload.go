@@ -17,10 +17,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 	if sources == "" {
 		return m, nil, nil
 	}
-	r, err := job.ReloadOf(plan, job.ReloadedSources(sources))
-	if err == nil {
-		err = checkTablesKnown(m, plan, r)
-	}
+	r, err := ReloadFrom(m, plan, job.ReloadedSources(sources))
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: the table can't be loaded again: %w", ErrIncompatible, err)
 	}
@@ -46,6 +43,15 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 		}
 	}
 	return m, tables, nil
+}
+
+// ReloadFrom is job.ReloadOf for a start from the snapshot m.
+func ReloadFrom(m *metapb.CheckpointMetadata, plan *metapb.Plan, uids []string) (job.Reload, error) {
+	r, err := job.ReloadOf(plan, uids)
+	if err != nil {
+		return r, err
+	}
+	return r, checkTablesKnown(m, plan, r)
 }
 
 // TablesToLoad returns the tables that the source with this uid loads although it is restored from m;

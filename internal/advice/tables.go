@@ -77,6 +77,11 @@ func AddReload(sources ...string) Hint {
 	return Hint{Purpose: "to load the table again, repeat the command with", Command: exit.Quote("-D", reload(sources))}
 }
 
+// NoReload takes the place of AddReload or ReloadTable for a program that can't reload its table.
+func NoReload(cause error) string {
+	return "to load the table again, empty the sinks and start the job without state, because " + cause.Error()
+}
+
 // KeepDeletedRows lets a job start whose source may have lost deletes.
 func KeepDeletedRows() Hint {
 	return Hint{Loss: "this keeps those rows", Purpose: "to continue without a new load", Command: acceptLossFlag}

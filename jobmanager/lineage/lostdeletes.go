@@ -99,7 +99,7 @@ func (d *decision) checkLostDeletes() error {
 	needed = slices.Compact(needed)
 	reload := advice.AddReload(needed...).String()
 	if _, err := job.ReloadOf(plan, needed); err != nil {
-		reload = fmt.Sprintf("to load the table again, empty the sinks and start the job without state, because %v", err)
+		reload = advice.NoReload(err)
 	}
 	return api.NewError(api.ErrConflict, DeletesLost, strings.Join(losses, "; "),
 		reload, advice.KeepDeletedRows().String())

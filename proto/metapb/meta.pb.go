@@ -1469,6 +1469,7 @@ type OperatorSnapshot struct {
 	StateShape     string                 `protobuf:"bytes,5,opt,name=state_shape,json=stateShape,proto3" json:"state_shape,omitempty"`              // Operator.state_shape of the program that wrote it
 	Connector      string                 `protobuf:"bytes,6,opt,name=connector,proto3" json:"connector,omitempty"`                                  // Operator.connector of that program
 	CommittingSink bool                   `protobuf:"varint,7,opt,name=committing_sink,json=committingSink,proto3" json:"committing_sink,omitempty"` // it is a sink with Operator.commits in that program
+	PickedTable    string                 `protobuf:"bytes,8,opt,name=picked_table,json=pickedTable,proto3" json:"picked_table,omitempty"`           // Operator.picked_table of that program
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1550,6 +1551,13 @@ func (x *OperatorSnapshot) GetCommittingSink() bool {
 		return x.CommittingSink
 	}
 	return false
+}
+
+func (x *OperatorSnapshot) GetPickedTable() string {
+	if x != nil {
+		return x.PickedTable
+	}
+	return ""
 }
 
 type SubtaskSnapshot struct {
@@ -5295,7 +5303,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aStateID\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\rR\x02id\"\x88\x02\n" +
+	"\x02id\x18\x03 \x01(\rR\x02id\"\xab\x02\n" +
 	"\x10OperatorSnapshot\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\x129\n" +
@@ -5305,7 +5313,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vstate_shape\x18\x05 \x01(\tR\n" +
 	"stateShape\x12\x1c\n" +
 	"\tconnector\x18\x06 \x01(\tR\tconnector\x12'\n" +
-	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\"\xfb\x03\n" +
+	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\x12!\n" +
+	"\fpicked_table\x18\b \x01(\tR\vpickedTable\"\xfb\x03\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +

@@ -4892,7 +4892,7 @@ type RestoredOperator struct {
 	Owned          []*metapb.OwnedFile     `protobuf:"bytes,8,rep,name=owned,proto3" json:"owned,omitempty"`                             // the files of all old subtasks, with their folders
 	ReleasedBy     []string                `protobuf:"bytes,9,rep,name=released_by,json=releasedBy,proto3" json:"released_by,omitempty"` // of all old subtasks; see SubtaskSnapshot
 	Reloads        bool                    `protobuf:"varint,10,opt,name=reloads,proto3" json:"reloads,omitempty"`                       // the operator's table is loaded again; see job.Reload
-	// For a source of several tables and its enumerator; see operator.SourceContext.
+	// For a source of several tables and its enumerator; see operator.Runtime.
 	AddedTables    []string     `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
 	ReloadedTables []string     `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
 	Spans          []*EntrySpan `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"` // with Deploy.snapshot: the entries of each of operator_states

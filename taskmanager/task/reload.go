@@ -78,7 +78,7 @@ func (t *Task) adviseReload(err error) error {
 	uids, impossible := t.uidsToReload(tables)
 	switch {
 	case impossible != nil:
-		err = fmt.Errorf("%w\nto load the table again, empty the sinks and start the job without state, because %v", err, impossible)
+		err = fmt.Errorf("%w\n%s", err, advice.NoReload(impossible))
 	case errors.Is(err, advice.ErrOtherProgram): // a rollback shows only the first line
 		err = fmt.Errorf("%w; %v", err, advice.AddReload(uids...))
 	default:
