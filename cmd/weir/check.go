@@ -24,7 +24,7 @@ import (
 func (c *cli) checkCommand() *cobra.Command {
 	var f restoreFlags
 	var program programFlags
-	var parallelism string
+	var run runFlags
 	cmd := &cobra.Command{
 		Use:   "check -s PATH [flags] PKG|BINARY [[--] args]",
 		Short: "Check if a program can be started from a snapshot",
@@ -48,12 +48,13 @@ and lists the snapshot's files to see that none is missing or has the wrong size
 			case f.path == "":
 				return usage(cmd.CommandPath()+" needs a snapshot: -s PATH", cmd.UseLine())
 			}
-			return c.check(cmd.Context(), f, parallelism, target, args)
+			return c.check(cmd.Context(), f, run, target, args)
 		},
 	}
 	fl := cmd.Flags()
 	fl.VarP(&f.path, "fromSavepoint", "s", "savepoint or retained checkpoint at `PATH`: its folder or its _metadata")
-	fl.StringVarP(&parallelism, "parallelism", "p", "", "parallelism of the program (default: that of the snapshot's job)")
+	fl.StringVarP(&run.parallelism, "parallelism", "p", "", "parallelism of the program (default: that of the snapshot's job)")
+	fl.StringArrayVarP(&run.settings, "define", "D", nil, "`setting` of the job, as key=value; may be repeated")
 	f.addState(fl)
 	program.add(fl)
 	return cmd
@@ -76,12 +77,12 @@ func (c *cli) localPlan(ctx context.Context, target string, args []string) (*met
 
 // check implements `weir check`: it compares a snapshot with a program, and prints how the program
 // would use each state.
-func (c *cli) check(ctx context.Context, f restoreFlags, parallelism, target string, args []string) error {
+func (c *cli) check(ctx context.Context, f restoreFlags, run runFlags, target string, args []string) error {
 	request, err := f.request()
 	if err != nil {
 		return err
 	}
-	typed, err := c.jobSettings(runFlags{parallelism: parallelism})
+	typed, err := c.jobSettings(run)
 	if err != nil {
 		return err
 	}
