@@ -1,11 +1,13 @@
 package lineage
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -25,6 +27,24 @@ func KeepsForReload(l *metapb.Lineage, job string, record func(job string) *meta
 	})
 }
 
+// rowsRemain warns of a return to a snapshot from before another program's reload. The state of that
+// snapshot does not know which keys the other program has written.
+const rowsRemain = "if the newer program has other tables, keys or filters, its rows remain in the sinks and no reload deletes them, " +
+	"so then empty the sinks and start without state"
+
+// announceOtherLoad warns if another program has reloaded a table since the snapshot of the job own.
+func (d *decision) announceOtherLoad(f forest, own *branch) {
+	for _, b := range f.all {
+		if !b.descendsFrom(own, originOf(d.Record)) || job.IsDrill(b.JobName) {
+			continue
+		}
+		if s := d.State(b.JobId); s != nil && reloads(s.Record) && !bytes.Equal(s.Record.PlanSha256, d.Record.PlanSha256) {
+			d.warn("job %s has begun a reload with another program since the snapshot; %s", b.JobId, rowsRemain)
+			return
+		}
+	}
+}
+
 // wayBack returns the notes of a completed upgrade on how to undo it, if it has a reload. newest is
 // the job that runs the new program.
 func (s step) wayBack(newest string) []string {
@@ -42,7 +62,8 @@ func (s step) wayBack(newest string) []string {
 	}
 	return []string{
 		fmt.Sprintf("kept: the program of job %s and its state in %s, because the load may still fail; "+
-			"go back only before the new job's events say that the table is loaded again, or while the old program has a slot of its own", s.u.OldJob, path),
+			"go back only before the new job's events say that the table is loaded again, or while the old program has a slot of its own; %s",
+			s.u.OldJob, path, rowsRemain),
 		"  " + advice.UndoUpgrade(s.u.OldJob, newest, path, flags...).String(),
 		"  " + advice.StartFromSnapshot(s.u.OldJob, advice.HasEnded, path, flags...).For("to go back if the new job has failed").String(),
 		"  " + advice.DeleteKept(path).String(),

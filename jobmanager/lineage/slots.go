@@ -43,6 +43,9 @@ func (d *decision) announceSlots(joined *metapb.Lineage) {
 		d.warn("job %s has retained only later checkpoints, so unless it was still loading or the server was idle, %s",
 			passedBy, statecheck.BehindSlot(plan, reload, behind))
 	}
+	if joined != nil {
+		d.announceOtherLoad(f, own)
+	}
 	if joined == nil && reload != "" && InProgress(d.continued).GetNewJob() == d.Record.JobId {
 		d.announceNoWayBack(own, continuing)
 	}
