@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
@@ -36,7 +37,7 @@ func (c *Coordinator) metadataOf(p *checkpoint) *metapb.CheckpointMetadata {
 				op = &metapb.OperatorSnapshot{
 					Uid: uid, Parallelism: uint32(parallelism), KeySchema: of.KeySchema, StateShape: of.StateShape,
 					Connector: of.Connector, CommittingSink: of.Commits && of.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK,
-					PickedTable: of.PickedTable,
+					PickedTables: job.PickedTables(c.graph.Plan, o),
 				}
 				byUID[uid] = op
 				m.Operators = append(m.Operators, op)

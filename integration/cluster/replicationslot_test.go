@@ -104,7 +104,13 @@ func TestUpgradeWithReload(t *testing.T) {
 		next := upgrade.LastLine()
 		c.change()
 		c.AwaitCheckpoints(next, 3)
-		id = c.Follow(upgrade.Stderr, advice.UndoUpgrade(id, next, advicetest.Any)).LastLine()
+		back := c.Follow(upgrade.Stderr, advice.UndoUpgrade(id, next, advicetest.Any))
+		for _, printed := range []string{upgrade.Stderr, back.Stderr} {
+			if !strings.Contains(printed, "its rows remain in the sinks") {
+				t.Errorf("%s: no warning of the new program's rows:\n%s", flag, printed)
+			}
+		}
+		id = back.LastLine()
 		release()
 		c.copies()
 	}
@@ -142,6 +148,11 @@ func TestSlotWarnings(t *testing.T) {
 	checked := c.onSlot("first", "check", "-s", saved).Stderr
 	for _, printed := range []string{run.Stderr, described, checked, c.Must("start", first, "--check", "-s", saved).Stderr} {
 		advicetest.Command(t, printed, advice.ReloadOnNewSlot("customers"))
+	}
+
+	advised := strings.Fields(advicetest.Command(t, checked, advice.ReloadOnNewSlot("customers")))
+	if again := c.onSlot("other", append([]string{"check", "-s", saved}, advised...)...).Stderr; strings.Contains(again, "needs a reload") {
+		t.Errorf("the check ignores the advised setting:\n%s", again)
 	}
 
 	c.exec(advicetest.Command(t, checked, advice.CopySlot(advicetest.Any), "SLOT", "first"))
@@ -194,6 +205,9 @@ func TestManyTables(t *testing.T) {
 
 	c.args = append(c.args, "--pick", "renamed")
 	refused = c.Run(slices.Concat([]string{"upgrade", id}, c.args)...)
+	if j := c.Describe(id); j.State != api.StateRunning {
+		t.Errorf("the refused upgrade has left the job %s", j.State)
+	}
 	printed, _, _ := strings.Cut(refused.Stderr, `; job "`)
 	upgrade := append([]string{"upgrade", c.Describe(id).Name}, strings.Fields(advicetest.Command(t, printed, advice.AddReload("renamed")))...)
 	id = c.onSlot("shop", upgrade...).LastLine()

@@ -118,6 +118,34 @@ func Origins(plan *metapb.Plan, operator int) []int {
 	return before(plan, operator, false, isOrigin, isOrigin)
 }
 
+// TableInputs returns the nearest Pick or WithOldRows on each path to the inputs of an operator that are
+// not held. Paths through other stateful operators do not count, because those emit no rows of the table.
+func TableInputs(plan *metapb.Plan, operator int) []int {
+	return before(plan, operator, false, emitsTable, keepsRecords)
+}
+
+// emitsTable reports whether op is a Pick or a WithOldRows.
+func emitsTable(op *metapb.Operator) bool {
+	return op.PickedTable != "" || op.KeepsTable && !slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld)
+}
+
+// PickedTables returns the table of a Pick. For an operator that keeps a table, it returns the sorted
+// tables of its TableInputs.
+func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
+	origins := []int{operator}
+	if plan.Operators[operator].KeepsTable {
+		endsPath := func(op *metapb.Operator) bool { return keepsRecords(op) && !emitsTable(op) }
+		origins = before(plan, operator, false, emitsTable, endsPath)
+	}
+	for _, i := range origins {
+		if table := plan.Operators[i].PickedTable; table != "" {
+			tables = append(tables, table)
+		}
+	}
+	slices.Sort(tables)
+	return slices.Compact(tables)
+}
+
 // keepsRecords reports whether op may remember records that it has processed. The states of an unkeyed
 // operator whose names begin with "weir." have only records that it has not emitted yet.
 func keepsRecords(op *metapb.Operator) bool {

@@ -35,7 +35,7 @@ type Options struct {
 func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 	r := &Report{Checkpoint: m.CheckpointId, JobName: m.JobName, Operators: []Operator{}, Warnings: []string{}}
 	whole := m
-	m, _, err := restore.Reloaded(whole, plan, o.Reload)
+	m, swept, err := restore.Reloaded(whole, plan, o.Reload)
 	if err != nil {
 		r.Reason = strings.TrimPrefix(err.Error(), restore.ErrIncompatible.Error()+": ")
 		return r
@@ -63,7 +63,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		}
 	}
 	r.checkEnded(m, plan, stored)
-	r.checkTables(whole, plan, stored, o.Reload)
+	r.checkTables(whole, plan, stored, o.Reload, swept)
 	slices.SortFunc(r.Operators, func(a, b Operator) int { return cmp.Compare(a.UID, b.UID) })
 	r.suggest(m, plan, stored)
 	for _, op := range r.Operators {

@@ -3,6 +3,7 @@ package statecheck
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
@@ -10,43 +11,110 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// checkTables refuses the operators that would never get the rows which their source has read before the
-// snapshot: a new operator that keeps a table, and a Pick that has changed its table. A join would not
-// match those rows, and WithOldRows would drop their deletes.
-func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored map[string]*metapb.OperatorSnapshot, reload string) {
-	causes := map[string]string{} // by the uid of an operator that a reload would mend
-	needed := job.ReloadedSources(reload)
+// tableCheck finds the operators that would lack rows which their source has read before the snapshot,
+// or would keep the rows of another table.
+type tableCheck struct {
+	r      *Report
+	m      *metapb.CheckpointMetadata // with the operators that the reload resets
+	plan   *metapb.Plan
+	stored map[string]*metapb.OperatorSnapshot // without them
+	reload string
+
+	causes map[string]string // by the uid of an operator that a further reload would mend
+	needed []string          // the uids in that reload
+}
+
+// checkTables refuses the operators that a tableCheck finds. One advice has all tables to reload.
+// swept has the uids of the operators that delete the rows which the reload lacks.
+func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored map[string]*metapb.OperatorSnapshot, reload string, swept []string) {
+	c := tableCheck{r: r, m: m, plan: plan, stored: stored, reload: reload, causes: map[string]string{}, needed: job.ReloadedSources(reload)}
 	for at, op := range plan.Operators {
-		if was := stored[op.Uid].GetPickedTable(); was != "" && op.PickedTable != "" && was != op.PickedTable {
-			causes[op.Uid] = fmt.Sprintf("it picks table %s, and its consumers have the rows of table %s", op.PickedTable, was)
-			needed = append(needed, op.Uid)
-		}
-		if !op.KeepsTable || stored[op.Uid] != nil {
-			continue
-		}
-		for _, i := range job.Origins(plan, at) {
-			origin := plan.Operators[i]
-			source := plan.Operators[job.SourceOf(plan, i)].Uid
-			loaded := slices.Concat(restore.TablesToLoad(m, plan, source, reload))
-			if stored[source] == nil || slices.Contains(loaded, origin.PickedTable) {
-				continue
-			}
-			cause := fmt.Sprintf("it is new, and would lack the rows that source %q has read before the snapshot", source)
-			if origin.PickedTable == "" {
-				r.refuse(op.Uid, cause+"; read the table with a source that has a new uid")
-				continue
-			}
-			causes[op.Uid] = cause
-			needed = append(needed, origin.Uid)
+		switch had := stored[op.Uid].GetPickedTables(); {
+		case op.KeepsTable && stored[op.Uid] == nil:
+			c.checkNew(at)
+		case len(had) == 0 || slices.Contains(swept, op.Uid):
+		case op.KeepsTable:
+			c.checkInputs(at, had)
+		case op.PickedTable != "" && op.PickedTable != had[0]:
+			c.needsReload(op.Uid, fmt.Sprintf("it picks table %s, and its consumers have the rows of table %s", op.PickedTable, had[0]), at)
 		}
 	}
-	if len(causes) == 0 {
+	if len(c.causes) == 0 {
 		return
 	}
-	remedy := adviseReload(m, plan, needed)
-	for uid, cause := range causes {
+	remedy := adviseReload(m, plan, c.needed)
+	for uid, cause := range c.causes {
 		r.refuse(uid, cause+"; "+remedy)
 	}
+}
+
+// needsReload notes that the operator with this uid needs a reload of some sources or Picks.
+func (c *tableCheck) needsReload(uid, cause string, origins ...int) {
+	c.causes[uid] = cause
+	for _, i := range origins {
+		c.needed = append(c.needed, c.plan.Operators[i].Uid)
+	}
+}
+
+// checkNew checks that a new operator gets a load of its table. Otherwise a join would not match the
+// earlier rows, and WithOldRows would drop their deletes.
+func (c *tableCheck) checkNew(at int) {
+	uid := c.plan.Operators[at].Uid
+	for _, i := range job.Origins(c.plan, at) {
+		if c.loads(i) {
+			continue
+		}
+		source := c.plan.Operators[job.SourceOf(c.plan, i)].Uid
+		cause := fmt.Sprintf("it is new, and would lack the rows that source %q has read before the snapshot", source)
+		if c.plan.Operators[i].PickedTable == "" {
+			c.r.refuse(uid, cause+"; read the table with a source that has a new uid")
+		} else {
+			c.needsReload(uid, cause, i)
+		}
+	}
+}
+
+// checkInputs checks that the tables which an operator had in the snapshot are those which its present
+// inputs had there.
+func (c *tableCheck) checkInputs(at int, had []string) {
+	var continued []string
+	sweeps := true // only the first operator that keeps a table deletes rows in a reload
+	for _, i := range job.TableInputs(c.plan, at) {
+		continued = append(continued, c.formerTables(i)...)
+		sweeps = sweeps && !c.plan.Operators[i].KeepsTable
+	}
+	slices.Sort(continued)
+	if slices.Equal(slices.Compact(continued), had) {
+		return
+	}
+	op := c.plan.Operators[at]
+	cause := fmt.Sprintf("it has the rows of table %s from other inputs than it has now", strings.Join(had, " and "))
+	if sweeps {
+		c.needsReload(op.Uid, cause, job.Origins(c.plan, at)...)
+	} else {
+		c.r.refuse(op.Uid, cause)
+		c.r.hint(renameHint(op))
+	}
+}
+
+// formerTables returns the tables that an operator has emitted before the snapshot. An imported or
+// edited snapshot may not list them, and is assumed to fit the program.
+func (c *tableCheck) formerTables(at int) []string {
+	op := c.plan.Operators[at]
+	switch old := c.stored[op.Uid]; {
+	case len(old.GetPickedTables()) > 0:
+		return old.PickedTables
+	case old == nil && (op.KeepsTable || c.loads(at)):
+		return nil
+	}
+	return job.PickedTables(c.plan, at)
+}
+
+// loads reports whether a source or a Pick begins with a load.
+func (c *tableCheck) loads(origin int) bool {
+	source := c.plan.Operators[job.SourceOf(c.plan, origin)].Uid
+	loaded := slices.Concat(restore.TablesToLoad(c.m, c.plan, source, c.reload))
+	return c.stored[source] == nil || slices.Contains(loaded, c.plan.Operators[origin].PickedTable)
 }
 
 // adviseReload says how to start from m with a new load of these sources and Picks.

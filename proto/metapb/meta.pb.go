@@ -1469,7 +1469,7 @@ type OperatorSnapshot struct {
 	StateShape     string                 `protobuf:"bytes,5,opt,name=state_shape,json=stateShape,proto3" json:"state_shape,omitempty"`              // Operator.state_shape of the program that wrote it
 	Connector      string                 `protobuf:"bytes,6,opt,name=connector,proto3" json:"connector,omitempty"`                                  // Operator.connector of that program
 	CommittingSink bool                   `protobuf:"varint,7,opt,name=committing_sink,json=committingSink,proto3" json:"committing_sink,omitempty"` // it is a sink with Operator.commits in that program
-	PickedTable    string                 `protobuf:"bytes,8,opt,name=picked_table,json=pickedTable,proto3" json:"picked_table,omitempty"`           // Operator.picked_table of that program
+	PickedTables   []string               `protobuf:"bytes,8,rep,name=picked_tables,json=pickedTables,proto3" json:"picked_tables,omitempty"`        // job.PickedTables in that program
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1553,11 +1553,11 @@ func (x *OperatorSnapshot) GetCommittingSink() bool {
 	return false
 }
 
-func (x *OperatorSnapshot) GetPickedTable() string {
+func (x *OperatorSnapshot) GetPickedTables() []string {
 	if x != nil {
-		return x.PickedTable
+		return x.PickedTables
 	}
-	return ""
+	return nil
 }
 
 type SubtaskSnapshot struct {
@@ -5303,7 +5303,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aStateID\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\rR\x02id\"\xab\x02\n" +
+	"\x02id\x18\x03 \x01(\rR\x02id\"\xad\x02\n" +
 	"\x10OperatorSnapshot\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\x129\n" +
@@ -5313,8 +5313,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vstate_shape\x18\x05 \x01(\tR\n" +
 	"stateShape\x12\x1c\n" +
 	"\tconnector\x18\x06 \x01(\tR\tconnector\x12'\n" +
-	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\x12!\n" +
-	"\fpicked_table\x18\b \x01(\tR\vpickedTable\"\xfb\x03\n" +
+	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\x12#\n" +
+	"\rpicked_tables\x18\b \x03(\tR\fpickedTables\"\xfb\x03\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +
