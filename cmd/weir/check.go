@@ -22,9 +22,8 @@ import (
 )
 
 func (c *cli) checkCommand() *cobra.Command {
-	var f restoreFlags
+	var f runFlags
 	var program programFlags
-	var run runFlags
 	cmd := &cobra.Command{
 		Use:   "check -s PATH [flags] PKG|BINARY [[--] args]",
 		Short: "Check if a program can be started from a snapshot",
@@ -45,17 +44,17 @@ and lists the snapshot's files to see that none is missing or has the wrong size
 			switch {
 			case err != nil:
 				return err
-			case f.path == "":
+			case f.restore.path == "":
 				return usage(cmd.CommandPath()+" needs a snapshot: -s PATH", cmd.UseLine())
 			}
-			return c.check(cmd.Context(), f, run, target, args)
+			return c.check(cmd.Context(), f, target, args)
 		},
 	}
 	fl := cmd.Flags()
-	fl.VarP(&f.path, "fromSavepoint", "s", "savepoint or retained checkpoint at `PATH`: its folder or its _metadata")
-	fl.StringVarP(&run.parallelism, "parallelism", "p", "", "parallelism of the program (default: that of the snapshot's job)")
-	fl.StringArrayVarP(&run.settings, "define", "D", nil, "`setting` of the job, as key=value; may be repeated")
-	f.addState(fl)
+	fl.VarP(&f.restore.path, "fromSavepoint", "s", "savepoint or retained checkpoint at `PATH`: its folder or its _metadata")
+	fl.StringVarP(&f.parallelism, "parallelism", "p", "", "parallelism of the program (default: that of the snapshot's job)")
+	fl.StringArrayVarP(&f.settings, "define", "D", nil, "`setting` of the job, as key=value; may be repeated")
+	f.restore.addState(fl)
 	program.add(fl)
 	return cmd
 }
@@ -77,12 +76,12 @@ func (c *cli) localPlan(ctx context.Context, target string, args []string) (*met
 
 // check implements `weir check`: it compares a snapshot with a program, and prints how the program
 // would use each state.
-func (c *cli) check(ctx context.Context, f restoreFlags, run runFlags, target string, args []string) error {
-	request, err := f.request()
+func (c *cli) check(ctx context.Context, f runFlags, target string, args []string) error {
+	request, err := f.restore.request()
 	if err != nil {
 		return err
 	}
-	typed, err := c.jobSettings(run)
+	typed, err := c.jobSettings(f)
 	if err != nil {
 		return err
 	}
