@@ -27,12 +27,12 @@ const (
 
 // Ordered makes an AsyncMap or AsyncFlatMap emit results in the order of the records. One
 // slow request then delays the results of the records behind it.
-var Ordered Option = optionFunc{optOrdered, func(o *options) { o.asking.Ordered = true }}
+var Ordered Option = optionFunc{Name: optOrdered, Apply: func(o *options) { o.asking.Ordered = true }}
 
 // Capacity sets how many requests an AsyncMap or AsyncFlatMap may have open at a time in each
 // subtask. The default is 100. When all are in use, the next record waits.
 func Capacity(n int) Option {
-	return optionFunc{optCapacity, func(o *options) {
+	return optionFunc{Name: optCapacity, Apply: func(o *options) {
 		if n < 1 {
 			o.err = fmt.Errorf("a capacity of %d requests is not possible, the least is 1", n)
 		}
@@ -45,7 +45,7 @@ func Capacity(n int) Option {
 // second still counts, so it can return a fallback value. A function that takes longer is
 // abandoned, and the request has failed. The default is a minute; 0 means no limit.
 func Timeout(limit time.Duration) Option {
-	return optionFunc{optTimeout, func(o *options) {
+	return optionFunc{Name: optTimeout, Apply: func(o *options) {
 		if limit < 0 {
 			o.err = fmt.Errorf("a timeout of %v is not possible; 0 sets no bound", limit)
 		}
@@ -57,7 +57,7 @@ func Timeout(limit time.Duration) Option {
 // the first failure, doubled after each further one, but never longer than limit. Without
 // this option a request is made once.
 func Retry(attempts int, first, limit time.Duration) Option {
-	return optionFunc{optRetry, func(o *options) {
+	return optionFunc{Name: optRetry, Apply: func(o *options) {
 		if attempts < 1 || first < 0 || limit < first {
 			o.err = fmt.Errorf("%d attempts with pauses of %v up to %v are not possible", attempts, first, limit)
 		}

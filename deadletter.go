@@ -26,7 +26,7 @@ type DeadLetter[T any] struct {
 // state, timers, the end of the input) still fail the job, and so do errors that wrap
 // operator.ErrAway, which mean that another system can't be reached.
 func DeadLetters[T any](tag Tag[DeadLetter[T]]) Option {
-	return optionFunc{optDeadLetters, func(o *options) { o.dead = tag }}
+	return optionFunc{Name: optDeadLetters, Apply: func(o *options) { o.dead = tag }}
 }
 
 // deadLetters returns the tag of the option DeadLetters of an operator on records of T;

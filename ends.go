@@ -106,6 +106,9 @@ func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o opti
 	}
 	planned := planStates(e, id, operator.KeyInfo{}, sink.NewWriter,
 		func(_ *Setup, w operator.Writer[T]) error { return checkWriterHooks(w) })
+	if planned.transactions {
+		o = e.transactionOptions(id, o)
+	}
 	e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_SINK, opts: o, inputs: s.inputs(), planned: planned,
 		link: func(l *task.Linker) error {

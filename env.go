@@ -230,6 +230,9 @@ func (e *Env) finish() (*task.Program, error) {
 		return nil, err
 	}
 	e.yieldSettings()
+	if err := e.planTransactions(); err != nil {
+		return nil, err
+	}
 	e.plan.Params = sortedSettings(e.params)
 	e.plan.Config = sortedSettings(e.settings)
 	e.plan.Defaults = sortedSettings(e.defaults)
@@ -328,6 +331,7 @@ func (e *Env) declare(d declaration) int {
 		Uid: d.uid, AutoUid: d.auto, Name: d.opts.name, Kind: d.kind, Hidden: d.hidden,
 		Parallelism: uint32(d.opts.parallelism), States: d.states, Commits: d.commits, KeySchema: d.key, StateShape: d.shape,
 		Connector: d.connector, Reloads: d.reloads, KeepsTable: d.opts.keepsTable, ReplicationSlot: d.slot,
+		View: d.opts.view,
 	}
 	if op.Name == "" && d.auto {
 		op.Name = d.verb

@@ -117,7 +117,7 @@ const (
 // record, is paused or paced, or has not been started. After all splits were quiet, the first
 // record gives the others their idleness again.
 func Idleness(after time.Duration) Option {
-	return optionFunc{optIdleness, func(o *options) {
+	return optionFunc{Name: optIdleness, Apply: func(o *options) {
 		if after < 0 {
 			o.err = fmt.Errorf("idleness after %v is not possible; 0 turns it off", after)
 		}
@@ -134,7 +134,7 @@ func Idleness(after time.Duration) Option {
 // does not respond. Kafka, watched files and weirtest.Feed know when they are read to their end;
 // for other sources see operator.ActiveSplit.
 func FollowClock(distance time.Duration) Option {
-	return optionFunc{optFollowClock, func(o *options) {
+	return optionFunc{Name: optFollowClock, Apply: func(o *options) {
 		if distance < 0 {
 			o.err = fmt.Errorf("event time can't follow the clock at a distance of %v; the least is 0", distance)
 		}
@@ -147,7 +147,7 @@ func FollowClock(distance time.Duration) Option {
 // processed, and counted as "weir.records-ahead". Watermarks of your own generator that are
 // further ahead are ignored, and counted as "weir.watermarks-ahead".
 func MaxAhead(limit time.Duration) Option {
-	return optionFunc{optMaxAhead, func(o *options) {
+	return optionFunc{Name: optMaxAhead, Apply: func(o *options) {
 		if limit < 0 {
 			o.err = fmt.Errorf("records %v ahead are not possible; 0 means no limit", limit)
 		}
@@ -162,7 +162,7 @@ func MaxAhead(limit time.Duration) Option {
 // their times once a second. Subtasks that have not started, are idle or have ended are not
 // waited for.
 func AlignTime(group string, limit time.Duration) Option {
-	return optionFunc{optAlignTime, func(o *options) {
+	return optionFunc{Name: optAlignTime, Apply: func(o *options) {
 		if group == "" || limit <= 0 {
 			o.err = fmt.Errorf("alignment of group %q within %v is not possible: it needs a name and a time", group, limit)
 		}
@@ -173,7 +173,7 @@ func AlignTime(group string, limit time.Duration) Option {
 // NoProbing keeps a source of files from passing their first records in advance through the
 // operators before EventTime. Use it if their functions have side effects. Files are then read in
 // the order of their names, and event time waits until the last one that was found is begun.
-var NoProbing Option = optionFunc{optNoProbing, func(o *options) { o.noProbing = true }}
+var NoProbing Option = optionFunc{Name: optNoProbing, Apply: func(o *options) { o.noProbing = true }}
 
 // EventTime sets the event time of each record to at(record), and keeps the watermark
 // behind the latest record of each split, by bound. So records may be out of order by up to

@@ -32,26 +32,26 @@ func (k *Keyed[K, T]) Process[B any, P Processor[K, T, B]](uid string, factory f
 
 // Reduce combines all records of a key into one with f, which must be associative. It emits
 // the result each time it changes or, with AtEnd, once at the end of the input.
-// Options: Named, Parallelism, AtEnd.
+// Options: Named, Parallelism, AtEnd, Queryable (the state has the name "value").
 func (k *Keyed[K, T]) Reduce(uid string, f func(a, b T) T, opts ...Option) *Stream[T] {
 	id := k.env.identify(uid, "reduce", k.from)
-	o := k.env.options(id, opts, optAtEnd)
+	o := k.env.options(id, opts, optAtEnd, optQueryable)
 	k.env.given(id, f != nil)
 	return declareKeyed(k, id, o, func(s *Setup) Processor[K, T, T] {
-		return &reducer[K, T]{value: s.Value[T]("value"), f: f, atEnd: o.atEnd}
+		return &reducer[K, T]{value: s.Value[T]("value", o.state...), f: f, atEnd: o.atEnd}
 	})
 }
 
 // Fold keeps an accumulator of type A for each key. It starts as a copy of init, f adds
 // each record to it, and result turns it into an output record. The output is emitted each
 // time the accumulator changes or, with AtEnd, once at the end of the input.
-// Options: Named, Parallelism, AtEnd.
+// Options: Named, Parallelism, AtEnd, Queryable (the state has the name "value").
 func (k *Keyed[K, T]) Fold[A, U any](uid string, init A, f func(A, T) A, result func(K, A) U, opts ...Option) *Stream[U] {
 	id := k.env.identify(uid, "fold", k.from)
-	o := k.env.options(id, opts, optAtEnd)
+	o := k.env.options(id, opts, optAtEnd, optQueryable)
 	k.env.given(id, f != nil && result != nil)
 	return declareKeyed(k, id, o, func(s *Setup) Processor[K, T, U] {
-		return &folder[K, T, A, U]{value: s.Value[A]("value"), init: copier(k.env, init), f: f, result: result, atEnd: o.atEnd}
+		return &folder[K, T, A, U]{value: s.Value[A]("value", o.state...), init: copier(k.env, init), f: f, result: result, atEnd: o.atEnd}
 	})
 }
 

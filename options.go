@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/minicluster"
+	"github.com/weirstream/weir/internal/option"
 	"github.com/weirstream/weir/operator"
 )
 
 // Option configures an operator or a job. The documentation of each option says where it
 // can be used; anywhere else it is an error.
 type Option interface {
-	apply(o *options)
+	option.Option
 }
 
 // options is the combination of the options of one operator, or of those of Main.
@@ -28,11 +29,13 @@ type options struct {
 	maxDrift      time.Duration
 	asking        operator.Asking
 	timeout       *time.Duration
-	dead          any  // Tag[DeadLetter[T]] of the operator's records
-	merge         any  // func(a, b A) A
-	direct        bool // send every record through the shuffle, without pre-aggregation
-	joins         bool // the operator is a join; see task.Linker.Joins
-	keepsTable    bool // the processor embeds keptRows
+	dead          any           // Tag[DeadLetter[T]] of the operator's records
+	merge         any           // func(a, b A) A
+	direct        bool          // send every record through the shuffle, without pre-aggregation
+	joins         bool          // the operator is a join; see task.Linker.Joins
+	keepsTable    bool          // the processor embeds keptRows
+	view          string        // see metapb.Operator
+	state         []StateOption // of the state with the operator's results
 	settings      []setting
 	replaced      *minicluster.Replacements
 	used          []string // names of the given options, which collect checks
@@ -47,26 +50,19 @@ const (
 	keyParallelism        = "parallelism.default"
 )
 
-type optionFunc struct {
-	name string
-	f    func(*options)
-}
-
-func (f optionFunc) apply(o *options) {
-	o.used = append(o.used, f.name)
-	f.f(o)
-}
+// optionFunc is an option of this package. Its field Apply is a func(*options).
+type optionFunc = option.Sealed
 
 // Named sets the displayed name of an operator or of the job. The default is the operator's
 // uid, or the name of the program.
 func Named(name string) Option {
-	return optionFunc{optNamed, func(o *options) { o.name = name }}
+	return optionFunc{Name: optNamed, Apply: func(o *options) { o.name = name }}
 }
 
 // Parallelism sets the number of subtasks of an operator. Given to Main, it applies to
 // every operator without a setting of its own.
 func Parallelism(n int) Option {
-	return optionFunc{optParallelism, func(o *options) {
+	return optionFunc{Name: optParallelism, Apply: func(o *options) {
 		if n < 1 {
 			o.err = fmt.Errorf("parallelism %d is not possible, the least is 1", n)
 		}
@@ -76,12 +72,12 @@ func Parallelism(n int) Option {
 
 // AtEnd makes a Fold or Reduce emit the last value of each key once, when all inputs have
 // ended, instead of every update.
-var AtEnd Option = optionFunc{optAtEnd, func(o *options) { o.atEnd = true }}
+var AtEnd Option = optionFunc{Name: optAtEnd, Apply: func(o *options) { o.atEnd = true }}
 
 // Checkpoint sets the time between checkpoints of the job. 0 means that there is only the
 // one at the end of the job.
 func Checkpoint(every time.Duration) Option {
-	return optionFunc{optSetting, func(o *options) {
+	return optionFunc{Name: optSetting, Apply: func(o *options) {
 		if every < 0 {
 			o.err = fmt.Errorf("checkpoint interval %v is not possible; 0 turns periodic checkpoints off", every)
 		}
@@ -92,7 +88,7 @@ func Checkpoint(every time.Duration) Option {
 // Set sets a default for a configuration key of the job. It is overridden by -D key=value
 // at submission; see Env.Set for a setting that is not.
 func Set(key, value string) Option {
-	return optionFunc{optSetting, func(o *options) { o.settings = append(o.settings, setting{key, value}) }}
+	return optionFunc{Name: optSetting, Apply: func(o *options) { o.settings = append(o.settings, setting{key, value}) }}
 }
 
 // Names of options, as error messages print them.
@@ -108,6 +104,7 @@ const (
 	optDeadLetters = "DeadLetters"
 	optMerge       = "Merge"
 	optDirect      = "NoPreAggregation"
+	optQueryable   = "Queryable"
 	optSetting     = "Checkpoint or Set"
 	optReplaced    = "Replaced"
 )
@@ -120,7 +117,13 @@ func collect(opts []Option, what string, allowed ...string) (options, error) {
 		if opt == nil {
 			return o, fmt.Errorf("%s is given a nil option", what)
 		}
-		opt.apply(&o)
+		sealed := option.Unseal(opt)
+		o.used = append(o.used, sealed.Name)
+		if apply, ok := sealed.Apply.(func(*options)); ok {
+			apply(&o)
+		} else if sealed.Name == optQueryable {
+			o.state = []StateOption{operator.Queryable}
+		}
 		if o.err != nil {
 			return o, fmt.Errorf("%s: %w", what, o.err)
 		}

@@ -30,8 +30,11 @@ func planStates[P any](e *Env, id identity, k operator.KeyInfo, factory func(*Se
 	if err != nil {
 		e.fail(fmt.Errorf("%v: %w", id, err))
 	}
-	commits := err == nil && connector.ResolveHooks(p).Committer != nil
-	return planned{setup.Declared(), commits, setup.Sides(), setup.Shape()}
+	var hooks connector.Hooks
+	if err == nil {
+		hooks = connector.ResolveHooks(p)
+	}
+	return planned{setup.Declared(), hooks.Committer != nil, setup.Sides(), setup.Shape(), hooks.Marker != nil}
 }
 
 // planned holds the declarations of an operator that are known when the job is planned.
@@ -40,6 +43,8 @@ type planned struct {
 	commits bool // it has a Commit method, called after checkpoints
 	sides   []operator.Side
 	shape   string // layout of keyed state that its types don't tell: see Setup.Shape
+
+	transactions bool // it is a sink of whole transactions
 }
 
 func notNil(p any) error {
@@ -114,6 +119,11 @@ func declareKeyedOn[K comparable, T, B any](e *Env, id identity, o options, key 
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o,
 		inputs: inputs(keys), planned: planned, key: keys.Schema(),
 		link: func(l *task.Linker) error {
+			if o.view != "" {
+				if err := l.NeedExactlyOnce("a restart could make the views of a table wrong for good"); err != nil {
+					return err
+				}
+			}
 			setup := l.Setup(info)
 			p := factory(setup)
 			out := task.Out[B](l)

@@ -125,6 +125,7 @@ func Warnings(plan *metapb.Plan) []string {
 		}
 	}
 	for i, op := range plan.Operators {
+		all = append(all, op.Warnings...)
 		isResult := func(s *metapb.State) bool { return s.Kind == metapb.StateKind_STATE_KIND_RESULT }
 		if op.Kind != metapb.OperatorKind_OPERATOR_KIND_SINK && !read[i] && !slices.ContainsFunc(op.States, isResult) {
 			all = append(all, fmt.Sprintf("the records of operator %q go nowhere: end its stream with To(sink) or Print()", op.Uid))

@@ -16,7 +16,7 @@ import (
 // Replaced replaces sources and sinks that build declares by those of a test. It is an
 // option of ProgramFor, used by weirtest.
 func Replaced(set *minicluster.Replacements) Option {
-	return optionFunc{optReplaced, func(o *options) { o.replaced = set }}
+	return optionFunc{Name: optReplaced, Apply: func(o *options) { o.replaced = set }}
 }
 
 // standIn returns the replacement of the source or sink id, or declared if there is none. S

@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
-// This file has the state of JoinTable and WithOldRows, and their part in loading a table again (job.Reload).
+// This file has the state of AsTable, JoinTable and WithOldRows, and their part in loading a table again (job.Reload).
 
 // The names of the states. NB: persisted.
 const (
@@ -38,8 +38,8 @@ type keptRows[K comparable, V any] struct {
 	pending []table.Key // of the bundle that is being swept
 }
 
-func keepRows[K comparable, V any](s *Setup) *keptRows[K, V] {
-	return &keptRows[K, V]{rows: s.Value[V](rowsState), marks: s.Value[uint64](marksState), reloads: s.UnionList[reload](reloadState)}
+func keepRows[K comparable, V any](s *Setup, o options) *keptRows[K, V] {
+	return &keptRows[K, V]{rows: s.Value[V](rowsState, o.state...), marks: s.Value[uint64](marksState), reloads: s.UnionList[reload](reloadState)}
 }
 
 func (t *keptRows[K, V]) put(row V) {

@@ -44,7 +44,7 @@ func (k *Keyed[K, T]) JoinTable[R any](table *Stream[Change[K, R]]) *TableJoin[K
 
 // Apply emits f(record, row) for each record that has a row. The counter weir.records-without-version
 // has the others.
-// Options: Named, Parallelism.
+// Options: Named, Parallelism, Queryable (the table is the state "rows").
 func (j *TableJoin[K, L, R]) Apply[U any](uid string, f func(L, R) U, opts ...Option) *Stream[U] {
 	return joinTable(j, uid, false, always(f), opts)
 }
@@ -57,7 +57,7 @@ func (j *TableJoin[K, L, R]) ApplyLeft[U any](uid string, f func(left L, row R, 
 func joinTable[K comparable, L, R, U any](j *TableJoin[K, L, R], uid string, outer bool, f func(L, R, bool) U, opts []Option) *Stream[U] {
 	e := j.left.env
 	id := e.identify(uid, "join", j.left.from)
-	o := e.options(id, opts)
+	o := e.options(id, opts, optQueryable)
 	var rows *Keyed[K, Change[K, R]]
 	if j.table != nil {
 		rows = j.table.KeyBy(keyOfChange[K, R])
@@ -67,7 +67,7 @@ func joinTable[K comparable, L, R, U any](j *TableJoin[K, L, R], uid string, out
 	}
 	o.keepsTable = true
 	return declareConnected(j.left, rows, id, o, func(s *Setup) CoProcessor[K, L, Change[K, R], U] {
-		p := &tableJoiner[K, L, R, U]{keptRows: keepRows[K, R](s), f: f}
+		p := &tableJoiner[K, L, R, U]{keptRows: keepRows[K, R](s, o), f: f}
 		if !outer {
 			p.dropped = s.Counter(joining.NoVersionCounter)
 		}
@@ -109,35 +109,46 @@ func (*tableJoiner[K, L, R, U]) swept(K, *Collector[U]) {}
 
 // WithOldRows keeps the table of changes in keyed state, and emits each change with the row that it
 // replaces: an Insert has none, and an Update or a Delete always has one. It drops a Delete without a
-// row. So a sum that adds Row and subtracts Old equals that of the table, even if changes are repeated.
+// row. To filter, join or sum a table, use AsTable instead.
 // When the table is loaded again, it emits a Delete for each row that has vanished.
-// Options: Named, Parallelism.
+// Options: Named, Parallelism, Queryable (the state has the name "rows").
 func WithOldRows[K comparable, V any](uid string, changes *Stream[Change[K, V]], opts ...Option) *Stream[Change[K, V]] {
 	k := changes.KeyBy(keyOfChange[K, V])
 	id := k.env.identify(uid, "process", k.from)
-	o := k.env.options(id, opts)
+	o := k.env.options(id, opts, optQueryable)
 	o.keepsTable = true
 	return declareKeyed(k, id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
 		k.env.noteTime(s, k.from)
-		return oldRows[K, V]{keepRows[K, V](s)}
+		return rowKeeper[K, V]{keptRows: keepRows[K, V](s, o), addsOld: true}
 	})
 }
 
-// oldRows runs WithOldRows in a subtask.
-type oldRows[K comparable, V any] struct{ *keptRows[K, V] }
+// rowKeeper runs AsTable or WithOldRows in a subtask. It also passes unchanged rows on, because a
+// reload must bring them to the views that are new or have changed.
+type rowKeeper[K comparable, V any] struct {
+	*keptRows[K, V]
+	addsOld bool
+}
 
 // swept implements tableKeeper.
-func (p oldRows[K, V]) swept(key K, out *Collector[Change[K, V]]) {
-	old, _ := p.rows.Get()
-	out.Emit(Change[K, V]{Kind: Delete, Key: key, Old: &old})
+func (p rowKeeper[K, V]) swept(key K, out *Collector[Change[K, V]]) {
+	old, _ := p.old()
+	out.Emit(Change[K, V]{Kind: Delete, Key: key, Old: old})
+}
+
+// old returns Change.Old for the current key, and whether that has a row.
+func (p rowKeeper[K, V]) old() (*V, bool) {
+	row, had := p.rows.Get()
+	if had && p.addsOld {
+		return new(row), true
+	}
+	return nil, had
 }
 
 // Process implements Processor.
-func (p oldRows[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
-	old, had := p.rows.Get()
-	if c.Old = nil; had {
-		c.Old = new(old)
-	}
+func (p rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
+	var had bool
+	c.Old, had = p.old()
 	switch {
 	case c.Kind == Delete && !had:
 		return nil

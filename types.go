@@ -125,7 +125,8 @@ const (
 )
 
 // Queryable lets clients read a keyed state by key while the job runs, with `weir query` or
-// over REST. In a cluster with tokens, a query needs the right "operate".
+// over REST. In a cluster with tokens, a query needs the right "operate". It is also an option of
+// Fold, Reduce and the operators of a [Table].
 var Queryable = operator.Queryable
 
 // TTL makes the entries of a keyed state expire after d of processing time. An entry is a

@@ -58,7 +58,7 @@ type WindowValue[V any] = operator.WindowValue[V]
 // sessions can merge, and records are aggregated before they are sent to the subtask of
 // their key. f must be associative and commutative.
 func Merge[A any](f func(a, b A) A) Option {
-	return optionFunc{optMerge, func(o *options) {
+	return optionFunc{Name: optMerge, Apply: func(o *options) {
 		if o.merge = f; f == nil {
 			o.err = errors.New("weir.Merge: its function is nil")
 		}
@@ -68,7 +68,7 @@ func Merge[A any](f func(a, b A) A) Option {
 // NoPreAggregation sends every record to the subtask of its key, instead of one partial
 // result for each key and window. Without this option pre-aggregation still turns itself
 // off while it does not reduce the number of records.
-var NoPreAggregation Option = optionFunc{optDirect, func(o *options) { o.direct = true }}
+var NoPreAggregation Option = optionFunc{Name: optDirect, Apply: func(o *options) { o.direct = true }}
 
 // Window groups the records of each key into windows.
 func (k *Keyed[K, T]) Window(a window.Assigner) *Windowed[K, T] {

@@ -25,7 +25,8 @@ type PhaseReported struct {
 	// Loaded means that the reader has emitted its part of the rows that its table had at the start, or
 	// that the operator that keeps a table has no rows of an earlier load.
 	Loaded bool
-	// Finished means that all readers have finished the phase of this enumerator.
+	// Finished means that all readers have finished the phase of this enumerator, or that this reader
+	// has finished a transaction and pauses until the next barrier.
 	Finished bool
 }
 

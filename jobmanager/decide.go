@@ -1,6 +1,7 @@
 package jobmanager
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -46,8 +47,22 @@ func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
 	v, err := d.publications(s.seen).Decide(facts)
 	if v.Record != nil {
 		v.Warnings = append(v.Warnings, scheduleWarnings(v.Record, s.Plan)...)
+		v.Warnings = append(v.Warnings, d.viewWarnings(s)...)
 	}
 	return v, err
+}
+
+// viewWarnings returns statecheck.ViewWarnings, unless s is known to continue with the same program.
+func (d *Dispatcher) viewWarnings(s *start) []string {
+	if s.source == nil {
+		return nil
+	}
+	m := s.source.Metadata
+	writer := d.jobTable.get(job.ID(m.JobId)).accepted()
+	if writer != nil && bytes.Equal(writer.PlanSha256, s.Record.PlanSha256) && bytes.Equal(writer.BinarySha256, s.Record.BinarySha256) {
+		return nil
+	}
+	return statecheck.ViewWarnings(m, s.Plan, submission.Reloaded(s.Record))
 }
 
 // decide is verdict for other goroutines.

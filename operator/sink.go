@@ -12,6 +12,10 @@ type Sink[T any] interface {
 
 // Writer writes the records of one subtask of a sink. It may also implement Opener,
 // Preparer, Committer, Ender and Closer.
+//
+// A writer with a method MarkSourceCommit() publishes whole transactions. The method is called before
+// Prepare if the records so far amount to a committed state of the source. Such a sink has one subtask
+// and one source, which must report its commits; see Source.
 type Writer[T any] interface {
 	Write(v T) error
 }

@@ -24,6 +24,10 @@ import (
 // This is repeated after each restore. If a start without state reads the whole table, a method Reloads() bool
 // that returns true allows the setting execution.state-recovery.reload.
 //
+// A source with a method ReportsCommits() bool that returns true can feed a sink of whole transactions.
+// Its readers have a method AtSourceCommit() bool, which is called between polls, and reports whether the
+// records so far end with a transaction. One reader must read all transactions, and end polls at commits.
+//
 // A source or its enumerator may have a method Connector() string that names the format of its
 // splits, such as "example.com/queue". Snapshots store the name, and a source with another one is
 // refused their splits. Names without a dot belong to Weir.

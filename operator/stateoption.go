@@ -4,16 +4,27 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weirstream/weir/internal/option"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 )
 
 // StateOption configures a keyed state: TTL, Queryable.
-type StateOption interface{ apply(st *metapb.State) error }
+type StateOption interface {
+	option.Option
+	apply(st *metapb.State) error
+}
 
-type stateOption func(st *metapb.State) error
+type stateOption struct {
+	option.Sealed
+	set func(st *metapb.State) error
+}
 
-func (f stateOption) apply(st *metapb.State) error { return f(st) }
+func newStateOption(name string, set func(st *metapb.State) error) StateOption {
+	return stateOption{option.Sealed{Name: name}, set}
+}
+
+func (o stateOption) apply(st *metapb.State) error { return o.set(st) }
 
 // Expiry is a rule of a TTL.
 type Expiry uint8
@@ -32,7 +43,7 @@ const (
 // value, an element of a list or an entry of a map. Expired entries are removed from
 // memory, disk and snapshots. d must be at least 1 ms.
 func TTL(d time.Duration, rules ...Expiry) StateOption {
-	return stateOption(func(st *metapb.State) error {
+	return newStateOption("TTL", func(st *metapb.State) error {
 		if d < time.Millisecond {
 			return fmt.Errorf("a TTL of %v is not possible, the least is 1ms; without a TTL entries last until they are cleared", d)
 		}
@@ -53,7 +64,7 @@ func TTL(d time.Duration, rules ...Expiry) StateOption {
 
 // Queryable lets clients read a keyed state by key while the job runs, with `weir query` or
 // over REST. In a cluster with tokens, a query needs the right "operate".
-var Queryable StateOption = stateOption(func(st *metapb.State) error {
+var Queryable StateOption = newStateOption("Queryable", func(st *metapb.State) error {
 	st.Queryable = true
 	return nil
 })

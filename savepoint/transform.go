@@ -80,6 +80,13 @@ func RenameUID(from, to string) Change {
 				id.Uid = to
 			}
 		}
+		for _, consumer := range t.Meta.Operators {
+			for _, in := range consumer.ViewInputs {
+				if in.FromUid == from {
+					in.FromUid = to
+				}
+			}
+		}
 		for _, p := range snapshot.ChannelParts(t.Meta) {
 			if p.State.FromUid == from {
 				p.State.FromUid = to

@@ -62,6 +62,9 @@ type Barrier struct {
 	// ClosesPhase makes the completion of the checkpoint prove that all records before the barrier have
 	// been processed: it overtakes none, and waits for the results of asynchronous operators.
 	ClosesPhase bool
+	// AtCommit means that the records before the barrier amount to a committed state of their source.
+	// It is set only on the way to a sink of whole transactions.
+	AtCommit bool
 }
 
 // EventKind is the kind of an Event.

@@ -35,7 +35,7 @@ func (s *setup) dropReplacedState(ctx context.Context, dir string) error {
 	var drop []savepoint.Change
 	mapped := maps.Clone(s.mapped)
 	for _, op := range all {
-		uid := cmp.Or(job.EnumeratorOf(op.Uid), op.Uid)
+		uid := job.OwnerOf(op.Uid)
 		now := cmp.Or(mapped[uid], uid)
 		_, fed := s.set.Sources[now].(interface{ feeds() })
 		if s.captures[now] != nil && !ofCapture(op) || fed && (enumerated[uid] || !ofFeed(op)) {

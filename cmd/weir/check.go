@@ -140,6 +140,7 @@ func (c *cli) compare(m *metapb.CheckpointMetadata, plan *metapb.Plan, request a
 	report := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: request.AllowNonRestored, Graph: g, Reload: typed[config.Reload.Key]})
 	if report.Restorable {
 		report.Warnings = append(report.Warnings, slotWarnings(m, plan, typed[config.Reload.Key])...)
+		report.Warnings = append(report.Warnings, statecheck.ViewWarnings(m, plan, typed[config.Reload.Key])...)
 	}
 	return c.printCheck(report.View(), report,
 		fmt.Sprintf("%s can be started from checkpoint %d of job %q", plan.Name, report.Checkpoint, report.JobName))

@@ -8,6 +8,7 @@ import (
 // The optional methods that the runtime looks for.
 var (
 	_ connector.TargetChecker = (*writer[int])(nil)
+	_ connector.CommitMarker  = (*transactionWriter[int])(nil)
 
 	_ operator.Opener    = (*writer[int])(nil)
 	_ operator.Preparer  = (*writer[int])(nil)

@@ -69,7 +69,10 @@ var ErrWritten = errors.New("the batch is written already")
 // Option configures Sink.
 type Option interface{ apply(*config) }
 
-type config struct{ fileSize int }
+type config struct {
+	fileSize     int
+	transactions bool
+}
 
 type optionFunc func(*config)
 
@@ -114,6 +117,9 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 	}
 	w.pending.MarkResults(func(p promise) stream.CheckpointID { return stream.CheckpointID(p.Checkpoint) })
 	w.head = len(beginFile(nil, c.Schema()))
+	if s.config.transactions {
+		return connector.NoteWriter(setup, newTransactionWriter(w)), nil
+	}
 	return connector.NoteWriter(setup, w), nil
 }
 
@@ -258,17 +264,19 @@ func (w *writer[T]) EndOfInput() error {
 	return nil
 }
 
-// Prepare implements operator.Preparer. It makes the batch durable and puts it into the state.
-func (w *writer[T]) Prepare(id stream.CheckpointID) error {
+// persist makes the records of the present batch durable for checkpoint id.
+func (w *writer[T]) persist(id stream.CheckpointID) error {
 	w.prepared = id
 	if err := w.send(); err != nil {
 		return err
 	}
-	if err := w.settle(); err != nil {
+	return w.settle()
+}
+
+// Prepare implements operator.Preparer. It makes the batch durable and puts it into the state.
+func (w *writer[T]) Prepare(id stream.CheckpointID) error {
+	if err := w.persist(id); err != nil || w.records == 0 {
 		return err
-	}
-	if w.records == 0 {
-		return nil
 	}
 	rt := w.setup.Runtime()
 	w.pending.Append(promise{

@@ -42,6 +42,9 @@ func MapUIDs(m *metapb.CheckpointMetadata, mappings []*metapb.UIDMapping) error 
 				ErrIncompatible, m.CheckpointId, op.Uid)
 		}
 		seen[op.Uid] = true
+		for _, in := range op.ViewInputs {
+			in.FromUid = mapped(in.FromUid)
+		}
 		for _, s := range op.Subtasks {
 			for _, c := range s.ChannelStates {
 				c.FromUid = mapped(c.FromUid)

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -83,7 +82,7 @@ func markLoads(all []Subtask, m *metapb.CheckpointMetadata, plan *metapb.Plan, r
 	for _, s := range all {
 		for i := range s.Operators {
 			op := &s.Operators[i]
-			source := cmp.Or(job.EnumeratorOf(op.UID), op.UID)
+			source := job.OwnerOf(op.UID)
 			op.Reloads = slices.Contains(tables, op.UID)
 			op.AddedTables = added[source]
 			op.ReloadedTables = reloaded[source]
@@ -99,6 +98,8 @@ func checkTablesKnown(m *metapb.CheckpointMetadata, plan *metapb.Plan, r job.Rel
 			unknown[i] = max(unknown[i], unknown[in.From])
 		}
 		switch old := snapshotOf(m, op.Uid); {
+		case len(old.GetViewInputs()) > 0: // statecheck compares those
+			unknown[i] = ""
 		case old != nil && unknown[i] != "":
 			return fmt.Errorf("%q is new, so it does not know which rows %q has got before the snapshot", unknown[i], op.Uid)
 		case old == nil && slices.Contains(r.Tables, i) && !slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld):

@@ -19,6 +19,7 @@ type Hooks struct {
 	Listener    operator.WatermarkListener
 	Resumer     operator.WatermarkResumer
 	Checker     TargetChecker
+	Marker      CommitMarker
 	// End has EndOfInputStep, and EndOfInput as one step, in the order in which they are called.
 	End []func() (done bool, err error)
 
@@ -64,6 +65,7 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Listener:    find[operator.WatermarkListener](r, "OnWatermark(at int64) error", riskResults),
 		Resumer:     find[operator.WatermarkResumer](r, "ResumeWatermark(at int64)", riskResults),
 		Checker:     findChecker(r),
+		Marker:      find[CommitMarker](r, "MarkSourceCommit()", riskUnpublished),
 	}
 	h.End = findEnd(r)
 	h.Warnings = r.warnings()

@@ -18,6 +18,8 @@ type (
 	Loader interface{ Loads() bool }
 	// Reloader tells whether a start without state reads the whole table.
 	Reloader interface{ Reloads() bool }
+	// CommitSource tells whether the source reads transactions. Its readers must then be CommitReporters.
+	CommitSource interface{ ReportsCommits() bool }
 	// Namer names the format of the splits. An enumerator may do so in place of its source.
 	Namer interface{ Connector() string }
 	// SlotReader names the replication slot of PostgreSQL that the source advances.
@@ -62,6 +64,8 @@ type (
 type (
 	// BatchSizer tells whether the reader accepts batches with room for few records.
 	BatchSizer interface{ SmallBatches() bool }
+	// CommitReporter tells whether the records of all polls so far end with a transaction.
+	CommitReporter interface{ AtSourceCommit() bool }
 	// EndReporter tells `weir chaos` whether the input ends.
 	EndReporter interface{ Ends() bool }
 	// ReadOnlyReporter tells whether reading leaves the other system unchanged.
@@ -75,6 +79,9 @@ type (
 	phaseFollower interface{ NextPhase() }
 	splitPauser   interface{ PauseSplits(paused []int32) }
 )
+
+// CommitMarker is a writer that publishes whole transactions of its source; see operator.Writer.
+type CommitMarker interface{ MarkSourceCommit() }
 
 // TargetChecker is a writer that compares its target with its restored state before a recovery. The
 // writer is subtask 0 of 1, has the operator state of all subtasks, and is neither opened nor closed.
@@ -95,6 +102,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	}
 	add(t.MethodByName("ActiveSplits"))
 	add(t.MethodByName("Assigned"))
+	add(t.MethodByName("AtSourceCommit"))
 	add(t.MethodByName("Backlog"))
 	add(t.MethodByName("Bounded"))
 	add(t.MethodByName("CheckTarget"))
@@ -108,6 +116,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	add(t.MethodByName("FollowClock"))
 	add(t.MethodByName("Loaded"))
 	add(t.MethodByName("Loads"))
+	add(t.MethodByName("MarkSourceCommit"))
 	add(t.MethodByName("NextPhase"))
 	add(t.MethodByName("OnWatermark"))
 	add(t.MethodByName("Open"))
@@ -120,6 +129,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	add(t.MethodByName("Reloads"))
 	add(t.MethodByName("Repeatable"))
 	add(t.MethodByName("ReplicationSlot"))
+	add(t.MethodByName("ReportsCommits"))
 	add(t.MethodByName("ResumeWatermark"))
 	add(t.MethodByName("SmallBatches"))
 	add(t.MethodByName("Snapshot"))

@@ -37,18 +37,19 @@ func first[I any](values []any) (I, bool) {
 // Uses says what a job does with a source. A missing method is reported only if the job needs it.
 type Uses struct {
 	EventTime bool // an operator of the job assigns event time
-	Table     bool // a join or a reload waits until the source has loaded
+	Table     bool // a join, a reload or a sink of whole transactions waits until the source has loaded
 }
 
 // The risks of a hidden method, as a warning names them.
 const (
-	noRisk       = ""
-	riskLate     = "records may be dropped as late"
-	riskUnloaded = "the table may count as loaded too early"
-	riskStall    = "the source may never get past its first phase"
-	riskRestore  = "a restore may not notice that the input has changed"
-	riskRetained = "the other system is never told which records were processed"
-	riskResults  = "results may be lost"
+	noRisk          = ""
+	riskLate        = "records may be dropped as late"
+	riskUnloaded    = "the table may count as loaded too early"
+	riskStall       = "the source may never get past its first phase"
+	riskRestore     = "a restore may not notice that the input has changed"
+	riskRetained    = "the other system is never told which records were processed"
+	riskResults     = "results may be lost"
+	riskUnpublished = "no result is ever published"
 )
 
 // riskIf returns risk if the job uses the feature that is at risk.

@@ -12,6 +12,7 @@ type Source struct {
 	Bounded bool
 	Loads   bool
 	Reloads bool
+	Commits bool   // see CommitSource
 	Name    string // of the format of its splits; "" if it has none
 	Slot    string // see SlotReader
 
@@ -39,6 +40,9 @@ func resolveSource(source any, builtIn []any, uses Uses) Source {
 	s.Reloads = reloader != nil && reloader.Reloads()
 	if s.Reloads && loader == nil {
 		r.incomplete("Reloads", "Loads() bool")
+	}
+	if m := find[CommitSource](r, "ReportsCommits() bool", noRisk); m != nil {
+		s.Commits = m.ReportsCommits()
 	}
 	s.Name = findName(r)
 	if m := find[SlotReader](r, "ReplicationSlot() string", noRisk); m != nil {
@@ -184,12 +188,13 @@ const (
 // defaults, and are nil only where a comment says so.
 type Reader struct {
 	// Each of these is nil if the reader lacks it.
-	ActiveSplits func(dst []operator.ActiveSplit) []operator.ActiveSplit
-	PauseSplits  func(paused []int32)
-	SplitName    func(id int32) string
-	Preparer     operator.Preparer
-	Committer    operator.Committer
-	Repeatable   func() bool
+	ActiveSplits   func(dst []operator.ActiveSplit) []operator.ActiveSplit
+	PauseSplits    func(paused []int32)
+	SplitName      func(id int32) string
+	Preparer       operator.Preparer
+	Committer      operator.Committer
+	Repeatable     func() bool
+	AtSourceCommit func() bool
 
 	// Loaded is nil if the reader of a table lacks it.
 	Loaded      func() bool
@@ -222,6 +227,9 @@ func resolveReader(part any, s Source, made *made, uses Uses) *Reader {
 	can.findCommits(r)
 	if m := find[Repeater](r, "Repeatable() bool", noRisk); m != nil {
 		can.Repeatable = m.Repeatable
+	}
+	if m := find[CommitReporter](r, "AtSourceCommit() bool", noRisk); m != nil {
+		can.AtSourceCommit = m.AtSourceCommit
 	}
 	switch m := find[BatchSizer](r, "SmallBatches() bool", noRisk); {
 	case m == nil:

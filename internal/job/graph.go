@@ -66,11 +66,17 @@ func (g *Graph) SubtaskName(s SubtaskID) string {
 // EnumeratorOf returns the uid of the source to which the hidden enumerator uid belongs. It
 // returns "" if uid is not that of an enumerator; uids of users can't contain '#'.
 func EnumeratorOf(uid string) string {
-	source, _, hidden := strings.Cut(uid, "#")
+	source, hidden := strings.CutSuffix(uid, "#splits")
 	if !hidden {
 		return ""
 	}
 	return source
+}
+
+// OwnerOf returns the uid that the program has given to an operator, or to the one that it is a part of.
+func OwnerOf(uid string) string {
+	owner, _, _ := strings.Cut(uid, "#")
+	return owner
 }
 
 // VertexName returns the names of the chained operators joined with " -> ".

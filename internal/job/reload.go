@@ -39,7 +39,7 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 	from := make([]string, len(plan.Operators)) // the uid of a source whose load the operator passes on
 	for _, uid := range uids {
 		i := slices.IndexFunc(plan.Operators, func(op *metapb.Operator) bool {
-			return op.Uid == uid && (isSource(op) || op.PickedTable != "")
+			return op.Uid == uid && IsOrigin(op)
 		})
 		switch {
 		case i < 0:
@@ -114,9 +114,11 @@ func Picks(plan *metapb.Plan, source string) (picks []*metapb.Operator) {
 
 // Origins returns the nearest Pick or source on each path to the inputs of an operator that are not held.
 func Origins(plan *metapb.Plan, operator int) []int {
-	isOrigin := func(op *metapb.Operator) bool { return isSource(op) || op.PickedTable != "" }
-	return before(plan, operator, false, isOrigin, isOrigin)
+	return before(plan, operator, false, IsOrigin, IsOrigin)
 }
+
+// IsOrigin reports whether op is a source or a Pick.
+func IsOrigin(op *metapb.Operator) bool { return isSource(op) || op.PickedTable != "" }
 
 // TableInputs returns the nearest Pick or WithOldRows on each path to the inputs of an operator that are
 // not held. Paths through other stateful operators do not count, because those emit no rows of the table.

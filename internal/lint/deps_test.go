@@ -86,6 +86,9 @@ const policy = `
 	# The optional methods of connectors, and the pure core of sources.
 	operator, stream/watermark < internal/connector < connectors, taskmanager/task;
 	operator, stream/watermark < taskmanager/sourcecore < taskmanager/task;
+	NONE < internal/option < operator;
+	# The aggregates of Table.GroupBy.
+	operator < internal/aggregate < weir;
 	# AsyncMap: the implementation, without the public API.
 	operator < operator/requests < weir;
 	# The kinds of windows are pure; operators run them, and package weir links these.

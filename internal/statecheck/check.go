@@ -146,7 +146,7 @@ func (c *checker) inProgram() Operator {
 		switch {
 		case op.Detail != "":
 			if op.Verdict = Incompatible; op.Detail == nowhere {
-				c.hint(advice.DropInFlight(ownerOf(op.UID)).String())
+				c.hint(advice.DropInFlight(job.OwnerOf(op.UID)).String())
 			}
 		case nowhere != "":
 			op.Verdict, op.Detail = Dropped, nowhere
@@ -208,9 +208,9 @@ func (c *checker) adviseDrop(op Operator) {
 // renameHint returns the hint that starts op without its state.
 func renameHint(op *metapb.Operator) string {
 	if op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE || op.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
-		return advice.RenameSource(ownerOf(op.Uid)).String()
+		return advice.RenameSource(job.OwnerOf(op.Uid)).String()
 	}
-	return advice.RenameOperator(ownerOf(op.Uid)).String()
+	return advice.RenameOperator(job.OwnerOf(op.Uid)).String()
 }
 
 // notInProgram returns the report for an operator that the program does not have.

@@ -129,7 +129,7 @@ func (r *Report) suggest(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored
 	var orphans []Orphan
 	sizes := map[string]uint64{}
 	for _, op := range r.Operators {
-		if uid := ownerOf(op.UID); op.Absent && stored[uid] != nil && operatorOf(plan, uid) == nil {
+		if uid := job.OwnerOf(op.UID); op.Absent && stored[uid] != nil && operatorOf(plan, uid) == nil {
 			if _, seen := sizes[uid]; !seen {
 				orphans = append(orphans, Orphan{Name: uid})
 			}
@@ -163,21 +163,13 @@ func (r *Report) suggest(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored
 	hints, certain := Suggest("", orphans)
 	for i := range r.Operators {
 		op := &r.Operators[i]
-		if uid := ownerOf(op.UID); op.Absent && certain[uid] != "" {
+		if uid := job.OwnerOf(op.UID); op.Absent && certain[uid] != "" {
 			op.Closest = certain[uid] + op.UID[len(uid):]
 		}
 		if op.Absent && op.Verdict == Unmapped {
 			r.mappings = hints
 		}
 	}
-}
-
-// ownerOf returns the uid of the operator to which a hidden operator belongs. Others own themselves.
-func ownerOf(uid string) string {
-	if owner := job.EnumeratorOf(uid); owner != "" {
-		return owner
-	}
-	return uid
 }
 
 func operatorOf(plan *metapb.Plan, uid string) *metapb.Operator {
@@ -191,7 +183,7 @@ func operatorOf(plan *metapb.Plan, uid string) *metapb.Operator {
 // parts, which are mapped with it. lost are the fields that target lacks.
 func fitsWithParts(m *metapb.CheckpointMetadata, plan *metapb.Plan, old, target string) (lost []string, ok bool) {
 	for _, part := range m.Operators {
-		if ownerOf(part.Uid) != old {
+		if job.OwnerOf(part.Uid) != old {
 			continue
 		}
 		c := checker{r: &Report{}, m: m, plan: plan, old: part, now: operatorOf(plan, target+part.Uid[len(old):])}
@@ -243,12 +235,12 @@ func DropHint(rows []Operator) string {
 	var lost []string
 	for _, op := range rows {
 		if op.Absent && op.Verdict == Unmapped {
-			lost = appendNew(lost, fmt.Sprintf("the state of %q", ownerOf(op.UID)))
+			lost = appendNew(lost, fmt.Sprintf("the state of %q", job.OwnerOf(op.UID)))
 			continue
 		}
 		for _, s := range op.States {
 			if s.Verdict == Unmapped {
-				lost = append(lost, fmt.Sprintf("the state %q of %q", s.Name, ownerOf(op.UID)))
+				lost = append(lost, fmt.Sprintf("the state %q of %q", s.Name, job.OwnerOf(op.UID)))
 			}
 		}
 	}

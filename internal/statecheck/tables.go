@@ -29,6 +29,7 @@ type tableCheck struct {
 func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored map[string]*metapb.OperatorSnapshot, reload string, swept []string) {
 	c := tableCheck{r: r, m: m, plan: plan, stored: stored, reload: reload, causes: map[string]string{}, needed: job.ReloadedSources(reload)}
 	for at, op := range plan.Operators {
+		c.checkViews(at)
 		switch had := stored[op.Uid].GetPickedTables(); {
 		case op.KeepsTable && stored[op.Uid] == nil:
 			c.checkNew(at)
@@ -66,7 +67,8 @@ func (c *tableCheck) checkNew(at int) {
 		}
 		source := c.plan.Operators[job.SourceOf(c.plan, i)].Uid
 		cause := fmt.Sprintf("it is new, and would lack the rows that source %q has read before the snapshot", source)
-		if c.plan.Operators[i].PickedTable == "" {
+		viewed := c.plan.Operators[at].View != "" || job.ViewInputs(c.plan, at) != nil
+		if c.plan.Operators[i].PickedTable == "" && !(viewed && c.plan.Operators[i].Reloads) {
 			c.r.refuse(uid, cause+"; read the table with a source that has a new uid")
 		} else {
 			c.needsReload(uid, cause, i)

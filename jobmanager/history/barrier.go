@@ -64,7 +64,7 @@ func (q queues) longest(subtasks []job.SubtaskID) (longest *api.Barrier) {
 	uid, perBuffer := q.g.Job().VertexUID(subtasks[0].Vertex), q.recordsPerBuffer(subtasks[0].Vertex)
 	for _, id := range subtasks {
 		x, _ := q.g.Execution(id)
-		b := &api.Barrier{UID: cmp.Or(job.EnumeratorOf(uid), uid), Subtask: id.Index, Host: x.Host, TaskManager: x.TaskManager}
+		b := &api.Barrier{UID: job.OwnerOf(uid), Subtask: id.Index, Host: x.Host, TaskManager: x.TaskManager}
 		if s, ok := q.recent.Subtask(id, x.Attempt); ok {
 			b.QueuedRecords = uint64(perBuffer * float64(s.Counters.QueuedIn))
 			if rate := s.Rate((*weirpb.Counters).GetRecordsIn); rate > 0 {

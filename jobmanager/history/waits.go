@@ -128,7 +128,7 @@ func (f *waitFinder) hangs(x *execgraph.Execution, s *stats.Subtask) bool {
 func (f *waitFinder) wait(kind string, x *execgraph.Execution, since time.Time) api.Wait {
 	uid := f.g.Job().VertexUID(x.Subtask.Vertex)
 	return api.Wait{
-		Kind: kind, UID: cmp.Or(job.EnumeratorOf(uid), uid), Subtask: x.Subtask.Index, Host: x.Host, TaskManager: x.TaskManager,
+		Kind: kind, UID: job.OwnerOf(uid), Subtask: x.Subtask.Index, Host: x.Host, TaskManager: x.TaskManager,
 		Since: since.UTC(), DurationMS: f.now.Sub(since).Milliseconds(),
 	}
 }

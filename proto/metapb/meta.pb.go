@@ -362,7 +362,7 @@ func (x OperatorState_Mark) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OperatorState_Mark.Descriptor instead.
 func (OperatorState_Mark) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14, 0}
 }
 
 type Operation_Kind int32
@@ -426,7 +426,7 @@ func (x Operation_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_Kind.Descriptor instead.
 func (Operation_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type Operation_State int32
@@ -478,7 +478,7 @@ func (x Operation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_State.Descriptor instead.
 func (Operation_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28, 1}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29, 1}
 }
 
 type Intent_Kind int32
@@ -533,7 +533,7 @@ func (x Intent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intent_Kind.Descriptor instead.
 func (Intent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35, 0}
 }
 
 // Plan describes the program that a job binary builds, with its operators in declaration order. The
@@ -822,8 +822,13 @@ type Operator struct {
 	PickedTable string `protobuf:"bytes,34,opt,name=picked_table,json=pickedTable,proto3" json:"picked_table,omitempty"`
 	// For a source: the name of the replication slot that it advances. Empty in the plans of release 0.3.
 	ReplicationSlot string `protobuf:"bytes,35,opt,name=replication_slot,json=replicationSlot,proto3" json:"replication_slot,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For an operator of a weir.Table, or a sink of whole transactions: what it computes, as far as its
+	// declaration shows that. See job.ViewInputs.
+	View string `protobuf:"bytes,36,opt,name=view,proto3" json:"view,omitempty"`
+	// What planning has found in the types and functions of the program, for weir.Warnings.
+	Warnings      []string `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operator) Reset() {
@@ -980,6 +985,20 @@ func (x *Operator) GetReplicationSlot() string {
 		return x.ReplicationSlot
 	}
 	return ""
+}
+
+func (x *Operator) GetView() string {
+	if x != nil {
+		return x.View
+	}
+	return ""
+}
+
+func (x *Operator) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type Input struct {
@@ -1470,6 +1489,7 @@ type OperatorSnapshot struct {
 	Connector      string                 `protobuf:"bytes,6,opt,name=connector,proto3" json:"connector,omitempty"`                                  // Operator.connector of that program
 	CommittingSink bool                   `protobuf:"varint,7,opt,name=committing_sink,json=committingSink,proto3" json:"committing_sink,omitempty"` // it is a sink with Operator.commits in that program
 	PickedTables   []string               `protobuf:"bytes,8,rep,name=picked_tables,json=pickedTables,proto3" json:"picked_tables,omitempty"`        // job.PickedTables in that program
+	ViewInputs     []*ViewInput           `protobuf:"bytes,9,rep,name=view_inputs,json=viewInputs,proto3" json:"view_inputs,omitempty"`              // job.ViewInputs in that program
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1560,6 +1580,74 @@ func (x *OperatorSnapshot) GetPickedTables() []string {
 	return nil
 }
 
+func (x *OperatorSnapshot) GetViewInputs() []*ViewInput {
+	if x != nil {
+		return x.ViewInputs
+	}
+	return nil
+}
+
+// ViewInput is a path on which the rows of a view reach an operator that remembers them.
+type ViewInput struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FromUid       string                 `protobuf:"bytes,1,opt,name=from_uid,json=fromUid,proto3" json:"from_uid,omitempty"` // the nearest source, Pick or operator with state
+	Port          uint32                 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`                     // Input.port
+	Definition    string                 `protobuf:"bytes,3,opt,name=definition,proto3" json:"definition,omitempty"`          // of the operators after from_uid; only compared
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ViewInput) Reset() {
+	*x = ViewInput{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewInput) ProtoMessage() {}
+
+func (x *ViewInput) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
+func (*ViewInput) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ViewInput) GetFromUid() string {
+	if x != nil {
+		return x.FromUid
+	}
+	return ""
+}
+
+func (x *ViewInput) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *ViewInput) GetDefinition() string {
+	if x != nil {
+		return x.Definition
+	}
+	return ""
+}
+
 type SubtaskSnapshot struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Index          uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1580,7 +1668,7 @@ type SubtaskSnapshot struct {
 
 func (x *SubtaskSnapshot) Reset() {
 	*x = SubtaskSnapshot{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[8]
+	mi := &file_proto_metapb_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1680,7 @@ func (x *SubtaskSnapshot) String() string {
 func (*SubtaskSnapshot) ProtoMessage() {}
 
 func (x *SubtaskSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[8]
+	mi := &file_proto_metapb_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1693,7 @@ func (x *SubtaskSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskSnapshot.ProtoReflect.Descriptor instead.
 func (*SubtaskSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{8}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SubtaskSnapshot) GetIndex() uint32 {
@@ -1708,7 +1796,7 @@ type OwnedFile struct {
 
 func (x *OwnedFile) Reset() {
 	*x = OwnedFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[9]
+	mi := &file_proto_metapb_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1808,7 @@ func (x *OwnedFile) String() string {
 func (*OwnedFile) ProtoMessage() {}
 
 func (x *OwnedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[9]
+	mi := &file_proto_metapb_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1821,7 @@ func (x *OwnedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedFile.ProtoReflect.Descriptor instead.
 func (*OwnedFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{9}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OwnedFile) GetName() string {
@@ -1792,7 +1880,7 @@ type Schema struct {
 
 func (x *Schema) Reset() {
 	*x = Schema{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	mi := &file_proto_metapb_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1892,7 @@ func (x *Schema) String() string {
 func (*Schema) ProtoMessage() {}
 
 func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	mi := &file_proto_metapb_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1905,7 @@ func (x *Schema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schema.ProtoReflect.Descriptor instead.
 func (*Schema) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Schema) GetStateId() uint32 {
@@ -1896,7 +1984,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	mi := &file_proto_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1996,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	mi := &file_proto_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2009,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Run) GetId() string {
@@ -2028,7 +2116,7 @@ type RunFile struct {
 
 func (x *RunFile) Reset() {
 	*x = RunFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[12]
+	mi := &file_proto_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2128,7 @@ func (x *RunFile) String() string {
 func (*RunFile) ProtoMessage() {}
 
 func (x *RunFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[12]
+	mi := &file_proto_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2141,7 @@ func (x *RunFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunFile.ProtoReflect.Descriptor instead.
 func (*RunFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RunFile) GetName() string {
@@ -2139,7 +2227,7 @@ type OperatorState struct {
 
 func (x *OperatorState) Reset() {
 	*x = OperatorState{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[13]
+	mi := &file_proto_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2239,7 @@ func (x *OperatorState) String() string {
 func (*OperatorState) ProtoMessage() {}
 
 func (x *OperatorState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[13]
+	mi := &file_proto_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2252,7 @@ func (x *OperatorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorState.ProtoReflect.Descriptor instead.
 func (*OperatorState) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OperatorState) GetName() string {
@@ -2240,7 +2328,7 @@ type ChannelState struct {
 
 func (x *ChannelState) Reset() {
 	*x = ChannelState{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[14]
+	mi := &file_proto_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2340,7 @@ func (x *ChannelState) String() string {
 func (*ChannelState) ProtoMessage() {}
 
 func (x *ChannelState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[14]
+	mi := &file_proto_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2353,7 @@ func (x *ChannelState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelState.ProtoReflect.Descriptor instead.
 func (*ChannelState) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChannelState) GetFromUid() string {
@@ -2359,7 +2447,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[15]
+	mi := &file_proto_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2459,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[15]
+	mi := &file_proto_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2472,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Result) GetName() string {
@@ -2481,7 +2569,7 @@ type JobRecord struct {
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[16]
+	mi := &file_proto_metapb_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +2581,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[16]
+	mi := &file_proto_metapb_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2506,7 +2594,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{16}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JobRecord) GetJobId() string {
@@ -2700,7 +2788,7 @@ type SnapshotPoint struct {
 
 func (x *SnapshotPoint) Reset() {
 	*x = SnapshotPoint{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[17]
+	mi := &file_proto_metapb_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2800,7 @@ func (x *SnapshotPoint) String() string {
 func (*SnapshotPoint) ProtoMessage() {}
 
 func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[17]
+	mi := &file_proto_metapb_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2813,7 @@ func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPoint.ProtoReflect.Descriptor instead.
 func (*SnapshotPoint) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{17}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotPoint) GetJobId() string {
@@ -2795,7 +2883,7 @@ type Incarnation struct {
 
 func (x *Incarnation) Reset() {
 	*x = Incarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[18]
+	mi := &file_proto_metapb_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2895,7 @@ func (x *Incarnation) String() string {
 func (*Incarnation) ProtoMessage() {}
 
 func (x *Incarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[18]
+	mi := &file_proto_metapb_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2908,7 @@ func (x *Incarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incarnation.ProtoReflect.Descriptor instead.
 func (*Incarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{18}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Incarnation) GetNumber() uint64 {
@@ -2944,7 +3032,7 @@ type RegionIncarnation struct {
 
 func (x *RegionIncarnation) Reset() {
 	*x = RegionIncarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[19]
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3044,7 @@ func (x *RegionIncarnation) String() string {
 func (*RegionIncarnation) ProtoMessage() {}
 
 func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[19]
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3057,7 @@ func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionIncarnation.ProtoReflect.Descriptor instead.
 func (*RegionIncarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{19}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegionIncarnation) GetNumber() uint64 {
@@ -3018,7 +3106,7 @@ type Failures struct {
 
 func (x *Failures) Reset() {
 	*x = Failures{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3118,7 @@ func (x *Failures) String() string {
 func (*Failures) ProtoMessage() {}
 
 func (x *Failures) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3131,7 @@ func (x *Failures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failures.ProtoReflect.Descriptor instead.
 func (*Failures) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Failures) GetFailures() []*FailureRecord {
@@ -3072,7 +3160,7 @@ type FailureRecord struct {
 
 func (x *FailureRecord) Reset() {
 	*x = FailureRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3172,7 @@ func (x *FailureRecord) String() string {
 func (*FailureRecord) ProtoMessage() {}
 
 func (x *FailureRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3185,7 @@ func (x *FailureRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureRecord.ProtoReflect.Descriptor instead.
 func (*FailureRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FailureRecord) GetTimeMs() int64 {
@@ -3166,7 +3254,7 @@ type VertexParallelism struct {
 
 func (x *VertexParallelism) Reset() {
 	*x = VertexParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3178,7 +3266,7 @@ func (x *VertexParallelism) String() string {
 func (*VertexParallelism) ProtoMessage() {}
 
 func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3191,7 +3279,7 @@ func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VertexParallelism.ProtoReflect.Descriptor instead.
 func (*VertexParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *VertexParallelism) GetVertex() uint32 {
@@ -3235,7 +3323,7 @@ type CheckpointPointer struct {
 
 func (x *CheckpointPointer) Reset() {
 	*x = CheckpointPointer{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3335,7 @@ func (x *CheckpointPointer) String() string {
 func (*CheckpointPointer) ProtoMessage() {}
 
 func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3348,7 @@ func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPointer.ProtoReflect.Descriptor instead.
 func (*CheckpointPointer) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckpointPointer) GetCheckpointId() uint64 {
@@ -3386,7 +3474,7 @@ type CheckpointStatistics struct {
 
 func (x *CheckpointStatistics) Reset() {
 	*x = CheckpointStatistics{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3486,7 @@ func (x *CheckpointStatistics) String() string {
 func (*CheckpointStatistics) ProtoMessage() {}
 
 func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3499,7 @@ func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointStatistics.ProtoReflect.Descriptor instead.
 func (*CheckpointStatistics) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckpointStatistics) GetCompleted() uint64 {
@@ -3483,7 +3571,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3583,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3596,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Integrity) GetProvedAtMs() int64 {
@@ -3625,7 +3713,7 @@ type DamagedFile struct {
 
 func (x *DamagedFile) Reset() {
 	*x = DamagedFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3725,7 @@ func (x *DamagedFile) String() string {
 func (*DamagedFile) ProtoMessage() {}
 
 func (x *DamagedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3738,7 @@ func (x *DamagedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedFile.ProtoReflect.Descriptor instead.
 func (*DamagedFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DamagedFile) GetPath() string {
@@ -3729,7 +3817,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3829,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3842,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckpointRecord) GetCheckpointId() uint64 {
@@ -3915,7 +4003,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4015,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4028,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Operation) GetTriggerId() string {
@@ -4137,7 +4225,7 @@ type Suspects struct {
 
 func (x *Suspects) Reset() {
 	*x = Suspects{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4237,7 @@ func (x *Suspects) String() string {
 func (*Suspects) ProtoMessage() {}
 
 func (x *Suspects) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4250,7 @@ func (x *Suspects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspects.ProtoReflect.Descriptor instead.
 func (*Suspects) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Suspects) GetRuns() []string {
@@ -4191,7 +4279,7 @@ type Verification struct {
 
 func (x *Verification) Reset() {
 	*x = Verification{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4203,7 +4291,7 @@ func (x *Verification) String() string {
 func (*Verification) ProtoMessage() {}
 
 func (x *Verification) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4216,7 +4304,7 @@ func (x *Verification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verification.ProtoReflect.Descriptor instead.
 func (*Verification) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Verification) GetFiles() uint64 {
@@ -4254,7 +4342,7 @@ type FileProblem struct {
 
 func (x *FileProblem) Reset() {
 	*x = FileProblem{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4354,7 @@ func (x *FileProblem) String() string {
 func (*FileProblem) ProtoMessage() {}
 
 func (x *FileProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4367,7 @@ func (x *FileProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileProblem.ProtoReflect.Descriptor instead.
 func (*FileProblem) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FileProblem) GetOperator() string {
@@ -4327,7 +4415,7 @@ type OperatorParallelism struct {
 
 func (x *OperatorParallelism) Reset() {
 	*x = OperatorParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4339,7 +4427,7 @@ func (x *OperatorParallelism) String() string {
 func (*OperatorParallelism) ProtoMessage() {}
 
 func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4352,7 +4440,7 @@ func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorParallelism.ProtoReflect.Descriptor instead.
 func (*OperatorParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OperatorParallelism) GetUid() string {
@@ -4379,7 +4467,7 @@ type UIDMapping struct {
 
 func (x *UIDMapping) Reset() {
 	*x = UIDMapping{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +4479,7 @@ func (x *UIDMapping) String() string {
 func (*UIDMapping) ProtoMessage() {}
 
 func (x *UIDMapping) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +4492,7 @@ func (x *UIDMapping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UIDMapping.ProtoReflect.Descriptor instead.
 func (*UIDMapping) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UIDMapping) GetFrom() string {
@@ -4436,7 +4524,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4448,7 +4536,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4461,7 +4549,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Intent) GetKind() Intent_Kind {
@@ -4525,7 +4613,7 @@ type JobResult struct {
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4537,7 +4625,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4550,7 +4638,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobResult) GetState() string {
@@ -4656,7 +4744,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4756,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4769,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClusterRecord) GetIncarnation() string {
@@ -4712,7 +4800,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4812,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4825,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Location) GetName() string {
@@ -4781,7 +4869,7 @@ type Exclusions struct {
 
 func (x *Exclusions) Reset() {
 	*x = Exclusions{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4881,7 @@ func (x *Exclusions) String() string {
 func (*Exclusions) ProtoMessage() {}
 
 func (x *Exclusions) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4894,7 @@ func (x *Exclusions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusions.ProtoReflect.Descriptor instead.
 func (*Exclusions) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Exclusions) GetDrained() []*Exclusion {
@@ -4845,7 +4933,7 @@ type JobBlock struct {
 
 func (x *JobBlock) Reset() {
 	*x = JobBlock{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4857,7 +4945,7 @@ func (x *JobBlock) String() string {
 func (*JobBlock) ProtoMessage() {}
 
 func (x *JobBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4870,7 +4958,7 @@ func (x *JobBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock.ProtoReflect.Descriptor instead.
 func (*JobBlock) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *JobBlock) GetJobId() string {
@@ -4920,7 +5008,7 @@ type Exclusion struct {
 
 func (x *Exclusion) Reset() {
 	*x = Exclusion{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4932,7 +5020,7 @@ func (x *Exclusion) String() string {
 func (*Exclusion) ProtoMessage() {}
 
 func (x *Exclusion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4945,7 +5033,7 @@ func (x *Exclusion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusion.ProtoReflect.Descriptor instead.
 func (*Exclusion) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Exclusion) GetName() string {
@@ -4992,7 +5080,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5092,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5105,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Upload) GetId() string {
@@ -5083,7 +5171,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5183,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5196,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LeaderRecord) GetRestAddress() string {
@@ -5157,7 +5245,7 @@ type JobBlock_Location struct {
 
 func (x *JobBlock_Location) Reset() {
 	*x = JobBlock_Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[44]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5257,7 @@ func (x *JobBlock_Location) String() string {
 func (*JobBlock_Location) ProtoMessage() {}
 
 func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[44]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5270,7 @@ func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock_Location.ProtoReflect.Descriptor instead.
 func (*JobBlock_Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40, 0}
 }
 
 func (x *JobBlock_Location) GetHost() string {
@@ -5227,7 +5315,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xe0\x04\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\x90\x05\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -5251,7 +5339,9 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vkeeps_table\x18! \x01(\bR\n" +
 	"keepsTable\x12!\n" +
 	"\fpicked_table\x18\" \x01(\tR\vpickedTable\x12)\n" +
-	"\x10replication_slot\x18# \x01(\tR\x0freplicationSlotB\r\n" +
+	"\x10replication_slot\x18# \x01(\tR\x0freplicationSlot\x12\x12\n" +
+	"\x04view\x18$ \x01(\tR\x04view\x12\x1a\n" +
+	"\bwarnings\x18% \x03(\tR\bwarningsB\r\n" +
 	"\v_event_time\"\xdd\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +
@@ -5303,7 +5393,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aStateID\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\rR\x02id\"\xad\x02\n" +
+	"\x02id\x18\x03 \x01(\rR\x02id\"\xe7\x02\n" +
 	"\x10OperatorSnapshot\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12 \n" +
 	"\vparallelism\x18\x02 \x01(\rR\vparallelism\x129\n" +
@@ -5314,7 +5404,15 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"stateShape\x12\x1c\n" +
 	"\tconnector\x18\x06 \x01(\tR\tconnector\x12'\n" +
 	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\x12#\n" +
-	"\rpicked_tables\x18\b \x03(\tR\fpickedTables\"\xfb\x03\n" +
+	"\rpicked_tables\x18\b \x03(\tR\fpickedTables\x128\n" +
+	"\vview_inputs\x18\t \x03(\v2\x17.weir.meta.v1.ViewInputR\n" +
+	"viewInputs\"Z\n" +
+	"\tViewInput\x12\x19\n" +
+	"\bfrom_uid\x18\x01 \x01(\tR\afromUid\x12\x12\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\x12\x1e\n" +
+	"\n" +
+	"definition\x18\x03 \x01(\tR\n" +
+	"definition\"\xfb\x03\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +
@@ -5748,7 +5846,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -5767,43 +5865,44 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*CheckpointMetadata)(nil),   // 14: weir.meta.v1.CheckpointMetadata
 	(*StateID)(nil),              // 15: weir.meta.v1.StateID
 	(*OperatorSnapshot)(nil),     // 16: weir.meta.v1.OperatorSnapshot
-	(*SubtaskSnapshot)(nil),      // 17: weir.meta.v1.SubtaskSnapshot
-	(*OwnedFile)(nil),            // 18: weir.meta.v1.OwnedFile
-	(*Schema)(nil),               // 19: weir.meta.v1.Schema
-	(*Run)(nil),                  // 20: weir.meta.v1.Run
-	(*RunFile)(nil),              // 21: weir.meta.v1.RunFile
-	(*OperatorState)(nil),        // 22: weir.meta.v1.OperatorState
-	(*ChannelState)(nil),         // 23: weir.meta.v1.ChannelState
-	(*Result)(nil),               // 24: weir.meta.v1.Result
-	(*JobRecord)(nil),            // 25: weir.meta.v1.JobRecord
-	(*SnapshotPoint)(nil),        // 26: weir.meta.v1.SnapshotPoint
-	(*Incarnation)(nil),          // 27: weir.meta.v1.Incarnation
-	(*RegionIncarnation)(nil),    // 28: weir.meta.v1.RegionIncarnation
-	(*Failures)(nil),             // 29: weir.meta.v1.Failures
-	(*FailureRecord)(nil),        // 30: weir.meta.v1.FailureRecord
-	(*VertexParallelism)(nil),    // 31: weir.meta.v1.VertexParallelism
-	(*CheckpointPointer)(nil),    // 32: weir.meta.v1.CheckpointPointer
-	(*CheckpointStatistics)(nil), // 33: weir.meta.v1.CheckpointStatistics
-	(*Integrity)(nil),            // 34: weir.meta.v1.Integrity
-	(*DamagedFile)(nil),          // 35: weir.meta.v1.DamagedFile
-	(*CheckpointRecord)(nil),     // 36: weir.meta.v1.CheckpointRecord
-	(*Operation)(nil),            // 37: weir.meta.v1.Operation
-	(*Suspects)(nil),             // 38: weir.meta.v1.Suspects
-	(*Verification)(nil),         // 39: weir.meta.v1.Verification
-	(*FileProblem)(nil),          // 40: weir.meta.v1.FileProblem
-	(*OperatorParallelism)(nil),  // 41: weir.meta.v1.OperatorParallelism
-	(*UIDMapping)(nil),           // 42: weir.meta.v1.UIDMapping
-	(*Intent)(nil),               // 43: weir.meta.v1.Intent
-	(*JobResult)(nil),            // 44: weir.meta.v1.JobResult
-	(*ClusterRecord)(nil),        // 45: weir.meta.v1.ClusterRecord
-	(*Location)(nil),             // 46: weir.meta.v1.Location
-	(*Exclusions)(nil),           // 47: weir.meta.v1.Exclusions
-	(*JobBlock)(nil),             // 48: weir.meta.v1.JobBlock
-	(*Exclusion)(nil),            // 49: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 50: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 51: weir.meta.v1.LeaderRecord
-	nil,                          // 52: weir.meta.v1.JobResult.CommittedEntry
-	(*JobBlock_Location)(nil),    // 53: weir.meta.v1.JobBlock.Location
+	(*ViewInput)(nil),            // 17: weir.meta.v1.ViewInput
+	(*SubtaskSnapshot)(nil),      // 18: weir.meta.v1.SubtaskSnapshot
+	(*OwnedFile)(nil),            // 19: weir.meta.v1.OwnedFile
+	(*Schema)(nil),               // 20: weir.meta.v1.Schema
+	(*Run)(nil),                  // 21: weir.meta.v1.Run
+	(*RunFile)(nil),              // 22: weir.meta.v1.RunFile
+	(*OperatorState)(nil),        // 23: weir.meta.v1.OperatorState
+	(*ChannelState)(nil),         // 24: weir.meta.v1.ChannelState
+	(*Result)(nil),               // 25: weir.meta.v1.Result
+	(*JobRecord)(nil),            // 26: weir.meta.v1.JobRecord
+	(*SnapshotPoint)(nil),        // 27: weir.meta.v1.SnapshotPoint
+	(*Incarnation)(nil),          // 28: weir.meta.v1.Incarnation
+	(*RegionIncarnation)(nil),    // 29: weir.meta.v1.RegionIncarnation
+	(*Failures)(nil),             // 30: weir.meta.v1.Failures
+	(*FailureRecord)(nil),        // 31: weir.meta.v1.FailureRecord
+	(*VertexParallelism)(nil),    // 32: weir.meta.v1.VertexParallelism
+	(*CheckpointPointer)(nil),    // 33: weir.meta.v1.CheckpointPointer
+	(*CheckpointStatistics)(nil), // 34: weir.meta.v1.CheckpointStatistics
+	(*Integrity)(nil),            // 35: weir.meta.v1.Integrity
+	(*DamagedFile)(nil),          // 36: weir.meta.v1.DamagedFile
+	(*CheckpointRecord)(nil),     // 37: weir.meta.v1.CheckpointRecord
+	(*Operation)(nil),            // 38: weir.meta.v1.Operation
+	(*Suspects)(nil),             // 39: weir.meta.v1.Suspects
+	(*Verification)(nil),         // 40: weir.meta.v1.Verification
+	(*FileProblem)(nil),          // 41: weir.meta.v1.FileProblem
+	(*OperatorParallelism)(nil),  // 42: weir.meta.v1.OperatorParallelism
+	(*UIDMapping)(nil),           // 43: weir.meta.v1.UIDMapping
+	(*Intent)(nil),               // 44: weir.meta.v1.Intent
+	(*JobResult)(nil),            // 45: weir.meta.v1.JobResult
+	(*ClusterRecord)(nil),        // 46: weir.meta.v1.ClusterRecord
+	(*Location)(nil),             // 47: weir.meta.v1.Location
+	(*Exclusions)(nil),           // 48: weir.meta.v1.Exclusions
+	(*JobBlock)(nil),             // 49: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 50: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 51: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 52: weir.meta.v1.LeaderRecord
+	nil,                          // 53: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 54: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	11, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -5818,55 +5917,56 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	15, // 9: weir.meta.v1.CheckpointMetadata.state_ids:type_name -> weir.meta.v1.StateID
 	16, // 10: weir.meta.v1.CheckpointMetadata.operators:type_name -> weir.meta.v1.OperatorSnapshot
 	3,  // 11: weir.meta.v1.CheckpointMetadata.type:type_name -> weir.meta.v1.SnapshotType
-	17, // 12: weir.meta.v1.OperatorSnapshot.subtasks:type_name -> weir.meta.v1.SubtaskSnapshot
-	20, // 13: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
-	22, // 14: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
-	23, // 15: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
-	24, // 16: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
-	19, // 17: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
-	18, // 18: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
-	2,  // 19: weir.meta.v1.Schema.kind:type_name -> weir.meta.v1.StateKind
-	21, // 20: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
-	2,  // 21: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
-	5,  // 22: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
-	1,  // 23: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
-	9,  // 24: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
-	10, // 25: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
-	4,  // 26: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
-	42, // 27: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
-	41, // 28: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	26, // 29: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
-	31, // 30: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
-	15, // 31: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
-	32, // 32: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
-	28, // 33: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
-	30, // 34: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
-	30, // 35: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
-	36, // 36: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
-	36, // 37: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
-	34, // 38: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
-	35, // 39: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
-	35, // 40: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
-	3,  // 41: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
-	6,  // 42: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
-	7,  // 43: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
-	3,  // 44: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
-	41, // 45: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	39, // 46: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
-	38, // 47: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
-	40, // 48: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
-	8,  // 49: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
-	24, // 50: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	52, // 51: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	49, // 52: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	49, // 53: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	48, // 54: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
-	53, // 55: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	18, // 12: weir.meta.v1.OperatorSnapshot.subtasks:type_name -> weir.meta.v1.SubtaskSnapshot
+	17, // 13: weir.meta.v1.OperatorSnapshot.view_inputs:type_name -> weir.meta.v1.ViewInput
+	21, // 14: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
+	23, // 15: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
+	24, // 16: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
+	25, // 17: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
+	20, // 18: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
+	19, // 19: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
+	2,  // 20: weir.meta.v1.Schema.kind:type_name -> weir.meta.v1.StateKind
+	22, // 21: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
+	2,  // 22: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
+	5,  // 23: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
+	1,  // 24: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
+	9,  // 25: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
+	10, // 26: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
+	4,  // 27: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
+	43, // 28: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
+	42, // 29: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	27, // 30: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
+	32, // 31: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
+	15, // 32: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
+	33, // 33: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
+	29, // 34: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
+	31, // 35: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
+	31, // 36: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
+	37, // 37: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
+	37, // 38: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
+	35, // 39: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
+	36, // 40: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
+	36, // 41: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
+	3,  // 42: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
+	6,  // 43: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
+	7,  // 44: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
+	3,  // 45: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
+	42, // 46: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	40, // 47: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
+	39, // 48: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
+	41, // 49: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
+	8,  // 50: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
+	25, // 51: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
+	53, // 52: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	50, // 53: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	50, // 54: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	49, // 55: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	54, // 56: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -5875,19 +5975,19 @@ func file_proto_metapb_meta_proto_init() {
 		return
 	}
 	file_proto_metapb_meta_proto_msgTypes[2].OneofWrappers = []any{}
-	file_proto_metapb_meta_proto_msgTypes[10].OneofWrappers = []any{}
-	file_proto_metapb_meta_proto_msgTypes[15].OneofWrappers = []any{
+	file_proto_metapb_meta_proto_msgTypes[11].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[16].OneofWrappers = []any{
 		(*Result_Sum)(nil),
 		(*Result_Text)(nil),
 	}
-	file_proto_metapb_meta_proto_msgTypes[21].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

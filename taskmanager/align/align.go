@@ -199,6 +199,7 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		a.unsent--
 	}
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
+	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)
 	return effects, true
 }
@@ -286,6 +287,7 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 // start ends the alignment of the current checkpoint with a Start effect.
 func (a *Aligner) start(now time.Duration, effects []Effect) []Effect {
 	a.current.Age = now - a.injected
+	a.current.AtCommit = a.current.AtCommit && !a.current.Unaligned && a.mode == ExactlyOnce
 	a.last, a.started, a.phase = a.current.ID, a.current.ID, flowing
 	return append(effects, Effect{Kind: Start, Barrier: a.current, StartDelay: a.startDelay, Alignment: now - a.first})
 }

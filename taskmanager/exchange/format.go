@@ -38,7 +38,7 @@ package exchange
 //	          [trace of each record, the last first: bytes, their number u16; 0: as the record before]
 //	          [origin: bytes, their number u16];
 //	          at most 32 KiB unless it is a single record, then at most 64 MiB
-//	2 event   kind u8 · barrier kind u8 · unaligned u8 · closes phase u8 · checkpoint id u64 ·
+//	2 event   kind u8 · barrier kind u8 · unaligned u8 · barrier flags u8 · checkpoint id u64 ·
 //	          age i64 (ns) · time i64 (ms of event time) · alignment timeout i64 (ns) ·
 //	          [origin: operator i32 · subtask i32 · number u64 · idle since i64 (ms) · reached i64]
 //	3 credit  bytes u32 · records u32: the consumer grants as many more bytes, and has

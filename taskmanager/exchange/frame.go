@@ -209,6 +209,12 @@ func (f *frame) readPayload(r io.Reader, h header) error {
 	return nil
 }
 
+// The flags of a barrier. NB: on the wire.
+const (
+	flagClosesPhase = 1
+	flagAtCommit    = 2
+)
+
 // putEvent encodes e into f. The age of a barrier counts from now; see addAge.
 func (f *frame) putEvent(e stream.Event) {
 	var b [eventBytes]byte
@@ -217,7 +223,10 @@ func (f *frame) putEvent(e stream.Event) {
 		b[2] = 1
 	}
 	if e.Barrier.ClosesPhase {
-		b[3] = 1
+		b[3] |= flagClosesPhase
+	}
+	if e.Barrier.AtCommit {
+		b[3] |= flagAtCommit
 	}
 	binary.LittleEndian.PutUint64(b[4:], uint64(e.Barrier.ID))
 	binary.LittleEndian.PutUint64(b[12:], uint64(e.Barrier.Age))
@@ -264,7 +273,8 @@ func (f *frame) event() (stream.Event, error) {
 			Age:       time.Duration(binary.LittleEndian.Uint64(b[12:])),
 			Unaligned: b[2] == 1,
 
-			ClosesPhase:      b[3] == 1,
+			ClosesPhase:      b[3]&flagClosesPhase != 0,
+			AtCommit:         b[3]&flagAtCommit != 0,
 			AlignmentTimeout: time.Duration(binary.LittleEndian.Uint64(b[28:])),
 		},
 		Time: int64(binary.LittleEndian.Uint64(b[20:])),

@@ -15,13 +15,14 @@ type Reason uint8
 
 // Values of Reason. If several apply, the first counts.
 const (
-	Ready          Reason = iota
-	Stopped               // nothing may be emitted after a stop barrier
-	Ended                 // the input has ended, or the source is drained
-	Held                  // an operator needs other sources first; see job.Hold
-	Ahead                 // other sources are far behind in event time
-	AwaitingSplits        // the reader has asked its enumerator
-	AwaitingInput         // until the connector notifies, or until a time
+	Ready           Reason = iota
+	Stopped                // nothing may be emitted after a stop barrier
+	Ended                  // the input has ended, or the source is drained
+	Held                   // an operator needs other sources first; see job.Hold
+	AwaitingBarrier        // at the end of a transaction; see commits.go
+	Ahead                  // other sources are far behind in event time
+	AwaitingSplits         // the reader has asked its enumerator
+	AwaitingInput          // until the connector notifies, or until a time
 )
 
 // Conditions are the reasons for a pause that any subtask may have, with or without a reader.
@@ -34,6 +35,7 @@ type ReaderOptions struct {
 	Enumerated bool // the splits come from an enumerator
 	Keepers    int  // number of operators in the chain that assign event time
 	Load       Load
+	Commits    bool // a sink needs barriers at the commits of the source
 
 	// The restored state.
 	Splits     int
@@ -80,6 +82,9 @@ type Reader struct {
 	catchUp    catchUp
 	phases     int // number of PhaseAssigned messages
 
+	atCommit     bool // Event.AtCommit, as of the last turn or barrier
+	missedCommit bool // the last barrier was not at a commit
+
 	assigning bool     // the enumerator may still assign splits
 	polled    bool     // there was a poll, so a reader without splits has asked for one
 	fresh     bool     // no record has followed the last assignment
@@ -119,11 +124,13 @@ func (r *Reader) MayPoll(now time.Time, c Conditions) (reason Reason, wait time.
 	switch {
 	case c.Stopped:
 		return Stopped, 0
-	case r.state == Ended || r.drained:
+	case r.state == Ended || r.drained && !r.inTransaction():
 		return Ended, 0
 	case r.Held():
 		return Held, 0
-	case c.Ahead:
+	case r.status.Finished:
+		return AwaitingBarrier, 0
+	case c.Ahead && !r.drained:
 		return Ahead, 0
 	case r.state != AwaitingInput || r.until.IsZero():
 		return r.state, 0
@@ -177,7 +184,12 @@ func (r *Reader) Step(now time.Time, e Event, dst []Effect) []Effect {
 			dst = append(dst, Effect{Kind: ReportStatus})
 		}
 	case Turn:
-		return r.turn(dst)
+		r.atCommit = e.AtCommit
+		return r.turn(r.awaitBarrier(dst))
+	case BarrierSent:
+		r.atCommit = e.AtCommit
+		r.missedCommit = !r.AtCommit()
+		return r.awaitBarrier(dst)
 	case Notified:
 		r.wake(AwaitingInput)
 		r.wake(AwaitingSplits)

@@ -17,7 +17,7 @@ const (
 
 	// Events of all cores.
 	Started     // the subtask is restored
-	Turn        // the subtask has time for work; a reader has emitted all records that it has polled
+	Turn        // the subtask has time for work; a reader has emitted all records that it has polled: AtCommit
 	Notified    // the connector has called notify
 	Drained     // the source must end where it is
 	PhaseClosed // all subtasks have committed Checkpoint, which closes a phase: Released, Stopped
@@ -39,6 +39,8 @@ const (
 	LoadKnown
 	// Swept is the answer to Sweep, in a table: Done.
 	Swept
+	// BarrierSent tells a reader with ReaderOptions.Commits that it is sending a barrier: AtCommit.
+	BarrierSent
 )
 
 // Event is an input of a core. It is a struct, so that a step allocates nothing.
@@ -55,6 +57,7 @@ type Event struct {
 	Times        []watermark.Report
 	ActiveSplits int
 	Result       []byte
+	AtCommit     bool // the connector's records end with a transaction; see commits.go
 
 	Reader  int
 	Report  *Report

@@ -67,6 +67,9 @@ func (t *Task) checkpoint(f align.Effect) error {
 	if err := t.flushOperators(0); err != nil {
 		return err
 	}
+	if err := t.markCommit(&f.Barrier); err != nil {
+		return err
+	}
 	t.broadcast(stream.Event{Kind: stream.BarrierEvent, Barrier: f.Barrier})
 	t.watchBarrier(f.Barrier)
 	t.rt.Stopping = f.Barrier.Kind == stream.StopBarrier

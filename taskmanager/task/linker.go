@@ -63,6 +63,7 @@ type instance struct {
 	snapshot []operator.Snapshotter
 	end      []func() (done bool, err error)
 	checker  connector.TargetChecker // of a sink; may be nil
+	marker   connector.CommitMarker  // of a sink; may be nil
 }
 
 // Runtime returns the Runtime, which all operators of the subtask share.
@@ -320,6 +321,7 @@ func NewWriter[T any](l *Linker, s operator.Sink[T]) (operator.Writer[T], error)
 	l.t.warnOfConnector("sink", l.UID(), hooks.Warnings)
 	l.lifecycle(w, hooks)
 	l.in.checker = hooks.Checker
+	l.in.marker = hooks.Marker
 	return w, nil
 }
 

@@ -160,7 +160,7 @@ func (m *monitor) Waiting(uid, name string, err error) {
 func (m *monitor) operator(uid string) *metapb.Operator {
 	all := m.t.o.Graph.Plan.Operators
 	for _, uid := range []string{uid, m.t.UID()} {
-		uid = cmp.Or(job.EnumeratorOf(uid), uid)
+		uid = job.OwnerOf(uid)
 		if i := slices.IndexFunc(all, func(op *metapb.Operator) bool { return op.Uid == uid }); i >= 0 {
 			return all[i]
 		}

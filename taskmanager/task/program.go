@@ -51,6 +51,8 @@ type Operator struct {
 	// Combines is set if the operator pre-aggregates records for one keyed consumer. It must be an
 	// operator.Flusher and WatermarkResumer.
 	Combines bool
+	// ReportsCommits is set for the source of a sink of whole transactions.
+	ReportsCommits bool
 	// Idleness is that of an operator that assigns event time; 0 if it is never idle.
 	Idleness time.Duration
 }

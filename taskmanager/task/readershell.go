@@ -25,6 +25,7 @@ func (h *readerHead[T]) newCore() sourcecore.Core {
 	t.reader = sourcecore.NewReader(sourcecore.ReaderOptions{
 		Graph: t.o.Graph, Source: head.index, Enumerated: len(t.vertex.Inputs) > 0, Keepers: len(t.time.keepers),
 		Load: h.load, Splits: len(h.splits.Get()), ReleasedBy: head.restored.ReleasedBy, Unheld: t.stepped,
+		Commits: t.atSourceCommit != nil,
 	})
 	return t.reader
 }
@@ -92,7 +93,8 @@ func (h *readerHead[T]) turn() error {
 			return err
 		}
 	}
-	return h.t.stepCore(sourcecore.Event{Kind: sourcecore.Turn})
+	atCommit := h.t.atSourceCommit != nil && h.t.atSourceCommit()
+	return h.t.stepCore(sourcecore.Event{Kind: sourcecore.Turn, AtCommit: atCommit})
 }
 
 // stepEvents implements head. It handles barriers and messages from the enumerator.

@@ -9,7 +9,6 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/taskmanager/align"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
 
@@ -131,19 +130,14 @@ func (l *Linker) sourceContext() *operator.SourceContext {
 
 // sourceUID returns the uid of the source whose reader or enumerator the subtask runs.
 func (t *Task) sourceUID() string {
-	uid := t.o.Graph.VertexUID(t.o.Subtask.Vertex)
-	if source := job.EnumeratorOf(uid); source != "" {
-		return source
-	}
-	return uid
+	return job.OwnerOf(t.o.Graph.VertexUID(t.o.Subtask.Vertex))
 }
 
 // checkUnrepeatable is for a source that, after a restore, may lack a record that it has emitted before; see
 // operator.Enumerator. That is harmless only if the restore undoes all effects of the record.
 func (t *Task) checkUnrepeatable() error {
-	if t.o.Mode == align.AtLeastOnce {
-		return operator.Fatal(errors.New("with AT_LEAST_ONCE, state could keep a row that is deleted while the table is loaded; " +
-			"set execution.checkpointing.mode to EXACTLY_ONCE"))
+	if err := t.needExactlyOnce("state could keep a row that is deleted while the table is loaded"); err != nil {
+		return err
 	}
 	plan, uid := t.o.Graph.Plan, t.sourceUID()
 	changes := make([]bool, len(plan.Operators)) // the operator passes on the source's records; a join does not

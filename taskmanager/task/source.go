@@ -30,6 +30,9 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		return fmt.Errorf("make reader: %w", err)
 	}
 	t.warnOfConnector("source", l.UID(), can.Warnings)
+	if err := t.linkCommits(l.in, can); err != nil {
+		return err
+	}
 	if in := t.o.Program.Instrument; in != nil {
 		in.SetSource(l.UID(), can.Ends, can.ReadOnly)
 	}

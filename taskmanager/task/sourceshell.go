@@ -76,6 +76,7 @@ func (t *Task) usesOf(source int) connector.Uses {
 	if t.o.Program.Operators[source].Bounded || t.stepped { // a table waits for its end, or not at all
 		return uses
 	}
+	uses.Table = t.o.Program.Operators[source].ReportsCommits
 	for i, op := range plan.Operators {
 		waits := plan.Operators[source].Reloads || slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld)
 		if waits && slices.Contains(job.TableSources(plan, i), source) {

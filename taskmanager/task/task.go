@@ -73,6 +73,8 @@ type Task struct {
 	driver sourcecore.Driver
 	reader *sourcecore.Reader // driver.Core, if it is a reader
 	table  *sourcecore.Table  // driver.Core, if it is a table
+	// atSourceCommit is the method of the reader, if a sink needs whole transactions of it.
+	atSourceCommit func() bool
 
 	throughput  exchange.Throughput // of the head; unlimited if a Stepper runs the turns
 	measured    uint64              // records that were added to it

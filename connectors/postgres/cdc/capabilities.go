@@ -7,20 +7,22 @@ import (
 
 // The optional methods that the runtime looks for.
 var (
-	_ connector.Loader     = (*source[Record])(nil)
-	_ connector.Reloader   = (*source[Record])(nil)
-	_ connector.SlotReader = (*source[Record])(nil)
-	_ connector.Namer      = (*source[Record])(nil)
+	_ connector.Loader       = (*source[Record])(nil)
+	_ connector.Reloader     = (*source[Record])(nil)
+	_ connector.SlotReader   = (*source[Record])(nil)
+	_ connector.CommitSource = (*source[Record])(nil)
+	_ connector.Namer        = (*source[Record])(nil)
 
 	_ connector.PhasedEnumerator   = (*enumerator)(nil)
 	_ connector.LoadReporter       = (*enumerator)(nil)
 	_ connector.Repeater           = (*enumerator)(nil)
 	_ connector.UnassignedReporter = (*enumerator)(nil)
 
-	_ connector.BatchSizer   = (*reader[Record])(nil)
-	_ connector.PhasedReader = (*reader[Record])(nil)
-	_ connector.LoadReporter = (*reader[Record])(nil)
-	_ connector.Repeater     = (*reader[Record])(nil)
-	_ operator.Preparer      = (*reader[Record])(nil)
-	_ operator.Committer     = (*reader[Record])(nil)
+	_ connector.BatchSizer     = (*reader[Record])(nil)
+	_ connector.PhasedReader   = (*reader[Record])(nil)
+	_ connector.LoadReporter   = (*reader[Record])(nil)
+	_ connector.Repeater       = (*reader[Record])(nil)
+	_ connector.CommitReporter = (*reader[Record])(nil)
+	_ operator.Preparer        = (*reader[Record])(nil)
+	_ operator.Committer       = (*reader[Record])(nil)
 )

@@ -29,6 +29,7 @@ type page struct {
 	// For the log.
 	entries         []entry   // by record
 	lacksPartitions bool      // new partitions are not loaded yet
+	atCommit        bool      // it ends between transactions, and none of their rows was ignored
 	until           time.Time // all commits before it are emitted after the page; zero if that is not known
 }
 

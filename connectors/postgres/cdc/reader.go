@@ -37,6 +37,7 @@ type reader[T any] struct {
 	follower        *follower
 	verified        bool // the follower has sent a page, so the position is on the server's timeline
 	lacksPartitions bool // see page
+	atCommit        bool // see page
 	loadsLate       bool // the last poll has had rows that the follower has loaded
 	unconfirmed     unconfirmed
 
@@ -181,6 +182,7 @@ func (r *reader[T]) emitted(p *page) {
 	case r.follower != nil:
 		r.verified = true
 		r.lacksPartitions = p.lacksPartitions
+		r.atCommit = p.atCommit
 		if !p.until.IsZero() {
 			r.readUntil.Set(float64(p.until.UnixMilli()))
 		}
@@ -220,6 +222,12 @@ func (r *reader[T]) NextPhase() {
 // Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.Source.
 func (r *reader[T]) Loaded() bool {
 	return r.follower == nil || r.verified && !r.lacksPartitions && r.splits[0].loaded()
+}
+
+// AtSourceCommit reports whether the emitted changes end with a transaction; see operator.Source. The
+// follower ends its pages at commits, so those within a page do not count.
+func (r *reader[T]) AtSourceCommit() bool {
+	return r.follower == nil || r.page == nil && r.atCommit && r.Loaded()
 }
 
 // Repeatable reports whether a restore would find the records of the last poll again; see operator.Enumerator.

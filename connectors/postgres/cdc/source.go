@@ -113,6 +113,9 @@ func (*source[T]) Loads() bool { return true }
 // Reloads reports that a start without state loads the whole table; see operator.Source.
 func (*source[T]) Reloads() bool { return true }
 
+// ReportsCommits lets the source feed a sink of whole transactions; see operator.Source.
+func (*source[T]) ReportsCommits() bool { return true }
+
 // ReplicationSlot implements connector.SlotReader.
 func (s *source[T]) ReplicationSlot() string { return s.slot }
 

@@ -49,7 +49,7 @@ func (f *follower) decode(r *replication, t *translator) error {
 		o := f.observed.Load()
 		f.attached = cmp.Or(f.attached, o.attached)
 		mustLoad := f.attached.passedBy(t.cursor.at) && t.cursor.at.next.commit == 0
-		if !mustLoad && !r.drained() && len(t.page.records) < stream.MaxBatch && t.page.bytes < pageBytes {
+		if !mustLoad && !f.endsPage(t, r.drained()) {
 			continue
 		}
 		if t.committed != 0 {
@@ -66,6 +66,16 @@ func (f *follower) decode(r *replication, t *translator) error {
 			return errNewPartitions
 		}
 	}
+}
+
+// endsPage reports whether the page of t is to be sent now. It prefers the end of a transaction, and
+// never passes that of one which an earlier page has begun.
+func (f *follower) endsPage(t *translator, drained bool) bool {
+	p := t.page
+	if t.cursor.at.next.commit != 0 { // the transaction has committed, so its rest is on the way
+		return len(p.records) >= stream.MaxBatch || p.bytes >= pageBytes
+	}
+	return drained || f.state.at.next.commit != 0 || len(p.records) >= stream.MaxBatch*3/4 || p.bytes >= pageBytes*3/4
 }
 
 // receive passes the next frame of r to t.
@@ -108,6 +118,7 @@ func (f *follower) flush(t *translator, o *observation) error {
 	if len(f.unread) > 0 && o.fingerprint != "" {
 		f.warnOfVanished(o)
 	}
+	p.atCommit = at.next.commit == 0 && !f.mayLackRows(o)
 	f.pass(p)
 	return nil
 }

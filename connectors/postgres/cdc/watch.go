@@ -109,3 +109,13 @@ func (f *follower) warnOfVanished(o *observation) {
 		}
 	}
 }
+
+// mayLackRows reports whether ignored rows may belong to a partition that is newer than o.
+func (f *follower) mayLackRows(o *observation) bool {
+	for oid := range f.unread {
+		if !o.catalog.publication.relations[oid] {
+			return find(o.catalog.tables, (*table).partitioned) != nil
+		}
+	}
+	return false
+}

@@ -1,0 +1,209 @@
+package weir
+
+import (
+	"slices"
+
+	"github.com/weirstream/weir/internal/job"
+)
+
+// This file has the join of tables by a foreign key. It takes three keyed operators:
+//
+//  1. joinRouter, by the left key, sends each row to its foreign key, and removes it from the one before.
+//  2. matcher, by the foreign key, joins the left rows with the right row.
+//  3. settler, by the left key, chooses among the results. When a foreign key changes, two matchers send
+//     results for the same row, and these arrive in any order.
+//
+// NB: the names of the states and the fields of the structs below are persisted.
+
+// Join joins each row of t with the row of right that has the key on(key, row), like JOIN. The result
+// has the keys of t. If on returns false, the foreign key is NULL, and matches no row.
+//
+// A change of a right row joins all its left rows at once, so these must fit into memory.
+func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
+	f func(V, R) U, opts ...Option,
+) *Table[K, U] {
+	id, o := t.operator(uid, job.ViewJoin, on != nil && f != nil, opts)
+	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, always(f))}
+}
+
+// LeftJoin is Join that also has the rows without a match, with met false, like LEFT JOIN.
+func (t *Table[K, V]) LeftJoin[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
+	f func(left V, right R, met bool) U, opts ...Option,
+) *Table[K, U] {
+	id, o := t.operator(uid, job.ViewLeftJoin, on != nil && f != nil, opts)
+	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, f)}
+}
+
+func joinByKey[K, F comparable, V, R, U any](left *Stream[Change[K, V]], right *Table[F, R], id identity, o options,
+	on func(K, V) (F, bool), f func(V, R, bool) U,
+) *Stream[Change[K, U]] {
+	e := left.env
+	if right == nil || right.changes == nil || right.changes.env != e {
+		e.fail(wrapMistake(id, errOtherProgram))
+		return e.streamOf[Change[K, U]](e.declare(declaration{identity: id, opts: o}))
+	}
+	e.checkUnused(id.uid)
+	outer := o.view == job.ViewLeftJoin
+	o.view += columnsOf[U](e)
+
+	route, routeOptions := stage(id, o, "route")
+	references := declareKeyed(left.KeyBy(keyOfChange[K, V]), route, routeOptions, func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
+		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](e), on: on, outer: outer}
+	})
+
+	match, matchOptions := stage(id, o, "match")
+	lefts := references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
+	rights := right.changes.KeyBy(keyOfChange[F, R])
+	results := declareConnected(lefts, rights, match, matchOptions, func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
+		return &matcher[K, F, V, R, U]{lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), f: f, outer: outer}
+	})
+
+	byKey := results.KeyBy(func(r reference[K, F, U]) K { return r.Key })
+	return declareKeyed(byKey, id, o, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
+		return &settler[K, F, U]{rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e)}
+	})
+}
+
+// reference is a left row, or its result, under a foreign key.
+type reference[K, F comparable, V any] struct {
+	Key     K
+	Foreign F // the zero value if Null is set
+	Row     V
+	Removed bool
+	Null    bool
+}
+
+// joinRouter is the first operator of a join.
+type joinRouter[K, F comparable, V any] struct {
+	sent  *Value[F]
+	same  func(a, b F) bool
+	on    func(K, V) (F, bool)
+	outer bool
+}
+
+// Process implements Processor.
+func (r *joinRouter[K, F, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[reference[K, F, V]]) error {
+	next := reference[K, F, V]{Key: c.Key, Row: c.Row}
+	if c.Kind != Delete {
+		foreign, ok := r.on(c.Key, c.Row)
+		next.Null = !ok
+		if ok {
+			next.Foreign = foreign
+		}
+	}
+	sends := c.Kind != Delete && (!next.Null || r.outer)
+	if sends {
+		out.Emit(next)
+	}
+	old, had := r.sent.Get()
+	switch {
+	case sends && had && r.same(old, next.Foreign):
+		return nil
+	case sends:
+		r.sent.Set(next.Foreign)
+	case had:
+		r.sent.Clear()
+	}
+	if had {
+		out.Emit(reference[K, F, V]{Key: c.Key, Foreign: old, Removed: true})
+	}
+	return nil
+}
+
+// matcher is the second operator of a join.
+type matcher[K, F comparable, V, R, U any] struct {
+	lefts *Map[K, V]
+	right *Value[R]
+	f     func(V, R, bool) U
+	outer bool
+}
+
+// ProcessLeft implements CoProcessor.
+func (m *matcher[K, F, V, R, U]) ProcessLeft(_ *Ctx[F], left reference[K, F, V], out *Collector[reference[K, F, U]]) error {
+	var right R
+	var met bool
+	if left.Removed || left.Null {
+		m.lefts.Delete(left.Key)
+	} else {
+		m.lefts.Set(left.Key, left.Row)
+		right, met = m.right.Get()
+	}
+	out.Emit(m.join(left, right, met))
+	return nil
+}
+
+// ProcessRight implements CoProcessor.
+func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Collector[reference[K, F, U]]) error {
+	met := c.Kind != Delete
+	if met {
+		m.right.Set(c.Row)
+	} else if _, had := m.right.Get(); had {
+		m.right.Clear()
+		c.Row = *new(R) // a source may have left the old row there
+	} else {
+		return nil
+	}
+	for key, row := range m.lefts.All() {
+		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: c.Key, Row: row}, c.Row, met))
+	}
+	return nil
+}
+
+func (m *matcher[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool) reference[K, F, U] {
+	result := reference[K, F, U]{Key: left.Key, Foreign: left.Foreign, Removed: left.Removed || !met && !m.outer}
+	if !result.Removed {
+		result.Row = m.f(left.Row, right, met)
+	}
+	return result
+}
+
+// candidates has the results of a left key that no matcher has removed yet. In the end one is left, or none.
+type candidates[F comparable, U any] struct {
+	Shown  F                 // the foreign key of the last to arrive, which is the key's row
+	Hidden []candidate[F, U] // in the order of their arrival
+}
+
+type candidate[F comparable, U any] struct {
+	Foreign F
+	Row     U
+}
+
+// settler is the third operator of a join.
+type settler[K, F comparable, U any] struct {
+	rows       *Value[U]
+	candidates *Value[candidates[F, U]]
+	same       func(a, b F) bool
+}
+
+// Process implements Processor.
+func (s *settler[K, F, U]) Process(_ *Ctx[K], r reference[K, F, U], out *Collector[Change[K, U]]) error {
+	all, had := s.candidates.Get()
+	shown := had && s.same(all.Shown, r.Foreign)
+	hidden := slices.DeleteFunc(all.Hidden, func(c candidate[F, U]) bool { return s.same(c.Foreign, r.Foreign) })
+	switch {
+	case !r.Removed && shown:
+	case !r.Removed:
+		if had {
+			row, _ := s.rows.Get()
+			hidden = append(hidden, candidate[F, U]{all.Shown, row})
+		}
+		s.candidates.Set(candidates[F, U]{r.Foreign, hidden})
+	case !shown:
+		if len(hidden) < len(all.Hidden) {
+			s.candidates.Set(candidates[F, U]{all.Shown, hidden})
+		}
+		return nil
+	case len(hidden) > 0:
+		last := hidden[len(hidden)-1]
+		s.candidates.Set(candidates[F, U]{last.Foreign, hidden[:len(hidden)-1]})
+		r.Row = last.Row
+	default:
+		s.candidates.Clear()
+		s.rows.Clear()
+		out.Emit(Change[K, U]{Kind: Delete, Key: r.Key})
+		return nil
+	}
+	s.rows.Set(r.Row)
+	out.Emit(upsert(r.Key, r.Row, had))
+	return nil
+}
