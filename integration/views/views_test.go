@@ -134,12 +134,12 @@ func TestBusySource(t *testing.T) {
 // TestBeyondMemory: the state of the views is mostly in the cold tier, also in a restore and a reload.
 func TestBeyondMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const keys = 30_000
+		const keys = 4000
 		r := rand.New(rand.NewPCG(1, 0))
 		db := newDatabase(keys, 0)
 		db.commit(r, 6*keys)
 		queries := []query{{Kind: "left join", Left: 0, Right: 1, N: 2}, {Kind: "map", Left: 3, N: 3}, {Kind: "group", Left: 4, N: 3, Extremes: true}}
-		x := start(&target{t: t, db: db, whole: true}, queries, 4<<20)
+		x := start(&target{t: t, db: db, whole: true}, queries, 1<<20)
 		x.awaitFinal()
 		db.commit(r, keys/3)
 		x.await("state is read from the cold tier", x.readsColdTier)

@@ -36,7 +36,8 @@
 // that is held (job.Hold) polls only after a checkpoint has closed those loads. When a table is loaded
 // again (job.Reload), its operator waits in the same way, and then deletes the rows of earlier loads.
 //
-// Read message.go first, then step.go, reader.go, enumerator.go and table.go.
+// Read message.go first, then step.go, reader.go, enumerator.go and table.go. commits.go has
+// the pause of a reader for a sink of whole transactions.
 //
 // This package is not for import.
 package sourcecore

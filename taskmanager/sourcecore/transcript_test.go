@@ -20,11 +20,11 @@ import (
 // The names of the enums, in the order of their values.
 var (
 	eventNames = strings.Fields(`- started turn notified drained phase-closed received polled splits-paused times-observed
-		result-known reported backlog-known splits-known phase-known load-known swept`)
+		result-known reported backlog-known splits-known phase-known load-known swept barrier-sent`)
 	effectNames = strings.Fields(`- report-status send-report add-splits end-splits resume send broadcast end next-phase
 		observe-times ask-result ask-backlog ask-splits ask-phase ask-loaded sweep`)
 	messageNames = strings.Fields("- assignment no-more-splits load-assigned phase-assigned phase-opened watermark idle resumed")
-	reasonNames  = strings.Fields("ready stopped ended held ahead awaiting-splits awaiting-input")
+	reasonNames  = strings.Fields("ready stopped ended held awaiting-barrier ahead awaiting-splits awaiting-input")
 	pollNames    = strings.Fields("- more wait idle end")
 	loadNames    = strings.Fields("none declared observed")
 )
@@ -88,7 +88,7 @@ func newCore(l line) Core {
 	case "reader":
 		return NewReader(ReaderOptions{
 			Graph: &job.Graph{Plan: joinPlan, Holds: job.Holds(joinPlan)}, Source: l.number("source"),
-			Enumerated: l.has("enumerated"), Load: load, ReleasedBy: strings.Fields(l.text("released-by")),
+			Enumerated: l.has("enumerated"), Load: load, Commits: l.has("commits"), ReleasedBy: strings.Fields(l.text("released-by")),
 		})
 	case "enumerator":
 		return NewEnumerator(EnumeratorOptions{
@@ -130,7 +130,7 @@ func eventOf(l line) Event {
 	splits := bytes.Fields([]byte(l.text("split")))
 	e := Event{
 		Kind: EventKind(slices.Index(eventNames, l[0])), Checkpoint: stream.CheckpointID(l.number("checkpoint")),
-		Stopped: l.has("stopped"), Done: l.has("done"), None: l.has("none"),
+		Stopped: l.has("stopped"), Done: l.has("done"), None: l.has("none"), AtCommit: l.has("at-commit"),
 		Records: l.number("records"), Reader: l.number("reader"), Splits: splits, Result: []byte(l.text("result")),
 		Message: &Message{Kind: MessageKind(l.enum(messageNames)), Splits: splits},
 		Poll:    operator.Polled{Status: operator.PollStatus(l.enum(pollNames)), Wake: time.Duration(l.number("wake")) * time.Second},
