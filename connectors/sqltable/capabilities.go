@@ -20,4 +20,7 @@ var (
 	_ operator.Committer = (*writer[int])(nil)
 	_ operator.Ender     = (*writer[int])(nil)
 	_ operator.Closer    = (*writer[int])(nil)
+
+	_ connector.CommitMarker  = (*transactionWriter)(nil)
+	_ connector.TargetChecker = (*transactionWriter)(nil)
 )

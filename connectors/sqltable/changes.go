@@ -24,11 +24,12 @@ import (
 // the value of the one column, or a struct with a field for each. The other columns come from the
 // struct V, which need not have the key. The database user also needs DELETE, and SELECT on the key.
 func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOption) operator.Sink[stream.Change[K, V]] {
-	var config sinkConfig
-	for _, o := range opts {
-		o.applySink(&config)
-	}
-	key, keyErr := keyColumns(db, reflect.TypeFor[K](), config.keys)
+	return newChangeSink[K, V](db, table, "sqltable.Upsert", opts)
+}
+
+// newChangeSink returns a ChangeSink. namer is the function with which the program has named the key.
+func newChangeSink[K comparable, V any](db Database, table, namer string, opts []SinkOption) *sink[stream.Change[K, V]] {
+	key, keyErr := keyColumns(db, reflect.TypeFor[K](), namer, newSinkConfig(opts).keys)
 	rest, err := columnsOf(reflect.TypeFor[V]())
 	if err == nil {
 		err = rest.supported(db, reflect.TypeFor[V](), valuerType)
@@ -62,24 +63,24 @@ func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOpti
 	return s
 }
 
-// keyColumns returns the columns named in Upsert for the key t. They have no fields if t is the
+// keyColumns returns the columns named in namer for the key t. They have no fields if t is the
 // value of the only one.
-func keyColumns(db Database, t reflect.Type, named []string) (c columns, err error) {
+func keyColumns(db Database, t reflect.Type, namer string, named []string) (c columns, err error) {
 	if len(named) == 0 {
 		return c, errors.New(`changes need the columns of their key: add the option sqltable.Upsert("id"), with the table's primary key`)
 	}
 	types := []reflect.Type{t}
 	if t.Kind() != reflect.Struct || t.ConvertibleTo(timeType) || t.Implements(valuerType) {
 		if c.names = named; len(named) > 1 {
-			return c, fmt.Errorf("sqltable.Upsert names %d columns, and the key is one %v: make the key a struct with a field for each", len(named), t)
+			return c, fmt.Errorf("%s names %d columns, and the key is one %v: make the key a struct with a field for each", namer, len(named), t)
 		}
 	} else {
 		if c, err = columnsOf(t); err != nil {
 			return c, err
 		}
 		if len(c.names) != t.NumField() || !slices.Equal(slices.Sorted(slices.Values(c.names)), slices.Sorted(slices.Values(named))) {
-			return c, fmt.Errorf("the key %v has %d fields and the columns %s, and sqltable.Upsert names %s: each field must be one of the named columns, "+
-				"or different keys would share a row", t, t.NumField(), strings.Join(c.names, ", "), strings.Join(named, ", "))
+			return c, fmt.Errorf("the key %v has %d fields and the columns %s, and %s names %s: each field must be one of the named columns, "+
+				"or different keys would share a row", t, t.NumField(), strings.Join(c.names, ", "), namer, strings.Join(named, ", "))
 		}
 		types = nil
 		for f := range t.Fields() {
@@ -95,9 +96,8 @@ func keyColumns(db Database, t reflect.Type, named []string) (c columns, err err
 	return c, nil
 }
 
-// removal returns the DELETE statement for the key of s, whose columns must be the first ones.
-func (s *insertion) removal() *insertion {
-	n := len(s.keys)
+// removalOf returns the DELETE statement for a key that consists of the first n columns of s.
+func (s *insertion) removalOf(n int) *insertion {
 	return &insertion{
 		database: s.database, table: s.table, names: s.names[:n], columns: n, described: s.described[:n], deletes: true,
 		rows: max(1, min(maxRows, maxParameters/n)), head: "DELETE FROM " + s.table + " WHERE ",

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/operator"
 )
 
 // This file compares restored state with a database that may be a copy which is behind.
@@ -52,20 +53,24 @@ func (g gap) describe(table string) string {
 
 // CheckTarget implements connector.TargetChecker. It also works on a read-only replica.
 func (w *writer[T]) CheckTarget() (lacks string, err error) {
-	rt := w.setup.Runtime()
-	p, err := open(w.sink.database, 1, 0, rt, w.setup.UID()) // a command waits, so nothing is retried
+	return checkTarget(w.logWriter, w.setup, w.sink.database, w.sink.config, w.sink.table)
+}
+
+func checkTarget[T any](w logWriter[T], setup *operator.Setup, db Database, config sinkConfig, table string) (lacks string, err error) {
+	rt := setup.Runtime()
+	p, err := open(db, 1, 0, rt, setup.UID()) // a command waits, so nothing is retried
 	if err != nil {
 		return "", err
 	}
 	defer p.Close()
-	f := w.sink.newFence(p)
+	f := newFence(p, config, table)
 	accepted, waiting := w.Restored()
 	lost, err := f.gaps(rt.Context, accepted)
 	if err != nil {
 		return "", err
 	}
 	if len(lost) > 0 {
-		return lost[0].describe(w.sink.table), nil
+		return lost[0].describe(table), nil
 	}
 	unwritten, err := f.gaps(rt.Context, waiting)
 	if err != nil {
@@ -77,7 +82,7 @@ func (w *writer[T]) CheckTarget() (lacks string, err error) {
 			return "", err
 		}
 		if gone {
-			return g.describe(w.sink.table), nil
+			return g.describe(table), nil
 		}
 	}
 	return "", nil

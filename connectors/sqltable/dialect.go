@@ -31,6 +31,10 @@ func (unknownDialect) Immediate() string                    { return "" }
 
 func (unknownDialect) Blame(context.Context, *sql.Tx, string, []string, error) []string { return nil }
 
+func (unknownDialect) Catalog(context.Context, dialect.Querier, string) (dialect.Catalog, error) {
+	return dialect.Catalog{}, nil
+}
+
 func (unknownDialect) Columns(_ context.Context, _ *sql.DB, _ string, names []string) ([]dialect.Column, error) {
 	return make([]dialect.Column, len(names)), nil
 }

@@ -31,12 +31,17 @@ func (t *target[T]) checkDrill(ctx context.Context, restored []wal.Batch) error 
 		sameTable := slices.ContainsFunc(spellings, func(table string) bool { return fmt.Sprint(hashOf(table)) == row[2] })
 		// The state does not name a job that has had no results, so the uid counts too.
 		if sameTable && (inState(row) || row[1] == t.fence.operator) {
-			return operator.Fatal(fmt.Errorf("a drill must not write to table %s of %s: according to table %s it is the table of job %s, "+
-				"or a copy of it; give the drill another table or an empty database with the program's arguments after --",
-				t.table, t.pool.server, t.fence.table, row[0]))
+			return t.fence.errDrill(t.table, "job "+row[0])
 		}
 	}
 	return nil
+}
+
+// errDrill returns the error for a drill that would write to the table of owner.
+func (f *fence) errDrill(table, owner string) error {
+	return operator.Fatal(fmt.Errorf("a drill must not write to table %s of %s: according to table %s it is the table of %s, "+
+		"or a copy of it; give the drill another table or an empty database with the program's arguments after --",
+		table, f.pool.server, f.table, owner))
 }
 
 // spellings returns the name of the table and, if the server also finds it without a schema, its other name.

@@ -25,6 +25,7 @@ import (
 // A drill negates the hash, so that the next drill does not take the table for production's.
 //
 // A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
+// With subtask −2, it is the version of a table of Transactions.
 //
 // NB: persisted; later versions use these columns.
 type fence struct {

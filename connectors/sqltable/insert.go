@@ -37,7 +37,7 @@ type insertion struct {
 	rows       int      // maximum number of rows in a statement
 	whole      string   // text of a statement with that number of rows
 	rowByRow   bool     // see rowApplier
-	deletes    bool     // see removal
+	deletes    bool     // see removalOf; with a tail, the keys are a list of VALUES
 	described  []column
 	zone       *time.Location // see Zone; may be nil
 }
@@ -83,7 +83,7 @@ func (s *insertion) text(n int) string {
 	if n == s.rows && s.whole != "" {
 		return s.whole
 	}
-	if s.deletes {
+	if s.deletes && s.tail == "" {
 		return s.head + s.condition(n)
 	}
 	var b strings.Builder

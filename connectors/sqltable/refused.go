@@ -42,6 +42,7 @@ type careful[T any] struct {
 	batch     wal.Batch
 	immediate bool       // deferred constraints are checked after each statement
 	current   *insertion // the statement for the rows that are being written
+	reordered bool       // the rows come from a replacement, so done is not their number in the batch
 
 	done     uint64  // number of rows that are written or dropped
 	dropped  int     // number of rows that are dropped
@@ -59,14 +60,22 @@ func (t *target[T]) writeCarefully(ctx context.Context, b wal.Batch, records ite
 		c.immediate = true
 		err = t.write(ctx, b, records, c.rows)
 	}
-	if c.dropped > 0 && (err == nil || errors.Is(err, wal.ErrWritten)) {
-		for _, e := range c.reported {
-			t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s refuses a row, which is dropped: %v", t.table, singleLine{e}))
-		}
-		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("dropped %d of the %d rows of batch %s, which table %s refuses; the worker's log has their values",
-			c.dropped, b.Records, b.ID, t.table))
+	if err == nil || errors.Is(err, wal.ErrWritten) {
+		c.report()
 	}
 	return err
+}
+
+// report warns of the dropped rows.
+func (c *careful[T]) report() {
+	if c.dropped == 0 {
+		return
+	}
+	for _, e := range c.reported {
+		c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("table %s refuses a row, which is dropped: %v", c.table, singleLine{e}))
+	}
+	c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("dropped %d of the %d rows of batch %s, which table %s refuses; the worker's log has their values",
+		c.dropped, c.batch.Records, c.batch.ID, c.table))
 }
 
 func (c *careful[T]) rows(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, error]) error {
@@ -124,6 +133,8 @@ func (c *careful[T]) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 		return c.some(ctx, tx, rows[len(rows)/2:])
 	case !c.pool.refusesRow(err):
 		return err
+	case c.reordered && c.current.deletes && c.pool.cause(err) == dialect.Value:
+		return nil // the table can't have a row with this key
 	}
 	c.done++
 	refused := &rowError{c.name(ctx, tx, rows[0], err), err}
@@ -137,19 +148,28 @@ func (c *careful[T]) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	return nil
 }
 
-// try writes rows with one statement. If that is refused, the transaction is as it was before.
-func (c *careful[T]) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+// arguments checks the values of rows, and converts them for the current statement.
+func (c *careful[T]) arguments(rows [][]any) ([]any, error) {
 	var values []any
 	for _, row := range rows {
 		for i, v := range row {
 			if err := c.insert.described[i].check(reflect.ValueOf(v)); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		values = append(values, row...)
 		if err := c.current.convert(values[len(values)-len(row):]); err != nil {
-			return err
+			return nil, err
 		}
+	}
+	return values, nil
+}
+
+// try writes rows with one statement. If that is refused, the transaction is as it was before.
+func (c *careful[T]) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	values, err := c.arguments(rows)
+	if err != nil {
+		return err
 	}
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT weir_rows"); err != nil {
 		return err
@@ -182,6 +202,9 @@ func (c *careful[T]) name(ctx context.Context, tx *sql.Tx, row []any, err error)
 		shown[i] = fmt.Sprintf("%s = %.80s", c.columns[k], userdata.Of(screen.Value(nil, row[k])))
 	}
 	text := fmt.Sprintf("row %d of %d (%s)", c.done, c.batch.Records, strings.Join(shown, ", "))
+	if c.reordered {
+		text = "the row with " + strings.Join(shown, ", ")
+	}
 	if c.current.deletes {
 		return "the delete of " + text
 	}

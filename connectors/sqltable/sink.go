@@ -26,6 +26,15 @@ type sinkConfig struct {
 	fence    string
 	patience time.Duration
 	zone     *time.Location
+	targets  []func(Database, *codec.Types) (mapping, error) // see Into
+}
+
+func newSinkConfig(opts []SinkOption) sinkConfig {
+	c := sinkConfig{fence: "weir_fence", patience: defaultPatience}
+	for _, o := range opts {
+		o.applySink(&c)
+	}
+	return c
 }
 
 type sinkOption func(*sinkConfig)
@@ -103,10 +112,7 @@ type sink[T any] struct {
 }
 
 func newSink[T any](db Database, table string, columns []string, row func([]any, T) []any, err error, opts []SinkOption) *sink[T] {
-	s := &sink[T]{config: sinkConfig{fence: "weir_fence", patience: defaultPatience}, database: db, table: table, columns: columns, row: row, err: err}
-	for _, o := range opts {
-		o.applySink(&s.config)
-	}
+	s := &sink[T]{config: newSinkConfig(opts), database: db, table: table, columns: columns, row: row, err: err}
 	for _, k := range s.config.keys {
 		if err == nil && !slices.Contains(columns, k) {
 			s.err = fmt.Errorf("sqltable.Upsert names the column %s, which the records do not have", k)
@@ -117,13 +123,15 @@ func newSink[T any](db Database, table string, columns []string, row func([]any,
 		s.err = errors.New("the database is nil")
 	case table == "":
 		s.err = errNoTable
+	case len(s.config.targets) > 0:
+		s.err = errors.New("only sqltable.Transactions takes a result of sqltable.Into")
 	}
 	return s
 }
 
 // newFence returns the fence of the attempt that p belongs to.
-func (s *sink[T]) newFence(p *pool) fence {
-	f := fence{pool: p, table: s.config.fence, target: hashOf(s.table), job: cmp.Or(p.rt.RunID, p.rt.JobID), operator: p.uid, epoch: int64(p.rt.Incarnation)}
+func newFence(p *pool, config sinkConfig, table string) fence {
+	f := fence{pool: p, table: config.fence, target: hashOf(table), job: cmp.Or(p.rt.RunID, p.rt.JobID), operator: p.uid, epoch: int64(p.rt.Incarnation)}
 	if p.rt.Drill {
 		f.target = -f.target
 	}
@@ -140,13 +148,13 @@ func (s *sink[T]) open(setup *operator.Setup, accepted, waiting []wal.Batch) (*t
 	t := &target[T]{
 		pool: p, table: s.table, columns: s.columns, row: s.row, fill: filler(reflect.TypeFor[T](), 0),
 		insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
-		fence:  s.newFence(p),
+		fence:  newFence(p, s.config, s.table),
 	}
 	if s.fields == nil { // other records have their dates when they enter the log
 		t.insert.zone = s.config.zone
 	}
 	if s.deletes != nil {
-		t.deletes, t.remove = s.deletes, t.insert.removal()
+		t.deletes, t.remove = s.deletes, t.insert.removalOf(len(t.insert.keys))
 	}
 	switch {
 	case rt.Drill && (rt.OnCopy || !rt.Restored):

@@ -20,6 +20,8 @@ type Dialect interface {
 	// Blame returns those of columns for which the server has refused a statement with one row, as
 	// far as it can tell. tx is usable again.
 	Blame(ctx context.Context, tx *sql.Tx, table string, columns []string, err error) []string
+	// Catalog describes a table, as far as the user may see it.
+	Catalog(ctx context.Context, q Querier, table string) (Catalog, error)
 	// Columns describes the named columns. It needs no permission to read the table. A column that
 	// does not exist has the zero value.
 	Columns(ctx context.Context, db *sql.DB, table string, names []string) ([]Column, error)

@@ -1,0 +1,105 @@
+package sqltable
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/operator"
+)
+
+// This file lets Transactions read the rows that earlier programs have left in the log.
+
+// tableState is an element of the state "tables".
+//
+// NB: persisted; fields may be added.
+type tableState struct {
+	Table   string
+	Version version
+	Layouts []storedLayout // one for each type that the table's rows have had
+}
+
+// storedLayout is the meaning of a Row.Layout in the log. ID is random, so a table that is removed and
+// added again does not get the rows of its first time.
+type storedLayout struct {
+	ID     int64
+	Schema []byte
+}
+
+// loggedLayout reads the rows of one storedLayout.
+type loggedLayout struct {
+	member  *member
+	schema  codec.Schema
+	checked bool        // move is valid
+	move    codec.Mover // nil if the rows need no conversion
+}
+
+// restore adds new tables and types to the state, and forgets the tables that the sink no longer has.
+func (g *group) restore() {
+	restored := slices.Clone(g.state.Get())
+	g.state.Set(make([]tableState, len(g.members)))
+	g.layouts = map[int64]*loggedLayout{}
+	for i, m := range g.members {
+		m.state = &g.state.Get()[i]
+		m.state.Table = m.table
+		at := slices.IndexFunc(restored, func(s tableState) bool { return s.Table == m.table })
+		m.added = at < 0
+		if !m.added {
+			*m.state = restored[at]
+		}
+		at = slices.IndexFunc(m.state.Layouts, func(l storedLayout) bool { return bytes.Equal(l.Schema, m.schema) })
+		if at < 0 {
+			at = len(m.state.Layouts)
+			m.state.Layouts = append(m.state.Layouts, storedLayout{rand.Int64(), m.schema})
+		}
+		m.logged = m.state.Layouts[at].ID
+		for _, l := range m.state.Layouts {
+			g.layouts[l.ID] = &loggedLayout{member: m, schema: l.Schema}
+		}
+	}
+}
+
+// decode passes a row of the log to mapping.decode.
+func (l *loggedLayout) decode(change []byte) (deleted bool, err error) {
+	if !l.checked {
+		if err := l.check(); err != nil {
+			return false, operator.Fatal(err)
+		}
+		l.checked = true
+	}
+	if l.move != nil {
+		change, _, err = l.move(nil, change)
+	}
+	if err == nil {
+		deleted, err = l.member.decode(change)
+	}
+	if err != nil {
+		return false, fmt.Errorf("decode a row of table %s: %w", l.member.table, err)
+	}
+	return deleted, nil
+}
+
+// check applies the rules that package wal has for records of an earlier program.
+func (l *loggedLayout) check() (err error) {
+	m, p := l.member, l.member.target.pool
+	rows := "rows of the previous program for table " + m.table
+	l.move, err = m.from(l.schema)
+	if err != nil {
+		return fmt.Errorf("%s can't be read by this program: %w; they stay in the snapshot. "+
+			"Let the previous program write them before you change their type", rows, err)
+	}
+	dropped := strings.Join(codec.Dropped(l.schema, m.schema), ", ")
+	switch {
+	case dropped == "":
+	case p.rt.AcceptLoss:
+		p.rt.Warn(p.uid, rows+" are written without "+dropped)
+	default:
+		return fmt.Errorf("%s have %s, which this program's type lacks; they stay in the snapshot. "+
+			"Give a renamed field the tag `weir:\"was=OLD\"`. There is another way, but %v", rows, dropped, advice.DropFields(p.rt.JobID))
+	}
+	return nil
+}
