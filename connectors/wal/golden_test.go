@@ -6,7 +6,7 @@ import (
 	"github.com/weirstream/weir/internal/codectest"
 )
 
-// TestSinkStateGolden reads the elements of the states "pending" and "taken".
+// TestSinkStateGolden reads the elements of the states "pending", "taken" and "unfinished".
 func TestSinkStateGolden(t *testing.T) {
 	codectest.Golden(t,
 		"\x01\x01\apromise\x00jstruct{ID string;Checkpoint uint64;Subtask int32;Records uint64;Files []string;Job string;Operator string}",
@@ -16,4 +16,8 @@ func TestSinkStateGolden(t *testing.T) {
 		"\x01\x01\x05taken\x00Bstruct{Job string;Operator string;Subtask int32;Checkpoint uint64}",
 		"\x03job\x03out\x03\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00",
 		taken{Job: "job", Operator: "out", Subtask: 3, Checkpoint: 2})
+	codectest.Golden(t,
+		"\x01\x01\x0aunfinished\x00\x25struct{Records uint64;Files []string}",
+		"\x04\x00\x00\x00\x00\x00\x00\x00\x02\x01x\x01y",
+		unfinished{Records: 4, Files: []string{"x", "y"}})
 }

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/weirstream/weir/operator"
@@ -45,10 +46,35 @@ func (w *transactionWriter[T]) Open() error {
 		w.records += u.Records
 		w.files = append(w.files, u.Files...)
 	}
-	for _, name := range w.files {
-		w.owned.Keep(name)
+	if err := w.writer.Open(); err != nil {
+		return err
 	}
-	return w.writer.Open()
+	for i, name := range w.files {
+		own, err := w.adopt(name)
+		if err != nil {
+			return fmt.Errorf("continue the unfinished batch of sink %q: %w", w.setup.UID(), err)
+		}
+		w.files[i] = own
+	}
+	return nil
+}
+
+// adopt keeps a restored file, and returns its name in this job. The file of another job's snapshot is
+// copied, because that snapshot may be deleted after this job's first checkpoint.
+func (w *transactionWriter[T]) adopt(name string) (string, error) {
+	w.owned.Keep(name)
+	if !w.owned.Foreign(name) {
+		return name, nil
+	}
+	file, err := w.owned.Get(name)
+	if errors.Is(err, operator.ErrNotOwned) {
+		return "", operator.Fatal(err)
+	}
+	if err != nil {
+		return "", err
+	}
+	w.owned.Forget(name)
+	return w.owned.Put(file).Wait()
 }
 
 // MarkSourceCommit makes the next Prepare end the batch; see operator.Writer.
