@@ -132,6 +132,9 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 		if err := rows.Scan(&column, &typeName, &c.Unsigned, &charset, &characters, &octets, &digits, &c.Bytes, &strict, &utf8, &c.Digits); err != nil {
 			return nil, err
 		}
+		if typeName == "binary" {
+			c.Padded = int(octets)
+		}
 		c.Rounds = typeName == "decimal" || typeName == "datetime" || typeName == "timestamp"
 		switch {
 		case typeName == "date":

@@ -23,6 +23,8 @@ import (
 // The option Upsert names the columns of the key. Their values always come from Change.Key, which is
 // the value of the one column, or a struct with a field for each. The other columns come from the
 // struct V, which need not have the key. The database user also needs DELETE, and SELECT on the key.
+//
+// At its start the sink warns of constraints and collations that can lose or block rows.
 func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOption) operator.Sink[stream.Change[K, V]] {
 	return newChangeSink[K, V](db, table, "sqltable.Upsert", opts)
 }
@@ -133,6 +135,9 @@ func forComparison(c *column, v any) (any, error) {
 	if err != nil {
 		return v, nil // a type that only the driver knows
 	}
+	if c.Padded > 0 {
+		return padded(plain, c.Padded), nil
+	}
 	switch p := plain.(type) {
 	case int64:
 		if c.Kind == dialect.Text || c.Kind == dialect.Bytes {
@@ -147,6 +152,20 @@ func forComparison(c *column, v any) (any, error) {
 		}
 	}
 	return v, nil
+}
+
+// padded returns a value as a BINARY column of n bytes stores it. MySQL pads no value that it compares.
+func padded(plain any, n int) any {
+	var b []byte
+	switch p := plain.(type) {
+	case []byte:
+		b = slices.Clone(p)
+	case string, int64:
+		b = fmt.Append(nil, p)
+	default:
+		return plain
+	}
+	return append(b, make([]byte, max(0, n-len(b)))...)
 }
 
 // rounds reports whether v, a time or the text of a number, has more digits than the column keeps.

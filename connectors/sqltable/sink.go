@@ -168,6 +168,9 @@ func (s *sink[T]) open(setup *operator.Setup, accepted, waiting []wal.Batch) (*t
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
+	if s.deletes != nil && rt.Subtask == 0 {
+		t.warnOfRisks(rt.Context, s.fields(new(T)))
+	}
 	p.worked.Store(true)
 	return t, nil
 }
