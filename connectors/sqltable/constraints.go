@@ -121,7 +121,7 @@ func (g *group) checkDefinitions(ctx context.Context, tx *sql.Tx) error {
 // lockDefinitions keeps the definitions of these tables as they are until tx ends, and reads all
 // catalogs again if one of them has changed.
 func (g *group) lockDefinitions(ctx context.Context, tx *sql.Tx, members []*member) error {
-	// Compiling a statement takes longer than running it, and the estimates for catalogs are far too high.
+	// Each statement runs once and for few rows, so compiling it would not pay.
 	text := "SET LOCAL jit = off; LOCK TABLE " + strings.Join(each(members, (*member).only), ", ") + " IN ROW EXCLUSIVE MODE"
 	if _, err := tx.ExecContext(ctx, text); err != nil {
 		return fmt.Errorf("lock the definitions of the tables: %w", err)

@@ -39,6 +39,14 @@
 // to another subtask, but each subtask writes its restored batches before it takes part in a
 // checkpoint, so no new batch passes them.
 //
+// # Transactions
+//
+// Guarantee: the tables go together from one committed state of the source to another. A batch ends
+// only at such a state (wal.WholeTransactions), and is one transaction with the fence above. The sink
+// deletes the rows of all changed keys and inserts those that remain, with foreign keys deferred or
+// off. The fence table also has the last batch of each table, whichever job has written it, so a state
+// that does not know that batch is refused.
+//
 // # Why there is no sink with prepared transactions
 //
 // The sink could send rows as they come, in a transaction that is prepared at the barrier (XA) and
@@ -86,5 +94,6 @@
 //
 // Read database.go, then sink.go, fence.go, insert.go, stage.go and changes.go; writer.go, check.go
 // and refused.go; then scan.go, enumerator.go and reader.go; then lookup.go. copy.go and drill.go
-// have the checks for a recovery at another site.
+// have the checks for a recovery at another site. For Transactions, read into.go, transactions.go,
+// group.go and replace.go; then net.go, constraints.go, versions.go and layouts.go.
 package sqltable

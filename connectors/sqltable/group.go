@@ -33,9 +33,9 @@ type group struct {
 // member is a table of a group.
 type member struct {
 	mapping
-	state   *tableState // an element of group.state
-	added   bool        // the restored state did not have the table
-	logged  int64       // Row.Layout of its new rows in the log
+	state   *tableState   // an element of group.state
+	added   bool          // the restored state did not have the table
+	logged  *storedLayout // that of new rows; an element of state.Layouts
 	catalog dialect.Catalog
 	target  *target[Row] // has the statements, and checks the values
 }
@@ -63,6 +63,9 @@ func (g *group) open(accepted, waiting []wal.Batch) (err error) {
 
 func (g *group) check(ctx context.Context, accepted []wal.Batch) error {
 	if err := g.pool.retry(ctx, func() error { return g.readCatalogs(ctx, g.pool) }); err != nil {
+		return err
+	}
+	if err := g.checkUnfinished(); err != nil {
 		return err
 	}
 	if err := g.checkDrill(ctx); err != nil {

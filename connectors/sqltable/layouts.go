@@ -26,8 +26,9 @@ type tableState struct {
 // storedLayout is the meaning of a Row.Layout in the log. ID is random, so a table that is removed and
 // added again does not get the rows of its first time.
 type storedLayout struct {
-	ID     int64
-	Schema []byte
+	ID         int64
+	Schema     []byte
+	Unfinished bool // the batch that has not reached a commit of the source has such rows
 }
 
 // loggedLayout reads the rows of one storedLayout.
@@ -54,11 +55,36 @@ func (g *group) restore() {
 		at = slices.IndexFunc(m.state.Layouts, func(l storedLayout) bool { return bytes.Equal(l.Schema, m.schema) })
 		if at < 0 {
 			at = len(m.state.Layouts)
-			m.state.Layouts = append(m.state.Layouts, storedLayout{rand.Int64(), m.schema})
+			m.state.Layouts = append(m.state.Layouts, storedLayout{ID: rand.Int64(), Schema: m.schema})
 		}
-		m.logged = m.state.Layouts[at].ID
+		m.logged = &m.state.Layouts[at]
 		for _, l := range m.state.Layouts {
 			g.layouts[l.ID] = &loggedLayout{member: m, schema: l.Schema}
+		}
+	}
+}
+
+// checkUnfinished refuses a program that can't read the unfinished batch. At the commit that would be
+// too late: the batch would have rows of both programs, and neither could write it.
+func (g *group) checkUnfinished() error {
+	for _, m := range g.members {
+		for _, l := range m.state.Layouts {
+			if !l.Unfinished {
+				continue
+			}
+			if err := g.layouts[l.ID].check(); err != nil {
+				return operator.Fatal(err)
+			}
+		}
+	}
+	return nil
+}
+
+// finishBatch notes that the rows so far belong to a whole batch.
+func (g *group) finishBatch() {
+	for _, m := range g.members {
+		for i := range m.state.Layouts {
+			m.state.Layouts[i].Unfinished = false
 		}
 	}
 }
@@ -69,7 +95,6 @@ func (l *loggedLayout) decode(change []byte) (deleted bool, err error) {
 		if err := l.check(); err != nil {
 			return false, operator.Fatal(err)
 		}
-		l.checked = true
 	}
 	if l.move != nil {
 		change, _, err = l.move(nil, change)
@@ -101,5 +126,6 @@ func (l *loggedLayout) check() (err error) {
 		return fmt.Errorf("%s have %s, which this program's type lacks; they stay in the snapshot. "+
 			"Give a renamed field the tag `weir:\"was=OLD\"`. There is another way, but %v", rows, dropped, advice.DropFields(p.rt.JobID))
 	}
+	l.checked = true
 	return nil
 }

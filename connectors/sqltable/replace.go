@@ -172,7 +172,7 @@ func (r *replacement) findLast(ctx context.Context) (map[*member]bool, error) {
 			return err
 		}
 		changed[l.member] = true
-		key = binary.BigEndian.AppendUint64(key[:0], uint64(l.member.logged))
+		key = binary.BigEndian.AppendUint64(key[:0], uint64(l.member.logged.ID))
 		key = l.member.key(key)
 		return r.net.add(ctx, key, number)
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
 )
 
 // Transactions returns a sink that takes several tables of a PostgreSQL database from one committed
@@ -51,7 +52,7 @@ func (s *transactionSink) NewWriter(setup *operator.Setup) (operator.Writer[Row]
 		return nil, err
 	}
 	w.logWriter = log.(logWriter[Row])
-	w.CommitMarker = log.(connector.CommitMarker)
+	w.marker = log.(connector.CommitMarker)
 	return w, nil
 }
 
@@ -94,8 +95,9 @@ func errTwice(table string) error {
 // rows that no committed state has.
 type transactionWriter struct {
 	logWriter[Row]
-	connector.CommitMarker
-	group *group
+	marker   connector.CommitMarker
+	group    *group
+	atCommit bool // the next Prepare ends a batch
 
 	accepted, waiting []wal.Batch // the restored batches
 }
@@ -113,8 +115,34 @@ func (w *transactionWriter) Write(r Row) error {
 		return operator.Fatal(fmt.Errorf("a row for table %q comes from a result of sqltable.Into that was not passed to sqltable.Transactions, "+
 			"which has %s; pass it too", r.Table, w.group.names))
 	}
-	r.Layout = m.logged
+	r.Layout = m.logged.ID
+	m.logged.Unfinished = true
 	return w.logWriter.Write(r)
+}
+
+// MarkSourceCommit implements connector.CommitMarker.
+func (w *transactionWriter) MarkSourceCommit() {
+	w.atCommit = true
+	w.marker.MarkSourceCommit()
+}
+
+var errNoCommit = errors.New("the source is loading tables or is inside a large transaction, and the sink's tables stay as they are until that ends")
+
+// Prepare implements operator.Preparer. It also tells weir describe why nothing is published.
+func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
+	p := w.group.pool
+	if w.atCommit {
+		w.group.finishBatch()
+	}
+	switch {
+	case p.failing: // the error of the server is shown
+	case w.atCommit:
+		p.rt.Waiting(p.uid, p.server, nil)
+	default:
+		p.rt.Waiting(p.uid, "a commit of its source", errNoCommit)
+	}
+	w.atCommit = false
+	return w.logWriter.Prepare(id)
 }
 
 // CheckTarget implements connector.TargetChecker.

@@ -18,7 +18,7 @@ import (
 
 // version identifies the last batch in a table, whichever job has written it. Both the sink's state
 // and the fence table have it. There its row has an empty job, member.versionKey as its operator, the
-// subtask versionRow, and Writer as its epoch.
+// subtask tableRow, and Writer as its epoch.
 //
 // NB: persisted.
 type version struct {
@@ -26,7 +26,8 @@ type version struct {
 	Checkpoint int64 // 0 before the first batch
 }
 
-const versionRow = -2
+// tableRow is the subtask number of the rows that have versions.
+const tableRow = -2
 
 // includes reports whether v is other, or a later batch of the same writer.
 func (v version) includes(other version) bool {
@@ -61,7 +62,7 @@ func each(members []*member, f func(*member) string) []string {
 // readVersions returns the versions by versionKey. suffix is the end of the query.
 func (g *group) readVersions(ctx context.Context, q dialect.Querier, suffix string) (map[string]version, error) {
 	query := g.fence.statement("SELECT %o, %e, %c FROM %t WHERE %j = '' AND %o = ANY (?) AND %s = ? ORDER BY %o " + suffix)
-	rows, err := q.QueryContext(ctx, query, each(g.members, (*member).versionKey), versionRow)
+	rows, err := q.QueryContext(ctx, query, each(g.members, (*member).versionKey), tableRow)
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", g.fence.table, err)
 	}
@@ -80,7 +81,7 @@ func (g *group) readVersions(ctx context.Context, q dialect.Querier, suffix stri
 
 func (g *group) setVersions(ctx context.Context, tx *sql.Tx, members []*member, v version) error {
 	text := g.fence.statement("UPDATE %t SET %e = ?, %c = ? WHERE %j = '' AND %o = ANY (?) AND %s = ?")
-	if _, err := tx.ExecContext(ctx, text, v.Writer, v.Checkpoint, each(members, (*member).versionKey), versionRow); err != nil {
+	if _, err := tx.ExecContext(ctx, text, v.Writer, v.Checkpoint, each(members, (*member).versionKey), tableRow); err != nil {
 		return fmt.Errorf("write to table %s: %w", g.fence.table, err)
 	}
 	return nil
@@ -94,7 +95,7 @@ func (g *group) claim(ctx context.Context, tx *sql.Tx) error {
 		if !m.added && m.state.Version.Checkpoint > 0 {
 			continue
 		}
-		if err := g.fence.add(ctx, tx, "", m.versionKey(), versionRow, g.versionOf(wal.Batch{}).Writer); err != nil {
+		if err := g.fence.add(ctx, tx, "", m.versionKey(), tableRow, g.versionOf(wal.Batch{}).Writer); err != nil {
 			return err
 		}
 	}

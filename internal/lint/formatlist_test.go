@@ -278,6 +278,18 @@ var storedFormats = []storedFormat{
 		commit: "3579d0c7",
 		test:   "connectors/wal.TestSinkStateGolden", literal: "struct{Job string;",
 	}}},
+	{name: "the unfinished batch of a write-ahead sink", versions: []formatVersion{{
+		commit: "7801221e",
+		test:   "connectors/wal.TestSinkStateGolden", literal: "struct{Records uint64;",
+	}}},
+	{name: "waiting rows of `sqltable.Transactions`", versions: []formatVersion{{
+		commit: "d046adb4",
+		test:   "connectors/sqltable.TestTransactionsGolden", literal: "struct{Table string;Layout",
+	}}},
+	{name: "tables of `sqltable.Transactions`, with their versions in `weir_fence`", versions: []formatVersion{{
+		commit: "d046adb4",
+		test:   "connectors/sqltable.TestTransactionsGolden", literal: "struct{Table string;Version",
+	}}},
 
 	// Jobs and clusters.
 	{name: "the table `weir_fence` of a SQL sink", versions: []formatVersion{{

@@ -1,0 +1,89 @@
+package sqltable
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
+)
+
+// replacingPaper passes for PostgreSQL when a job is planned.
+type replacingPaper struct{ paper }
+
+func (replacingPaper) ReplacesRows() {}
+
+type sale struct{ Item string }
+
+func TestPlanTransactions(t *testing.T) {
+	db := replacingPaper{}
+	sales := Into[int, sale]("sales", "id")
+	for want, sink := range map[string]operator.Sink[Row]{
+		"only to PostgreSQL":            Transactions(paper{}, sales),
+		"has no table":                  Transactions(db),
+		"table sales twice":             Transactions(db, sales, sales),
+		"remove the option":             Transactions(db, sales, Upsert("id")),
+		"needs the columns of the key":  Transactions(db, Into[int, sale]("sales")),
+		"sqltable.Into names 2 columns": Transactions(db, Into[int, sale]("sales", "a", "b")),
+		"only sqltable.Transactions":    Sink[Row](db, "sales", sales),
+	} {
+		if _, err := sink.NewWriter(operator.PlanSetup("out", operator.KeyInfo{})); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	for want, sink := range map[bool]operator.Sink[Row]{true: Transactions(db, sales), false: Sink[Row](db, "sales")} {
+		_, hooks, err := connector.NewWriter(sink, operator.PlanSetup("out", operator.KeyInfo{}))
+		if err != nil || len(hooks.Warnings) > 0 || (hooks.Marker != nil) != want {
+			t.Errorf("%T has the hooks %+v (%v), want a marker: %v", sink, hooks, err, want)
+		}
+	}
+}
+
+// opaque has no codec unless the job registers one.
+type opaque struct{ text string }
+
+func (opaque) Append(dst []byte, v opaque) []byte { return append(dst, v.text...) }
+func (opaque) Decode(b []byte) (opaque, error)    { return opaque{string(b)}, nil }
+
+func TestTargetWithRegisteredType(t *testing.T) {
+	type priced struct{ Price opaque }
+	var types codec.Types
+	if err := types.Add(codec.Custom[opaque]("opaque", 1, opaque{})); err != nil {
+		t.Fatal(err)
+	}
+	target := Into[int, priced]("prices", "id")
+	m, err := target.mapping(paper{}, &types)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := target.Write(stream.Change[int, priced]{Kind: stream.Insert, Key: 7, Row: priced{opaque{"1.50"}}})
+	_, err = m.decode(r.Change)
+	if got := m.values(nil); err != nil || r.Layout != m.layout || !slices.Equal(got, []any{7, opaque{"1.50"}}) {
+		t.Errorf("%+v has the values %v (%v)", r, got, err)
+	}
+}
+
+// TestTransactionsGolden holds the rows in the log, the state "tables", and the versions in the fence table.
+func TestTransactionsGolden(t *testing.T) {
+	codectest.Golden(t,
+		"\x01\x01\x03Row\x00\x2estruct{Table string;Layout int64;Change bytes}",
+		"\x01t\x02\x00\x00\x00\x00\x00\x00\x00\x01c",
+		Row{"t", 2, []byte("c")})
+	codectest.Golden(t,
+		"\x01\x01\x09rowChange\x00\x2bstruct{Key string;Row *struct{Item string}}",
+		"\x01k\x01\x01i",
+		rowChange[string, sale]{"k", &sale{"i"}})
+	codectest.Golden(t,
+		"\x01\x01\x0atableState\x00\x7astruct{Table string;Version struct{Writer int64;Checkpoint int64};Layouts []struct{ID int64;Schema bytes;Unfinished bool}}",
+		"\x01t\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x03\x00\x00\x00\x00\x00\x00\x00\x01s\x01",
+		tableState{"t", version{1, 2}, []storedLayout{{3, []byte("s"), true}}})
+	g := group{pool: &pool{rt: &operator.Runtime{}}}
+	if got := g.versionOf(wal.Batch{Job: "job", Operator: "out", Checkpoint: 2}); got != (version{0x2338ec866e754311, 2}) {
+		t.Errorf("the batch has the version %x", got)
+	}
+}
