@@ -63,6 +63,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("changes in random order", s.testRandomChanges)
 	t.Run("changes with odd keys", s.testKeysOfChanges)
 	t.Run("changes that are refused", s.testRefusedChanges)
+	t.Run("risks of changes", s.testRisksOfChanges)
 	t.Run("parent first", s.testParentFirst)
 	t.Run("freed value", s.testFreedValue)
 	t.Run("lookup of NULL", s.testLookupOfNull)
@@ -79,9 +80,11 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("composite key", s.testCompositeKey)
 	if s.Name == "postgres" {
 		t.Run("random rows", s.testRandomRows)
+		t.Run("transactions", s.testTransactions)
 	}
 	if s.Name != "postgres" {
 		t.Run("key zero", s.testKeyZero)
+		t.Run("padded key", s.testPaddedKey)
 		t.Run("lookup of another type", s.testLookupOfAnotherType)
 	}
 	t.Run("job", s.testJob)
