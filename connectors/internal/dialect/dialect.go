@@ -20,6 +20,8 @@ type Dialect interface {
 	// Blame returns those of columns for which the server has refused a statement with one row, as
 	// far as it can tell. tx is usable again.
 	Blame(ctx context.Context, tx *sql.Tx, table string, columns []string, err error) []string
+	// Catalog describes a table, as far as the user may see it.
+	Catalog(ctx context.Context, q Querier, table string) (Catalog, error)
 	// Columns describes the named columns. It needs no permission to read the table. A column that
 	// does not exist has the zero value.
 	Columns(ctx context.Context, db *sql.DB, table string, names []string) ([]Column, error)
@@ -95,6 +97,7 @@ type Column struct {
 	BMP          bool  // texts can't contain characters above U+FFFF
 	Characters   int64 // maximum length of a text, without trailing spaces
 	Bytes        int64 // maximum length in bytes
+	Padded       int   // shorter values are stored with zero bytes up to this length
 
 	Bits     int // of an Integer
 	Unsigned bool
