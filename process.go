@@ -120,7 +120,7 @@ func declareKeyedOn[K comparable, T, B any](e *Env, id identity, o options, key 
 		inputs: inputs(keys), planned: planned, key: keys.Schema(),
 		link: func(l *task.Linker) error {
 			if o.view != "" {
-				if err := l.NeedExactlyOnce("a restart could make the views of a table wrong for good"); err != nil {
+				if err := l.NeedExactlyOnce("a restart could make the views of a table permanently wrong"); err != nil {
 					return err
 				}
 			}

@@ -61,7 +61,7 @@ func group[K, G comparable, V, A any](rows *Stream[Change[K, V]], id identity, o
 }
 
 // generation counts the upgrades that have changed the aggregates. Such an upgrade loads the tables
-// again. Each group then begins anew, and the terms of earlier generations only keep it from being empty.
+// again. Each group then begins again, and the terms of earlier generations only keep it from being empty.
 type generation struct {
 	Number     uint32 // from 1
 	Aggregates string

@@ -18,7 +18,7 @@ import (
 // Join joins each row of t with the row of right that has the key on(key, row), like JOIN. The result
 // has the keys of t. If on returns false, the foreign key is NULL, and matches no row.
 //
-// A change of a right row joins all its left rows at once, so these must fit into memory.
+// A change of a right row joins all its left rows in one call, so these must fit into memory.
 func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(V, R) U, opts ...Option,
 ) *Table[K, U] {

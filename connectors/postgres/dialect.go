@@ -166,6 +166,7 @@ func describe(c *dialect.Column, typeName string, modifier int64) {
 		c.Kind = dialect.Bytes
 		c.Escapes = !c.Array
 	case "text", "citext", "varchar", "bpchar":
+		c.Blanks = typeName == "bpchar"
 		if c.Kind = dialect.Text; c.UTF8 {
 			c.Characters = max(0, modifier-header)
 		}

@@ -47,6 +47,9 @@ func (g *group) open(accepted, waiting []wal.Batch) (err error) {
 		g.state.Set(nil)
 		accepted, waiting = nil, nil
 	}
+	if err := g.checkRenamed(); err != nil {
+		return err
+	}
 	g.pool, err = open(g.sink.database, 1, g.sink.config.patience, rt, g.setup.UID())
 	if err != nil {
 		return err

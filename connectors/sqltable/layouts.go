@@ -39,6 +39,21 @@ type loggedLayout struct {
 	move    codec.Mover // nil if the rows need no conversion
 }
 
+// checkRenamed refuses an upgrade that both removes and adds a table. If one view writes to both, the
+// plan shows no change, and nothing would load its rows again.
+func (g *group) checkRenamed() error {
+	restored := g.state.Get()
+	removed := slices.IndexFunc(restored, func(s tableState) bool { return g.byName[s.Table] == nil })
+	added := slices.IndexFunc(g.members, func(m *member) bool {
+		return !slices.ContainsFunc(restored, func(s tableState) bool { return s.Table == m.table })
+	})
+	if removed < 0 || added < 0 {
+		return nil
+	}
+	return operator.Fatal(fmt.Errorf("table %s replaces table %s, and could lack the rows from before the snapshot; "+
+		"add it in one upgrade, with a Map that has a new uid, and remove the other in the next", g.members[added].table, restored[removed].Table))
+}
+
 // restore adds new tables and types to the state, and forgets the tables that the sink no longer has.
 func (g *group) restore() {
 	restored := slices.Clone(g.state.Get())

@@ -153,7 +153,12 @@ func (c *careful[T]) arguments(rows [][]any) ([]any, error) {
 	var values []any
 	for _, row := range rows {
 		for i, v := range row {
-			if err := c.insert.described[i].check(reflect.ValueOf(v)); err != nil {
+			column := &c.insert.described[i]
+			err := column.check(reflect.ValueOf(v))
+			if err == nil && c.reordered && column.key {
+				err = column.checkSpelling(v, c.insert.zone)
+			}
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -23,6 +23,7 @@ func (s *server) testTransactions(t *testing.T) {
 	t.Run("obstacles", s.testWholeObstacles)
 	t.Run("large", s.testWholeLarge)
 	t.Run("keys", s.testWholeKeys)
+	t.Run("spellings", s.testWholeSpellings)
 	t.Run("snapshots", s.testWholeSnapshots)
 	t.Run("upgrades", s.testWholeUpgrades)
 	t.Run("drill", s.testWholeDrill)
@@ -254,7 +255,7 @@ func (s *server) testWholeKeys(t *testing.T) {
 	}
 	a := sqltable.Into[string, cell]("w.a", "k")
 	b := sqltable.Into[key, cell]("w.b", "id", "raw", "code", "day", "n")
-	k := key{1, time.Unix(1e9, 0), "ab", "\\\x00", strings.Repeat("A", 32)}
+	k := key{1, time.Unix(86400, 0), "ab ", "\\\x00", "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa"}
 	w.ok(w.start("job", nil, a, b))
 	w.ok(w.apply(a.Write(upserted("Ann", 1<<20)), a.Write(upserted("Ann", 1)), b.Write(upserted(k, 1))))
 	w.ok(w.apply(a.Write(upserted("ann", 2)), a.Write(deleted("Ann")), b.Write(upserted(k, 2))))
@@ -269,6 +270,26 @@ func (s *server) testWholeKeys(t *testing.T) {
 	sqlErrorHas(t, fmt.Errorf("%q", w.monitor.warnings), "dropped 2 of")
 	w.has("w.a", "(ann,2)")
 	w.has("w.b", "")
+}
+
+// testWholeSpellings: a second spelling of a key neither deletes nor replaces the row of the first.
+func (s *server) testWholeSpellings(t *testing.T) {
+	const id = "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa"
+	checkSpellings(t, s, "UUID", id, strings.ToUpper(id))
+	checkSpellings(t, s, "CHAR(2)", "a ", "a")
+	checkSpellings(t, s, "INT", "7", "07")
+	checkSpellings(t, s, "NUMERIC(5, 2)", "0.50", "0.5")
+	checkSpellings(t, s, "DATE", time.Unix(0, 0), time.Unix(1, 0))
+}
+
+func checkSpellings[K comparable](t *testing.T, s *server, column string, stored, other K) {
+	w := s.newWhole(t, "CREATE TABLE w.a (k "+column+" PRIMARY KEY, v INT)")
+	a := sqltable.Into[K, cell]("w.a", "k")
+	w.ok(w.start("job", nil, a))
+	w.ok(w.apply(a.Write(upserted(stored, 1))))
+	w.ok(w.apply(a.Write(deleted(other))))
+	sqlErrorHas(t, w.apply(a.Write(upserted(other, 2))), "can't share a row")
+	w.has("(SELECT v FROM w.a)", "(1)")
 }
 
 func (s *server) testWholeSnapshots(t *testing.T) {
@@ -312,6 +333,7 @@ func (s *server) testWholeUpgrades(t *testing.T) {
 	from := w.barrier(false, a.Write(upserted(2, 2)), b.Write(upserted(2, 1)))
 	w.mustCommit(w.checkpoint)
 	sqlErrorHas(t, w.start("2", from, sqltable.Into[int, struct{ V string }]("w.b", "k")), "can't be read")
+	sqlErrorHas(t, w.start("2", from, a, cells("c")), "w.c replaces table w.b")
 
 	s.exec(t, "ALTER TABLE w.b ADD x INT")
 	wider := sqltable.Into[int, struct{ X, V int }]("w.b", "k")

@@ -97,6 +97,7 @@ type Column struct {
 	BMP          bool  // texts can't contain characters above U+FFFF
 	Characters   int64 // maximum length of a text, without trailing spaces
 	Bytes        int64 // maximum length in bytes
+	Blanks       bool  // shorter texts are stored with spaces up to Characters
 	Padded       int   // shorter values are stored with zero bytes up to this length
 
 	Bits     int // of an Integer
