@@ -239,6 +239,7 @@ func (e *Env) finish() (*task.Program, error) {
 	if err := cmp.Or(job.ValidatePlan(e.plan), e.checkAwaited(), e.checkOrderOfChanges()); err != nil {
 		return nil, err
 	}
+	e.warnOfChanges()
 	p := &task.Program{
 		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,
 		SecretsChanged: e.secretsChanged,
@@ -265,6 +266,8 @@ type upstream struct {
 	side string // name of a side output; "" is the main output
 	// partition is the function of Stream.Partition, a func(T, int) int, or nil.
 	partition any
+	// key is the function of Stream.KeyBy, a func(T) K, or nil.
+	key any
 }
 
 // input is one input of an operator, with the edge that carries its records between

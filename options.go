@@ -34,6 +34,7 @@ type options struct {
 	direct        bool          // send every record through the shuffle, without pre-aggregation
 	joins         bool          // the operator is a join; see task.Linker.Joins
 	keepsTable    bool          // the processor embeds keptRows
+	keepsNothing  bool          // the sink is that of Print or Discard
 	view          string        // see metapb.Operator
 	state         []StateOption // of the state with the operator's results
 	settings      []setting

@@ -32,7 +32,8 @@ func (s *Stream[T]) Map[U any](uid string, f func(T) U, opts ...Option) *Stream[
 	})
 }
 
-// Filter keeps the records for which keep returns true.
+// Filter keeps the records for which keep returns true. To filter the rows of a stream of [Change], use
+// [AsTable] and [Table.Filter].
 func (s *Stream[T]) Filter(uid string, keep func(T) bool, opts ...Option) *Stream[T] {
 	return transform[T, T](s, uid, "filter", keep != nil, opts, func(c chained, out *operator.Collector[T]) operator.Receiver[T] {
 		return &filter[T]{chained: c, keep: keep, out: out}
@@ -132,14 +133,18 @@ func (s *Stream[T]) Partition(f func(v T, subtasks int) int) *Stream[T] {
 // KeyBy groups the records by key. One subtask processes all records of a key, in order,
 // and keeps state for that key. key must be a pure function. A key is a scalar, string,
 // time or a struct or array of them.
+//
+// To join or group the rows of a stream of [Change], use [AsTable]. Planning may call key with sample
+// changes, to warn of another key than theirs.
 func (s *Stream[T]) KeyBy[K comparable](key func(T) K) *Keyed[K, T] {
 	if key == nil {
 		s.env.fail(fmt.Errorf("KeyBy after %q: the function of the key is nil", s.env.plan.Operators[s.from[0].from].Uid))
 	}
-	return &Keyed[K, T]{
-		env: s.env, key: key,
-		from: distributed(s.from, metapb.Distribution_DISTRIBUTION_HASH),
+	from := distributed(s.from, metapb.Distribution_DISTRIBUTION_HASH)
+	for i := range from {
+		from[i].key = key
 	}
+	return &Keyed[K, T]{env: s.env, key: key, from: from}
 }
 
 // To writes the stream to sink.
@@ -153,12 +158,17 @@ func (s *Stream[T]) To(uid string, sink operator.Sink[T], opts ...Option) {
 // there are several subtasks, each line begins with the subtask's number. After a failure,
 // records may be printed again.
 func (s *Stream[T]) Print() {
-	declareSink(s, s.env.identify("", "print", s.from), printSink[T]{}, options{})
+	declareSink(s, s.env.identify("", "print", s.from), printSink[T]{}, options{keepsNothing: true})
 }
 
 // Discard ends the stream with a sink that drops its records. A test can replace that sink by uid.
 // Options: Named, Parallelism.
-func (s *Stream[T]) Discard(uid string, opts ...Option) { s.To(uid, discardSink[T]{}, opts...) }
+func (s *Stream[T]) Discard(uid string, opts ...Option) {
+	id := s.env.identify(uid, "sink", s.from)
+	o := s.env.options(id, opts)
+	o.keepsNothing = true
+	declareSink(s, id, discardSink[T]{}, o)
+}
 
 func distributed(from []upstream, dist metapb.Distribution) []upstream {
 	all := make([]upstream, len(from))

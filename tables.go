@@ -2,8 +2,6 @@ package weir
 
 import (
 	"fmt"
-	"reflect"
-	"strings"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator/joining"
@@ -207,28 +205,6 @@ func (e *Env) checkAwaited() error {
 			default:
 				return fmt.Errorf("%v: source %q does not end, so the next stream would never begin; "+
 					"give it an end, or use Union; a wrapper of a source that ends needs a method UnwrapConnector() any (%s)", by.identity, source.uid, e.places[h.Operator])
-			}
-		}
-	}
-	return nil
-}
-
-// checkOrderOfChanges refuses a program that rebalances changes, or maps them asynchronously without Ordered. A later
-// change of a key could then pass an earlier one, and the table would keep the wrong row.
-func (e *Env) checkOrderOfChanges() error {
-	change := reflect.TypeFor[Change[int, int]]()
-	for i, op := range e.plan.Operators {
-		for _, in := range e.declared[i].inputs {
-			from := e.plan.Operators[in.from]
-			rebalanced := in.dist == metapb.Distribution_DISTRIBUTION_REBALANCE ||
-				in.dist == metapb.Distribution_DISTRIBUTION_FORWARD && from.Parallelism != op.Parallelism
-			switch d, t := &e.declared[i], in.recordType; {
-			case t.PkgPath() != change.PkgPath() || !strings.HasPrefix(t.Name(), "Change["):
-			case d.async && !d.opts.asking.Ordered:
-				return fmt.Errorf("%v would emit the changes of a key out of order; give it the option weir.Ordered (%s)", d.identity, e.places[i])
-			case rebalanced && op.Parallelism != 1:
-				return fmt.Errorf("%v would get the changes of a key from %q out of order, because they are rebalanced; "+
-					"give both the same Parallelism, or put weir.WithOldRows between them, which partitions by key, with that of the second (%s)", e.declared[i].identity, from.Uid, e.places[i])
 			}
 		}
 	}
