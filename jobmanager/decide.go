@@ -46,6 +46,9 @@ func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
 	facts.Ended = d.jobTable.endedStates()
 	v, err := d.publications(s.seen).Decide(facts)
 	if v.Record != nil {
+		for _, op := range s.Plan.GetOperators() { // no client sees the plan of an uploaded binary
+			v.Warnings = append(v.Warnings, op.Warnings...)
+		}
 		v.Warnings = append(v.Warnings, scheduleWarnings(v.Record, s.Plan)...)
 		v.Warnings = append(v.Warnings, d.viewWarnings(s)...)
 	}

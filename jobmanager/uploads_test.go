@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -218,5 +219,31 @@ func TestSubmitComparesTheDigest(t *testing.T) {
 		if err := submit("allowed"); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// TestWarningsOfUploadedPlan checks that the warnings of a plan that no client has seen reach the
+// response and the job's events.
+func TestWarningsOfUploadedPlan(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const warning = "the operator filters changes"
+		a := w.manager.API()
+		tm := w.join("tm1")
+		tm.set(func() {
+			tm.plans = func(*weirpb.MakePlan) (*weirpb.ProgramPlan, error) {
+				plan := testPlan()
+				plan.Operators[1].Warnings = []string{warning}
+				return &weirpb.ProgramPlan{Plan: job.PlanBytes(plan)}, nil
+			}
+		})
+		u := must(a.Upload(t.Context(), "orders", strings.NewReader("a program"), anyBinary))(t)
+		s := must(a.RunUpload(t.Context(), u.ID, api.ProgramRun{ID: string(testJob)}))(t)
+		if !slices.Contains(s.Warnings, warning) {
+			t.Errorf("the response has the warnings %q", s.Warnings)
+		}
+		w.until("an event has the warning", func() bool {
+			events := must(a.Events(t.Context(), testJob, 0, 100))(t).Events
+			return slices.ContainsFunc(events, func(e api.Event) bool { return strings.Contains(e.Text, warning) })
+		})
 	})
 }
