@@ -60,11 +60,11 @@ func resolveQuery(g *job.Graph, q api.StateQuery) (*resolvedQuery, error) {
 	switch {
 	case state == nil:
 		return nil, api.NewError(api.ErrNotFound, "STATE_NOT_FOUND",
-			fmt.Sprintf("operator %q has no state %.80q; %s", q.UID, q.State, others))
+			fmt.Sprintf("operator %q has no state %.80q; %s", q.UID, q.State, others), queryHints(op, nil)...)
 	case !state.Queryable:
 		return nil, api.NewError(api.ErrConflict, "STATE_NOT_QUERYABLE",
 			fmt.Sprintf("state %q of operator %q is not queryable; %s", q.State, q.UID, others),
-			"declare it with the option weir.Queryable")
+			queryHints(op, state)...)
 	}
 	keys := codec.Schema(op.KeySchema)
 	key, err := keys.ReadKey(q.Key)
@@ -75,6 +75,27 @@ func resolveQuery(g *job.Graph, q api.StateQuery) (*resolvedQuery, error) {
 	v := g.VertexOf(i)
 	n := stream.SubtaskOf(stream.GroupOf(codec.HashBytes(key)), g.Vertices[v].Parallelism)
 	return &resolvedQuery{job.SubtaskID{Vertex: v, Index: n}, q.UID, state, keys, key}, nil
+}
+
+// queryHints says how a program makes a state of op queryable, if it can. state is nil if op lacks it.
+func queryHints(op *metapb.Operator, state *metapb.State) []string {
+	if op.KeepsTable || op.View != "" && op.View != job.ViewTransactions {
+		if slices.ContainsFunc(op.States, (*metapb.State).GetQueryable) {
+			return nil
+		}
+		return []string{fmt.Sprintf(`give operator %q the option weir.Queryable, and query its state "rows"`, job.OwnerOf(op.Uid))}
+	}
+	switch kind := state.GetKind(); {
+	case kind < metapb.StateKind_STATE_KIND_VALUE || kind > metapb.StateKind_STATE_KIND_AGGREGATING:
+		return nil // it has no values by key
+	case strings.HasPrefix(state.Name, "weir."):
+		return nil // a window or a join declares it
+	case kind == metapb.StateKind_STATE_KIND_MAP && op.StateShape != "":
+		return nil // a plan does not tell the state of each window from a map
+	case kind == metapb.StateKind_STATE_KIND_VALUE && state.Name == "value":
+		return []string{"give the option weir.Queryable to the Fold, Reduce or Setup.Value that declares it"}
+	}
+	return []string{"declare it with the option weir.Queryable"}
 }
 
 // decodeResponse converts the subtask's response to JSON, using the schemas of the state.

@@ -187,3 +187,32 @@ func TestQueryTracker(t *testing.T) {
 		t.Errorf("one more in that second: %s", code)
 	}
 }
+
+// TestQueryHints checks that weir.Queryable is advised only where a program can give it.
+func TestQueryHints(t *testing.T) {
+	value := func(name string) *metapb.State {
+		return &metapb.State{Name: name, Kind: metapb.StateKind_STATE_KIND_VALUE}
+	}
+	const rows = `operator "sales" the option weir.Queryable, and query its state "rows"`
+	for name, c := range map[string]struct {
+		op    *metapb.Operator
+		state *metapb.State
+		want  string
+	}{
+		"Process":         {&metapb.Operator{}, value("total"), "declare it"},
+		"Fold":            {&metapb.Operator{}, value("value"), "Fold"},
+		"JoinTable":       {&metapb.Operator{Uid: "sales", KeepsTable: true}, value("rows"), rows},
+		"Table.Filter":    {&metapb.Operator{Uid: "sales", View: job.ViewFilter}, nil, rows},
+		"stage":           {&metapb.Operator{Uid: "sales#match", View: job.ViewJoin}, value("right"), rows},
+		"queryable table": {&metapb.Operator{KeepsTable: true, States: []*metapb.State{{Queryable: true}}}, value("marks"), ""},
+		"sink":            {&metapb.Operator{View: job.ViewTransactions}, nil, ""},
+		"temporal join":   {&metapb.Operator{}, value("weir.current"), ""},
+		"window":          {&metapb.Operator{StateShape: "windows"}, &metapb.State{Kind: metapb.StateKind_STATE_KIND_MAP}, ""},
+		"operator state":  {&metapb.Operator{}, &metapb.State{Kind: metapb.StateKind_STATE_KIND_UNION_LIST}, ""},
+	} {
+		got := strings.Join(queryHints(c.op, c.state), "\n")
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: the hint is %q, want %q", name, got, c.want)
+		}
+	}
+}
