@@ -204,6 +204,8 @@ func (c *Client) Recoveries(ctx context.Context, id string) ([]api.Recovery, err
 }
 
 // QueryState returns the value of a queryable state of the running job with this id, for a key.
+// id may also be the job's whole name, which an upgrade keeps. While the job restarts or is being
+// replaced, the error has the code STATE_UNAVAILABLE.
 func (c *Client) QueryState(ctx context.Context, id string, q api.StateQuery) (*api.StateValue, error) {
 	v := new(api.StateValue)
 	path := fmt.Sprintf("/jobs/%s/state/%s/%s?key=%s", url.PathEscape(id), url.PathEscape(q.UID),

@@ -174,14 +174,3 @@ func (a API) CheckpointDetails(ctx context.Context, id job.ID, checkpoint uint64
 	return nil, api.NewError(api.ErrNotFound, "CHECKPOINT_NOT_FOUND",
 		fmt.Sprintf("the history of job %s does not have checkpoint %d", id, checkpoint))
 }
-
-// QueryState implements rest.Cluster.
-func (a API) QueryState(ctx context.Context, id job.ID, q api.StateQuery) (*api.StateValue, error) {
-	v, f, err := askMaster(ctx, a.m, id, func(m *jobmaster.Master) (*api.StateValue, error) {
-		return m.QueryState(ctx, q)
-	})
-	if err == nil && v == nil {
-		err = fmt.Errorf("%w: job %s is %s", ErrEnded, id, f.ended.Result.State)
-	}
-	return v, apiError(err)
-}

@@ -16,7 +16,7 @@ func (j *Job) Query(uid, state, key string) string {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		v, err := j.cluster.JobManager().API().QueryState(ctx, j.id, api.StateQuery{UID: uid, State: state, Key: key})
+		v, err := j.cluster.JobManager().API().QueryState(ctx, string(j.id), api.StateQuery{UID: uid, State: state, Key: key})
 		code := ""
 		if e := (*api.Error)(nil); errors.As(err, &e) {
 			code = e.Code

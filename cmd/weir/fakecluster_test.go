@@ -277,7 +277,7 @@ func (m *fakeCluster) Recoveries(context.Context, job.ID) (*api.Recoveries, erro
 	}}}, nil
 }
 
-func (m *fakeCluster) QueryState(_ context.Context, _ job.ID, q api.StateQuery) (*api.StateValue, error) {
+func (m *fakeCluster) QueryState(_ context.Context, _ string, q api.StateQuery) (*api.StateValue, error) {
 	v := &api.StateValue{
 		UID: q.UID, State: q.State, Kind: "value", Key: json.RawMessage(strconv.Quote(q.Key)),
 		Value: json.RawMessage(`{"Cents":18446744073709551615}`),

@@ -13,7 +13,8 @@ func (c *cli) queryCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "query JOB UID STATE KEY", Short: "Show the value of a running job's state for a key",
 		Long: `Show the current keyed state of a running job for a key. UID is that of the operator. The program must
-declare STATE with the option weir.Queryable.
+declare STATE with the option weir.Queryable. The state of a Fold or Reduce is "value", and that of a
+table is "rows".
 
 Write KEY as it is if it is a string, a number or a time (RFC 3339), and as JSON otherwise. If it begins
 with a dash, write -- before it.`,
@@ -24,7 +25,11 @@ with a dash, write -- before it.`,
 			if err != nil {
 				return err
 			}
-			v, err := cl.QueryState(cmd.Context(), j.ID, api.StateQuery{UID: args[1], State: args[2], Key: args[3]})
+			ref := j.ID
+			if api.Terminal(j.State) && j.Upgrade != nil && !j.Upgrade.Ended() && args[0] == j.Name {
+				ref = j.Name // the cluster finds the successor, or says that it has yet to start
+			}
+			v, err := cl.QueryState(cmd.Context(), ref, api.StateQuery{UID: args[1], State: args[2], Key: args[3]})
 			if err != nil {
 				return err
 			}

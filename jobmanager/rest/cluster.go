@@ -85,8 +85,9 @@ type Cluster interface {
 	Recoveries(ctx context.Context, id job.ID) (*api.Recoveries, error)
 	// Figures returns the operator metrics of a job since the given time, for at most one day.
 	Figures(ctx context.Context, id job.ID, since time.Time) (*api.FiguresOfJob, error)
-	// QueryState reads the value that one key has in a keyed state of a running job.
-	QueryState(ctx context.Context, id job.ID, q api.StateQuery) (*api.StateValue, error)
+	// QueryState reads the value that one key has in a keyed state of a running job. ref is the
+	// job's id or its whole name.
+	QueryState(ctx context.Context, ref string, q api.StateQuery) (*api.StateValue, error)
 	// Metrics returns the metrics of this JobManager, whether it leads or not.
 	Metrics(ctx context.Context) (*stats.JobManager, error)
 	// JobMetrics returns the metrics of a job, including per-subtask metrics if subtasks is true.

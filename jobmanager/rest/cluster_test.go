@@ -177,7 +177,7 @@ func (m *fakeCluster) Figures(context.Context, job.ID, time.Time) (*api.FiguresO
 	}}}, nil
 }
 
-func (m *fakeCluster) QueryState(_ context.Context, _ job.ID, q api.StateQuery) (*api.StateValue, error) {
+func (m *fakeCluster) QueryState(_ context.Context, _ string, q api.StateQuery) (*api.StateValue, error) {
 	v := &api.StateValue{
 		UID: q.UID, State: q.State, Kind: "value", Key: json.RawMessage(strconv.Quote(q.Key)),
 		Value: json.RawMessage(`{"Cents":18446744073709551615}`),

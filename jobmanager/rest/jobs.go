@@ -67,13 +67,10 @@ func (s *Server) figures(w http.ResponseWriter, r *http.Request) error {
 	return s.writeOK(w, r, f)
 }
 
-// queryState responds with the keyed state of a running job for the key in ?key=KEY.
+// queryState responds with the keyed state of a running job for the key in ?key=KEY. The path
+// may have the job's name in place of its id.
 func (s *Server) queryState(w http.ResponseWriter, r *http.Request) error {
-	id, err := jobID(r)
-	if err != nil {
-		return err
-	}
-	v, err := s.opts.Cluster.QueryState(r.Context(), id, api.StateQuery{
+	v, err := s.opts.Cluster.QueryState(r.Context(), r.PathValue("id"), api.StateQuery{
 		UID: r.PathValue("uid"), State: r.PathValue("state"), Key: r.URL.Query().Get("key"),
 	})
 	if err != nil {

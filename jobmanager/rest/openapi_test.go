@@ -150,6 +150,8 @@ func inPath(name, p string) *openapi3.Schema {
 	case name == "vertex" && strings.HasSuffix(p, "/flamegraph"):
 		// A flame graph accepts the vertex's Flink id or its number.
 		return openapi3.NewStringSchema().WithPattern("^([0-9a-f]{32}|[0-9]+)$")
+	case name == "id" && strings.HasPrefix(p, "/jobs/{id}/state/"):
+		// A state query also accepts the job's name.
 	case name == "id" && (strings.Contains(p, "/jobs/{id}") || strings.Contains(p, "/applications/{id}")),
 		name == "vertex" && strings.HasPrefix(p, v1Prefix), name == "vertex" && strings.Contains(p, "/vertices/"),
 		name == "rescale":
