@@ -123,6 +123,45 @@ func TestHiddenCommit(t *testing.T) {
 }
 
 type (
+	transactional struct{}
+	misreporting  struct{}
+)
+
+func (transactional) ReportsCommits() bool { return true }
+func (transactional) AtSourceCommit() bool { return true }
+func (transactional) MarkSourceCommit()    {}
+func (misreporting) ReportsCommits()       {}
+func (misreporting) AtSourceCommit()       {}
+func (misreporting) MarkSourceCommit(bool) {}
+
+// TestSourceCommits resolves each value as a source, as a reader and as a writer.
+func TestSourceCommits(t *testing.T) {
+	for name, c := range map[string]struct {
+		part    any
+		found   bool
+		warning string
+	}{
+		"declared":        {transactional{}, true, ""},
+		"wrapped":         {ending{transactional{}}, true, ""},
+		"missing":         {struct{}{}, false, ""},
+		"other signature": {misreporting{}, false, "of connector.misreporting is never called"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := ResolveSource(c.part)
+			r := resolveReader(c.part, Source{}, &made{}, Uses{})
+			w := ResolveHooks(c.part)
+			if s.Commits != c.found || (r.AtSourceCommit != nil) != c.found || (w.Marker != nil) != c.found {
+				t.Errorf("got the source %+v, the reader %+v and the writer %+v", s, r, w)
+			}
+			checkWarnings(t, s.warnings, c.warning)
+			checkWarnings(t, r.Warnings, c.warning)
+			checkWarnings(t, w.Warnings, c.warning)
+		})
+	}
+	checkWarnings(t, resolveHooks(struct{}{}, []any{transactional{}}).Warnings, "hides its MarkSourceCommit, so no result is ever published")
+}
+
+type (
 	ending        struct{ inner any }
 	stepping      struct{ inner any }
 	endingInSteps struct{ stepping }
