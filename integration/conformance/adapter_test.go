@@ -51,6 +51,10 @@ type adapter struct {
 	replaces bool // the target is a table: a record replaces the earlier one with the same id
 	deletes  bool // rows of the table are also deleted
 
+	// transactions is set for a sink of whole transactions. The ledger then runs in the sink's only
+	// subtask, so that it can hold the sink's barriers and commits.
+	transactions bool
+
 	// without has the steps that do not apply, each with the reason.
 	without map[string]string
 	// open returns the other system for one run. id is unique, and consists of letters and digits.

@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/postgres/cdc"
+	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
 )
 
@@ -33,8 +34,10 @@ func cdcAdapters(owner *testing.T) []adapter {
 			open: func(t *testing.T, id string) *system { return openCDC(t, start(t), id, reloads) },
 		}
 	}
+	tables := mode("postgres-cdc-tables", true)
+	tables.open = func(t *testing.T, id string) *system { return openCDCTables(t, start(t), id) }
 	// Without WithOldRows the ledger is in the subtasks of the source, so it holds their barriers too.
-	return []adapter{mode("postgres-cdc", false), mode("postgres-cdc-reload", true)}
+	return []adapter{mode("postgres-cdc", false), mode("postgres-cdc-reload", true), tables}
 }
 
 func openCDC(t *testing.T, server *servers.SQL, user string, reloads bool) *system {
@@ -45,16 +48,7 @@ func openCDC(t *testing.T, server *servers.SQL, user string, reloads bool) *syst
 		return b.changesFromEither(cdc.Table[int64, record](db, b.target, b.target), cdc.Table[int64, reordered](db, b.target, b.target))
 	}
 	s.add = func(table string, changes []record) {
-		var all strings.Builder
-		for _, c := range changes {
-			if c.Amount == deleted {
-				fmt.Fprintf(&all, "DELETE FROM %s WHERE id = %d;", table, c.ID)
-			} else {
-				fmt.Fprintf(&all, "INSERT INTO %s (id, amount) VALUES (%d, %d) ON CONFLICT (id) DO UPDATE SET amount = EXCLUDED.amount;",
-					table, c.ID, c.Amount)
-			}
-		}
-		check(t, servers.Exec(admin, all.String()))
+		check(t, servers.Exec(admin, statements(table, table, changes)))
 	}
 	if reloads {
 		s.loseDeletes = func(slot string, change func()) {
@@ -64,4 +58,57 @@ func openCDC(t *testing.T, server *servers.SQL, user string, reloads bool) *syst
 		}
 	}
 	return s
+}
+
+// statements returns the SQL for changes. Those of shared rows go to the table shared.
+func statements(own, shared string, changes []record) string {
+	var all strings.Builder
+	for _, c := range changes {
+		table := own
+		if c.isShared() {
+			table = shared
+		}
+		if c.Amount == deleted {
+			fmt.Fprintf(&all, "DELETE FROM %s WHERE id = %d;", table, c.ID)
+		} else {
+			fmt.Fprintf(&all, "INSERT INTO %s (id, amount) VALUES (%d, %d) ON CONFLICT (id) DO UPDATE SET amount = EXCLUDED.amount;",
+				table, c.ID, c.Amount)
+		}
+	}
+	return all.String()
+}
+
+// sharedSuffix names the second table of a target of cdc.Tables, which has the shared rows.
+const sharedSuffix = "_shared"
+
+func openCDCTables(t *testing.T, server *servers.SQL, user string) *system {
+	s := openCDC(t, server, user, true)
+	create := s.create
+	s.create = func(table string) {
+		create(table)
+		create(table + sharedSuffix)
+	}
+	s.add = func(table string, changes []record) {
+		check(t, servers.Exec(server.Database(servers.SQLLogin), statements(table, table+sharedSuffix, changes)))
+	}
+	s.read = func(b build) *weir.Stream[record] {
+		db := postgres.Database(loopbackAddress.ReplaceAllString(server.Address(user+":"+b.password), s.proxy.Address()))
+		if b.otherType {
+			return b.fromTables[reordered](db)
+		}
+		return b.fromTables[record](db)
+	}
+	return s
+}
+
+// fromTables declares one source for both tables of the target, with rows of type V.
+func (b build) fromTables[V interface{ record() record }](db sqltable.Database) *weir.Stream[record] {
+	own := cdc.Of[int64, V](b.target)
+	shared := cdc.Of[int64, V](b.target + sharedSuffix)
+	source := cdc.Tables(db, b.target, own, shared)
+	if b.wrapped {
+		source = wrappedSource[cdc.Record]{source}
+	}
+	all := b.env.From(b.uid, source)
+	return all.Pick("own", own).Union(all.Pick("shared", shared)).Map("read", fromChange[V])
 }

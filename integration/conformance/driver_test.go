@@ -318,7 +318,8 @@ func (r *run) checkDryRun(request api.StartRequest, refusal error) {
 	r.t.Helper()
 	c, err := r.api().CheckStart(r.ctx, r.main.job, request)
 	r.must(err)
-	if c.Possible || !strings.Contains(strings.Join(c.Problems, "\n"), refusal.Error()) {
+	cause := strings.TrimPrefix(refusal.Error(), "the program can't be started from the snapshot: ")
+	if c.Possible || !strings.Contains(strings.Join(c.Problems, "\n"), cause) {
 		r.fail("the dry run has the problems %q, and the start was refused with: %v", c.Problems, refusal)
 	}
 }
@@ -448,7 +449,7 @@ func (r *run) checkpoint(p *pipeline) {
 		}
 		done := false
 		r.await(func() string {
-			done = r.ledger.committed(p.job, before.Parallelism, result.CheckpointID)
+			done = r.ledger.committed(p.job, r.ledgerSubtasks(before), result.CheckpointID)
 			return unless(done || r.alive(p).Restarts > before.Restarts, "the checkpoint is not committed")
 		})
 		return unless(done, "the job restarts")
@@ -456,11 +457,19 @@ func (r *run) checkpoint(p *pipeline) {
 	r.absorb(p)
 }
 
+// ledgerSubtasks returns the parallelism of the ledger in a job.
+func (r *run) ledgerSubtasks(j *api.Job) int {
+	if r.adapter.transactions {
+		return 1
+	}
+	return j.Parallelism
+}
+
 // awaitCommit waits until the ledger has committed a completed checkpoint.
 func (r *run) awaitCommit(p *pipeline, checkpoint uint64) {
 	r.t.Helper()
 	r.await(func() string {
-		return unless(r.ledger.committed(p.job, r.alive(p).Parallelism, checkpoint), "the checkpoint is not committed")
+		return unless(r.ledger.committed(p.job, r.ledgerSubtasks(r.alive(p)), checkpoint), "the checkpoint is not committed")
 	})
 }
 

@@ -103,6 +103,7 @@ type build struct {
 	password  string // from Env.Secret
 	otherType bool
 	wrapped   bool
+	commits   bool   // the source must report commits
 	valve     *valve // nil unless the source is bounded
 }
 
@@ -110,6 +111,9 @@ type build struct {
 func (b build) from[T any](source operator.Source[T], convert func(T) record) *weir.Stream[record] {
 	if b.wrapped {
 		source = wrappedSource[T]{source}
+	}
+	if b.commits {
+		source = autocommit[T]{source}
 	}
 	if b.valve != nil {
 		source = throttled[T]{source, b.valve}
@@ -169,7 +173,7 @@ func (r *run) programOf(args []string) (*task.Program, error) {
 		tested := build{env: env, uid: p.UID, otherType: p.OtherType, wrapped: p.Wrapped, password: env.Secret(r.id)}
 		source := tested
 		if r.sink != nil {
-			source = build{env: env, uid: "feed"}
+			source = build{env: env, uid: "feed", commits: r.adapter.transactions}
 		}
 		if source.target = p.From; r.bounded {
 			source.valve = r.ledger.account(p.Output).valve
@@ -177,11 +181,15 @@ func (r *run) programOf(args []string) (*task.Program, error) {
 		in := r.source.read(source)
 		switch {
 		case r.sink != nil && r.adapter.replaces:
-			in = withSharedChanges(in, p.OtherType, r.adapter.deletes)
+			in = withSharedChanges(in, p.OtherType, r.adapter)
 		case r.source.loseDeletes != nil:
 			in = withOldRows(in)
 		}
-		in.To("ledger", ledgerSink{r.ledger, p}) // before the sink, so that it is called first
+		var opts []weir.Option
+		if r.adapter.transactions {
+			opts = append(opts, weir.Parallelism(1))
+		}
+		in.To("ledger", ledgerSink{r.ledger, p}, opts...) // before the sink, so that it is called first
 		if tested.target = p.To; r.sink != nil {
 			r.sink.write(tested, in)
 		}

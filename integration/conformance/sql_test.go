@@ -32,6 +32,9 @@ var dialects = []dialect{
 func sqlAdapters(owner *testing.T) (all []adapter) {
 	for _, d := range dialects {
 		start := shared(owner, d.start)
+		if d.name == "postgres" {
+			all = append(all, transactionsAdapter(start))
+		}
 		for _, mode := range []string{"insert", "upsert", "changes", "scan"} {
 			all = append(all, adapter{
 				name: d.name + "-" + mode, covers: []string{"sqltable", d.name}, replaces: mode == "upsert" || mode == "changes",
@@ -65,11 +68,15 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 	if mode == "insert" {
 		key, opts = "", nil
 	}
+	amounts := []string{"amount", "cents"}
+	if mode == "transactions" {
+		amounts = amounts[:1]
+	}
 	s := &system{
 		proxy:       proxy,
 		setPassword: func(password string) { exec(d.alterUser, user, password) },
 		create: func(table string) {
-			exec("CREATE TABLE %s (id BIGINT NOT NULL%s, amount BIGINT, cents BIGINT)", table, key)
+			exec("CREATE TABLE %s (id BIGINT NOT NULL%s, %s BIGINT)", table, key, strings.Join(amounts, " BIGINT, "))
 		},
 	}
 	if mode == "scan" {
@@ -87,6 +94,10 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 		return s
 	}
 	s.write = func(b build, in *weir.Stream[record]) {
+		if mode == "transactions" {
+			b.transactionsToEither(in, database(b))
+			return
+		}
 		if mode == "changes" {
 			b.changesToEither(in, sqltable.ChangeSink[int64, record](database(b), b.target, opts...),
 				sqltable.ChangeSink[int64, renamed](database(b), b.target, opts...))
@@ -95,13 +106,14 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 		b.toEither(in, sqltable.Sink[record](database(b), b.target, opts...), sqltable.Sink[renamed](database(b), b.target, opts...))
 	}
 	s.backUp = func(table string) func() { return backUpTable(exec, user, table) }
-	s.published = func(table string) ([]record, error) { return selectAll(admin, table) }
+	s.published = func(table string) ([]record, error) { return selectAll(admin, table, amounts) }
 	return s
 }
 
-// backUpTable is system.backUp. It includes the rows of the run id in the fence table, which all runs share.
+// backUpTable is system.backUp. It includes the rows of the run id in the fence table, which all runs share,
+// and the row that sqltable.Transactions has there for the table.
 func backUpTable(exec func(string, ...any), id, table string) (restore func()) {
-	fence := fmt.Sprintf("weir_fence WHERE LEFT(operator, %d) = '%s_'", len(id)+1, id)
+	fence := fmt.Sprintf("weir_fence WHERE LEFT(operator, %d) = '%s_' OR operator = 'public.%s'", len(id)+1, id, table)
 	exec("CREATE TABLE %s_rows AS SELECT * FROM %[1]s", table)
 	exec("CREATE TABLE %s_fence AS SELECT * FROM %s", table, fence)
 	return func() {
@@ -113,8 +125,8 @@ func backUpTable(exec func(string, ...any), id, table string) (restore func()) {
 	}
 }
 
-func selectAll(db *sql.DB, table string) (all []record, err error) {
-	rows, err := db.Query("SELECT id, COALESCE(amount, cents, 0) FROM " + table)
+func selectAll(db *sql.DB, table string, amounts []string) (all []record, err error) {
+	rows, err := db.Query("SELECT id, COALESCE(" + strings.Join(amounts, ", ") + ", 0) FROM " + table)
 	if err != nil {
 		return nil, err
 	}

@@ -108,7 +108,7 @@ func (r *run) hold(at moment, request func(*pipeline) (trigger string)) (result 
 				r.ledger.letPass(output, id)
 			}
 		}
-		return unless(ended && (restarted || holding[result.CheckpointID] >= before.Parallelism),
+		return unless(ended && (restarted || holding[result.CheckpointID] >= r.ledgerSubtasks(before)),
 			"the commit has not reached the ledger")
 	})
 	return result, release

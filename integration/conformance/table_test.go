@@ -86,16 +86,19 @@ func (t table) difference(last table) string {
 // withSharedChanges adds the changes of shared rows to the input of a sink. It partitions by key, so
 // the ledger and the sink get the changes of a row in the same order. Each type of records has its
 // own group of rows, because an upsert does not clear the other type's column.
-func withSharedChanges(in *weir.Stream[record], otherType, deletes bool) *weir.Stream[record] {
+func withSharedChanges(in *weir.Stream[record], otherType bool, sink adapter) *weir.Stream[record] {
 	group := 0
 	if otherType {
 		group = 1
 	}
 	both := in.FlatMap("shared", func(r record, out *weir.Collector[record]) error {
-		out.Emit(r.sharedChange(group, deletes))
+		out.Emit(r.sharedChange(group, sink.deletes))
 		out.Emit(r)
 		return nil
 	})
+	if sink.transactions {
+		return both.Map("in-order", weir.Self, weir.Parallelism(1))
+	}
 	return both.KeyBy(func(r record) int64 { return r.ID }).Reduce("by-key", func(_, r record) record { return r })
 }
 
@@ -106,7 +109,7 @@ func withOldRows(in *weir.Stream[record]) *weir.Stream[record] {
 
 // asChanges turns records into changes. A sink must treat Insert and Update alike, so both occur for
 // new rows and for existing ones.
-func asChanges[V any](in *weir.Stream[record], row func(record) V) *weir.Stream[weir.Change[int64, V]] {
+func asChanges[V any](in *weir.Stream[record], row func(record) V, opts ...weir.Option) *weir.Stream[weir.Change[int64, V]] {
 	return in.Map("changes", func(r record) weir.Change[int64, V] {
 		switch {
 		case r.Amount == deleted:
@@ -115,7 +118,7 @@ func asChanges[V any](in *weir.Stream[record], row func(record) V) *weir.Stream[
 			return weir.Change[int64, V]{Kind: weir.Update, Key: r.ID, Row: row(r)}
 		}
 		return weir.Change[int64, V]{Kind: weir.Insert, Key: r.ID, Row: row(r)}
-	})
+	}, opts...)
 }
 
 // fromChange is the inverse of asChanges. A row under another key gives a record with a wrong amount.
