@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -225,7 +226,8 @@ func (in *incarnation) deploy(from *metapb.CheckpointMetadata) error {
 
 func (in *incarnation) backend(c task.BackendConfig) (task.Backend, error) {
 	return backend.New(backend.Options{Table: c.Table, Runs: backend.ListOptions{
-		Dir: in.t.TempDir(), Store: in.store, Attempt: c.Attempt.String(), Operator: c.UID, Subtask: c.Subtask.Index,
+		Dir: in.t.TempDir(), Store: in.store, Attempt: c.Attempt.String(), Subtask: c.Subtask.Index,
+		Operator: strings.ReplaceAll(c.UID, "#", "+"), // the name of a file can't have the # of a stage
 	}})
 }
 
