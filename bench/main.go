@@ -29,6 +29,8 @@
 //	         fire when n/10 further records arrive. The checksum of a timer is
 //	         mix(key·1000003 + time); rss is the highest memory use of the process of each
 //	         sink, in MiB
+//	view     revenue by country, from n changes of K customers, their orders and the lines of
+//	         these. The results are the view's last rows. See view.go
 //	nexmark  one of the NEXMark queries, --query q0 … q9, q11, q12 or q13, on the events of an
 //	         auction house; see package nexmark
 //	latency  count at a fixed rate. It measures how long records take from their creation to

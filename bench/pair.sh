@@ -3,13 +3,14 @@
 #   TIMELY=path/of/program OLD=path/of/older/bench bench/pair.sh [ROUNDS] [COMPARISON…]
 # The comparisons are listed at the end; those with Flink need neither variable. The engines never run at the
 # same time: a cluster is idle while the other engine runs. The first Flink run of each workload is not counted.
-# PERCENT scales the number of records of the comparisons nexmark, sql-* and *-wide.
+# PERCENT scales the number of records of the comparisons nexmark, sql-*, view and *-wide.
+# MINI_BATCH is the number of rows in Flink's mini-batches in view; 0 turns them off.
 set -euo pipefail
 rounds=${1:-3}; shift || true
 comparisons=${*:-count-heap count-pebble words latency}
 comparisons=${comparisons//nexmark/sql-q3 sql-q4 sql-q5 sql-q7 sql-q8 sql-q9 sql-q11}
 percent=${PERCENT:-100}
-[[ $rounds =~ ^[1-9][0-9]*$ && $percent =~ ^[1-9][0-9]*$ ]] || { sed -n '2,6s/^# //p' "$0" >&2; exit 2; }
+[[ $rounds =~ ^[1-9][0-9]*$ && $percent =~ ^[1-9][0-9]*$ ]] || { sed -n '2,7s/^# //p' "$0" >&2; exit 2; }
 here=$(cd "$(dirname "$0")/.." && pwd)
 bench=${BENCH:-$here/bin/bench}
 weir=${WEIR:-$here/bin/weir}
@@ -146,6 +147,9 @@ for name in $comparisons; do
     sql-q8) sql 45000000 45000000 ;;
     sql-q9) sql 3500000 6000000 ;;
     sql-q11) sql 7000000 15000000 ;;
+    view) clusters 1 2 # Both get the same changes, because a longer run would have a smaller share of load.
+      view="view --n $((20000 * percent)) --keys $((100 * percent)) --checkpoint-ms 1000 --backend"
+      pair "flink $view hashmap --mini-batch ${MINI_BATCH:-5000}" "one_process $view pebble" ;;
     cold) # RocksDB gets as much memory as the state of Weir
       FLINK_EXTRA='taskmanager.memory.managed.size: 192m' clusters 1 2 256m
       cold="--keys 4000000 --pad 100 --backend"

@@ -29,6 +29,7 @@ var workloads = map[string]workload{
 	"session":  {n: 1_000_000, keys: 10_000, line: sumsLine, declare: declareSession},
 	"join":     {n: 1_000_000, keys: 10_000, line: sumsLine, declare: declareJoin},
 	"timers":   {n: 10_000_000, keys: 1_000_000, line: sumsLine + " rss={rss}MiB", declare: declareTimers},
+	"view":     {n: 2_000_000, keys: 10_000, line: sumsLine, declare: declareView},
 	"nexmark":  {n: 10_000_000, keys: 1, line: sumsLine, declare: declareNexmark},
 	"latency": {
 		n: 2_500_000, keys: 100_000, rate: 100_000,
@@ -50,7 +51,7 @@ type params struct {
 // build parses the flags and declares the workload.
 func build(env *weir.Env) error {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	name := fs.String("workload", "count", "`name` of the workload: count, words, maps, tumbling, sliding, session, join, timers, nexmark or latency")
+	name := fs.String("workload", "count", "`name` of the workload: count, words, maps, tumbling, sliding, session, join, timers, view, nexmark or latency")
 	query := fs.String("query", "", "which NEXMark `query`: q0 to q9, q11, q12 or q13 (nexmark)")
 	n := fs.Uint64("n", 0, "`records` of the source (default: the workload's own)")
 	keys := fs.Uint64("keys", 0, "number of `keys` (default: the workload's own)")
@@ -68,7 +69,7 @@ func build(env *weir.Env) error {
 	}
 	w, ok := workloads[*name]
 	if !ok {
-		return fmt.Errorf("%w: there is no workload %q; there are count, words, maps, tumbling, sliding, session, join, timers, nexmark and latency", weir.ErrUsage, *name)
+		return fmt.Errorf("%w: there is no workload %q; there are count, words, maps, tumbling, sliding, session, join, timers, view, nexmark and latency", weir.ErrUsage, *name)
 	}
 	p := params{n: w.n, keys: w.keys, pad: *pad, query: *query, sinkRate: *sinkRate}
 	typed := map[string]bool{}

@@ -11,7 +11,7 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 /** Main runs a workload of Weir's command bench in Flink. It has the same flags and closing line. */
 public final class Main {
   private static final Set<String> FLAGS = Set.of("--workload", "--query", "--n", "--keys", "--rate", "--pad",
-      "--backend", "--checkpoint-ms", "--parallelism", "--buffer-timeout-ms");
+      "--backend", "--checkpoint-ms", "--parallelism", "--buffer-timeout-ms", "--mini-batch");
 
   public static void main(String[] args) throws Exception {
     Map<String, String> flags = parse(args);
@@ -19,7 +19,8 @@ public final class Main {
     long n = Long.parseLong(flags.getOrDefault("--n", "20000000"));
     double rate = Double.parseDouble(flags.getOrDefault("--rate", "0"));
     StreamExecutionEnvironment env = environment(flags);
-    Workloads workloads = new Workloads(env, n, Long.parseLong(flags.getOrDefault("--keys", "1000000")),
+    long keys = Long.parseLong(flags.getOrDefault("--keys", "1000000"));
+    Workloads workloads = new Workloads(env, n, keys,
         rate > 0 ? RateLimiterStrategy.perSecond(rate) : RateLimiterStrategy.noOp());
 
     if (name.equals("latency")) {
@@ -32,6 +33,8 @@ public final class Main {
       String query = flags.getOrDefault("--query", "");
       Nexmark.declare(env, query, n).addSink(new Sums());
       name += "-" + query;
+    } else if (name.equals("view")) {
+      View.declare(env, n, keys, Long.parseLong(flags.getOrDefault("--mini-batch", "0")));
     } else {
       workloads.declare(name, Integer.parseInt(flags.getOrDefault("--pad", "0"))).addSink(new Sums());
     }
