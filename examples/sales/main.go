@@ -10,7 +10,16 @@
 //
 // With --debezium the customers come from that topic instead, and the table is the job's copy of it.
 //
-// docs/tables.md has the statements that create the tables and remove the replication slot.
+// The server needs wal_level = logical and these tables:
+//
+//	CREATE TABLE customers (id bigint PRIMARY KEY, country text NOT NULL);
+//	ALTER TABLE customers REPLICA IDENTITY FULL;
+//	CREATE TABLE totals (country text PRIMARY KEY, cents bigint NOT NULL);
+//
+// When the job has ended, drop its replication slot, which would otherwise fill the server's disk:
+//
+//	SELECT pg_drop_replication_slot('sales_customers');
+//	DROP PUBLICATION sales_customers;
 package main
 
 import (

@@ -13,7 +13,7 @@ import (
 
 type change = weir.Change[int64, Customer]
 
-// TestJob runs the program without servers and kills a TaskManager. TestSalesTutorial in
+// TestJob runs the program without servers and kills a TaskManager. TestSalesReload in
 // integration/cluster runs it with PostgreSQL.
 func TestJob(t *testing.T) {
 	customers := weirtest.NewFeed(t, change{Key: 1, Row: Customer{"DE"}}, change{Key: 2, Row: Customer{"FR"}})

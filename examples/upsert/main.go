@@ -1,120 +1,77 @@
-// Command upsert joins two tables, customers and their orders, that are read as streams of
-// changes (change data capture). Its output is the changes of the join. Run it with `go run
-// ./examples/upsert`, or on a cluster with `weir run ./examples/upsert`.
+// Command upsert keeps two views of a shop in PostgreSQL: sales joins the lines of orders with their
+// orders and customers, and revenue sums the sales by country. Run it on a cluster with
 //
-// A change is an upsert or a delete of the row with that primary key. Changes of the same
-// row must come in order; the changes of the two tables may be interleaved in any way.
-// After all of them, the output is equal to an inner join in a database.
+//	weir run ./examples/upsert -- --database postgres://weir:secret@localhost/shop
+//
+// Both tables change in one transaction, and always show a state that the shop has committed.
+//
+// docs/tables.md has the statements that create the tables and remove the replication slot.
 package main
 
 import (
 	"flag"
-	"fmt"
 	"time"
 
 	"github.com/weirstream/weir"
-	"github.com/weirstream/weir/connectors/generator"
+	"github.com/weirstream/weir/connectors/postgres"
+	"github.com/weirstream/weir/connectors/postgres/cdc"
+	"github.com/weirstream/weir/connectors/sqltable"
 )
 
-// Customer is a change of a row in the table of customers.
-type Customer struct {
-	ID      uint64
-	Name    string
-	Deleted bool
-}
+// Customer is a row of the table customers, without its key.
+type Customer struct{ Country string }
 
-// Order is a change of a row in the table of orders. Its Customer never changes.
-type Order struct {
-	ID, Customer uint64
-	Cents        int64
-	Deleted      bool
-}
+// Order is a row of the table orders.
+type Order struct{ CustomerID int64 }
 
-// Row is a change of a row in the join.
-type Row struct {
-	Order   uint64
-	Name    string
+// Line is a row of the table lines.
+type Line struct{ OrderID, Cents int64 }
+
+// Item is a line with the customer of its order.
+type Item struct{ CustomerID, Cents int64 }
+
+// Sale is a line with the country of its customer.
+type Sale struct {
+	Country string
 	Cents   int64
-	Deleted bool
 }
 
-// String returns the text that Print prints.
-func (r Row) String() string {
-	if r.Deleted {
-		return fmt.Sprintf("- order %d", r.Order)
-	}
-	return fmt.Sprintf("+ order %d: %s, %d.%02d €", r.Order, r.Name, r.Cents/100, r.Cents%100)
+// Revenue has the aggregates of a country.
+type Revenue struct {
+	Cents int64 `aggregate:"sum"`
+	Lines int64 `aggregate:"count"`
 }
 
 func main() { weir.Main(build, weir.Checkpoint(time.Second)) }
 
 func build(env *weir.Env) error {
 	fs := flag.NewFlagSet("upsert", flag.ContinueOnError)
-	changes := fs.Int64("changes", 30, "`number` of changes of each table")
+	address := fs.String("database", "", "`address` of the PostgreSQL database")
 	if err := env.ParseFlags(fs); err != nil {
 		return err
 	}
-	customers := env.From("customers", generator.Range(*changes, customer), weir.Parallelism(1))
-	orders := env.From("orders", generator.Range(*changes, order), weir.Parallelism(1))
-	customers.KeyBy(func(c Customer) uint64 { return c.ID }).
-		Connect("join", orders.KeyBy(func(o Order) uint64 { return o.Customer }), newJoin).
-		Print()
-	return nil
-}
+	db := postgres.Database(*address)
 
-// customer returns the i-th change of the table of customers, order that of the table of
-// orders.
-func customer(i uint64) Customer {
-	return Customer{ID: i % 7, Name: fmt.Sprintf("customer-%d (version %d)", i%7, i/7+1), Deleted: i%11 == 10}
-}
+	c := cdc.Of[int64, Customer]("customers")
+	o := cdc.Of[int64, Order]("orders")
+	l := cdc.Of[int64, Line]("lines")
+	shop := env.From("shop", cdc.Tables(db, "shop_views", c, o, l))
+	customers := weir.AsTable("customer-rows", shop.Pick("customers", c))
+	orders := weir.AsTable("order-rows", shop.Pick("orders", o))
+	lines := weir.AsTable("line-rows", shop.Pick("lines", l))
 
-func order(i uint64) Order {
-	return Order{ID: i % 13, Customer: i % 13 % 7, Cents: int64(i) * 99, Deleted: i%9 == 8}
-}
+	items := lines.Join("items", orders, func(_ int64, l Line) (int64, bool) { return l.OrderID, true },
+		func(l Line, o Order) Item { return Item{o.CustomerID, l.Cents} })
+	sales := items.Join("sales", customers, func(_ int64, i Item) (int64, bool) { return i.CustomerID, true },
+		func(i Item, c Customer) Sale { return Sale{c.Country, i.Cents} })
+	revenue := sales.GroupBy("revenue", func(_ int64, s Sale) (string, Revenue) {
+		return s.Country, Revenue{Cents: s.Cents}
+	}, weir.Queryable)
 
-// join stores for each customer its row and the rows of its orders.
-type join struct {
-	customer *weir.Value[string]
-	orders   *weir.Map[uint64, int64] // cents by id
-}
-
-func newJoin(s *weir.Setup) *join {
-	return &join{s.Value[string]("customer"), s.Map[uint64, int64]("orders")}
-}
-
-// ProcessLeft changes the customer, and therefore the rows of all its orders.
-func (j *join) ProcessLeft(_ *weir.Ctx[uint64], c Customer, out *weir.Collector[Row]) error {
-	_, known := j.customer.Get()
-	if c.Deleted {
-		j.customer.Clear()
-	} else {
-		j.customer.Set(c.Name)
-	}
-	if !known && c.Deleted { // there were no rows for it
-		return nil
-	}
-	for id, cents := range j.orders.All() {
-		if c.Deleted {
-			out.Emit(Row{Order: id, Deleted: true})
-		} else {
-			out.Emit(Row{Order: id, Name: c.Name, Cents: cents})
-		}
-	}
-	return nil
-}
-
-// ProcessRight changes an order, and its row in the join if the customer exists.
-func (j *join) ProcessRight(_ *weir.Ctx[uint64], o Order, out *weir.Collector[Row]) error {
-	name, known := j.customer.Get()
-	_, had := j.orders.Get(o.ID)
-	if o.Deleted {
-		if j.orders.Delete(o.ID); known && had {
-			out.Emit(Row{Order: o.ID, Deleted: true})
-		}
-		return nil
-	}
-	if j.orders.Set(o.ID, o.Cents); known {
-		out.Emit(Row{Order: o.ID, Name: name, Cents: o.Cents})
-	}
+	toSales := sqltable.Into[int64, Sale]("sales", "id")
+	toRevenue := sqltable.Into[string, Revenue]("revenue", "country")
+	sales.Changes().Map("write-sales", toSales.Write).
+		Union(revenue.Changes().Map("write-revenue", toRevenue.Write)).
+		To("views", sqltable.Transactions(db, toSales, toRevenue))
 	return nil
 }

@@ -3,96 +3,42 @@ package main
 import (
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/postgres/cdc"
+	"github.com/weirstream/weir/connectors/sqltable"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"
 )
 
-const changes = 200
-
-// table computes the join from the last version of every row of both tables.
-func table() map[uint64]Row {
-	names, all := map[uint64]string{}, map[uint64]Row{}
-	for i := range uint64(changes) {
-		if c := customer(i); c.Deleted {
-			delete(names, c.ID)
-		} else {
-			names[c.ID] = c.Name
-		}
-	}
-	for i := range uint64(changes) {
-		o := order(i)
-		name, known := names[o.Customer]
-		if delete(all, o.ID); known && !o.Deleted {
-			all[o.ID] = Row{Order: o.ID, Name: name, Cents: o.Cents}
-		}
-	}
-	return all
+func change[V any](kind stream.ChangeKind, table string, key int64, row V) cdc.Record {
+	return cdc.Record{Table: table, Change: &weir.Change[int64, V]{Kind: kind, Key: key, Row: row}}
 }
 
-// apply applies changes to an empty table. Only existing rows may be deleted.
-func apply(t *testing.T, rows []Row) map[uint64]Row {
-	t.Helper()
-	all := map[uint64]Row{}
-	for _, r := range rows {
-		if _, had := all[r.Order]; r.Deleted && !had {
-			t.Errorf("the output deletes order %d, which does not exist", r.Order)
-		}
-		if delete(all, r.Order); !r.Deleted {
-			all[r.Order] = r
-		}
-	}
-	return all
-}
-
-// TestJoin: the join does not depend on the order of the two tables' changes, nor on
-// restores at other parallelisms after every change.
-func TestJoin(t *testing.T) {
-	for name, turn := range map[string]func(i uint64) (first, both bool){
-		"in turn":         func(uint64) (bool, bool) { return true, true },
-		"customers first": func(i uint64) (bool, bool) { return i < changes, false },
-		"orders first":    func(i uint64) (bool, bool) { return i >= changes, false },
-	} {
-		t.Run(name, func(t *testing.T) {
-			h := weirtest.Connected(t, newJoin, func(c Customer) uint64 { return c.ID }, func(o Order) uint64 { return o.Customer })
-			for i := range uint64(2 * changes) {
-				first, both := turn(i)
-				if both && i >= changes {
-					break
-				}
-				if first {
-					h.Push(h.Now(), weirtest.Left[Order](customer(i%changes)))
-				}
-				if !first || both {
-					h.Push(h.Now(), weirtest.Right[Customer](order(i%changes)))
-				}
-				h.RestoreAt(int(i%3)+1, h.Snapshot())
-			}
-			if d := cmp.Diff(table(), apply(t, h.Output())); d != "" {
-				t.Error(d)
-			}
-		})
-	}
-}
-
-// TestJob runs the program and kills a TaskManager.
+// TestJob runs the program without servers and kills a TaskManager. TestTablesTutorial in
+// integration/cluster runs it with PostgreSQL.
 func TestJob(t *testing.T) {
-	var got []Row
-	customers, orders := weirtest.NewFeed[Customer](t), weirtest.NewFeed[Order](t)
-	j := weirtest.Run(t, build, weirtest.TaskManagers(2), weirtest.ReplaceSource("customers", customers),
-		weirtest.ReplaceSource("orders", orders), weirtest.Capture("join-print", &got), weirtest.Setting("parallelism.default", "1"))
-	for i := range uint64(changes) {
-		if i == changes/2 {
-			j.AwaitCheckpoint(1)
-			j.KillTaskManager(0)
+	shop := weirtest.NewFeed(t,
+		change(weir.Insert, "customers", 1, Customer{"DE"}),
+		change(weir.Insert, "customers", 2, Customer{"FR"}),
+		change(weir.Insert, "orders", 10, Order{1}),
+		change(weir.Insert, "orders", 20, Order{2}),
+		change(weir.Insert, "lines", 1, Line{10, 1200}),
+		change(weir.Insert, "lines", 2, Line{10, 300}),
+		change(weir.Insert, "lines", 3, Line{20, 500}))
+	var written []sqltable.Row
+	j := weirtest.Run(t, build, weirtest.Args("--database", "postgres://unused/shop"), weirtest.TaskManagers(2),
+		weirtest.ReplaceSource("shop", shop), weirtest.Capture("views", &written))
+	check := func(country, want string) {
+		t.Helper()
+		j.AwaitCheckpoint(3)
+		if got := j.Query("revenue", "rows", country); got != want {
+			t.Errorf("%s has the revenue %s, want %s", country, got, want)
 		}
-		customers.Send(customer(i))
-		orders.Send(order(i))
 	}
-	customers.End()
-	orders.End()
-	j.Wait()
-	if d := cmp.Diff(table(), apply(t, got)); d != "" {
-		t.Error(d)
-	}
+	check("DE", `{"Cents":1500,"Lines":2}`)
+
+	j.KillTaskManager(0)
+	shop.Send(change(weir.Update, "customers", 1, Customer{"FR"}), change(weir.Delete, "lines", 2, Line{}))
+	check("FR", `{"Cents":1700,"Lines":2}`)
+	j.Stop()
 }

@@ -201,7 +201,7 @@ func TestExamples(t *testing.T) {
 		t.Skip("make chaos-examples runs it")
 	}
 	for name, args := range map[string]string{
-		"alerts": "", "dedup": "", "enrich": "", "sessions": "", "topn": "", "upsert": "",
+		"alerts": "", "dedup": "", "enrich": "", "sessions": "", "topn": "",
 		"quiet":     "--after 1h", // with a shorter time, all its results depend on the clock
 		"wordcount": `--input 'docs/*.md' --output "$OUT"`,
 	} {

@@ -22,9 +22,9 @@ import (
 	"github.com/weirstream/weir/internal/advice/advicetest"
 )
 
-// TestSalesTutorial runs the commands in the first section of docs/tables.md. A command with a
+// TestTablesTutorial runs the commands in the first section of docs/tables.md. A command with a
 // comment is repeated until it prints the words of the comment.
-func TestSalesTutorial(t *testing.T) {
+func TestTablesTutorial(t *testing.T) {
 	t.Parallel()
 	db := servers.StartPostgres(t)
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1})
@@ -36,7 +36,7 @@ func TestSalesTutorial(t *testing.T) {
 		}
 		return strings.Join(strings.Fields(r.Stdout), " ")
 	}
-	script := strings.ReplaceAll(harness.DocScript(t, "tables.md", "From an empty database to totals"), "/tmp/orders", filepath.Join(c.Dir, "orders"))
+	script := harness.DocScript(t, "tables.md", "From an empty database to a view")
 	for line := range strings.Lines(script) {
 		command, want, prints := strings.Cut(strings.TrimSpace(line), " # ")
 		switch {
@@ -46,12 +46,6 @@ func TestSalesTutorial(t *testing.T) {
 			db.Start()
 		case prints:
 			harness.Until(t, line, func() bool { return run(command) == want })
-		case strings.Contains(command, "UPDATE"): // a reader types the next order later than the job gets the change
-			run(command)
-			end := run(`psql "$DB" -Atc "SELECT pg_logical_emit_message(true, 'test', '')"`)
-			harness.Until(t, "the job has the change", func() bool {
-				return run(`psql "$DB" -Atc "SELECT confirmed_flush_lsn >= '`+end+`' FROM pg_replication_slots"`) == "t"
-			})
 		case strings.Contains(command, "pg_drop_replication_slot"):
 			harness.Until(t, "the server has released the slot", func() bool {
 				return run(`psql "$DB" -Atc "SELECT active FROM pg_replication_slots"`) == "f"
