@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
 .PHONY: demo build test test-all lint test-build test-plain test-race test-servers test-cluster test-deploy \
-	test-releases fuzz sim mutants chaos chaos-examples operations changes orphans example-orders bench bench-wide scale tools proto \
+	test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans example-orders bench bench-wide scale tools proto \
 	page screenshots fmt clean
 
 demo: build
@@ -136,6 +136,11 @@ operations:
 changes:
 	$(SOAK) -run 'TestChanges$$' ./integration/robustness -changes-seed $(or $(SEED),1) \
 		-changes-seeds $(or $(SEEDS),$(if $(SEED),1,20)) -changes-postgres $(or $(POSTGRES),18)
+
+transactions:
+	$(SOAK) -run '^Test$(if $(MIB)$(RATE),(LargeTransaction|CommitLatency),Transactions)$$' ./integration/cluster -parallel 2 \
+		-transactions-seed $(or $(SEED),1) -transactions-seeds $(or $(SEEDS),$(if $(SEED),1,20)) \
+		-transactions-mib $(or $(MIB),0) -transactions-rate $(or $(RATE),0)
 
 orphans:
 	WEIR_TEST_LOSSES=$(or $(LOSSES),84) $(SOAK) -run TestNoOrphans/pebble ./integration/local
