@@ -1,6 +1,7 @@
 package weir
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -92,6 +93,25 @@ func (e *Env) warnOfChanges() {
 			op.Warnings = append(op.Warnings, fmt.Sprintf("operator %q gets changes by another key than Change.Key, and its results "+
 				"reach the table of %q, which can get wrong rows when a row is deleted or moves to another key: "+
 				"use weir.AsTable and Table.Join or Table.GroupBy instead of KeyBy", job.OwnerOf(d.uid), reached[i]))
+		}
+	}
+}
+
+// warnOfPassingRows adds a warning to each sink that writes the changes of a join before their checkpoint.
+// A restart may process the two sides in another order, and then neither repeats nor deletes a passing row.
+func (e *Env) warnOfPassingRows() {
+	joins := make([]string, len(e.declared)) // the uid of a join that each operator's records come from
+	for i, op := range e.plan.Operators {
+		d := &e.declared[i]
+		for _, in := range d.inputs {
+			joins[i] = cmp.Or(joins[i], joins[in.from])
+		}
+		switch {
+		case strings.HasPrefix(op.View, job.ViewJoin) || strings.HasPrefix(op.View, job.ViewLeftJoin):
+			joins[i] = op.Uid
+		case joins[i] != "" && op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK && !op.Commits && d.fillsTable(d.inputs[0]):
+			op.Warnings = append(op.Warnings, fmt.Sprintf("sink %q does not commit with checkpoints, so after a restart it can keep a row "+
+				"that %q has had only for a moment: use a sink that commits", op.Uid, joins[i]))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/big"
 	"math/rand/v2"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/weirtest"
 )
 
@@ -226,6 +228,18 @@ func TestViewUpgrades(t *testing.T) {
 
 	weirtest.Run(t, program(filtered(weir.Parallelism(1))), from...).Cancel()
 	weirtest.Run(t, program(renamed), append(from, weirtest.MapUID("j", "other"))...).Cancel()
+	queryable, _ := weirtest.Run(t, program(filtered(weir.Queryable)), append(from, reloading("a"))...).Stop()
+	weirtest.Run(t, program(filtered()), append(from, weirtest.From(queryable))...).Cancel()
+	for _, stage := range []string{"g", "g#route", "j#match"} {
+		part := saved.At(filepath.Join(t.TempDir(), "part"))
+		if _, err := savepoint.Transform(t.Context(), saved.Path, part.Path, savepoint.DropOperator(stage)); err != nil {
+			t.Fatal(err)
+		}
+		err := weirtest.Refused(t, program(filtered()), append(from, weirtest.From(part), reloading("a,b"))...)
+		if !strings.Contains(err.Error(), "only one of its stages") {
+			t.Errorf("without %s: %v", stage, err)
+		}
+	}
 	for _, c := range []struct {
 		name, reload string
 		view         view
@@ -252,5 +266,39 @@ func TestViewUpgrades(t *testing.T) {
 			t.Errorf("%s: got %v, want a reload of %s", c.name, err, c.reload)
 		}
 		weirtest.Run(t, program(c.view), append(from, reloading(c.reload))...).Cancel()
+	}
+}
+
+// TestTableContinuesOldRows: AsTable takes the state of WithOldRows, and a view between it and the sink needs a reload.
+func TestTableContinuesOldRows(t *testing.T) {
+	type changes = *weir.Stream[rowChange]
+	program := func(f func(changes) changes) func(*weir.Env) error {
+		return func(env *weir.Env) error {
+			f(env.From("log", reloadable{weirtest.NewFeed[rowChange](t)})).Discard("copy")
+			return nil
+		}
+	}
+	capture := weirtest.Capture("copy", new([]rowChange))
+	saved, _ := weirtest.Run(t, program(func(s changes) changes { return weir.WithOldRows("rows", s) }), capture).Stop()
+	weirtest.Run(t, program(func(s changes) changes { return weir.AsTable("rows", s).Changes() }), capture, weirtest.From(saved)).Cancel()
+	filtered := program(func(s changes) changes { return weir.AsTable("rows", s).Filter("f", anyRow).Changes() })
+	if err := weirtest.Refused(t, filtered, capture, weirtest.From(saved)); advisedReload(err) != "log" {
+		t.Errorf("got %v, want a reload", err)
+	}
+}
+
+// TestPassingRowsWarn: only a join can write a row that a restart does not write again.
+func TestPassingRowsWarn(t *testing.T) {
+	plan, _, err := weir.ProgramFor(nil, func(string) string { return "" }, func(env *weir.Env) error {
+		rows := weir.AsTable("rows", env.From("log", weirtest.NewFeed[rowChange](t)))
+		rows.Changes().To("copy", discard[rowChange]{})
+		joinByRow(rows, rows, "j").Changes().To("joined", discard[rowChange]{})
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if all := weir.Warnings(plan); len(all) != 1 || !strings.HasPrefix(all[0], `sink "joined" does not commit`) {
+		t.Errorf("got the warnings %q", all)
 	}
 }

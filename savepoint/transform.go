@@ -81,11 +81,12 @@ func RenameUID(from, to string) Change {
 			}
 		}
 		for _, consumer := range t.Meta.Operators {
-			for _, in := range consumer.ViewInputs {
-				if in.FromUid == from {
-					in.FromUid = to
+			consumer.MapViewInputs(func(uid string) string {
+				if uid == from {
+					return to
 				}
-			}
+				return uid
+			})
 		}
 		for _, p := range snapshot.ChannelParts(t.Meta) {
 			if p.State.FromUid == from {

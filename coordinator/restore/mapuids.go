@@ -42,9 +42,7 @@ func MapUIDs(m *metapb.CheckpointMetadata, mappings []*metapb.UIDMapping) error 
 				ErrIncompatible, m.CheckpointId, op.Uid)
 		}
 		seen[op.Uid] = true
-		for _, in := range op.ViewInputs {
-			in.FromUid = mapped(in.FromUid)
-		}
+		op.MapViewInputs(mapped)
 		for _, s := range op.Subtasks {
 			for _, c := range s.ChannelStates {
 				c.FromUid = mapped(c.FromUid)

@@ -100,7 +100,7 @@ func checkTablesKnown(m *metapb.CheckpointMetadata, plan *metapb.Plan, r job.Rel
 		switch old := snapshotOf(m, op.Uid); {
 		case len(old.GetViewInputs()) > 0: // statecheck compares those
 			unknown[i] = ""
-		case old != nil && unknown[i] != "":
+		case old != nil && unknown[i] != "" && job.KeepsRecords(op):
 			return fmt.Errorf("%q is new, so it does not know which rows %q has got before the snapshot", unknown[i], op.Uid)
 		case old == nil && slices.Contains(r.Tables, i) && !slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld):
 			unknown[i] = op.Uid

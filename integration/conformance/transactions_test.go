@@ -19,6 +19,7 @@ func transactionsAdapter(start func(*testing.T) *servers.SQL) adapter {
 		replaces: true, deletes: true, exclusive: true, transactions: true,
 		without: except(
 			because("a sink without state refuses a table that has rows", "uid-dropped", "stateless", "uid-from-savepoint", "same-job-id"),
+			because("the sink refuses another table in place of its own, which would lack the earlier rows", "target", "fork"),
 			because("the sink refuses a snapshot that is older than its table", "older-savepoint")),
 		open: func(t *testing.T, id string) *system { return openSQL(t, dialects[0], start(t), id, "transactions") },
 	}

@@ -121,7 +121,11 @@ func TestBusySource(t *testing.T) {
 			db.commit(r, 20)
 		}
 		x.await("the target advances", func() bool { return x.published() > 3 })
-		_, err := x.cluster.JobManager().API().Stop(t.Context(), x.id, api.StopRequest{TargetDirectory: t.TempDir(), Drain: true})
+		_, err := x.cluster.JobManager().API().Rescale(t.Context(), x.id, api.RescaleRequest{Operators: map[string]int{"target": 2}})
+		if err == nil || !strings.Contains(err.Error(), "only one") {
+			t.Errorf("rescale the sink: got %v, want a refusal", err)
+		}
+		_, err = x.cluster.JobManager().API().Stop(t.Context(), x.id, api.StopRequest{TargetDirectory: t.TempDir(), Drain: true})
 		check(t, err)
 		x.await("the job has finished", func() bool { return x.view().State == api.StateFinished })
 		states, at := db.history()
@@ -148,6 +152,25 @@ func TestBeyondMemory(t *testing.T) {
 		db.commit(r, keys/3)
 		x.settings["parallelism.default"] = "3"
 		x.resume(snapshot, "log")
+		x.awaitFinal()
+	})
+}
+
+// TestTablesOfSink: a sink of several tables may lose one, but none may get the rows of another producer.
+func TestTablesOfSink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		filter := query{Kind: "filter", Left: 0, N: 2}
+		x := start(&target{t: t, db: newDatabase(1, 0), whole: true}, []query{filter}, 0)
+		snapshot := x.cancel()
+		filter.Left = 1
+		x.queries = []query{filter}
+		if err := x.submit(snapshot, "log"); err == nil || !strings.Contains(err.Error(), "remove that table from the sink in one upgrade") {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+		x.queries = nil
+		check(t, x.submit(snapshot, ""))
+		x.queries = []query{filter}
+		x.resume(x.cancel(), "")
 		x.awaitFinal()
 	})
 }

@@ -64,7 +64,7 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 			continue
 		}
 		source := from[op.Inputs[at].From]
-		if op.Inputs[at].Held || !op.KeepsTable && keepsRecords(op) {
+		if op.Inputs[at].Held || !op.KeepsTable && KeepsRecords(op) {
 			return r, fmt.Errorf("%q gets the changes of source %q without weir.WithOldRows before it, "+
 				"so nothing would tell it which rows were deleted meanwhile", op.Uid, source)
 		}
@@ -123,7 +123,7 @@ func IsOrigin(op *metapb.Operator) bool { return isSource(op) || op.PickedTable 
 // TableInputs returns the nearest Pick or WithOldRows on each path to the inputs of an operator that are
 // not held. Paths through other stateful operators do not count, because those emit no rows of the table.
 func TableInputs(plan *metapb.Plan, operator int) []int {
-	return before(plan, operator, false, emitsTable, keepsRecords)
+	return before(plan, operator, false, emitsTable, KeepsRecords)
 }
 
 // emitsTable reports whether op is a Pick or a WithOldRows.
@@ -136,7 +136,7 @@ func emitsTable(op *metapb.Operator) bool {
 func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
 	origins := []int{operator}
 	if plan.Operators[operator].KeepsTable {
-		endsPath := func(op *metapb.Operator) bool { return keepsRecords(op) && !emitsTable(op) }
+		endsPath := func(op *metapb.Operator) bool { return KeepsRecords(op) && !emitsTable(op) }
 		origins = before(plan, operator, false, emitsTable, endsPath)
 	}
 	for _, i := range origins {
@@ -148,9 +148,12 @@ func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
 	return slices.Compact(tables)
 }
 
-// keepsRecords reports whether op may remember records that it has processed. The states of an unkeyed
+// KeepsRecords reports whether op may remember records that it has processed. The states of an unkeyed
 // operator whose names begin with "weir." have only records that it has not emitted yet.
-func keepsRecords(op *metapb.Operator) bool {
+func KeepsRecords(op *metapb.Operator) bool {
+	if projects(op) { // it is keyed if it has a parallelism of its own
+		return len(op.States) > 0
+	}
 	return op.Kind != metapb.OperatorKind_OPERATOR_KIND_TRANSFORM || op.Commits || len(op.KeySchema) > 0 ||
 		slices.ContainsFunc(op.States, func(s *metapb.State) bool { return !strings.HasPrefix(s.Name, "weir.") })
 }

@@ -1,7 +1,6 @@
 package job
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -23,29 +22,45 @@ const (
 // store the paths, so that an upgrade can tell which views have changed.
 func ViewInputs(plan *metapb.Plan, operator int) (all []*metapb.ViewInput) {
 	op := plan.Operators[operator]
-	if !keepsRecords(op) || projects(op) && len(op.States) == 0 {
+	if !KeepsRecords(op) {
 		return nil
 	}
 	if !slices.ContainsFunc(plan.Operators, func(op *metapb.Operator) bool { return op.View != "" }) {
 		return nil
 	}
 	derives := op.View != "" && op.View != ViewTable
-	var follow func(from, port uint32, definition string)
-	follow = func(from, port uint32, definition string) {
+	var follow func(from, port uint32, path []*metapb.Operator)
+	follow = func(from, port uint32, path []*metapb.Operator) {
 		producer := plan.Operators[from]
 		switch {
-		case projects(producer) || !keepsRecords(producer) && !IsOrigin(producer):
+		case projects(producer) || !KeepsRecords(producer) && !IsOrigin(producer):
 			for _, in := range producer.Inputs {
-				follow(in.From, port, fmt.Sprintf("%s %q, %s", producer.View, producer.Uid, definition))
+				follow(in.From, port, append(slices.Clip(path), producer))
 			}
 		case derives || producer.View != "":
-			all = append(all, &metapb.ViewInput{FromUid: producer.Uid, Port: port, Definition: definition})
+			all = append(all, withPath(&metapb.ViewInput{FromUid: producer.Uid, Port: port, Definition: op.View}, path))
 		}
 	}
 	for _, in := range op.Inputs {
-		follow(in.From, in.Port, op.View)
+		follow(in.From, in.Port, nil)
 	}
 	return all
+}
+
+// withPath adds the operators between a consumer and its producer to in, the last one first.
+func withPath(in *metapb.ViewInput, path []*metapb.Operator) *metapb.ViewInput {
+	for _, op := range path {
+		switch {
+		case projects(op):
+			in.Definition += ", " + op.View
+			in.Projections = append(in.Projections, op.Uid)
+		case op.AutoUid:
+			in.Transforms = append(in.Transforms, "")
+		default:
+			in.Transforms = append(in.Transforms, op.Uid)
+		}
+	}
+	return in
 }
 
 // projects reports whether op is a Filter or a Map of a table. What it emits does not depend on its

@@ -196,7 +196,7 @@ func (c *checker) adviseDrop(op Operator) {
 		switch {
 		case s.Verdict != Incompatible:
 		// Only the states that a user's function declares have names that the user can change.
-		case len(op.States) == 1 || strings.HasPrefix(s.Name, runtimePrefix) || c.now.Hidden ||
+		case len(op.States) == 1 || strings.HasPrefix(s.Name, runtimePrefix) || c.now.Hidden || c.now.View != "" || c.now.KeepsTable ||
 			c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE || c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
 			c.hint(renameHint(c.now))
 		default:

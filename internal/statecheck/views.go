@@ -1,9 +1,12 @@
 package statecheck
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
@@ -18,36 +21,86 @@ func (c *tableCheck) checkViews(at int) {
 	old := c.stored[op.Uid]
 	now := job.ViewInputs(c.plan, at)
 	had := old.GetViewInputs()
-	gone, added := withoutProducers(had, now), withoutProducers(now, had)
-	isSink := op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK
+	gone, added := unmatched(op, had, now), unmatched(op, now, had)
+	// A sink of several tables may lose some of them.
+	losesTables := op.View == job.ViewTransactions && len(added) == 0
 	switch {
-	case len(gone) > 0 && (len(added) > 0 || len(now) == 0 || !isSink): // a sink of several tables may lose one
+	case !job.KeepsRecords(op) || !c.checkStages(op, now):
+	case len(gone) > 0 && !losesTables:
 		c.staleRows(op, fmt.Sprintf("%q", job.OwnerOf(gone[0].FromUid)))
-		return
-	case old != nil && len(had) == 0 && (isSink || hasState(old)): // the snapshot was imported, or the operator got no view
-		if slices.ContainsFunc(now, func(in *metapb.ViewInput) bool { return c.stored[in.FromUid] == nil }) {
-			c.staleRows(op, "an input")
+	case old != nil && len(had) == 0 && (op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK || hasState(old)):
+		c.checkFirstViews(op, now)
+	default:
+		for _, in := range now {
+			c.checkViewInput(op, in, had)
 		}
-		return
-	}
-	for _, in := range now {
-		if slices.ContainsFunc(had, func(h *metapb.ViewInput) bool { return sameProducer(h, in) && h.Definition == in.Definition }) {
-			continue
-		}
-		cause := "the view that it gets from %q has changed, and it has the rows of the old one"
-		if slices.Contains(added, in) {
-			cause = "it would lack the rows that %q has for the changes before the snapshot"
-		}
-		c.needsRows(op, in, fmt.Sprintf(cause, job.OwnerOf(in.FromUid)))
 	}
 }
 
-func sameProducer(a, b *metapb.ViewInput) bool { return a.FromUid == b.FromUid && a.Port == b.Port }
+// The causes for needsRows.
+const (
+	viewChanged = "the view that it gets from %q has changed, and it has the rows of the old one"
+	viewAdded   = "it would lack the rows that %q has for the changes before the snapshot"
+)
 
-// withoutProducers returns the inputs whose producers others lacks.
-func withoutProducers(inputs, others []*metapb.ViewInput) []*metapb.ViewInput {
+// checkViewInput checks one input of an operator that still has its other producers.
+func (c *tableCheck) checkViewInput(op *metapb.Operator, in *metapb.ViewInput, had []*metapb.ViewInput) {
+	sameTransforms := func(h *metapb.ViewInput) bool { return matches(op, h, in) && slices.Equal(h.Transforms, in.Transforms) }
+	switch {
+	case slices.ContainsFunc(had, func(h *metapb.ViewInput) bool { return proto.Equal(h, in) }):
+	case slices.ContainsFunc(had, sameTransforms):
+		c.needsRows(op, in, viewChanged)
+	case slices.ContainsFunc(had, func(h *metapb.ViewInput) bool { return matches(op, h, in) }):
+		c.needsRows(op, in, viewChanged)
+		c.r.warn("operator %q gets the changes of %q through other operators than before; if these drop changes or alter keys, "+
+			"even a reload leaves its old rows, and it needs a new uid and an empty target", op.Uid, job.OwnerOf(in.FromUid))
+	default:
+		c.needsRows(op, in, viewAdded)
+	}
+}
+
+// checkFirstViews checks an operator for which the snapshot lists no views. An imported snapshot is
+// assumed to fit the program. In another one, an AsTable may continue a WithOldRows.
+func (c *tableCheck) checkFirstViews(op *metapb.Operator, now []*metapb.ViewInput) {
+	for _, in := range now {
+		switch {
+		case c.imported():
+		case c.stored[in.FromUid] == nil:
+			c.staleRows(op, "an input")
+		case len(in.Projections) > 0:
+			c.needsRows(op, in, viewChanged)
+		}
+	}
+}
+
+// imported reports whether a tool has written the snapshot, which then has only operators with state.
+func (c *tableCheck) imported() bool { return len(c.m.PlanSha256) == 0 }
+
+// checkStages refuses a view of which the snapshot has only some stages. A group would subtract terms
+// that it has never added, or add them twice.
+func (c *tableCheck) checkStages(op *metapb.Operator, now []*metapb.ViewInput) (ok bool) {
+	view := job.OwnerOf(op.Uid)
+	for _, in := range now {
+		if job.OwnerOf(in.FromUid) == view && (c.stored[in.FromUid] == nil) != (c.stored[op.Uid] == nil) && !c.imported() {
+			c.r.refuse(view, fmt.Sprintf("the snapshot has only one of its stages %q and %q", in.FromUid, op.Uid))
+			c.r.hint(renameHint(op))
+			return false
+		}
+	}
+	return true
+}
+
+// matches reports whether two inputs of op lead from the same producer to the same rows of op. In a sink
+// of several tables, the last Map stands for the table.
+func matches(op *metapb.Operator, a, b *metapb.ViewInput) bool {
+	sameTable := op.View != job.ViewTransactions || cmp.Or(a.Transforms...) == cmp.Or(b.Transforms...)
+	return a.FromUid == b.FromUid && a.Port == b.Port && sameTable
+}
+
+// unmatched returns the inputs of op that match none of the others.
+func unmatched(op *metapb.Operator, inputs, others []*metapb.ViewInput) []*metapb.ViewInput {
 	return slices.DeleteFunc(slices.Clone(inputs), func(in *metapb.ViewInput) bool {
-		return slices.ContainsFunc(others, func(other *metapb.ViewInput) bool { return sameProducer(in, other) })
+		return slices.ContainsFunc(others, func(other *metapb.ViewInput) bool { return matches(op, in, other) })
 	})
 }
 
@@ -61,6 +114,8 @@ func (c *tableCheck) staleRows(op *metapb.Operator, producer string) {
 	case !keepsView(op):
 		c.r.warn("operator %q: %s", op.Uid, cause)
 		return
+	case op.View == job.ViewTransactions:
+		cause += "; remove that table from the sink in one upgrade and add tables in the next, or else it needs a new uid and empty tables"
 	case op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
 		cause += "; it needs a new uid and an empty target"
 	default:
@@ -81,6 +136,7 @@ func (c *tableCheck) needsRows(op *metapb.Operator, in *metapb.ViewInput, cause 
 		origins = job.Origins(c.plan, from)
 	}
 	origins = slices.DeleteFunc(origins, c.loads)
+	cause = fmt.Sprintf(cause, in.FromUid)
 	switch {
 	case len(origins) == 0:
 	case keepsView(op):

@@ -23,6 +23,7 @@ func GraphOf(plan *metapb.Plan, parallelism int, rec *metapb.JobRecord) (*job.Gr
 	for i, v := range g.Vertices {
 		ps[i] = &metapb.VertexParallelism{Vertex: uint32(v.ID), Parallelism: uint32(v.Parallelism)}
 	}
+	writesTransactions := func(operator int) bool { return plan.Operators[operator].View == job.ViewTransactions }
 	for _, p := range rec.Parallelism {
 		at := slices.IndexFunc(plan.Operators, func(op *metapb.Operator) bool { return op.Uid == p.Uid })
 		switch {
@@ -31,6 +32,8 @@ func GraphOf(plan *metapb.Plan, parallelism int, rec *metapb.JobRecord) (*job.Gr
 		case p.Parallelism == 0 || p.Parallelism > stream.KeyGroups:
 			return nil, fmt.Errorf("parallelism %d of operator %q is not possible, the maximum is %d", p.Parallelism,
 				p.Uid, stream.KeyGroups)
+		case p.Parallelism > 1 && slices.ContainsFunc(g.Vertices[g.VertexOf(at)].Operators, writesTransactions):
+			return nil, fmt.Errorf("operator %q runs in the subtask that writes whole transactions, and there can be only one", p.Uid)
 		}
 		ps[g.VertexOf(at)].Parallelism = p.Parallelism // applies to the operator's whole chain
 	}

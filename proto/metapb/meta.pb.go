@@ -1589,10 +1589,14 @@ func (x *OperatorSnapshot) GetViewInputs() []*ViewInput {
 
 // ViewInput is a path on which the rows of a view reach an operator that remembers them.
 type ViewInput struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	FromUid       string                 `protobuf:"bytes,1,opt,name=from_uid,json=fromUid,proto3" json:"from_uid,omitempty"` // the nearest source, Pick or operator with state
-	Port          uint32                 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`                     // Input.port
-	Definition    string                 `protobuf:"bytes,3,opt,name=definition,proto3" json:"definition,omitempty"`          // of the operators after from_uid; only compared
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	FromUid    string                 `protobuf:"bytes,1,opt,name=from_uid,json=fromUid,proto3" json:"from_uid,omitempty"` // the nearest source, Pick or operator with state
+	Port       uint32                 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`                     // Input.port
+	Definition string                 `protobuf:"bytes,3,opt,name=definition,proto3" json:"definition,omitempty"`          // Operator.view of the operators after from_uid
+	// The uids of the operators between the two: the Filters and Maps of tables, and the operators of
+	// streams. An automatic uid is "".
+	Projections   []string `protobuf:"bytes,4,rep,name=projections,proto3" json:"projections,omitempty"`
+	Transforms    []string `protobuf:"bytes,5,rep,name=transforms,proto3" json:"transforms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1646,6 +1650,20 @@ func (x *ViewInput) GetDefinition() string {
 		return x.Definition
 	}
 	return ""
+}
+
+func (x *ViewInput) GetProjections() []string {
+	if x != nil {
+		return x.Projections
+	}
+	return nil
+}
+
+func (x *ViewInput) GetTransforms() []string {
+	if x != nil {
+		return x.Transforms
+	}
+	return nil
 }
 
 type SubtaskSnapshot struct {
@@ -5406,13 +5424,17 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x0fcommitting_sink\x18\a \x01(\bR\x0ecommittingSink\x12#\n" +
 	"\rpicked_tables\x18\b \x03(\tR\fpickedTables\x128\n" +
 	"\vview_inputs\x18\t \x03(\v2\x17.weir.meta.v1.ViewInputR\n" +
-	"viewInputs\"Z\n" +
+	"viewInputs\"\x9c\x01\n" +
 	"\tViewInput\x12\x19\n" +
 	"\bfrom_uid\x18\x01 \x01(\tR\afromUid\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\rR\x04port\x12\x1e\n" +
 	"\n" +
 	"definition\x18\x03 \x01(\tR\n" +
-	"definition\"\xfb\x03\n" +
+	"definition\x12 \n" +
+	"\vprojections\x18\x04 \x03(\tR\vprojections\x12\x1e\n" +
+	"\n" +
+	"transforms\x18\x05 \x03(\tR\n" +
+	"transforms\"\xfb\x03\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +
