@@ -55,7 +55,7 @@ func TestTransactions(t *testing.T) {
 // TestLargeTransaction publishes one transaction that exceeds the memory of the only worker.
 func TestLargeTransaction(t *testing.T) {
 	if *transactionsMiB == 0 {
-		t.Skip("make transactions MIB=1024 runs it")
+		t.Skip("make transactions MIB=512 runs it")
 	}
 	const memoryMiB = 256
 	b := newBank(t, 1, harness.Layout{TaskManagers: 1, Slots: 2, Memory: fmt.Sprint(memoryMiB, "m")})
