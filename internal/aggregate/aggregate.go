@@ -4,7 +4,7 @@
 // the aggregates. A term that is removed leaves no trace, so a result depends only on the terms that
 // are left. The package has no goroutine, and uses reflection only to bind the fields.
 //
-// Read aggregate.go first, then field.go, sum.go and heap.go.
+// Read aggregate.go first, then field.go, sum.go and tree.go.
 package aggregate
 
 import (
@@ -59,7 +59,7 @@ func Describe(t reflect.Type) (string, error) {
 type Aggregator struct {
 	columns []column
 	tallies *table.Map[int32, tally] // by column, for sums of floats and of pointers
-	heaps   heaps
+	nodes   *table.Map[nodeKey, node]
 }
 
 // column is a field in each of the three structs of New.
@@ -70,7 +70,7 @@ type column struct {
 
 // New declares the state of an Aggregator. The other arguments point to structs that Describe accepts.
 func New(s *operator.Setup, result, removed, added any) *Aggregator {
-	a := &Aggregator{tallies: s.Map[int32, tally]("sums"), heaps: newHeaps(s)}
+	a := &Aggregator{tallies: s.Map[int32, tally]("sums"), nodes: s.Map[nodeKey, node]("extremes")}
 	for f := range reflect.TypeOf(result).Elem().Fields() {
 		in := func(of any) field {
 			bound, _ := bind(reflect.ValueOf(of).Elem().FieldByIndex(f.Index).Addr())
@@ -98,7 +98,8 @@ func (a *Aggregator) Update(removes, adds bool, rows int64) error {
 			c.result.set(nullable{value{N: rows}, true})
 		case old == now:
 		case c.function != sum:
-			c.result.set(a.heaps.replace(int32(i), c.function == maximum, old, now))
+			t := tree{nodes: a.nodes, column: int32(i)}
+			c.result.set(t.replace(old, now, c.result.get(), c.function == maximum))
 		case !a.updateSum(int32(i), c.result, old, now):
 			return operator.Fatal(fmt.Errorf("the sum %s exceeds its type; sum a larger unit", c.name))
 		}
@@ -109,5 +110,5 @@ func (a *Aggregator) Update(removes, adds bool, rows int64) error {
 // Clear removes the state of the current key. Removing all its terms does that too.
 func (a *Aggregator) Clear() {
 	a.tallies.Clear()
-	a.heaps.clear()
+	a.nodes.Clear()
 }
