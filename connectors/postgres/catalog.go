@@ -20,6 +20,8 @@ SELECT json_build_object(
 	'Name', CASE WHEN relkind IN ('r', 'p') THEN relnamespace::regnamespace || '.' || quote_ident(relname) END,
 	'Inherited', relkind = 'r' AND relhassubclass,
 	'Stored', (SELECT json_agg(attname ORDER BY attnum) FROM columns WHERE attgenerated = ''),
+	'Optional', (SELECT json_agg(attname ORDER BY attnum) FROM columns JOIN pg_type t ON t.oid = atttypid
+		WHERE NOT (attnotnull OR atthasdef OR typnotnull) AND typdefault IS NULL),
 	'Generated', (SELECT json_agg(attname ORDER BY attnum) FROM columns WHERE attgenerated <> ''),
 	'ForeignKeys', (SELECT json_agg(json_build_object('Name', quote_ident(conname),
 			'Table', (pg_identify_object('pg_class'::regclass, conrelid, 0)).identity,

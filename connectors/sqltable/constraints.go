@@ -3,6 +3,7 @@ package sqltable
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -35,6 +36,38 @@ func (g *group) readCatalogs(ctx context.Context, q dialect.Querier) error {
 		seen[c.Name] = true
 		m.catalog = c
 		g.makeStatements(m)
+		if err := g.findUnwritten(ctx, q, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findUnwritten sets m.unwritten. A column that is all NULL has nothing to lose, so it can be added
+// before the upgrade that fills it.
+func (g *group) findUnwritten(ctx context.Context, q dialect.Querier, m *member) error {
+	m.unwritten = nil
+	for _, c := range m.catalog.Stored {
+		if slices.Contains(m.columns, c) {
+			continue
+		}
+		filled := !slices.Contains(m.catalog.Optional, c)
+		if !filled {
+			rows, err := q.QueryContext(ctx, fmt.Sprintf("SELECT 1 FROM %s WHERE num_nonnulls(%s) > 0 LIMIT 1", m.only(), g.pool.database.Quote(c)))
+			if err == nil {
+				filled = rows.Next()
+				err = errors.Join(rows.Err(), rows.Close())
+			}
+			if err != nil {
+				m.catalog = dialect.Catalog{Name: m.catalog.Name, Inherited: m.catalog.Inherited} // so that the next try reads it again
+				return fmt.Errorf("read column %s of table %s: %w", c, m.table, err)
+			}
+		}
+		if filled {
+			m.unwritten = append(m.unwritten, c)
+		} else {
+			g.pool.rt.Warn(g.pool.uid, fmt.Sprintf("column %s of %s has no field, so each change of a row sets it to NULL", c, m.table))
+		}
 	}
 	return nil
 }
@@ -91,11 +124,9 @@ func (g *group) obstacles() (o obstacles) {
 					fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s DROP EXPRESSION", m.catalog.Name, quote(c)))
 			}
 		}
-		for _, c := range m.catalog.Stored {
-			if !slices.Contains(m.columns, c) {
-				o.add(fmt.Sprintf("column %s of %s would lose its values unless the rows get a field for it", c, m.table),
-					fmt.Sprintf("ALTER TABLE %s DROP COLUMN %s", m.catalog.Name, quote(c)))
-			}
+		for _, c := range m.unwritten {
+			o.add(fmt.Sprintf("column %s of %s would lose its values unless the rows get a field for it", c, m.table),
+				fmt.Sprintf("ALTER TABLE %s DROP COLUMN %s", m.catalog.Name, quote(c)))
 		}
 	}
 	return o

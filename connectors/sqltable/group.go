@@ -33,11 +33,12 @@ type group struct {
 // member is a table of a group.
 type member struct {
 	mapping
-	state   *tableState   // an element of group.state
-	added   bool          // the restored state did not have the table
-	logged  *storedLayout // that of new rows; an element of state.Layouts
-	catalog dialect.Catalog
-	target  *target[Row] // has the statements, and checks the values
+	state     *tableState   // an element of group.state
+	added     bool          // the restored state did not have the table
+	logged    *storedLayout // that of new rows; an element of state.Layouts
+	catalog   dialect.Catalog
+	unwritten []string     // the columns that have values, but no field
+	target    *target[Row] // has the statements, and checks the values
 }
 
 // open checks the tables before the first checkpoint, and excludes earlier attempts.

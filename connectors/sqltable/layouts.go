@@ -29,12 +29,14 @@ type storedLayout struct {
 	ID         int64
 	Schema     []byte
 	Unfinished bool // the batch that has not reached a commit of the source has such rows
+	Columns    []string
 }
 
 // loggedLayout reads the rows of one storedLayout.
 type loggedLayout struct {
 	member  *member
 	schema  codec.Schema
+	absent  []int       // the columns of member that were added since
 	checked bool        // move is valid
 	move    codec.Mover // nil if the rows need no conversion
 }
@@ -73,10 +75,24 @@ func (g *group) restore() {
 			m.state.Layouts = append(m.state.Layouts, storedLayout{ID: rand.Int64(), Schema: m.schema})
 		}
 		m.logged = &m.state.Layouts[at]
+		m.logged.Columns = m.columns
 		for _, l := range m.state.Layouts {
-			g.layouts[l.ID] = &loggedLayout{member: m, schema: l.Schema}
+			g.layouts[l.ID] = &loggedLayout{member: m, schema: l.Schema, absent: addedColumns(l.Columns, m.columns)}
 		}
 	}
+}
+
+// addedColumns returns the indices of the columns that old lacks, or nil if one of them may be renamed.
+func addedColumns(old, now []string) (added []int) {
+	for i, c := range now {
+		if !slices.Contains(old, c) {
+			added = append(added, i)
+		}
+	}
+	if len(now)-len(added) < len(old) {
+		return nil
+	}
+	return added
 }
 
 // checkUnfinished refuses a program that can't read the unfinished batch. At the commit that would be

@@ -218,6 +218,11 @@ func (r *replacement) add(ctx context.Context, row Row) error {
 		return err
 	}
 	values := l.member.values(make([]any, 0, len(p.columns)))
+	for _, i := range l.absent { // as in the table's other rows; a zero would look like a result
+		if !deleted && slices.Contains(l.member.catalog.Optional, p.columns[i]) {
+			values[i] = nil
+		}
+	}
 	p.queue = append(p.queue, values[:p.current.columns])
 	p.bytes += len(row.Change)
 	if len(p.queue) < p.current.rows && p.bytes < maxBytes {

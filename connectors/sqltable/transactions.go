@@ -139,7 +139,7 @@ func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	case w.atCommit:
 		p.rt.Waiting(p.uid, p.server, nil)
 	default:
-		p.rt.Waiting(p.uid, "a commit of its source", errNoCommit)
+		p.rt.Waiting(p.uid, "a commit of its source", errNoCommit) // api.Wait knows this text
 	}
 	w.atCommit = false
 	return w.logWriter.Prepare(id)

@@ -79,9 +79,9 @@ func TestTransactionsGolden(t *testing.T) {
 		"\x01k\x01\x01i",
 		rowChange[string, sale]{"k", &sale{"i"}})
 	codectest.Golden(t,
-		"\x01\x01\x0atableState\x00\x7astruct{Table string;Version struct{Writer int64;Checkpoint int64};Layouts []struct{ID int64;Schema bytes;Unfinished bool}}",
-		"\x01t\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x03\x00\x00\x00\x00\x00\x00\x00\x01s\x01",
-		tableState{"t", version{1, 2}, []storedLayout{{3, []byte("s"), true}}})
+		"\x01\x01\x0atableState\x00\x8b\x01struct{Table string;Version struct{Writer int64;Checkpoint int64};Layouts []struct{ID int64;Schema bytes;Unfinished bool;Columns []string}}",
+		"\x01t\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x01\x03\x00\x00\x00\x00\x00\x00\x00\x01s\x01\x01\x01k",
+		tableState{"t", version{1, 2}, []storedLayout{{3, []byte("s"), true, []string{"k"}}}})
 	g := group{pool: &pool{rt: &operator.Runtime{}}}
 	if got := g.versionOf(wal.Batch{Job: "job", Operator: "out", Checkpoint: 2}); got != (version{0x2338ec866e754311, 2}) {
 		t.Errorf("the batch has the version %x", got)

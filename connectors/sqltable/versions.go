@@ -156,7 +156,7 @@ func (g *group) checkEmpty(ctx context.Context, tx *sql.Tx, added []*member) err
 		}
 		if filled {
 			return operator.Fatal(fmt.Errorf("table %s is new to this sink and has rows, which no change would delete; "+
-				"if nobody needs them and no other job writes there, run: %s", m.table, g.emptying(added)))
+				"if nobody needs them, stop any job that writes there, also the one that is being upgraded, and then run: %s", m.table, g.emptying(added)))
 		}
 	}
 	return nil
@@ -169,13 +169,17 @@ func (m *member) hasRows(ctx context.Context, tx *sql.Tx) (filled bool, _ error)
 	return filled, nil
 }
 
-// emptying returns statements that empty these tables and leave the others as they are.
+// emptying returns statements that empty these tables and leave the others as they are. They also reset
+// the versions, so that a job which has written the rows fails instead of continuing without them.
 func (g *group) emptying(members []*member) string {
 	tables := each(members, (*member).only)
-	if !slices.ContainsFunc(foreignKeysOf(members), func(k dialect.ForeignKey) bool { return !k.From }) {
-		return "TRUNCATE " + strings.Join(tables, ", ")
+	empty := "TRUNCATE " + strings.Join(tables, ", ")
+	if slices.ContainsFunc(foreignKeysOf(members), func(k dialect.ForeignKey) bool { return !k.From }) {
+		empty = replicaRole + "; DELETE FROM " + strings.Join(tables, "; DELETE FROM ")
 	}
-	return "BEGIN; " + replicaRole + "; DELETE FROM " + strings.Join(tables, "; DELETE FROM ") + "; COMMIT"
+	keys := each(members, func(m *member) string { return "'" + strings.ReplaceAll(m.versionKey(), "'", "''") + "'" })
+	reset := g.fence.statement("UPDATE %t SET %e = 0, %c = 0 WHERE %j = '' AND %o IN")
+	return fmt.Sprintf("BEGIN; %s (%s); %s; COMMIT", reset, strings.Join(keys, ", "), empty)
 }
 
 // checkDrill keeps a drill from the tables of other jobs, and from their copies. It only reads.

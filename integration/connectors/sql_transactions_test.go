@@ -195,7 +195,7 @@ func (s *server) testWholeConstraints(t *testing.T) {
 
 // testWholeObstacles follows the refusals for a partitioned table in a cycle of foreign keys.
 func (s *server) testWholeObstacles(t *testing.T) {
-	w := s.newWhole(t, `CREATE TABLE w.a (k INT PRIMARY KEY, v INT, "Own" TEXT) PARTITION BY RANGE (k)`,
+	w := s.newWhole(t, `CREATE TABLE w.a (k INT PRIMARY KEY, v INT, "Own" TEXT DEFAULT '') PARTITION BY RANGE (k)`,
 		"CREATE TABLE w.a1 PARTITION OF w.a FOR VALUES FROM (0) TO (2)", "CREATE TABLE w.a2 PARTITION OF w.a DEFAULT",
 		"CREATE TABLE w.b (k INT PRIMARY KEY REFERENCES w.a ON DELETE CASCADE, v INT GENERATED ALWAYS AS (k) STORED)",
 		"INSERT INTO w.a VALUES (9)", "ALTER TABLE w.a ADD FOREIGN KEY (v) REFERENCES w.b",
@@ -320,6 +320,11 @@ func (s *server) testWholeSnapshots(t *testing.T) {
 	w.ok(w.apply(a.Write(upserted(3, 3))))
 	w.has("w.a", "(3,3)")
 
+	attempt, writer := w.attempt, w.writer
+	w.follow(w.start("another uid", nil, a), "is new to this sink")
+	w.attempt, w.writer = attempt, writer
+	sqlErrorHas(t, w.apply(a.Write(upserted(4, 4))), "lacks the rows")
+
 	s.exec(t, "DROP TABLE w.fence")
 	sqlErrorHas(t, w.start("moved", w.barrier(true), a), "lacks the rows")
 }
@@ -346,7 +351,13 @@ func (s *server) testWholeUpgrades(t *testing.T) {
 	w.ok(w.apply(a.Write(upserted(1, 3))))
 	sqlErrorHas(t, fmt.Errorf("%q", w.monitor.warnings), "w.a was removed")
 	w.has("w.a", "(1,3)")
-	w.has("w.b", "(1,1,) (2,1,0)")
+	w.has("w.b", "(1,1,) (2,1,)")
+
+	s.exec(t, "ALTER TABLE w.a ADD later INT")
+	w.ok(w.apply(a.Write(upserted(1, 4))))
+	sqlErrorHas(t, fmt.Errorf("%q", w.monitor.warnings), "column later of w.a has no field")
+	s.exec(t, "UPDATE w.a SET later = 1")
+	sqlErrorHas(t, w.start("4", w.barrier(true), wider, a), "column later of w.a would lose")
 }
 
 func (s *server) testWholeDrill(t *testing.T) {

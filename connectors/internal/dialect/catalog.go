@@ -24,6 +24,7 @@ type Catalog struct {
 	Name      string   // with the schema; "" if there is no such table, or it is a view or a foreign table
 	Inherited bool     // other tables inherit from it, and are not its partitions
 	Stored    []string // the columns that are not generated
+	Optional  []string // those of them that are NULL if an INSERT omits them
 	Generated []string
 	Triggers  []Trigger
 }
