@@ -147,9 +147,9 @@ for name in $comparisons; do
     sql-q8) sql 45000000 45000000 ;;
     sql-q9) sql 3500000 6000000 ;;
     sql-q11) sql 7000000 15000000 ;;
-    view) clusters 1 2 # Both get the same changes, because a longer run would have a smaller share of load.
+    view | view-sums) clusters 1 2 # Both get the same changes, because a longer run would have a smaller share of load.
       view="view --n $((20000 * percent)) --keys $((100 * percent)) --checkpoint-ms 1000 --backend"
-      pair "flink $view hashmap --mini-batch ${MINI_BATCH:-5000}" "one_process $view pebble" ;;
+      pair "flink $view hashmap --mini-batch ${MINI_BATCH:-5000} --sales $([ "$name" = view ] && echo 1 || echo 0)" "one_process $view pebble" ;;
     cold) # RocksDB gets as much memory as the state of Weir
       FLINK_EXTRA='taskmanager.memory.managed.size: 192m' clusters 1 2 256m
       cold="--keys 4000000 --pad 100 --backend"

@@ -165,3 +165,6 @@ func (w *lastRowWriter) Snapshot(stream.CheckpointID) error {
 	w.stored.Set(rows[:])
 	return nil
 }
+
+// Commit implements operator.Committer. The results are in the writer's state, so there is nothing to publish.
+func (*lastRowWriter) Commit(stream.CheckpointID) error { return nil }

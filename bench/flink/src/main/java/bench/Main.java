@@ -11,7 +11,7 @@ import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 /** Main runs a workload of Weir's command bench in Flink. It has the same flags and closing line. */
 public final class Main {
   private static final Set<String> FLAGS = Set.of("--workload", "--query", "--n", "--keys", "--rate", "--pad",
-      "--backend", "--checkpoint-ms", "--parallelism", "--buffer-timeout-ms", "--mini-batch");
+      "--backend", "--checkpoint-ms", "--parallelism", "--buffer-timeout-ms", "--mini-batch", "--sales");
 
   public static void main(String[] args) throws Exception {
     Map<String, String> flags = parse(args);
@@ -34,7 +34,7 @@ public final class Main {
       Nexmark.declare(env, query, n).addSink(new Sums());
       name += "-" + query;
     } else if (name.equals("view")) {
-      View.declare(env, n, keys, Long.parseLong(flags.getOrDefault("--mini-batch", "0")));
+      View.declare(env, n, keys, Long.parseLong(flags.getOrDefault("--mini-batch", "0")), "1".equals(flags.get("--sales")));
     } else {
       workloads.declare(name, Integer.parseInt(flags.getOrDefault("--pad", "0"))).addSink(new Sums());
     }

@@ -22,10 +22,10 @@ import org.apache.flink.types.RowKind;
 
 /** View is the workload of bench/view.go in Flink SQL. */
 public final class View {
-  private static final String REVENUE = """
-      SELECT c.country, SUM(l.cents) AS cents, COUNT(*) AS n
-      FROM order_lines l JOIN orders o ON o.id = l.order_id JOIN customers c ON c.id = o.customer_id
-      GROUP BY c.country""";
+  private static final String SALES = """
+      SELECT l.id, c.country, l.cents
+      FROM order_lines l JOIN orders o ON o.id = l.order_id JOIN customers c ON c.id = o.customer_id""";
+  private static final String REVENUE = "SELECT country, SUM(cents) AS cents, COUNT(*) AS n FROM sales GROUP BY country";
 
   private static final int CUSTOMERS = 0;
   private static final int ORDERS = 1;
@@ -45,8 +45,8 @@ public final class View {
     }
   }
 
-  /** declare adds the job for n changes. A miniBatch of 0 rows turns mini-batches off. */
-  static void declare(StreamExecutionEnvironment env, long n, long customers, long miniBatch) {
+  /** declare adds the job for n changes. A miniBatch of 0 rows turns mini-batches off. withSales makes each sale a result. */
+  static void declare(StreamExecutionEnvironment env, long n, long customers, long miniBatch, boolean withSales) {
     StreamTableEnvironment tables = StreamTableEnvironment.create(env);
     if (miniBatch > 0) {
       tables.getConfig().set("table.exec.mini-batch.enabled", "true")
@@ -62,6 +62,8 @@ public final class View {
         Types.ROW_NAMED(new String[] {"id", "customer_id"}, Types.LONG, Types.LONG)));
     tables.createTemporaryView("order_lines", pick(tables, log, LINES, c -> Row.ofKind(c.kind(), c.key, c.parent, c.cents),
         Types.ROW_NAMED(new String[] {"id", "order_id", "cents"}, Types.LONG, Types.LONG, Types.LONG)));
+    Table sales = tables.sqlQuery(SALES);
+    tables.createTemporaryView("sales", withSales ? tables.fromChangelogStream(tables.toChangelogStream(sales)) : sales);
     Table revenue = tables.sqlQuery(REVENUE);
     if (System.getenv("EXPLAIN") != null) {
       System.err.println(revenue.explain());
