@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -93,6 +94,21 @@ func (e *Env) warnOfChanges() {
 			op.Warnings = append(op.Warnings, fmt.Sprintf("operator %q gets changes by another key than Change.Key, and its results "+
 				"reach the table of %q, which can get wrong rows when a row is deleted or moves to another key: "+
 				"use weir.AsTable and Table.Join or Table.GroupBy instead of KeyBy", job.OwnerOf(d.uid), reached[i]))
+		}
+	}
+}
+
+// warnOfParallelFiles adds a warning to each table whose changes several subtasks read from files.
+func (e *Env) warnOfParallelFiles() {
+	for i, op := range e.plan.Operators {
+		if op.View != job.ViewTable {
+			continue
+		}
+		for _, origin := range job.Origins(e.plan, i) {
+			if source := e.plan.Operators[origin]; source.Connector == position.Files && source.Parallelism != 1 {
+				op.Warnings = append(op.Warnings, fmt.Sprintf("source %q reads files and their parts in parallel, so table %q keeps any of the rows of a "+
+					"repeated key: if keys repeat, give weir.Parallelism(1) to the source and the operators before the table", source.Uid, op.Uid))
+			}
 		}
 	}
 }

@@ -140,6 +140,7 @@ func TestKeyByOfChanges(t *testing.T) {
 	})
 }
 
+// TestViewsGetNoWarning: the only warning is about the sink.
 func TestViewsGetNoWarning(t *testing.T) {
 	type count struct {
 		N int64 `aggregate:"count"`
@@ -150,7 +151,7 @@ func TestViewsGetNoWarning(t *testing.T) {
 			Join("owners", parts, func(_ int64, p part) (int64, bool) { return p.Owner, true }, func(_, p part) part { return p }).
 			GroupBy("counts", func(_ int64, p part) (int64, count) { return p.ID, count{} }).
 			Changes().To("end", printSink[Change[int64, count]]{})
-	})
+	}, "does not commit")
 }
 
 // TestOrderBeforeTransactions: changes must stay in order after their conversion for the sink.

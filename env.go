@@ -240,6 +240,7 @@ func (e *Env) finish() (*task.Program, error) {
 		return nil, err
 	}
 	e.warnOfChanges()
+	e.warnOfParallelFiles()
 	e.warnOfPassingRows()
 	p := &task.Program{
 		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,

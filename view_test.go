@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/file"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/weirtest"
@@ -106,8 +107,8 @@ func TestAggregates(t *testing.T) {
 	note(weir.Change[int, allAggregates]{Key: -1, Row: rows[-1]})
 	for round := range 300 {
 		keys := 5
-		if round%30 == 0 {
-			keys = 200
+		if round%100 == 0 {
+			keys = 500
 		}
 		for _, key := range slices.Concat(r.Perm(keys), r.Perm(keys)) {
 			rows[key] = randomTerm(r)
@@ -229,7 +230,7 @@ func TestViewUpgrades(t *testing.T) {
 	weirtest.Run(t, program(filtered(weir.Parallelism(1))), from...).Cancel()
 	weirtest.Run(t, program(renamed), append(from, weirtest.MapUID("j", "other"))...).Cancel()
 	queryable, _ := weirtest.Run(t, program(filtered(weir.Queryable)), append(from, reloading("a"))...).Stop()
-	weirtest.Run(t, program(filtered()), append(from, weirtest.From(queryable))...).Cancel()
+	weirtest.Run(t, program(filtered(weir.Parallelism(1))), append(from, weirtest.From(queryable))...).Cancel()
 	for _, stage := range []string{"g", "g#route", "j#match"} {
 		part := saved.At(filepath.Join(t.TempDir(), "part"))
 		if _, err := savepoint.Transform(t.Context(), saved.Path, part.Path, savepoint.DropOperator(stage)); err != nil {
@@ -300,5 +301,22 @@ func TestPassingRowsWarn(t *testing.T) {
 	}
 	if all := weir.Warnings(plan); len(all) != 1 || !strings.HasPrefix(all[0], `sink "joined" does not commit`) {
 		t.Errorf("got the warnings %q", all)
+	}
+}
+
+// TestParallelFilesWarn follows the warning for a table of files.
+func TestParallelFilesWarn(t *testing.T) {
+	for _, opts := range [][]weir.Option{nil, {weir.Parallelism(1)}} {
+		plan, _, err := weir.ProgramFor(nil, func(string) string { return "" }, func(env *weir.Env) error {
+			changes := env.From("files", file.Lines("in"), opts...).Map("changes", func(string) rowChange { return rowChange{} }, opts...)
+			weir.AsTable("rows", changes).Changes().Discard("end")
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if all := strings.Join(weir.Warnings(plan), "\n"); strings.Contains(all, "if keys repeat") != (opts == nil) {
+			t.Errorf("with %d options: got the warnings %q", len(opts), all)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
 )
 
 // This file has the join of tables by a foreign key. It takes three keyed operators:
@@ -18,7 +19,8 @@ import (
 // Join joins each row of t with the row of right that has the key on(key, row), like JOIN. The result
 // has the keys of t. If on returns false, the foreign key is NULL, and matches no row.
 //
-// A change of a right row joins all its left rows in one call, so these must fit into memory.
+// A change of a right row joins all its left rows in one call, so these must fit into memory, and
+// checkpoints wait for them.
 func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(V, R) U, opts ...Option,
 ) *Table[K, U] {
@@ -55,7 +57,7 @@ func joinByKey[K, F comparable, V, R, U any](left *Stream[Change[K, V]], right *
 	lefts := references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
 	rights := right.changes.KeyBy(keyOfChange[F, R])
 	results := declareConnected(lefts, rights, match, matchOptions, func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
-		return &matcher[K, F, V, R, U]{lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), f: f, outer: outer}
+		return &matcher[K, F, V, R, U]{rt: s.Runtime(), lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), f: f, outer: outer}
 	})
 
 	byKey := results.KeyBy(func(r reference[K, F, U]) K { return r.Key })
@@ -112,6 +114,7 @@ func (r *joinRouter[K, F, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[
 
 // matcher is the second operator of a join.
 type matcher[K, F comparable, V, R, U any] struct {
+	rt    *operator.Runtime
 	lefts *Map[K, V]
 	right *Value[R]
 	f     func(V, R, bool) U
@@ -144,6 +147,9 @@ func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Co
 		return nil
 	}
 	for key, row := range m.lefts.All() {
+		if m.rt.Attention.Load() && m.rt.Context.Err() != nil { // or else the change would be blamed for a function that hangs
+			return m.rt.Context.Err()
+		}
 		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: c.Key, Row: row}, c.Row, met))
 	}
 	return nil
