@@ -32,6 +32,10 @@
 // have at most 100 bytes and no "/", "\", "#" or control character. The option Named sets
 // the name that is displayed.
 //
+// # Tables
+//
+// AsTable makes a [Table] of a stream of changes. Its filters, joins and groups equal those of SQL.
+//
 // # Functions and operators
 //
 // Map and Filter take plain functions. FlatMap is the general form: its function emits any
