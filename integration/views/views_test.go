@@ -174,3 +174,33 @@ func TestTablesOfSink(t *testing.T) {
 		x.awaitFinal()
 	})
 }
+
+// TestAddedAggregates: the terms from before an upgrade have no value for a minimum, which is not the value 0.
+func TestAddedAggregates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := newDatabase(50, 0)
+		db.commit(rand.New(rand.NewPCG(1, 0)), 500)
+		x := start(&target{t: t, db: db, whole: true}, []query{{Kind: "group", N: 2}}, 0)
+		x.awaitFinal()
+		x.queries = []query{{Kind: "group", N: 2, Extremes: true}}
+		x.resume(x.cancel(), "")
+		x.awaitFinal()
+	})
+}
+
+// TestReloadWithChangesInFlight: a row that was on its way to its table is deleted if the new load lacks it.
+func TestReloadWithChangesInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := rand.New(rand.NewPCG(1, 0))
+		db := newDatabase(50, 0)
+		x := start(&target{t: t, db: db}, []query{{Kind: "filter", N: 2, Slow: true}}, 0,
+			"execution.checkpointing.aligned-checkpoint-timeout", "0 s", "taskmanager.network.memory.buffer-debloat.target", "0")
+		x.awaitFinal()
+		db.commit(r, 1000)
+		x.awaitInFlight()
+		snapshot := x.cancel()
+		db.commit(r, 1000)
+		x.resume(snapshot, "log")
+		x.awaitFinal()
+	})
+}
