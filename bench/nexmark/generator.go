@@ -31,13 +31,17 @@ type Config struct {
 // there (OutOfOrder 1), and shuffled here, as in real streams.
 func Default() Config {
 	return Config{
-		Rate: 10_000, OutOfOrder: 100, ActivePeople: 1000, InFlight: 100,
+		Rate: defaultRate, OutOfOrder: defaultGroup, ActivePeople: 1000, InFlight: 100,
 		HotAuctions: 2, HotSellers: 4, HotBidders: 4,
 		PersonBytes: 200, AuctionBytes: 500, BidBytes: 100, SideInputRows: 500,
 	}
 }
 
 const (
+	// The generator divides by these as constants, as that of Flink does. Three divisions by a
+	// variable would take longer than the rest of a bid.
+	defaultRate, defaultGroup = 10_000, 100
+
 	// Of 50 events, the first is a person, 3 are auctions and 46 are bids.
 	people, auctions, bids = 1, 3, 46
 	epoch                  = people + auctions + bids
@@ -101,18 +105,23 @@ func (c Config) Check() error {
 }
 
 // time returns the event time of event number i.
-func (c Config) time(i uint64) int64 {
+func (c *Config) time(i uint64) int64 {
 	high, low := bits.Mul64(i, 1000)
+	if high == 0 && c.Rate == defaultRate {
+		return baseTime + int64(low/defaultRate)
+	}
 	ms, _ := bits.Div64(high, low, c.Rate)
 	return baseTime + int64(ms)
 }
 
 // Event returns the i-th event in the order of reading. Its number, which determines its
 // time and kind, is another one in the same group.
-func (c Config) Event(i uint64) Event {
-	id := i
-	if c.OutOfOrder > 1 {
-		id = i - i%c.OutOfOrder + i%c.OutOfOrder*Shuffle%c.OutOfOrder
+func (c *Config) Event(i uint64) Event {
+	var id uint64
+	if c.OutOfOrder == defaultGroup {
+		id = shuffled(i, defaultGroup)
+	} else {
+		id = shuffled(i, c.OutOfOrder)
 	}
 	r := random(mix(id))
 	switch at := c.time(id); {
@@ -125,7 +134,10 @@ func (c Config) Event(i uint64) Event {
 	}
 }
 
-func (c Config) person(id uint64, r *random, at int64) *Person {
+// shuffled returns the number of the i-th event, if events are shuffled in groups of that size.
+func shuffled(i, group uint64) uint64 { return i - i%group + i%group*Shuffle%group }
+
+func (c *Config) person(id uint64, r *random, at int64) *Person {
 	p := &Person{
 		ID:         lastPerson(id) + firstPerson,
 		Name:       pick(r, firstNames[:]) + " " + pick(r, lastNames[:]),
@@ -137,7 +149,7 @@ func (c Config) person(id uint64, r *random, at int64) *Person {
 	return p
 }
 
-func (c Config) auction(id uint64, r *random, at int64) *Auction {
+func (c *Config) auction(id uint64, r *random, at int64) *Auction {
 	a := &Auction{ID: lastAuction(id) + firstAuction, At: at}
 	if r.below(c.HotSellers) > 0 {
 		a.Seller = lastPerson(id)/hotBatch*hotBatch + firstPerson
@@ -155,7 +167,7 @@ func (c Config) auction(id uint64, r *random, at int64) *Auction {
 	return a
 }
 
-func (c Config) bid(id uint64, r *random, at int64) Bid {
+func (c *Config) bid(id uint64, r *random, at int64) Bid {
 	b := Bid{At: at}
 	if r.below(c.HotAuctions) > 0 {
 		b.Auction = lastAuction(id)/hotBatch*hotBatch + firstAuction
@@ -189,14 +201,14 @@ func lastAuction(id uint64) uint64 {
 }
 
 // anyPerson returns one of the active people, or of the next few.
-func (c Config) anyPerson(id uint64, r *random) uint64 {
+func (c *Config) anyPerson(id uint64, r *random) uint64 {
 	n := lastPerson(id) + 1
 	active := min(n, c.ActivePeople)
 	return n - active + r.below(active+lead)
 }
 
 // anyAuction returns an auction that is probably open, or one of the next few.
-func (c Config) anyAuction(id uint64, r *random) uint64 {
+func (c *Config) anyAuction(id uint64, r *random) uint64 {
 	last := lastAuction(id)
 	first := last - min(last, c.InFlight)
 	return first + r.below(last-first+1+lead)
