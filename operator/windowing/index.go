@@ -60,7 +60,11 @@ func (x *index) view() []byte {
 	return b
 }
 
-func (x *index) len() int { return len(x.view()) / x.size }
+func (x *index) len() int { return count(x.view(), x.size) }
+
+// count returns the number of entries of that size in b. A list in memory is shorter than 4 GiB,
+// and a division of 64 bits takes three times as long on many processors.
+func count(b []byte, size int) int { return int(uint32(len(b)) / uint32(size)) }
 
 func (x *index) get(i int) (e Entry) {
 	e.decode(x.view()[i*x.size:])
@@ -94,7 +98,7 @@ func (x *index) remove(from, to int) {
 // lower returns the index of the first entry whose field is at least at. The entries must
 // be sorted by that field; each field is a word.
 func lower(b []byte, size, field int, at int64) int {
-	lo, hi := 0, len(b)/size
+	lo, hi := 0, count(b, size)
 	for lo < hi {
 		if m := (lo + hi) / 2; word(b[m*size+field*8:]) < at {
 			lo = m + 1

@@ -3,6 +3,9 @@ package windowing
 import (
 	"hash/maphash"
 	"math"
+	"math/bits"
+	"reflect"
+	"unsafe"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/window"
@@ -54,6 +57,8 @@ type PreAggregator[K comparable, T, A any] struct {
 	seed maphash.Seed
 	out  *operator.Collector[Partial[K, A]]
 
+	integers bool // the keys are integers
+
 	watermark int64 // last watermark that was sent to consumers
 	slice     window.Span
 	early     int64 // last ms of the first window that contains the slice
@@ -77,6 +82,8 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 		rt: rt, op: op, plan: p, grid: p.Assigner.Grid(), agg: agg, key: key, size: size, seed: maphash.MakeSeed(), out: out,
 		watermark: math.MinInt64, index: make([]uint32, minSlots), held: make([]Partial[K, A], 0, minSlots/2), rest: restFor,
 	}
+	kind := reflect.TypeFor[K]().Kind()
+	o.integers = kind >= reflect.Int && kind <= reflect.Uint64
 	if rt.Careful { // each partial has one record, until Flush finds that the replay has ended
 		o.resting = math.MaxInt
 	}
@@ -142,7 +149,18 @@ func (o *PreAggregator[K, T, A]) ReceiveRef(ref *T) {
 // hash returns the hash of a key and a slice. It never leaves the table, so it need not be that
 // of the encoded key, which takes longer.
 func (o *PreAggregator[K, T, A]) hash(key K, end int64) uint32 {
-	return uint32(maphash.Comparable(o.seed, key) ^ uint64(end)*0x9E3779B97F4A7C15>>32)
+	const odd = 0x9E3779B97F4A7C15
+	var h uint64
+	switch p := unsafe.Pointer(&key); {
+	case unsafe.Sizeof(key) == 1 && o.integers:
+		h = uint64(*(*uint8)(p))
+	case unsafe.Sizeof(key) == 8 && o.integers:
+		h = *(*uint64)(p)
+	default:
+		h = maphash.Comparable(o.seed, key)
+	}
+	high, low := bits.Mul64(h^uint64(end)*odd, odd)
+	return uint32((high ^ low) * odd >> 32)
 }
 
 // full makes room in the table: it enlarges the index or, at the largest size, emits all

@@ -65,9 +65,12 @@ func (o *Sessions[K, T, A, U]) Process(c *operator.Ctx[K], v T, _ *operator.Coll
 	if err != nil {
 		return err
 	}
-	b, size := o.list.View(), o.size
-	n := len(b) / size
-	from := lower(b, size, 1, w.Start)
+	list, size := table.Encoded(o.list), o.size
+	b, n := list.View()
+	from := n - 1 // most records belong to the last session
+	if n == 0 || word(b[from*size:]) > w.Start || word(b[from*size+8:]) < w.Start {
+		from = lower(b, size, 1, w.Start)
+	}
 	to := from
 	for to < n && word(b[to*size:]) <= w.End {
 		to++
@@ -85,7 +88,7 @@ func (o *Sessions[K, T, A, U]) Process(c *operator.Ctx[K], v T, _ *operator.Coll
 		}
 		return nil
 	}
-	b = o.list.Resize(n, size)
+	b = list.Edit()
 	acc := o.get(b[from*size:])
 	for i := from + 1; i < to; i++ {
 		acc = o.agg.Merge(acc, o.get(b[i*size:]))
@@ -104,7 +107,7 @@ func (o *Sessions[K, T, A, U]) Process(c *operator.Ctx[K], v T, _ *operator.Coll
 // first one always has a timer at its end or earlier.
 func (o *Sessions[K, T, A, U]) OnTimer(c *operator.Ctx[K], out *operator.Collector[U]) error {
 	b, size, fired := o.list.View(), o.size, 0
-	n := len(b) / size
+	n := count(b, size)
 	for fired < n {
 		e := b[fired*size:]
 		w := spanAt(e)

@@ -187,9 +187,10 @@ func (g *sliced[K, A, U]) added(c *operator.Ctx[K], fresh bool, out *operator.Co
 // longer. Without lateness it also fires the key's next overlapping windows up to the watermark, in
 // order. A timer for each of them would cost more than the window itself.
 func (g *sliced[K, A, U]) OnTimer(c *operator.Ctx[K], out *operator.Collector[U]) error {
-	for end := c.Millis() + 1; ; {
-		more := g.grid.FirstEnd(end) == end && g.fire(c, end, out) && g.continues(end)
-		if gone := end - g.lateness; g.grid.FirstEnd(gone) == gone {
+	end := c.Millis() + 1
+	for isEnd := g.grid.FirstEnd(end) == end; ; { // it repeats only for ends of windows
+		more := isEnd && g.fire(c, end, out) && g.continues(end)
+		if gone := end - g.lateness; gone == end && isEnd || g.grid.FirstEnd(gone) == gone {
 			g.forget(gone)
 		}
 		if !more {
