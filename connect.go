@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -66,8 +67,8 @@ func declareConnected[K comparable, L, R, B any](left *Keyed[K, L], right *Keyed
 			if w, ok := p.(paneWarmers[L, R]); ok {
 				in.panes, other.panes = w.PaneWarmers()
 			}
-			task.InKeyed(l, in)
-			task.InPort(l, 1, operator.KeyedReceiver[R](other))
+			task.InSome(l, in)
+			task.InPort(l, 1, other)
 		})
 }
 
@@ -90,7 +91,7 @@ func (k *Keyed[K, T]) ConnectBroadcast[R, B any, P BroadcastProcessor[K, T, R, B
 			return factory(s)
 		},
 		func(p BroadcastProcessor[K, T, R, B], r *twoInputs[K, B], l *task.Linker) {
-			task.InKeyed(l, &keyedInput[K, T, B]{r, k.key, p.Process, nil})
+			task.InSome(l, &keyedInput[K, T, B]{r, k.key, p.Process, nil})
 			task.InPort(l, 1, operator.Receiver[R](&fromBroadcast[R, B]{chained: r.chained, setup: r.setup, out: r.out, on: p.OnBroadcast}))
 		})
 }
@@ -258,15 +259,24 @@ func (s *keyedInput[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 	}
 }
 
-// ReceiveKeyed implements operator.KeyedReceiver.
-func (s *keyedInput[K, T, B]) ReceiveKeyed(hash uint64, v T) {
-	s.enter()
-	if !s.cursor.Set(hash, s.key(v)) {
-		return
+// ReceiveSome implements exchange.SomeReceiver.
+func (s *keyedInput[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) int {
+	rt, ctx := s.rt, s.cursor.Ctx()
+	for i := from; i < to; i++ {
+		s.enter()
+		if b.Times != nil {
+			rt.Time = b.Times[i]
+		}
+		if v := &b.Values[i]; s.cursor.Set(b.Hashes[i], s.key(*v)) {
+			if err := s.process(ctx, *v, s.out); err != nil {
+				rt.Fail(err)
+			}
+		}
+		if rt.Attention.Load() {
+			return i + 1
+		}
 	}
-	if err := s.process(s.cursor.Ctx(), v, s.out); err != nil {
-		s.rt.Fail(err)
-	}
+	return to
 }
 
 // plainInput is an input without a key of a connected operator.

@@ -222,7 +222,7 @@ func declareTime[T any](s *Stream[T], uid string, at timeOf[T], w Watermarks[T],
 			k := newTimeKeeper(l, at, w, o)
 			task.Next(l, func(next operator.Receiver[T]) {
 				k.out = operator.NewCollector(l.Runtime(), l.Number(), next)
-				k.byRef, _ = next.(refReceiver[T])
+				k.byRef = refReceivers(next)
 			})
 			task.In(l, k)
 			l.Lifecycle(k)

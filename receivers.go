@@ -30,6 +30,12 @@ func (m *mapper[T, U]) Receive(v T) {
 	m.out.Emit(m.f(v))
 }
 
+// ReceiveRef implements refReceiver.
+func (m *mapper[T, U]) ReceiveRef(v *T) {
+	m.enter()
+	m.out.Emit(m.f(*v))
+}
+
 // filter runs Filter in a subtask.
 type filter[T any] struct {
 	chained
@@ -42,6 +48,14 @@ func (f *filter[T]) Receive(v T) {
 	f.enter()
 	if f.keep(v) {
 		f.out.Emit(v)
+	}
+}
+
+// ReceiveRef implements refReceiver.
+func (f *filter[T]) ReceiveRef(v *T) {
+	f.enter()
+	if f.keep(*v) {
+		f.out.Emit(*v)
 	}
 }
 
@@ -61,6 +75,18 @@ func (m *flatMapper[T, U]) Receive(v T) {
 		return
 	}
 	if err := m.f(v, m.out); err != nil {
+		m.rt.Fail(err)
+	}
+}
+
+// ReceiveRef implements refReceiver.
+func (m *flatMapper[T, U]) ReceiveRef(v *T) {
+	m.enter()
+	if m.dead != nil {
+		m.dead.handle(m.rt, *v, m.safely(*v))
+		return
+	}
+	if err := m.f(*v, m.out); err != nil {
 		m.rt.Fail(err)
 	}
 }

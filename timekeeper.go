@@ -13,7 +13,7 @@ import (
 type timeKeeper[T any] struct {
 	chained
 	out        *operator.Collector[T]
-	byRef      refReceiver[T] // the receiver of out, if it is one
+	byRef      []refReceiver[T] // the receivers of out, if all are such
 	at         timeOf[T]
 	watermarks Watermarks[T]
 	bound      int64 // of an outOfOrder, which is computed here without its generator; -1: use generators
@@ -40,6 +40,21 @@ type timeKeeper[T any] struct {
 // refReceiver takes a record by its address, and does not keep that. A call of a generic Receive
 // copies the record up to three times, which for a hundred bytes takes longer than most operators.
 type refReceiver[T any] interface{ ReceiveRef(v *T) }
+
+// refReceivers returns the receivers behind next, or nil unless all take records by address.
+func refReceivers[T any](next operator.Receiver[T]) []refReceiver[T] {
+	all, ok := next.(operator.FanOut[T])
+	if !ok {
+		all = operator.FanOut[T]{next}
+	}
+	refs := make([]refReceiver[T], len(all))
+	for i, r := range all {
+		if refs[i], ok = r.(refReceiver[T]); !ok {
+			return nil
+		}
+	}
+	return refs
+}
 
 // splitTime is the event time of a split.
 type splitTime[T any] struct {
@@ -135,10 +150,13 @@ func (k *timeKeeper[T]) ReceiveAll(values []T) (taken int) {
 	rt := k.rt
 	given, caller := rt.Time, rt.Operator
 	for i := range values {
-		if k.stamp(&values[i]); k.byRef != nil {
-			k.byRef.ReceiveRef(&values[i])
-		} else {
-			k.out.Emit(values[i])
+		v := &values[i]
+		k.stamp(v)
+		if k.byRef == nil {
+			k.out.Emit(*v)
+		}
+		for _, r := range k.byRef {
+			r.ReceiveRef(v)
 		}
 		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
 			return i + 1
