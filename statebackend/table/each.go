@@ -35,6 +35,8 @@ func (v *blobs) Each(b int, f func(k Key, enc []byte) error) error {
 // tier has. Entries in the table, including tombstones, are newer.
 func (t *tbl[V]) walk(b int, hot func(k Key, g *segment[V], at int) error, cold func(k Key, payload []byte) error) (err error) {
 	width := t.s.opt.KeyWidth
+	t.loops++ // hot may keep its key while it makes other keys the current one
+	defer func() { t.loops-- }()
 	t.segments(b, func(g *segment[V]) {
 		for at := range g.slots {
 			sl := &g.slots[at]

@@ -1,10 +1,6 @@
 package table
 
-import (
-	"slices"
-
-	"github.com/weirstream/weir/internal/host"
-)
+import "slices"
 
 // rebuild moves the entries of g into a new segment, or into two: when its slots are used up, or
 // when its slab is too large or mostly unused. It leaves out tombstones that are not needed any
@@ -99,10 +95,13 @@ func (t *tbl[V]) resize(g *segment[V], size, bytes, extra int) {
 	if sameSlab {
 		g.slab, g.dead = old.slab, len(old.slab)-used
 	} else if bytes > 0 {
-		g.slab = host.HugePages(make([]byte, 0, bytes+bytes/8))
+		g.slab = t.s.newSlab(bytes + bytes/8)
 	}
 	for i := range old.slots {
 		t.move(&old, i, g, sameSlab)
+	}
+	if !sameSlab {
+		t.retire(old.slab)
 	}
 	if t.hooks.relink != nil {
 		t.hooks.relink(g)
@@ -163,11 +162,11 @@ func (t *tbl[V]) move(old *segment[V], i int, to *segment[V], sameSlab bool) (di
 	}
 	if !t.words && !sameSlab {
 		key := old.keyOf(sl)
-		dst.key = uint64(to.push(key, len(key)))<<32 | uint64(len(key))
+		dst.key = uint64(t.push(to, key, len(key)))<<32 | uint64(len(key))
 	}
 	if t.hooks.ref != nil && !sameSlab {
 		if r := t.hooks.ref(&dst.val); r.cap > 0 {
-			r.pos = to.push(old.slab[r.pos:r.pos+r.len], int(r.cap))
+			r.pos = t.push(to, old.slab[r.pos:r.pos+r.len], int(r.cap))
 		}
 	}
 	if hasBit(old.dirty, i) {
@@ -180,7 +179,7 @@ func (t *tbl[V]) move(old *segment[V], i int, to *segment[V], sameSlab bool) (di
 // compact copies the used bytes of g's slab into a new one, which has room for extra bytes more. The slots do not move.
 func (t *tbl[V]) compact(g *segment[V], extra int) {
 	old, was := g.slab, int64(cap(g.slab))
-	g.slab, g.dead = newSlab(len(old)-g.dead+extra), 0
+	g.slab, g.dead = t.s.newSlab(withRoom(len(old)-g.dead+extra)), 0
 	for i := range g.slots {
 		sl := &g.slots[i]
 		if sl.meta == 0 {
@@ -188,13 +187,14 @@ func (t *tbl[V]) compact(g *segment[V], extra int) {
 		}
 		if !t.words {
 			pos, n := sl.key>>32, uint64(uint32(sl.key))
-			sl.key = uint64(g.push(old[pos:pos+n], int(n)))<<32 | n
+			sl.key = uint64(t.push(g, old[pos:pos+n], int(n)))<<32 | n
 		}
 		if t.hooks.ref != nil {
 			if r := t.hooks.ref(&sl.val); r.cap > 0 {
-				r.pos = g.push(old[r.pos:r.pos+r.len], int(r.cap))
+				r.pos = t.push(g, old[r.pos:r.pos+r.len], int(r.cap))
 			}
 		}
 	}
+	t.retire(old)
 	t.grew(int64(cap(g.slab)) - was)
 }

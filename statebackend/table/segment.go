@@ -2,7 +2,6 @@ package table
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/weirstream/weir/internal/host"
 )
@@ -162,23 +161,6 @@ func (g *segment[V]) keyOf(s *slot[V]) []byte {
 
 func (g *segment[V]) valueOf(r *ref) []byte {
 	return g.slab[r.pos : r.pos+r.len : r.pos+r.cap]
-}
-
-// push appends b to the slab, with room bytes in total, and returns its position.
-func (g *segment[V]) push(b []byte, room int) (pos uint32) {
-	pos = uint32(len(g.slab))
-	if len(g.slab)+room > cap(g.slab) {
-		g.slab = append(newSlab(len(g.slab)+room), g.slab...)
-	}
-	g.slab = g.slab[:len(g.slab)+room]
-	copy(g.slab[pos:], b)
-	return pos
-}
-
-// newSlab returns an empty slab with room for size bytes and a quarter more. A small one gets twice the size, but at most 4 KiB more:
-// short-lived values would otherwise make push copy it again and again.
-func newSlab(size int) []byte {
-	return host.HugePages(slices.Grow([]byte(nil), size+max(size/4, min(size, 4<<10))))
 }
 
 // wasteful reports whether the slab should be compacted before size bytes are added: half of it is unused, or a quarter

@@ -32,7 +32,7 @@ type tbl[V any] struct {
 
 	unused int // moving average of how many records do not use the table; see warm.go
 
-	loops int // number of running loops over lists, whose bytes must not be overwritten
+	loops int // number of running loops over lists or keys, whose bytes must not be overwritten
 
 	credit int // see ahead.go
 	sample sample
@@ -381,7 +381,7 @@ func (t *tbl[V]) put(g *segment[V], hash, word uint64, key []byte, kind uint64) 
 	if !t.words {
 		t.fits(g, len(key)) // otherwise the store has failed, and the slot is never written
 		was := cap(g.slab)
-		word = uint64(g.push(key, len(key)))<<32 | uint64(len(key))
+		word = uint64(t.push(g, key, len(key)))<<32 | uint64(len(key))
 		if cap(g.slab) != was {
 			t.grew(int64(cap(g.slab) - was))
 		}
@@ -426,7 +426,7 @@ func (t *tbl[V]) room(g *segment[V], old *ref, size int) ref {
 	}
 	g.dead += int(old.cap)
 	was := cap(g.slab)
-	pos := g.push(nil, size)
+	pos := t.push(g, nil, size)
 	if cap(g.slab) != was {
 		t.grew(int64(cap(g.slab) - was))
 	}
@@ -458,7 +458,7 @@ func (t *tbl[V]) enlarge(g *segment[V], r *ref, need int) {
 	}
 	if more := size - int(r.cap); last && g.dead < len(g.slab)/4 && t.fits(g, more) {
 		was := cap(g.slab)
-		g.push(nil, more) // a new place would leave the old one unused, in a slab of twice the size
+		t.push(g, nil, more) // a new place would leave the old one unused, in a slab of twice the size
 		r.cap = uint32(size)
 		t.grew(int64(cap(g.slab) - was))
 		return
