@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/internal/secret"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -55,6 +56,7 @@ const (
 func Main(build func(*Env) error, opts ...Option) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	log.SetOutput(redactingWriter{log.Writer()}) // slog's default logger writes there, too
+	host.PaceCollector()
 	code := run(ctx, build, opts, os.Args[1:], os.Getenv, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
