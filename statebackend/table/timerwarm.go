@@ -25,10 +25,16 @@ const usedWithin = 8
 // HintPanes says that the callback of a timer of t mostly reads p at the given times, and sets a
 // timer at the time again unless that is 0. The times are in ms after that of the timer.
 func HintPanes[V any](t Timers, p *Panes[V], times []int64, again int64) {
-	h := timerHints{times: times, again: again}
-	if cells, ok := p.cells.(*paneCells); ok {
+	hintPanes(t, p.cells, p.blobs, timerHints{times: times, again: again})
+}
+
+// hintPanes is neither generic nor inlined, so that jobs do not compile the tables that it names.
+//
+//go:noinline
+func hintPanes(t Timers, cells, blobs any, h timerHints) {
+	if cells, ok := cells.(*paneCells); ok {
 		h.panes = cells.t
-	} else if blobs, ok := p.blobs.(*paneBlobs); ok {
+	} else if blobs, ok := blobs.(*paneBlobs); ok {
 		h.panes = blobs.t
 	}
 	if m, ok := t.(*timers); ok {
