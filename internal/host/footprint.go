@@ -8,8 +8,8 @@ import (
 	"github.com/weirstream/weir/internal/invariants"
 )
 
-// RecordWidth returns the size in bytes of a T in a batch, without the data that it points to.
-func RecordWidth[T any]() int { return max(1, int(unsafe.Sizeof(*new(T)))) }
+// RecordWidth returns the size in bytes of a record of type t in a batch, without the data that it points to.
+func RecordWidth(t reflect.Type) int { return max(1, int(t.Size())) }
 
 // Weight is the position of the length of a string or slice in a record, and the size of its elements. Maps,
 // pointers and nested slices are not counted; the number of records in a batch is limited, too.
@@ -19,7 +19,7 @@ type Weight struct {
 }
 
 // WeightsOf returns a Weight for each string and slice of a record type; nil if there is none.
-func WeightsOf[T any]() []Weight { return weights(reflect.TypeFor[T](), 0, nil) }
+func WeightsOf(t reflect.Type) []Weight { return weights(t, 0, nil) }
 
 func weights(t reflect.Type, at uintptr, to []Weight) []Weight {
 	switch t.Kind() {

@@ -163,7 +163,7 @@ func (g *Gate) BeginCapture(id stream.CheckpointID, it Item, at int) {
 }
 
 // add captures the records of a batch. It encodes them immediately, because the batch is recycled after it was processed.
-func (k *capture) add(to *Captured, e AnyEdge, batch any, from int) {
+func (k *capture) add(to *Captured, e *edgeCore, batch any, from int) {
 	to.tooLarge = cmp.Or(to.tooLarge, e.frames(batch, from, func(f *frame) { k.addFrame(to, f) }))
 }
 

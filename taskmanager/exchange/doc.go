@@ -32,6 +32,9 @@
 // Inside a worker, used batches go back to the producer. Batches and frames are only as large as their records
 // need, and wide shuffles limit their messages (pace.go, watermarks.go), so that costs follow the data rather than the channels.
 //
+// Only Edge and the loops over records (receiver.go, intake.go) are generic. The code for each batch is not, and
+// sees batches without their records (batch.go).
+//
 // # Back pressure
 //
 // No call blocks. A channel has room for some batches (a share of the worker's memory, counted in batches inside
@@ -77,8 +80,8 @@
 // Connections prove that both ends know the job's secret, and frames have checksums against damage, not against
 // forgery. On a network that is not trusted they use TLS (NetworkOptions.TLS, secure.go).
 //
-// Read edge.go first, then output.go, sender.go, gate.go and debloat.go; then format.go, lane.go and peer.go; then capture.go,
-// restored.go and pieces.go.
+// Read edge.go first, then output.go, receiver.go, sender.go, gate.go and debloat.go; then format.go, lane.go and peer.go;
+// then capture.go, restored.go and pieces.go.
 //
 // This package is not for import.
 package exchange

@@ -2,11 +2,11 @@ package exchange
 
 import (
 	"errors"
-	"fmt"
 	"reflect"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -28,76 +28,109 @@ type Edge[T any] struct {
 	pointers host.Pointers // whether T contains pointers
 }
 
-// AnyEdge is an *Edge[T] of some T.
+// AnyEdge is an *Edge[T] of some T. Jobs compile its methods for each record type, so they do only
+// what needs that type, and edgeCore does the rest. A batch is a *stream.Batch[T].
 type AnyEdge interface {
-	recordType() reflect.Type
-	timed() bool
-	validate(d metapb.Distribution) error
-	newOutput(c outputConfig) (Output, error)
-	newConsumer(rt *operator.Runtime, receiver any) (Consumer, error)
-	// decode decodes a data frame into free, or into a new batch if free is nil.
-	decode(f *frame, free any) (batch any, err error)
-	// recycle empties a batch for its next records.
-	recycle(batch any)
-	// frames encodes the records of batch from index from on, and passes the frames to give. The error is a record
-	// that is larger than maxRecordBytes; the records before it have been passed.
-	frames(batch any, from int, give func(*frame)) error
-	// decodePiece is decode for records of a checkpoint, which another version of the program may have written.
-	decodePiece(f *frame, free any) (batch any, err error)
-	// pieceFlags returns the flags of the pieces that this edge writes.
-	pieceFlags() uint8
-	// from returns a function that converts encoded records of another schema; nil if they need no conversion.
-	from(schema []byte) (codec.Mover, error)
-	// sizeOf estimates the encoded size of batch. It encodes some records into scratch, and returns that buffer.
-	sizeOf(batch any, scratch []byte) (bytes int, used []byte)
-	// keepOnly gives the records of batch their traces, which may be nil, removes those of other key groups, and
-	// returns the number of records left. On an edge without keys it removes none.
-	keepOnly(batch any, traces []string, groups stream.KeyGroupRange) (left int, err error)
-	// clipped returns pieces with those records of p that belong to groups, or p itself if the key groups are not
-	// known. It may be called from any goroutine.
-	clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error)
+	core() *edgeCore
+	// newReceiver returns the operator.Receiver[T] of an output, and its sender, which needs init.
+	newReceiver(d metapb.Distribution) (any, *sender)
+	// newRunner returns the loop that passes records to receiver; see NewConsumer.
+	newRunner(rt *operator.Runtime, receiver any) (runner, error)
+	// allocate returns a batch that has room for records, but no hashes or times.
+	allocate(capacity int) (batch any)
+	// clearValues clears the records of batch if they hold pointers, for the garbage collector.
+	clearValues(batch any)
+	// clipValues removes the records of other key groups from batch, but not their hashes or times.
+	clipValues(batch any, groups stream.KeyGroupRange)
+	// copyValues appends the records of src to those of dst.
+	copyValues(dst, src any)
+	// encodeValues appends the records of batch from index from on and before to.
+	encodeValues(dst []byte, batch any, from, to int) []byte
+	// decodeValues decodes n records into the empty batch, and returns their size in bytes.
+	decodeValues(batch any, in []byte, n int) (used int, err error)
+	// hashValues appends the hashes of the keys of batch.
+	hashValues(dst []uint64, batch any) []uint64
+	// pickValue makes record i of batch the only one of the batch one, and returns it.
+	pickValue(one, batch any, i int) any
 }
 
-func (e *Edge[T]) recordType() reflect.Type { return reflect.TypeFor[T]() }
+// edgeCore is an Edge without its type parameter.
+type edgeCore struct {
+	typed      AnyEdge
+	recordType reflect.Type
+	codec      interface {
+		From(codec.Schema) (codec.Mover, error)
+	}
+	keyed     bool // batches have hashes
+	timed     bool // batches have times
+	hasTarget bool
+}
 
-func (e *Edge[T]) timed() bool { return e.HasTimes }
-
-func (e *Edge[T]) validate(d metapb.Distribution) error {
+func (e *edgeCore) validate(d metapb.Distribution) error {
 	switch {
-	case e == nil || e.Codec == nil:
+	case e.codec == nil:
 		return errors.New("edge has no codec")
-	case d == metapb.Distribution_DISTRIBUTION_HASH && e.Hash == nil:
+	case d == metapb.Distribution_DISTRIBUTION_HASH && !e.keyed:
 		return errors.New("hash edge has no Hash")
-	case d == metapb.Distribution_DISTRIBUTION_DIRECT && e.Target == nil:
+	case d == metapb.Distribution_DISTRIBUTION_DIRECT && !e.hasTarget:
 		return errors.New("direct edge has no Target")
 	}
 	return nil
 }
 
-// keyed reports whether batches of the edge have hashes.
-func (e *Edge[T]) keyed() bool { return e.Hash != nil }
-
-func (e *Edge[T]) newBatch(capacity int) *stream.Batch[T] {
-	b := &stream.Batch[T]{Values: make([]T, 0, capacity)}
-	if e.keyed() {
-		b.Hashes = make([]uint64, 0, capacity)
+func (e *Edge[T]) core() *edgeCore {
+	if e == nil {
+		return &edgeCore{} // validate refuses it
 	}
-	if e.HasTimes {
-		b.Times = make([]int64, 0, capacity)
+	return &edgeCore{
+		typed: e, recordType: reflect.TypeFor[T](), codec: e.Codec,
+		keyed: e.Hash != nil, timed: e.HasTimes, hasTarget: e.Target != nil,
 	}
-	return b
 }
 
-func (e *Edge[T]) newConsumer(rt *operator.Runtime, receiver any) (Consumer, error) {
-	return newTypedConsumer[T](rt, receiver, e.keyed())
+func (e *Edge[T]) allocate(capacity int) any {
+	return &stream.Batch[T]{Values: make([]T, 0, capacity)}
 }
 
-// NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T] or an
-// operator.KeyedReceiver[T] (e must be a hash edge), or an operator.Receiver[T].
-func NewConsumer(e AnyEdge, rt *operator.Runtime, receiver any) (Consumer, error) {
-	c, err := e.newConsumer(rt, receiver)
-	if err != nil {
-		return nil, fmt.Errorf("connect edge of %v: %w", e.recordType(), err)
+func (e *Edge[T]) clearValues(batch any) {
+	values := batch.(*stream.Batch[T]).Values
+	if invariants.Enabled {
+		host.Mangle(values)
 	}
-	return c, nil
+	if e.pointers.In(reflect.TypeFor[T]()) {
+		clear(values)
+	}
+}
+
+func (e *Edge[T]) clipValues(batch any, groups stream.KeyGroupRange) {
+	b := batch.(*stream.Batch[T])
+	b.Values = clipColumn(b.Values, b.Hashes, groups)
+}
+
+func (e *Edge[T]) copyValues(dst, src any) {
+	b := dst.(*stream.Batch[T])
+	b.Values = append(b.Values, src.(*stream.Batch[T]).Values...)
+}
+
+func (e *Edge[T]) encodeValues(dst []byte, batch any, from, to int) []byte {
+	return e.Codec.AppendBatch(dst, batch.(*stream.Batch[T]).Values[from:to])
+}
+
+func (e *Edge[T]) decodeValues(batch any, in []byte, n int) (used int, err error) {
+	b := batch.(*stream.Batch[T])
+	b.Values, used, err = e.Codec.DecodeBatch(b.Values, in, n)
+	return used, err
+}
+
+func (e *Edge[T]) hashValues(dst []uint64, batch any) []uint64 {
+	for _, v := range batch.(*stream.Batch[T]).Values {
+		dst = append(dst, e.Hash(v))
+	}
+	return dst
+}
+
+func (e *Edge[T]) pickValue(one, batch any, i int) any {
+	values := batch.(*stream.Batch[T]).Values
+	one.(*stream.Batch[T]).Values = values[i : i+1]
+	return values[i]
 }

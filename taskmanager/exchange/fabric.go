@@ -186,24 +186,25 @@ func (f *Fabric) Gate(sub job.SubtaskID, edges []AnyEdge, wake func()) (*Gate, e
 	if len(edges) != len(inputs) {
 		return nil, fmt.Errorf("open gate of %v: %d edges given, the vertex has %d inputs", sub, len(edges), len(inputs))
 	}
+	cores := make([]*edgeCore, len(edges))
 	for i, e := range edges {
 		if err := f.checkEdge(inputs[i], e); err != nil {
 			return nil, fmt.Errorf("open gate of %v: input %d: %w", sub, i, err)
 		}
+		cores[i] = e.core()
 	}
 	g, err := f.gate(sub)
 	if err != nil {
 		return nil, fmt.Errorf("open gate of %v: %w", sub, err)
 	}
-	if err := g.attach(edges, wake); err != nil {
+	if err := g.attach(cores, wake); err != nil {
 		return nil, err
 	}
 	return g, nil
 }
 
 // Output opens the producer's end of an edge in a subtask of this worker. edgeIndex is the edge's index in the graph.
-// The result also implements operator.Receiver[T] for the edge's record type. wake is called, from any goroutine, when
-// there is room again or a new hint.
+// wake is called, from any goroutine, when there is room again or a new hint.
 func (f *Fabric) Output(sub job.SubtaskID, edgeIndex int, e AnyEdge, rt *operator.Runtime, wake func()) (Output, error) {
 	if err := f.check(sub); err != nil {
 		return nil, fmt.Errorf("open output: %w", err)
@@ -226,7 +227,7 @@ func (f *Fabric) Output(sub job.SubtaskID, edgeIndex int, e AnyEdge, rt *operato
 	if err != nil {
 		return nil, fmt.Errorf("open output of %v to edge %d: %w", sub, edgeIndex, err)
 	}
-	out, err := e.newOutput(outputConfig{
+	out, core, err := newOutput(e.core(), outputConfig{
 		subtask: sub, distribution: f.graph.Edges[edgeIndex].Distribution,
 		rt: rt, wake: wake, lanes: lanes, budget: f.budgets[edgeIndex], pace: f.paceOf(edgeIndex, wake),
 		debloater: f.newDebloater(edgeIndex),
@@ -234,7 +235,7 @@ func (f *Fabric) Output(sub job.SubtaskID, edgeIndex int, e AnyEdge, rt *operato
 	if err != nil {
 		return nil, fmt.Errorf("open output of %v: %w", sub, err)
 	}
-	f.addOutput(out.(interface{ core() *outputCore }).core())
+	f.addOutput(core)
 	return out, nil
 }
 
@@ -287,12 +288,12 @@ func (f *Fabric) checkEdge(edge int, e AnyEdge) error {
 	if e == nil {
 		return errors.New("edge is nil")
 	}
-	if err := e.validate(f.graph.Edges[edge].Distribution); err != nil {
+	if err := e.core().validate(f.graph.Edges[edge].Distribution); err != nil {
 		return err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := e.recordType()
+	t := e.core().recordType
 	if known, ok := f.types[edge]; ok && known != t {
 		return fmt.Errorf("edge carries %v here and %v at its other end", t, known)
 	}

@@ -45,7 +45,7 @@ func TestGolden(t *testing.T) {
 		Values: []mixed{{1, "a"}, {-2, ""}, {3, "weir"}},
 		Hashes: []uint64{0x1111, 0x2222, 0x3333}, Times: []int64{-1, 0, 1700000000000},
 	}
-	mixedEdge(t).encode(data, b, 1, 2)
+	mixedEdge(t).core().encode(data, b, 1, 2)
 	seal("data: records 1 and 2 of 3, keyed, timed", data)
 	event := p.newFrame(eventFrame, 1, 2, 3)
 	event.putEvent(stream.Event{Kind: stream.BarrierEvent, Barrier: stream.Barrier{
@@ -98,7 +98,7 @@ func TestGolden(t *testing.T) {
 // TestFrameRoundTrip: decode and event are the inverse of encode and putEvent.
 func TestFrameRoundTrip(t *testing.T) {
 	e := mixedEdge(t)
-	b := e.newBatch(600)
+	b := newBatch(e, 600)
 	for i := range 512 {
 		b.Values = append(b.Values, mixed{int32(i), strings.Repeat("x", i%7)})
 		b.Hashes = append(b.Hashes, uint64(i)<<32)
@@ -106,16 +106,16 @@ func TestFrameRoundTrip(t *testing.T) {
 	}
 	b.Origin = "file a, bytes 0 to 7"
 	f := newFrame(0)
-	e.encode(f, b, 0, 512)
+	e.core().encode(f, b, 0, 512)
 	f.seal()
-	if p := Piece(f.AppendPiece(nil)); p.Flags() != e.pieceFlags() || len(p.Payload()) != len(f.payload())-len(b.Origin)-2 {
+	if p := Piece(f.AppendPiece(nil)); p.Flags() != e.core().pieceFlags() || len(p.Payload()) != len(f.payload())-len(b.Origin)-2 {
 		t.Errorf("the origin is in the piece, too: flags %d, %d bytes", p.Flags(), len(p.Payload()))
 	}
 	got, h, err := readFrame(bufio.NewReader(bytes.NewReader(f.buf)))
 	if err != nil || h.count != 512 {
 		t.Fatalf("read a frame of %d records: %v", h.count, err)
 	}
-	back, err := e.decode(got, nil)
+	back, err := e.core().decode(got, nil)
 	if err != nil || !reflect.DeepEqual(back.(*stream.Batch[mixed]), b) {
 		t.Errorf("decoded batch differs (%v)", err)
 	}
@@ -140,7 +140,7 @@ func FuzzFrame(f *testing.F) {
 	e := mixedEdge(f)
 	good := &frame{buf: make([]byte, headerBytes)}
 	header{kind: dataFrame, incarnation: 2}.put(good.buf)
-	e.encode(good, &stream.Batch[mixed]{Values: []mixed{{1, "a"}, {2, "bc"}}, Hashes: []uint64{1, 2}, Times: []int64{3, 4}}, 0, 2)
+	e.core().encode(good, &stream.Batch[mixed]{Values: []mixed{{1, "a"}, {2, "bc"}}, Hashes: []uint64{1, 2}, Times: []int64{3, 4}}, 0, 2)
 	good.seal()
 	f.Add(good.buf)
 	f.Add(frameOf(eventFrame, eventPayload(barrier(3)), nil))
@@ -175,7 +175,7 @@ func FuzzFrame(f *testing.F) {
 func FuzzPayload(f *testing.F) {
 	e := mixedEdge(f)
 	good := &frame{buf: make([]byte, headerBytes)}
-	e.encode(good, &stream.Batch[mixed]{Values: []mixed{{1, "a"}, {2, "bc"}}, Hashes: []uint64{1, 2}, Times: []int64{3, 4}}, 0, 2)
+	e.core().encode(good, &stream.Batch[mixed]{Values: []mixed{{1, "a"}, {2, "bc"}}, Hashes: []uint64{1, 2}, Times: []int64{3, 4}}, 0, 2)
 	f.Add(uint16(2), uint8(3), good.payload())
 	f.Add(uint16(512), uint8(3), good.payload())
 	f.Add(uint16(1), uint8(0), []byte{})
@@ -193,7 +193,7 @@ func FuzzPayload(f *testing.F) {
 
 func fuzzDecode(t *testing.T, e *Edge[mixed], f *frame) {
 	h := f.header()
-	got, err := e.decode(f, nil)
+	got, err := e.core().decode(f, nil)
 	if err != nil {
 		return
 	}

@@ -292,8 +292,9 @@ func (f *frame) event() (stream.Event, error) {
 	return e, nil
 }
 
-// encode makes f a data frame of n records of b from index from on.
-func (e *Edge[T]) encode(f *frame, b *stream.Batch[T], from, n int) {
+// encode makes f a data frame of n records of batch from index from on.
+func (e *edgeCore) encode(f *frame, batch any, from, n int) {
+	b := viewOf(batch)
 	f.buf = f.buf[:headerBytes]
 	h := f.header()
 	h.kind, h.flags, h.count = dataFrame, 0, uint16(n)
@@ -317,7 +318,7 @@ func (e *Edge[T]) encode(f *frame, b *stream.Batch[T], from, n int) {
 		h.flags |= flagTraces
 	}
 	h.put(f.buf)
-	f.buf = e.Codec.AppendBatch(f.buf, b.Values[from:from+n])
+	f.buf = e.typed.encodeValues(f.buf, batch, from, from+n)
 	if traced {
 		f.buf = appendTraces(f.buf, b.Traces[from:from+n])
 	}
@@ -327,11 +328,11 @@ func (e *Edge[T]) encode(f *frame, b *stream.Batch[T], from, n int) {
 	}
 }
 
-// encodeSome makes f a data frame of records of b from index from on, and returns their number: as many as fit
+// encodeSome makes f a data frame of records of batch from index from on, and returns their number: as many as fit
 // into frameBytes, at most maxRecords and at least one. A single record may be larger, up to maxRecordBytes.
-func (e *Edge[T]) encodeSome(f *frame, b *stream.Batch[T], from, maxRecords int) (n int, err error) {
+func (e *edgeCore) encodeSome(f *frame, batch any, from, maxRecords int) (n int, err error) {
 	for n = maxRecords; ; {
-		e.encode(f, b, from, n)
+		e.encode(f, batch, from, n)
 		size := len(f.payload())
 		switch {
 		case size <= frameBytes:
@@ -339,7 +340,7 @@ func (e *Edge[T]) encodeSome(f *frame, b *stream.Batch[T], from, maxRecords int)
 		case n > 1:
 			n = min(n-1, max(1, n*frameBytes/(size+1)))
 		case size > maxRecordBytes:
-			return 0, fmt.Errorf("a record of %v takes %d bytes, the most is %d", e.recordType(), size, maxRecordBytes)
+			return 0, fmt.Errorf("a record of %v takes %d bytes, the most is %d", e.recordType, size, maxRecordBytes)
 		default:
 			return 1, nil
 		}
@@ -362,21 +363,22 @@ func (f *frame) records() (flags uint8, in, origin []byte, traces []string, err 
 	return flags &^ (flagAck | flagOrigin | flagTraces), in, origin, traces, err
 }
 
-// decode implements AnyEdge.
-func (e *Edge[T]) decode(f *frame, free any) (any, error) {
+// decode decodes a data frame into free, or into a new batch if free is nil.
+func (e *edgeCore) decode(f *frame, free any) (any, error) {
 	n := int(f.header().count)
 	flags, in, origin, traces, err := f.records()
 	if err != nil {
 		return nil, err
 	}
 	if flags != e.pieceFlags() {
-		return nil, fmt.Errorf("%w: flags %#x on an edge of %v", errFrame, flags, e.recordType())
+		return nil, fmt.Errorf("%w: flags %#x on an edge of %v", errFrame, flags, e.recordType)
 	}
-	b, _ := free.(*stream.Batch[T])
-	if b == nil {
-		b = e.newBatch(n)
+	batch := free
+	if batch == nil {
+		batch = e.newBatch(n)
 	}
-	if e.keyed() {
+	b := viewOf(batch)
+	if e.keyed {
 		if len(in) < 8*n {
 			return nil, fmt.Errorf("%w: %d bytes for %d hashes", errFrame, len(in), n)
 		}
@@ -385,7 +387,7 @@ func (e *Edge[T]) decode(f *frame, free any) (any, error) {
 		}
 		in = in[8*n:]
 	}
-	if e.HasTimes {
+	if e.timed {
 		if len(in) < 8*n {
 			return nil, fmt.Errorf("%w: %d bytes for %d times", errFrame, len(in), n)
 		}
@@ -394,22 +396,21 @@ func (e *Edge[T]) decode(f *frame, free any) (any, error) {
 		}
 		in = in[8*n:]
 	}
-	if err := e.decodeValues(b, in, n); err != nil {
+	if err := e.decodeRecords(batch, in, n); err != nil {
 		return nil, err
 	}
 	b.Origin, b.Traces = string(origin), traces
-	return b, nil
+	return batch, nil
 }
 
-// decodeValues decodes n records from in, which must contain nothing else, into the empty batch b.
-func (e *Edge[T]) decodeValues(b *stream.Batch[T], in []byte, n int) error {
-	values, used, err := e.Codec.DecodeBatch(b.Values, in, n)
+// decodeRecords decodes n records from in, which must contain nothing else, into the empty batch.
+func (e *edgeCore) decodeRecords(batch any, in []byte, n int) error {
+	used, err := e.typed.decodeValues(batch, in, n)
 	if err != nil {
-		return fmt.Errorf("decode %d records of %v: %w", n, e.recordType(), err)
+		return fmt.Errorf("decode %d records of %v: %w", n, e.recordType, err)
 	}
-	if used != len(in) || len(values) != n {
-		return fmt.Errorf("%w: %d records take %d of %d bytes", errFrame, len(values), used, len(in))
+	if got := viewOf(batch).Len(); used != len(in) || got != n {
+		return fmt.Errorf("%w: %d records take %d of %d bytes", errFrame, got, used, len(in))
 	}
-	b.Values = values
 	return nil
 }

@@ -52,7 +52,7 @@ type Gate struct {
 	first    []int // number of the first channel of each input
 
 	// Immutable after attach.
-	edges []AnyEdge
+	edges []*edgeCore
 	wake  func()
 
 	// Of the consumer's goroutine.
@@ -60,7 +60,7 @@ type Gate struct {
 	capture  *capture  // of an unaligned checkpoint, or nil
 	metered  bool      // see Meter
 	polled   uint64    // bytes that Poll has delivered while metered
-	scratch  []byte    // for AnyEdge.sizeOf
+	scratch  []byte    // for edgeCore.sizeOf
 	taken    GateStats // without Queued, Memory and Room
 	spare    []any     // for each input, a used batch to decode the next frame into
 
@@ -200,7 +200,7 @@ func (g *Gate) ChannelInput(ch int) (input int, from job.SubtaskID) {
 }
 
 // Timed reports whether the records of channel ch have event times.
-func (g *Gate) Timed(ch int) bool { return g.edges[g.channels[ch].input].timed() }
+func (g *Gate) Timed(ch int) bool { return g.edges[g.channels[ch].input].timed }
 
 // HasUnread reports whether channel ch has a batch or an event that Poll has not returned yet.
 func (g *Gate) HasUnread(ch int) bool {
@@ -602,7 +602,7 @@ func (c *channel) handOverEvent(e stream.Event) {
 }
 
 // attach connects the consumer to the gate, and grants the first credit to producers in other workers.
-func (g *Gate) attach(edges []AnyEdge, wake func()) error {
+func (g *Gate) attach(edges []*edgeCore, wake func()) error {
 	g.mu.Lock()
 	if g.state != gateAwaited {
 		g.mu.Unlock()

@@ -26,17 +26,40 @@ type Consumer interface {
 	Pick(batch any, i int) (one, value any, trace string)
 }
 
-// newTypedConsumer returns a Consumer for batches of T. receiver is a SomeReceiver[T] or an
-// operator.KeyedReceiver[T] (the batches must have hashes), or an operator.Receiver[T].
-func newTypedConsumer[T any](rt *operator.Runtime, receiver any, keyed bool) (Consumer, error) {
+// NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T] or an
+// operator.KeyedReceiver[T] (e must be a hash edge), or an operator.Receiver[T].
+func NewConsumer(e AnyEdge, rt *operator.Runtime, receiver any) (Consumer, error) {
+	r, err := e.newRunner(rt, receiver)
+	if err != nil {
+		return nil, fmt.Errorf("connect edge of %v: %w", e.core().recordType, err)
+	}
+	return &batchConsumer{runner: r, edge: e, one: e.allocate(0)}, nil
+}
+
+// runner is the part of a Consumer that depends on the record type.
+type runner interface {
+	Run(batch any, from int) (next int)
+}
+
+// batchConsumer implements Consumer.
+type batchConsumer struct {
+	runner
+	edge AnyEdge
+	one  any // the batch that Pick returns
+}
+
+func (*batchConsumer) Len(batch any) int       { return viewOf(batch).Len() }
+func (*batchConsumer) Origin(batch any) string { return viewOf(batch).Origin }
+
+func (e *Edge[T]) newRunner(rt *operator.Runtime, receiver any) (runner, error) {
 	w, _ := receiver.(operator.Warmer[T])
 	p, _ := receiver.(prefetcher)
 	if r, ok := receiver.(operator.KeyedReceiver[T]); ok {
-		receiver = oneByOne[T]{rt, r}
+		receiver = &oneByOne[T]{rt, r}
 	}
 	switch r := receiver.(type) {
 	case SomeReceiver[T]:
-		if !keyed {
+		if e.Hash == nil {
 			return nil, errors.New("the receiver is keyed, the edge is not")
 		}
 		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w, prefetcher: p}, nil
@@ -49,11 +72,7 @@ func newTypedConsumer[T any](rt *operator.Runtime, receiver any, keyed bool) (Co
 type plainConsumer[T any] struct {
 	rt       *operator.Runtime
 	receiver operator.Receiver[T]
-	picker[T]
 }
-
-func (c *plainConsumer[T]) Len(batch any) int       { return batch.(*stream.Batch[T]).Len() }
-func (c *plainConsumer[T]) Origin(batch any) string { return batch.(*stream.Batch[T]).Origin }
 
 func (c *plainConsumer[T]) Run(batch any, from int) int {
 	b := batch.(*stream.Batch[T])
@@ -88,7 +107,6 @@ type keyedConsumer[T any] struct {
 	lines      [64]uintptr        // for host.Prefetch
 	warmer     operator.Warmer[T] // receiver, if it implements Warmer
 	prefetcher prefetcher         // receiver, if it implements prefetcher
-	picker[T]
 }
 
 // SomeReceiver is a keyed receiver with a loop of its own, which saves two calls for each record.
@@ -104,7 +122,7 @@ type oneByOne[T any] struct {
 	receiver operator.KeyedReceiver[T]
 }
 
-func (o oneByOne[T]) ReceiveSome(b *stream.Batch[T], from, to int) int {
+func (o *oneByOne[T]) ReceiveSome(b *stream.Batch[T], from, to int) int {
 	for i := from; i < to; i++ {
 		if b.Times != nil {
 			o.rt.Time = b.Times[i]
@@ -119,9 +137,6 @@ func (o oneByOne[T]) ReceiveSome(b *stream.Batch[T], from, to int) int {
 
 // prefetcher is a keyed receiver with state; see operator.KeyCursor.Prefetch.
 type prefetcher interface{ Prefetch(later, soon []uint64) }
-
-func (c *keyedConsumer[T]) Len(batch any) int       { return batch.(*stream.Batch[T]).Len() }
-func (c *keyedConsumer[T]) Origin(batch any) string { return batch.(*stream.Batch[T]).Origin }
 
 // prefetchStep is the number of records between two calls of Prefetch; it divides operator.MaxWarm. Slots are
 // prefetched two steps ahead, and values one. With 32, more loads begin concurrently than a core can have in flight, and

@@ -3,6 +3,7 @@ package exchange
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/operator"
@@ -10,23 +11,24 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// pieceFlags implements AnyEdge.
-func (e *Edge[T]) pieceFlags() (flags uint8) {
-	if e.keyed() {
+// pieceFlags returns the flags of the pieces that this edge writes.
+func (e *edgeCore) pieceFlags() (flags uint8) {
+	if e.keyed {
 		flags |= flagHashes
 	}
-	if e.HasTimes {
+	if e.timed {
 		flags |= flagTimes
 	}
 	return flags
 }
 
-// frames implements AnyEdge.
-func (e *Edge[T]) frames(batch any, from int, give func(*frame)) error {
-	b := batch.(*stream.Batch[T])
+// frames encodes the records of batch from index from on, and passes the frames to give. The error is a record
+// that is larger than maxRecordBytes; the records before it have been passed.
+func (e *edgeCore) frames(batch any, from int, give func(*frame)) error {
+	b := viewOf(batch)
 	for from < len(b.Values) {
 		f := newFrame(frameBytes)
-		n, err := e.encodeSome(f, b, from, len(b.Values)-from)
+		n, err := e.encodeSome(f, batch, from, len(b.Values)-from)
 		if err != nil {
 			f.release()
 			return err
@@ -40,22 +42,22 @@ func (e *Edge[T]) frames(batch any, from int, give func(*frame)) error {
 // sampled is the number of records of a batch that sizeOf encodes.
 const sampled = 4
 
-// sizeOf implements AnyEdge.
-func (e *Edge[T]) sizeOf(batch any, scratch []byte) (bytes int, used []byte) {
-	b := batch.(*stream.Batch[T])
+// sizeOf estimates the encoded size of batch. It encodes some records into scratch, and returns that buffer.
+func (e *edgeCore) sizeOf(batch any, scratch []byte) (bytes int, used []byte) {
+	b := viewOf(batch)
 	n := len(b.Values)
 	k := min(n, sampled)
 	used = scratch[:0]
 	for i := range k {
 		at := i * n / k
-		used = e.Codec.AppendBatch(used, b.Values[at:at+1])
+		used = e.typed.encodeValues(used, batch, at, at+1)
 	}
 	return 8*len(b.Hashes) + 8*len(b.Times) + len(used)*n/max(1, k), used
 }
 
 // AppendPieces appends the records of batch to dst.
 func AppendPieces(dst []byte, e AnyEdge, batch any) ([]byte, error) {
-	err := e.frames(batch, 0, func(f *frame) {
+	err := e.core().frames(batch, 0, func(f *frame) {
 		dst = f.AppendPiece(dst)
 		f.release()
 	})
@@ -71,19 +73,20 @@ func (f *frame) AppendPiece(dst []byte) []byte {
 	return AppendPiece(dst, flags, int(f.header().count), in)
 }
 
-// decodePiece implements AnyEdge.
-func (e *Edge[T]) decodePiece(f *frame, free any) (any, error) {
+// decodePiece is decode for records of a checkpoint, which another version of the program may have written.
+func (e *edgeCore) decodePiece(f *frame, free any) (any, error) {
 	h := f.header()
 	if h.flags == e.pieceFlags() {
 		return e.decode(f, free)
 	}
-	if e.HasTimes && h.flags&flagTimes == 0 {
-		return nil, fmt.Errorf("%w: the records in flight have no event times, the edge of %v has", statebackend.ErrSchema, e.recordType())
+	if e.timed && h.flags&flagTimes == 0 {
+		return nil, fmt.Errorf("%w: the records in flight have no event times, the edge of %v has", statebackend.ErrSchema, e.recordType)
 	}
-	b, _ := free.(*stream.Batch[T])
-	if b == nil {
-		b = e.newBatch(int(h.count))
+	batch := free
+	if batch == nil {
+		batch = e.newBatch(int(h.count))
 	}
+	b := viewOf(batch)
 	in, n := f.payload(), int(h.count)
 	for _, part := range []struct {
 		flag uint8
@@ -91,7 +94,7 @@ func (e *Edge[T]) decodePiece(f *frame, free any) (any, error) {
 	}{
 		{flagHashes, func(uint64) {}}, // skipped: the edge has no keys any more
 		{flagTimes, func(v uint64) {
-			if e.HasTimes {
+			if e.timed {
 				b.Times = append(b.Times, int64(v))
 			}
 		}},
@@ -107,68 +110,38 @@ func (e *Edge[T]) decodePiece(f *frame, free any) (any, error) {
 		}
 		in = in[8*n:]
 	}
-	if err := e.decodeValues(b, in, n); err != nil {
+	if err := e.decodeRecords(batch, in, n); err != nil {
 		return nil, err
 	}
-	if e.keyed() {
-		for _, v := range b.Values {
-			b.Hashes = append(b.Hashes, e.Hash(v))
-		}
+	if e.keyed {
+		b.Hashes = e.typed.hashValues(b.Hashes, batch)
 	}
-	return b, nil
+	return batch, nil
 }
 
-// keepOnly implements AnyEdge.
-func (e *Edge[T]) keepOnly(batch any, traces []string, groups stream.KeyGroupRange) (left int, err error) {
-	b := batch.(*stream.Batch[T])
+// keepOnly gives the records of batch their traces, which may be nil, removes those of other key groups, and
+// returns the number of records left. On an edge without keys it removes none.
+func (e *edgeCore) keepOnly(batch any, traces []string, groups stream.KeyGroupRange) (left int, err error) {
+	b := viewOf(batch)
 	b.Traces = traces
-	if !e.keyed() {
+	if !e.keyed {
 		return len(b.Values), nil
 	}
-	at := 0
-	for i, hash := range b.Hashes {
-		if !groups.Contains(stream.GroupOf(hash)) {
-			continue
-		}
-		if e.Hash(b.Values[i]) != hash {
-			// The keyed state was distributed by the old hash, so this subtask may not own the new key's state.
-			return 0, operator.Fatal(fmt.Errorf("a record in flight when the checkpoint was taken has another key now (%v): "+
-				"start from a savepoint, which has no records in flight, to change the key", e.recordType()))
-		}
-		e.move(b, at, i)
-		at++
+	e.clip(batch, groups)
+	hashes := e.typed.hashValues(make([]uint64, 0, b.Len()), batch)
+	if !slices.Equal(hashes, b.Hashes) {
+		// The keyed state was distributed by the old hash, so this subtask may not own the new key's state.
+		return 0, operator.Fatal(fmt.Errorf("a record in flight when the checkpoint was taken has another key now (%v): "+
+			"start from a savepoint, which has no records in flight, to change the key", e.recordType))
 	}
-	e.truncate(b, at)
-	return at, nil
+	return b.Len(), nil
 }
 
-// move copies record from of b to place to.
-func (e *Edge[T]) move(b *stream.Batch[T], to, from int) {
-	b.Values[to], b.Hashes[to] = b.Values[from], b.Hashes[from]
-	if e.HasTimes {
-		b.Times[to] = b.Times[from]
-	}
-	if b.Traces != nil {
-		b.Traces[to] = b.Traces[from]
-	}
-}
-
-// truncate drops the records of b from index n on.
-func (e *Edge[T]) truncate(b *stream.Batch[T], n int) {
-	clear(b.Values[n:])
-	b.Values, b.Hashes = b.Values[:n], b.Hashes[:n]
-	if e.HasTimes {
-		b.Times = b.Times[:n]
-	}
-	if b.Traces != nil {
-		b.Traces = b.Traces[:n]
-	}
-}
-
-// clipped implements AnyEdge. The only user code it calls is the codec, which any goroutine may call. It does not call
+// clipped returns pieces with those records of p that belong to groups.
+// The only user code it calls is the codec, which any goroutine may call. It does not call
 // Hash: without hashes in the piece it returns p.
-func (e *Edge[T]) clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error) {
-	if !e.keyed() || p.Flags() != e.pieceFlags() {
+func (e *edgeCore) clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error) {
+	if !e.keyed || p.Flags() != e.pieceFlags() {
 		return p, nil
 	}
 	f := frameOfPiece(p)
@@ -177,18 +150,11 @@ func (e *Edge[T]) clipped(p Piece, groups stream.KeyGroupRange) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
-	b, at := batch.(*stream.Batch[T]), 0
-	for i, hash := range b.Hashes {
-		if groups.Contains(stream.GroupOf(hash)) {
-			e.move(b, at, i)
-			at++
-		}
-	}
-	if at == len(b.Values) {
+	e.clip(batch, groups)
+	if viewOf(batch).Len() == p.Records() {
 		return p, nil
 	}
-	e.truncate(b, at)
-	return AppendPieces(nil, e, b)
+	return AppendPieces(nil, e.typed, batch)
 }
 
 // frameOfPiece returns a data frame with the records of a piece.
@@ -199,10 +165,11 @@ func frameOfPiece(p Piece) *frame {
 	return f
 }
 
-// from implements AnyEdge. An empty schema is the edge's own.
-func (e *Edge[T]) from(schema []byte) (codec.Mover, error) {
+// from returns a function that converts encoded records of another schema; nil if they need no conversion.
+// An empty schema is the edge's own.
+func (e *edgeCore) from(schema []byte) (codec.Mover, error) {
 	if len(schema) == 0 {
 		return nil, nil
 	}
-	return e.Codec.From(schema)
+	return e.codec.From(schema)
 }

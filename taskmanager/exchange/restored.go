@@ -195,7 +195,7 @@ func screening(screen Screen, next int64, keep func(Piece) ([]byte, error)) func
 // converting returns a function that converts a piece from schema to that of the edge, and passes it
 // to keep unless that is nil. Checkpoints store restored records in the program's own schema, so
 // that the next program does not skip this one's changes of fields.
-func converting(e AnyEdge, schema []byte, keep func(Piece) ([]byte, error)) func(Piece) ([]byte, error) {
+func converting(e *edgeCore, schema []byte, keep func(Piece) ([]byte, error)) func(Piece) ([]byte, error) {
 	move, err := e.from(schema) // not the gate's mover: this one runs in another goroutine
 	return func(p Piece) ([]byte, error) {
 		if err != nil {

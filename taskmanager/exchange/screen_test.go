@@ -19,7 +19,7 @@ func TestScreenOfRestored(t *testing.T) {
 		const size = 4
 		var pieces []byte
 		for first := 0; first < 6*size; first += size {
-			b := e.newBatch(size)
+			b := newBatch(e, size)
 			for v := first; v < first+size; v++ {
 				b.Values, b.Hashes, b.Times = append(b.Values, v), append(b.Hashes, e.Hash(v)), append(b.Times, int64(v))
 			}

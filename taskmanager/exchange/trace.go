@@ -3,15 +3,13 @@ package exchange
 import (
 	"encoding/binary"
 	"fmt"
-
-	"github.com/weirstream/weir/stream"
 )
 
 // In a careful replay each record has a trace (see package poison). The code that runs for each
 // record knows nothing of them: records get their trace when it changes, or at the hand-over.
 
 // Trace implements Output.
-func (s *sender[T]) Trace(trace string) (full bool) {
+func (s *sender) Trace(trace string) (full bool) {
 	if trace == s.trace {
 		return false
 	}
@@ -25,8 +23,8 @@ func (s *sender[T]) Trace(trace string) (full bool) {
 }
 
 // stamp gives the present trace to the lane's records that have none.
-func (s *sender[T]) stamp(l *lane[T]) {
-	b := l.batch
+func (s *sender) stamp(l *lane) {
+	b := l.view
 	if s.trace == "" || len(b.Traces) == len(b.Values) {
 		return
 	}
@@ -76,21 +74,19 @@ func cutSuffix(in []byte) (rest, suffix []byte, ok bool) {
 	return nil, nil, false
 }
 
-// picker implements Consumer.Pick.
-type picker[T any] struct{ one stream.Batch[T] }
-
 // Pick implements Consumer.
-func (p *picker[T]) Pick(batch any, i int) (one, value any, trace string) {
-	b := batch.(*stream.Batch[T])
-	p.one = stream.Batch[T]{Values: b.Values[i : i+1]}
+func (c *batchConsumer) Pick(batch any, i int) (one, value any, trace string) {
+	b := viewOf(batch)
+	picked := viewOf(c.one)
+	*picked = batchView{}
 	if b.Hashes != nil {
-		p.one.Hashes = b.Hashes[i : i+1]
+		picked.Hashes = b.Hashes[i : i+1]
 	}
 	if b.Times != nil {
-		p.one.Times = b.Times[i : i+1]
+		picked.Times = b.Times[i : i+1]
 	}
 	if len(b.Traces) == len(b.Values) {
 		trace = b.Traces[i]
 	}
-	return &p.one, b.Values[i], trace
+	return c.one, c.edge.pickValue(c.one, batch, i), trace
 }

@@ -34,7 +34,7 @@ func TestConsumerWarmsAhead(t *testing.T) {
 	for _, timed := range []bool{false, true} {
 		rt := &operator.Runtime{}
 		w := &warmed{rt: rt, stopAt: 40}
-		consumer, err := newTypedConsumer[uint64](rt, w, true)
+		consumer, err := NewConsumer(&Edge[uint64]{Hash: func(v uint64) uint64 { return v }}, rt, w)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func TestConsumerPrefetches(t *testing.T) {
 	for n := range uint64(70) {
 		for from := range n {
 			p := &prefetched{t, from, from, from}
-			consumer, err := newTypedConsumer[uint64](&operator.Runtime{}, p, true)
+			consumer, err := NewConsumer(&Edge[uint64]{Hash: func(v uint64) uint64 { return v }}, &operator.Runtime{}, p)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -166,8 +166,8 @@ func (c *careful) enter(w work, in *instance, v any) {
 }
 
 // around returns receiver with hooks before and after it. It is either that of the chained operator
-// to, or an output.
-func (c *careful) around(receiver any, to *instance) []any {
+// to, or that of out.
+func (c *careful) around(receiver any, to *instance, out exchange.Output) []any {
 	var before work
 	enter := func(v any) {
 		before = c.now
@@ -179,8 +179,8 @@ func (c *careful) around(receiver any, to *instance) []any {
 			c.enter(w, to, v)
 			return
 		}
-		if o := receiver.(exchange.Output); o.Trace(cmp.Or(w.Trace, inFlush)) {
-			o.Flush()
+		if out.Trace(cmp.Or(w.Trace, inFlush)) {
+			out.Flush()
 		}
 	}
 	if to == nil {

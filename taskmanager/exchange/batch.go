@@ -1,0 +1,65 @@
+package exchange
+
+import (
+	"reflect"
+	"unsafe"
+
+	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/stream"
+)
+
+// batchView is a stream.Batch of any record type, as code without type parameters sees it. The
+// layout is the same for all types, because only a slice depends on them. Values has the length and
+// the capacity of the records. It may be shortened at its end, but must not be changed otherwise.
+type batchView = stream.Batch[struct{}]
+
+// viewOf returns the view of batch, which is a *stream.Batch.
+func viewOf(batch any) *batchView { return (*batchView)(reflect.ValueOf(batch).UnsafePointer()) }
+
+// batchOf is the inverse of viewOf. The records of b must be of type T.
+func batchOf[T any](b *batchView) *stream.Batch[T] { return (*stream.Batch[T])(unsafe.Pointer(b)) }
+
+// newBatch returns an empty *stream.Batch of the edge's records.
+func (e *edgeCore) newBatch(capacity int) any {
+	batch := e.typed.allocate(capacity)
+	b := viewOf(batch)
+	if e.keyed {
+		b.Hashes = make([]uint64, 0, capacity)
+	}
+	if e.timed {
+		b.Times = make([]int64, 0, capacity)
+	}
+	return batch
+}
+
+// recycle empties a batch for its next records.
+func (e *edgeCore) recycle(batch any) {
+	e.typed.clearValues(batch)
+	b := viewOf(batch)
+	host.Mangle(b.Hashes)
+	host.Mangle(b.Times)
+	b.Values, b.Hashes, b.Times, b.Origin = b.Values[:0], b.Hashes[:0], b.Times[:0], ""
+	b.Traces = nil
+}
+
+// clip removes the records of other key groups from a batch that has hashes.
+func (e *edgeCore) clip(batch any, groups stream.KeyGroupRange) {
+	b := viewOf(batch)
+	e.typed.clipValues(batch, groups)
+	b.Times = clipColumn(b.Times, b.Hashes, groups)
+	b.Traces = clipColumn(b.Traces, b.Hashes, groups)
+	b.Hashes = clipColumn(b.Hashes, b.Hashes, groups)
+}
+
+// clipColumn keeps the elements of column whose hashes belong to groups.
+func clipColumn[E any](column []E, hashes []uint64, groups stream.KeyGroupRange) []E {
+	n := 0
+	for i := range column {
+		if groups.Contains(stream.GroupOf(hashes[i])) {
+			column[n] = column[i]
+			n++
+		}
+	}
+	clear(column[n:])
+	return column[:n]
+}
