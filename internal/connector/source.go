@@ -294,3 +294,13 @@ func (can *Reader) findCommits(r *resolver) {
 		can.ReadOnly = m.ReadOnly()
 	}
 }
+
+// UntypedReader has the methods of operator.Reader that do not depend on the type of the records.
+type UntypedReader interface {
+	Start(splits [][]byte, notify func()) error
+	AddSplits(splits [][]byte) error
+	NoMoreSplits() error
+	Snapshot(dst [][]byte) ([][]byte, error)
+	Position() string
+	Close() error
+}

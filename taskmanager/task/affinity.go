@@ -85,7 +85,7 @@ func (a *Affinity) snapshot() []int32 {
 
 // splitIDs returns the IDs of the splits of the reader's Snapshot, which has n. Splits that the
 // reader only keeps, because the program does not name them, follow the active ones.
-func (h *readerHead[T]) splitIDs(n int) []int32 {
+func (h *readerHead) splitIDs(n int) []int32 {
 	ids := make([]int32, n)
 	if h.can.ActiveSplits != nil {
 		if active := h.can.ActiveSplits(nil); len(active) <= n {
@@ -100,7 +100,7 @@ func (h *readerHead[T]) splitIDs(n int) []int32 {
 }
 
 // identifyRestored finds the IDs of the restored splits. The reader may have sorted them.
-func (h *readerHead[T]) identifyRestored() error {
+func (h *readerHead) identifyRestored() error {
 	now, err := h.r.Snapshot(nil)
 	if err != nil {
 		return fmt.Errorf("position of the reader: %w", err)

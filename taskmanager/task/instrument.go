@@ -27,7 +27,7 @@ type Instrument interface {
 const paceInterval = 10 * time.Millisecond
 
 // pollPaced polls as far as the instrument allows. Only a reader that refuses small batches gets more room.
-func (h *readerHead[T]) pollPaced(in Instrument) (bool, time.Duration, error) {
+func (h *readerHead) pollPaced(in Instrument) (bool, time.Duration, error) {
 	allowed, err := in.BeforePoll()
 	if allowed == 0 || err != nil {
 		return false, paceInterval, err
@@ -37,6 +37,6 @@ func (h *readerHead[T]) pollPaced(in Instrument) (bool, time.Duration, error) {
 		size = min(size, max(allowed, h.needs))
 	}
 	progress, wait, err := h.poll(size)
-	in.AfterPoll(len(h.b.Values))
+	in.AfterPoll(h.batch.size())
 	return progress, wait, err
 }

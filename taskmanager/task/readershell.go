@@ -19,7 +19,7 @@ const allSubtasks = -1
 const maxPhaseResult = exchange.MaxHintBytes / 2
 
 // newCore implements shell.
-func (h *readerHead[T]) newCore() sourcecore.Core {
+func (h *readerHead) newCore() sourcecore.Core {
 	t := h.t
 	head := t.chain[0]
 	t.reader = sourcecore.NewReader(sourcecore.ReaderOptions{
@@ -31,7 +31,7 @@ func (h *readerHead[T]) newCore() sourcecore.Core {
 }
 
 // execute implements shell.
-func (h *readerHead[T]) execute(f sourcecore.Effect) (answer sourcecore.Event, err error) {
+func (h *readerHead) execute(f sourcecore.Effect) (answer sourcecore.Event, err error) {
 	t := h.t
 	switch f.Kind {
 	case sourcecore.SendReport:
@@ -69,7 +69,7 @@ func (h *readerHead[T]) execute(f sourcecore.Effect) (answer sourcecore.Event, e
 
 // addSplits passes splits to the reader. A built-in source may assign a group of small files as one
 // split. If a wrapper hides the reader's splits, only its snapshot shows that.
-func (h *readerHead[T]) addSplits(splits [][]byte) error {
+func (h *readerHead) addSplits(splits [][]byte) error {
 	if !h.can.HidesSplits {
 		return h.r.AddSplits(splits)
 	}
@@ -86,7 +86,7 @@ func (h *readerHead[T]) addSplits(splits [][]byte) error {
 }
 
 // turn tells the core that all polled records have been emitted.
-func (h *readerHead[T]) turn() error {
+func (h *readerHead) turn() error {
 	if h.notified.Load() {
 		h.notified.Store(false)
 		if err := h.t.stepCore(sourcecore.Event{Kind: sourcecore.Notified}); err != nil {
@@ -98,7 +98,7 @@ func (h *readerHead[T]) turn() error {
 }
 
 // stepEvents implements head. It handles barriers and messages from the enumerator.
-func (h *readerHead[T]) stepEvents() (bool, error) {
+func (h *readerHead) stepEvents() (bool, error) {
 	t := h.t
 	if t.gate == nil {
 		return false, nil

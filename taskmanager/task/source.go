@@ -29,31 +29,17 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if err != nil {
 		return fmt.Errorf("make reader: %w", err)
 	}
-	t.warnOfConnector("source", l.UID(), can.Warnings)
-	if err := t.linkCommits(l.in, can); err != nil {
+	h := &typedBatch[T]{t: t, r: r, screener: screener, buffer: make([]T, 0, stream.MaxBatch)}
+	head := &readerHead{t: t, r: r, can: can, batch: h, screener: screener, load: loadOf(uses, can.Loaded)}
+	if err := head.link(l); err != nil {
 		return err
 	}
-	if in := t.o.Program.Instrument; in != nil {
-		in.SetSource(l.UID(), can.Ends, can.ReadOnly)
-	}
-	h := &readerHead[T]{
-		t: t, r: r, can: can, screener: screener, splits: l.Setup(operator.KeyInfo{}).Splits(),
-		buffer: make([]T, 0, stream.MaxBatch), load: loadOf(uses, can.Loaded),
-	}
-	t.fullBatches = can.Batches != connector.BatchesSmall
-	screener.polled = h.b.Len
 	Next(l, func(next operator.Receiver[T]) {
 		h.out = operator.NewCollector(t.rt, 0, next)
 		h.all, _ = next.(allReceiver[T])
 	})
 	if t.careful != nil {
 		t.careful.relink = append(t.careful.relink, screener.install)
-	}
-	t.head = h
-	t.shell = h
-	l.in.register(connector.Hooks{Preparer: can.Preparer, Committer: can.Committer})
-	if len(t.vertex.Inputs) > 0 {
-		In[operator.Assignment](l, assignments{t})
 	}
 	return nil
 }
@@ -66,27 +52,45 @@ const batchesInTarget = 4
 
 // readerHead emits the records of a source reader. It polls a batch, and emits it record by record. Barriers are
 // handled between batches. Task.reader decides when it polls.
-type readerHead[T any] struct {
+type readerHead struct {
 	t      *Task
-	r      operator.Reader[T]
+	r      connector.UntypedReader
 	can    *connector.Reader
 	load   sourcecore.Load
-	out    *operator.Collector[T]
-	all    allReceiver[T] // the receiver of out, if it is one
 	splits *operator.OperatorList[[]byte]
 
 	screener *screener
 
-	b      stream.Batch[T]
-	buffer []T // of b.Values, whose capacity is the size of the batch
-	needs  int // the least size of the next batch; see noteNeed
-	at     int // next record of b
+	batch readerBatch
+	needs int // the least size of the next batch; see noteNeed
 
 	grouped  bool        // an assigned split has become several, which the reader does not tell apart; see addSplits
 	notified atomic.Bool // set by the reader's own goroutines
 }
 
-func (h *readerHead[T]) open() error {
+// link makes h the head of its subtask.
+func (h *readerHead) link(l *Linker) error {
+	t, can := h.t, h.can
+	t.warnOfConnector("source", l.UID(), can.Warnings)
+	if err := t.linkCommits(l.in, can); err != nil {
+		return err
+	}
+	if in := t.o.Program.Instrument; in != nil {
+		in.SetSource(l.UID(), can.Ends, can.ReadOnly)
+	}
+	h.splits = l.Setup(operator.KeyInfo{}).Splits()
+	t.fullBatches = can.Batches != connector.BatchesSmall
+	h.screener.polled = h.batch.size
+	t.head = h
+	t.shell = h
+	l.in.register(connector.Hooks{Preparer: can.Preparer, Committer: can.Committer})
+	if len(t.vertex.Inputs) > 0 {
+		In[operator.Assignment](l, assignments{t})
+	}
+	return nil
+}
+
+func (h *readerHead) open() error {
 	if h.t.returnsSplits() && len(h.t.vertex.Inputs) > 0 {
 		h.splits.Set(nil)
 	}
@@ -100,15 +104,15 @@ func (h *readerHead[T]) open() error {
 }
 
 // notify is called from any goroutine.
-func (h *readerHead[T]) notify() {
+func (h *readerHead) notify() {
 	h.notified.Store(true)
 	h.t.wakeUp()
 }
 
-func (h *readerHead[T]) step() (bool, time.Duration, error) {
+func (h *readerHead) step() (bool, time.Duration, error) {
 	t := h.t
-	if h.at < len(h.b.Values) {
-		h.push(false)
+	if h.batch.emitting() {
+		h.batch.push(false)
 		return true, 0, nil
 	}
 	if stepped, err := h.stepEvents(); stepped || err != nil {
@@ -138,11 +142,10 @@ func (h *readerHead[T]) step() (bool, time.Duration, error) {
 }
 
 // poll reads a batch with room for size records, and begins to emit it.
-func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
+func (h *readerHead) poll(size int) (bool, time.Duration, error) {
 	t := h.t
 	t.rt.Operator = 0
-	h.b.Reset()
-	h.at = 0
+	h.batch.reset()
 	if t.careful != nil {
 		if t.interrupted() {
 			return false, 0, nil
@@ -150,9 +153,8 @@ func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 		size = 1
 		h.screener.beginPoll()
 	}
-	h.b.Values = h.buffer[:0:size]
 	t.doing(0, inPoll)
-	p, err := h.r.Poll(&h.b)
+	p, err := h.batch.poll(size)
 	if err := t.failed(); err != nil { // a skipped record could not be stored
 		return false, 0, err
 	}
@@ -162,7 +164,7 @@ func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 	if t.careful != nil {
 		h.screener.assign()
 	}
-	n := len(h.b.Values)
+	n := h.batch.size()
 	if n > 0 && h.can.Repeatable != nil && !h.can.Repeatable() {
 		h.can.Repeatable = nil // one check is enough
 		if err := t.checkUnrepeatable(); err != nil {
@@ -181,7 +183,7 @@ func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 	if p.Status < operator.PollMore || p.Status > operator.PollEnd {
 		return false, 0, operator.Fatal(fmt.Errorf("read: the reader returned unknown status %d", p.Status))
 	}
-	h.push(false)
+	h.batch.push(false)
 	if err := t.failed(); err != nil {
 		return false, 0, err
 	}
@@ -196,7 +198,7 @@ func (h *readerHead[T]) poll(size int) (bool, time.Duration, error) {
 
 // batchSize returns the capacity of the next batch. It follows the throughput, because a barrier waits for the
 // rest of a batch, or pushes it into full channels.
-func (h *readerHead[T]) batchSize() int {
+func (h *readerHead) batchSize() int {
 	if h.t.fullBatches {
 		return stream.MaxBatch
 	}
@@ -205,7 +207,7 @@ func (h *readerHead[T]) batchSize() int {
 
 // noteNeed enlarges the next batch if the size may be what holds the reader back, rather than the job: the reader
 // pauses after each batch, or it needs room for several records. It has returned n records of size.
-func (h *readerHead[T]) noteNeed(status operator.PollStatus, n, size int) {
+func (h *readerHead) noteNeed(status operator.PollStatus, n, size int) {
 	switch {
 	case status == operator.PollWait && n >= size, status == operator.PollMore && n == 0:
 		h.needs = 2 * size
@@ -222,8 +224,48 @@ func unreadable(err error) error {
 	return err
 }
 
+// readerBatch is the part of a readerHead that depends on the type of the records.
+type readerBatch interface {
+	// reset empties the batch.
+	reset()
+	// poll lets the reader fill the batch, which has room for size records.
+	poll(size int) (operator.Polled, error)
+	// size returns the number of records that the reader has added.
+	size() int
+	// emitting reports whether push has records left.
+	emitting() bool
+	push(all bool)
+}
+
+// typedBatch implements readerBatch.
+type typedBatch[T any] struct {
+	t        *Task
+	r        operator.Reader[T]
+	out      *operator.Collector[T]
+	all      allReceiver[T] // the receiver of out, if it is one
+	screener *screener
+
+	b      stream.Batch[T]
+	buffer []T // of b.Values, whose capacity is the size of the batch
+	at     int // next record of b
+}
+
+func (h *typedBatch[T]) reset() {
+	h.b.Reset()
+	h.at = 0
+}
+
+func (h *typedBatch[T]) poll(size int) (operator.Polled, error) {
+	h.b.Values = h.buffer[:0:size]
+	return h.r.Poll(&h.b)
+}
+
+func (h *typedBatch[T]) size() int { return len(h.b.Values) }
+
+func (h *typedBatch[T]) emitting() bool { return h.at < len(h.b.Values) }
+
 // push emits the records of the batch. It stops when Attention is raised, unless all is set.
-func (h *readerHead[T]) push(all bool) {
+func (h *typedBatch[T]) push(all bool) {
 	rt := h.t.rt
 	timed := len(h.b.Times) == len(h.b.Values) && len(h.b.Times) > 0
 	rt.Operator, rt.Time = 0, operator.NoTime
@@ -254,7 +296,7 @@ func (h *readerHead[T]) push(all bool) {
 
 // pushCarefully emits one record of the batch, or all. There are several if the reader has ignored
 // the capacity, or has made them of one source record.
-func (h *readerHead[T]) pushCarefully(timed, all bool) {
+func (h *typedBatch[T]) pushCarefully(timed, all bool) {
 	t := h.t
 	for more := true; more && h.at < len(h.b.Values) && !t.interrupted(); more = all {
 		if timed {
@@ -268,13 +310,13 @@ func (h *readerHead[T]) pushCarefully(timed, all bool) {
 	t.doing(0, "")
 }
 
-func (h *readerHead[T]) finishBatch() { h.push(true) }
+func (h *readerHead) finishBatch() { h.batch.push(true) }
 
 // activeSplits implements head. A reader that is no operator.SplitReader counts as one split, which waits if the
 // reader does not know when it will have more records. If such a reader has several splits that are known to end, a
 // further split without records holds event time back until they have.
-func (h *readerHead[T]) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
-	emitting := h.at < len(h.b.Values)
+func (h *readerHead) activeSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
+	emitting := h.batch.emitting()
 	state, quiet, splits := h.t.reader.Input()
 	reading := state != sourcecore.Ended && (state != sourcecore.AwaitingSplits || h.notified.Load())
 	switch {
@@ -294,17 +336,17 @@ func (h *readerHead[T]) activeSplits(dst []operator.ActiveSplit) []operator.Acti
 }
 
 // pausesSplits implements head.
-func (h *readerHead[T]) pausesSplits() bool { return h.can.PauseSplits != nil }
+func (h *readerHead) pausesSplits() bool { return h.can.PauseSplits != nil }
 
 // pauseSplits implements head.
-func (h *readerHead[T]) pauseSplits(ids []int32) {
+func (h *readerHead) pauseSplits(ids []int32) {
 	h.can.PauseSplits(ids)
 	h.t.rt.Fail(h.t.stepCore(sourcecore.Event{Kind: sourcecore.SplitsPaused}))
 	h.t.wakeUp() // the loop may be about to sleep
 }
 
 // splitName implements head.
-func (h *readerHead[T]) splitName(id int32) string {
+func (h *readerHead) splitName(id int32) string {
 	switch {
 	case h.can.SplitName != nil:
 		return h.can.SplitName(id)
@@ -314,7 +356,7 @@ func (h *readerHead[T]) splitName(id int32) string {
 	return strconv.Itoa(int(id))
 }
 
-func (h *readerHead[T]) snapshot() error {
+func (h *readerHead) snapshot() error {
 	s, err := h.r.Snapshot(nil)
 	if err != nil {
 		return fmt.Errorf("position of the reader: %w", err)
@@ -326,6 +368,6 @@ func (h *readerHead[T]) snapshot() error {
 	return nil
 }
 
-func (h *readerHead[T]) position() string { return h.r.Position() }
+func (h *readerHead) position() string { return h.r.Position() }
 
-func (h *readerHead[T]) close() error { return h.r.Close() }
+func (h *readerHead) close() error { return h.r.Close() }
