@@ -17,9 +17,8 @@ import (
 const readUntilGauge = "weir.read-until"
 
 // reader emits the pages of its chunks, one chunk after the other, or those of the log.
-type reader[T any] struct {
+type reader struct {
 	env
-	convert func(Record) T
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -50,7 +49,7 @@ type reader[T any] struct {
 }
 
 // Start implements operator.Reader.
-func (r *reader[T]) Start(splits [][]byte, notify func()) error {
+func (r *reader) Start(splits [][]byte, notify func()) error {
 	r.notify = notify
 	r.ctx, r.cancel = context.WithCancel(r.c.Context)
 	r.loader = &loader{scan: scan{session: &session{env: r.env, worked: true}}}
@@ -63,7 +62,7 @@ func (r *reader[T]) Start(splits [][]byte, notify func()) error {
 }
 
 // AddSplits implements operator.Reader.
-func (r *reader[T]) AddSplits(splits [][]byte) error {
+func (r *reader) AddSplits(splits [][]byte) error {
 	idle := len(r.splits) == 0
 	for _, b := range splits {
 		s, err := r.restore(b)
@@ -91,7 +90,7 @@ func (r *reader[T]) AddSplits(splits [][]byte) error {
 	return nil
 }
 
-func (r *reader[T]) beginChunk() {
+func (r *reader) beginChunk() {
 	r.loads.Wait() // short: it has sent its last page
 	if len(r.splits) == 0 {
 		if r.c.Subtask >= maxLoaders { // it had a restored chunk, and gets no other
@@ -107,7 +106,7 @@ func (r *reader[T]) beginChunk() {
 }
 
 // send passes a page to the subtask, unless the attempt has ended.
-func (r *reader[T]) send(p *page) {
+func (r *reader) send(p *page) {
 	select {
 	case r.pages <- p:
 		r.notify()
@@ -115,58 +114,42 @@ func (r *reader[T]) send(p *page) {
 	}
 }
 
-func (r *reader[T]) fail(err error) {
+func (r *reader) fail(err error) {
 	if err != nil && r.ctx.Err() == nil {
 		r.send(&page{err: r.failure(err)})
 	}
 }
 
 // NoMoreSplits implements operator.Reader.
-func (r *reader[T]) NoMoreSplits() error { return nil }
+func (r *reader) NoMoreSplits() error { return nil }
 
 // SmallBatches is an optional method of operator.Reader.
-func (*reader[T]) SmallBatches() bool { return true }
+func (*reader) SmallBatches() bool { return true }
 
-// Poll implements operator.Reader.
-func (r *reader[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
+// currentPage returns the page that is being emitted, or else nil and the status of the poll.
+func (r *reader) currentPage() (*page, operator.PollStatus) {
 	if len(r.splits) == 0 {
-		return operator.Polled{Status: operator.PollIdle}, nil
+		return nil, operator.PollIdle
 	}
 	if r.page == nil {
 		select {
 		case r.page = <-r.pages:
 			r.next = 0
 		default:
-			return operator.Polled{Status: operator.PollWait}, nil
+			return nil, operator.PollWait
 		}
 	}
-	p := r.page
-	if p.err != nil {
-		return operator.Polled{}, p.err
-	}
-	r.loadsLate = r.follower != nil && p.piece != nil
-	for ; r.next < len(p.records) && len(b.Values) < cap(b.Values); r.next++ {
-		if p.piece == nil {
-			e := &p.entries[r.next]
-			if r.c.Screen != nil && r.skips(e) {
-				continue
-			}
-			if e.err != nil {
-				err := r.failure(r.about(e.relation.table.name, e.err))
-				return operator.Polled{}, screen.Undecodable(e.position(e.split()), p.content(e), err)
-			}
-		}
-		b.Values = append(b.Values, r.convert(p.records[r.next]))
-	}
-	if r.next == len(p.records) {
-		r.page = nil
-		r.emitted(p)
-	}
-	return operator.Polled{Status: operator.PollMore}, nil
+	return r.page, operator.PollMore
+}
+
+// undecodable returns the error for a change of the page that could not be decoded.
+func (r *reader) undecodable(e *entry) error {
+	err := r.failure(r.about(e.relation.table.name, e.err))
+	return screen.Undecodable(e.position(e.split()), r.page.content(e), err)
 }
 
 // skips reports whether the job skips a change of the page.
-func (r *reader[T]) skips(e *entry) bool {
+func (r *reader) skips(e *entry) bool {
 	if e.relation != r.screened.relation || e.at.next != r.screened.at.next {
 		r.screened = *e
 		r.screenedSplit = e.split()
@@ -176,7 +159,7 @@ func (r *reader[T]) skips(e *entry) bool {
 }
 
 // emitted moves the state behind a whole page.
-func (r *reader[T]) emitted(p *page) {
+func (r *reader) emitted(p *page) {
 	r.splits[0] = p.after
 	switch {
 	case r.follower != nil:
@@ -194,7 +177,7 @@ func (r *reader[T]) emitted(p *page) {
 }
 
 // Snapshot implements operator.Reader.
-func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
+func (r *reader) Snapshot(dst [][]byte) ([][]byte, error) {
 	for i, s := range r.splits {
 		if i == 0 && r.page != nil && r.next > 0 {
 			s = r.page.stateAfter(r.next, s)
@@ -208,34 +191,34 @@ func (r *reader[T]) Snapshot(dst [][]byte) ([][]byte, error) {
 }
 
 // PhaseResult returns the pieces that the reader has loaded; see operator.Enumerator.
-func (r *reader[T]) PhaseResult() []byte {
+func (r *reader) PhaseResult() []byte {
 	return (&split{kind: piecesSplit, pieces: r.pieces}).encode()
 }
 
 // NextPhase forgets the pieces, which the enumerator now has; see operator.Enumerator.
-func (r *reader[T]) NextPhase() {
+func (r *reader) NextPhase() {
 	r.pieces = nil
 	r.loads.Wait() // short: it has sent its last page
 	r.loader.close()
 }
 
 // Loaded reports whether the emitted changes amount to a state that the tables have had; see operator.Source.
-func (r *reader[T]) Loaded() bool {
+func (r *reader) Loaded() bool {
 	return r.follower == nil || r.verified && !r.lacksPartitions && r.splits[0].loaded()
 }
 
 // AtSourceCommit reports whether the emitted changes end with a transaction; see operator.Source. The
 // follower ends its pages at commits, so those within a page do not count.
-func (r *reader[T]) AtSourceCommit() bool {
+func (r *reader) AtSourceCommit() bool {
 	return r.follower == nil || r.page == nil && r.atCommit && r.Loaded()
 }
 
 // Repeatable reports whether a restore would find the records of the last poll again; see operator.Enumerator.
 // The enumerator answers for the first load.
-func (r *reader[T]) Repeatable() bool { return !r.loadsLate }
+func (r *reader) Repeatable() bool { return !r.loadsLate }
 
 // Prepare implements operator.Preparer.
-func (r *reader[T]) Prepare(id stream.CheckpointID) error {
+func (r *reader) Prepare(id stream.CheckpointID) error {
 	if r.gauge != nil {
 		r.gauge.Set(float64(r.retained.Load()))
 	}
@@ -247,7 +230,7 @@ func (r *reader[T]) Prepare(id stream.CheckpointID) error {
 
 // Commit implements operator.Committer. What counts is not the completed checkpoint but the oldest
 // retained one, which a restore may fall back to.
-func (r *reader[T]) Commit(stream.CheckpointID) error {
+func (r *reader) Commit(stream.CheckpointID) error {
 	if end := r.unconfirmed.release(r.c.OldestRetained); end != 0 {
 		r.follower.confirm(end)
 	}
@@ -255,7 +238,7 @@ func (r *reader[T]) Commit(stream.CheckpointID) error {
 }
 
 // Position implements operator.Reader.
-func (r *reader[T]) Position() string {
+func (r *reader) Position() string {
 	if len(r.splits) == 0 {
 		return r.subject()
 	}
@@ -268,7 +251,7 @@ func (r *reader[T]) Position() string {
 }
 
 // Close implements operator.Reader.
-func (r *reader[T]) Close() error {
+func (r *reader) Close() error {
 	if r.cancel != nil {
 		r.cancel()
 		r.done.Wait()

@@ -129,7 +129,8 @@ func (s *source[T]) Connector() string {
 
 // NewReader implements operator.Source.
 func (s *source[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], error) {
-	return connector.Note(c, s, &reader[T]{env: newEnv(&s.arguments, c), convert: s.convert, pages: make(chan *page, 1)}), nil
+	r := &reader{env: newEnv(&s.arguments, c), pages: make(chan *page, 1)}
+	return connector.Note(c, s, &typedReader[T]{readerMethods: r, reader: r, convert: s.convert}), nil
 }
 
 // NewEnumerator implements operator.Source.
