@@ -182,17 +182,9 @@ func (c *column) rounds(v reflect.Value) bool {
 	return t.Nanosecond()%unit != 0
 }
 
-// statement returns the statement that applies v: upsert, or the one that deletes.
-func (t *target[T]) statement(v T, upsert *insertion) *insertion {
-	if t.deletes != nil && t.deletes(v) {
-		return t.remove
-	}
-	return upsert
-}
-
 // turn writes c, and continues it with another statement. Upserts and deletes never pass each other,
 // because the server may consider keys equal that differ in Go, and a delete may cascade.
-func (t *target[T]) turn(ctx context.Context, tx *sql.Tx, c *chunk, next *insertion) error {
+func (t *target) turn(ctx context.Context, tx *sql.Tx, c *chunk, next *insertion) error {
 	err := c.write(ctx, tx)
 	if c.insertion = next; err != nil || !t.staged || !next.deletes {
 		return err

@@ -53,10 +53,10 @@ func (g gap) describe(table string) string {
 
 // CheckTarget implements connector.TargetChecker. It also works on a read-only replica.
 func (w *writer[T]) CheckTarget() (lacks string, err error) {
-	return checkTarget(w.logWriter, w.setup, w.sink.database, w.sink.config, w.sink.table)
+	return checkTarget(w.logHooks, w.setup, w.sink.database, w.sink.config, w.sink.table)
 }
 
-func checkTarget[T any](w logWriter[T], setup *operator.Setup, db Database, config sinkConfig, table string) (lacks string, err error) {
+func checkTarget(w logHooks, setup *operator.Setup, db Database, config sinkConfig, table string) (lacks string, err error) {
 	rt := setup.Runtime()
 	p, err := open(db, 1, 0, rt, setup.UID()) // a command waits, so nothing is retried
 	if err != nil {
@@ -88,12 +88,9 @@ func checkTarget[T any](w logWriter[T], setup *operator.Setup, db Database, conf
 	return "", nil
 }
 
-// RememberEarlierJobs is a marker for package wal, so that an idle sink can check a copy too.
-func (*target[T]) RememberEarlierJobs() {}
-
 // checkCopy refuses a database that has lost a batch of any subtask. If each subtask checked only
 // its own, the others would write rows that a start from an older snapshot then doubles.
-func (t *target[T]) checkCopy(ctx context.Context, accepted []wal.Batch) error {
+func (t *target) checkCopy(ctx context.Context, accepted []wal.Batch) error {
 	lost, err := t.fence.gaps(ctx, accepted)
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 // checkDrill refuses a table that, according to the fence table, the original job writes to. That
 // includes the table's replicas, which a real recovery needs unchanged. It only reads.
-func (t *target[T]) checkDrill(ctx context.Context, restored []wal.Batch) error {
+func (t *target) checkDrill(ctx context.Context, restored []wal.Batch) error {
 	spellings, err := t.spellings(ctx)
 	if err != nil {
 		return fmt.Errorf("find the schema of table %s: %w", t.table, err)
@@ -45,7 +45,7 @@ func (f *fence) errDrill(table, owner string) error {
 }
 
 // spellings returns the name of the table and, if the server also finds it without a schema, its other name.
-func (t *target[T]) spellings(ctx context.Context) ([]string, error) {
+func (t *target) spellings(ctx context.Context) ([]string, error) {
 	query, args := t.pool.dialect.DefaultSchema(t.table[strings.LastIndexByte(t.table, '.')+1:])
 	if query == "" {
 		return []string{t.table}, nil

@@ -37,8 +37,8 @@ type member struct {
 	added     bool          // the restored state did not have the table
 	logged    *storedLayout // that of new rows; an element of state.Layouts
 	catalog   dialect.Catalog
-	unwritten []string     // the columns that have values, but no field
-	target    *target[Row] // has the statements, and checks the values
+	unwritten []string // the columns that have values, but no field
+	target    *target  // has the statements, and checks the values
 }
 
 // open checks the tables before the first checkpoint, and excludes earlier attempts.
@@ -102,7 +102,7 @@ func (g *group) describe(ctx context.Context) error {
 	return nil
 }
 
-// Committed implements wal.Target; see target.Committed.
+// Committed implements wal.Target; see typedTarget.Committed.
 func (g *group) Committed(context.Context, wal.Batch) (bool, error) { return false, nil }
 
 // Verify implements wal.Verifier.

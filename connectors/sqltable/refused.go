@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"iter"
 	"reflect"
 	"strings"
 
@@ -37,8 +36,8 @@ func (p *pool) refusesRow(err error) bool {
 // later ones replace, because these may free a value of another unique key. If a statement fails,
 // it writes its rows one by one. The first refused row ends the transaction, unless
 // operator.Runtime.AcceptLoss is set.
-type careful[T any] struct {
-	*target[T]
+type careful struct {
+	*target
 	batch     wal.Batch
 	immediate bool       // deferred constraints are checked after each statement
 	current   *insertion // the statement for the rows that are being written
@@ -50,15 +49,16 @@ type careful[T any] struct {
 }
 
 // writeCarefully writes a batch with careful, and reports the rows that it has dropped.
-func (t *target[T]) writeCarefully(ctx context.Context, b wal.Batch, records iter.Seq2[T, error]) error {
+func (t *target) writeCarefully(ctx context.Context, b wal.Batch, records batchRecords) error {
 	if err := t.describe(ctx); err != nil {
 		return err
 	}
-	c := &careful[T]{target: t, batch: b}
-	err := t.write(ctx, b, records, c.rows)
+	c := &careful{target: t, batch: b}
+	rows := func(ctx context.Context, tx *sql.Tx) error { return records.writeCarefully(ctx, tx, c) }
+	err := t.write(ctx, b, rows)
 	if _, named := errors.AsType[*rowError](err); !named && t.pool.refusesRow(err) && t.pool.dialect.Immediate() != "" {
 		c.immediate = true
-		err = t.write(ctx, b, records, c.rows)
+		err = t.write(ctx, b, rows)
 	}
 	if err == nil || errors.Is(err, wal.ErrWritten) {
 		c.report()
@@ -67,7 +67,7 @@ func (t *target[T]) writeCarefully(ctx context.Context, b wal.Batch, records ite
 }
 
 // report warns of the dropped rows.
-func (c *careful[T]) report() {
+func (c *careful) report() {
 	if c.dropped == 0 {
 		return
 	}
@@ -78,44 +78,18 @@ func (c *careful[T]) report() {
 		c.dropped, c.batch.Records, c.batch.ID, c.table))
 }
 
-func (c *careful[T]) rows(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, error]) error {
+// begin prepares c for a transaction.
+func (c *careful) begin(ctx context.Context, tx *sql.Tx) error {
 	c.done, c.dropped, c.reported, c.current = 0, 0, nil, c.insert
-	if c.immediate {
-		if _, err := tx.ExecContext(ctx, c.pool.dialect.Immediate()); err != nil {
-			return err
-		}
+	if !c.immediate {
+		return nil
 	}
-	var rows [][]any
-	bytes := 0
-	for v, err := range records {
-		if err != nil {
-			return err
-		}
-		if s := c.statement(v, c.insert); s != c.current {
-			if err := c.some(ctx, tx, rows); err != nil {
-				return err
-			}
-			rows, bytes, c.current = rows[:0], 0, s
-		}
-		row := c.values(nil, v)
-		if len(row) != c.current.columns {
-			return errValues(len(row), c.current.columns)
-		}
-		for _, v := range row {
-			bytes += size(v)
-		}
-		if rows = append(rows, row); len(rows) == c.current.rows || bytes >= maxBytes {
-			if err := c.some(ctx, tx, rows); err != nil {
-				return err
-			}
-			rows, bytes = rows[:0], 0
-		}
-	}
-	return c.some(ctx, tx, rows)
+	_, err := tx.ExecContext(ctx, c.pool.dialect.Immediate())
+	return err
 }
 
 // some writes rows with one statement, or else each half of them in the same way.
-func (c *careful[T]) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+func (c *careful) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -149,7 +123,7 @@ func (c *careful[T]) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 }
 
 // arguments checks the values of rows, and converts them for the current statement.
-func (c *careful[T]) arguments(rows [][]any) ([]any, error) {
+func (c *careful) arguments(rows [][]any) ([]any, error) {
 	var values []any
 	for _, row := range rows {
 		for i, v := range row {
@@ -171,7 +145,7 @@ func (c *careful[T]) arguments(rows [][]any) ([]any, error) {
 }
 
 // try writes rows with one statement. If that is refused, the transaction is as it was before.
-func (c *careful[T]) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+func (c *careful) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	values, err := c.arguments(rows)
 	if err != nil {
 		return err
@@ -197,7 +171,7 @@ func (c *careful[T]) try(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 
 // name describes a refused row by its number, its key or else its first column, and the columns
 // that err is about.
-func (c *careful[T]) name(ctx context.Context, tx *sql.Tx, row []any, err error) string {
+func (c *careful) name(ctx context.Context, tx *sql.Tx, row []any, err error) string {
 	keys := c.insert.keys
 	if len(keys) == 0 {
 		keys = []int{0}
@@ -222,7 +196,7 @@ func (c *careful[T]) name(ctx context.Context, tx *sql.Tx, row []any, err error)
 }
 
 // show returns a row as JSON, cut off if it is very long.
-func (c *careful[T]) show(row []any) string {
+func (c *careful) show(row []any) string {
 	b := []byte{'{'}
 	for i, v := range row {
 		b = screen.Value(screen.Name(b, c.columns[i]), v)

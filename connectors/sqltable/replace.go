@@ -37,7 +37,7 @@ type replacement struct {
 
 // part is what a replacement does to one table.
 type part struct {
-	careful[Row]
+	careful
 	active bool    // the table takes part in the present pass
 	queue  [][]any // the rows of the next statement
 	bytes  int
@@ -74,7 +74,7 @@ func (g *group) makeStatements(m *member) {
 	}
 	remove.head = "DELETE FROM " + m.only() + " t USING ("
 	remove.tail = fmt.Sprintf(", (%s)) k (%s) WHERE %s", strings.Join(nulls, ", "), strings.Join(remove.names, ", "), strings.Join(equal, " AND "))
-	m.target = &target[Row]{pool: g.pool, table: m.table, columns: m.columns, insert: insert, remove: remove}
+	m.target = &target{pool: g.pool, table: m.table, columns: m.columns, insert: insert, remove: remove}
 }
 
 // run writes the changes of these tables in tx.
@@ -96,7 +96,7 @@ func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) er
 	}
 	r.parts = map[*member]*part{}
 	for _, m := range members {
-		p := &part{careful: careful[Row]{target: m.target, batch: r.batch, current: m.target.remove, reordered: true}, active: true}
+		p := &part{careful: careful{target: m.target, batch: r.batch, current: m.target.remove, reordered: true}, active: true}
 		if r.batch.Records > maxRows { // a load has nothing to delete
 			if p.active, err = m.hasRows(ctx, tx); err != nil {
 				return err

@@ -13,7 +13,7 @@ import (
 // This file finds what in the table of a ChangeSink can lose or block rows.
 
 // warnOfRisks never fails, because the sink works without the catalog. fields are those of a record.
-func (t *target[T]) warnOfRisks(ctx context.Context, fields []reflect.Value) {
+func (t *target) warnOfRisks(ctx context.Context, fields []reflect.Value) {
 	rt := t.pool.rt
 	c, err := t.pool.dialect.Catalog(ctx, t.pool, t.table)
 	if err != nil {

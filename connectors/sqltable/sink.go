@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"iter"
 	"reflect"
 	"slices"
 	"time"
@@ -95,15 +94,20 @@ func RowSink[T any](db Database, table string, columns []string, row func(dst []
 	return newSink(db, table, columns, row, err, opts)
 }
 
-// sink is a write-ahead log (package wal) whose target is a table.
-type sink[T any] struct {
+// destination has the arguments of a sink that do not depend on the type of its records.
+type destination struct {
 	config   sinkConfig
 	database Database
 	table    string
 	columns  []string
-	fields   func(*T) []reflect.Value // returns the fields by column; nil for RowSink
-	row      func([]any, T) []any
-	err      error // error in the arguments
+}
+
+// sink is a write-ahead log (package wal) whose target is a table.
+type sink[T any] struct {
+	destination
+	fields func(*T) []reflect.Value // returns the fields by column; nil for RowSink
+	row    func([]any, T) []any
+	err    error // error in the arguments
 
 	// Only a ChangeSink has these. Its first columns are the key, and row returns only those for a
 	// delete. trim clears what the log does not need.
@@ -112,21 +116,28 @@ type sink[T any] struct {
 }
 
 func newSink[T any](db Database, table string, columns []string, row func([]any, T) []any, err error, opts []SinkOption) *sink[T] {
-	s := &sink[T]{config: newSinkConfig(opts), database: db, table: table, columns: columns, row: row, err: err}
-	for _, k := range s.config.keys {
-		if err == nil && !slices.Contains(columns, k) {
-			s.err = fmt.Errorf("sqltable.Upsert names the column %s, which the records do not have", k)
+	d := destination{config: newSinkConfig(opts), database: db, table: table, columns: columns}
+	return &sink[T]{destination: d, row: row, err: checkDestination(d, err)}
+}
+
+// checkDestination returns the error in the arguments of a sink. columnsErr is that of finding its columns.
+func checkDestination(d destination, columnsErr error) error {
+	switch {
+	case d.database == nil:
+		return errors.New("the database is nil")
+	case d.table == "":
+		return errNoTable
+	case len(d.config.targets) > 0:
+		return errors.New("only sqltable.Transactions takes a result of sqltable.Into")
+	case columnsErr != nil:
+		return columnsErr
+	}
+	for _, k := range slices.Backward(d.config.keys) {
+		if !slices.Contains(d.columns, k) {
+			return fmt.Errorf("sqltable.Upsert names the column %s, which the records do not have", k)
 		}
 	}
-	switch {
-	case db == nil:
-		s.err = errors.New("the database is nil")
-	case table == "":
-		s.err = errNoTable
-	case len(s.config.targets) > 0:
-		s.err = errors.New("only sqltable.Transactions takes a result of sqltable.Into")
-	}
-	return s
+	return nil
 }
 
 // newFence returns the fence of the attempt that p belongs to.
@@ -138,23 +149,66 @@ func newFence(p *pool, config sinkConfig, table string) fence {
 	return f
 }
 
-// open returns the target of a subtask. accepted and waiting are the restored batches of all subtasks.
-func (s *sink[T]) open(setup *operator.Setup, accepted, waiting []wal.Batch) (*target[T], error) {
-	rt := setup.Runtime()
-	p, err := open(s.database, 1, s.config.patience, rt, setup.UID())
+// NewWriter implements operator.Sink.
+func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
+	if s.err != nil {
+		return nil, fmt.Errorf("write to table %q: %w", s.table, s.err)
+	}
+	w := &writer[T]{sink: s, setup: setup}
+	if s.fields != nil {
+		w.fields = s.fields(&w.record)
+	}
+	log, err := wal.Sink(func(setup *operator.Setup) (wal.Target[T], error) {
+		t, err := openTarget(s.destination, setup, w.accepted, w.waiting, w.fields, s.deletes != nil)
+		if err != nil {
+			return nil, err
+		}
+		w.typed = &typedTarget[T]{target: t, row: s.row, fill: filler(reflect.TypeFor[T](), 0), deletes: s.deletes}
+		return w.typed, nil
+	}).NewWriter(setup)
 	if err != nil {
 		return nil, err
 	}
-	t := &target[T]{
-		pool: p, table: s.table, columns: s.columns, row: s.row, fill: filler(reflect.TypeFor[T](), 0),
-		insert: newInsertion(s.database, name(s.database, s.table), s.columns, s.config.keys),
-		fence:  newFence(p, s.config, s.table),
+	w.log, w.logHooks = log, log.(logHooks)
+	w.codec, err = codec.In[T](setup.Types())
+	return w, err
+}
+
+// target writes the batches of one subtask to the table.
+type target struct {
+	pool   *pool
+	table  string
+	fence  fence
+	insert *insertion
+	keep   string // see keyKeeper
+	staged bool   // the server has refused rows whose keys it considers equal; see stage
+	merged bool   // the last batchRecords.write has left out rows that later ones replace
+	// takesTurns is set after a deadlock. Subtasks that write the same rows in different orders would
+	// cause one in each retry, so from then on this one waits for the others that have had one.
+	takesTurns bool
+
+	columns []string
+	remove  *insertion // the statement for deletes; nil unless the records are changes
+}
+
+// openTarget returns the target of a subtask. accepted and waiting are the restored batches of all subtasks.
+// fields are those of a record, by column, and nil for a RowSink. changes is set for a ChangeSink.
+func openTarget(d destination, setup *operator.Setup, accepted, waiting []wal.Batch, fields []reflect.Value, changes bool) (*target, error) {
+	rt := setup.Runtime()
+	p, err := open(d.database, 1, d.config.patience, rt, setup.UID())
+	if err != nil {
+		return nil, err
 	}
-	if s.fields == nil { // other records have their dates when they enter the log
-		t.insert.zone = s.config.zone
+	t := &target{
+		pool: p, table: d.table, columns: d.columns,
+		insert: newInsertion(d.database, name(d.database, d.table), d.columns, d.config.keys),
+		fence:  newFence(p, d.config, d.table),
 	}
-	if s.deletes != nil {
-		t.deletes, t.remove = s.deletes, t.insert.removalOf(len(t.insert.keys))
+	if fields == nil { // other records have their dates when they enter the log
+		t.insert.zone = d.config.zone
+	}
+	if changes {
+		t.remove = t.insert.removalOf(len(t.insert.keys))
 	}
 	switch {
 	case rt.Drill && (rt.OnCopy || !rt.Restored):
@@ -168,60 +222,15 @@ func (s *sink[T]) open(setup *operator.Setup, accepted, waiting []wal.Batch) (*t
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	if s.deletes != nil && rt.Subtask == 0 {
-		t.warnOfRisks(rt.Context, s.fields(new(T)))
+	if changes && rt.Subtask == 0 {
+		t.warnOfRisks(rt.Context, fields)
 	}
 	p.worked.Store(true)
 	return t, nil
 }
 
-// NewWriter implements operator.Sink.
-func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
-	if s.err != nil {
-		return nil, fmt.Errorf("write to table %q: %w", s.table, s.err)
-	}
-	w := &writer[T]{sink: s, setup: setup}
-	if s.fields != nil {
-		w.fields = s.fields(&w.record)
-	}
-	log, err := wal.Sink(func(setup *operator.Setup) (_ wal.Target[T], err error) {
-		w.target, err = s.open(setup, w.accepted, w.waiting)
-		if err != nil {
-			return nil, err
-		}
-		return w.target, nil
-	}).NewWriter(setup)
-	if err != nil {
-		return nil, err
-	}
-	w.logWriter = log.(logWriter[T])
-	w.codec, err = codec.In[T](setup.Types())
-	return w, err
-}
-
-// target writes the batches of one subtask to the table.
-type target[T any] struct {
-	pool   *pool
-	table  string
-	fence  fence
-	insert *insertion
-	keep   string // see keyKeeper
-	staged bool   // the server has refused rows whose keys it considers equal; see stage
-	merged bool   // the last call of rows has left out rows that later ones replace
-	// takesTurns is set after a deadlock. Subtasks that write the same rows in different orders would
-	// cause one in each retry, so from then on this one waits for the others that have had one.
-	takesTurns bool
-
-	columns []string
-	row     func([]any, T) []any
-	fill    func(reflect.Value) // see filler
-
-	deletes func(T) bool // nil unless the records are changes
-	remove  *insertion   // the statement for deletes
-}
-
 // open checks the table before the first checkpoint, and excludes earlier attempts.
-func (t *target[T]) open(ctx context.Context, subtask int) error {
+func (t *target) open(ctx context.Context, subtask int) error {
 	err := t.pool.retry(ctx, func() error {
 		if err := t.pool.database.Check(ctx, t.pool.DB, t.table, t.insert.by); err != nil {
 			return err
@@ -245,7 +254,7 @@ func (t *target[T]) open(ctx context.Context, subtask int) error {
 }
 
 // describe reads the types of the columns.
-func (t *target[T]) describe(ctx context.Context) error {
+func (t *target) describe(ctx context.Context) error {
 	all, err := t.pool.describe(ctx, t.table, t.columns)
 	if err != nil {
 		return err
@@ -263,32 +272,13 @@ func (t *target[T]) describe(ctx context.Context) error {
 	return nil
 }
 
-// values appends the values of a record from the log.
-func (t *target[T]) values(dst []any, v T) []any {
-	if t.fill == nil {
-		return t.row(dst, v)
-	}
-	filled := v
-	t.fill(reflect.ValueOf(&filled).Elem())
-	return t.row(dst, filled)
-}
-
-// Committed implements wal.Target. It always returns false: Write checks the fence table, under a
-// lock.
-func (t *target[T]) Committed(context.Context, wal.Batch) (bool, error) { return false, nil }
-
-// Verify implements wal.Verifier.
-func (t *target[T]) Verify(ctx context.Context, last wal.Batch) error {
-	return t.fence.verify(ctx, last)
-}
-
-// Write implements wal.Target. It writes the rows and updates the fence table in one transaction.
-func (t *target[T]) Write(ctx context.Context, b wal.Batch, records iter.Seq2[T, error]) error {
+// writeBatch writes the rows and updates the fence table in one transaction.
+func (t *target) writeBatch(ctx context.Context, b wal.Batch, records batchRecords) error {
 	t.merged = false
-	err := t.write(ctx, b, records, t.rows)
+	err := t.write(ctx, b, records.write)
 	if !t.staged && len(t.insert.keys) > 0 && t.pool.fault(err) == Twice {
 		t.staged = true
-		err = t.write(ctx, b, records, t.rows)
+		err = t.write(ctx, b, records.write)
 	}
 	if t.pool.refusesRow(err) || t.pool.fault(err).lasts() && t.merged {
 		if err = t.writeCarefully(ctx, b, records); t.pool.refusesRow(err) && t.pool.fault(err) == Passing {
@@ -316,7 +306,7 @@ func (t *target[T]) Write(ctx context.Context, b wal.Batch, records iter.Seq2[T,
 }
 
 // write runs a transaction in which rows writes the records of a batch, with retries.
-func (t *target[T]) write(ctx context.Context, b wal.Batch, records iter.Seq2[T, error], rows func(context.Context, *sql.Tx, iter.Seq2[T, error]) error) error {
+func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Context, *sql.Tx) error) error {
 	turns := t.takesTurns
 	err := t.pool.transaction(ctx, func(tx *sql.Tx) error {
 		if turns {
@@ -333,7 +323,7 @@ func (t *target[T]) write(ctx context.Context, b wal.Batch, records iter.Seq2[T,
 				return err
 			}
 		}
-		if err := rows(ctx, tx, records); err != nil {
+		if err := rows(ctx, tx); err != nil {
 			if !turns && t.pool.cause(err) == dialect.Deadlock {
 				t.takesTurns = true
 				return finalError{err} // the time for retries begins again
@@ -344,46 +334,7 @@ func (t *target[T]) write(ctx context.Context, b wal.Batch, records iter.Seq2[T,
 	})
 	if t.takesTurns != turns {
 		t.pool.rt.Log.Info("a transaction was aborted by a deadlock; it is tried again, and from now on this subtask takes turns with others that write to the table", "error", err)
-		return t.write(ctx, b, records, rows)
+		return t.write(ctx, b, rows)
 	}
 	return err
 }
-
-// rows writes the records with few statements, and without the rows that later ones replace.
-func (t *target[T]) rows(ctx context.Context, tx *sql.Tx, records iter.Seq2[T, error]) error {
-	into := t.insert
-	if t.staged {
-		var err error
-		if into, err = t.insert.stage(ctx, tx); err != nil {
-			return err
-		}
-	}
-	c := chunk{insertion: into}
-	t.merged = t.staged
-	for v, err := range records {
-		if err != nil {
-			return err
-		}
-		if s := t.statement(v, into); s != c.insertion {
-			if err := t.turn(ctx, tx, &c, s); err != nil {
-				return err
-			}
-		}
-		if err := c.add(t.values(c.next(), v)); err != nil {
-			return err
-		}
-		t.merged = t.merged || len(c.dropped) > 0
-		if c.full() {
-			if err := c.write(ctx, tx); err != nil {
-				return err
-			}
-		}
-	}
-	if err := c.write(ctx, tx); err != nil || !t.staged {
-		return err
-	}
-	return t.insert.unstage(ctx, tx)
-}
-
-// Close implements io.Closer.
-func (t *target[T]) Close() error { return t.pool.Close() }

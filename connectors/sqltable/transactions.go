@@ -51,7 +51,7 @@ func (s *transactionSink) NewWriter(setup *operator.Setup) (operator.Writer[Row]
 	if err != nil {
 		return nil, err
 	}
-	w.logWriter = log.(logWriter[Row])
+	w.log, w.logHooks = log, log.(logHooks)
 	w.marker = log.(connector.CommitMarker)
 	return w, nil
 }
@@ -94,7 +94,8 @@ func errTwice(table string) error {
 // transactionWriter does not check values before they enter the log, because a view may pass through
 // rows that no committed state has.
 type transactionWriter struct {
-	logWriter[Row]
+	logHooks
+	log      operator.Writer[Row]
 	marker   connector.CommitMarker
 	group    *group
 	atCommit bool // the next Prepare ends a batch
@@ -105,7 +106,7 @@ type transactionWriter struct {
 // Open implements operator.Opener.
 func (w *transactionWriter) Open() error {
 	w.accepted, w.waiting = w.Restored()
-	return w.logWriter.Open()
+	return w.logHooks.Open()
 }
 
 // Write implements operator.Writer.
@@ -117,7 +118,7 @@ func (w *transactionWriter) Write(r Row) error {
 	}
 	r.Layout = m.logged.ID
 	m.logged.Unfinished = true
-	return w.logWriter.Write(r)
+	return w.log.Write(r)
 }
 
 // MarkSourceCommit implements connector.CommitMarker.
@@ -142,11 +143,11 @@ func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 		p.rt.Waiting(p.uid, "a commit of its source", errNoCommit) // api.Wait knows this text
 	}
 	w.atCommit = false
-	return w.logWriter.Prepare(id)
+	return w.logHooks.Prepare(id)
 }
 
 // CheckTarget implements connector.TargetChecker.
 func (w *transactionWriter) CheckTarget() (lacks string, err error) {
 	g := w.group
-	return checkTarget(w.logWriter, g.setup, g.sink.database, g.sink.config, g.names)
+	return checkTarget(w.logHooks, g.setup, g.sink.database, g.sink.config, g.names)
 }

@@ -13,9 +13,8 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// logWriter is the writer of package wal.
-type logWriter[T any] interface {
-	operator.Writer[T]
+// logHooks are the methods of the writer of package wal, except Write.
+type logHooks interface {
 	operator.Opener
 	operator.Preparer
 	operator.Committer
@@ -28,11 +27,12 @@ type logWriter[T any] interface {
 // writer checks each record before it enters the log. So no checkpoint contains a value that its
 // column can't hold, and the failure belongs to one record, which can be skipped.
 type writer[T any] struct {
-	logWriter[T]
-	sink   *sink[T]
-	setup  *operator.Setup
-	codec  codec.Codec[T]
-	target *target[T] // set by Open
+	logHooks
+	log   operator.Writer[T]
+	sink  *sink[T]
+	setup *operator.Setup
+	codec codec.Codec[T]
+	typed *typedTarget[T] // set by Open
 
 	accepted, waiting []wal.Batch // the restored batches of all subtasks
 
@@ -44,7 +44,7 @@ type writer[T any] struct {
 // Open implements operator.Opener.
 func (w *writer[T]) Open() error {
 	w.accepted, w.waiting = w.Restored() // the log keeps only those of this subtask
-	return w.logWriter.Open()
+	return w.logHooks.Open()
 }
 
 // Write implements operator.Writer.
@@ -52,7 +52,7 @@ func (w *writer[T]) Write(v T) error {
 	w.record = v
 	err := w.check()
 	if err != nil { // the table may have been altered
-		if err := w.target.describe(w.target.pool.rt.Context); err != nil {
+		if err := w.typed.target.describe(w.typed.target.pool.rt.Context); err != nil {
 			return fmt.Errorf("write to table %s: %w", w.sink.table, err)
 		}
 		w.record = v // check has changed it
@@ -60,18 +60,18 @@ func (w *writer[T]) Write(v T) error {
 	}
 	if err != nil {
 		return poison.OfRecord(operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
-			"or correct the table and, once the job is FAILED, %v", w.sink.table, err, advice.StartAgain(w.target.pool.rt.JobID))))
+			"or correct the table and, once the job is FAILED, %v", w.sink.table, err, advice.StartAgain(w.typed.target.pool.rt.JobID))))
 	}
 	if w.sink.trim != nil {
 		w.sink.trim(&w.record)
 	}
-	return w.logWriter.Write(w.record)
+	return w.log.Write(w.record)
 }
 
 // check checks w.record. The log does not keep the zones of times, so check also replaces the times
 // for DATE columns by their dates.
 func (w *writer[T]) check() error {
-	columns, zone := w.target.statement(w.record, w.target.insert).described, w.sink.config.zone
+	columns, zone := w.typed.statement(w.record, w.typed.target.insert).described, w.sink.config.zone
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
 		if c.Kind == dialect.Date {
