@@ -102,7 +102,7 @@ func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o opti
 	}
 	sink = standIn(e, id, sink, metapb.OperatorKind_OPERATOR_KIND_SINK)
 	if e.instrument != nil && e.instrument.Record {
-		sink = recordingSink[T]{e.instrument, id.uid}
+		sink = &recordingSink[T]{e.instrument, id.uid}
 	}
 	planned := planStates(e, id, operator.KeyInfo{}, sink.NewWriter,
 		func(_ *Setup, w operator.Writer[T]) error { return checkWriterHooks(w) })
@@ -117,7 +117,7 @@ func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o opti
 				return err
 			}
 			if e.instrument != nil {
-				w = countingWriter[T]{e.instrument, w}
+				w = &countingWriter[T]{e.instrument, w}
 			}
 			task.In(l, &writer[T]{chained: chainedIn(l), w: w})
 			return nil

@@ -32,22 +32,33 @@ func CheckOperator[K comparable, B any](p any, keyed bool) error {
 // checkHooks refuses an operator that has a method with the name of an optional one but
 // another signature. Such a method would silently never be called.
 func checkHooks[K comparable, B any](p any, keyed bool) error {
+	_, withOut := p.(endHook[B])
+	_, timed := p.(timerHook[K, B])
+	return checkTypedHooks(p, keyed, typedHooks{key: reflect.TypeFor[K](), out: reflect.TypeFor[B](), end: withOut, timer: timed})
+}
+
+// typedHooks has the types of an operator, and says whether it is an endHook and a timerHook for them.
+type typedHooks struct {
+	key, out   reflect.Type
+	end, timer bool
+}
+
+func checkTypedHooks(p any, keyed bool, h typedHooks) error {
 	if err := checkCommonHooks(p); err != nil {
 		return err
 	}
 	t := reflect.TypeOf(p)
 	if m, has := t.MethodByName("EndOfInput"); has {
-		_, withOut := p.(endHook[B])
-		if _, plain := p.(operator.Ender); !withOut && !plain {
-			return wrongHook(m, "func(*weir.Collector[%v]) error", reflect.TypeFor[B]())
+		if _, plain := p.(operator.Ender); !h.end && !plain {
+			return wrongHook(m, "func(*weir.Collector[%v]) error", h.out)
 		}
 	}
 	if m, has := t.MethodByName("OnTimer"); has {
 		if !keyed {
 			return fmt.Errorf("method OnTimer of %v is never called: only keyed streams have timers; use KeyBy before Process", t)
 		}
-		if _, ok := p.(timerHook[K, B]); !ok {
-			return wrongHook(m, "func(*weir.Ctx[%v], *weir.Collector[%v]) error", reflect.TypeFor[K](), reflect.TypeFor[B]())
+		if !h.timer {
+			return wrongHook(m, "func(*weir.Ctx[%v], *weir.Collector[%v]) error", h.key, h.out)
 		}
 	}
 	return nil

@@ -45,14 +45,17 @@ type recordingSink[T any] struct {
 }
 
 // NewWriter implements Sink.
-func (r recordingSink[T]) NewWriter(s *Setup) (Writer[T], error) {
-	return recordingWriter[T]{r.subtask.NewRecorder(r.uid, s)}, nil
+func (r *recordingSink[T]) NewWriter(s *Setup) (Writer[T], error) {
+	return &recordingWriter[T]{r.subtask.NewRecorder(r.uid, s)}, nil
 }
 
-type recordingWriter[T any] struct{ *instrument.Recorder }
+type recordingWriter[T any] struct{ recorder *instrument.Recorder }
+
+// UnwrapConnector gives the runtime the hooks of the recorder.
+func (w *recordingWriter[T]) UnwrapConnector() any { return w.recorder }
 
 // Write implements Writer.
-func (w recordingWriter[T]) Write(v T) error { return w.Record(&v) }
+func (w *recordingWriter[T]) Write(v T) error { return w.recorder.Record(&v) }
 
 // countingWriter counts the records of a sink in an instrumented program.
 type countingWriter[T any] struct {
@@ -61,7 +64,7 @@ type countingWriter[T any] struct {
 }
 
 // Write implements Writer.
-func (w countingWriter[T]) Write(v T) error {
+func (w *countingWriter[T]) Write(v T) error {
 	w.subtask.Written++
 	return w.next.Write(v)
 }

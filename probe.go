@@ -219,20 +219,22 @@ func probeTime[T any](of timeOf[T], w Watermarks[T], maxAhead time.Duration) pro
 	}
 }
 
-// probeOperator returns the probeLink of an operator without state. With dead letters, an error
-// only drops the record.
-func probeOperator[T, U any](hasLetters bool, receiver func(chained, *Collector[U], *letters[T]) operator.Receiver[T]) probeLink {
+// probeOperator returns the probeLink of an operator without state.
+func probeOperator[T, U any](receiver func(chained, *Collector[U]) operator.Receiver[T]) probeLink {
 	return func(p *probe, next func(any)) func(any) {
-		rt := &p.rt
-		var dead *letters[T]
-		if hasLetters {
-			dead = &letters[T]{
-				out:      operator.NewCollector[DeadLetter[T]](rt, 0, operator.Discard[DeadLetter[T]]{}),
-				position: func() string { return "" },
-			}
-		}
-		r := receiver(chained{rt: rt}, operator.NewCollector[U](rt, 0, receiverFunc[U](next)), dead)
+		r := receiver(chained{rt: &p.rt}, operator.NewCollector[U](&p.rt, 0, receiverFunc[U](next)))
 		return func(record any) { r.Receive(record.(T)) }
+	}
+}
+
+// probeLetters is linkLetters for a probe, in which an error only drops the record.
+func probeLetters[T any](rt *operator.Runtime, given bool) *letters[T] {
+	if !given {
+		return nil
+	}
+	return &letters[T]{
+		out:      operator.NewCollector[DeadLetter[T]](rt, 0, operator.Discard[DeadLetter[T]]{}),
+		position: func() string { return "" },
 	}
 }
 

@@ -24,6 +24,11 @@ func planStates[P any](e *Env, id identity, k operator.KeyInfo, factory func(*Se
 	if err == nil {
 		err = check(setup, p)
 	}
+	return e.plannedBy(id, setup, p, err)
+}
+
+// plannedBy returns what the operator p has declared in setup. err is that of making and checking p.
+func (e *Env) plannedBy(id identity, setup *Setup, p any, err error) planned {
 	if err == nil {
 		err = setup.Err()
 	}
@@ -58,8 +63,8 @@ func notNil(p any) error {
 func declareProcess[T, B any](s *Stream[T], id identity, o options, factory func(*Setup) StreamProcessor[T, B]) *Stream[B] {
 	e := s.env
 	tag, hasLetters := deadLetters[T](e, id, o)
-	probe := probeOperator(hasLetters, func(c chained, out *Collector[B], dead *letters[T]) operator.Receiver[T] {
-		return &processor[T, B]{chained: c, p: factory(operator.PlanSetupIn(id.uid, operator.KeyInfo{}, &e.types)), out: out, dead: dead}
+	probe := probeOperator(func(c chained, out *Collector[B]) operator.Receiver[T] {
+		return &processor[T, B]{chained: c, p: factory(operator.PlanSetupIn(id.uid, operator.KeyInfo{}, &e.types)), out: out, dead: probeLetters[T](c.rt, hasLetters)}
 	})
 	planned := planStates(e, id, operator.KeyInfo{},
 		func(s *Setup) (StreamProcessor[T, B], error) { return factory(s), nil },

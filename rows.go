@@ -122,6 +122,16 @@ func linkTable[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyC
 	if !ok {
 		return
 	}
+	keepTable(l, t, func(deleted *int) (bool, error) {
+		return t.sweep(cursor, l.Runtime(), func(key K) {
+			*deleted++
+			t.swept(key, out)
+		})
+	})
+}
+
+// keepTable is the part of linkTable that needs no types. sweep counts the rows that it deletes.
+func keepTable(l *task.Linker, t interface{ restore(reloads bool) bool }, sweep func(deleted *int) (bool, error)) {
 	rt := l.Runtime()
 	deleted := 0
 	scope := fmt.Sprintf("subtask %d of %d", rt.Subtask, rt.Parallelism) // equal notices are shown once
@@ -133,10 +143,7 @@ func linkTable[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyC
 			return t.restore(reloads)
 		},
 		Sweep: func() (bool, error) {
-			done, err := t.sweep(cursor, rt, func(key K) {
-				deleted++
-				t.swept(key, out)
-			})
+			done, err := sweep(&deleted)
 			if done {
 				l.Notice(fmt.Sprintf("the table is loaded again: the sweep has deleted %d rows that the new load lacks (%s)", deleted, scope))
 			}

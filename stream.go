@@ -55,8 +55,8 @@ func (s *Stream[T]) FlatMap[U any](uid string, f func(T, *Collector[U]) error, o
 	}
 	return e.streamOf[U](e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), planned: planned{sides: setup.Sides()},
-		probe: probeOperator(hasLetters, func(c chained, out *Collector[U], dead *letters[T]) operator.Receiver[T] {
-			return &flatMapper[T, U]{chained: c, f: f, out: out, dead: dead}
+		probe: probeOperator(func(c chained, out *Collector[U]) operator.Receiver[T] {
+			return &flatMapper[T, U]{chained: c, f: f, out: out, dead: probeLetters[T](c.rt, hasLetters)}
 		}),
 		link: func(l *task.Linker) error {
 			m := &flatMapper[T, U]{chained: chainedIn(l), f: f, out: task.Out[U](l)}
@@ -199,7 +199,7 @@ func transform[T, U any](s *Stream[T], uid, verb string, given bool, opts []Opti
 	index := s.env.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
 		opts: s.env.options(id, opts), inputs: s.inputs(),
-		probe: probeOperator(false, func(c chained, out *Collector[U], _ *letters[T]) operator.Receiver[T] { return receiver(c, out) }),
+		probe: probeOperator(receiver),
 		link: func(l *task.Linker) error {
 			task.In(l, receiver(chainedIn(l), task.Out[U](l)))
 			return nil

@@ -117,7 +117,7 @@ func WithOldRows[K comparable, V any](uid string, changes *Stream[Change[K, V]],
 	o.keepsTable = true
 	return declareKeyed(k, id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
 		k.env.noteTime(s, k.from)
-		return rowKeeper[K, V]{keptRows: keepRows[K, V](s, o), addsOld: true}
+		return &rowKeeper[K, V]{keptRows: keepRows[K, V](s, o), addsOld: true}
 	})
 }
 
@@ -129,13 +129,13 @@ type rowKeeper[K comparable, V any] struct {
 }
 
 // swept implements tableKeeper.
-func (p rowKeeper[K, V]) swept(key K, out *Collector[Change[K, V]]) {
+func (p *rowKeeper[K, V]) swept(key K, out *Collector[Change[K, V]]) {
 	old, _ := p.old()
 	out.Emit(Change[K, V]{Kind: Delete, Key: key, Old: old})
 }
 
 // old returns Change.Old for the current key, and whether that has a row.
-func (p rowKeeper[K, V]) old() (*V, bool) {
+func (p *rowKeeper[K, V]) old() (*V, bool) {
 	row, had := p.rows.Get()
 	if had && p.addsOld {
 		return new(row), true
@@ -144,7 +144,7 @@ func (p rowKeeper[K, V]) old() (*V, bool) {
 }
 
 // Process implements Processor.
-func (p rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
+func (p *rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, V]]) error {
 	var had bool
 	c.Old, had = p.old()
 	switch {

@@ -36,7 +36,7 @@ func AsTable[K comparable, V any](uid string, changes *Stream[Change[K, V]], opt
 	o.keepsTable = true
 	o.view = job.ViewTable
 	return &Table[K, V]{declareKeyed(k, id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
-		return rowKeeper[K, V]{keptRows: keepRows[K, V](s, o)}
+		return &rowKeeper[K, V]{keptRows: keepRows[K, V](s, o)}
 	})}
 }
 
