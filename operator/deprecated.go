@@ -9,6 +9,13 @@ type Switchable interface {
 	CheckSwitch() error
 }
 
+// KeyedReceiver received the records of a keyed input, each with the hash of its key.
+//
+// Deprecated: The runtime passes keyed records in batches, and does not call it.
+type KeyedReceiver[T any] interface {
+	ReceiveKeyed(hash uint64, v T)
+}
+
 // SourceState is the state of a whole source in a checkpoint.
 //
 // Deprecated: Only Follower uses it.

@@ -7,12 +7,6 @@ type Receiver[T any] interface {
 	Receive(v T)
 }
 
-// KeyedReceiver receives the records of a keyed input. hash is the xxh3-64 of the encoded
-// key, which the producer has computed.
-type KeyedReceiver[T any] interface {
-	ReceiveKeyed(hash uint64, v T)
-}
-
 // Warmer is implemented by keyed receivers that look keys up in a table. Warm gets the next
 // records, at most MaxWarm at a time, with their hashes and event times (nil if they have
 // none). It prefetches their panes, so that cache misses overlap, and reads their state on

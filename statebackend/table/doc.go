@@ -33,7 +33,8 @@
 //	Ahead, FetchAhead     slow reads of cold keys overlap              ColdInSlowStore: 2.3; none if    ahead.go
 //	                                                                   the files are in the OS's cache
 //	filters of cold keys  no read for keys that were never evicted     count, spilled: 1.1              filter.go, bloom.go
-//	room in slabs         values that come and go are seldom copied    ShortLivedLists: 1.5; q9: 1.15   segment.go
+//	room in slabs         values that come and go are seldom copied    ShortLivedLists: 1.5; q9: 1.15   slab.go
+//	spare slabs           such values seldom allocate                  q4, q8, q9: 1.05                 slab.go
 //	partial lists         an append neither reads nor rewrites a list  GrowingLists: 7                  tail.go
 //
 // Panes (timed.go, panes.go) and timer queues (timerheap.go) are the only form in which windows and timers are stored: one

@@ -82,8 +82,42 @@ func TestShortLivedLists(t *testing.T) {
 	if seen != steps {
 		t.Errorf("the lists had %d elements, want %d", seen, steps)
 	}
-	if times := (after.TotalAlloc - before.TotalAlloc) / (steps * elementBytes); times > 9 {
+	if times := (after.TotalAlloc - before.TotalAlloc) / (steps * elementBytes); times > 2 {
 		t.Errorf("%d times the bytes of the elements were allocated", times)
+	}
+}
+
+// TestReplacedSlabsStayReadable: the bytes that a callback has viewed do not change while it appends,
+// nor do those of a loop while other keys take the spare slabs.
+func TestReplacedSlabsStayReadable(t *testing.T) {
+	l, element := newShortLived(t), make([]byte, elementBytes)
+	other, err := table.NewLists(l.s, desc(2, "other", metapb.StateKind_STATE_KIND_LIST), nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key := range uint64(200) {
+		want := bytes.Repeat([]byte{1}, 2000+l.r.IntN(20_000))
+		l.s.SetWord(wordKey(1<<40 + key))
+		l.lists.Append(want, 1)
+		viewed, _ := l.lists.View()
+		for range 500 {
+			l.lists.Append(element, 1)
+			other.Append(element, 1)
+		}
+		if !bytes.Equal(viewed, want) {
+			t.Fatalf("key %d: a view has changed", key)
+		}
+		_, looped, _ := l.lists.BeginLoop()
+		want = bytes.Clone(looped)
+		l.lists.Clear()
+		other.Clear()
+		for range 2000 {
+			l.step(element, func(uint64, []byte, int) {})
+		}
+		if !bytes.Equal(looped, want) {
+			t.Fatalf("key %d: the bytes of a loop have changed", key)
+		}
+		l.lists.EndLoop()
 	}
 }
 

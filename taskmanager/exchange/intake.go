@@ -26,8 +26,8 @@ type Consumer interface {
 	Pick(batch any, i int) (one, value any, trace string)
 }
 
-// NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T] or an
-// operator.KeyedReceiver[T] (e must be a hash edge), or an operator.Receiver[T].
+// NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T]
+// (e must be a hash edge), or an operator.Receiver[T].
 func NewConsumer(e AnyEdge, rt *operator.Runtime, receiver any) (Consumer, error) {
 	r, err := e.newRunner(rt, receiver)
 	if err != nil {
@@ -54,9 +54,6 @@ func (*batchConsumer) Origin(batch any) string { return viewOf(batch).Origin }
 func (e *Edge[T]) newRunner(rt *operator.Runtime, receiver any) (runner, error) {
 	w, _ := receiver.(operator.Warmer[T])
 	p, _ := receiver.(prefetcher)
-	if r, ok := receiver.(operator.KeyedReceiver[T]); ok {
-		receiver = &oneByOne[T]{rt, r}
-	}
 	switch r := receiver.(type) {
 	case SomeReceiver[T]:
 		if e.Hash == nil {
@@ -109,30 +106,11 @@ type keyedConsumer[T any] struct {
 	prefetcher prefetcher         // receiver, if it implements prefetcher
 }
 
-// SomeReceiver is a keyed receiver with a loop of its own, which saves two calls for each record.
+// SomeReceiver receives the records of a keyed input in a loop of its own, which saves two calls for each record.
 type SomeReceiver[T any] interface {
 	// ReceiveSome receives the records of b from index from on and before to. It sets Runtime.Time if they
 	// have times, and stops as Consumer.Run does.
 	ReceiveSome(b *stream.Batch[T], from, to int) (next int)
-}
-
-// oneByOne implements SomeReceiver for any keyed receiver.
-type oneByOne[T any] struct {
-	rt       *operator.Runtime
-	receiver operator.KeyedReceiver[T]
-}
-
-func (o *oneByOne[T]) ReceiveSome(b *stream.Batch[T], from, to int) int {
-	for i := from; i < to; i++ {
-		if b.Times != nil {
-			o.rt.Time = b.Times[i]
-		}
-		o.receiver.ReceiveKeyed(b.Hashes[i], b.Values[i])
-		if o.rt.Attention.Load() {
-			return i + 1
-		}
-	}
-	return to
 }
 
 // prefetcher is a keyed receiver with state; see operator.KeyCursor.Prefetch.

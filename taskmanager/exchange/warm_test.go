@@ -21,11 +21,15 @@ func (w *warmed) Warm(hashes []uint64, times []int64, _ []uint64) {
 	w.warm, w.times = append(w.warm, hashes...), append(w.times, times...)
 }
 
-func (w *warmed) ReceiveKeyed(hash, v uint64) {
-	w.got = append(w.got, hash)
-	if v == w.stopAt {
-		w.rt.Attention.Store(true)
+func (w *warmed) ReceiveSome(b *stream.Batch[uint64], from, to int) int {
+	for i := from; i < to; i++ {
+		w.got = append(w.got, b.Hashes[i])
+		if b.Values[i] == w.stopAt {
+			w.rt.Attention.Store(true)
+			return i + 1
+		}
 	}
+	return to
 }
 
 // TestConsumerWarmsAhead: Warm is called for every record before it is received, also after a stop in the middle of a
@@ -80,7 +84,12 @@ func (p *prefetched) Prefetch(later, soon []uint64) {
 	}
 }
 
-func (p *prefetched) ReceiveKeyed(hash, _ uint64) { p.next(&p.got, hash, p.values) }
+func (p *prefetched) ReceiveSome(b *stream.Batch[uint64], from, to int) int {
+	for _, hash := range b.Hashes[from:to] {
+		p.next(&p.got, hash, p.values)
+	}
+	return to
+}
 
 func (p *prefetched) next(step *uint64, hash, stepBefore uint64) {
 	if hash != *step || hash >= stepBefore {

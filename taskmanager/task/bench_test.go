@@ -150,7 +150,7 @@ func BenchmarkShuffle(b *testing.B) {
 		s := l.Setup(info)
 		c := &sharedCounter{count: s.Value[int]("count"), key: key}
 		c.cur, c.rt = operator.NewKeyCursor(s, intKey, false), l.Runtime()
-		InKeyed(l, operator.KeyedReceiver[int](c))
+		inKeyed(l, c.ReceiveKeyed)
 		return nil
 	})
 	ps := operator.PlanSetup("count", info)

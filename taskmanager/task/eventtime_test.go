@@ -94,7 +94,7 @@ func alarmRigOn(t testing.TB, sources int, source func(r *rig) int) (*rig, *alar
 		s.EventTimers()
 		l.OnTimer(a.onTimer)
 		a.cur, a.out, a.rt = operator.NewKeyCursor(s, intKey, true), Out[int](l), l.Runtime()
-		InKeyed(l, operator.KeyedReceiver[int](a))
+		inKeyed(l, a.ReceiveKeyed)
 		l.Lifecycle(a)
 		return nil
 	})

@@ -70,7 +70,7 @@ func TestKeyOfFailure(t *testing.T) {
 				s := l.Setup(info)
 				c := &badKeyed{counter: *newCounter(s, 10, 0), fail: hook == "record"}
 				c.cur, c.rt, c.out = operator.NewKeyCursor(s, intKey, false), l.Runtime(), Out[int](l)
-				InKeyed(l, operator.KeyedReceiver[int](c))
+				inKeyed(l, c.ReceiveKeyed)
 				l.Lifecycle(&failing{hook})
 				return nil
 			})
@@ -104,7 +104,7 @@ func TestFailureOfState(t *testing.T) {
 				s := l.Setup(info)
 				c := &badState{counter: *newCounter(s, 10, 0)}
 				c.cur, c.rt, c.out = operator.NewKeyCursor(s, intKey, false), l.Runtime(), Out[int](l)
-				InKeyed(l, operator.KeyedReceiver[int](c))
+				inKeyed(l, c.ReceiveKeyed)
 				store := l.t.backend.Store()
 				blobs, err := table.NewBlobs(store, statebackend.Descriptor{ID: 99, Name: "blobs", Kind: metapb.StateKind_STATE_KIND_VALUE}, nil)
 				c.fail = func(err error) {

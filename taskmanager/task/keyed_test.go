@@ -88,7 +88,7 @@ func countRig(t testing.TB, src func(r *rig) int, parallelism, keys int, delay t
 			l.OnTimer(c.onTimer)
 		}
 		c.cur, c.rt, c.out = operator.NewKeyCursor(s, intKey, delay > 0), l.Runtime(), Out[int](l)
-		InKeyed(l, operator.KeyedReceiver[int](c))
+		inKeyed(l, c.ReceiveKeyed)
 		l.Lifecycle(c)
 		return nil
 	})
@@ -420,4 +420,25 @@ func TestStopBarrier(t *testing.T) {
 		r.running.Wait()
 		equal(t, "statuses", r.reports.of(r.task("src", 0)), "INITIALIZING", "RUNNING", "FINISHED")
 	})
+}
+
+// oneByOne is the exchange.SomeReceiver of the tests' keyed operators.
+type oneByOne struct {
+	rt      *operator.Runtime
+	receive func(hash uint64, v int)
+}
+
+func inKeyed(l *Linker, receive func(hash uint64, v int)) { InSome(l, &oneByOne{l.Runtime(), receive}) }
+
+func (o *oneByOne) ReceiveSome(b *stream.Batch[int], from, to int) int {
+	for i := from; i < to; i++ {
+		if b.Times != nil {
+			o.rt.Time = b.Times[i]
+		}
+		o.receive(b.Hashes[i], b.Values[i])
+		if o.rt.Attention.Load() {
+			return i + 1
+		}
+	}
+	return to
 }

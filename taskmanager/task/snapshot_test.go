@@ -326,7 +326,7 @@ func TestCopyingBesideSlowRecords(t *testing.T) {
 			s := l.Setup(info)
 			c := &slowCounter{n: s.Value[int]("n"), gate: gate}
 			c.cur = operator.NewKeyCursor(s, intKey, false)
-			InKeyed(l, operator.KeyedReceiver[int](c))
+			inKeyed(l, c.ReceiveKeyed)
 			return nil
 		})
 		s := operator.PlanSetup("count", info)

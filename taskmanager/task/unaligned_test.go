@@ -58,7 +58,7 @@ func newJoinRig(t *testing.T) *joinRig {
 	u.echo = u.add("echo", transformKind, 2, func(l *Linker) error {
 		s := l.Setup(info)
 		e := &echo{n: s.Value[int]("n"), rt: l.Runtime(), cur: operator.NewKeyCursor(s, intKey, false), out: Out[int](l)}
-		InKeyed(l, operator.KeyedReceiver[int](e))
+		inKeyed(l, e.ReceiveKeyed)
 		return nil
 	})
 	s := operator.PlanSetup("echo", info)
