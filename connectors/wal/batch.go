@@ -31,28 +31,12 @@ func beginFile(dst []byte, schema codec.Schema) []byte {
 // eachRecord calls f for each record of a file until f returns false. Records of an older program
 // are converted. If that drops fields, lose is called with their names first, and may refuse.
 func eachRecord[T any](file []byte, c codec.Codec[T], lose func(fields []string) error, f func(v T) bool) (more bool, err error) {
-	if len(file) == 0 || file[0] != fileFormat {
-		return false, fmt.Errorf("%w: it has %d bytes of an unknown format, this program reads format %d", errFile, len(file), fileFormat)
-	}
-	n, w := binary.Uvarint(file[1:])
-	if w <= 0 || n > uint64(len(file)-1-w) {
-		return false, fmt.Errorf("%w: its schema is cut off", errFile)
-	}
-	rest := file[1+w:]
-	move, err := c.From(codec.Schema(rest[:n]))
+	rest, move, err := openFile(file, c.Schema(), c.From, lose)
 	if err != nil {
-		return false, operator.Fatal(fmt.Errorf("the results of a batch can't be read by this program: %w; they stay in the snapshot. "+
-			"Let the previous program write them before you change their type", err))
-	}
-	if move != nil {
-		if fields := codec.Dropped(rest[:n], c.Schema()); len(fields) > 0 {
-			if err := lose(fields); err != nil {
-				return false, err
-			}
-		}
+		return false, err
 	}
 	var moved []byte
-	for rest = rest[n:]; len(rest) > 0; {
+	for len(rest) > 0 {
 		var v T
 		var took int
 		if move == nil {
@@ -72,4 +56,31 @@ func eachRecord[T any](file []byte, c codec.Codec[T], lose func(fields []string)
 		rest = rest[took:]
 	}
 	return true, nil
+}
+
+// openFile returns the records of a file, and their conversion to schema if they need one.
+func openFile(
+	file []byte, schema codec.Schema, from func(codec.Schema) (codec.Mover, error), lose func(fields []string) error,
+) ([]byte, codec.Mover, error) {
+	if len(file) == 0 || file[0] != fileFormat {
+		return nil, nil, fmt.Errorf("%w: it has %d bytes of an unknown format, this program reads format %d", errFile, len(file), fileFormat)
+	}
+	n, w := binary.Uvarint(file[1:])
+	if w <= 0 || n > uint64(len(file)-1-w) {
+		return nil, nil, fmt.Errorf("%w: its schema is cut off", errFile)
+	}
+	rest := file[1+w:]
+	move, err := from(codec.Schema(rest[:n]))
+	if err != nil {
+		return nil, nil, operator.Fatal(fmt.Errorf("the results of a batch can't be read by this program: %w; they stay in the snapshot. "+
+			"Let the previous program write them before you change their type", err))
+	}
+	if move != nil {
+		if fields := codec.Dropped(rest[:n], schema); len(fields) > 0 {
+			if err := lose(fields); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	return rest[n:], move, nil
 }

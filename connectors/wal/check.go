@@ -9,7 +9,7 @@ import (
 
 // CheckTarget tells weir recover which results of the restored snapshot the target lacks and a
 // restore can't write. It opens the target only if it has a question, and never calls Write.
-func (w *writer[T]) CheckTarget() (lacks string, err error) {
+func (w *core) CheckTarget() (lacks string, err error) {
 	accepted, waiting := w.Restored()
 	var deleted []Batch
 	for _, b := range waiting {

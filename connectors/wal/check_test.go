@@ -57,7 +57,7 @@ func TestSecondSite(t *testing.T) {
 		setup := operator.NewSetup(operator.SetupOptions{
 			UID: "table", Runtime: rt, Declared: plan.Declared(), States: snapshot.OperatorStates, Owned: snapshot.Owned, OwnedStore: files,
 		})
-		w, err := wal.Sink(to.open).NewWriter(setup)
+		w, err := wal.Sink(to.open, wal.FileSize(1)).NewWriter(setup)
 		must(err)
 		return w.(writer), setup
 	}

@@ -10,6 +10,9 @@
 // the batch in its state writes it to the Target; batches are written in order. The files are
 // deleted after a checkpoint has completed that does not contain them.
 //
+// A small batch, or the small rest of a large one, is put into the state itself, and costs no request
+// to the store. inline.go limits these bytes over all batches that wait.
+//
 // If the process dies before a later checkpoint has completed, the Target gets a batch again. If it
 // stores the batch's ID in the same transaction as the records, and Committed looks there, each
 // result is written exactly once; otherwise at least once. Because batches are written in order, it
@@ -24,5 +27,5 @@
 // Each writer uploads at most one file at a time, in a goroutine that ends with the writer. The
 // package maintains I24 (only the batches of completed checkpoints are written to the target).
 //
-// The layout of a file is in batch.go. Read sink.go first.
+// The layout of a file is in batch.go. Read sink.go first, then core.go.
 package wal

@@ -16,7 +16,7 @@ type rememberer interface{ RememberEarlierJobs() }
 
 // Restored returns the last batch that the target has accepted for each job, sink and subtask, and
 // the batches that wait to be written.
-func (w *writer[T]) Restored() (accepted, waiting []Batch) {
+func (w *core) Restored() (accepted, waiting []Batch) {
 	for _, t := range w.taken.Get() {
 		accepted = append(accepted, Batch{
 			Job: t.Job, Operator: t.Operator, Subtask: int(t.Subtask), Checkpoint: stream.CheckpointID(t.Checkpoint),
@@ -32,14 +32,14 @@ func (w *writer[T]) Restored() (accepted, waiting []Batch) {
 
 // Gone reports whether a file of a waiting batch is missing. A job deletes the files of a written
 // batch although older checkpoints list them.
-func (w *writer[T]) Gone(b Batch) (bool, error) {
+func (w *core) Gone(b Batch) (bool, error) {
 	for _, p := range w.pending.Get() {
 		if p.ID != b.ID {
 			continue
 		}
 		for _, name := range p.Files {
 			w.owned.Keep(name)
-			_, err := w.owned.Get(name)
+			_, err := w.file(p, name)
 			w.owned.Forget(name)
 			if errors.Is(err, operator.ErrNotOwned) {
 				return true, nil

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -20,48 +21,60 @@ func WholeTransactions() Option { return optionFunc(func(c *config) { c.transact
 type unfinished struct {
 	Records uint64
 	Files   []string
+	Inline  []byte // the records after those of Files, in the layout of a file
 }
 
-// transactionWriter is the writer with the option WholeTransactions.
-type transactionWriter[T any] struct {
-	*writer[T]
+// transactionCore is the core with the option WholeTransactions.
+type transactionCore struct {
+	*core
 	unfinished *operator.OperatorList[unfinished]
 	atCommit   bool
 }
 
-func newTransactionWriter[T any](w *writer[T]) *transactionWriter[T] {
-	return &transactionWriter[T]{writer: w, unfinished: w.setup.UnionList[unfinished]("unfinished").MarkResults(nil)}
+func newTransactionCore(w *core) *transactionCore {
+	return &transactionCore{core: w, unfinished: w.setup.UnionList[unfinished]("unfinished").MarkResults(nil)}
 }
 
 // Open implements operator.Opener. It continues the unfinished batch.
-func (w *transactionWriter[T]) Open() error {
+func (w *transactionCore) Open() error {
 	rt := w.setup.Runtime()
 	if rt.Parallelism != 1 {
 		return operator.Fatal(fmt.Errorf("sink %q writes whole transactions, so it can't have %d subtasks", w.setup.UID(), rt.Parallelism))
 	}
-	if rt.Drill && rt.OnCopy { // see writer.Open
+	if rt.Drill && rt.OnCopy { // see core.Open
 		w.unfinished.Set(nil)
 	}
-	for _, u := range w.unfinished.Get() {
-		w.records += u.Records
-		w.files = append(w.files, u.Files...)
-	}
-	if err := w.writer.Open(); err != nil {
+	if err := w.core.Open(); err != nil {
 		return err
 	}
-	for i, name := range w.files {
-		own, err := w.adopt(name)
-		if err != nil {
+	for _, u := range w.unfinished.Get() {
+		if err := w.resume(u); err != nil {
 			return fmt.Errorf("continue the unfinished batch of sink %q: %w", w.setup.UID(), err)
 		}
-		w.files[i] = own
 	}
 	return nil
 }
 
+// resume adds the records of u to the present batch.
+func (w *transactionCore) resume(u unfinished) error {
+	w.records += u.Records
+	for _, name := range u.Files {
+		own, err := w.adopt(name)
+		if err != nil {
+			return err
+		}
+		w.files = append(w.files, own)
+	}
+	if len(u.Inline) > 0 {
+		// They get their own file, because the next records may have another schema.
+		w.going = w.owned.Put(u.Inline)
+	}
+	return w.settle()
+}
+
 // adopt keeps a restored file, and returns its name in this job. The file of another job's snapshot is
 // copied, because that snapshot may be deleted after this job's first checkpoint.
-func (w *transactionWriter[T]) adopt(name string) (string, error) {
+func (w *transactionCore) adopt(name string) (string, error) {
 	w.owned.Keep(name)
 	if !w.owned.Foreign(name) {
 		return name, nil
@@ -77,20 +90,17 @@ func (w *transactionWriter[T]) adopt(name string) (string, error) {
 	return w.owned.Put(file).Wait()
 }
 
-// MarkSourceCommit makes the next Prepare end the batch; see operator.Writer.
-func (w *transactionWriter[T]) MarkSourceCommit() { w.atCommit = true }
-
 // Prepare implements operator.Preparer.
-func (w *transactionWriter[T]) Prepare(id stream.CheckpointID) error {
+func (w *transactionCore) Prepare(id stream.CheckpointID) error {
 	w.unfinished.Set(nil)
 	if w.atCommit {
 		w.atCommit = false
-		return w.writer.Prepare(id)
+		return w.core.Prepare(id)
 	}
 	if err := w.persist(id); err != nil || w.records == 0 {
 		return err
 	}
-	w.unfinished.Append(unfinished{w.records, w.files})
+	w.unfinished.Append(unfinished{w.records, w.files, bytes.Clone(w.buffer)})
 	if uid := w.setup.UID(); w.ended {
 		w.setup.Runtime().Warn(uid, fmt.Sprintf("the input of sink %q has ended before its tables were loaded, so %d changes are not published; "+
 			"they stay in the last snapshot", uid, w.records))

@@ -48,8 +48,14 @@ func (f *jobFiles) List(context.Context, string) ([]string, error) { return nil,
 
 // TestWholeTransactions takes one batch through a restart, and into a job whose savepoint is then deleted.
 func TestWholeTransactions(t *testing.T) {
+	for name, size := range map[string]int{"in files": 1, "in the state": 4 << 20} {
+		t.Run(name, func(t *testing.T) { testWholeTransactions(t, size) })
+	}
+}
+
+func testWholeTransactions(t *testing.T, fileSize int) {
 	to := newTable()
-	sink := wal.Sink(to.open, wal.WholeTransactions(), wal.FileSize(1))
+	sink := wal.Sink(to.open, wal.WholeTransactions(), wal.FileSize(fileSize))
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

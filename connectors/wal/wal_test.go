@@ -111,7 +111,11 @@ func TestExactlyOnce(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 7))
 			to := newTable()
-			h := weirtest.Sink(t, wal.Sink(to.open, wal.FileSize(1+r.IntN(200))))
+			size := 1 + r.IntN(200)
+			if seed%2 == 1 {
+				size *= 1024 // some batches fit into the state
+			}
+			h := weirtest.Sink(t, wal.Sink(to.open, wal.FileSize(size)))
 			all, want := results(0, 300)
 			last, at := h.Snapshot(), 0
 			h.Complete(last)
@@ -217,7 +221,7 @@ func TestNothingBeforeCompletion(t *testing.T) {
 // TestFileNotWritten: if a file can't be written, the checkpoint fails.
 func TestFileNotWritten(t *testing.T) {
 	setup := operator.NewSetup(operator.SetupOptions{UID: "table", Runtime: &operator.Runtime{Context: t.Context(), Parallelism: 1}}) // without a store for task-owned files
-	w, err := wal.Sink(newTable().open).NewWriter(setup)
+	w, err := wal.Sink(newTable().open, wal.FileSize(256)).NewWriter(setup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -378,7 +382,7 @@ func (f forgetful) Write(ctx context.Context, b wal.Batch, records iter.Seq2[res
 // TestWritten: if the target already has a batch, neither its files nor its records are needed.
 func TestWritten(t *testing.T) {
 	to := newTable()
-	h := weirtest.Sink(t, wal.Sink(func(*operator.Setup) (wal.Target[result], error) { return forgetful{to}, nil }))
+	h := weirtest.Sink(t, wal.Sink(func(*operator.Setup) (wal.Target[result], error) { return forgetful{to}, nil }, wal.FileSize(1)))
 	h.Push(weirtest.Start, result{"a", 1})
 	s := h.Snapshot()
 	h.Complete(s)

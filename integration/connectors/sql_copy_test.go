@@ -46,7 +46,9 @@ func (s *server) testCopyBehind(t *testing.T) {
 	for subtask := range 2 {
 		a := must(startAttempt(t, sink, disk, attemptID{"lagging", 1, subtask, 2}))
 		for id := stream.CheckpointID(1); id <= 3; id++ {
-			snapshots[id] = append(snapshots[id], a.snapshot(id, row(int64(id)*10+int64(subtask))))
+			r := row(int64(id)*10 + int64(subtask))
+			r.Note = new(strings.Repeat("x", 20_000)) // the batch needs a file
+			snapshots[id] = append(snapshots[id], a.snapshot(id, r))
 			if id < 3 {
 				a.mustCommit(id)
 			}

@@ -32,6 +32,9 @@ var differences = []difference{
 		`${1}read := make(chan bool); ${2}.Map("signal", func(r result) result { close(read); return r })${3}<-read; ${4}`,
 	},
 
+	// A small batch needs no file, so a test of a failing store must ask for one.
+	{"*/connectors/wal/wal_test.go", `(newTable\(\)\.open)(\)\.NewWriter)`, "${1}, wal.FileSize(256)${2}"},
+
 	// The text of messages is not promised.
 	{"*/client/client_test.go", `JobManager answers at`, "JobManager responds at"},
 	{"*/client/client_test.go", `it answers HTTP`, "it responds with HTTP"},
