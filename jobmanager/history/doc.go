@@ -19,11 +19,19 @@
 //
 // Each line is an api.Event in JSON. The event's sequence number is not stored, because it equals
 // the line number. Fields may be added in later versions. The leader starts a new segment when the
-// newest one reaches 4 MiB. When a log would exceed 8 segments, the leader deletes the second
+// newest one reaches 256 KiB. While a log exceeds 32 MiB, the leader deletes the second
 // oldest. The oldest is kept, because it shows how the job began.
 //
-// The metrics log is stored in the same way below figures/. It gets one api.Figures per minute, or
-// fewer for jobs with many vertices, so that it always holds at least one day.
+// Beside the segments, the leader keeps a summary of all lines before a number (summary.go):
+//
+//	events/{cluster id}/{job id}/summary-0000000000001700.json
+//
+// It has failures and other rare events, which therefore outlive their segments. Recoveries are
+// computed from the summary and the lines after it. The summary is derived from the stored log, so
+// any leader can continue it, or begin it for a log that has none.
+//
+// The metrics log has such segments below figures/, and no summary. It gets one api.Figures per minute,
+// or fewer for jobs with many vertices, so that it always holds at least one day.
 //
 // The logs need no fencing. Every line carries the epoch of the leader that wrote it. If a line has
 // a lower epoch than an earlier line, a deposed leader must have appended it, and readers skip it.
@@ -39,7 +47,7 @@
 // A Log has one writer goroutine, which Close stops. Append never waits for the storage, so a
 // leader that crashes loses the lines that it has not written yet.
 //
-// Start reading with history.go, then log.go, filelogs.go and objectlogs.go.
+// Start reading with history.go, then log.go, read.go, filelogs.go and objectlogs.go.
 //
 // This package is not for import.
 package history

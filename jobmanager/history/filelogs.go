@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // fileLogs implements logStore on a file system, with one folder of segment files per job.
@@ -51,7 +53,8 @@ func (l *fileLogs) write(id job.ID, line []byte, last bool) error {
 		delete(l.next, id)
 		return fmt.Errorf("append to log: %w", err)
 	}
-	if _, err = f.Write(line); err == nil && last {
+	full := s.bytes+int64(len(line)) >= segmentBytes // a summary may cover only durable lines
+	if _, err = f.Write(line); err == nil && (last || full) {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -64,11 +67,11 @@ func (l *fileLogs) write(id job.ID, line []byte, last bool) error {
 }
 
 // segment returns the segment for the job's next line. When the current segment is full, it starts
-// a new one and, at maxSegments, deletes the second oldest.
+// a new one and deletes those that exceed maxLogBytes.
 func (l *fileLogs) segment(id job.ID) (*segment, error) {
 	s := l.next[id]
 	dir := filepath.Join(l.dir, string(id))
-	if s == nil {
+	if s == nil || s.bytes >= segmentBytes { // a deposed leader may have added lines, so count them again
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("make folder of log: %w", err)
 		}
@@ -97,8 +100,8 @@ func (l *fileLogs) segment(id job.ID) (*segment, error) {
 	*s = segment{first: s.first + s.lines}
 	s.path = filepath.Join(dir, nameOf(s.first))
 	all, err := segmentsIn(dir)
-	if err == nil && len(all) >= maxSegments {
-		err = os.Remove(filepath.Join(dir, all[1].name))
+	for i := range excess(all) {
+		err = errors.Join(err, os.Remove(filepath.Join(dir, all[i+1].name)))
 	}
 	return s, err
 }
@@ -115,6 +118,15 @@ func (l *fileLogs) read(id job.ID, name string) ([]byte, error) {
 	return os.ReadFile(filepath.Join(l.dir, string(id), name))
 }
 
+// withStore implements logStore.
+func (l *fileLogs) withStore(f func(objstore.Store) error) error {
+	store, err := objstore.OpenExisting(l.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(store), objstore.Close(store))
+}
+
 func segmentsIn(dir string) (all []segmentInfo, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -122,8 +134,15 @@ func segmentsIn(dir string) (all []segmentInfo, err error) {
 	}
 	for _, e := range entries {
 		number, ok := strings.CutSuffix(e.Name(), segmentSuffix)
-		if first, err := strconv.ParseUint(number, 10, 64); ok && err == nil && first > 0 {
-			all = append(all, segmentInfo{name: e.Name(), first: first})
+		first, err := strconv.ParseUint(number, 10, 64)
+		if !ok || err != nil || first == 0 {
+			continue
+		}
+		switch info, err := e.Info(); {
+		case err == nil:
+			all = append(all, segmentInfo{e.Name(), first, info.Size()})
+		case !errors.Is(err, fs.ErrNotExist):
+			return nil, fmt.Errorf("read log: %w", err)
 		}
 	}
 	slices.SortFunc(all, func(a, b segmentInfo) int { return strings.Compare(a.name, b.name) })

@@ -56,3 +56,26 @@ func TestFiguresGolden(t *testing.T) {
 		t.Errorf("written as %s, %v", got, err)
 	}
 }
+
+// TestSummaryGolden reads a log whose second and third lines are only in its summary.
+func TestSummaryGolden(t *testing.T) {
+	const stored = `{"version":1,"next":{"seq":4,"epoch":2},"events":[` +
+		`{"seq":3,"time":"2026-12-21T05:00:00Z","epoch":2,"type":"FAILURE","text":"lost"}]}`
+	dir := storageWithLine(t, "events", `{"epoch":1}`)
+	err := os.CopyFS(dir+"/events/weir/"+goldenJob, fstest.MapFS{
+		"summary-0000000000000004.json": {Data: []byte(stored)},
+		"0000000000000004.jsonl":        {Data: []byte(`{"epoch":2}`)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	failure := api.Event{Seq: 3, Time: time.Date(2026, 12, 21, 5, 0, 0, 0, time.UTC), Epoch: 2, Type: "FAILURE", Text: "lost"}
+	got, err := ReadEvents(dir, "weir", goldenJob, 0, 10)
+	if err != nil || !reflect.DeepEqual(got, []api.Event{{Seq: 1, Epoch: 1}, failure, {Seq: 4, Epoch: 2}}) {
+		t.Errorf("read as %+v, %v", got, err)
+	}
+	s := logSummary{Next: position{4, 2}, Events: []api.Event{failure}}
+	if got, err := s.encode(); err != nil || string(got) != stored {
+		t.Errorf("written as %s, %v", got, err)
+	}
+}

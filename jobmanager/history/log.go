@@ -1,13 +1,10 @@
 package history
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/url"
 	"path/filepath"
@@ -22,8 +19,8 @@ import (
 
 // Size limits of a job's log.
 const (
-	segmentBytes = 4 << 20
-	maxSegments  = 8
+	segmentBytes = 256 << 10 // small, because a reader parses a segment from its start
+	maxLogBytes  = 32 << 20
 	maxLineBytes = 1 << 20 // readers skip longer lines, which Weir never writes
 )
 
@@ -52,12 +49,28 @@ type logStore interface {
 	// job has no log.
 	segments(id job.ID) ([]segmentInfo, error)
 	read(id job.ID, name string) ([]byte, error)
+	// withStore calls f with a store that has a folder for the log of each job.
+	withStore(f func(objstore.Store) error) error
 }
 
 // segmentInfo holds the name of a log segment and the number of its first line.
 type segmentInfo struct {
 	name  string
 	first uint64
+	size  int64
+}
+
+// excess returns how many segments after the first must be deleted, so that the log fits into
+// maxLogBytes. The last one stays.
+func excess(all []segmentInfo) (n int) {
+	var total int64
+	for _, s := range all {
+		total += s.size
+	}
+	for ; total > maxLogBytes && n+2 < len(all); n++ {
+		total -= all[n+1].size
+	}
+	return n
 }
 
 // openLogStore opens a cluster's logs of one kind. storage is the folder that the setting
@@ -82,8 +95,9 @@ type Log struct {
 	done  chan struct{}
 
 	// Owned by the writing goroutine.
-	to        map[kind]logStore
-	lastError string // the last logged error, to avoid repeating it
+	to           map[kind]logStore
+	untilSummary map[job.ID]int // bytes of events until the summary is next brought up to date
+	lastError    string         // the last logged error, to avoid repeating it
 }
 
 // entry is a queued line. An entry without a line requests the deletion of the job's logs.
@@ -101,6 +115,7 @@ type entry struct {
 // high-availability.storageDir. The caller must call Close.
 func OpenLog(storage, clusterID string, epoch uint64, log *slog.Logger) (*Log, error) {
 	l := &Log{epoch: epoch, log: log, queue: loop.NewQueue[entry](), done: make(chan struct{}), to: map[kind]logStore{}}
+	l.untilSummary = map[job.ID]int{}
 	for _, k := range []kind{eventLogs, figureLogs} {
 		var err error
 		if l.to[k], err = openLogStore(storage, clusterID, k, epoch); err != nil {
@@ -211,6 +226,7 @@ func (l *Log) flush() (err error) {
 
 func (l *Log) write(e entry) (err error) {
 	if e.line == nil {
+		delete(l.untilSummary, e.id)
 		for _, to := range l.to {
 			err = errors.Join(err, to.forget(e.id))
 		}
@@ -220,97 +236,13 @@ func (l *Log) write(e entry) (err error) {
 	if err != nil {
 		return fmt.Errorf("encode a line of the log: %w", err)
 	}
-	return l.to[e.to].write(e.id, append(line, '\n'), e.last)
-}
-
-// ReadEvents returns a job's events, oldest first. It starts behind the sequence number given in
-// after, and returns at most limit events. It returns fs.ErrNotExist if the job has no log.
-func ReadEvents(storage, clusterID string, id job.ID, after uint64, limit int) ([]api.Event, error) {
-	out := []api.Event{}
-	err := readLines(storage, clusterID, eventLogs, id, func(seq uint64, line []byte) (more bool) {
-		var e api.Event
-		if seq <= after || json.Unmarshal(line, &e) != nil {
-			return true
+	if e.to == eventLogs {
+		// This precedes a leader's first write, which may delete a segment that no summary covers.
+		if l.untilSummary[e.id] <= 0 {
+			l.untilSummary[e.id] = summaryInterval
+			err = updateSummary(l.to[eventLogs], e.id)
 		}
-		e.Seq = seq
-		out = append(out, e)
-		return len(out) < limit
-	})
-	return out, err
-}
-
-// ReadRecoveries returns the recent recoveries of a job, newest first. It returns fs.ErrNotExist if
-// the job has no log.
-func ReadRecoveries(storage, clusterID string, id job.ID) ([]api.Recovery, error) {
-	var r Recoveries
-	err := readLines(storage, clusterID, eventLogs, id, func(_ uint64, line []byte) (more bool) {
-		var e api.Event
-		// Checkpoint events make up most of the log and don't matter here, so don't decode them.
-		if !bytes.Contains(line, checkpointEvent) && json.Unmarshal(line, &e) == nil {
-			r.Add(&e)
-		}
-		return true
-	})
-	return r.List(), err
-}
-
-// checkpointEvent identifies the lines of checkpoint events.
-var checkpointEvent = []byte(`"type":"CHECKPOINT_`)
-
-// ReadFigures returns the metrics samples of a job since the given time, oldest first. It returns
-// fs.ErrNotExist if the job has no metrics log.
-func ReadFigures(storage, clusterID string, id job.ID, since time.Time) ([]api.Figures, error) {
-	out := []api.Figures{}
-	err := readLines(storage, clusterID, figureLogs, id, func(_ uint64, line []byte) (more bool) {
-		var f api.Figures
-		if json.Unmarshal(line, &f) == nil && !f.Time.Before(since) {
-			out = append(out, f)
-		}
-		return true
-	})
-	return out, err
-}
-
-// readLines calls f with each valid line of a log and its sequence number, until f returns false.
-// It skips malformed lines and lines that a deposed leader wrote.
-func readLines(storage, clusterID string, of kind, id job.ID, f func(seq uint64, line []byte) (more bool)) error {
-	from, err := openLogStore(storage, clusterID, of, 0)
-	if err != nil {
-		return err
+		l.untilSummary[e.id] -= len(line)
 	}
-	all, err := from.segments(id)
-	if err != nil {
-		return err
-	}
-	epoch := uint64(0)
-	for i, s := range all {
-		b, err := from.read(id, s.name)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // deleted or merged since it was listed
-		}
-		if err != nil {
-			return fmt.Errorf("read log: %w", err)
-		}
-		// Stop at the line number at which the next segment begins. Any further lines in this
-		// segment were appended by a deposed leader.
-		end := uint64(0)
-		if i+1 < len(all) {
-			end = all[i+1].first
-		}
-		lines := bufio.NewScanner(bytes.NewReader(b))
-		lines.Buffer(nil, len(b)+1)
-		for seq := s.first; lines.Scan() && (end == 0 || seq < end); seq++ {
-			var by struct {
-				Epoch uint64 `json:"epoch"`
-			}
-			if len(lines.Bytes()) > maxLineBytes || json.Unmarshal(lines.Bytes(), &by) != nil || by.Epoch < epoch {
-				continue
-			}
-			epoch = by.Epoch
-			if !f(seq, lines.Bytes()) {
-				return nil
-			}
-		}
-	}
-	return nil
+	return errors.Join(err, l.to[e.to].write(e.id, append(line, '\n'), e.last))
 }

@@ -92,7 +92,7 @@ func TestSegments(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir, 1)
 	long := strings.Repeat("x", maxLineBytes/2)
-	const n = 2 * maxSegments * segmentBytes / (maxLineBytes / 2)
+	const n = 2 * maxLogBytes / (maxLineBytes / 2)
 	for i := range n {
 		l.Append(id, api.Event{Text: fmt.Sprint(i+1, " ", long)})
 	}
@@ -107,7 +107,7 @@ func TestSegments(t *testing.T) {
 		}
 	}
 	segs, err := l.to[eventLogs].segments(id)
-	if err != nil || len(segs) > maxSegments || all[0].Seq != 1 || all[len(all)-1].Seq != n {
+	if err != nil || len(segs) > n/2+1 || all[0].Seq != 1 || all[len(all)-1].Seq != n {
 		t.Errorf("%d segments, events %d to %d of %d, %v", len(segs), all[0].Seq, all[len(all)-1].Seq, n, err)
 	}
 }

@@ -42,7 +42,8 @@ const pieceName = "%016d-%016d-%x" + segmentSuffix
 func (p piece) String() string { return fmt.Sprintf(pieceName, p.first, p.last, p.epoch) }
 
 const (
-	maxPieces      = 64               // number of pieces that triggers a merge
+	maxPieces      = 64               // number of pieces that a merge must save
+	maxBuffered    = 4 << 20          // bytes of a log that may wait for the store
 	requestTimeout = 10 * time.Second // a stalled store must not hold up the leader's shutdown
 )
 
@@ -81,17 +82,24 @@ func (o *objectLogs) segments(id job.ID) (all []segmentInfo, err error) {
 	if err == nil && len(pieces) == 0 {
 		err = fmt.Errorf("log of job %s: %w", id, fs.ErrNotExist)
 	}
-	for _, p := range pieces {
-		all = append(all, segmentInfo{p.String(), p.first})
-	}
-	return all, err
+	return segmentsOf(pieces), err
 }
+
+func segmentsOf(pieces []piece) (all []segmentInfo) {
+	for _, p := range pieces {
+		all = append(all, segmentInfo{p.String(), p.first, p.size})
+	}
+	return all
+}
+
+// withStore implements logStore.
+func (o *objectLogs) withStore(f func(objstore.Store) error) error { return f(o.store) }
 
 // read implements logStore.
 func (o *objectLogs) read(id job.ID, name string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	b, err := objstore.Get(ctx, o.store, string(id)+"/"+name, 2*segmentBytes)
+	b, err := objstore.Get(ctx, o.store, string(id)+"/"+name, 2*maxBuffered)
 	if errors.Is(err, objstore.ErrNotFound) {
 		err = fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	}
@@ -105,7 +113,7 @@ func (o *objectLogs) write(id job.ID, line []byte, last bool) error {
 		t = &tail{}
 		o.next[id] = t
 	}
-	if len(t.lines) > segmentBytes {
+	if len(t.lines) > maxBuffered {
 		return errors.New("the log buffer is full because writes to the store keep failing; dropping events")
 	}
 	t.lines, t.n = append(t.lines, line...), t.n+1
@@ -157,45 +165,66 @@ func (o *objectLogs) writePiece(id job.ID, p piece, lines []byte) error {
 	return nil
 }
 
-// compact does nothing until a log consists of maxPieces objects. It then merges the newest ones
-// into a single object of at most segmentBytes. If the log still has too many, it deletes the
-// second oldest.
+// compact deletes the pieces that exceed maxLogBytes. It merges the others into objects of at most
+// segmentBytes, once that saves maxPieces objects.
 func (o *objectLogs) compact(id job.ID, t *tail) error {
-	if len(t.pieces) < maxPieces {
+	if n := excess(segmentsOf(t.pieces)); n > 0 {
+		if err := o.remove(id, t.pieces[1:1+n]); err != nil {
+			return err
+		}
+		t.pieces = slices.Delete(t.pieces, 1, 1+n)
+	}
+	groups := groupPieces(t.pieces)
+	if len(t.pieces)-len(groups) < maxPieces {
 		return nil
 	}
-	from, size := len(t.pieces), int64(0)
-	for from > 0 && size+t.pieces[from-1].size <= segmentBytes {
-		from--
-		size += t.pieces[from].size
+	for i, old := range groups {
+		if len(old) == 1 {
+			continue
+		}
+		merged, err := o.merge(id, old)
+		if err != nil {
+			return err
+		}
+		t.pieces = slices.Replace(t.pieces, i, i+len(old), merged)
+		if err := o.remove(id, old); err != nil {
+			return err
+		}
 	}
-	old := slices.Clone(t.pieces[from:])
-	if len(old) < 2 {
-		old = t.pieces[1:2:2]
-		t.pieces = slices.Delete(slices.Clone(t.pieces), 1, 2)
-		return o.remove(id, old)
+	return nil
+}
+
+// groupPieces divides pieces into groups that have no gap and fit into a segment.
+func groupPieces(pieces []piece) (groups [][]piece) {
+	var size int64
+	for i, p := range pieces {
+		if i == 0 || size+p.size > segmentBytes || p.first > pieces[i-1].last+1 {
+			groups = append(groups, nil)
+			size = 0
+		}
+		groups[len(groups)-1] = append(groups[len(groups)-1], p)
+		size += p.size
 	}
+	return groups
+}
+
+// merge writes the lines of old as one piece. It gets the epoch of the last one, because a higher
+// epoch would invalidate the pieces that follow.
+func (o *objectLogs) merge(id job.ID, old []piece) (piece, error) {
 	var lines []byte
 	for i, p := range old {
 		b, err := o.read(id, p.String())
 		if err != nil {
-			return fmt.Errorf("read log: %w", err)
+			return piece{}, fmt.Errorf("read log: %w", err)
 		}
 		if i+1 < len(old) && old[i+1].first <= p.last { // drop the lines that a deposed leader wrote
 			b = head(b, old[i+1].first-p.first)
 		}
 		lines = append(lines, b...)
 	}
-	all := piece{old[0].first, old[len(old)-1].last, o.epoch, int64(len(lines))}
-	if err := o.writePiece(id, all, lines); err != nil {
-		return err
-	}
-	t.pieces = append(t.pieces[:from], all)
-	if len(t.pieces) > maxSegments {
-		old = append(old, t.pieces[1])
-		t.pieces = slices.Delete(t.pieces, 1, 2)
-	}
-	return o.remove(id, old)
+	last := old[len(old)-1]
+	merged := piece{old[0].first, last.last, last.epoch, int64(len(lines))}
+	return merged, o.writePiece(id, merged, lines)
 }
 
 // head returns the first n lines of b.
