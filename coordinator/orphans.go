@@ -25,7 +25,7 @@ import (
 //
 //	idle ──all subtasks run──▶ waiting ──time──▶ listing ──▶ idle
 //	  └───── the job has ended ────────────────▶ listing ──▶ idle
-//	                           waiting ◀──it failed── listing
+//	                           waiting ◀──it failed, or came too soon after a deployment── listing
 type sweepState uint8
 
 const (
@@ -34,12 +34,13 @@ const (
 	sweepListing
 )
 
-// planSweep schedules a search for orphans, to start after the delay Config.OrphansAfter.
+// planSweep schedules a search for orphans, to start after the delay Config.OrphansAfter. It does
+// not postpone an earlier search, because a job that keeps restarting would then never have one.
 func (c *Coordinator) planSweep(now time.Time) {
-	if c.sweep == sweepListing {
-		return
+	c.quietAt = now.Add(c.config.OrphansAfter)
+	if c.sweep == sweepIdle {
+		c.sweep, c.sweepAt = sweepWaiting, c.quietAt
 	}
-	c.sweep, c.sweepAt = sweepWaiting, now.Add(c.config.OrphansAfter)
 }
 
 // sweepDue starts the scheduled search for orphans if it is due.
@@ -60,6 +61,8 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 	c.sweep = sweepIdle
 	if c.phase == PhaseCleaning {
 		c.swept = true
+	} else if c.quietAt.After(c.sweepAt) {
+		c.sweep, c.sweepAt = sweepWaiting, c.quietAt
 	}
 	if slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }) {
 		// Delete nothing: a damaged checkpoint may list any object, and may yet be repaired.

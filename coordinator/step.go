@@ -47,6 +47,7 @@ type Coordinator struct {
 	source    SourceState
 	sweep     sweepState
 	sweepAt   time.Time // when the next search for orphans is due, in sweepWaiting
+	quietAt   time.Time // when the attempts that the last deployment has replaced have stopped writing
 	swept     bool      // a search for orphans has succeeded since the job ended
 
 	holdsPeriodic, holdsAll bool // see Hold
