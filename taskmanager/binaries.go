@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -72,6 +73,29 @@ func (c *binaryCache) markVerified(path string) bool {
 		c.seen.Store(path, s)
 	}
 	return err == nil
+}
+
+// forgetRemoved drops the stamps of the files that are gone.
+func (c *binaryCache) forgetRemoved() {
+	for path := range c.seen.Range {
+		if missing(path.(string)) {
+			c.seen.Delete(path)
+		}
+	}
+}
+
+// fetchPrefix begins the name of a binary while it is fetched.
+const fetchPrefix = ".fetch-"
+
+// removeUnfinished removes what a killed TaskManager was fetching. No fetch may have begun.
+func (c *binaryCache) removeUnfinished() error {
+	entries, err := os.ReadDir(c.dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), fetchPrefix) {
+			err = errors.Join(err, os.Remove(filepath.Join(c.dir, e.Name())))
+		}
+	}
+	return err
 }
 
 // transfer is a fetch in progress.
@@ -139,7 +163,7 @@ func (c *binaryCache) download(
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(c.dir, ".fetch-*")
+	f, err := os.CreateTemp(c.dir, fetchPrefix)
 	if err != nil {
 		return err
 	}

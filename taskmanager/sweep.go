@@ -2,11 +2,14 @@ package taskmanager
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 const (
@@ -28,37 +31,59 @@ func (t *TaskManager) removeFolder(dir string) {
 	})
 }
 
-// sweep runs every sweepInterval. It removes the logs of jobs without a worker here, and unused
-// binaries, once they are older than keepFor or exceed maxKept in number. It also removes worker
-// folders that a killed agent has left. The next sweep retries files that can't be removed.
+// removeSocket removes the socket on which an ended worker has taken records. A killed one leaves it.
+func (w *worker) removeSocket() {
+	t := w.tm
+	if t.sockets == nil {
+		return
+	}
+	path := filepath.Join(t.sockets.Path, fmt.Sprintf("w%d", w.start.WorkerId)) // as programs of all releases name it
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		t.log.Warn("the socket of an ended worker stays until the TaskManager ends", "cause", err)
+	}
+}
+
+// sweep runs every sweepInterval. It removes the files of ended jobs, and worker folders that a killed
+// agent has left. The next sweep retries files that can't be removed.
 func (t *TaskManager) sweep() {
 	t.loop.After(sweepInterval, (*TaskManager).sweep)
-	jobs, binaries, folders := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	t.sweepJobs(nil)
+	folders := map[string]bool{}
+	for _, w := range t.workers {
+		folders[filepath.Base(w.data)] = true
+	}
+	// Listed on the loop: a worker that starts later must not lose its folder.
+	workers := filepath.Join(t.cfg.Data, "workers")
+	found, _ := os.ReadDir(workers) // the test of the disk reports a broken one
+	for _, e := range found {
+		if !folders[e.Name()] {
+			t.removeFolder(filepath.Join(workers, e.Name()))
+		}
+	}
+}
+
+// sweepJobs removes the logs of jobs without a worker here, and unused binaries, once they are older
+// than keepFor or exceed maxKept in number. It runs whenever a worker has ended, so the limit holds
+// however quickly jobs follow each other. The files of that worker stay, because its job may restart.
+func (t *TaskManager) sweepJobs(ended *weirpb.StartWorker) {
+	jobs := map[string]bool{ended.GetJobId(): true}
+	binaries := map[string]bool{binaryName(ended.GetBinarySha256()): true}
 	for _, w := range t.workers {
 		jobs[w.start.JobId] = true
 		binaries[binaryName(w.start.BinarySha256)] = true
-		folders[filepath.Base(w.data)] = true
 	}
-	// Listed here, not in the goroutine below: a worker that starts later must not lose its folder.
-	workers := filepath.Join(t.cfg.Data, "workers")
-	found, err := os.ReadDir(workers)
 	oldest := time.Now().Add(-keepFor)
 	t.cleaning.Go(func() {
-		errs := []error{
-			err,
+		err := errors.Join(
 			removeOld(filepath.Join(t.cfg.Data, "logs"), oldest, maxKept, func(name string) bool {
 				return jobs[name] || isOwnLog(name)
 			}),
-			removeOld(filepath.Join(t.cfg.Data, "binaries"), oldest, maxKept, func(name string) bool {
+			removeOld(t.binaries.dir, oldest, maxKept, func(name string) bool {
 				return binaries[name]
 			}),
-		}
-		for _, e := range found {
-			if !folders[e.Name()] {
-				errs = append(errs, os.RemoveAll(filepath.Join(workers, e.Name())))
-			}
-		}
-		if err := errors.Join(errs...); err != nil {
+		)
+		t.binaries.forgetRemoved()
+		if err != nil {
 			t.log.Warn("some files of ended jobs were not removed; the next sweep tries again", "cause", err)
 		}
 	})

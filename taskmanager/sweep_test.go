@@ -1,10 +1,15 @@
 package taskmanager
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/fstest"
+	"testing/synctest"
 	"time"
+
+	"github.com/weirstream/weir/internal/network"
 )
 
 // TestSweep checks that removeOld removes old entries and those beyond the limit, but none that
@@ -44,4 +49,34 @@ func TestSweep(t *testing.T) {
 			t.Errorf("%s: is there %v, want %v", name, err == nil, want)
 		}
 	}
+}
+
+// TestFilesOfKilledProcesses checks what is removed when the TaskManager starts, and when a worker ends.
+func TestFilesOfKilledProcesses(t *testing.T) {
+	create := func(w *world, name string) {
+		if err := os.CopyFS(w.dir, fstest.MapFS{name: {}}); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	inWorld(t, func(w *world) { create(w, "binaries/.fetch-1") }, func(w *world) {
+		expect := func(pattern string, n int) {
+			synctest.Wait()
+			if found, _ := filepath.Glob(filepath.Join(w.dir, pattern)); len(found) != n {
+				w.t.Errorf("%d files match %s, want %d", len(found), pattern, n)
+			}
+		}
+		expect("binaries/*", 0)
+		p, _ := w.ready(1)
+		synctest.Wait()
+		w.tm.do(func(t *TaskManager) { t.sockets = &network.SocketFolder{Path: w.dir} })
+		create(w, "w1")
+		create(w, "w12")
+		for i := range maxKept + 5 {
+			create(w, fmt.Sprint("binaries/", i))
+		}
+		w.ended(p, 1, "signal: killed", false)
+		expect("w1", 0)
+		expect("w12", 1)
+		expect("binaries/*", maxKept)
+	})
 }

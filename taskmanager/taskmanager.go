@@ -155,6 +155,9 @@ func New(cfg Config) (*TaskManager, error) {
 	if err := t.makeFolders(); err != nil {
 		return nil, err
 	}
+	if err := t.binaries.removeUnfinished(); err != nil {
+		t.log.Warn("unfinished binaries were not removed; they expire like unused ones", "cause", err)
+	}
 	return t, nil
 }
 

@@ -275,6 +275,8 @@ func (w *worker) ended(exit Exit) {
 	t.send(m) // first, because the next steps hang if the disk does
 	t.removeFolder(w.data)
 	w.leaveCache()
+	w.removeSocket()
+	t.sweepJobs(w.start)
 	t.log.Info("worker ended", "job", w.start.JobId, "worker", w.start.WorkerId, "reason", exit.Reason)
 	if t.session == nil { // keep it even if m was sent during a registration: that JobManager may not be the leader
 		t.exited = append(t.exited, e)
