@@ -122,6 +122,10 @@ func (t *TaskManager) Send(m *weirpb.ToTaskManager) {
 	}
 }
 
+// maxFetches limits the digests that a session remembers, because each upgrade adds one. It is far above
+// the number of programs that run at a time, whose requests are repeated when it is reached.
+const maxFetches = 10_000
+
 // Fetch tells the TaskManager to prefetch the job binary with the digest sum. It does nothing for a
 // digest that was requested before, or for an empty one, as in local mode. Only the leader's loop
 // may call it.
@@ -129,7 +133,7 @@ func (t *TaskManager) Fetch(epoch uint64, sum []byte) {
 	if len(sum) == 0 || t.fetches[string(sum)] {
 		return
 	}
-	if t.fetches == nil {
+	if t.fetches == nil || len(t.fetches) >= maxFetches {
 		t.fetches = map[string]bool{}
 	}
 	t.fetches[string(sum)] = true
