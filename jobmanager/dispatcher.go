@@ -206,6 +206,7 @@ func (d *Dispatcher) run() {
 	}
 	d.forgetOld()
 	d.collect()
+	d.sweepAbandoned()
 	d.stepOperations(operations.Loaded{})
 	d.loop.After(sweepInterval, (*Dispatcher).sweep)
 	d.scheduleGuard(guardInterval)

@@ -30,6 +30,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/rest"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // JobManagerOptions holds the inputs of RunJobManager.
@@ -219,6 +220,9 @@ func serveJobManager(ctx context.Context, c jobManagerConfig) (err error) {
 	guard := ha.OpenGuard(c.Storage, c.ClusterID)
 	if c.HAType == haStorage {
 		guard = ha.OpenGuardInStorage(c.Storage, c.ClusterID, c.Data)
+		if err := objstore.SweepFolder(ctx, c.Data); err != nil {
+			c.Log.Warn("unfinished copies of the restore guard were not removed; the next start tries again", "cause", err)
+		}
 	}
 	var id [8]byte
 	rand.Read(id[:])

@@ -63,7 +63,7 @@ func (m *Master) applyCoordEffect(f coordinator.Effect) {
 		m.loop.Go("list objects", func(ctx context.Context) event {
 			names, err := m.listFolder(ctx)
 			if err == nil {
-				err = objstore.Sweep(ctx, m.store, time.Now().Add(-staleUploadAge))
+				err = objstore.Sweep(ctx, m.store, time.Now().Add(-objstore.AbandonedAfter))
 			}
 			o, _ := outcomeOf(err)
 			return send(coordinator.ObjectsListed{Names: names, Outcome: o})
@@ -120,11 +120,6 @@ func (m *Master) logSkipped(skipped []coordinator.Completed) {
 		}
 	}
 }
-
-// staleUploadAge is the age at which a partly written file is considered abandoned by its writer.
-// It is generous because the file's timestamp comes from another host, whose clock may be hours
-// behind.
-const staleUploadAge = 24 * time.Hour
 
 // recordCheckpointEvent adds a checkpoint event to the job history and the logs.
 func (m *Master) recordCheckpointEvent(info coordinator.Info) {

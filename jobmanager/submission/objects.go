@@ -2,6 +2,7 @@ package submission
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -109,23 +110,29 @@ type Received struct {
 	SHA256 [sha256.Size]byte
 	Size   int64
 
-	file *os.File
-	to   *Objects
+	file  *os.File
+	named bool // a kill leaves the file, for objstore.SweepTree
+	to    *Objects
 }
 
 // Receive copies r to a temporary file and computes its digest. The caller must close the result.
 func (s *Objects) Receive(r io.Reader) (*Received, error) {
-	f, err := os.CreateTemp(s.temp, ".put-*")
+	dir := cmp.Or(s.temp, os.TempDir())
+	f, err := createUnnamed(dir)
+	named := err != nil
+	if named {
+		f, err = os.CreateTemp(dir, ".put-*")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("store object: %w", err)
 	}
-	o, hash := &Received{file: f, to: s}, sha256.New()
+	o, hash := &Received{file: f, named: named, to: s}, sha256.New()
 	w := bufio.NewWriterSize(io.MultiWriter(f, hash), 256<<10) // a multipart reader returns only 4 KiB at a time
 	if o.Size, err = io.Copy(w, r); err == nil {
 		err = w.Flush()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("store object: %w", errors.Join(err, o.Close()))
+		return nil, fmt.Errorf("store object in %s: %w", dir, errors.Join(err, o.Close()))
 	}
 	hash.Sum(o.SHA256[:0])
 	return o, nil
@@ -136,8 +143,10 @@ func (o *Received) ReadAt(p []byte, at int64) (int, error) { return o.file.ReadA
 
 // Keep moves the object into the store. ReadAt must not be called afterwards.
 func (o *Received) Keep() error {
-	// Close the file first: a network file system may report write errors only on close.
-	err := o.file.Close()
+	var err error
+	if o.named {
+		err = o.file.Close() // a network file system may report write errors only on close
+	}
 	if err == nil {
 		err = o.to.keep(o.file.Name(), hex.EncodeToString(o.SHA256[:]), o.Size)
 	}
@@ -152,6 +161,9 @@ func (o *Received) Close() error {
 	err := o.file.Close()
 	if errors.Is(err, os.ErrClosed) {
 		err = nil // Keep has closed it
+	}
+	if !o.named {
+		return err
 	}
 	if gone := os.Remove(o.file.Name()); gone != nil && !errors.Is(gone, fs.ErrNotExist) {
 		err = errors.Join(err, gone)

@@ -514,7 +514,7 @@ func (s *FS) walk(ctx context.Context, prefix string, f func(string, fs.FileInfo
 func (s *FS) Sweep(ctx context.Context, prefix string, before time.Time) (removed int, err error) {
 	var old []string
 	err = s.walk(ctx, prefix, func(name string, st fs.FileInfo) bool {
-		if strings.HasPrefix(path.Base(name), tempPrefix) && st.ModTime().Before(before) {
+		if isTemporary(path.Base(name)) && st.ModTime().Before(before) {
 			old = append(old, name)
 		}
 		return true

@@ -30,7 +30,8 @@ func unlinkFile(dir *os.File, name string) error {
 
 // linkFile links the local file at path into dir, unless the name exists.
 func linkFile(path string, dir *os.File, name string) error {
-	return retryEINTR(func() error { return unix.Linkat(unix.AT_FDCWD, path, int(dir.Fd()), name, 0) })
+	// The path of a file without a name is a link in /proc.
+	return retryEINTR(func() error { return unix.Linkat(unix.AT_FDCWD, path, int(dir.Fd()), name, unix.AT_SYMLINK_FOLLOW) })
 }
 
 func retryEINTR(f func() error) error {
