@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/localcluster"
 )
 
 // Patience is the timeout for waiting on anything that takes seconds on an idle machine. It is long
@@ -79,6 +80,9 @@ func Folder(t testing.TB) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		if err := localcluster.RemoveSockets(dir); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() {
 			t.Logf("logs and files are kept in %s", dir)
 			return

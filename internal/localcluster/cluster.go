@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -196,15 +197,25 @@ func (c *Cluster) Close() error {
 		case <-ctx.Done():
 		}
 	}
-	var errs []error
 	for _, p := range c.processes() {
 		p.Close()
-		sockets, err := network.OpenSocketFolder(filepath.Join(c.Layout.Dir, p.Name))
-		if err == nil {
-			errs = append(errs, sockets.Close())
-		}
 	}
-	return errors.Join(errs...)
+	return RemoveSockets(c.Layout.Dir)
+}
+
+// RemoveSockets removes the temporary folders for sockets that killed daemons have left, which only
+// their data folders link to. All daemons with a data folder below dir must have ended.
+func RemoveSockets(dir string) error {
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.Name() != "sockets" || e.Type() != fs.ModeSymlink {
+			return nil // a folder that can't be read is no data folder
+		}
+		sockets, err := network.OpenSocketFolder(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		return sockets.Close()
+	})
 }
 
 // ServeEtcd runs an etcd with its data in dir until ctx is done.
