@@ -271,16 +271,22 @@ var storedFormats = []storedFormat{
 		test: "connectors/wal.TestFileGolden", literal: `"\x01\x23\x01\x01\x03row`,
 	}}},
 	{name: "pending batches of a write-ahead sink", versions: []formatVersion{{
-		commit: "25807c57",
-		test:   "connectors/wal.TestSinkStateGolden", literal: "struct{ID string;",
+		number: "1", commit: "25807c57", written: noLonger,
+		test: "connectors/wal.TestSinkStateGolden", literal: "struct{ID string;",
+	}, {
+		number: "2", commit: "cbcb4f1f",
+		test: "connectors/wal.TestInlineGolden", literal: "Operator string;Inline",
 	}}},
 	{name: "accepted batches of a write-ahead sink", versions: []formatVersion{{
 		commit: "3579d0c7",
 		test:   "connectors/wal.TestSinkStateGolden", literal: "struct{Job string;",
 	}}},
 	{name: "the unfinished batch of a write-ahead sink", versions: []formatVersion{{
-		commit: "7801221e",
-		test:   "connectors/wal.TestSinkStateGolden", literal: "struct{Records uint64;",
+		number: "1", commit: "7801221e", written: noLonger,
+		test: "connectors/wal.TestSinkStateGolden", literal: "struct{Records uint64;",
+	}, {
+		number: "2", commit: "cbcb4f1f",
+		test: "connectors/wal.TestInlineGolden", literal: "Files []string;Inline",
 	}}},
 	{name: "waiting rows of `sqltable.Transactions`", versions: []formatVersion{{
 		commit: "d046adb4",
@@ -311,6 +317,10 @@ var storedFormats = []storedFormat{
 	{name: "the event log of a job", versions: []formatVersion{{
 		commit: "1b383bb4",
 		test:   "jobmanager/history.TestEventsGolden", literal: `"type":"CHECKPOINT_COMPLETED"`,
+	}}},
+	{name: "the summary of an event log", versions: []formatVersion{{
+		number: "1", commit: "02e52244", constants: []string{"jobmanager/history.summaryVersion"},
+		test: "jobmanager/history.TestSummaryGolden", literal: `{"version":1,"next"`,
 	}}},
 	{name: "the metrics log of a job", versions: []formatVersion{{
 		commit: "22701351",
