@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
 .PHONY: demo build test test-all lint test-build test-plain test-race test-servers test-cluster test-deploy \
-	test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans example-orders bench bench-wide scale tools proto \
+	test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide scale tools proto \
 	page screenshots fmt clean
 
 demo: build
@@ -73,7 +73,7 @@ CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
 export GORACE ?= atexit_sleep_ms=0
 # LARGE lists the tests that move many megabytes, which the race detector makes up to twenty times
 # as slow. Only test-all runs them with it.
-LARGE = TestColumnsAsValues TestFlagsApplyToPathOfProgram TestLargeOperatorState TestLoadingStopsAtFourFifths TestOddKeys \
+LARGE = TestColumnsAsValues TestFlagsApplyToPathOfProgram TestLargeOperatorState TestLoadingStopsAtFourFifths TestOddKeys TestOldJob \
 	TestParquetMemory TestParquetRollSize TestPlanIsHashedAsSubmitted TestRefusedInConstantMemory TestRestoredIsNotReadWhole \
 	TestRowLimit TestRunRestores TestShowReadsOneKeyGroup TestTimersStayWithinBudget
 test-all: LARGE =
@@ -144,6 +144,10 @@ transactions:
 
 orphans:
 	WEIR_TEST_LOSSES=$(or $(LOSSES),84) $(SOAK) -run TestNoOrphans/pebble ./integration/local
+
+soak:
+	$(SOAK) -run 'TestSoak$$' ./integration/soak -checkpoints $(or $(CHECKPOINTS),100000) -restarts $(or $(RESTARTS),1000) \
+		-upgrades $(or $(UPGRADES),300) -leaders $(or $(LEADERS),36)
 
 example-orders:
 	$(SOAK) -run 'TestOrders$$' ./integration/cluster -seed $(or $(SEED),0)
