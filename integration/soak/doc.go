@@ -3,4 +3,6 @@
 // by itself, because a restart would hide what checkpoints leak, and a new leader what upgrades leak.
 //
 // The package has only tests. Read soak_test.go first; growth_test.go decides what counts as growth.
+//
+// This package is not for import.
 package soak
