@@ -117,7 +117,8 @@ func allFileSeries() []fileSeries {
 		{series{name: "checkpoint: bytes of _metadata", noise: 6 << 10}, of(`/_metadata$`), largest},
 		{series{name: "checkpoint: files", noise: 30}, of(`^ha/checkpoints/`), count},
 		{series{name: "checkpoint: bytes of the manifest", noise: 512, history: true}, of(`/_job/manifest`), largest},
-		{series{name: "HA: bytes of metadata", noise: 2 << 10, history: true}, of(`^ha/ha/.*\.snapshot$`), largest},
+		// The id of each job stays, so that it is accepted only once (I6).
+		{series{name: "HA: bytes of metadata", noise: 3 << 10, history: true, perJob: 70}, of(`^ha/ha/.*\.snapshot$`), largest},
 		// The log is compacted after 100 entries. The claim of each leader stays, to fence its predecessor.
 		{series{name: "HA: files", limit: 250 + int64(*leaders)}, of(`^ha/ha/`), count},
 		{series{name: "storage: binaries", noise: 1}, of(`^ha/objects/`), count},

@@ -22,6 +22,8 @@ type series struct {
 	// lingers is set if an ended attempt counts for ten more seconds, so that the level follows the pace
 	// of restarts. A leak at each one would still add more than is allowed for that.
 	lingers bool
+	// perJob is what each job adds for ever, by design.
+	perJob int64
 }
 
 // historyFull is the number of restarts or upgrades after which those histories have their full length.
@@ -32,6 +34,9 @@ func (s series) verdict(c column) string {
 	noise := s.noise
 	if s.lingers && c.name == "restarts" {
 		noise += int64(c.steps / 6)
+	}
+	if c.name == "upgrades" {
+		noise += s.perJob * int64(c.steps/3)
 	}
 	switch _, end := levels(c.values[s]); {
 	case s.history && (c.name == "restarts" || c.name == "upgrades") && c.steps/3 < historyFull:
@@ -63,6 +68,9 @@ func (r report) judge(t *testing.T) {
 	byName := func(a, b series) int { return strings.Compare(a.name, b.name) }
 	for _, s := range slices.SortedFunc(maps.Keys(r[0].values), byName) {
 		allowed := fmt.Sprint("+", s.noise)
+		if s.perJob > 0 {
+			allowed += fmt.Sprintf(", +%d a job", s.perJob)
+		}
 		if s.limit > 0 {
 			allowed = fmt.Sprint("≤ ", s.limit)
 		}
