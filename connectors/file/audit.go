@@ -2,6 +2,7 @@ package file
 
 import (
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -36,8 +37,14 @@ type salvage struct {
 // newAudit compares the published and the pending files of a snapshot with v.
 func newAudit(v *inventory, published []tally, all []pending, now int64) (*audit, error) {
 	a := &audit{inventory: v, remnants: map[fileID]bool{}}
-	for i, ids := range groupByTally(published, withoutPending(v.ids(), all)) {
-		if err := a.checkTally(published[i], ids); err != nil {
+	pages := v.finished.pages()
+	named := pendingIDs(all)
+	hidden := slices.SortedFunc(maps.Keys(v.hidden), fileID.compare)
+	hidden = slices.DeleteFunc(hidden, func(id fileID) bool { return named[id] })
+	for i, ids := range groupByTally(published, hidden) {
+		t := published[i]
+		found := v.finished.count(pagesOf(t, pages), t.From, t.To, func(id fileID) bool { return t.locate(id) == 0 && !named[id] })
+		if err := a.checkTally(t, found, ids); err != nil {
 			return nil, err
 		}
 	}
@@ -49,14 +56,14 @@ func newAudit(v *inventory, published []tally, all []pending, now int64) (*audit
 	return a, nil
 }
 
-// withoutPending removes the ids of pending files, which no ledger has counted yet.
-func withoutPending(ids []fileID, all []pending) []fileID {
+// pendingIDs returns the ids of pending files, which no ledger has counted yet.
+func pendingIDs(all []pending) map[fileID]bool {
 	named := map[fileID]bool{}
 	for _, p := range all {
 		id, _ := identifyFile(p.Finished)
 		named[id] = true
 	}
-	return slices.DeleteFunc(ids, func(id fileID) bool { return named[id] })
+	return named
 }
 
 // groupByTally returns for each tally the ids in its interval.
@@ -70,25 +77,9 @@ func groupByTally(tallies []tally, ids []fileID) [][]fileID {
 	return groups
 }
 
-// count returns tallies for the finished files among the sorted ids.
-func (v *inventory) count(ids []fileID, from, to int64) (all []tally) {
-	for _, id := range ids {
-		f := v.finished[id]
-		t := tallyOf(id, f.part, f.size, from, to)
-		switch {
-		case f.size == 0:
-		case len(all) > 0 && all[len(all)-1].continuedBy(t):
-			all[len(all)-1].join(t)
-		default:
-			all = append(all, t)
-		}
-	}
-	return all
-}
-
-// checkTally looks for the files of t. ids are those that the folder has in its interval.
-func (a *audit) checkTally(t tally, ids []fileID) error {
-	found := a.count(ids, t.From, t.To)
+// checkTally looks for the files of t. In its interval, the folder has the finished files that found
+// counts, and drafts of ids.
+func (a *audit) checkTally(t tally, found []tally, ids []fileID) error {
 	var sum tally
 	for _, f := range found {
 		sum.join(f)
@@ -105,8 +96,8 @@ func (a *audit) checkTally(t tally, ids []fileID) error {
 		if err != nil {
 			return err
 		}
-		if more := size - a.finished[id].size; more > 0 {
-			drafts = append(drafts, salvage{hiddenFile: h, size: size, replaces: a.isFinished(id)})
+		if more := size - a.finished.get(id).size; more > 0 {
+			drafts = append(drafts, salvage{hiddenFile: h, size: size, replaces: a.finished.get(id).exists})
 			bytes += more
 		}
 	}
@@ -136,7 +127,7 @@ func (a *audit) checkTally(t tally, ids []fileID) error {
 func (a *audit) checkPending(p pending, now int64) error {
 	name := p.restoredName()
 	id, _ := identifyFile(name)
-	if a.finished[id].size >= p.Size {
+	if a.finished.get(id).size >= p.Size {
 		a.present.add(name, p.Size, now)
 		return nil
 	}
@@ -150,9 +141,9 @@ func (a *audit) checkPending(p pending, now int64) error {
 		return nil
 	}
 	s.size = p.Size
-	s.replaces = a.isFinished(id)
+	s.replaces = a.finished.get(id).exists
 	s.grows = p.Growing || !isRemote(p.Finished) && p.copied()
-	if s.replaces && !a.finished[id].part { // beside the part, its results would be there twice
+	if s.replaces && !a.finished.get(id).part { // beside the part, its results would be there twice
 		name = path.Base(p.Finished)
 	}
 	s.target = path.Join(path.Dir(s.target), name)

@@ -52,7 +52,7 @@ func (m mounts) check(patterns []string) error {
 			continue // the listing reports it
 		}
 		if before := m[dir]; before != nil && !os.SameFile(before, now) {
-			if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
+			if isEmptyFolder(dir) {
 				return fmt.Errorf("%s is another folder than before, and empty: is its share mounted?", dir)
 			}
 		}

@@ -237,10 +237,10 @@ func syncFolder(dir string) error {
 
 func (f *folder) restore(restored []pending) ([]pending, error) {
 	all := make([]pending, 0, len(restored))
-	listed := map[string][]fs.DirEntry{}
+	published := publishedByRelease(restored)
 	for _, p := range restored {
 		if p.Growing {
-			there, err := f.cutOff(&p, publishedByRelease(p, listed))
+			there, err := f.cutOff(&p, published[p])
 			if err != nil {
 				return nil, fmt.Errorf("take over output file %s: %w", p.Unfinished, cause(err))
 			}
@@ -284,24 +284,39 @@ func endsAt(path string, size int64) bool {
 	return err == nil && info.Size() == size
 }
 
-// publishedByRelease reports whether a job that is built with Weir 0.1 has published the restored
-// part of a growing file. Such a job names it by its own id and a hash of the file's name. listed
-// caches the entries of folders.
-func publishedByRelease(p pending, listed map[string][]fs.DirEntry) bool {
-	dir, name := filepath.Split(p.Finished)
-	if _, ok := listed[dir]; !ok {
-		listed[dir], _ = os.ReadDir(dir) // cutOff reports a folder that can't be read
-	}
-	h := fnv.New64a()
-	h.Write([]byte(name))
-	mark := fmt.Sprintf("-0-%016x", h.Sum64())
-	return slices.ContainsFunc(listed[dir], func(e fs.DirEntry) bool {
-		if !strings.Contains(e.Name(), mark) {
-			return false
+// publishedByRelease returns the growing files whose restored parts a job that is built with Weir 0.1
+// has published. Such a job names a part by its own id and a hash of the file's name.
+func publishedByRelease(restored []pending) map[pending]bool {
+	marks := map[string]map[pending]string{} // by folder
+	for _, p := range restored {
+		if !p.Growing {
+			continue
 		}
-		info, err := e.Info()
-		return err == nil && info.Size() == p.Size
-	})
+		dir, name := filepath.Split(p.Finished)
+		if marks[dir] == nil {
+			marks[dir] = map[pending]string{}
+		}
+		h := fnv.New64a()
+		h.Write([]byte(name))
+		marks[dir][p] = fmt.Sprintf("-0-%016x", h.Sum64())
+	}
+	published := map[pending]bool{}
+	for dir, wanted := range marks {
+		for e, err := range readFolder(dir) {
+			if err != nil {
+				break // cutOff reports a folder that can't be read
+			}
+			for p, mark := range wanted {
+				if !strings.Contains(e.Name(), mark) {
+					continue
+				}
+				if info, err := e.Info(); err == nil && info.Size() == p.Size {
+					published[p] = true
+				}
+			}
+		}
+	}
+	return published
 }
 
 // cutOff makes the part of a growing file that the restored checkpoint contains pending, under a
@@ -416,28 +431,36 @@ func (p *pending) copied() bool { return filepath.Base(p.Unfinished) != "."+file
 
 // sweep removes unfinished files of older incarnations, except for those in the restored state.
 func (f *folder) sweep(restored []pending) error {
-	keep := func(name string) bool {
-		// The names are compared without the folder, because its path may have changed.
-		return slices.ContainsFunc(restored, func(p pending) bool { return filepath.Base(p.Unfinished) == name })
+	keep := map[string]bool{} // by name, because the path of the folder may have changed
+	for _, p := range restored {
+		keep[filepath.Base(p.Unfinished)] = true
 	}
-	stale := func(name string) bool { return f.names.leftover(name) && !keep(name) }
-	err := filepath.WalkDir(f.dir, func(path string, e fs.DirEntry, err error) error {
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			return nil // removed after its folder was read
-		case err != nil:
-			return err
-		case e.IsDir() && !f.folders && path != f.dir:
-			return fs.SkipDir // the sink writes no subfolders
-		case !e.Type().IsRegular() || !stale(e.Name()) && !stale(strings.TrimSuffix(e.Name(), closedSuffix)):
-			return nil
-		}
-		return f.remove(path)
-	})
-	if err != nil {
+	stale := func(name string) bool { return f.names.leftover(name) && !keep[name] }
+	if err := f.sweepBelow(f.dir, stale); err != nil {
 		return fmt.Errorf("sweep output folder: %w", err)
 	}
 	return nil
+}
+
+// sweepBelow removes the stale drafts below dir, and their markers.
+func (f *folder) sweepBelow(dir string, stale func(name string) bool) error {
+	var drafts []string // some file systems skip entries if others are removed during a listing
+	for e, err := range readFolder(dir) {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil // removed after its parent was read
+		case err != nil:
+			return err
+		case e.IsDir() && f.folders:
+			if err := f.sweepBelow(filepath.Join(dir, e.Name()), stale); err != nil {
+				return err
+			}
+		case e.Name()[0] != '.' || !e.Type().IsRegular():
+		case stale(e.Name()) || stale(strings.TrimSuffix(e.Name(), closedSuffix)):
+			drafts = append(drafts, filepath.Join(dir, e.Name()))
+		}
+	}
+	return f.remove(drafts...)
 }
 
 func (f *folder) salvage(s salvage) error {

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -23,14 +21,8 @@ type inventory struct {
 	location string
 	store    objstore.Stager   // nil for a folder in the file system
 	wanted   func(series) bool // selects the files
-	finished map[fileID]finishedFile
+	finished finishedFiles
 	hidden   map[fileID][]hiddenFile
-}
-
-// finishedFile is a published file. Of a growing file and its parts it is the longest.
-type finishedFile struct {
-	size int64 // bytes
-	part bool
 }
 
 // hiddenFile is a draft that was found in a folder.
@@ -43,7 +35,7 @@ type hiddenFile struct {
 // takeInventory lists a folder, which need not exist. The caller must close the inventory. After an
 // error it has the files that were listed until then.
 func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool) (*inventory, error) {
-	v := &inventory{ctx: ctx, location: location, wanted: wanted, finished: map[fileID]finishedFile{}, hidden: map[fileID][]hiddenFile{}}
+	v := &inventory{ctx: ctx, location: location, wanted: wanted, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
 	var err error
 	if isRemote(location) {
 		err = v.listBucket()
@@ -62,16 +54,14 @@ func (v *inventory) listFolder(dir string, subfolders bool) error {
 	if err := context.Cause(v.ctx); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(filepath.Join(v.location, dir))
-	if errors.Is(err, fs.ErrNotExist) || dir != "" && errors.Is(err, fs.ErrPermission) { // as lost+found
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
+	for e, err := range readFolder(filepath.Join(v.location, dir)) {
+		if errors.Is(err, fs.ErrNotExist) || dir != "" && errors.Is(err, fs.ErrPermission) { // as lost+found
+			return nil
+		}
+		if err != nil {
+			return err
+		}
 		name := path.Join(dir, e.Name())
-		var err error
 		switch {
 		case !e.IsDir():
 			var info fs.FileInfo
@@ -122,8 +112,8 @@ func (v *inventory) note(name string, size int64) {
 		return
 	}
 	id, part := identifyFile(name)
-	if name[0] != '.' && v.wanted(id.series) && size >= v.finished[id].size {
-		v.finished[id] = finishedFile{size, part}
+	if name[0] != '.' && v.wanted(id.series) && size >= v.finished.get(id).size {
+		v.finished.set(id, finishedFile{size: size, part: part, exists: true})
 	}
 }
 
@@ -132,18 +122,6 @@ func (v *inventory) noteHidden(h hiddenFile) {
 	if v.wanted(id.series) && (v.store == nil || objstore.ValidName(h.target) == nil) {
 		v.hidden[id] = append(v.hidden[id], h)
 	}
-}
-
-func (v *inventory) isFinished(id fileID) bool {
-	_, ok := v.finished[id]
-	return ok
-}
-
-// ids returns the ids of the finished and hidden files, sorted.
-func (v *inventory) ids() []fileID {
-	all := slices.AppendSeq(slices.Collect(maps.Keys(v.finished)), maps.Keys(v.hidden))
-	slices.SortFunc(all, fileID.compare)
-	return slices.Compact(all)
 }
 
 // longest returns the longest of the drafts that can be read, and its size, or 0.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"path/filepath"
 	"slices"
@@ -139,7 +140,8 @@ func (w *files) recount(old ledger) {
 	if err != nil {
 		w.setup.Runtime().Warn(w.setup.UID(), fmt.Sprintf("a recovery may not notice if a copy lacks files from before this job: %v", err))
 	}
-	w.ledger.Tallies = v.count(withoutPending(v.ids(), w.list.Get()), 0, w.nowMs())
+	named := pendingIDs(w.list.Get())
+	w.ledger.Tallies = v.finished.count(v.finished.pages(), 0, w.nowMs(), func(id fileID) bool { return !named[id] })
 }
 
 // continueOnCopy publishes the restored files in the present folder, warns of those that it lacks,
@@ -207,7 +209,8 @@ func (w *files) beginDrill() error {
 		return fatalUnlessTransient(err, false)
 	}
 	owners := w.restoredOwners(old)
-	ids := slices.DeleteFunc(v.ids(), func(id fileID) bool { return id.Owner == w.names.owner })
+	ids := slices.AppendSeq(v.finished.pages(), maps.Keys(v.hidden))
+	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.Owner == w.names.owner })
 	if slices.ContainsFunc(ids, func(id fileID) bool { return owners[id.Owner] }) {
 		return refuse("it has files of the original job, so it is that job's folder or a replica")
 	}

@@ -323,7 +323,7 @@ func TestLedgerAfterUpgrade(t *testing.T) {
 // TestLedgerIsBounded finds one missing file after hundreds of attempts, in a folder that is ahead.
 func TestLedgerIsBounded(t *testing.T) {
 	var l ledger
-	v := &inventory{wanted: func(series) bool { return true }, finished: map[fileID]finishedFile{}}
+	v := &inventory{wanted: func(series) bool { return true }, finished: finishedFiles{}}
 	var names []string
 	var now int64
 	for attempt := range 400 {
@@ -347,7 +347,7 @@ func TestLedgerIsBounded(t *testing.T) {
 	}
 	for i := 0; i < len(names); i += 399 {
 		id, _ := identifyFile(names[i])
-		delete(v.finished, id)
+		v.finished.set(id, finishedFile{})
 		a, err := newAudit(v, l.Tallies, nil, now)
 		if at := int64(i+1) * 1000; err != nil || a.absent != 1 || at < a.from || at > a.to {
 			t.Fatalf("without %s the folder lacks %q: %v", names[i], a.lacks(), err)

@@ -1,0 +1,45 @@
+package file
+
+import (
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"syscall"
+)
+
+// folderBatch is the number of entries that readFolder has in memory.
+const folderBatch = 1024
+
+// readFolder returns the entries of a local folder in any order. Unlike os.ReadDir it needs the same
+// memory for any number of them. An error ends the sequence.
+func readFolder(dir string) iter.Seq2[fs.DirEntry, error] {
+	return func(yield func(fs.DirEntry, error) bool) {
+		f, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer f.Close()
+		for err == nil {
+			var entries []fs.DirEntry
+			entries, err = f.ReadDir(folderBatch)
+			for _, e := range entries {
+				if !yield(e, nil) {
+					return
+				}
+			}
+		}
+		if err != io.EOF {
+			yield(nil, err)
+		}
+	}
+}
+
+// isEmptyFolder reports whether dir can be read and has no entries.
+func isEmptyFolder(dir string) bool {
+	for range readFolder(dir) {
+		return false
+	}
+	return true
+}
