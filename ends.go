@@ -48,9 +48,10 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	var index int // of the source
 	if en != nil {
 		d.connector = cmp.Or(can.Name, en.Name, position.Unnamed)
+		states, key := task.PlanEnumerator(uid, en)
 		from := e.declare(declaration{
 			identity: identity{uid + enumeratorSuffix, id.auto, "splits"},
-			kind:     metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR, hidden: true, states: splits.Declared(),
+			kind:     metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR, hidden: true, states: states, key: key,
 			opts: options{name: "splits of " + uid, parallelism: 1},
 			link: func(l *task.Linker) error {
 				connector.NoteSources(l.Runtime(), e.sources())
@@ -89,7 +90,7 @@ func (e *Env) sources() (all []any) {
 // enumerator is never started.
 func planContext(uid string) *operator.SourceContext {
 	return &operator.SourceContext{UID: uid, Runtime: &operator.Runtime{
-		Context: context.Background(), Log: slog.New(slog.DiscardHandler), Now: time.Now, Parallelism: 1,
+		Context: connector.WithNotes(context.Background()), Log: slog.New(slog.DiscardHandler), Now: time.Now, Parallelism: 1,
 	}}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/codec"
@@ -160,6 +161,9 @@ func describeOperator(m *metapb.CheckpointMetadata, op *metapb.OperatorSnapshot)
 	}
 	for _, st := range states {
 		o.States = append(o.States, *st)
+	}
+	if strings.HasSuffix(op.Uid, "#splits") && len(o.States) == 1 {
+		o.KeyType = "" // the archive of the enumerator is not used
 	}
 	slices.SortFunc(o.States, func(a, b State) int { return cmp.Compare(a.Name, b.Name) })
 	return o

@@ -98,6 +98,7 @@ type Enumerator struct {
 	PhaseAssigned func() bool
 	// NextPhase is nil if PhaseAssigned never returns true.
 	NextPhase func(results [][]byte) error
+	Archivers []Archiver
 
 	Warnings []string
 }
@@ -121,6 +122,7 @@ func resolveEnumerator(part operator.Enumerator, s Source, made *made, uses Uses
 		Repeatable:    func() bool { return true },
 		Loaded:        findLoaded(r, s, uses),
 		PhaseAssigned: func() bool { return false },
+		Archivers:     made.archivers(),
 	}
 	e.findBacklog(r, s, uses)
 	if m := find[Prober](r, "ProbeWith(func(split string) watermark.Probe)", noRisk); m != nil {

@@ -167,6 +167,8 @@ func (c *checker) inProgram() Operator {
 				}
 			}
 			delete(storedStates, st.Name)
+		} else if c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && st.Kind == metapb.StateKind_STATE_KIND_VALUE {
+			continue // snapshots list an archive only once it is used
 		}
 		op.States = append(op.States, s)
 	}

@@ -104,6 +104,9 @@ func (c *Core) droppedRecords() []*metapb.Skip {
 func statefulOperators(plan *metapb.Plan) map[string]bool {
 	stateful := map[string]bool{}
 	for _, op := range plan.Operators {
+		if op.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
+			continue // no record depends on its archive
+		}
 		keyed := func(s *metapb.State) bool { return s.Kind < metapb.StateKind_STATE_KIND_TIMER }
 		behind := func(in *metapb.Input) bool { return stateful[plan.Operators[in.From].Uid] }
 		stateful[op.Uid] = slices.ContainsFunc(op.States, keyed) || slices.ContainsFunc(op.Inputs, behind)

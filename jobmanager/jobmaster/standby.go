@@ -103,7 +103,7 @@ func (m *Master) sendPreload(p *preloading) error {
 	byTM := map[string][]*weirpb.SubtaskDeployment{}
 	for _, s := range subtasks {
 		head := g.Head(s.ID.Vertex)
-		if len(head.KeySchema) == 0 {
+		if len(head.KeySchema) == 0 || len(head.Inputs) == 0 { // an enumerator reads its archive when it starts
 			continue
 		}
 		d := &weirpb.SubtaskDeployment{Subtask: subtaskPB(s.ID)}

@@ -96,6 +96,8 @@ type BackendConfig struct {
 	OnDamage func(error)
 	// Wake makes the loop call Advance. Any goroutine may call it.
 	Wake func()
+	// Archive is set for the state of an enumerator; see connector.Archive.
+	Archive bool
 }
 
 // Reporter sends the messages of a subtask to the JobManager. The loop calls its methods, so they must not block.
@@ -126,6 +128,8 @@ type Options struct {
 	// larger than InlineLimit (bytes); else, or if Store is nil, they are sent in the ack.
 	Store       objstore.Store
 	InlineLimit int
+	// AllInline means that keyed state is sent in the acks, whole and up to a limit.
+	AllInline bool
 	// Mode of barrier alignment.
 	Mode align.Mode
 	// StateIDs of the job's keyed states.

@@ -178,11 +178,12 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 	if err != nil {
 		return nil, fmt.Errorf("build the program for subtask %v: %w", subtaskOf(s.Subtask), err)
 	}
+	_, allInline := store.(*inlineOnly)
 	return task.New(task.Options{
 		Graph: g, Subtask: subtaskOf(s.Subtask), Program: program, Attempt: a,
 		Incarnation: job.Incarnation(d.Incarnation),
 		Fabric:      f, NewBackend: newBackend, StateIDs: d.StateIds, Store: store, InlineLimit: int(d.InlineLimit),
-		Mode: w.mode(), Stopped: d.Stopped, Terminal: d.Terminal,
+		Mode: w.mode(), Stopped: d.Stopped, Terminal: d.Terminal, AllInline: allInline,
 		RestoredCheckpoint: stream.CheckpointID(d.RestoredCheckpoint), Restored: s.Operators, ReportAt: s.ReportAt,
 		Reporter: subtaskReporter{w.reporter(job.Incarnation(d.Incarnation)), program}, Redact: secret.Known.Redact,
 		Log:   w.log.With("job", d.GetClusterId()+"/"+string(w.o.JobID)),
@@ -220,7 +221,7 @@ func (w *Worker) keyedSubtasks(g *job.Graph, d *weirpb.Deploy) int {
 	}
 	n := 0
 	for s := range here {
-		if int(s.Vertex) < len(g.Vertices) && len(g.Head(s.Vertex).KeySchema) > 0 {
+		if int(s.Vertex) < len(g.Vertices) && len(g.Head(s.Vertex).KeySchema) > 0 && job.EnumeratorOf(g.Head(s.Vertex).Uid) == "" {
 			n++
 		}
 	}

@@ -127,6 +127,15 @@ func (b *backends) standbyBudget(n int) int64 {
 	return b.budgetOf(n)
 }
 
+// archiveBudget returns the memory for the table of an enumerator; 0: no limit. Its entries are seldom
+// read and most enumerators have none, so it takes no share of the pool from the operators.
+func (b *backends) archiveBudget() int64 {
+	if b.kind == "heap" {
+		return 0
+	}
+	return min(b.budgetOf(4), 256<<20)
+}
+
 // acquire reserves memory for a deployment that starts. keyed is the new number of subtasks that
 // share the memory for tables.
 func (b *backends) acquire(t *tables, keyed int) {
@@ -198,6 +207,7 @@ func (b *backends) factory(
 	store objstore.Store, attempt job.Attempt, worker uint64, all *tables, inline int64,
 ) func(task.BackendConfig) (task.Backend, error) {
 	packer := backend.NewPacker(store, attempt.String(), worker)
+	archiveBudget := b.archiveBudget()
 	return func(c task.BackendConfig) (task.Backend, error) {
 		store := store
 		dir := filepath.Join(b.folder(attempt), fmt.Sprintf("v%d-%d", int(c.Subtask.Vertex), c.Subtask.Index))
@@ -216,7 +226,11 @@ func (b *backends) factory(
 		if _, ok := store.(*inlineOnly); ok {
 			list.MemoryLimit, list.Packer = inline, nil
 		}
-		c.Table.Pool = &b.pool
+		if c.Archive {
+			c.Table.Budget = archiveBudget
+		} else {
+			c.Table.Pool = &b.pool
+		}
 		state, err := backend.New(backend.Options{
 			Table: c.Table, Runs: list, Cold: b.kind == "pebble", Standby: all.standbys[c.Subtask],
 		})

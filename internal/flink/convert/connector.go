@@ -86,9 +86,10 @@ func convertSource(ctx context.Context, p *pair) error {
 		return fmt.Errorf("state %q has the position in %s, but the program's source is of the connector %q", s.Name, detail, c)
 	}
 	for _, in := range p.to.Inputs {
-		if en := p.plan.Operators[in.From]; en.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && len(en.States) == 1 {
-			p.converted(s, en.States[0].Name, detail)
-			return p.output(en).entries(en.States[0].Name, [][]byte{at.Encode()})
+		if en := p.plan.Operators[in.From]; en.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
+			const splits = "weir.splits"
+			p.converted(s, splits, detail)
+			return p.output(en).entries(splits, [][]byte{at.Encode()})
 		}
 	}
 	return fmt.Errorf("state %q has the position in %s, but the program's source reads neither Kafka nor files", s.Name, detail)
