@@ -48,11 +48,10 @@ func (e *enumerator) listAwaited(paths []string) (files []foundFile) {
 		if !isRemote(p) {
 			continue
 		}
-		w := walker{ctx: e.ctx}
+		w := walker{ctx: e.ctx, visit: func(f foundFile) { files = append(files, f) }}
 		if err := w.pattern(unifyRoot(p, e.config.patterns, map[string]string{})); err != nil {
 			e.c.Log.Warn("look for the copies of unfinished files", "error", err, "again-in", awaitEvery)
 		}
-		files = append(files, w.found...)
 	}
 	return files
 }

@@ -37,7 +37,9 @@ type movingJob struct {
 	acceptLoss bool
 	monitor    upgrades
 	cutOfJob
+	archived map[uint64][]byte // in the last snapshot
 
+	store   *mapArchive
 	e       *enumerator
 	readers []operator.Reader[sale]
 	writes  int64
@@ -79,6 +81,7 @@ func (j *movingJob) stop() {
 	var err error
 	j.enumerator, err = j.e.Snapshot(nil)
 	j.must(err)
+	j.archived = j.store.entries
 	j.splits = nil
 	for _, r := range j.readers {
 		j.splits, err = r.Snapshot(j.splits)
@@ -107,6 +110,8 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 		splits = nil
 	}
 	j.e = newEnumerator(c, &s.config)
+	j.store = newMapArchive(j.archived)
+	j.e.UseArchive(j.store)
 	if !j.wrapped {
 		j.e.Assigned(append(slices.Clip(splits), nil))
 	}
@@ -135,10 +140,12 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 // look gives the enumerator a listing, and waits for its comparisons.
 func (j *movingJob) look(at time.Time) error {
 	e := j.e
-	files, _, err := list(e.ctx, e.config.patterns, true)
+	number := e.known.archive.present.newListing()
+	files, err := e.listChanges(number)
 	j.must(err)
 	e.mu.Lock()
-	e.listed = withOrigins(files)
+	e.listed = files
+	e.number = number
 	e.at = at
 	e.mu.Unlock()
 	if err := e.take(); err != nil {
@@ -334,6 +341,20 @@ func TestThereAndBack(t *testing.T) {
 		objstore.Register(bucket[:2], func(string) (objstore.Store, error) { return store, nil })
 	}
 	ThereAndBack(t, *copySeeds, buckets)
+}
+
+// TestCopiesWithArchive repeats tests of copies with all known files in the archive.
+func TestCopiesWithArchive(t *testing.T) {
+	limitWorkingSet(t, 0)
+	t.Run("there and back", TestThereAndBack)
+	t.Run("same path", TestCopyAtSamePath)
+	t.Run("repeated", TestCopyIsRepeated)
+	t.Run("without setting", TestCopyWithoutSetting)
+	t.Run("other contents", TestCopyHasOtherContents)
+	t.Run("wrong level", TestCopyAtWrongLevel)
+	t.Run("never arrives", TestCopyNeverArrives)
+	t.Run("wrapper", TestCopyBehindWrapper)
+	t.Run("without Watch", TestCopyWithoutWatch)
 }
 
 // afterFirstSite returns a job that has read n of the 200 records in a/1, and an empty folder b.

@@ -210,7 +210,7 @@ func (e *enumerator) Assigned(splits [][]byte) {
 func (e *enumerator) noteCorrected(named *selection) {
 	for _, r := range slices.CompactFunc(slices.Concat(e.assigned, e.left), func(a, b fileRange) bool { return a.listed() == b.listed() }) {
 		path, ok := named.spell(r.path)
-		known := e.known.files[path]
+		known := e.known.edit(path)
 		if !ok || len(known) == 0 || known[len(known)-1].detached {
 			continue
 		}

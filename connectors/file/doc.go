@@ -39,7 +39,11 @@
 // earliest one is assigned first (backlog.go).
 //
 // With Watch the enumerator remembers the files that it has found (memory.go). A listing alone does
-// not show whether a file is new: the mount point of an unmounted share is an empty folder.
+// not show whether a file is new: the mount point of an unmounted share is an empty folder. All
+// but a few known files are in the enumerator's keyed state (archive.go), so checkpoints write only
+// changes, and the runtime merges, verifies, copies and deletes their files. A listing drops the
+// archived files that have not changed while it runs (presence.go). The others are moved into a
+// working set (workingset.go), to which the rules of memory.go apply.
 //
 // On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
 // (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).
@@ -115,8 +119,8 @@
 // files of a completed checkpoint are published, and publishing twice changes nothing) and I26 (the
 // sweep removes only files of this sink).
 //
-// Persisted layouts are in split.go, memory.go, awaited.go and divided.go (source), pending (sink.go)
-// and batch (compact.go).
+// Persisted layouts are in split.go, memoryformat.go, awaited.go and divided.go (source), pending
+// (sink.go) and batch (compact.go).
 //
 // Read source.go, enumerator.go, memory.go, reading.go and reader.go first. For charsets and rows
 // read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go and

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/snapshot/handover"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
@@ -40,7 +42,7 @@ type enumerator struct {
 
 	// See awaited.go, inherited.go and recognize.go.
 	awaited     map[string][]fileRange // by path, in ascending order
-	inherited   map[nameAndSize][]string
+	inherited   nameIndex
 	relocated   bool                  // this attempt has given the files other roots
 	comparisons map[foundFile]*sample // for the files of the last listing
 	undecided   int                   // number of those without a result
@@ -58,6 +60,7 @@ type enumerator struct {
 	// Shared with the goroutine of watch, under mu.
 	mu     sync.Mutex
 	listed []watchedFile // the newest listing; nil after take
+	number uint64        // of that listing; see memory.filtered
 	at     time.Time     // when that listing began
 	failed bool          // a later one has failed, or a share is unavailable
 	err    error
@@ -65,6 +68,12 @@ type enumerator struct {
 
 // Connector names the format of the splits; see operator.Source.
 func (*enumerator) Connector() string { return position.Files }
+
+// WantsArchive implements connector.Archiver.
+func (e *enumerator) WantsArchive() bool { return e.config.watch > 0 }
+
+// UseArchive implements connector.Archiver.
+func (e *enumerator) UseArchive(store connector.Archive) { e.known.archive.open(store) }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{
@@ -112,11 +121,13 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 			return operator.Fatal(errors.New("the job was started without Watch, so it is not known which files it has read: " +
 				"leave Watch out, or give the source another uid to begin with all files"))
 		}
+		e.known.trim()
 		e.done.Go(func() { e.watch(e.ctx, len(state) > 0, notify) })
 		return nil
 	}
 	if len(state) > 0 {
 		err = e.listAdded(watched && !imported)
+		e.known.archive.clear()
 		if len(e.patterns) <= 1 { // otherwise readers may have files that an upgrade has added
 			e.noteOrder(false)
 		}
@@ -147,13 +158,14 @@ func (e *enumerator) restore(awaited map[string]bool) error {
 		}
 	}
 	e.known.respell(named)
-	e.inherited = e.known.indexInherited()
+	e.inherited = e.known.indexInherited(time.Now())
 	e.left, e.suspended = suspend(e.c, named, e.left, nil)
 	e.holdAwaited(named, awaited)
+	e.known.pin(e.awaited)
 	e.noteCorrected(named)
 	err := e.restoreDivided(named)
 	e.assigned = nil
-	return err
+	return cmp.Or(e.known.archive.err(), err)
 }
 
 // list lists files, and logs the leftovers among them.
@@ -161,6 +173,20 @@ func (e *enumerator) list(patterns []string, watch bool) ([]foundFile, error) {
 	files, leftovers, err := list(e.ctx, patterns, watch)
 	e.leftovers.add(e.c.Log, leftovers)
 	return files, err
+}
+
+// listChanges is list for the listing of Watch with that number. It only marks the archived files that
+// have not changed, so it needs no memory for them. The result is not nil.
+func (e *enumerator) listChanges(number uint64) ([]watchedFile, error) {
+	files := []watchedFile{}
+	leftovers, err := walk(e.ctx, e.config.patterns, true, func(found foundFile) {
+		f := withOrigin(found)
+		if !e.known.archive.present.mark(&f, number) {
+			files = append(files, f)
+		}
+	})
+	e.leftovers.add(e.c.Log, leftovers)
+	return sortedByPath(files, func(f watchedFile) string { return f.path }), err
 }
 
 // add adds the ranges of the new files of one listing.
@@ -203,8 +229,8 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 			<-e.again // this listing serves it
 		}
 		began := time.Now()
-		found, err := e.list(e.config.patterns, true)
-		files := withOrigins(found)
+		number := e.known.archive.present.newListing()
+		files, err := e.listChanges(number)
 		away := folders.check(e.config.patterns)
 		if away != nil && e.backlog != nil {
 			e.c.Log.Warn("event time waits for a folder", "error", away)
@@ -224,6 +250,7 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 		default:
 			e.mu.Lock()
 			e.listed, e.at, e.failed, e.err = files, began, away != nil, err
+			e.number = number
 			e.mu.Unlock()
 		}
 		notify()
@@ -245,6 +272,10 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 func (e *enumerator) take() error {
 	e.mu.Lock()
 	files, at, err := e.listed, e.at, e.err
+	if files != nil {
+		e.known.filtered = e.number
+		e.number = 0
+	}
 	if e.listed, e.listedAt = nil, at; e.failed {
 		e.listedAt = time.Time{}
 	}
@@ -362,7 +393,11 @@ func (e *enumerator) Snapshot(dst [][]byte) ([][]byte, error) {
 		for _, done := range e.fingerprinting {
 			<-done
 		}
-		dst = append(dst, e.known.encode())
+		known, err := e.known.snapshot()
+		if err != nil {
+			return nil, err
+		}
+		dst = append(dst, known)
 	} else {
 		dst = append(dst, position.EncodeListed(e.patterns))
 	}

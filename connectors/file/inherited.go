@@ -2,7 +2,6 @@ package file
 
 import (
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -31,12 +30,14 @@ func (e *enumerator) continueOnCopy(named *selection) error {
 // has replaced an unfinished one counts as its correction.
 func (e *enumerator) withdrawReplacements() {
 	unfinished := map[foundFile]bool{}
+	paths := map[string]bool{}
 	for i := range e.left {
+		paths[e.left[i].path] = true
 		unfinished[e.left[i].listed()] = true
 	}
-	for path, known := range e.known.files {
+	for path := range paths {
 		var earliest foundFile
-		for _, k := range known {
+		for _, k := range e.known.get(path) {
 			f := foundFile{path, k.size, k.mtime}
 			if earliest.path != "" && f != earliest {
 				e.withdraw(f)
@@ -55,16 +56,17 @@ func (m *memory) inherit(now time.Time) {
 		forgotten[f.path] = append(forgotten[f.path], f.knownFile)
 	}
 	for path, known := range forgotten {
-		m.files[path] = append(known, m.files[path]...)
+		m.files[path] = append(known, m.edit(path)...)
 	}
 	m.forgotten = nil
 	m.copiedAt = now.UnixMilli()
-	for _, known := range m.files {
+	m.rewrite(func(path string, known []knownFile) string {
 		for i := range known {
 			known[i].inherited = true
 			known[i].detached = true
 		}
-	}
+		return path
+	})
 }
 
 // mayLag reports whether a replication may still have been at work at a time. It gets as long as an
@@ -80,7 +82,7 @@ func (e *enumerator) checkForgotten(listed []watchedFile) error {
 	m := &e.known
 	var unknown, deleted string
 	for _, f := range listed {
-		switch known := m.files[f.path]; {
+		switch known := m.get(f.path); {
 		case len(known) == 0 && f.size > 0:
 			unknown = f.path
 		case len(known) == 1:
@@ -102,21 +104,10 @@ func (e *enumerator) checkForgotten(listed []watchedFile) error {
 	return nil
 }
 
-// nameAndSize has the last part of a file's path, and its size.
-type nameAndSize struct {
-	name string
-	size int64
-}
-
-// indexInherited returns the paths of the inherited files.
-func (m *memory) indexInherited() map[nameAndSize][]string {
-	index := map[nameAndSize][]string{}
-	for path, known := range m.files {
-		for _, k := range known {
-			if key := (nameAndSize{filepath.Base(path), k.size}); k.inherited {
-				index[key] = append(index[key], path)
-			}
-		}
+// indexInherited returns an index of the inherited files, for as long as copies may arrive.
+func (m *memory) indexInherited(now time.Time) nameIndex {
+	if !m.mayLag(now) {
+		return nameIndex{}
 	}
-	return index
+	return m.indexNames(func(k *knownFile) bool { return k.inherited })
 }

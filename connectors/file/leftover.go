@@ -78,7 +78,7 @@ func (l leftoverLog) add(log *slog.Logger, paths []string) {
 			continue
 		}
 		if l[path] = true; len(l) > maxLogged {
-			log.Info("further leftovers are skipped, and not logged", "leftovers", len(paths))
+			log.Info("further leftovers are skipped, and not logged")
 			continue
 		}
 		log.Info("file is skipped as the leftover of a writer; to read it, name it in a pattern", "file", path)

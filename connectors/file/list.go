@@ -22,29 +22,51 @@ type foundFile struct {
 // leftovers that it has skipped. Each pattern must match one or the other, unless the listing is for
 // Watch, which also skips hidden files.
 func list(ctx context.Context, patterns []string, watch bool) (files []foundFile, leftovers []string, err error) {
+	leftovers, err = walk(ctx, patterns, watch, func(f foundFile) { files = append(files, f) })
+	if err != nil {
+		return nil, nil, err
+	}
+	return sortedByPath(files, func(f foundFile) string { return f.path }), leftovers, nil
+}
+
+// sortedByPath sorts files, and removes duplicates.
+func sortedByPath[F any](files []F, path func(F) string) []F {
+	slices.SortFunc(files, func(a, b F) int { return strings.Compare(path(a), path(b)) })
+	return slices.CompactFunc(files, func(a, b F) bool { return path(a) == path(b) })
+}
+
+// maxLeftovers is how many leftovers a listing keeps for the log. Hadoop leaves one for each file.
+const maxLeftovers = 1000
+
+// walk is like list, but passes the files to visit, in any order and possibly more than once.
+func walk(ctx context.Context, patterns []string, watch bool, visit func(foundFile)) (leftovers []string, err error) {
+	named := map[string]bool{} // files that another pattern may skip
 	for _, p := range patterns {
+		matched := false
 		w := walker{ctx: ctx}
-		if err := w.pattern(unifyRoot(p, patterns, map[string]string{})); err != nil {
-			return nil, nil, fmt.Errorf("list files of %q: %w", p, err)
-		}
-		if len(w.found) == 0 && !watch {
-			return nil, nil, fmt.Errorf("no file matches %q", p)
-		}
-		for _, f := range w.found {
+		w.visit = func(f foundFile) {
+			matched = true
 			switch rest := strings.TrimPrefix(strings.TrimPrefix(f.path, w.base), "/"); {
 			case isLeftover(p, rest):
-				leftovers = append(leftovers, f.path)
+				if len(leftovers) < maxLeftovers {
+					leftovers = append(leftovers, f.path)
+				}
 			case !watch || !isHidden(p, f.path):
-				files = append(files, f)
+				if len(patterns) > 1 && isLeftover("*", f.path) {
+					named[f.path] = true
+				}
+				visit(f)
 			}
 		}
+		if err := w.pattern(unifyRoot(p, patterns, map[string]string{})); err != nil {
+			return nil, fmt.Errorf("list files of %q: %w", p, err)
+		}
+		if !matched && !watch {
+			return nil, fmt.Errorf("no file matches %q", p)
+		}
 	}
-	slices.SortFunc(files, func(a, b foundFile) int { return strings.Compare(a.path, b.path) })
-	leftovers = slices.DeleteFunc(leftovers, func(path string) bool {
-		_, named := slices.BinarySearchFunc(files, path, func(f foundFile, path string) int { return strings.Compare(f.path, path) })
-		return named // by another pattern
-	})
-	return slices.CompactFunc(files, func(a, b foundFile) bool { return a.path == b.path }), leftovers, nil
+	slices.Sort(leftovers)
+	return slices.DeleteFunc(leftovers, func(path string) bool { return named[path] }), nil
 }
 
 // anyDepth is the wildcard for any number of folders.
@@ -55,7 +77,7 @@ type walker struct {
 	ctx   context.Context
 	base  string   // the file or folder where the walk begins
 	parts []string // parts of the pattern below base
-	found []foundFile
+	visit func(foundFile)
 }
 
 // pattern collects the files that match one pattern.
@@ -130,7 +152,7 @@ func (w *walker) named(path string) error {
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("it is neither a file nor a folder (%v)", info.Mode())
 	}
-	w.found = append(w.found, foundFile{path, info.Size(), info.ModTime().UnixNano()})
+	w.visit(foundFile{path, info.Size(), info.ModTime().UnixNano()})
 	return nil
 }
 
@@ -163,11 +185,10 @@ func (w *walker) folder(dir string, next []int) error {
 	if err := context.Cause(w.ctx); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err // an unreadable folder may contain matching files
-	}
-	for _, e := range entries {
+	for e, err := range readFolder(dir) {
+		if err != nil {
+			return err // an unreadable folder may contain matching files
+		}
 		path := filepath.Join(dir, e.Name())
 		switch {
 		case e.IsDir():
@@ -184,7 +205,7 @@ func (w *walker) folder(dir string, next []int) error {
 			if err != nil {
 				return err
 			}
-			w.found = append(w.found, foundFile{path, info.Size(), info.ModTime().UnixNano()})
+			w.visit(foundFile{path, info.Size(), info.ModTime().UnixNano()})
 		}
 	}
 	return nil

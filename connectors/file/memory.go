@@ -1,16 +1,8 @@
 package file
 
 import (
-	"encoding/binary"
-	"fmt"
-	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/weirstream/weir/connectors/persisted"
-	"github.com/weirstream/weir/internal/snapshot/position"
 )
 
 // An enumerator with Watch remembers the files that it has found. A listing alone does not show
@@ -48,11 +40,17 @@ type watchedFile struct {
 func withOrigins(files []foundFile) []watchedFile {
 	all := make([]watchedFile, len(files))
 	for i, f := range files {
-		if all[i].foundFile = f; !isRemote(f.path) {
-			all[i].describe()
-		}
+		all[i] = withOrigin(f)
 	}
 	return all
+}
+
+func withOrigin(found foundFile) watchedFile {
+	f := watchedFile{foundFile: found}
+	if !isRemote(f.path) {
+		f.describe()
+	}
+	return f
 }
 
 // knownFile describes a file by its latest listing.
@@ -70,6 +68,14 @@ type knownFile struct {
 	look   uint64  // number of the last listing with this file
 	warned bool    // its modification was logged
 	aside  bool    // the patterns do not name it, so listings say nothing about it
+}
+
+// expected reports whether the next listing should have the file.
+func (k *knownFile) expected() bool { return k.gone == 0 && !k.aside && !k.detached }
+
+// missingObject reports whether k is an object of a store that listings lack.
+func (k *knownFile) missingObject() bool {
+	return !k.aside && !k.detached && k.gone != 0 && k.mtime == 0 && k.size != unknownSize
 }
 
 // pathFile is a known file with its path.
@@ -99,10 +105,17 @@ func (k *knownFile) is(f *watchedFile) bool {
 // memory holds the files that an enumerator with Watch has found, by path. Files with the same path
 // are in the order in which they were found.
 type memory struct {
-	files map[string][]knownFile
-	looks uint64 // number of listings so far
-	// unnamed has the files that the patterns do not name, by the last part of their paths.
-	unnamed map[string][]foundFile
+	// A path is either in files, the working set, or in the archive; see workingset.go.
+	files   map[string][]knownFile
+	archive archive
+	pinned  map[string][]fileRange // its paths stay in files
+	stayed  int                    // size of files after it was last archived
+
+	looks   uint64 // number of calls of take
+	listing uint64 // number of the listing that take has seen last; see presence
+	// filtered is the number of the listing for take, if that omits the files that it has marked as present.
+	filtered uint64
+	unnamed  nameIndex // the files that the patterns do not name
 
 	// The rest is for a restore on a copy.
 	roots      []string   // of the patterns; see roots.go
@@ -116,16 +129,22 @@ type memory struct {
 // each file that was modified since it was found.
 func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedFile)) (found []foundFile) {
 	m.looks++
+	m.listing = m.filtered
+	if m.listing == 0 {
+		m.listing = m.archive.present.newListing()
+	}
 	m.doubt(listed)
 	for i := range listed {
 		f := &listed[i]
-		known := m.files[f.path]
-		if f.size == 0 { // not written yet, or truncated: its next contents are new
-			for i := range known {
-				known[i].origin = origin{}
-			}
+		if m.archive.present.mark(f, m.listing) {
 			continue
 		}
+		m.trim()
+		if f.size == 0 {
+			m.noteEmpty(f.path)
+			continue
+		}
+		known := m.edit(f.path)
 		at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
 		if at < 0 {
 			found = append(found, f.foundFile)
@@ -141,6 +160,17 @@ func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedF
 	}
 	m.forget(at.UnixMilli(), len(listed) > 0)
 	return found
+}
+
+// noteEmpty is for a file that is not written yet, or truncated: its next contents are new.
+func (m *memory) noteEmpty(path string) {
+	if !slices.ContainsFunc(m.get(path), func(k knownFile) bool { return k.origin != origin{} }) {
+		return
+	}
+	known := m.edit(path)
+	for i := range known {
+		known[i].origin = origin{}
+	}
 }
 
 // add returns a new known file with a path.
@@ -172,7 +202,7 @@ func (m *memory) note(k *knownFile, f *watchedFile) {
 	k.mtime = f.mtime
 	k.origin = f.origin
 	k.gone = 0
-	k.look = m.looks
+	k.look = max(k.look, m.listing)
 	k.aside = false
 }
 
@@ -187,25 +217,26 @@ func (m *memory) drop(path string, expired func(knownFile) bool) {
 	}))
 	if excess := len(m.forgotten) - maxForgotten; excess > 0 {
 		m.forgotten = m.forgotten[excess:]
+		m.archive.dropForgotten(excess)
 		m.incomplete = true
 	}
 }
 
 // respell gives the known files the paths with which s lists them, and sets the others aside.
 func (m *memory) respell(s *selection) {
-	files := make(map[string][]knownFile, len(m.files))
-	m.unnamed = map[string][]foundFile{}
-	for path, known := range m.files {
+	someAside := false
+	m.rewrite(func(path string, known []knownFile) string {
 		path, named := s.spell(path)
-		for _, k := range known {
-			if k.aside = !named; k.aside {
-				name := filepath.Base(path)
-				m.unnamed[name] = append(m.unnamed[name], foundFile{path, k.size, k.mtime})
-			}
-			files[path] = append(files[path], k)
+		for i := range known {
+			known[i].aside = !named
 		}
+		someAside = someAside || !named
+		return path
+	})
+	m.unnamed = nameIndex{}
+	if someAside {
+		m.unnamed = m.indexNames(func(k *knownFile) bool { return k.aside })
 	}
-	m.files = files
 	for i := range m.forgotten {
 		m.forgotten[i].path, _ = s.spell(m.forgotten[i].path)
 	}
@@ -215,44 +246,42 @@ func (m *memory) respell(s *selection) {
 // size may be new. It counts as the same only if several objects disappeared at the same time and
 // all of them came back unchanged at the same time: then a part of the store was unavailable.
 func (m *memory) doubt(listed []watchedFile) {
-	type group struct{ gone, back, same int }
+	type group struct{ gone, same int }
 	groups := map[int64]*group{} // by knownFile.gone
-	object := func(k *knownFile) bool {
-		return !k.aside && !k.detached && k.gone != 0 && k.mtime == 0 && k.size != unknownSize
-	}
-	for _, known := range m.files {
-		for i := range known {
-			if k := &known[i]; object(k) {
-				if groups[k.gone] == nil {
-					groups[k.gone] = &group{}
-				}
-				groups[k.gone].gone++
+	for i := range listed {
+		f := &listed[i]
+		if f.mtime != 0 && m.archive.objects == 0 && m.files[f.path] == nil {
+			continue // this saves a read of the archive
+		}
+		for _, k := range m.get(f.path) {
+			if !k.missingObject() {
+				continue
+			}
+			if groups[k.gone] == nil {
+				groups[k.gone] = &group{gone: m.archive.missing[k.gone].objects}
+			}
+			if k.size == f.size {
+				groups[k.gone].same++
 			}
 		}
 	}
 	if len(groups) == 0 {
 		return
 	}
-	for _, f := range listed {
-		known := m.files[f.path]
-		for i := range known {
-			if k := &known[i]; object(k) {
-				g := groups[k.gone]
-				if g.back++; k.size == f.size {
-					g.same++
-				}
+	for _, known := range m.files {
+		for _, k := range known {
+			if g := groups[k.gone]; g != nil && k.missingObject() {
+				g.gone++
 			}
 		}
 	}
-	for path := range m.files {
-		m.drop(path, func(k knownFile) bool {
-			if !object(&k) {
-				return false
-			}
-			g := groups[k.gone]
-			return g.back > 0 && (g.gone == 1 || g.same < g.gone)
-		})
+	deleted := func(gone int64) bool {
+		g := groups[gone]
+		return g != nil && (g.gone == 1 || g.same < g.gone)
 	}
+	m.visit(m.archive.missingSince(deleted), func(path string) {
+		m.drop(path, func(k knownFile) bool { return k.missingObject() && deleted(k.gone) })
+	})
 }
 
 // keep sets the known files of a path.
@@ -265,140 +294,15 @@ func (m *memory) keep(path string, known []knownFile) {
 // forget marks the files that are missing from the last listing, and forgets those that have been
 // missing for long. After an empty listing it forgets none: a share may be unmounted.
 func (m *memory) forget(now int64, some bool) {
-	for path := range m.files {
-		m.drop(path, func(k knownFile) bool {
-			return some && !k.aside && k.gone != 0 && k.look != m.looks && now-k.gone > rememberGone.Milliseconds()
-		})
+	keys, marked := m.archive.present.unmarked(m.listing)
+	expired := func(gone int64) bool { return (some || marked) && now-gone > rememberGone.Milliseconds() }
+	m.visit(append(keys, m.archive.missingSince(expired)...), func(path string) {
+		m.drop(path, func(k knownFile) bool { return !k.aside && k.gone != 0 && expired(k.gone) })
 		known := m.files[path]
 		for i := range known {
-			if k := &known[i]; k.look != m.looks && k.gone == 0 && !k.aside && !k.detached {
+			if k := &known[i]; k.expected() && k.look < m.listing {
 				k.gone = now
 			}
 		}
-	}
-}
-
-// Flags of a file in position.FoundCopiesFormat.
-const (
-	flagInherited = 1 << iota
-	flagDetached
-	flagForgotten
-	flagModified // latest differs from first
-)
-
-func flagIf(set bool, flag byte) byte {
-	if set {
-		return flag
-	}
-	return 0
-}
-
-// encode returns the known files as position.FoundCopiesFormat, followed by
-//
-//	uvarint   copiedAt
-//	1 byte    1 for incomplete, otherwise 0
-//	uvarint   number of roots, then each with a slash at its end; see position.AppendPath
-//
-// and the files, sorted by path, and then the forgotten ones:
-//
-//	uvarint   length of the prefix that the path shares with the previous one (0 for the first)
-//	uvarint   length of the rest of the path, then the rest
-//	uvarint   size at the last listing plus 1; 0: size, times and inode number are not known
-//	varint    modification time, ns since 1970
-//	varint    modification time minus creation time; the latter is 0 if it is not known
-//	uvarint   inode number; 0 if the creation time is known
-//	uvarint   time since which listings lack it, ms since 1970; 0: it was in the last one
-//	1 byte    flags
-//	bytes     first and, with flagModified, latest; see fingerprint.appendTo
-//
-// Format 0x82 has only the files, without flags and fingerprints. Format 0x81 has only the paths of the
-// existing files.
-//
-// NB: persisted; a new layout takes a new format number.
-func (m *memory) encode() []byte {
-	b := binary.AppendUvarint([]byte{position.FoundCopiesFormat}, uint64(m.copiedAt))
-	b = append(b, flagIf(m.incomplete, 1))
-	b = binary.AppendUvarint(b, uint64(len(m.roots)))
-	for _, root := range m.roots {
-		b = position.AppendPath(b, "", root+"/")
-	}
-	before := ""
-	for _, path := range slices.Sorted(maps.Keys(m.files)) {
-		for _, k := range m.files[path] {
-			b = k.appendTo(position.AppendPath(b, before, path), 0)
-			before = path
-		}
-	}
-	for _, k := range m.forgotten {
-		b = k.appendTo(position.AppendPath(b, before, k.path), flagForgotten)
-		before = k.path
-	}
-	return b
-}
-
-func (k *knownFile) appendTo(b []byte, flags byte) []byte {
-	k.collect()
-	b = binary.AppendUvarint(b, uint64(k.size+1))
-	b = binary.AppendVarint(b, k.mtime)
-	b = binary.AppendVarint(b, k.mtime-k.born)
-	b = binary.AppendUvarint(b, k.inode)
-	b = binary.AppendUvarint(b, uint64(k.gone))
-	flags |= flagIf(k.inherited, flagInherited) | flagIf(k.detached, flagDetached) | flagIf(k.latest != k.first, flagModified)
-	b = k.first.appendTo(append(b, flags))
-	if k.latest != k.first {
-		b = k.latest.appendTo(b)
-	}
-	return b
-}
-
-func (m *memory) decode(b []byte) error {
-	format := b[0]
-	d := &position.FileDecoder{Reader: persisted.Reader{Rest: b[1:]}}
-	if format == position.FoundCopiesFormat {
-		m.copiedAt = d.Count()
-		m.incomplete = d.Byte() == 1
-		for n := d.Count(); n > 0 && !d.Bad; n-- {
-			m.roots = append(m.roots, strings.TrimSuffix(d.Path(""), "/"))
-		}
-	}
-	for path := ""; len(d.Rest) > 0 && !d.Bad; {
-		path = d.Path(path)
-		k, forgotten := decodeKnown(d, format)
-		if forgotten {
-			m.forgotten = append(m.forgotten, pathFile{path, k})
-		} else {
-			m.files[path] = append(m.files[path], k)
-		}
-		// This format does not tell whether files were forgotten. That is likely if one is about to be.
-		if format == position.FoundFormat && k.gone != 0 && time.Since(time.UnixMilli(k.gone)) > rememberGone/2 {
-			m.incomplete = true
-		}
-	}
-	if d.Bad {
-		return fmt.Errorf("%w: the files that were found", position.ErrRanges)
-	}
-	return nil
-}
-
-func decodeKnown(d *position.FileDecoder, format byte) (k knownFile, forgotten bool) {
-	if format == position.FoundNamesFormat {
-		return knownFile{size: unknownSize}, false
-	}
-	k.size = d.Count() - 1
-	k.mtime = d.Varint()
-	k.born = k.mtime - d.Varint()
-	k.inode = d.Uvarint()
-	k.gone = d.Count()
-	if format == position.FoundFormat {
-		return k, false
-	}
-	flags := d.Byte()
-	k.inherited = flags&flagInherited != 0
-	k.detached = flags&flagDetached != 0
-	k.first = decodeFingerprint(d)
-	k.latest = k.first
-	if flags&flagModified != 0 {
-		k.latest = decodeFingerprint(d)
-	}
-	return k, flags&flagForgotten != 0
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -51,6 +50,7 @@ func (e *enumerator) recognize(listed []watchedFile, at time.Time) (decided []wa
 	var started []*sample
 	for i := range listed {
 		f := &listed[i]
+		e.known.trim()
 		originals := e.possibleOriginals(f, at)
 		if len(originals) == 0 {
 			decided = append(decided, *f)
@@ -105,7 +105,7 @@ func (e *enumerator) dropComparisons() {
 
 // possibleOriginals returns the known files that f must be compared with.
 func (e *enumerator) possibleOriginals(f *watchedFile, at time.Time) (originals []pathFile) {
-	known := e.known.files[f.path]
+	known := e.known.get(f.path)
 	lagging := e.known.mayLag(at)
 	if f.size == 0 {
 		return nil
@@ -132,12 +132,12 @@ func (e *enumerator) possibleOriginals(f *watchedFile, at time.Time) (originals 
 // copy, or if roots were paired wrongly.
 func (e *enumerator) namesakes(f *watchedFile) (originals []pathFile) {
 	_, rest := cutRoot(f.path, e.known.roots)
-	for _, path := range e.inherited[nameAndSize{filepath.Base(f.path), f.size}] {
+	for _, path := range e.inherited.namesakes(f.foundFile) {
 		_, other := cutRoot(path, e.known.roots)
 		if !strings.HasSuffix(rest, other) && !strings.HasSuffix(other, rest) {
 			continue
 		}
-		for _, k := range e.known.files[path] {
+		for _, k := range e.known.get(path) {
 			hasFingerprint := k.first.length > 0
 			if k.size == f.size && (hasFingerprint && rest != other || k.detached && (e.relocated || k.aside)) {
 				originals = append(originals, pathFile{path, k})
@@ -213,7 +213,7 @@ func (m *memory) closest(f *watchedFile, s *sample, at time.Time) (closest *know
 
 // decide acts on the comparison of f with originals. It returns false if f may be an incomplete copy.
 func (e *enumerator) decide(f *watchedFile, s *sample, originals []pathFile, at time.Time) (bool, error) {
-	known := e.known.files[f.path]
+	known := e.known.edit(f.path)
 	if len(known) == 0 {
 		return true, checkNotMisplaced(s, originals)
 	}

@@ -91,7 +91,7 @@ func (w *walker) remote(pattern string) error {
 		}
 		rest := strings.TrimPrefix(o.Name, prefix)
 		if len(w.parts) == 0 && (rest == "" || rest[0] == '/' || prefix == "") || len(w.parts) > 0 && w.matches(rest) {
-			w.found = append(w.found, foundFile{path: root + "/" + o.Name, size: o.Size})
+			w.visit(foundFile{path: root + "/" + o.Name, size: o.Size})
 		}
 	}
 	return nil

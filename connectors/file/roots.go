@@ -149,7 +149,7 @@ func (e *enumerator) findRelocation(named *selection) (relocation, error) {
 // looks below the new roots for files with known names and sizes.
 func (e *enumerator) inferRelocation(named *selection) (m relocation, err error) {
 	var files []foundFile
-	for path, known := range e.known.files {
+	for path, known := range e.known.files { // such a snapshot has no archive
 		files = append(files, foundFile{path: path, size: known[len(known)-1].size})
 	}
 	for i := range e.left {
@@ -209,17 +209,14 @@ func originalOf(root string, listed []foundFile, byName map[string][]foundFile) 
 func (e *enumerator) relocate(m relocation) error {
 	for i, from := range m.from {
 		info, err := os.Stat(m.to[i])
-		if err == nil && info.IsDir() && e.known.files[from] != nil {
+		if err == nil && info.IsDir() && e.known.get(from) != nil {
 			return operator.Fatal(fmt.Errorf("the source has read the file %q, and %q is a folder: name the copy of the file", from, m.to[i]))
 		}
 		e.c.Log.Info("the source continues in a copy", "original", from, "copy", m.to[i])
 	}
-	files := make(map[string][]knownFile, len(e.known.files))
-	for _, path := range slices.Sorted(maps.Keys(e.known.files)) {
-		to := m.apply(path)
-		files[to] = append(files[to], e.known.files[path]...)
+	if len(m.from) > 0 {
+		e.known.rewrite(func(path string, _ []knownFile) string { return m.apply(path) })
 	}
-	e.known.files = files
 	for i := range e.left {
 		e.left[i].path = m.apply(e.left[i].path)
 	}

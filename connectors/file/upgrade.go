@@ -146,15 +146,16 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]foundFile, 
 		return nil, err
 	}
 	files := e.known.take(listed, at, e.changed)
+	if err := e.known.archive.err(); err != nil { // known files may have looked new
+		return nil, err
+	}
 	for _, f := range files {
-		for _, old := range e.known.unnamed[filepath.Base(f.path)] {
+		for _, old := range e.known.unnamedLike(f) {
 			if err := checkNotMoved(old, f); err != nil {
 				return nil, err
 			}
-			if old.size == f.size {
-				e.warnOnce(warnedCopy, "%q is read as a new file, although it has the name and size of %q, which an earlier pattern has found; "+
-					"if it is a copy, its records are read twice, and so may those of other files; %s", f.path, old.path, wayToCopy)
-			}
+			e.warnOnce(warnedCopy, "%q is read as a new file, although it has the name and size of %q, which an earlier pattern has found; "+
+				"if it is a copy, its records are read twice, and so may those of other files; %s", f.path, old.path, wayToCopy)
 		}
 	}
 	if e.known.looks == 1 {
@@ -167,7 +168,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]foundFile, 
 // they have replaced. It reads at most one of them.
 func (e *enumerator) warnOfCopies(files []foundFile, at time.Time) {
 	for _, f := range files {
-		known := e.known.files[f.path]
+		known := e.known.get(f.path)
 		i := slices.IndexFunc(known, func(k knownFile) bool { return !k.detached && k.size == f.size && k.gone == at.UnixMilli() })
 		if i < 0 {
 			continue

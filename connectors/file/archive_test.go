@@ -1,0 +1,316 @@
+package file
+
+import (
+	"encoding/hex"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/weirstream/weir/operator"
+)
+
+var archiveSeeds = flag.Uint64("archive-seeds", 40, "number of seeds of TestArchiveAgainstOracle")
+
+// mapArchive is a connector.Archive that counts its accesses.
+type mapArchive struct {
+	entries  map[uint64][]byte
+	accesses int
+	err      error
+}
+
+func newMapArchive(from map[uint64][]byte) *mapArchive {
+	a := &mapArchive{entries: map[uint64][]byte{}}
+	maps.Copy(a.entries, from)
+	return a
+}
+
+func (a *mapArchive) Get(key uint64) []byte {
+	a.accesses++
+	if a.err != nil {
+		return nil
+	}
+	return a.entries[key]
+}
+
+func (a *mapArchive) Put(key uint64, value []byte) {
+	a.accesses++
+	a.entries[key] = slices.Clone(value)
+}
+
+func (a *mapArchive) Delete(key uint64) {
+	a.accesses++
+	delete(a.entries, key)
+}
+
+func (a *mapArchive) Each(f func(uint64, []byte)) {
+	for _, key := range slices.Sorted(maps.Keys(a.entries)) {
+		a.accesses++
+		f(key, a.entries[key])
+	}
+}
+
+func (a *mapArchive) Err() error { return a.err }
+
+func limitWorkingSet(t *testing.T, n int) {
+	before := maxWorkingSet
+	maxWorkingSet = n
+	t.Cleanup(func() { maxWorkingSet = before })
+}
+
+func archivedMemory(store *mapArchive) *memory {
+	m := newMemory()
+	m.archive.open(store)
+	return m
+}
+
+func snapshotMemory(t testing.TB, m *memory) []byte {
+	t.Helper()
+	b, err := m.snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// beginListing filters a listing as the goroutine of Watch does. The result takes it, gives the new files
+// fingerprints, and returns them.
+func beginListing(m *memory, files func(func(watchedFile) bool)) func(at time.Time) []foundFile {
+	number := m.archive.present.newListing()
+	var changes []watchedFile
+	for f := range files {
+		if !m.archive.present.mark(&f, number) {
+			changes = append(changes, f)
+		}
+	}
+	return func(at time.Time) []foundFile {
+		m.filtered = number
+		found := m.take(changes, at, func(*watchedFile) {})
+		for _, s := range m.wanted {
+			s.own = fingerprint{length: s.file.size, ends: uint32(s.file.mtime)}
+			close(s.done)
+		}
+		m.wanted = nil
+		return found
+	}
+}
+
+// contents returns what m knows, wherever that is.
+func contents(m *memory) (all []string) {
+	add := func(path string, known []knownFile) {
+		known = slices.Clone(known)
+		for i := range known {
+			known[i].warned = false // only the archive keeps it over a restore
+		}
+		all = append(all, fmt.Sprintf("%s %x", path, appendEntry(nil, 0, "-", known)))
+	}
+	for path, known := range m.files {
+		add(path, known)
+	}
+	m.archive.each(func(key uint64, _ []byte, path string, known []knownFile) {
+		if key < forgottenKeys {
+			add(path, known)
+		}
+	})
+	for _, f := range m.forgotten {
+		add("forgotten "+f.path, []knownFile{f.knownFile})
+	}
+	slices.Sort(all)
+	return all
+}
+
+// TestArchiveAgainstOracle: with an archive, Watch finds and knows the same files as without one.
+func TestArchiveAgainstOracle(t *testing.T) {
+	for seed := range *archiveSeeds {
+		limitWorkingSet(t, int(seed%5))
+		compareWithOracle(t, seed)
+	}
+}
+
+func compareWithOracle(t *testing.T, seed uint64) {
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	store := newMapArchive(nil)
+	m, oracle := archivedMemory(store), newMemory()
+	state, oracleState, entries := m.encode(), oracle.encode(), maps.Clone(store.entries)
+	roots := [][]string{{"/missing"}, {"s3://b", "s3a://b"}}[seed%2]
+	root, pattern := roots[0], "/"
+	folder := make([]watchedFile, 12)
+	now := time.Unix(1, 0)
+	for step := range 150 {
+		now = now.Add(time.Duration(1+rnd.IntN(48)) * time.Hour)
+		f := &folder[rnd.IntN(len(folder))]
+		switch rnd.IntN(8) {
+		case 0, 1, 2:
+			*f = watchedFile{foundFile{"exists", 1 + rnd.Int64N(2), now.UnixNano()}, origin{born: now.UnixNano()}}
+		case 3:
+			f.size = rnd.Int64N(3)
+			f.mtime = now.UnixNano()
+		case 4:
+			f.path = ""
+		case 5, 6:
+			state, oracleState = snapshotMemory(t, m), oracle.encode()
+			entries = maps.Clone(store.entries)
+		case 7:
+			store = newMapArchive(entries)
+			m, oracle = archivedMemory(store), newMemory()
+			if err := errors.Join(m.decode(state), oracle.decode(oracleState)); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			root, pattern = roots[rnd.IntN(len(roots))], []string{"/", "/", "/0/"}[rnd.IntN(3)]
+			m.respell(newSelection([]string{root + pattern}))
+			oracle.respell(newSelection([]string{root + pattern}))
+		}
+		var listed []watchedFile
+		for i, f := range folder[:min(len(folder), rnd.IntN(60))] { // a part may be unavailable
+			path := fmt.Sprintf("%s/%d/%d", root, i%2, i)
+			if f.path == "" || !strings.HasPrefix(path, root+pattern) {
+				continue
+			}
+			if isRemote(root) {
+				f = watchedFile{foundFile: foundFile{size: f.size}}
+			}
+			f.path = path
+			listed = append(listed, f)
+		}
+		var takes []func(time.Time) []foundFile
+		for range 1 + rnd.IntN(2) { // the next listing may run before this one is taken
+			takes = append(takes, beginListing(m, slices.Values(listed)))
+		}
+		for _, take := range takes {
+			got, want := take(now), beginListing(oracle, slices.Values(listed))(now)
+			if !slices.Equal(got, want) {
+				t.Fatalf("seed %d, step %d: found %v, want %v", seed, step, got, want)
+			}
+			if rnd.IntN(2) == 0 {
+				snapshotMemory(t, m) // of a checkpoint that is aborted
+			}
+		}
+		if got, want := contents(m), contents(oracle); !slices.Equal(got, want) {
+			t.Fatalf("seed %d, step %d: known files (-want +got):\n%s", seed, step, cmp.Diff(want, got))
+		}
+	}
+}
+
+// numberedFiles is a listing of files whose names are like UUIDs.
+func numberedFiles(from, to int) func(func(watchedFile) bool) {
+	return func(yield func(watchedFile) bool) {
+		for i := from; i < to; i++ {
+			path := fmt.Sprintf("/data/incoming/%016x-%016x.json", uint64(i)*0x9e3779b97f4a7c15, uint64(i)*0xc2b2ae3d27d4eb4f)
+			at := 1.7e18 + int64(i)*1e9
+			if !yield(watchedFile{foundFile{path, 1000, at}, origin{born: at}}) {
+				return
+			}
+		}
+	}
+}
+
+// TestCheckpointFollowsChanges: old files cost a listing and a snapshot no access to the archive, whether
+// they are present, missing or forgotten.
+func TestCheckpointFollowsChanges(t *testing.T) {
+	const n = maxForgotten
+	store := newMapArchive(nil)
+	m := archivedMemory(store)
+	now := time.Unix(1, 0)
+	look := func(from, to int, after time.Duration) []byte {
+		store.accesses = 0
+		now = now.Add(after)
+		beginListing(m, numberedFiles(from, to))(now)
+		return snapshotMemory(t, m)
+	}
+	look(0, 3*n, 0)
+	look(n, 3*n, time.Hour)
+	look(n+1, 3*n, time.Hour)
+	look(2*n, 3*n, rememberGone)
+	state := look(2*n+1, 3*n+1, time.Hour) // one file each is new, missing, forgotten and dropped
+	if store.accesses > 20 || len(state) > 40 || !m.incomplete {
+		t.Errorf("%d accesses and %d bytes of list state; a file was dropped: %v", store.accesses, len(state), m.incomplete)
+	}
+	want := contents(m)
+	restored := archivedMemory(store)
+	if err := restored.decode(state); err != nil || !slices.Equal(contents(restored), want) {
+		t.Errorf("the restored files differ: %v", err)
+	}
+}
+
+// TestDamagedArchive: entries that are lost, changed or unreadable are an error, not new files.
+func TestDamagedArchive(t *testing.T) {
+	limitWorkingSet(t, 0)
+	j, a, _ := afterFirstSite(t, true, -1)
+	j.must(j.start(false, a))
+	failure := errors.New("disk failed")
+	j.store.err = failure
+	j.must(os.Chtimes(a+"/1", time.Time{}, time.Unix(1, 0)))
+	if err := j.look(time.Now()); !errors.Is(err, failure) || len(j.e.left) > 0 {
+		t.Errorf("with an unreadable archive: %v, and %d ranges", err, len(j.e.left))
+	}
+	if _, err := j.e.Snapshot(nil); !errors.Is(err, failure) {
+		t.Errorf("snapshot with an unreadable archive: %v", err)
+	}
+	if err := newMemory().decode(j.enumerator[1]); !operator.IsFatal(err) {
+		t.Errorf("without an archive: %v", err)
+	}
+	for _, value := range j.archived {
+		value[len(value)-1]++
+	}
+	j.refused("it has 1 of 1", a)
+	clear(j.archived)
+	j.refused("it has 0 of 1", a)
+}
+
+// TestSharedArchive: the sources within one wrapper keep their files apart, even if keys collide.
+func TestSharedArchive(t *testing.T) {
+	store := newMapArchive(nil)
+	var states [][]byte
+	for i := range 2 {
+		m := archivedMemory(store)
+		for f := range numberedFiles(0, 3) {
+			store.Put(m.archive.storeKey(pathKey(f.path)), appendEntry(nil, m.archive.owner+1, "/other", []knownFile{{}}))
+		}
+		beginListing(m, numberedFiles(0, 300+i))(time.Unix(1, 0))
+		states = append(states, snapshotMemory(t, m))
+	}
+	for i, state := range states {
+		m := archivedMemory(store)
+		err := m.decode(state)
+		if found := beginListing(m, numberedFiles(0, 302))(time.Unix(2, 0)); err != nil || len(found) != 2-i {
+			t.Errorf("source %d finds %d files: %v", i, len(found), err)
+		}
+		m.archive.clear()
+	}
+	if len(store.entries) != 6 {
+		t.Errorf("%d entries are left, want the 6 of others", len(store.entries))
+	}
+}
+
+// TestArchiveGolden fixes the persisted layouts and keys.
+func TestArchiveGolden(t *testing.T) {
+	const state = "84" + "0502" + "a6aaeccebef8ad9339" + "00000100032f642f"
+	entries := map[uint64]string{
+		0x0c3eb98e305cf05c: "05000000" + "00042f642f61" + "0a000000003000",
+		0x8000000500000000: "05000000" + "00042f642f62" + "02000000030000",
+	}
+	limitWorkingSet(t, 0)
+	store := newMapArchive(nil)
+	m := archivedMemory(store)
+	m.archive.owner = 5
+	m.roots = []string{"/d"}
+	m.files["/d/a"] = []knownFile{{size: 9, aside: true, warned: true}}
+	m.forgotten = []pathFile{{"/d/b", knownFile{size: 1, gone: 3}}}
+	want := contents(m)
+	b := snapshotMemory(t, m)
+	if hex.EncodeToString(b) != state || !maps.EqualFunc(store.entries, entries, func(b []byte, s string) bool { return hex.EncodeToString(b) == s }) {
+		t.Fatalf("encoded %x with %x", b, store.entries)
+	}
+	m = archivedMemory(store)
+	if err := m.decode(b); err != nil || !slices.Equal(contents(m), want) {
+		t.Errorf("decoded %v, %v; want %v", contents(m), err, want)
+	}
+}

@@ -1,0 +1,135 @@
+package file
+
+import (
+	"maps"
+	"slices"
+)
+
+// Known files are changed only in the working set, memory.files, which each snapshot has in full. The
+// functions here move them between that and the archive.
+
+// maxWorkingSet is the number of files, some 20 KB, up to which a source does without its archive. Tests
+// change it.
+var maxWorkingSet = 256
+
+// get returns the known files of a path, for reading.
+func (m *memory) get(path string) []knownFile {
+	if known, ok := m.files[path]; ok {
+		return known
+	}
+	if stored, known := m.archive.get(pathKey(path)); stored == path {
+		return known
+	}
+	return nil
+}
+
+// edit is like get, but moves the files into the working set. They may be changed until the next trim.
+func (m *memory) edit(path string) []knownFile {
+	known := m.get(path)
+	if known != nil && m.files[path] == nil {
+		m.archive.remove(pathKey(path), known)
+		m.files[path] = known
+	}
+	return known
+}
+
+// pin keeps paths in the working set for as long as they are awaited, so that no listing omits them.
+func (m *memory) pin(awaited map[string][]fileRange) {
+	m.pinned = awaited
+	for path := range awaited {
+		m.edit(path)
+	}
+}
+
+// visit calls f for the paths of the working set, and for the archived ones with these keys, which it
+// moves there first. f may be called more than once for a path.
+func (m *memory) visit(keys []uint64, f func(path string)) {
+	for path := range m.files {
+		f(path)
+	}
+	for _, key := range keys {
+		if path, known := m.archive.get(key); path != "" {
+			m.archive.remove(key, known)
+			m.files[path] = known
+			f(path)
+			m.trim()
+		}
+	}
+}
+
+// rewrite lets change modify the files of each path and return their new path. It is for a restore.
+// change may get files again that it has changed, and must then leave them as they are.
+func (m *memory) rewrite(change func(path string, known []knownFile) string) {
+	var keys []uint64
+	var before []knownFile
+	m.archive.each(func(key uint64, _ []byte, path string, known []knownFile) {
+		before = append(before[:0], known...)
+		if change(path, known) != path || !slices.Equal(before, known) {
+			keys = append(keys, key)
+		}
+	})
+	insert := func(path string, known []knownFile) {
+		path = change(path, known)
+		if others := m.edit(path); others != nil {
+			change(path, others)
+			known = append(others, known...)
+		}
+		m.files[path] = known
+	}
+	old := m.files
+	m.files = make(map[string][]knownFile, len(old))
+	for _, path := range slices.Sorted(maps.Keys(old)) {
+		insert(path, old[path])
+	}
+	for _, key := range keys {
+		if path, known := m.archive.get(key); path != "" {
+			m.archive.remove(key, known)
+			insert(path, known)
+			m.trim()
+		}
+	}
+}
+
+// trim archives the working set if it has grown enough for that to take constant time for each file.
+func (m *memory) trim() {
+	if m.archive.store != nil && len(m.files) > maxWorkingSet+2*m.stayed {
+		m.archiveFiles()
+	}
+}
+
+// archiveFiles moves all paths that are at rest to the archive.
+func (m *memory) archiveFiles() {
+	stay := map[string][]knownFile{} // a map does not shrink
+	for path, known := range m.files {
+		if m.pinned[path] != nil || !isAtRest(known) || !m.archive.add(path, known) {
+			stay[path] = known
+		}
+	}
+	m.files = stay
+	m.stayed = len(stay)
+}
+
+// isAtRest reports whether the files of a path wait neither for a fingerprint, nor for forget to decide
+// which of them is gone.
+func isAtRest(known []knownFile) bool {
+	expected := 0
+	for i := range known {
+		k := &known[i]
+		if k.sample != nil && !isClosed(k.sample.done) {
+			return false
+		}
+		if k.expected() {
+			expected++
+		}
+	}
+	return expected <= 1
+}
+
+// snapshot archives what it can, unless the source knows few files, and encodes the rest.
+func (m *memory) snapshot() ([]byte, error) {
+	if a := &m.archive; a.store != nil && (a.total.count > 0 || len(m.files)+len(m.forgotten) > maxWorkingSet) {
+		m.archiveFiles()
+		a.addForgotten(m.forgotten)
+	}
+	return m.encode(), m.archive.err()
+}
