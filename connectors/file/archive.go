@@ -3,11 +3,12 @@ package file
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"hash/fnv"
 	"maps"
 	"math/rand/v2"
 	"slices"
 
-	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )
@@ -36,12 +37,12 @@ type entrySum struct{ count, sum uint64 }
 
 func (s *entrySum) add(key uint64, value []byte) {
 	s.count++
-	s.sum += key ^ codec.HashBytes(value)
+	s.sum += key ^ uint64(crc32.Checksum(value, castagnoli))
 }
 
 func (s *entrySum) remove(key uint64, value []byte) {
 	s.count--
-	s.sum -= key ^ codec.HashBytes(value)
+	s.sum -= key ^ uint64(crc32.Checksum(value, castagnoli))
 }
 
 // missingFiles describes the archived files that went missing at one time, and may be forgotten.
@@ -57,7 +58,11 @@ type missingFiles struct {
 const forgottenKeys = 1 << 63
 
 // pathKey returns the key of a path, which is below forgottenKeys.
-func pathKey(path string) uint64 { return codec.HashBytes([]byte(path)) >> 1 }
+func pathKey(path string) uint64 {
+	h := fnv.New64a()
+	h.Write([]byte(path))
+	return h.Sum64() &^ forgottenKeys
+}
 
 func (a *archive) open(store connector.Archive) {
 	a.store = store

@@ -292,9 +292,9 @@ func TestSharedArchive(t *testing.T) {
 
 // TestArchiveGolden fixes the persisted layouts and keys.
 func TestArchiveGolden(t *testing.T) {
-	const state = "84" + "0502" + "a6aaeccebef8ad9339" + "00000100032f642f"
+	const state = "84" + "0502" + "9cb6d6b7d3d39df48a01" + "00000100032f642f"
 	entries := map[uint64]string{
-		0x0c3eb98e305cf05c: "05000000" + "00042f642f61" + "0a000000003000",
+		0x0ae876999b01fc56: "05000000" + "00042f642f61" + "0a000000003000",
 		0x8000000500000000: "05000000" + "00042f642f62" + "02000000030000",
 	}
 	limitWorkingSet(t, 0)
