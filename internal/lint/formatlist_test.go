@@ -125,7 +125,12 @@ var storedFormats = []storedFormat{
 		test:    "connectors/file.TestMemoryGolden", literal: `"82" + "00042f642f61"`,
 	}, {
 		number: "0x83", commit: "de04be3f", constants: []string{"internal/snapshot/position.FoundCopiesFormat"},
-		test: "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
+		written: "for up to 256 files, or with the storage `jobmanager`",
+		test:    "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
+	}, {
+		number: "0x84", commit: "8bfcd514", constants: []string{"internal/snapshot/position.FoundArchiveFormat"},
+		written: "otherwise",
+		test:    "connectors/file.TestArchiveGolden", literal: `"84" + "0502"`,
 	}}},
 	{name: "the files whose copies a source awaits", first: 0xa1, versions: []formatVersion{{
 		number: "0xa1", commit: "de04be3f", constants: []string{"internal/snapshot/position.AwaitedFormat"},
