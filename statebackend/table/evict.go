@@ -9,7 +9,7 @@ import (
 // the clean entries.
 //
 // I38: while a cut is being written, only DropClean may be used, so that an older value never hides a newer one.
-// An entry that was used since eviction last looked at it stays for one more round.
+// An entry that was used since eviction last looked at it stays for one more round; see inUse.
 
 // ColdTraffic counts what moves between memory and the cold tier.
 type ColdTraffic struct {
@@ -20,14 +20,50 @@ type ColdTraffic struct {
 // ColdTraffic returns the numbers so far.
 func (s *Store) ColdTraffic() ColdTraffic { return s.cold }
 
+// turnover tells whether the table saves few reads of the cold tier.
+type turnover struct {
+	high           bool   // more than one entry was evicted for two keys that were used
+	gen, evictions uint64 // Store.gen and ColdTraffic.Evictions when high was set
+}
+
+// Limit returns the memory at which entries are to be evicted, in bytes; 0: none. It is the budget,
+// or three quarters of it while the table has few hits. Entries that come and go make garbage, and
+// the memory then saves more time as room for the garbage collector than in the table.
+func (s *Store) Limit() int64 {
+	budget := s.Budget()
+	if s.turnover.high {
+		return budget - budget/4
+	}
+	return budget
+}
+
+// claim returns the budget that the present memory needs: it is the inverse of Limit.
+func (s *Store) claim() int64 {
+	if s.turnover.high {
+		return s.memory + s.memory/3
+	}
+	return s.memory
+}
+
+// noteTurnover judges the hits each time that as many entries have been evicted as the table has.
+func (s *Store) noteTurnover() {
+	last := s.turnover
+	evicted := s.cold.Evictions - last.evictions
+	if evicted <= uint64(s.Entries()) {
+		return
+	}
+	s.turnover = turnover{2*evicted > s.gen-last.gen, s.gen, s.cold.Evictions}
+	s.addMemory(0) // the claim may have changed
+}
+
 // Bundles returns the number of bundles.
 func (s *Store) Bundles() int { return s.bundles }
 
 // Busy reports whether a cut is neither durable nor failed.
 func (s *Store) Busy() bool { return s.open.Any() }
 
-// evictBytes ends an eviction run of large values early: writing them takes about 10 ms.
-const evictBytes = 8 << 20
+// evictBytes ends an eviction run of large values early, because its copies are not in the budget.
+const evictBytes = 2 << 20
 
 // CutBundles copies the dirty entries of bundle first and of the following bundles (in a ring),
 // except recently used ones, until there are limit of them or evictBytes. It returns the number of
@@ -74,6 +110,7 @@ func (s *Store) DropClean(b int) int64 {
 		s.loading.begun = s.loading.begun && s.loading.bundle != b
 	}
 	s.limitFilter(b, dropped)
+	s.noteTurnover()
 	return was - s.memory
 }
 
@@ -107,10 +144,14 @@ func (t *tbl[V]) cutBundle(b int) {
 }
 
 // inUse reports whether a slot stays in memory for one more round. Appends do not keep a long list
-// there, because they do not need its elements.
+// there, because they do not need its elements. In a table with few hits, other values get no second
+// round: it would copy them once more, and make three times as many runs of a third of the size.
 func (t *tbl[V]) inUse(sl *slot[V]) bool {
 	h := t.hooks.tails
-	return sl.meta&flagRef != 0 && (h == nil || h.of(&sl.val).needed || h.of(&sl.val).len < h.long)
+	if h == nil {
+		return sl.meta&flagRef != 0 && !t.s.turnover.high
+	}
+	return sl.meta&flagRef != 0 && (h.of(&sl.val).needed || h.of(&sl.val).len < h.long)
 }
 
 // evictable reports whether the slot may leave memory: it is clean, in no open cut, and not

@@ -37,7 +37,7 @@ type cutPart[V any] struct {
 	last    *partChunk[V] // chunk of the last Add
 	n, gone int           // number of entries, and of tombstones among them
 	tails   int           // number of operands among them
-	size    int64         // of the chunks' bytes
+	size    int64         // memory of the chunks
 }
 
 type partChunk[V any] struct {
@@ -60,11 +60,17 @@ func (c *partChunk[V]) full() bool {
 	return len(c.entries) == cap(c.entries) || len(c.bytes) >= maxBytes
 }
 
-// next returns the chunk after c. It is twice as large, up to the limits, with some more room for
-// the bytes of the last entry.
+// next returns the chunk after c. It is a quarter larger, up to the limits, so that little of a cut's
+// memory is unused. It has some more room for bytes, because entries differ in size.
 func (c *partChunk[V]) next() partChunk[V] {
-	n := min(maxBytes, 2*len(c.bytes))
-	return partChunk[V]{entries: make([]copiedSlot[V], 0, min(maxChunk, 2*len(c.entries))), bytes: make([]byte, 0, n+n/8)}
+	entries := min(maxChunk, len(c.entries)+len(c.entries)/4+1)
+	n := min(maxBytes, len(c.bytes)*entries/len(c.entries))
+	return partChunk[V]{entries: make([]copiedSlot[V], 0, entries), bytes: make([]byte, 0, n+n/8)}
+}
+
+// size returns the memory of c, with its unused room.
+func (c *partChunk[V]) size() int64 {
+	return int64(cap(c.entries))*int64(unsafe.Sizeof(copiedSlot[V]{})) + int64(cap(c.bytes))
 }
 
 // newCutPart returns an empty part.
@@ -82,9 +88,11 @@ func (p *cutPart[V]) Add(b int, e copiedSlot[V], gone bool) *copiedSlot[V] {
 	if n := len(chunks); n == 0 {
 		chunks = append(chunks, partChunk[V]{entries: make([]copiedSlot[V], 0, firstChunk)})
 		p.bundles[b] = chunks
+		p.size += chunks[n].size()
 	} else if last := &chunks[n-1]; last.full() {
 		chunks = append(chunks, last.next())
 		p.bundles[b] = chunks
+		p.size += chunks[n].size()
 	}
 	c := &chunks[len(chunks)-1]
 	p.last = c
@@ -100,16 +108,21 @@ func (p *cutPart[V]) Add(b int, e copiedSlot[V], gone bool) *copiedSlot[V] {
 func (p *cutPart[V]) Push(b []byte) (pos uint32) {
 	c := p.last
 	pos = uint32(len(c.bytes))
+	was := cap(c.bytes)
 	c.bytes = append(c.bytes, b...)
-	p.size += int64(len(b))
+	p.size += int64(cap(c.bytes) - was)
 	return pos
 }
 
 // NoteTime adds the time in ms at which the last entry was written. It must be called for all
 // entries or for none.
 func (p *cutPart[V]) NoteTime(written int64) {
-	p.last.written = append(p.last.written, written)
-	p.size += 8
+	c := p.last
+	if c.written == nil {
+		c.written = make([]int64, 0, cap(c.entries))
+		p.size += 8 * int64(cap(c.written))
+	}
+	c.written = append(c.written, written)
 }
 
 // NoteOperand counts the last entry as an operand.
@@ -127,8 +140,8 @@ func (p *cutPart[V]) Live() int { return p.n - p.gone }
 // Operands returns the number of operands.
 func (p *cutPart[V]) Operands() int { return p.tails }
 
-// Bytes returns the memory of the entries.
-func (p *cutPart[V]) Bytes() int64 { return int64(p.n)*int64(unsafe.Sizeof(copiedSlot[V]{})) + p.size }
+// Bytes returns the memory of the entries, with the unused room of their chunks.
+func (p *cutPart[V]) Bytes() int64 { return p.size }
 
 // Each calls f for each entry; key is the encoded key, if keys are bytes.
 func (p *cutPart[V]) Each(f func(e *copiedSlot[V], key []byte)) {

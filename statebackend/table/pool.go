@@ -11,6 +11,7 @@ import (
 // A store may always have its fair share. Beyond that it may use what the others leave, and if all
 // together want too much, the largest shrink to the same size (max-min fairness). A store reports its
 // memory each time that has changed by a step, and is counted with a step more than it has reported.
+// That includes what it leaves to the garbage collector (Store.Limit), or the others would take it.
 type Pool struct {
 	mu          sync.Mutex
 	total, fair int64
@@ -36,7 +37,7 @@ func (p *Pool) report(s *Store) {
 	if !slices.Contains(p.stores, s) {
 		p.stores = append(p.stores, s)
 	}
-	s.reported, s.step = s.memory, p.step()
+	s.reported, s.step = s.claim(), p.step()
 	p.divide()
 }
 
@@ -98,7 +99,7 @@ func (s *Store) Share() int64 {
 // addMemory changes the store's memory by n bytes.
 func (s *Store) addMemory(n int64) {
 	s.memory += n
-	if d := s.memory - s.reported; s.opt.Pool != nil && (d > s.step || -d > s.step) {
+	if d := s.claim() - s.reported; s.opt.Pool != nil && (d > s.step || -d > s.step) {
 		s.opt.Pool.report(s)
 	}
 }
