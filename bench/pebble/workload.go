@@ -70,11 +70,11 @@ func (w workload) budget() int64 {
 }
 
 // memory returns the bytes that a worker reserves for a table with that budget: the table, the copies
-// of a cut, and the indexes of the cold tier, which get at least 8 MiB.
+// of a cut, and the cache of the cold tier, which gets at least 8 MiB.
 func (w workload) memory() int64 {
 	const copiesShare = 0.45 // as in taskmanager/worker
 	budget := float64(w.budget())
-	return int64(budget/(1-copiesShare) + max(8<<20, budget*backend.IndexShare))
+	return int64(budget/(1-copiesShare) + max(8<<20, budget*backend.CacheShare))
 }
 
 // expect returns the checksum of the final state, and the bytes that the measured checkpoints must

@@ -35,14 +35,14 @@ type Cold struct {
 	buckets [256][]*coldFile
 	shift   int // a bucket is 1<<shift key groups
 
-	indexBytes atomic.Int64 // memory of all indexes
-	hand       int          // bucket whose indexes are dropped next
+	indexBytes atomic.Int64 // of the indexes on the heap: small ones, and those that could not be mapped
+	unmapped   atomic.Bool  // an index could not be mapped
 
 	readers    [readers]keyReader
 	found      []found // of GetMany
 	slow       int     // number of calls of GetMany in a row that seem to have waited for the disk
 	scan, walk rangeReader
-	blocks     run.BlockCache // of scan; it gets the memory that indexes do not need
+	blocks     run.BlockCache // of scan
 }
 
 // Cold returns the list's cold tier.
@@ -81,7 +81,9 @@ func (c *Cold) follow() {
 			continue
 		}
 		for _, f := range e.cold {
-			c.dropIndex(f)
+			if x := f.index.Load(); x != nil {
+				c.indexBytes.Add(-x.HeapBytes())
+			}
 		}
 		left = append(left, e.cold...)
 	}
@@ -106,7 +108,6 @@ func (c *Cold) follow() {
 			}
 		}
 	}
-	c.chooseFilters()
 	c.walk.next = c.walk.next[:0]
 }
 
@@ -121,80 +122,69 @@ func (c *Cold) filesAt(key []byte) []*coldFile {
 }
 
 const (
-	// IndexShare is the memory for the indexes, filters and cached blocks of a cold tier, as a part of its table's budget. An
-	// index has a hundredth of the bytes of its file.
-	IndexShare = 0.2
-	// borrowedShare is the part of the table's budget that indexes may take beyond that. The table then has so few of the
-	// entries that it saves hardly a read, whereas each look-up needs an index, which takes milliseconds to read.
-	borrowedShare = 0.6
-	// minIndexBytes hold the indexes of all files at a key, however small the budget is.
-	minIndexBytes = 8 << 20
+	// CacheShare is the memory for the cached blocks of a cold tier and for its indexes on the heap, as
+	// a part of its table's budget.
+	CacheShare = 0.2
+	// minCacheBytes hold the blocks of some hundred scans, however small the budget is.
+	minCacheBytes = 8 << 20
 )
 
-// indexBudget returns the memory for indexes, filters and cached blocks, in bytes.
-func (c *Cold) indexBudget() int64 {
-	return max(minIndexBytes, int64(IndexShare*float64(cmp.Or(c.budget(), 1<<50))))
+// cacheLimit returns the memory for cached blocks, in bytes.
+func (c *Cold) cacheLimit() int64 {
+	return max(minCacheBytes, int64(CacheShare*float64(cmp.Or(c.budget(), 1<<50)))) - c.indexBytes.Load()
 }
 
-// maxBorrowed returns the memory that indexes may take from the table, in bytes.
-func (c *Cold) maxBorrowed() int64 { return int64(borrowedShare * float64(c.budget())) }
-
-// borrowed returns the memory that indexes take from the table, in bytes.
-func (c *Cold) borrowed() int64 {
-	if c == nil || c.indexBytes.Load() <= minIndexBytes {
-		return 0
-	}
-	return min(max(0, c.indexBytes.Load()-c.indexBudget()), c.maxBorrowed())
-}
-
-// chooseFilters gives half of the memory for indexes to the filters of the newest runs. These are the smallest,
-// and a filter saves one read of a block, whatever its size.
-func (c *Cold) chooseFilters() {
-	room := c.indexBudget() / 2
-	for _, e := range slices.Backward(c.entries) {
-		room -= int64(e.run.Entries) * run.FilterBits / 8
-		for _, f := range e.cold {
-			if f.filtered != (room >= 0) {
-				f.filtered = room >= 0
-				c.dropIndex(f)
-			}
-		}
-	}
-}
-
-// index returns the index of f, and reads it if needed. The goroutines of GetMany call it, too.
+// index returns the index of f. The first call reads and maps it, and it stays until f is closed.
+// The goroutines of GetMany call it, too.
 func (c *Cold) index(f *coldFile) (*run.Index, error) {
 	if x := f.index.Load(); x != nil {
 		return x, nil
 	}
-	x, err := f.run.ReadIndex(context.Background(), f.n, f, f.filtered)
-	if err == nil && f.index.CompareAndSwap(nil, x) {
-		c.indexBytes.Add(x.Bytes())
+	f.indexing.Lock()
+	defer f.indexing.Unlock()
+	if x := f.index.Load(); x != nil {
+		return x, nil
 	}
-	return x, err
+	x, err := f.run.ReadIndex(context.Background(), f.n, f, true)
+	if err != nil {
+		return nil, err
+	}
+	if err := x.Map(c.l.createUnnamed); err != nil && !c.unmapped.Swap(true) {
+		c.l.o.Log.Warn("indexes of keyed state stay on the heap until they can be mapped", "cause", err)
+	}
+	c.indexBytes.Add(x.HeapBytes())
+	f.index.Store(x)
+	return x, nil
 }
 
-func (c *Cold) dropIndex(f *coldFile) {
-	if x := f.index.Swap(nil); x != nil {
-		c.indexBytes.Add(-x.Bytes())
+// mapAgain maps the indexes for which that has failed, until it fails again.
+func (c *Cold) mapAgain() {
+	if !c.unmapped.Load() {
+		return
 	}
-}
-
-// trim drops indexes, bucket by bucket, while they take more memory than they may.
-func (c *Cold) trim() {
-	for n := 0; n < len(c.buckets) && c.indexBytes.Load() > minIndexBytes && c.indexBytes.Load() > c.indexBudget()+c.maxBorrowed(); n++ {
-		c.hand = (c.hand + 1) % len(c.buckets)
-		for _, f := range c.buckets[c.hand] {
-			if c.bucketOf(f.groups.First) == c.hand { // so that a file is dropped once in a round
-				c.dropIndex(f)
+	for _, e := range c.entries {
+		for _, f := range e.cold {
+			x := f.index.Load()
+			if x == nil {
+				continue
 			}
+			before := x.HeapBytes()
+			if x.Map(c.l.createUnnamed) != nil {
+				return
+			}
+			c.indexBytes.Add(x.HeapBytes() - before)
 		}
 	}
+	c.unmapped.Store(false)
 }
+
+// MappedBytes returns the size of the indexes and filters that all cold tiers of the process have mapped.
+func MappedBytes() int64 { return run.MappedBytes() }
 
 // keyReader has the buffers of a goroutine that reads single keys.
 type keyReader struct {
 	cursor   run.Cursor
+	probe    run.Probe
 	operands [][]byte
 	values   []byte // of GetMany
 }
@@ -210,7 +200,6 @@ func (c *Cold) Get(dst, key []byte) (value []byte, ok bool, err error) {
 
 // GetChunked implements table.ChunkedCold.
 func (c *Cold) GetChunked(dst, key []byte) (first []byte, rest table.Chunks, ok bool, err error) {
-	c.trim()
 	if first, ok, err = c.get(&c.readers[0], dst, key); !ok || len(first) > len(dst) {
 		return first, nil, ok, err
 	}
@@ -246,16 +235,27 @@ func (v *chunkReader) Next() ([]byte, error) {
 
 // GetNewest implements table.ChunkedCold.
 func (c *Cold) GetNewest(dst, key []byte) (first []byte, whole, ok bool, err error) {
-	c.trim()
-	e, _, ok, err := c.newest(&c.readers[0], c.filesAt(key), key)
+	r := &c.readers[0]
+	e, _, ok, err := c.newest(r, c.beginProbe(r, key), key)
 	if !ok || e.Kind == run.KindDelete {
 		return dst, false, false, err
 	}
 	return append(dst, e.Value...), e.Kind == run.KindSet && e.Rest == 0, true, nil
 }
 
+// beginProbe sets the key of r.probe, and returns the files that may have it, oldest run first.
+func (c *Cold) beginProbe(r *keyReader, key []byte) []*coldFile {
+	files := c.filesAt(key)
+	r.probe.Reset(key)
+	for _, f := range slices.Backward(files) {
+		r.probe.Add(f.index.Load())
+	}
+	r.probe.Prefetch()
+	return files
+}
+
 // newest returns the entry of key, or its first chunk, in the newest of files that has one, and the
-// files before that.
+// files before that. It follows beginProbe.
 func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry, older []*coldFile, ok bool, err error) {
 	group := statebackend.GroupOf(key)
 	for i, f := range slices.Backward(files) {
@@ -265,6 +265,13 @@ func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry,
 		x, err := c.index(f)
 		if err != nil {
 			return e, nil, false, err
+		}
+		may, err := r.probe.MayBeIn(x)
+		if err != nil {
+			return e, nil, false, err
+		}
+		if !may {
+			continue
 		}
 		if e, ok, err = r.cursor.Get(x, key); ok || err != nil {
 			return e, files[:i], err == nil, err
@@ -278,7 +285,7 @@ func (c *Cold) newest(r *keyReader, files []*coldFile, key []byte) (e run.Entry,
 func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err error) {
 	clear(r.operands)
 	r.operands = r.operands[:0]
-	for files, size := c.filesAt(key), 0; len(files) > 0; {
+	for files, size := c.beginProbe(r, key), 0; len(files) > 0; {
 		var e run.Entry
 		if e, files, ok, err = c.newest(r, files, key); err != nil {
 			return dst, false, err
@@ -329,7 +336,6 @@ type found struct {
 
 // GetMany implements table.Cold.
 func (c *Cold) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) error) error {
-	c.trim()
 	c.found = slices.Grow(c.found[:0], len(keys))[:len(keys)]
 	share, begin := len(keys), time.Now()
 	if c.l.downloading.Load() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/weirstream/weir/statebackend"
@@ -22,8 +23,8 @@ import (
 type coldFile struct {
 	groups   stream.KeyGroupRange // of the keys that count
 	index    atomic.Pointer[run.Index]
-	from, to []byte // the keys that count: [from, to)
-	filtered bool   // index has the file's filter; see Cold.chooseFilters
+	from, to []byte     // the keys that count: [from, to)
+	indexing sync.Mutex // held while index is read, so that the goroutines of GetMany read it once
 
 	run   run.Run
 	n     int                     // the file's number in run
@@ -99,6 +100,9 @@ func (f *coldFile) Close() (err error) {
 	if file := f.local.Swap(nil); file != nil {
 		openFiles.Add(-1)
 		err = file.Close()
+	}
+	if x := f.index.Swap(nil); x != nil {
+		err = errors.Join(err, x.Close())
 	}
 	if f.fetch != nil {
 		err = errors.Join(err, f.fetch.close())

@@ -24,7 +24,7 @@ type rangeReader struct {
 // Scan implements table.Cold. f must not use the tier.
 func (c *Cold) Scan(prefix []byte, f func(key, value []byte) bool) error {
 	r := &c.scan
-	r.cache, c.blocks.Limit = &c.blocks, c.indexBudget()-c.indexBytes.Load()
+	r.cache, c.blocks.Limit = &c.blocks, c.cacheLimit()
 	r.from, r.to = append(r.from[:0], prefix...), appendSuccessor(r.to[:0], prefix)
 	if err := c.seek(r); err != nil {
 		return err
@@ -59,7 +59,6 @@ func (c *Cold) Walk(from, to []byte, f func(key, value []byte) bool) error {
 
 // seek makes r.merged read from r.from to the end of the range or of its bucket, whichever is first.
 func (c *Cold) seek(r *rangeReader) error {
-	c.trim()
 	r.next, r.sources, r.limit = r.next[:0], r.sources[:0], r.to
 	files, groups := c.filesAt(r.from), c.l.o.Range
 	if g := statebackend.GroupOf(r.from); groups.Contains(g) {

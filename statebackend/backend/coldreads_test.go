@@ -118,36 +118,15 @@ func TestColdRemovesFiles(t *testing.T) {
 	}
 }
 
-// TestIndexesBorrowFromTable: indexes that exceed their own memory are counted against the table, and are dropped
-// only when they have taken all that they may.
-func TestIndexesBorrowFromTable(t *testing.T) {
-	const mib = 1 << 20
-	for _, c := range []struct {
-		others, borrowed int64 // MiB of other indexes, and of a budget of 100 MiB
-		kept             bool
-	}{{10, 0, true}, {50, 30, true}, {79, 59, true}, {90, 60, false}} {
-		j := newJob(t, objstore.NewMemory("test"), "e1.n1")
-		j.mustCut(50)
-		file, cold := j.open()[0], &j.list.cold
-		cold.budget = func() int64 { return 100 * mib }
-		j.cold(7)
-		cold.indexBytes.Add(c.others * mib)
-		cold.trim()
-		if kept := file.index.Load() != nil; kept != c.kept || cold.borrowed()/mib != c.borrowed {
-			t.Errorf("with %d MiB of indexes, %d bytes are borrowed and the index is kept: %v", c.others, cold.borrowed(), kept)
-		}
-	}
-}
-
 // TestColdReads: all ways to read give the newest value of each key, also if no more files may stay open, if
-// indexes are dropped, and if reads are slow.
+// no block is cached, and if reads are slow.
 func TestColdReads(t *testing.T) {
 	const keys = 3000
 	for name, before := range map[string]func(c *Cold){
 		"usual":      func(*Cold) {},
 		"slow":       func(c *Cold) { c.slow = slowCalls },
 		"many files": func(*Cold) { openFiles.Store(maxOpenFiles) },
-		"no memory":  func(c *Cold) { c.budget = func() int64 { return 1 }; c.indexBytes.Store(2 * minIndexBytes) },
+		"no memory":  func(c *Cold) { c.budget = func() int64 { return 1 }; c.indexBytes.Store(2 * minCacheBytes) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			open := openFiles.Load()
@@ -227,5 +206,34 @@ func TestColdFindsDamage(t *testing.T) {
 		if !errors.Is(err, statebackend.ErrCorrupt) {
 			t.Errorf("the read ends with %v", err)
 		}
+	}
+}
+
+// TestIndexIsMappedLater: while no file can be created, an index serves from the heap. It is mapped
+// after the next change of the list, and unmapped when its run leaves.
+func TestIndexIsMappedLater(t *testing.T) {
+	j, before := newJob(t, objstore.NewMemory("test"), "e1.n1"), MappedBytes()
+	j.list.o.Cold = true
+	j.open()
+	j.mustCut(200_000)
+	cold, dir := &j.list.cold, j.list.o.Dir
+	j.list.o.Dir += "/missing"
+	if v := j.cold(7); v != 0 || MappedBytes() != before {
+		t.Errorf("the key is %d, and %d bytes are mapped", v, MappedBytes()-before)
+	}
+	j.list.o.Dir = dir
+	j.mustCut(1)
+	if heap := cold.indexBytes.Load(); heap != 0 || MappedBytes() == before || j.cold(7) != 0 {
+		t.Errorf("%d bytes are on the heap, and %d are mapped", heap, MappedBytes()-before)
+	}
+	s := j.begin(1)
+	s.MakeFull()
+	if _, err := s.Finish(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	j.cuts.Resolve()
+	j.list.removing.Wait()
+	if MappedBytes() != before {
+		t.Errorf("%d bytes are mapped after the merge", MappedBytes()-before)
 	}
 }

@@ -77,9 +77,11 @@ func (c *Cuts) Resolve() {
 		cold.follow()
 	}
 	c.list.mu.Unlock()
+	cold.mapAgain() // a run was written or removed, so the disk may have room
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)
+			s.Cut.Release() // Finish may go on merging and uploading for long
 		} else {
 			c.store.Failed(s.Cut)
 		}

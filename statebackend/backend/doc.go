@@ -15,7 +15,8 @@
 // Over the budget, Advance evicts one bundle of key groups at a time, in the manner of a clock.
 // Dirty entries are first written as an eviction run. While a cut is being written only clean
 // entries may leave memory (I38), so memory can exceed the budget by the entries that are changed
-// meanwhile; Full then makes records wait.
+// meanwhile; Full then makes records wait. A table with few hits is kept below its budget
+// (table.Store.Limit).
 //
 // While all entries are in memory, runs are plain files with or without a cold tier, so checkpoints
 // cost the same. Otherwise they are SSTables with filters (nextRun in files.go). The cold tier reads
@@ -47,8 +48,9 @@
 // file in its pack. On local disk each is a file of its own.
 //
 // The cold tier merges nothing itself: rebases keep the number of runs that it has to read low. It
-// keeps indexes, Bloom filters and the blocks of scans in memory. Others are left to the operating system's cache. It opens
-// restored files when it needs them (coldfile.go).
+// keeps only the blocks of scans on the heap. Others are left to the operating system's cache, and so
+// are indexes and Bloom filters, which it maps from temporary files until their run leaves the list.
+// It opens restored files when it needs them (coldfile.go).
 //
 // # Restored files
 //

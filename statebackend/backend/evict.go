@@ -21,32 +21,33 @@ func (b *Backend) loadsUpFront(bytes int64) bool {
 
 // overBudget reports whether entries must be evicted.
 func (b *Backend) overBudget() bool {
-	budget := b.store.Budget()
-	return b.cold != nil && budget > 0 && b.store.Memory()+b.cold.borrowed()+max(0, b.store.Copies()-budget) > budget
+	limit := b.store.Limit()
+	return b.cold != nil && limit > 0 && b.store.Memory()+max(0, b.store.Copies()-limit) > limit
 }
 
 // Full reports whether records must wait until the oldest cut's run is on local disk. While cuts are
 // being written, dirty entries cannot be evicted. Full is true when the table and the copies of the
-// cuts together take more than 2.25 times the budget.
+// cuts together take more than twice the table's limit and a quarter of its budget. With less, records
+// would wait for the whole of each cut that copies a full table.
 func (b *Backend) Full() bool {
 	budget := b.store.Budget()
-	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > budget*2+budget/4
+	return b.cold != nil && budget > 0 && b.store.Busy() && !b.store.Copying() && b.store.Memory()+b.store.Copies() > b.store.Limit()*2+budget/4
 }
 
 // loadSlice entries of 100 bytes take ~90 µs: ~250 ns to read one from the cold tier and ~300 ns to
 // put it into the table.
 const loadSlice = 160
 
-// hasRoom reports whether memory is far enough below the budget to load entries that no record has
-// asked for, so that eviction, which starts at the budget, does not have to undo it. After an
+// hasRoom reports whether memory is far enough below its limit to load entries that no record has
+// asked for, so that eviction, which starts at the limit, does not have to undo it. After an
 // eviction, memory must first shrink by half: an eviction frees up to a bundle, which would
 // otherwise be loaded and evicted again.
 func (b *Backend) hasRoom() bool {
-	memory, budget := b.store.Memory(), b.store.Budget()
+	memory, limit := b.store.Memory(), b.store.Limit()
 	if memory < b.evictedTo/2 {
 		b.evictedTo = 0
 	}
-	return b.evictedTo == 0 && (budget == 0 || memory+b.cold.borrowed() < budget/5*4)
+	return b.evictedTo == 0 && (limit == 0 || memory < limit/5*4)
 }
 
 // load loads a slice of the entries that only the cold tier has.

@@ -44,3 +44,18 @@ func (b *Backend) ReadsInStore() bool {
 	defer b.list.mu.Unlock()
 	return slices.ContainsFunc(b.list.mu.entries, func(e *entry) bool { return e.pinned })
 }
+
+// WaitMerged waits until no merge runs, and the files of merged runs are closed.
+func (b *Backend) WaitMerged() {
+	b.list.mu.Lock()
+	r := b.list.mu.rebase
+	b.list.mu.Unlock()
+	if r != nil {
+		<-r.done
+	}
+	b.cuts.Resolve()
+	b.list.removing.Wait()
+}
+
+// IndexesOnHeap returns the bytes of the indexes that are not mapped.
+func (b *Backend) IndexesOnHeap() int64 { return b.cold.indexBytes.Load() }

@@ -47,7 +47,7 @@ type ListOptions struct {
 	// Cache is the worker's; nil: a restore downloads all files.
 	Cache *Cache
 	// Wake is called, by any goroutine, when Backend.Advance has work again after it has waited for
-	// downloads. It must not block, and may be nil.
+	// downloads or for a cut. It must not block, and may be nil.
 	Wake func()
 	// Cold says that the cold tier may be opened, so it must be able to read the runs; see nextRun.
 	Cold bool

@@ -103,7 +103,7 @@ func (s *Standby) Preload(ctx context.Context, from []statebackend.Restored, bud
 	}
 	s.removeCopiesExcept(runs)
 	if err == nil && s.o.Runs.Cold {
-		err = s.readIndexes(runs, budget)
+		err = s.readIndexes(runs)
 	}
 	return err
 }
@@ -259,18 +259,12 @@ func (s *Standby) addCopy(e *entry, r run.Run) {
 	s.copies[copyIDOf(e.run)] = &entry{run: r, local: true, cold: s.list.localFiles(r)}
 }
 
-// readIndexes reads the indexes and filters of the copies, newest first, as far as they fit into the
-// memory that a cold tier has for them. The first records after the switch would wait for them.
-func (s *Standby) readIndexes(runs []*entry, budget int64) error {
-	cold := &s.list.cold
-	cold.budget = func() int64 { return budget }
-	for _, e := range slices.Backward(s.nearest(runs)) {
+// readIndexes reads and maps the indexes and filters of the copies. The first records after the
+// switch would wait for them.
+func (s *Standby) readIndexes(runs []*entry) error {
+	for _, e := range s.nearest(runs) {
 		for _, f := range e.cold {
-			if cold.indexBytes.Load() > cold.indexBudget() {
-				return nil
-			}
-			f.filtered = true
-			if _, err := cold.index(f); err != nil {
+			if _, err := s.list.cold.index(f); err != nil {
 				return fmt.Errorf("preload the index of %w", runError(e, err))
 			}
 		}
@@ -286,7 +280,6 @@ func (s *Standby) removeCopiesExcept(runs []*entry) {
 		}
 		delete(s.copies, id)
 		for _, f := range c.cold {
-			s.list.cold.dropIndex(f)
 			f.remove()
 		}
 	}
@@ -303,9 +296,10 @@ func (l *List) takeCopy(e *entry, id string) ([]*coldFile, error) {
 		}
 		f.path = path
 		if x := f.index.Load(); x != nil {
-			l.cold.indexBytes.Add(x.Bytes())
+			l.cold.indexBytes.Add(x.HeapBytes())
 		}
 	}
+	l.cold.unmapped.Store(l.standby.list.cold.unmapped.Load())
 	files := c.cold
 	c.cold = nil
 	l.setCopy(e, movedTo(c.run, files))

@@ -219,6 +219,7 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 		old = nil
 	}
 	l.place(old, e, s) // before the mailbox goroutine can evict entries that were changed after the cut
+	l.o.Wake()         // it frees the copies, for which records may be waiting
 	err = l.removeLocal(old)
 	if e == nil {
 		return 0, err

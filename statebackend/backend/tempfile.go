@@ -7,10 +7,19 @@ import (
 	"github.com/weirstream/weir/statebackend/table"
 )
 
-// createTemp returns a file on the disk of the list's folder. It has no name there, so the operating
-// system frees it when it is closed, also if the process is killed.
+// createTemp is createUnnamed for the table.
 func (l *List) createTemp() (table.TempFile, error) {
-	f, err := os.CreateTemp(l.o.Dir, "timers-")
+	f, err := l.createUnnamed()
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// createUnnamed returns a file on the disk of the list's folder. It has no name there, so the operating
+// system frees it when it is closed, also if the process is killed.
+func (l *List) createUnnamed() (*os.File, error) {
+	f, err := os.CreateTemp(l.o.Dir, "temp-")
 	if err != nil {
 		return nil, err
 	}

@@ -18,8 +18,9 @@
 // (errors.Is ErrCorrupt), and so is a panic of Pebble's table reader. Errors of the store are
 // returned as they are, so that an unreadable disk is not taken for a damaged snapshot.
 //
-// Iter reads a run in order. Cursor reads from any key of a file, through its Index (index.go,
-// plainseek.go).
+// Iter reads a run in order. Cursor reads from any key of a file, through its Index (cursor.go,
+// plainseek.go, index.go), which may be mapped from the local disk (mapping.go). A Probe asks the Bloom
+// filters of indexes (filter.go).
 //
 // This package alone imports Pebble, which writes and decodes SSTables. It knows no schema
 // and no clock, and does not decide which runs to keep. It starts no goroutine; Pebble has one

@@ -47,7 +47,7 @@ func TestCursorReads(t *testing.T) {
 		reads int
 	}{{"03000", true, 1}, {"03000", true, 0}, {"01000", true, 1}, {"02000x", false, 0}} {
 		file.n = 0
-		if _, ok, err := c.Get(x, []byte(key(1, want.key))); err != nil || ok != want.found || file.n != want.reads {
+		if _, ok, err := lookUp(&c, x, []byte(key(1, want.key))); err != nil || ok != want.found || file.n != want.reads {
 			t.Errorf("%+v: found %v with %d reads, %v", want, ok, file.n, err)
 		}
 	}
@@ -66,4 +66,14 @@ func TestCursorReads(t *testing.T) {
 			}
 		}
 	}
+}
+
+// lookUp reads a key as the cold tier does.
+func lookUp(c *Cursor, x *Index, key []byte) (Entry, bool, error) {
+	var p Probe
+	p.Reset(key)
+	if may, err := p.MayBeIn(x); !may {
+		return Entry{}, false, err
+	}
+	return c.Get(x, key)
 }

@@ -366,7 +366,7 @@ func (w *world) checkCursors(t *testing.T, r *rand.Rand, name string, want model
 				first, has = all.Next()
 			}
 			has = has && string(first.Key) == k
-			if e, ok, err := c.Get(x, []byte(k)); err != nil || ok != has || ok && (e.Kind != first.Kind || !bytes.Equal(e.Value, first.Value)) {
+			if e, ok, err := lookUp(&c, x, []byte(k)); err != nil || ok != has || ok && (e.Kind != first.Kind || !bytes.Equal(e.Value, first.Value)) {
 				t.Fatalf("%s: key %x: %v, %v, %v; want %v, %v", name, k, e, ok, err, first, has)
 			}
 		}

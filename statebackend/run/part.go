@@ -7,10 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"sort"
-
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -94,31 +90,18 @@ func (p Part) Read(r objstore.Reader, b []byte, off int64) error {
 // span returns the offsets of the first block that a reader of [lo, hi) loads, and of the first after
 // it that it does not load. A reader stops at the first key from hi on, which may be in a further block.
 func (x *Index) span(lo, hi []byte) (from, to int64, err error) {
-	from, to = math.MaxInt64, math.MaxInt64
-	if blocks := x.plain; x.isPlain {
-		if len(blocks) > 0 {
-			after := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, lo) > 0 })
-			from = blocks[max(after-1, 0)].at
+	offset := func(key []byte, further int) (int64, error) {
+		n, err := x.find(key)
+		if err != nil || n+further >= x.blocks {
+			return math.MaxInt64, err
 		}
-		if last := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, hi) >= 0 }); last+1 < len(blocks) {
-			to = blocks[last+1].at
-		}
-		return from, to, nil
+		b, err := x.place(n + further)
+		return b.at, err
 	}
-	var blocks colblk.IndexIter
-	blocks.InitWithDecoder(sstable.DefaultComparer, &x.blocks, sstable.NoTransforms)
-	offset := func(to *int64) error {
-		h, err := blocks.BlockHandleWithProperties()
-		*to = int64(h.Offset)
-		return err
+	if from, err = offset(lo, 0); err != nil {
+		return 0, 0, err
 	}
-	if blocks.SeekGE(lo) {
-		err = offset(&from)
-	}
-	// The separator of a block may be above its last key.
-	if err == nil && blocks.SeekGE(hi) && blocks.Next() && blocks.Next() {
-		err = offset(&to)
-	}
+	to, err = offset(hi, 2) // all keys of the block that find returns may be below hi
 	return from, to, err
 }
 

@@ -144,12 +144,12 @@ func (w *plainWriter) close() (data int64, err error) {
 	return data, w.to.Finish()
 }
 
-// plainBlock is the place of a block in a plain file.
-type plainBlock struct {
+// blockPlace is the place of a block in its file.
+type blockPlace struct {
 	at     int64
-	size   int // without the checksum
-	packed bool
-	first  []byte // first key
+	size   int    // without the checksum
+	packed bool   // a compressed block of a plain file
+	key    []byte // see Index
 }
 
 // isPlain reports whether tail is that of a plain file.
@@ -158,7 +158,7 @@ func isPlain(tail []byte) bool {
 }
 
 // readPlain reads index and property of a plain file of size bytes, which tail ends.
-func readPlain(tail []byte, size int64) (blocks []plainBlock, p properties, err error) {
+func readPlain(tail []byte, size int64) (blocks []blockPlace, p properties, err error) {
 	if v := tail[len(tail)-1]; v != plainVersion {
 		return nil, p, fmt.Errorf("run format %d is not known (this version reads 1 to %d; a newer release wrote the snapshot): %w", v, longVersion, ErrFormat)
 	}
@@ -178,10 +178,10 @@ func readPlain(tail []byte, size int64) (blocks []plainBlock, p properties, err 
 	for len(d.Rest) > 0 && !d.Failed {
 		n := d.Uvarint()
 		first := d.Bytes(d.Uvarint())
-		if d.Failed || n>>1 > uint64(data) || int64(n>>1)+sumSize > data-at || len(blocks) > 0 && bytes.Compare(first, blocks[len(blocks)-1].first) <= 0 {
+		if d.Failed || n>>1 > uint64(data) || int64(n>>1)+sumSize > data-at || len(blocks) > 0 && bytes.Compare(first, blocks[len(blocks)-1].key) <= 0 {
 			return nil, p, errors.New("the index does not decode")
 		}
-		blocks = append(blocks, plainBlock{at, int(n >> 1), n&1 != 0, first})
+		blocks = append(blocks, blockPlace{at, int(n >> 1), n&1 != 0, first})
 		at += int64(n>>1) + sumSize
 	}
 	if d.Failed || at != data || (p.Entries > 0) != (len(blocks) > 0) {
@@ -203,7 +203,7 @@ type plainCursor struct {
 }
 
 func newPlainCursor(ctx context.Context, t *Table, lo, hi []byte) *plainCursor {
-	first, found := slices.BinarySearchFunc(t.blocks, lo, func(b plainBlock, lo []byte) int { return bytes.Compare(b.first, lo) })
+	first, found := slices.BinarySearchFunc(t.blocks, lo, func(b blockPlace, lo []byte) int { return bytes.Compare(b.key, lo) })
 	if !found && first > 0 {
 		first-- // lo may be in the block that begins before it
 	}
@@ -281,7 +281,7 @@ func (c *plainCursor) entry() (Entry, error) {
 }
 
 // read makes the entries of block b the next ones.
-func (c *plainCursor) read(b plainBlock) (err error) {
+func (c *plainCursor) read(b blockPlace) (err error) {
 	if err := c.t.rd.ReadAt(c.ctx, c.room(b), b.at); err != nil {
 		return err
 	}
@@ -291,13 +291,13 @@ func (c *plainCursor) read(b plainBlock) (err error) {
 }
 
 // room returns the bytes into which block b must be read before open.
-func (c *plainCursor) room(b plainBlock) []byte {
+func (c *plainCursor) room(b blockPlace) []byte {
 	c.stored = slices.Grow(c.stored[:0], b.size+sumSize)[:b.size+sumSize]
 	return c.stored
 }
 
 // open compares the checksum of block b, and returns its content.
-func (c *plainCursor) open(b plainBlock) ([]byte, error) {
+func (c *plainCursor) open(b blockPlace) ([]byte, error) {
 	data := c.stored[:b.size]
 	if got, want := crc32.Checksum(data, castagnoli), binary.LittleEndian.Uint32(c.stored[b.size:]); got != want {
 		return nil, fmt.Errorf("checksum of the block: want %08x, got %08x", want, got)

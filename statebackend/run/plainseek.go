@@ -1,28 +1,21 @@
 package run
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"sort"
-	"unsafe"
 )
-
-// readPlain copies the index of the plain file t, whose keys refer to its tail.
-func (x *Index) readPlain(t *Table) {
-	x.isPlain, x.plain = true, slices.Clone(t.blocks)
-	x.bytes = int64(len(t.rd.tail)) + int64(len(x.plain))*int64(unsafe.Sizeof(plainBlock{}))
-}
 
 // nextPlain is next for a plain file.
 func (c *Cursor) nextPlain() (e Entry, ok bool, err error) {
-	p, blocks := &c.plain, c.x.plain
-	if lo := c.lo; lo != nil && len(blocks) > 0 {
+	p := &c.plain
+	if lo := c.lo; lo != nil && c.x.blocks > 0 {
 		c.lo = nil
-		after := sort.Search(len(blocks), func(i int) bool { return bytes.Compare(blocks[i].first, lo) > 0 })
-		if err := c.loadPlain(max(after-1, 0)); err != nil {
+		n, err := c.x.find(lo)
+		if err != nil {
+			return Entry{}, false, err
+		}
+		if err := c.loadPlain(n); err != nil {
 			return Entry{}, false, err
 		}
 		if err := p.skipTo(lo); err != nil {
@@ -30,7 +23,7 @@ func (c *Cursor) nextPlain() (e Entry, ok bool, err error) {
 		}
 	}
 	for len(p.rest) == 0 {
-		if p.block >= len(blocks) {
+		if p.block >= c.x.blocks {
 			return Entry{}, false, nil
 		}
 		if err := c.loadPlain(p.block); err != nil {
@@ -44,8 +37,12 @@ func (c *Cursor) nextPlain() (e Entry, ok bool, err error) {
 }
 
 // loadPlain positions c.plain at the beginning of block n.
-func (c *Cursor) loadPlain(n int) (err error) {
-	p, b := &c.plain, c.x.plain[n]
+func (c *Cursor) loadPlain(n int) error {
+	p := &c.plain
+	b, err := c.x.place(n)
+	if err != nil {
+		return err
+	}
 	if c.loaded != uint64(b.at) {
 		c.loaded = uint64(b.at) // for corrupt
 		if c.content, err = c.cached(c.loaded, func() ([]byte, error) { return c.readPlain(b) }); err != nil {
@@ -58,7 +55,7 @@ func (c *Cursor) loadPlain(n int) (err error) {
 }
 
 // readPlain returns the content of a block, which is valid until the next call.
-func (c *Cursor) readPlain(b plainBlock) ([]byte, error) {
+func (c *Cursor) readPlain(b blockPlace) ([]byte, error) {
 	switch err := c.readAt(c.plain.room(b), uint64(b.at)); {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, c.corrupt(errors.New("the file ends within a block"))

@@ -71,7 +71,8 @@ func FuzzPlainSeeks(f *testing.F) {
 func TestPlainSeekFindsDamage(t *testing.T) {
 	r := write(t, Options{ID: "r", Dir: t.TempDir(), InlineLimit: 1 << 20, Plain: true}, []op{{KindSet, key(1, "a"), "value"}})
 	x := indexesOf(t, r, nil)[0]
-	for i := range x.plain[0].size + sumSize {
+	first, _ := x.verified(0)
+	for i := range first.size + sumSize {
 		damaged := slices.Clone(r.Inline)
 		damaged[i] ^= 1
 		x.r = objstore.BytesReader(damaged)

@@ -1,8 +1,10 @@
 package run
 
 import (
+	"bufio"
 	"fmt"
 	"hash/crc32"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/zeebo/xxh3"
@@ -16,16 +18,19 @@ type sink struct {
 	o      *Options
 
 	buf  []byte
-	file vfs.File // nil: all is in buf
+	file vfs.File      // nil: all is in buf
+	out  *bufio.Writer // to file, until it is closed
 	size int64
 	hash xxh3.Hasher128
 	sum  uint32 // CRC32C, with Options.Away
 	err  error  // first error of the file; nothing is written after it
-	done bool   // the file is closed
 }
 
 // writeSize is the number of bytes written to the file at a time. Larger writes showed no gain.
 const writeSize = 256 << 10
+
+// writeBuffers are used again, because an eviction run is hardly larger than its buffer.
+var writeBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, writeSize) }}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -43,26 +48,29 @@ func (s *sink) Write(p []byte) error {
 		s.sum = crc32.Update(s.sum, castagnoli, p)
 	}
 	s.size += int64(len(p))
-	s.buf = append(s.buf, p...)
-	if s.file == nil && len(s.buf) <= s.limit {
+	if s.file == nil && len(s.buf)+len(p) <= s.limit {
+		s.buf = append(s.buf, p...)
 		return nil
 	}
-	if len(s.buf) < writeSize && s.file != nil {
-		return nil
+	if s.open() == nil {
+		_, s.err = s.out.Write(p)
 	}
-	return s.flush()
+	return s.err
 }
 
-func (s *sink) flush() error {
-	if s.file == nil {
-		if s.file, s.err = s.create(); s.err != nil {
-			return s.err
-		}
+// open creates the file, unless it exists, and moves buf there.
+func (s *sink) open() error {
+	if s.file != nil {
+		return s.err
 	}
-	if len(s.buf) > 0 {
-		_, s.err = s.file.Write(s.buf)
-		s.buf = s.buf[:0]
+	file, err := s.create()
+	if s.err = err; err != nil {
+		return err
 	}
+	s.file, s.out = file, writeBuffers.Get().(*bufio.Writer)
+	s.out.Reset(file)
+	_, s.err = s.out.Write(s.buf)
+	s.buf = nil
 	return s.err
 }
 
@@ -76,8 +84,11 @@ func (s *sink) Finish() error {
 
 // spill writes the bytes in memory to the file, and syncs it unless Options.Unsynced is set.
 func (s *sink) spill() error {
-	if err := s.flush(); err != nil || s.o.Unsynced {
+	if err := s.open(); err != nil {
 		return err
+	}
+	if s.err = s.out.Flush(); s.err != nil || s.o.Unsynced {
+		return s.err
 	}
 	s.err = s.file.Sync()
 	return s.err
@@ -101,9 +112,11 @@ func (s *sink) tail(n int64) ([]byte, error) {
 
 // close closes the file.
 func (s *sink) close() error {
-	if s.file == nil || s.done {
+	if s.out == nil {
 		return nil
 	}
-	s.done = true
+	s.out.Reset(nil)
+	writeBuffers.Put(s.out)
+	s.out = nil
 	return s.file.Close()
 }

@@ -21,7 +21,7 @@ type Table struct {
 	file   File
 	rd     *readable
 	reader *sstable.Reader // nil: a plain file
-	blocks []plainBlock    // of a plain file
+	blocks []blockPlace    // of a plain file
 	prop   properties
 }
 

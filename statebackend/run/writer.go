@@ -49,7 +49,7 @@ type Options struct {
 	// keys 4 or 8 KiB are better.
 	BlockSize   int
 	Compression Compression
-	// Filter adds a Bloom filter of the keys to each file, for Cursor.Get.
+	// Filter adds a Bloom filter of the keys to each file, for a Probe.
 	Filter bool
 	// Plain writes plain files (plain.go) instead of SSTables. Filter does not apply to them.
 	Plain bool
@@ -73,10 +73,6 @@ type Options struct {
 
 	Attempt string // copied to Run.Attempt
 }
-
-// FilterBits is the size of a filter in bits for each key. With 10, one in a hundred keys that do
-// not exist passes the filter.
-const FilterBits = 10
 
 const (
 	defaultTarget = 32 << 20
@@ -207,7 +203,7 @@ func (w *Writer) addValue(kind Kind, key, value []byte, rest int64) error {
 }
 
 // maxPlainKey is the length of the longest key in a plain file with Options.ChunkLong. The index of
-// a plain file has whole keys, and a cold tier keeps it in memory.
+// a plain file has whole keys, and a cold tier searches it for each key.
 const maxPlainKey = 256
 
 // endPlain continues the run with SSTables if Options.ChunkLong asks for that before the entry of

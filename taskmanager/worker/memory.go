@@ -102,7 +102,7 @@ func (b *backends) resize(m memory) {
 func (b *backends) budgetOf(keyed int) int64 {
 	share := 1 - copiesShare
 	if b.kind == "pebble" {
-		share /= 1 + share*backend.IndexShare
+		share /= 1 + share*backend.CacheShare
 	}
 	return int64(float64(b.memory.state)*share) / int64(max(1, keyed))
 }

@@ -15,7 +15,7 @@ import (
 
 // TestBudget checks that tables, copies and indexes together get the worker's memory for state.
 func TestBudget(t *testing.T) {
-	for kind, indexes := range map[string]float64{"heap": 0, "pebble": backend.IndexShare} {
+	for kind, indexes := range map[string]float64{"heap": 0, "pebble": backend.CacheShare} {
 		m := divideMemory(100 << 20)
 		b, err := newBackends(map[string]string{"state.backend.type": kind}, m, t.TempDir(), "")
 		if err != nil {
