@@ -68,7 +68,7 @@ var processRows = []row[*weirpb.Process]{
 			return p.Processors
 		},
 	},
-	{"process_resident_memory_bytes", gauge, "Physical memory.", "", 0, 0, func(p *weirpb.Process) float64 {
+	{"process_resident_memory_bytes", gauge, "Physical memory, without mapped files.", "", 0, 0, func(p *weirpb.Process) float64 {
 		return positive(p.ResidentBytes)
 	}},
 	{
@@ -108,6 +108,10 @@ var processRows = []row[*weirpb.Process]{
 	{
 		"process_state_memory_bytes", gauge, "Memory of keyed state; of workers.", "", 0, 0,
 		func(p *weirpb.Process) float64 { return ofWorker(p, p.StateBytes) },
+	},
+	{
+		"process_state_index_bytes", gauge, "Indexes and filters of keyed state on disk, which the operating system should have room to cache; of workers.", "", 0, 0,
+		func(p *weirpb.Process) float64 { return ofWorker(p, p.StateIndexBytes) },
 	},
 	{
 		"process_state_memory_limit_bytes", gauge, "Memory for keyed state; of workers.", "", 0, 0,

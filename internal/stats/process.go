@@ -59,18 +59,20 @@ func Process() *weirpb.Process {
 	return p
 }
 
-// resident returns the physical memory of this process in bytes; 0 if the system has no /proc.
+// resident returns the physical memory of this process in bytes; 0 if the system has no /proc. It
+// leaves out the pages of files, such as mapped indexes, which the system drops when memory is short.
 func resident() uint64 {
 	b, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
 		return 0
 	}
 	fields := strings.Fields(string(b))
-	if len(fields) < 2 {
+	if len(fields) < 3 {
 		return 0
 	}
 	pages, _ := strconv.ParseUint(fields[1], 10, 64) // 0 if it is no number
-	return pages * uint64(os.Getpagesize())
+	ofFiles, _ := strconv.ParseUint(fields[2], 10, 64)
+	return (pages - ofFiles) * uint64(os.Getpagesize())
 }
 
 // descriptors returns the number of open files of this process.
@@ -111,6 +113,7 @@ func Sum(all ...*weirpb.Process) *weirpb.Process {
 		sum.Descriptors += p.Descriptors
 		sum.MostDescriptors += p.MostDescriptors
 		sum.StateBytes += p.StateBytes
+		sum.StateIndexBytes += p.StateIndexBytes
 		sum.StateLimitBytes += p.StateLimitBytes
 		sum.ExchangeBytes += p.ExchangeBytes
 		sum.ExchangeLimitBytes += p.ExchangeLimitBytes

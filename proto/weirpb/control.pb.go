@@ -2043,11 +2043,12 @@ type Process struct {
 	ExchangeLimitBytes uint64 `protobuf:"varint,16,opt,name=exchange_limit_bytes,json=exchangeLimitBytes,proto3" json:"exchange_limit_bytes,omitempty"`
 	// Averages over the last seconds: CPUs in use, and the fraction of time in garbage collector
 	// pauses.
-	Processors    float64 `protobuf:"fixed64,17,opt,name=processors,proto3" json:"processors,omitempty"`
-	Paused        float64 `protobuf:"fixed64,18,opt,name=paused,proto3" json:"paused,omitempty"`
-	Cores         uint32  `protobuf:"varint,19,opt,name=cores,proto3" json:"cores,omitempty"` // CPUs of the host
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Processors      float64 `protobuf:"fixed64,17,opt,name=processors,proto3" json:"processors,omitempty"`
+	Paused          float64 `protobuf:"fixed64,18,opt,name=paused,proto3" json:"paused,omitempty"`
+	Cores           uint32  `protobuf:"varint,19,opt,name=cores,proto3" json:"cores,omitempty"`                                              // CPUs of the host
+	StateIndexBytes uint64  `protobuf:"varint,20,opt,name=state_index_bytes,json=stateIndexBytes,proto3" json:"state_index_bytes,omitempty"` // for a worker: mapped indexes and filters of keyed state on disk
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Process) Reset() {
@@ -2209,6 +2210,13 @@ func (x *Process) GetPaused() float64 {
 func (x *Process) GetCores() uint32 {
 	if x != nil {
 		return x.Cores
+	}
+	return 0
+}
+
+func (x *Process) GetStateIndexBytes() uint64 {
+	if x != nil {
+		return x.StateIndexBytes
 	}
 	return 0
 }
@@ -8022,7 +8030,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x10refused_requests\x18\x05 \x01(\x04R\x0frefusedRequests\x122\n" +
 	"\aprocess\x18\x06 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\x12\x1a\n" +
 	"\bdraining\x18\a \x01(\bR\bdraining\x12\x18\n" +
-	"\astalled\x18\b \x01(\tR\astalledJ\x04\b\x01\x10\x02\"\x90\x05\n" +
+	"\astalled\x18\b \x01(\tR\astalledJ\x04\b\x01\x10\x02\"\xbc\x05\n" +
 	"\aProcess\x12\x15\n" +
 	"\x06cpu_ns\x18\x01 \x01(\x04R\x05cpuNs\x12%\n" +
 	"\x0eresident_bytes\x18\x02 \x01(\x04R\rresidentBytes\x12\x1d\n" +
@@ -8051,7 +8059,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"processors\x18\x11 \x01(\x01R\n" +
 	"processors\x12\x16\n" +
 	"\x06paused\x18\x12 \x01(\x01R\x06paused\x12\x14\n" +
-	"\x05cores\x18\x13 \x01(\rR\x05cores\"\xe0\x01\n" +
+	"\x05cores\x18\x13 \x01(\rR\x05cores\x12*\n" +
+	"\x11state_index_bytes\x18\x14 \x01(\x04R\x0fstateIndexBytes\"\xe0\x01\n" +
 	"\rWorkerStarted\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +

@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
+	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
 )
@@ -150,6 +151,7 @@ func (w *Worker) reportCounters() {
 		return
 	}
 	p := w.process.Read()
+	p.StateIndexBytes = uint64(backend.MappedBytes())
 	p.StateLimitBytes, p.ExchangeLimitBytes = uint64(w.memory.state), uint64(w.memory.exchange)
 	var stacks task.Stacks
 	left := len(w.deployments)
