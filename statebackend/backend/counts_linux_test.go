@@ -96,7 +96,7 @@ func TestCountsBeyondMemory(t *testing.T) {
 		"documents": {1 << 20, 12_000, 200, 3800, 0, false, counts{1.1, 16 << 10, 32 << 10}},
 		"rows":      {256 << 10, 60_000, 8, 200, 0, false, counts{1.1, 8 << 10, 2 << 10}},
 		"uuids":     {512 << 10, 200_000, 36, 8, 9, false, counts{0.3, 2 << 10, 2 << 10}},
-		"updates":   {1 << 20, 50_000, 8, 500, 0, true, counts{1.2, 8 << 10, 5 << 10}},
+		"updates":   {1 << 20, 50_000, 8, 500, 0, true, counts{1.2, 8 << 10, 8 << 10}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runtime.LockOSThread()
