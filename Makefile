@@ -160,7 +160,8 @@ bench:
 # Without a package in its arguments, go test prints each row as soon as it is measured.
 bench-wide:
 	@$(if $(PROFILES),mkdir -p $(PROFILES) &&) go -C bench/wide test -vet=off -timeout 0 -tags=$(BUILD_TAGS),cluster -run '^TestTable$$' \
-		-rows '$(or $(ROWS),.)' -rounds $(or $(ROUNDS),1) -scale $(or $(SCALE),1) -profiles '$(abspath $(PROFILES))' -binaries '$(abspath $(BINARIES))'
+		-rows '$(or $(ROWS),.)' -rounds $(or $(ROUNDS),1) -scale $(or $(SCALE),1) -profiles '$(abspath $(PROFILES))' -binaries '$(abspath $(BINARIES))' \
+		-limit '$(LIMIT)'
 
 scale:
 	go run ./bench/scale

@@ -40,6 +40,7 @@ const (
 type shape struct {
 	taskManagers, slots int
 	memory              string // of each TaskManager
+	limit               string // of each worker's cgroup; "" is none
 	parallelism         int
 	backend             string          // "" is pebble
 	s3                  *servers.FakeS3 // for checkpoints; nil is a folder
@@ -70,11 +71,17 @@ func start(t *testing.T, s shape, c control) *job {
 		l.Settings = append(l.Settings, "execution.checkpointing.dir=s3://bucket/checkpoints")
 		l.Env = []string{"AWS_ENDPOINT_URL_S3=" + s.s3.Endpoint, "AWS_REGION=us-east-1"}
 	}
+	if s.limit != "" {
+		l.Settings = append(l.Settings, "taskmanager.worker.memory.limit="+s.limit)
+	}
 	j := &job{Cluster: harness.NewCluster(t, l), shape: s}
 	for _, p := range j.TaskManagers {
 		p.Env = append(slices.Clip(p.Env), "AWS_ACCESS_KEY_ID="+workerAccess)
 	}
 	j.Start()
+	if s.limit != "" {
+		t.Cleanup(j.endTaskManagers)
+	}
 	j.set(c)
 	flags := []string{
 		"-p", strconv.Itoa(s.parallelism), "-D", "state.backend.type=" + cmp.Or(s.backend, "pebble"),
@@ -178,7 +185,9 @@ func (j *job) checkpoint(flags ...string) float64 {
 func (j *job) fill(keys uint64) float64 {
 	j.T.Helper()
 	j.set(control{Fill: keys})
-	j.await("all keys are stored", func(r report) bool { return r.Stored >= keys })
+	for stored := uint64(0); stored < keys; { // each wait has a timeout
+		stored = j.await("more keys are stored", func(r report) bool { return r.Stored > stored }).Stored
+	}
 	return j.checkpoint()
 }
 

@@ -7,7 +7,6 @@
 package main
 
 import (
-	"encoding/binary"
 	"flag"
 	"fmt"
 	"time"
@@ -22,7 +21,7 @@ type options struct {
 	shuffles, consumers, pad  int
 	keys                      uint64
 	eventTime, timers, narrow bool
-	dir, brokers              string
+	dir, brokers, once        string
 }
 
 type record struct {
@@ -42,6 +41,7 @@ func build(env *weir.Env) error {
 	fs.BoolVar(&o.eventTime, "event-time", false, "generate watermarks")
 	fs.BoolVar(&o.timers, "timers", false, "with --pad, each key has a timer that is due in a day")
 	fs.BoolVar(&o.narrow, "narrow", false, "the first stage passes on one record in a thousand")
+	fs.StringVar(&o.once, "once", "", "store uuids, rows or documents once, and then only look them up; nine in ten uuids are new")
 	fs.StringVar(&o.dir, "dir", "", "folder for control and reports; without it there are 100 records a second")
 	fs.StringVar(&o.brokers, "brokers", "", "read the topic "+topic+" from these Kafka brokers")
 	if err := env.ParseFlags(fs); err != nil {
@@ -53,6 +53,12 @@ func build(env *weir.Env) error {
 	s := o.source(env)
 	if o.eventTime {
 		s = s.Watermarks("time", func(r record) int64 { return r.At }, weir.OutOfOrder[record](outOfOrder))
+	}
+	if o.once != "" {
+		var err error
+		if s, err = once(s, o.once); err != nil {
+			return err
+		}
 	}
 	var consumers []weir.Option
 	if o.consumers > 0 {
@@ -70,7 +76,7 @@ const topic = "backlog"
 
 func (o options) source(env *weir.Env) *weir.Stream[record] {
 	if o.brokers == "" {
-		return env.From("source", source{o.keys})
+		return env.From("source", source{o.keys, o.once == "uuids"})
 	}
 	return env.From("source", kafka.Records(kafka.Brokers(o.brokers), kafka.Topics(topic), kafka.FromEarliest())).
 		Map("decode", func(r kafka.Record) record { return record{Key: mix(counters.read.Add(1)) % o.keys} })
@@ -112,11 +118,7 @@ func (s *stage) Process(c *weir.Ctx[uint64], r record, out *weir.Collector[recor
 		if _, had := s.padding.Get(); !had && s.o.timers {
 			c.TimerAtMillis(r.At + (24 * time.Hour).Milliseconds())
 		}
-		for i, z := 0, r.N; i < len(s.pad); i += 8 { // random bytes, which do not compress
-			z = mix(z)
-			binary.LittleEndian.PutUint64(s.pad[i:], z)
-		}
-		s.padding.Set(s.pad)
+		s.padding.Set(randomize(s.pad, r.N))
 	}
 	if s.index == 0 && s.o.narrow {
 		if counters.stored.Add(1); r.N%1000 != 0 {

@@ -12,12 +12,15 @@ import (
 
 // source emits records with random keys at random times, as a topic does, at the rate of the
 // current control. It has no position: after a restore it continues with new records.
-type source struct{ keys uint64 }
+type source struct {
+	keys      uint64
+	mostlyNew bool // nine in ten records have a new key
+}
 
 func (source) NewEnumerator(*operator.SourceContext) (operator.Enumerator, error) { return nil, nil }
 
 func (s source) NewReader(c *operator.SourceContext) (operator.Reader[record], error) {
-	r := &reader{keys: s.keys, subtask: c.Subtask, parallelism: uint64(c.Parallelism), n: rand.Uint64()}
+	r := &reader{source: s, subtask: c.Subtask, parallelism: uint64(c.Parallelism), n: rand.Uint64()}
 	r.unfilled, r.failures = uint64(c.Subtask), current.Load().Failures
 	if c.Restored {
 		r.unfilled = math.MaxUint64
@@ -26,13 +29,14 @@ func (s source) NewReader(c *operator.SourceContext) (operator.Reader[record], e
 }
 
 type reader struct {
-	subtask           int
-	keys, parallelism uint64
-	n                 uint64 // of the last record
-	unfilled          uint64 // this subtask's next key for control.Fill
-	failures          int    // control.Failures at the start of the attempt
-	rate              float64
-	due               time.Time // of the next record
+	source
+	subtask     int
+	parallelism uint64
+	n           uint64 // of the last record
+	unfilled    uint64 // this subtask's next key for control.Fill
+	failures    int    // control.Failures at the start of the attempt
+	rate        float64
+	due         time.Time // of the next record
 }
 
 // maxBacklog limits how many records a reader makes up for after backpressure.
@@ -50,6 +54,9 @@ func (r *reader) Poll(b *stream.Batch[record]) (operator.Polled, error) {
 	defer func() { counters.read.Add(uint64(len(b.Values))) }()
 	for len(b.Values) < cap(b.Values) {
 		key := mix(r.n+1) % r.keys
+		if r.mostlyNew && r.n%10 != 0 {
+			key = r.n
+		}
 		switch {
 		case r.unfilled < c.Fill:
 			key = r.unfilled

@@ -27,6 +27,7 @@ var (
 	rounds   = flag.Int("rounds", 1, "how often each row is measured; the table has the medians")
 	scale    = flag.Float64("scale", 1, "factor for the sizes of state and backlog, and for the length of measurements")
 	profiles = flag.String("profiles", "", "existing folder for CPU profiles of the workers")
+	limit    = flag.String("limit", "", "memory limit of the workers of the rows cold-*, with their page cache; it needs control groups")
 	binaries = flag.String("binaries", "", "folder with the programs weir and wide of another commit, to measure those")
 )
 
@@ -82,12 +83,19 @@ var rows = []struct {
 		savepointFormat + "; the start takes %.1f s, its downloads %.1f s", "at least half as fast as the start", nativeSavepoint,
 	},
 	{
-		"large-state", "state at 10 and 50 times the memory for tables, CPU time of a record against state that fits",
-		"%.2f and %.2f times, at %.1f and %.1f times the memory that the operator has got", "≤ 1.8 and 2.2 times",
+		"cold-documents", "a look-up among 120,000 documents with long keys",
+		"%.1f KiB; restored %.1f KiB", "≤ 64 KiB",
 		func(t *testing.T) []float64 {
-			fits, ten, fifty := rewrite(t, 40_000), rewrite(t, 960_000), rewrite(t, 4_800_000)
-			return []float64{ten.cpu / fits.cpu, fifty.cpu / fits.cpu, ten.excess, fifty.excess}
+			fresh, restored := lookUp(t, "documents", 120_000)
+			return []float64{fresh.bytes / 1024, restored.bytes / 1024}
 		},
+	},
+	{"cold-rows", "a look-up among 9 million rows", readsFormat, "≤ 1.1 reads", readsOf("rows", 9_000_000)},
+	{"cold-uuids", "a record among UUIDs of 50 budgets, a tenth repeated", readsFormat, "≤ 0.3 reads", readsOf("uuids", 16_000_000)},
+	{"cold-updates-10", "a record that rewrites 500 bytes, at 10 budgets", updatesFormat, "at most the CPU time of 437ba448", updates(960_000)},
+	{
+		"cold-updates-50", "the same at 50 budgets",
+		updatesFormat, "≤ 0.75 times the CPU time of 437ba448; ≤ 100 collections", updates(4_800_000),
 	},
 	{
 		"large-operator", "one large operator among eight",
@@ -332,31 +340,4 @@ func (j *job) awaitFetched(n int) (d downloads, end time.Time) {
 	harness.Until(j.T, "a large download begins", func() bool { return len(j.downloadsSince(n, 0).bulk()) > 0 })
 	d = j.downloadsSince(n, restoreQuiet)
 	return d, slices.MaxFunc(d.bulk(), func(a, b servers.S3Request) int { return a.End.Compare(b.End) }).End
-}
-
-type rewriting struct {
-	cpu    float64 // seconds for a record
-	excess float64 // the size of the state, divided by the most that the operator had in memory
-}
-
-// rewrite reads and rewrites uniform keys of the first of eightOperators, with twelve checkpoints.
-func rewrite(t *testing.T, keys uint64) rewriting {
-	keys = scaled(keys)
-	return separately(t, fmt.Sprint("keys", keys), func(t *testing.T) rewriting {
-		s := eightOperators(keys)
-		s.s3 = servers.NewFakeS3(t)
-		slowDown(s.s3)
-		j := start(t, s, control{})
-		j.fill(keys)
-		defer j.profile(30 * time.Second)()
-		a, held := j.total(), 0.0
-		j.set(control{Rate: 20_000})
-		for i := range uint64(12) {
-			j.await("keys are rewritten", func(r report) bool { return r.Stored-a.Stored >= (i+1)*scaled[uint64](50_000) })
-			held = max(held, j.metrics()("operator_state_bytes"+firstStage))
-			j.checkpoint()
-		}
-		b := j.total()
-		return rewriting{(b.CPU - a.CPU).Seconds() / float64(b.Stored-a.Stored), float64(keys*entrySize) / held}
-	})
 }
