@@ -28,6 +28,7 @@ import (
 // as long as the new memtable is not flushed too, so records wait before it is full.
 type database struct {
 	workload workload
+	memory   int64 // bytes
 	store    objstore.Store
 	id       int
 	last     []string // the objects of the last checkpoint; read only after finished has delivered
@@ -65,7 +66,7 @@ func (d *database) open(dir string) (err error) {
 	if err := transfer(d.last, d.download); err != nil {
 		return err
 	}
-	d.db, err = pebble.Open(filepath.Join(dir, "db"), options(d.workload.memory()))
+	d.db, err = pebble.Open(filepath.Join(dir, "db"), options(d.memory))
 	return err
 }
 
@@ -101,6 +102,11 @@ func (d *database) process(first int, keys []uint64) error {
 			return err
 		}
 	}
+	return d.commit(batch)
+}
+
+// commit writes a batch, but not into the files of a checkpoint that has begun.
+func (d *database) commit(batch *pebble.Batch) error {
 	if d.room -= int(batch.Count()) * memtableEntry; d.room < 0 && d.linked != nil {
 		<-d.linked
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // The names of the sides.
-const runListName, databaseName = "run list", "database"
+const runListName, tieredName, databaseName = "run list", "table and database", "database"
 
 // envTrial is the environment variable with the trial, as JSON, that a child process is to measure.
 const envTrial = "WEIR_BENCH_TRIAL"
@@ -97,7 +97,7 @@ func label(w workload, side string) string {
 
 // sidesOf returns the sides whose rows begin with prefix.
 func sidesOf(w workload, prefix string) (sides []string) {
-	for _, side := range []string{runListName, databaseName} {
+	for _, side := range []string{runListName, tieredName, databaseName} {
 		if strings.HasPrefix(label(w, side), prefix) {
 			sides = append(sides, side)
 		}

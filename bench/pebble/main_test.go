@@ -23,8 +23,8 @@ func TestTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) != 2+8 {
-		t.Fatalf("want a header and 8 rows:\n%s", &out)
+	if len(lines) != 2+12 {
+		t.Fatalf("want a header and 12 rows:\n%s", &out)
 	}
 	for _, row := range lines[2:] {
 		const uploadedByChanged = 6

@@ -61,10 +61,13 @@ func measure(t trial) (r result, err error) {
 	}
 	defer func() { err = errors.Join(err, folder.Close()) }()
 	d := &driver{workload: t.Workload, store: &bucket{Store: folder}}
-	if t.Side == runListName {
-		d.side = &runList{workload: t.Workload, store: d.store}
-	} else {
-		d.side = &database{workload: t.Workload, store: d.store}
+	switch w := t.Workload; t.Side {
+	case runListName:
+		d.side = &runList{workload: w, store: d.store}
+	case tieredName:
+		d.side = &tiered{database: &database{workload: w, memory: w.memory() - w.budget(), store: d.store}}
+	default:
+		d.side = &database{workload: w, memory: w.memory(), store: d.store}
 	}
 	if err := d.run(filepath.Join(t.Dir, "first"), t.Profile, &r); err != nil {
 		return r, err

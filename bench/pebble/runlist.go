@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -26,6 +23,7 @@ const stateID = 1
 
 // runList is Weir's backend pebble, driven as a subtask drives it.
 type runList struct {
+	valueTable
 	workload workload
 	store    objstore.Store
 	attempt  int
@@ -33,8 +31,6 @@ type runList struct {
 	last     statebackend.Result // of the last checkpoint; read only after finished has delivered
 
 	backend  *backend.Backend
-	values   *table.Value[value]
-	hashes   [stream.MaxBatch]uint64
 	turn     time.Time             // when the last turn began
 	copying  statebackend.Snapshot // nil: none
 	finished chan error            // gets the result of Finish; nil: it is not running
@@ -53,12 +49,7 @@ func (l *runList) open(dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	c, err := codec.For[value]()
-	if err != nil {
-		return err
-	}
-	d := statebackend.Descriptor{ID: stateID, Name: "value", Kind: metapb.StateKind_STATE_KIND_VALUE, ValueSchema: c.Schema()}
-	if l.values, err = table.NewValue(l.backend.Store(), d, c); err != nil || l.id == 0 {
+	if err := l.declare(l.backend.Store()); err != nil || l.id == 0 {
 		return err
 	}
 	from := statebackend.Restored{Range: stream.AllKeyGroups, Runs: l.last.Runs, Schemas: l.last.Schemas}
@@ -73,29 +64,7 @@ func (l *runList) process(first int, keys []uint64) error {
 			}
 		}
 	}
-	s, n := l.backend.Store(), len(keys)
-	for i, key := range keys {
-		l.hashes[i] = hashOf(key)
-	}
-	slots, values := 0, 0 // records before these have been prefetched
-	for i, key := range keys {
-		if i%prefetchStep == 0 {
-			later, soon := min(i+3*prefetchStep, n), min(i+2*prefetchStep, n)
-			s.Prefetch(l.hashes[slots:later], l.hashes[values:soon])
-			slots, values = later, soon
-		}
-		if i%operator.MaxWarm == 0 && s.Spilled() {
-			for j := i; j < min(i+operator.MaxWarm, n); j++ {
-				s.Ahead(l.hashes[j], keys[j], nil)
-			}
-			s.FetchAhead()
-		}
-		s.SetWord(l.hashes[i], key)
-		v, _ := l.values.Get()
-		v.update(first + i)
-		l.values.Set(v)
-	}
-	return s.Err()
+	return l.update(first, keys)
 }
 
 // advance does the backend's work of one turn, and starts writing a cut once it has been copied.
@@ -155,18 +124,8 @@ func (l *runList) await() (objects []string, err error) {
 	return objects, nil
 }
 
-func (l *runList) checksum() (sum uint64, err error) {
-	for b := 0; b < l.values.Bundles() && err == nil; b++ {
-		err = l.values.Each(b, func(k table.Key, v value) error {
-			sum += digest(k.Word, v[:])
-			return nil
-		})
-	}
-	return sum, err
-}
-
 func (l *runList) close() error {
 	b := l.backend
-	l.backend, l.values = nil, nil
+	l.backend, l.valueTable = nil, valueTable{}
 	return b.Close()
 }
