@@ -31,6 +31,18 @@ func plain(workload string, n, keys uint64) (results, checksum uint64) {
 		}
 		return results, checksum
 	}
+	if workload == "uuids" {
+		for u := range n - n/10 {
+			checksum += mix(u)
+		}
+		return n - n/10, checksum
+	}
+	if workload == "updates" {
+		for i := range n {
+			add(updatedKey(i, keys))
+		}
+		return results, checksum
+	}
 	if workload != "count" && workload != "words" {
 		return plainWindows(workload, n, keys)
 	}
@@ -124,7 +136,7 @@ func runBench(t testing.TB, args []string, parallelism, checkpoints []int) (line
 // with failures.
 func TestChecksums(t *testing.T) {
 	const n = 30_000
-	for _, workload := range []string{"count", "words", "maps", "tumbling", "sliding", "session", "join"} {
+	for _, workload := range []string{"count", "words", "maps", "updates", "uuids", "tumbling", "sliding", "session", "join"} {
 		for _, pad := range []int{0, 100} {
 			if pad > 0 && workload != "count" {
 				continue
@@ -271,7 +283,7 @@ func BenchmarkWorkloads(b *testing.B) {
 	if v := os.Getenv("BENCH_N"); v != "" {
 		n = v
 	}
-	for _, workload := range []string{"count", "words", "maps", "tumbling", "sliding", "session", "join"} {
+	for _, workload := range []string{"count", "words", "maps", "updates", "uuids", "tumbling", "sliding", "session", "join"} {
 		b.Run(workload, func(b *testing.B) {
 			for b.Loop() {
 				line, _ := runBench(b, []string{"--workload", workload, "--n", n}, []int{2}, nil)

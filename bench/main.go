@@ -20,6 +20,11 @@
 //	maps     string keys with a long common beginning, each with a map of ten items. Record i
 //	         counts item (mix(i)>>40) mod 10 of key mix(i) mod K; the checksum of a result is
 //	         mix(key·1000003 + item·31 + c)
+//	updates  like count, but the count is in a row of 512 bytes that each record reads and
+//	         rewrites, and an even record has the key i/2·2654435761 mod K
+//	uuids    the first record of each UUID. Record i has number u = i−⌊i/10⌋, but each tenth
+//	         repeats mix(i) mod u. The UUID is the text of mix(u) and mix(^u); the checksum
+//	         of a result is mix(u)
 //	tumbling, sliding, session
 //	         counts by key and window: of 1 s, of 10 s every 1 s, of sessions with a gap of
 //	         8 ms. Record i has event time ⌊i/1000⌋ ms. See windows.go
@@ -36,7 +41,7 @@
 //	latency  count at a fixed rate. It measures how long records take from their creation to
 //	         the sink, without the first 5 s
 //
-// Each workload is in a file of its own. Read workload.go first.
+// Read workload.go first.
 package main
 
 import (

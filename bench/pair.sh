@@ -3,12 +3,14 @@
 #   TIMELY=path/of/program OLD=path/of/older/bench bench/pair.sh [ROUNDS] [COMPARISON…]
 # The comparisons are listed at the end; those with Flink need neither variable. The engines never run at the
 # same time: a cluster is idle while the other engine runs. The first Flink run of each workload is not counted.
-# PERCENT scales the number of records of the comparisons nexmark, sql-*, view and *-wide.
+# PERCENT scales the number of records of the comparisons nexmark, sql-*, view, cold and *-wide.
 # MINI_BATCH is the number of rows in Flink's mini-batches in view; 0 turns them off.
 set -euo pipefail
 rounds=${1:-3}; shift || true
 comparisons=${*:-count-heap count-pebble words latency}
 comparisons=${comparisons//nexmark/sql-q3 sql-q4 sql-q5 sql-q7 sql-q8 sql-q9 sql-q11}
+comparisons=" $comparisons "
+comparisons=${comparisons// cold / cold-updates-10 cold-uuids-10 cold-updates-50 cold-uuids-50 }
 percent=${PERCENT:-100}
 [[ $rounds =~ ^[1-9][0-9]*$ && $percent =~ ^[1-9][0-9]*$ ]] || { sed -n '2,7s/^# //p' "$0" >&2; exit 2; }
 here=$(cd "$(dirname "$0")/.." && pwd)
@@ -122,6 +124,20 @@ sql() {
   sql_medians+=("$median")
 }
 
+# cold WORKLOAD RECORDS KEYS compares state beyond memory. RocksDB alone gets the 64 MiB that Weir has for its whole worker.
+# Its filters are partitioned, or each miss of the cache would read a whole one. Its write buffers are small, because
+# with the default size the first block of a memtable's arena nearly fills a slot's share, and causes early flushes.
+cold() {
+  FLINK_EXTRA='taskmanager.memory.managed.size: 64m
+state.backend.rocksdb.use-bloom-filter: true
+state.backend.rocksdb.memory.partitioned-index-filters: true
+state.backend.rocksdb.writebuffer.size: 8m
+state.backend.rocksdb.compaction.level.use-dynamic-size: true' TM_MEM=2g clusters 1 2 64m
+  local args="$1 --keys $(($3 * percent / 100)) --checkpoint-ms 10000 --n" records=$(($2 * percent / 100))
+  WARM_UP="flink $args $((records < 500000 ? records : 500000)) --backend rocksdb" \
+    pair "flink $args $records --backend rocksdb" "cluster $args $records --backend pebble"
+}
+
 count="count --n 50000000 --backend heap --keys"
 for name in $comparisons; do
   echo "== $name"
@@ -150,10 +166,10 @@ for name in $comparisons; do
     view | view-sums) clusters 1 2 # Both get the same changes, because a longer run would have a smaller share of load.
       view="view --n $((20000 * percent)) --keys $((100 * percent)) --checkpoint-ms 1000 --backend"
       pair "flink $view hashmap --mini-batch ${MINI_BATCH:-5000} --sales $([ "$name" = view ] && echo 1 || echo 0)" "one_process $view pebble" ;;
-    cold) # RocksDB gets as much memory as the state of Weir
-      FLINK_EXTRA='taskmanager.memory.managed.size: 192m' clusters 1 2 256m
-      cold="--keys 4000000 --pad 100 --backend"
-      WARM_UP="flink count --n 500000 $cold rocksdb" pair "flink count --n ${COLD_RECORDS:=30000000} $cold rocksdb" "cluster count --n ${COLD_RECORDS} $cold pebble" ;;
+    cold-updates-10) cold updates 5200000 1300000 ;; # A key and its row have 520 bytes.
+    cold-updates-50) cold updates 13000000 6500000 ;;
+    cold-uuids-10) cold uuids 20000000 18000000 ;; # A key and its value have 37 bytes.
+    cold-uuids-50) cold uuids 111111200 100000080 ;;
     timely) pair "timely 50000000 1000000" "one_process $count 1000000 --checkpoint-ms 1000" ;;
     timely-pebble) pair "timely 50000000 1000000" "one_process ${count/heap/pebble} 1000000 --checkpoint-ms 1000" ;;
     timely-100) pair "timely 200000000 100" "one_process count --n 200000000 --keys 100 --backend pebble --checkpoint-ms 1000" ;;

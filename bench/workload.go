@@ -24,6 +24,8 @@ var workloads = map[string]workload{
 	"count":    {n: 20_000_000, keys: 1_000_000, line: sumsLine, declare: declareCount},
 	"words":    {n: 2_000_000, keys: 10_000, line: sumsLine, declare: declareWords},
 	"maps":     {n: 5_000_000, keys: 100_000, line: sumsLine, declare: declareMaps},
+	"updates":  {n: 2_000_000, keys: 500_000, line: sumsLine, declare: declareUpdates},
+	"uuids":    {n: 5_000_000, keys: 1, line: sumsLine, declare: declareUUIDs},
 	"tumbling": {n: 10_000_000, keys: 10_000, line: sumsLine, declare: declareTumbling},
 	"sliding":  {n: 5_000_000, keys: 10_000, line: sumsLine, declare: declareSliding},
 	"session":  {n: 1_000_000, keys: 10_000, line: sumsLine, declare: declareSession},
@@ -51,7 +53,7 @@ type params struct {
 // build parses the flags and declares the workload.
 func build(env *weir.Env) error {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	name := fs.String("workload", "count", "`name` of the workload: count, words, maps, tumbling, sliding, session, join, timers, view, nexmark or latency")
+	name := fs.String("workload", "count", "`name` of the workload: count, words, maps, updates, uuids, tumbling, sliding, session, join, timers, view, nexmark or latency")
 	query := fs.String("query", "", "which NEXMark `query`: q0 to q9, q11, q12 or q13 (nexmark)")
 	n := fs.Uint64("n", 0, "`records` of the source (default: the workload's own)")
 	keys := fs.Uint64("keys", 0, "number of `keys` (default: the workload's own)")
@@ -69,7 +71,7 @@ func build(env *weir.Env) error {
 	}
 	w, ok := workloads[*name]
 	if !ok {
-		return fmt.Errorf("%w: there is no workload %q; there are count, words, maps, tumbling, sliding, session, join, timers, view, nexmark and latency", weir.ErrUsage, *name)
+		return fmt.Errorf("%w: there is no workload %q; there are count, words, maps, updates, uuids, tumbling, sliding, session, join, timers, view, nexmark and latency", weir.ErrUsage, *name)
 	}
 	p := params{n: w.n, keys: w.keys, pad: *pad, query: *query, sinkRate: *sinkRate}
 	typed := map[string]bool{}

@@ -2,7 +2,10 @@ package bench;
 
 import static bench.SplitMix.mix;
 
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
 import java.time.Duration;
+import java.util.UUID;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.functions.AggregateFunction;
 import org.apache.flink.api.common.functions.OpenContext;
@@ -45,6 +48,9 @@ record Workloads(StreamExecutionEnvironment env, long n, long keys, RateLimiterS
           .flatMap(Workloads::split, NAMED).keyBy(e -> e.f0).process(new CountWords());
       case "maps" -> source(i -> Tuple2.of("accounts/europe/customer-" + key(i, keys), i), NAMED)
           .keyBy(e -> e.f0).process(new CountItems(keys));
+      case "updates" -> source(i -> Tuple2.of(i % 2 == 0 ? Long.remainderUnsigned(i / 2 * 2654435761L, keys) : key(i, keys), i), PAIR)
+          .keyBy(e -> e.f0).process(new Update());
+      case "uuids" -> source(Workloads::message, NAMED).keyBy(e -> e.f0).process(new Deduplicate());
       case "tumbling" -> windows(TumblingEventTimeWindows.of(second), false);
       case "sliding" -> windows(SlidingEventTimeWindows.of(Duration.ofSeconds(10), second), false);
       case "session" -> windows(EventTimeSessionWindows.withGap(Duration.ofMillis(8)), true);
@@ -86,6 +92,11 @@ record Workloads(StreamExecutionEnvironment env, long n, long keys, RateLimiterS
 
   private static long key(long i, long keys) {
     return Long.remainderUnsigned(mix(i), keys);
+  }
+
+  private static Tuple2<String, Long> message(long i) {
+    long number = i % 10 == 9 ? key(i, i - i / 10) : i - i / 10;
+    return Tuple2.of(new UUID(mix(number), mix(~number)).toString(), number);
   }
 
   private static String sentence(long i, long keys) {
@@ -152,6 +163,45 @@ record Workloads(StreamExecutionEnvironment env, long n, long keys, RateLimiterS
         payload.update(bytes);
       }
       out.collect(mix(e.f0 * 1000003 + increment()));
+    }
+  }
+
+  private static final class Update extends KeyedProcessFunction<Long, Tuple2<Long, Long>, Long> {
+    private transient ValueState<byte[]> row;
+
+    @Override
+    public void open(OpenContext c) {
+      row = getRuntimeContext().getState(new ValueStateDescriptor<>("row", byte[].class));
+    }
+
+    @Override
+    public void processElement(Tuple2<Long, Long> e, Context c, Collector<Long> out) throws Exception {
+      byte[] old = row.value();
+      ByteBuffer next = ByteBuffer.wrap(old == null ? new byte[512] : old).order(ByteOrder.LITTLE_ENDIAN);
+      long count = next.getLong(0) + 1;
+      next.putLong(count);
+      for (long word = mix(e.f1); next.hasRemaining(); word = mix(word)) {
+        next.putLong(word);
+      }
+      row.update(next.array());
+      out.collect(mix(e.f0 * 1000003 + count));
+    }
+  }
+
+  private static final class Deduplicate extends KeyedProcessFunction<String, Tuple2<String, Long>, Long> {
+    private transient ValueState<Boolean> seen;
+
+    @Override
+    public void open(OpenContext c) {
+      seen = getRuntimeContext().getState(new ValueStateDescriptor<>("seen", Types.BOOLEAN));
+    }
+
+    @Override
+    public void processElement(Tuple2<String, Long> e, Context c, Collector<Long> out) throws Exception {
+      if (seen.value() == null) {
+        seen.update(true);
+        out.collect(mix(e.f1));
+      }
     }
   }
 
