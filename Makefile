@@ -154,6 +154,7 @@ example-orders:
 
 # Benchmarks
 
+bench: GOGC =
 bench:
 	$(BUILD) -o bin/ ./bench
 	bin/bench --workload count --n 100000000 --keys 1000000 --backend heap --checkpoint-ms 1000

@@ -110,7 +110,8 @@ func removeOld(dir string, oldest time.Time, limit int, keep func(name string) b
 	slices.SortFunc(all, func(a, b aged) int { return b.at.Compare(a.at) }) // youngest first
 	var errs []error
 	for i, e := range all {
-		if i >= limit || !e.at.After(oldest) {
+		unwanted := i >= limit || !e.at.After(oldest)
+		if unwanted && !newest(e.path).After(e.at) { // a worker may have begun to use it
 			errs = append(errs, os.RemoveAll(e.path))
 		}
 	}

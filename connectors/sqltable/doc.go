@@ -11,7 +11,7 @@
 // Guarantee: each subtask commits the rows of a checkpoint once, in one transaction, after the
 // checkpoint has completed.
 //
-// Until then the rows are stored beside the checkpoint (connectors/wal) and not in an open
+// Until then the rows are stored in or beside the checkpoint (connectors/wal) and not in an open
 // transaction, which would be lost with the connection and hold locks for the duration of a
 // checkpoint.
 //

@@ -1,5 +1,7 @@
 package wal
 
+import "github.com/weirstream/weir/internal/connector"
+
 const (
 	// inlineShare is the ratio of FileSize to the bytes that a subtask keeps in its state, which are
 	// 16 KiB by default.
@@ -18,7 +20,14 @@ const inlineName = "(in the snapshot, for Weir 0.4 or later)"
 // inlineRoom returns how many more bytes of records the state may hold. It is negative if a rescale
 // has left the subtask with more than its share.
 func (w *core) inlineRoom() int {
-	room := min(w.config.fileSize/inlineShare, maxInline/max(1, w.setup.Runtime().Parallelism))
+	rt := w.setup.Runtime()
+	if rt.Stopping { // an older program may continue from the snapshot
+		return 0
+	}
+	if !connector.KeepsFiles(rt) { // the job must fail now, and not at its first large batch
+		return 0
+	}
+	room := min(w.config.fileSize/inlineShare, maxInline/max(1, rt.Parallelism))
 	for _, p := range w.pending.Get() {
 		room -= len(p.Inline)
 	}

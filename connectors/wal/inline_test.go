@@ -59,7 +59,7 @@ func openSubtask(t *testing.T, sink operator.Sink[result], index, parallelism in
 	s := &subtask{t: t}
 	s.setup = operator.NewSetup(operator.SetupOptions{
 		UID: "out", Declared: plan.Declared(), OwnedStore: &s.files, States: states,
-		Runtime: &operator.Runtime{Context: t.Context(), JobID: "job", Subtask: index, Parallelism: parallelism},
+		Runtime: &operator.Runtime{Context: connector.WithNotes(t.Context()), JobID: "job", Subtask: index, Parallelism: parallelism},
 	})
 	s.writer, err = sink.NewWriter(s.setup)
 	noError(t, err)
@@ -101,6 +101,20 @@ func TestRequests(t *testing.T) {
 		t.Logf("batches of %d bytes: %d requests", batchBytes, requests)
 		if requests != want || len(to.rows) != 32*10*len(rows) {
 			t.Errorf("%d requests for %d rows, want %d", requests, len(to.rows), want)
+		}
+	}
+}
+
+func TestSmallBatchInFile(t *testing.T) {
+	for name, change := range map[string]func(*operator.Runtime){
+		"at a stop":               func(rt *operator.Runtime) { rt.Stopping = true },
+		"with storage jobmanager": connector.NoteNoFiles,
+	} {
+		s := openSubtask(t, wal.Sink(newTable().open), 0, 1)
+		change(s.setup.Runtime())
+		s.snapshot(1, []result{{"a", 1}})
+		if n := s.files.requests.Load(); n != 1 {
+			t.Errorf("%s: %d requests, want one", name, n)
 		}
 	}
 }

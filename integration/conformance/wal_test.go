@@ -22,7 +22,8 @@ func walAdapters() []adapter {
 		open: func(*testing.T, string) *system {
 			d := newMemoryDatabase(func(rows, batch []record) []record { return append(rows, batch...) })
 			return &system{published: d.rows, write: func(b build, in *weir.Stream[record]) {
-				b.toEither(in, walSink(d, b.target, record.record), walSink(d, b.target, renamed.record))
+				files := wal.FileSize(256) // those of wal-changes are inline instead
+				b.toEither(in, walSink(d, b.target, record.record, files), walSink(d, b.target, renamed.record, files))
 			}}
 		},
 	}, walChanges(func(rows, batch []record) []record { return tableOf(append(rows, batch...)).records() })}
@@ -61,13 +62,13 @@ func (d *memoryDatabase) rows(table string) ([]record, error) {
 	return slices.Clone(d.tables[table]), nil
 }
 
-func walSink[T any](d *memoryDatabase, table string, row func(T) record) operator.Sink[T] {
+func walSink[T any](d *memoryDatabase, table string, row func(T) record, opts ...wal.Option) operator.Sink[T] {
 	return wal.Sink(func(s *operator.Setup) (wal.Target[T], error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.tableOf[s.Runtime().RunID] = table
 		return memoryTable[T]{d, table, row}, nil
-	}, wal.FileSize(256))
+	}, opts...)
 }
 
 type memoryTable[T any] struct {

@@ -54,7 +54,7 @@ func TestSoak(t *testing.T) {
 	server := httptest.NewServer(s.target)
 	t.Cleanup(server.Close)
 	s.Cluster = harness.NewCluster(t, harness.Layout{
-		JobManagers: 2, TaskManagers: 2, InStorage: true, Settings: settings, Env: []string{"GOGC=100"},
+		JobManagers: 2, TaskManagers: 2, InStorage: true, Settings: settings, Env: []string{"GOGC="},
 	})
 	s.awaitProgress(s.Submit("-p", "2", s.program, "--", "--keys", fmt.Sprint(keys), "--url", server.URL))
 

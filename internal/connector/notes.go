@@ -22,6 +22,7 @@ type notes struct {
 	mu      sync.Mutex
 	current *made // nil unless a constructor is running
 	program []any // see NoteSources
+	noFiles bool  // see NoteNoFiles
 }
 
 type notesKey struct{}
@@ -68,6 +69,12 @@ func Sources[S any](rt *operator.Runtime) (all []S) {
 	}
 	return all
 }
+
+// NoteNoFiles is called before a subtask makes its operators, if the checkpoint storage keeps no files.
+func NoteNoFiles(rt *operator.Runtime) { notesOf(rt).noFiles = true }
+
+// KeepsFiles reports whether the subtask can write the files of operator.Owned.
+func KeepsFiles(rt *operator.Runtime) bool { return !notesOf(rt).noFiles }
 
 // NoteWriter is called by a built-in sink with the writer that it has made. It returns w.
 func NoteWriter[W any](setup *operator.Setup, w W) W {

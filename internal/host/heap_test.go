@@ -2,6 +2,9 @@ package host
 
 import (
 	"math"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
 	"testing"
 )
 
@@ -19,4 +22,24 @@ func TestGCPercent(t *testing.T) {
 			t.Errorf("%d bytes of %d: %d percent, want %d", c.live, c.limit, got, c.want)
 		}
 	}
+}
+
+// TestPaceFollowsHeap checks that a heap that has become large may only double.
+func TestPaceFollowsHeap(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
+	await := func(what string, ok func(percent uint64) bool) {
+		s := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		for range 10_000 {
+			runtime.GC()
+			if metrics.Read(s); ok(s[0].Value.Uint64()) {
+				return
+			}
+		}
+		t.Fatalf("%s heap has %d percent", what, s[0].Value.Uint64())
+	}
+	pace(defaultPercent)
+	await("a small", func(percent uint64) bool { return percent > defaultPercent })
+	large := make([]byte, 2*maxHeadroom)
+	await("a large", func(percent uint64) bool { return percent == defaultPercent })
+	runtime.KeepAlive(large)
 }

@@ -26,6 +26,7 @@ type storedState struct {
 	id         uint32             // of keyed state
 	lists      [][]*metapb.Schema // of keyed state: the different lists of schemas that subtasks have
 	empty      bool               // operator state without elements
+	noInline   bool               // see hasNoInline
 	ttl        int64              // time to live of its entries in ms; 0: they don't expire
 }
 
@@ -54,8 +55,9 @@ func (c *checker) stored() map[string]*storedState {
 			s, known := all[st.Name]
 			if !known {
 				s = at(all, st.Name, st.Kind)
-				s.empty = true
+				s.empty, s.noInline = true, true
 			}
+			s.noInline = s.noInline && hasNoInline(st)
 			if s.empty = s.empty && len(st.Entries) == 0; len(s.schema) == 0 {
 				s.schema = st.Schema
 			}
@@ -125,7 +127,7 @@ func (c *checker) compare(old *storedState, now *metapb.State) State {
 			return incompatible(why)
 		case codec.Migrate:
 			s.Verdict, notes = Migrated, appendNew(notes, why)
-			s.DroppedFields = appendNew(s.DroppedFields, codec.Dropped(writer, now.ValueSchema)...)
+			s.DroppedFields = appendNew(s.DroppedFields, lostFields(writer, now.ValueSchema, old.noInline)...)
 		}
 	}
 	s.Detail = strings.Join(notes, "; and from an older version: ")

@@ -172,6 +172,9 @@ func New(o Options) (*Task, error) {
 	t.meter.own.mark, t.meter.own.time.at = t.begun, watermark.Min // not 1970
 	t.meter.reports = o.ReportAt
 	t.meter.shared = t.meter.own
+	if o.AllInline {
+		connector.NoteNoFiles(t.rt)
+	}
 	return t, nil
 }
 
