@@ -15,7 +15,7 @@ const policy = `
 	# The plan of a program has the version of its runtime, which the JobManager compares.
 	NONE < internal/invariants, internal/buildflags < jobmanager;
 	# Functions of the operating system, the CPU and the Go runtime.
-	NONE < internal/host < taskmanager, taskmanager/worker, taskmanager/task, taskmanager/exchange, jobmanager/session, jobmanager/history, statebackend/table, operator, weirtest;
+	NONE < internal/host < taskmanager, taskmanager/worker, taskmanager/task, taskmanager/exchange, jobmanager/session, jobmanager/history, statebackend/table, statebackend/run, operator, weirtest;
 	# Connections that detect lost hosts, folders for unix sockets, free ports, and an in-memory network.
 	NONE < internal/network < connectors, statebackend/objstore/s3, statebackend/objstore/hdfs, taskmanager, coordinator/ha/etcdha;
 	internal/network < internal/minicluster, integration, client, cmd/weir, jobmanager/session;

@@ -81,7 +81,7 @@ func (c *Cuts) Resolve() {
 	for _, s := range c.flying[:n] {
 		if s.Phase() == Durable {
 			c.store.Durable(s.Cut)
-			s.Cut.Release() // Finish may go on merging and uploading for long
+			s.Cut.Release() // Finish may still merge and upload for long
 		} else {
 			c.store.Failed(s.Cut)
 		}
