@@ -58,7 +58,8 @@ func (c *Cold) Open(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.attachRestored(ctx); err != nil {
-		return fmt.Errorf("open the cold tier: %w", err)
+		// The files that were attached may have a standby's mapped indexes.
+		return fmt.Errorf("open the cold tier: %w", errors.Join(err, closeCold(l.mu.entries)))
 	}
 	for (l.o.Range.Size()-1)>>c.shift >= len(c.buckets) {
 		c.shift++
@@ -383,9 +384,11 @@ func (c *Cold) getAll(r *keyReader, keys [][]byte, to []found) (err error) {
 }
 
 // close closes the files. They stay in the list's folder.
-func (c *Cold) close() error {
+func (c *Cold) close() error { return closeCold(c.entries) }
+
+func closeCold(entries []*entry) error {
 	var errs []error
-	for _, e := range c.entries {
+	for _, e := range entries {
 		for _, f := range e.cold {
 			errs = append(errs, f.Close())
 		}
