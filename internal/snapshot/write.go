@@ -275,6 +275,9 @@ func (o *OperatorWriter) finish(entries *sorted) error {
 			o.op.KeySchema, sub.Schemas = o.key, schemas
 		}
 		if entries.operator, entries.lastGroup = o.number, sub.LastGroup; !entries.more() && len(sub.Runs) == 0 {
+			if o.plan.GetKind() == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
+				sub.Schemas = nil // an unused archive must not keep a program without one from starting
+			}
 			continue
 		}
 		if err := o.rewrite(sub, entries); err != nil {
