@@ -83,6 +83,36 @@ func TestJobWithArchive(t *testing.T) {
 	}
 }
 
+// TestDroppedList: a job gets through a listing of several steps, and discards the archive if an edit has
+// dropped the list state.
+func TestDroppedList(t *testing.T) {
+	run := func(files int, opts ...weirtest.Option) *weirtest.Savepoint {
+		dir := t.TempDir()
+		for i := range files {
+			if err := os.WriteFile(fmt.Sprint(dir, "/", i), []byte("line"), 0o666); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got []string
+		j := weirtest.Run(t, func(env *weir.Env) error {
+			env.From("in", file.Lines(dir, file.Watch(time.Hour))).Discard("out")
+			return nil
+		}, append(opts, weirtest.Capture("out", &got))...)
+		j.AwaitCaptured("out", files)
+		stopped, _ := j.Stop()
+		return stopped
+	}
+	first := run(1500)
+	edited := first.At(t.TempDir())
+	_, err := savepoint.Transform(t.Context(), first.Path, edited.Path, savepoint.DropState("in#splits", "weir.splits"))
+	if err != nil || !hasArchive(t, edited) {
+		t.Fatalf("no savepoint with an archive: %v", err)
+	}
+	if hasArchive(t, run(1, weirtest.From(edited))) {
+		t.Error("the entries of the old archive are kept")
+	}
+}
+
 func hasArchive(t *testing.T, from *weirtest.Savepoint) bool {
 	s, err := savepoint.Open(t.Context(), from.Path)
 	if err != nil {

@@ -3,8 +3,11 @@ package task
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
@@ -41,6 +44,11 @@ func PlanEnumerator(uid string, e *connector.Enumerator) (states []*metapb.State
 
 // linkArchive opens the archive if the enumerator needs it. It must precede other calls of Setup.
 func (l *Linker) linkArchive(e *connector.Enumerator) {
+	if len(l.in.restored.GetKeyed()) > 0 && !slices.ContainsFunc(l.in.restored.OperatorStates, hasOwnEntries) {
+		// Only the list state tells whose the entries are, so no enumerator would ever delete them.
+		l.in.restored = proto.CloneOf(l.in.restored)
+		l.in.restored.Keyed = nil
+	}
 	wanted := !l.t.o.AllInline && slices.ContainsFunc(e.Archivers, connector.Archiver.WantsArchive)
 	if len(l.in.plan.KeySchema) == 0 || !wanted && len(l.in.restored.GetKeyed()) == 0 {
 		return
@@ -50,6 +58,11 @@ func (l *Linker) linkArchive(e *connector.Enumerator) {
 	for _, a := range e.Archivers {
 		a.UseArchive(shared)
 	}
+}
+
+// hasOwnEntries reports whether a restored state has entries that the enumerator has written.
+func hasOwnEntries(s *metapb.OperatorState) bool {
+	return s.Name != job.AssignedSplits && len(s.Entries) > 0
 }
 
 func isEnumerator(op *metapb.Operator) bool {
