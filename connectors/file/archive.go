@@ -68,6 +68,7 @@ func (a *archive) open(store connector.Archive) {
 	a.store = store
 	a.owner = rand.Uint32() >> 1 // a restore replaces it
 	a.present.files = map[uint64]presentFile{}
+	a.present.marks = map[uint64]int{}
 	a.missing = map[int64]missingFiles{}
 }
 

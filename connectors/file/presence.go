@@ -2,6 +2,7 @@ package file
 
 import (
 	"hash/maphash"
+	"maps"
 	"sync"
 	"sync/atomic"
 )
@@ -17,10 +18,12 @@ type presence struct {
 
 	mu    sync.Mutex
 	files map[uint64]presentFile // by pathKey
+	marks map[uint64]int         // number of files, by their look
+	peak  int                    // largest size of files
 }
 
 type presentFile struct {
-	stamp uint64 // see stampOf; 0: memory.take must see the file even if it has not changed
+	stamp uint64 // see stampOf; 0: memory.compare must see the file even if it has not changed
 	look  uint64
 }
 
@@ -43,15 +46,37 @@ func (p *presence) mark(f *watchedFile, listing uint64) bool {
 	if known.stamp != stamp {
 		return false
 	}
-	p.files[key] = presentFile{stamp, max(known.look, listing)}
+	if known.look < listing {
+		p.uncount(known.look)
+		p.marks[listing]++
+		p.files[key] = presentFile{stamp, listing}
+	}
 	return true
+}
+
+// uncount takes one file out of marks.
+func (p *presence) uncount(look uint64) {
+	p.marks[look]--
+	if p.marks[look] == 0 {
+		delete(p.marks, look)
+	}
 }
 
 // unmarked returns the keys of the files that a listing has not marked, and whether there are others.
 func (p *presence) unmarked(listing uint64) (keys []uint64, marked bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	n := 0
+	for look, files := range p.marks {
+		if look < listing {
+			n += files
+		}
+	}
+	keys = make([]uint64, 0, n)
 	for key, f := range p.files {
+		if len(keys) == n {
+			break
+		}
 		if f.look < listing {
 			keys = append(keys, key)
 		}
@@ -72,6 +97,8 @@ func (p *presence) add(key uint64, path string, known []knownFile) {
 		}
 		p.mu.Lock()
 		p.files[key] = entry
+		p.marks[entry.look]++
+		p.peak = max(p.peak, len(p.files))
 		p.mu.Unlock()
 	}
 }
@@ -90,7 +117,17 @@ func isSettled(f *watchedFile, known []knownFile, at int) bool {
 func (p *presence) remove(key uint64) (look uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	look = p.files[key].look
+	f, ok := p.files[key]
+	if !ok {
+		return 0
+	}
 	delete(p.files, key)
-	return look
+	p.uncount(f.look)
+	if len(p.files) < p.peak/4 { // a map does not shrink
+		smaller := make(map[uint64]presentFile, len(p.files))
+		maps.Copy(smaller, p.files)
+		p.files = smaller
+		p.peak = len(smaller)
+	}
+	return f.look
 }
