@@ -103,11 +103,20 @@ func TestManyKnownFiles(t *testing.T) {
 	s.start()
 	defer func() { s.must(s.backend.Close()) }()
 	n, now := *knownFiles, time.Unix(1, 0)
+	var longest time.Duration
 	look := func(from, to, want int) time.Duration {
 		now = now.Add(time.Second)
 		take := beginListing(s.memory, numberedFiles(from, to))
 		began := time.Now()
-		if found := take(now); len(found) != want {
+		var found []foundFile
+		s.pacer.start(func() { found = take(now) })
+		for s.pacer.running() {
+			turn := time.Now()
+			s.pacer.step()
+			s.backend.Advance(0)
+			longest = max(longest, time.Since(turn))
+		}
+		if len(found) != want {
 			t.Fatalf("%d new files among %d to %d, want %d", len(found), from, to, want)
 		}
 		return time.Since(began)
@@ -137,6 +146,7 @@ func TestManyKnownFiles(t *testing.T) {
 		}
 	}
 	look(n-1000, n, 0)
+	t.Logf("the longest turn took %v", longest)
 }
 
 // TestManyOutputFiles bounds the memory with which a sink goes through its folder.

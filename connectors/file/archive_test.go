@@ -93,14 +93,23 @@ func beginListing(m *memory, files func(func(watchedFile) bool)) func(at time.Ti
 	}
 	return func(at time.Time) []foundFile {
 		m.filtered = number
-		found := m.take(changes, at, func(*watchedFile) {})
-		for _, s := range m.wanted {
-			s.own = fingerprint{length: s.file.size, ends: uint32(s.file.mtime)}
-			close(s.done)
+		unknown := m.compare(changes, at, func(*watchedFile) {})
+		var found []foundFile
+		finishSamples(m)
+		for i := range m.pacer.upTo(len(unknown)) {
+			found = append(found, m.admit(unknown[i:i+1])...)
+			finishSamples(m)
 		}
-		m.wanted = nil
 		return found
 	}
+}
+
+func finishSamples(m *memory) {
+	for _, s := range m.wanted {
+		s.own = fingerprint{length: s.file.size, ends: uint32(s.file.mtime)}
+		close(s.done)
+	}
+	m.wanted = nil
 }
 
 // contents returns what m knows, wherever that is.
@@ -131,6 +140,7 @@ func contents(m *memory) (all []string) {
 func TestArchiveAgainstOracle(t *testing.T) {
 	for seed := range *archiveSeeds {
 		limitWorkingSet(t, int(seed%5))
+		limitSteps(t, 1+int(seed%7), maxUnread)
 		compareWithOracle(t, seed)
 	}
 }
@@ -185,7 +195,15 @@ func compareWithOracle(t *testing.T, seed uint64) {
 			takes = append(takes, beginListing(m, slices.Values(listed)))
 		}
 		for _, take := range takes {
-			got, want := take(now), beginListing(oracle, slices.Values(listed))(now)
+			var got []foundFile
+			m.pacer.start(func() { got = take(now) })
+			for m.pacer.running() {
+				m.pacer.step()
+				if rnd.IntN(4) == 0 {
+					snapshotMemory(t, m)
+				}
+			}
+			want := beginListing(oracle, slices.Values(listed))(now)
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d, step %d: found %v, want %v", seed, step, got, want)
 			}

@@ -60,7 +60,7 @@ func (e *enumerator) ProbeWith(newProbe func(split string) watermark.Probe) {
 // Backlog describes the ranges that are not assigned yet, for the watermark of the source.
 func (e *enumerator) Backlog() (watermark.Backlog, error) {
 	err := e.take()
-	if e.sorts() {
+	if e.sorts() && !e.midListing() {
 		e.advanceProbes()
 	}
 	b := watermark.Backlog{Pending: len(e.left) > 0, Floor: watermark.Min, ListedAt: watermark.Min}
@@ -72,7 +72,7 @@ func (e *enumerator) Backlog() (watermark.Backlog, error) {
 			b.Floor = e.left[0].floor
 		}
 	}
-	if len(e.awaited) > 0 || e.undecided > 0 { // their times are not known
+	if len(e.awaited) > 0 || e.undecided > 0 || e.midListing() { // their times are not known
 		b = watermark.Backlog{Pending: true, Floor: watermark.Min, ListedAt: b.ListedAt}
 	}
 	return b, err

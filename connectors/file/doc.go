@@ -43,7 +43,9 @@
 // but a few known files are in the enumerator's keyed state (archive.go), so checkpoints write only
 // changes, and the runtime merges, verifies, copies and deletes their files. A listing drops the
 // archived files that have not changed while it runs (presence.go). The others are moved into a
-// working set (workingset.go), to which the rules of memory.go apply.
+// working set (workingset.go), to which the rules of memory.go apply. A listing is taken in steps,
+// between which barriers pass. Without event time, new files are admitted only as the readers need
+// them (steps.go).
 //
 // On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
 // (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).

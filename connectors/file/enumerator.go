@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,10 @@ type enumerator struct {
 	known    memory      // the files found so far, with Watch
 	listedAt time.Time   // when the listing began that take has seen last; zero if it has failed
 	backlog  *backlog    // nil without event time
+
+	// See steps.go.
+	unknown    []*watchedFile // new files of the last listing that are not admitted yet
+	compareErr error
 
 	// See divided.go.
 	divided     map[string]*dividedFile
@@ -58,12 +63,13 @@ type enumerator struct {
 	done   sync.WaitGroup
 
 	// Shared with the goroutine of watch, under mu.
-	mu     sync.Mutex
-	listed []watchedFile // the newest listing; nil after take
-	number uint64        // of that listing; see memory.filtered
-	at     time.Time     // when that listing began
-	failed bool          // a later one has failed, or a share is unavailable
-	err    error
+	mu        sync.Mutex
+	listed    []watchedFile // the newest listing; nil after take
+	number    uint64        // of that listing; see memory.filtered
+	at        time.Time     // when that listing began
+	failed    bool          // a later one has failed, or a share is unavailable
+	err       error
+	comparing chan struct{} // closed when the last comparison has ended; nil before the first
 }
 
 // Connector names the format of the splits; see operator.Source.
@@ -179,14 +185,32 @@ func (e *enumerator) list(patterns []string, watch bool) ([]foundFile, error) {
 // have not changed, so it needs no memory for them. The result is not nil.
 func (e *enumerator) listChanges(number uint64) ([]watchedFile, error) {
 	files := []watchedFile{}
-	leftovers, err := walk(e.ctx, e.config.patterns, true, func(found foundFile) {
+	leftovers, err := walk(e.ctx, e.config.patterns, true, readFolder, func(found foundFile) {
 		f := withOrigin(found)
 		if !e.known.archive.present.mark(&f, number) {
 			files = append(files, f)
 		}
 	})
 	e.leftovers.add(e.c.Log, leftovers)
-	return sortedByPath(files, func(f watchedFile) string { return f.path }), err
+	return e.confirm(sortedByPath(files, func(f watchedFile) string { return f.path })), err
+}
+
+// confirm examines the local files of a listing again, which may have both names of a renamed file.
+func (e *enumerator) confirm(files []watchedFile) []watchedFile {
+	kept := files[:0]
+	for _, f := range files {
+		if !isRemote(f.path) && e.ctx.Err() == nil {
+			now, err := statFile(f.path)
+			if errors.Is(err, fs.ErrNotExist) {
+				continue
+			}
+			if err == nil { // otherwise its reader reports the error
+				f = now
+			}
+		}
+		kept = append(kept, f)
+	}
+	return kept
 }
 
 // add adds the ranges of the new files of one listing.
@@ -225,6 +249,7 @@ func (e *enumerator) addRanges(files []foundFile, only bool) {
 func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 	folders, again := mounts{}, e.again
 	for first := true; ; later, first = true, false {
+		e.awaitComparison()
 		if len(e.again) > 0 {
 			<-e.again // this listing serves it
 		}
@@ -268,8 +293,8 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 	}
 }
 
-// take moves new files of the newest listing into left.
-func (e *enumerator) take() error {
+// takeListing starts to compare the newest listing, if there is one.
+func (e *enumerator) takeListing() error {
 	e.mu.Lock()
 	files, at, err := e.listed, e.at, e.err
 	if files != nil {
@@ -296,24 +321,7 @@ func (e *enumerator) take() error {
 			e.left[i].fresh = false
 		}
 	}
-	found, err := e.newFiles(files, at)
-	if err != nil {
-		return err
-	}
-	e.startFingerprints()
-	e.repeated = files
-	if e.undecided == 0 {
-		e.repeated = nil
-		e.reportAwaited()
-	}
-	old := len(e.left)
-	e.add(found...)
-	for i := old; i < len(e.left) && e.sorts(); i++ {
-		e.left[i].fresh = true
-	}
-	if len(e.left) > old && e.sorts() && len(e.again) == 0 {
-		e.again <- struct{}{}
-	}
+	e.startComparison(files, at)
 	return nil
 }
 
@@ -345,7 +353,7 @@ func (e *enumerator) Next(reader, readers, want int) (splits [][]byte, none bool
 		return nil, false, err
 	}
 	e.noteIdle(reader)
-	if e.sorts() {
+	if e.sorts() && !e.midListing() {
 		splits = e.takeEarliest(reader)
 	}
 	for ; !e.sorts() && want > 0 && len(e.left) > 0; want-- {
@@ -410,6 +418,7 @@ func (e *enumerator) Close() error {
 	if e.cancel != nil {
 		e.cancel()
 	}
+	e.known.pacer.abandon()
 	e.done.Wait()
 	return nil
 }

@@ -81,7 +81,8 @@ func (e *enumerator) checkForgotten(listed []watchedFile) error {
 	const maxDeletionLag = 24 * time.Hour
 	m := &e.known
 	var unknown, deleted string
-	for _, f := range listed {
+	for i := range m.pacer.upTo(len(listed)) {
+		f := &listed[i]
 		switch known := m.get(f.path); {
 		case len(known) == 0 && f.size > 0:
 			unknown = f.path

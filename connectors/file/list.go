@@ -22,7 +22,7 @@ type foundFile struct {
 // leftovers that it has skipped. Each pattern must match one or the other, unless the listing is for
 // Watch, which also skips hidden files.
 func list(ctx context.Context, patterns []string, watch bool) (files []foundFile, leftovers []string, err error) {
-	leftovers, err = walk(ctx, patterns, watch, func(f foundFile) { files = append(files, f) })
+	leftovers, err = walk(ctx, patterns, watch, readWholeFolder, func(f foundFile) { files = append(files, f) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -39,11 +39,11 @@ func sortedByPath[F any](files []F, path func(F) string) []F {
 const maxLeftovers = 1000
 
 // walk is like list, but passes the files to visit, in any order and possibly more than once.
-func walk(ctx context.Context, patterns []string, watch bool, visit func(foundFile)) (leftovers []string, err error) {
+func walk(ctx context.Context, patterns []string, watch bool, read folderReader, visit func(foundFile)) (leftovers []string, err error) {
 	named := map[string]bool{} // files that another pattern may skip
 	for _, p := range patterns {
 		matched := false
-		w := walker{ctx: ctx}
+		w := walker{ctx: ctx, read: read}
 		w.visit = func(f foundFile) {
 			matched = true
 			switch rest := strings.TrimPrefix(strings.TrimPrefix(f.path, w.base), "/"); {
@@ -75,8 +75,9 @@ const anyDepth = "**"
 // walker collects the files of a pattern.
 type walker struct {
 	ctx   context.Context
-	base  string   // the file or folder where the walk begins
-	parts []string // parts of the pattern below base
+	base  string       // the file or folder where the walk begins
+	parts []string     // parts of the pattern below base
+	read  folderReader // for local folders
 	visit func(foundFile)
 }
 
@@ -185,7 +186,7 @@ func (w *walker) folder(dir string, next []int) error {
 	if err := context.Cause(w.ctx); err != nil {
 		return err
 	}
-	for e, err := range readFolder(dir) {
+	for e, err := range w.read(dir) {
 		if err != nil {
 			return err // an unreadable folder may contain matching files
 		}

@@ -1,7 +1,11 @@
 package file
 
 import (
+	"errors"
+	"io/fs"
+	"os"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -53,6 +57,19 @@ func withOrigin(found foundFile) watchedFile {
 	return f
 }
 
+// statFile describes the local file that has a path now. The error is fs.ErrNotExist if there is none.
+// It follows a symbolic link, because a pattern may name one.
+func statFile(path string) (watchedFile, error) {
+	info, err := os.Stat(path)
+	if errors.Is(err, syscall.ENOTDIR) || err == nil && !info.Mode().IsRegular() {
+		err = fs.ErrNotExist
+	}
+	if err != nil {
+		return watchedFile{}, err
+	}
+	return withOrigin(foundFile{path, info.Size(), info.ModTime().UnixNano()}), nil
+}
+
 // knownFile describes a file by its latest listing.
 type knownFile struct {
 	size  int64 // bytes; unknownSize if it comes from a snapshot with names only
@@ -102,6 +119,19 @@ func (k *knownFile) is(f *watchedFile) bool {
 	return k.gone == 0 && k.inode == f.inode // a new file may get the inode number of a removed one
 }
 
+// mayExist reports whether k may still be there, although a listing lacks it. A listing can skip an
+// entry of a folder that changes.
+func (k *knownFile) mayExist(path string) bool {
+	if k.origin == (origin{}) { // it is an object, or was truncated
+		return false
+	}
+	f, err := statFile(path)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return f.size > 0 && k.is(&f)
+}
+
 // memory holds the files that an enumerator with Watch has found, by path. Files with the same path
 // are in the order in which they were found.
 type memory struct {
@@ -111,9 +141,11 @@ type memory struct {
 	pinned  map[string][]fileRange // its paths stay in files
 	stayed  int                    // size of files after it was last archived
 
-	looks   uint64 // number of calls of take
-	listing uint64 // number of the listing that take has seen last; see presence
-	// filtered is the number of the listing for take, if that omits the files that it has marked as present.
+	pacer pacer
+
+	looks   uint64 // number of calls of compare
+	listing uint64 // number of the listing that compare has seen last; see presence
+	// filtered is the number of the listing for compare, if that omits the files that it has marked as present.
 	filtered uint64
 	unnamed  nameIndex // the files that the patterns do not name
 
@@ -125,32 +157,51 @@ type memory struct {
 	copiedAt   int64      // time of the last restore on a copy, in ms since 1970; 0: there was none
 }
 
-// take compares a listing with the known files, and returns the new ones. It calls changed once for
-// each file that was modified since it was found.
-func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedFile)) (found []foundFile) {
+// compare updates the known files by a listing, and returns the new ones, which stay unknown until
+// admit gets them. It calls changed once for each file that was modified since it was found.
+func (m *memory) compare(listed []watchedFile, at time.Time, changed func(*watchedFile)) (unknown []*watchedFile) {
 	m.looks++
 	m.listing = m.filtered
 	if m.listing == 0 {
 		m.listing = m.archive.present.newListing()
 	}
-	m.doubt(listed)
-	for i := range listed {
-		f := &listed[i]
-		if m.archive.present.mark(f, m.listing) {
-			continue
+	update := func(f *watchedFile) {
+		if m.update(f, at.UnixMilli(), changed) {
+			unknown = append(unknown, f)
 		}
-		m.trim()
-		if f.size == 0 {
-			m.noteEmpty(f.path)
-			continue
+	}
+	pairs := m.doubt(listed)
+	deferred := map[*watchedFile]bool{}
+	for _, f := range slices.Concat(pairs...) {
+		deferred[f] = true
+	}
+	for i := range m.pacer.upTo(len(listed)) {
+		if !deferred[&listed[i]] {
+			update(&listed[i])
 		}
-		known := m.edit(f.path)
-		at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
-		if at < 0 {
-			found = append(found, f.foundFile)
-			m.note(m.add(f.path), f)
-			continue
+	}
+	for i := range m.pacer.upTo(len(pairs)) {
+		for _, f := range pairs[i] {
+			update(f)
 		}
+	}
+	m.forget(at.UnixMilli(), len(listed) > 0)
+	return unknown
+}
+
+// update is compare for one file. It reports whether that is new.
+func (m *memory) update(f *watchedFile, now int64, changed func(*watchedFile)) bool {
+	if m.archive.present.mark(f, m.listing) {
+		return false
+	}
+	m.trim()
+	if f.size == 0 {
+		m.noteEmpty(f.path)
+		return false
+	}
+	known := m.edit(f.path)
+	at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
+	if at >= 0 {
 		k := &known[at]
 		if k.size != unknownSize && k.size != f.size && !k.warned {
 			k.warned = true
@@ -158,7 +209,25 @@ func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedF
 		}
 		m.note(k, f)
 	}
-	m.forget(at.UnixMilli(), len(listed) > 0)
+	for i := range known {
+		if m.lacks(&known[i]) { // f has replaced it
+			known[i].gone = now
+		}
+	}
+	return at < 0
+}
+
+// lacks reports whether the last listing should have had k, and has not.
+func (m *memory) lacks(k *knownFile) bool { return k.expected() && k.look < m.listing }
+
+// admit makes new files of the last listing known. The next snapshot must have their ranges.
+func (m *memory) admit(files []*watchedFile) (found []foundFile) {
+	for _, f := range files {
+		m.trim()
+		m.edit(f.path)
+		m.note(m.add(f.path), f)
+		found = append(found, f.foundFile)
+	}
 	return found
 }
 
@@ -245,10 +314,16 @@ func (m *memory) respell(s *selection) {
 // doubt forgets deleted objects. Stores have no times, so an object that comes back with the same
 // size may be new. It counts as the same only if several objects disappeared at the same time and
 // all of them came back unchanged at the same time: then a part of the store was unavailable.
-func (m *memory) doubt(listed []watchedFile) {
-	type group struct{ gone, same int }
+//
+// A job that is restored from the middle of a comparison must decide alike. So doubt returns two objects
+// of each group that is back, which must be updated last and in one step: a single one would be new.
+func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
+	type group struct {
+		gone int
+		same []*watchedFile
+	}
 	groups := map[int64]*group{} // by knownFile.gone
-	for i := range listed {
+	for i := range m.pacer.upTo(len(listed)) {
 		f := &listed[i]
 		if f.mtime != 0 && m.archive.objects == 0 && m.files[f.path] == nil {
 			continue // this saves a read of the archive
@@ -258,15 +333,18 @@ func (m *memory) doubt(listed []watchedFile) {
 				continue
 			}
 			if groups[k.gone] == nil {
-				groups[k.gone] = &group{gone: m.archive.missing[k.gone].objects}
+				groups[k.gone] = &group{}
 			}
 			if k.size == f.size {
-				groups[k.gone].same++
+				groups[k.gone].same = append(groups[k.gone].same, f)
 			}
 		}
 	}
 	if len(groups) == 0 {
-		return
+		return nil
+	}
+	for gone, g := range groups {
+		g.gone = m.archive.missing[gone].objects
 	}
 	for _, known := range m.files {
 		for _, k := range known {
@@ -277,11 +355,24 @@ func (m *memory) doubt(listed []watchedFile) {
 	}
 	deleted := func(gone int64) bool {
 		g := groups[gone]
-		return g != nil && (g.gone == 1 || g.same < g.gone)
+		return g != nil && (g.gone == 1 || len(g.same) < g.gone)
 	}
-	m.visit(m.archive.missingSince(deleted), func(path string) {
+	drop := func(path string) {
 		m.drop(path, func(k knownFile) bool { return k.missingObject() && deleted(k.gone) })
-	})
+	}
+	for gone, g := range groups {
+		if !deleted(gone) {
+			pairs = append(pairs, g.same[:min(2, len(g.same))])
+			continue
+		}
+		for i := range m.pacer.upTo(len(g.same)) { // these go first, because only the others show that they are new
+			m.trim()
+			m.edit(g.same[i].path)
+			drop(g.same[i].path)
+		}
+	}
+	m.visit(m.archive.missingSince(deleted), drop)
+	return pairs
 }
 
 // keep sets the known files of a path.
@@ -296,13 +387,32 @@ func (m *memory) keep(path string, known []knownFile) {
 func (m *memory) forget(now int64, some bool) {
 	keys, marked := m.archive.present.unmarked(m.listing)
 	expired := func(gone int64) bool { return (some || marked) && now-gone > rememberGone.Milliseconds() }
-	m.visit(append(keys, m.archive.missingSince(expired)...), func(path string) {
-		m.drop(path, func(k knownFile) bool { return !k.aside && k.gone != 0 && expired(k.gone) })
-		known := m.files[path]
-		for i := range known {
-			if k := &known[i]; k.expected() && k.look < m.listing {
-				k.gone = now
+	markGone := func(paths ...string) {
+		for _, path := range paths {
+			known := m.edit(path)
+			for i := range known {
+				if k := &known[i]; m.lacks(k) && !k.mayExist(path) {
+					k.gone = now
+				}
 			}
 		}
+	}
+	// Objects are marked in pairs, and two are held back. So no snapshot parts a single one from its
+	// group, which doubt would take for deleted.
+	var objects []string
+	m.visit(append(keys, m.archive.missingSince(expired)...), func(path string) {
+		m.drop(path, func(k knownFile) bool { return !k.aside && k.gone != 0 && expired(k.gone) })
+		switch {
+		case !slices.ContainsFunc(m.files[path], func(k knownFile) bool { return m.lacks(&k) }):
+		case !isRemote(path):
+			markGone(path)
+		case !slices.Contains(objects, path):
+			objects = append(objects, path)
+		}
+		if len(objects) == 4 {
+			markGone(objects[:2]...)
+			objects = slices.Delete(objects, 0, 2)
+		}
 	})
+	markGone(objects...)
 }

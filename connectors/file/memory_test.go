@@ -13,6 +13,11 @@ import (
 
 func newMemory() *memory { return &memory{files: map[string][]knownFile{}} }
 
+// take compares a listing, and admits all its new files.
+func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedFile)) []foundFile {
+	return m.admit(m.compare(listed, at, changed))
+}
+
 // again returns m after encoding and decoding.
 func again(t *testing.T, m *memory) *memory {
 	t.Helper()

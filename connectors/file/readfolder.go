@@ -36,6 +36,26 @@ func readFolder(dir string) iter.Seq2[fs.DirEntry, error] {
 	}
 }
 
+// folderReader is readFolder or readWholeFolder.
+type folderReader func(dir string) iter.Seq2[fs.DirEntry, error]
+
+// readWholeFolder is like readFolder, but reads all names first. A folder that changes while it is open
+// may show both names of a renamed file, or skip an entry, so this keeps that time short.
+func readWholeFolder(dir string) iter.Seq2[fs.DirEntry, error] {
+	return func(yield func(fs.DirEntry, error) bool) {
+		entries, err := os.ReadDir(dir)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for _, e := range entries {
+			if !yield(e, nil) {
+				return
+			}
+		}
+	}
+}
+
 // isEmptyFolder reports whether dir can be read and has no entries.
 func isEmptyFolder(dir string) bool {
 	for range readFolder(dir) {

@@ -13,8 +13,8 @@ import (
 )
 
 // The times and the origin of a copy say nothing, so Watch recognizes it by its path and fingerprint.
-// The known file then gets the times and the origin of the copy, and memory.take treats it as any
-// other. Until a listed file is decided, memory.take does not see it.
+// The known file then gets the times and the origin of the copy, and memory.compare treats it as any
+// other. Until a listed file is decided, memory.compare does not see it.
 
 // Keys of warnOnce, besides the paths of files.
 const (
@@ -48,7 +48,7 @@ func (e *enumerator) recognize(listed []watchedFile, at time.Time) (decided []wa
 	e.undecided = 0
 	comparisons := map[foundFile]*sample{}
 	var started []*sample
-	for i := range listed {
+	for i := range e.known.pacer.upTo(len(listed)) {
 		f := &listed[i]
 		e.known.trim()
 		originals := e.possibleOriginals(f, at)

@@ -125,7 +125,8 @@ const wayToCopy = "to continue in a copy of the input, start from the same snaps
 
 // lastNewFiles is newFiles for the only listing of a source that had Watch before.
 func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
-	files, err := e.newFiles(listed, time.Now())
+	unknown, err := e.newFiles(listed, time.Now())
+	files := e.known.admit(unknown)
 	if err != nil || e.undecided == 0 {
 		return files, err
 	}
@@ -136,20 +137,21 @@ func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
 		}
 	}
 	more, err := e.newFiles(listed, time.Now())
-	return append(files, more...), err
+	return append(files, e.known.admit(more)...), err
 }
 
 // newFiles returns the new files of a listing for Watch.
-func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]foundFile, error) {
+func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFile, error) {
 	listed, err := e.recognize(listed, at)
 	if err != nil {
 		return nil, err
 	}
-	files := e.known.take(listed, at, e.changed)
+	files := e.known.compare(listed, at, e.changed)
 	if err := e.known.archive.err(); err != nil { // known files may have looked new
 		return nil, err
 	}
-	for _, f := range files {
+	for i := range e.known.pacer.upTo(len(files)) {
+		f := files[i].foundFile
 		for _, old := range e.known.unnamedLike(f) {
 			if err := checkNotMoved(old, f); err != nil {
 				return nil, err
@@ -166,8 +168,9 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]foundFile, 
 
 // warnOfCopies warns if the new files of the first listing after a restore are copies of those that
 // they have replaced. It reads at most one of them.
-func (e *enumerator) warnOfCopies(files []foundFile, at time.Time) {
-	for _, f := range files {
+func (e *enumerator) warnOfCopies(files []*watchedFile, at time.Time) {
+	for n := range e.known.pacer.upTo(len(files)) {
+		f := files[n].foundFile
 		known := e.known.get(f.path)
 		i := slices.IndexFunc(known, func(k knownFile) bool { return !k.detached && k.size == f.size && k.gone == at.UnixMilli() })
 		if i < 0 {

@@ -44,10 +44,13 @@ func (m *memory) pin(awaited map[string][]fileRange) {
 // visit calls f for the paths of the working set, and for the archived ones with these keys, which it
 // moves there first. f may be called more than once for a path.
 func (m *memory) visit(keys []uint64, f func(path string)) {
-	for path := range m.files {
-		f(path)
+	paths := slices.Collect(maps.Keys(m.files))
+	for i := range m.pacer.upTo(len(paths)) {
+		m.edit(paths[i]) // a snapshot may have archived it
+		f(paths[i])
 	}
-	for _, key := range keys {
+	for i := range m.pacer.upTo(len(keys)) {
+		key := keys[i]
 		if path, known := m.archive.get(key); path != "" {
 			m.archive.remove(key, known)
 			m.files[path] = known

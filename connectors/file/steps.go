@@ -1,0 +1,159 @@
+package file
+
+import (
+	"iter"
+	"time"
+)
+
+// A listing may have millions of changes. The enumerator takes it in steps, between which the runtime
+// passes barriers and evicts state. It first compares the listing with the known files, and then admits
+// the new ones: each becomes known in the step that adds its ranges. Snapshots have nothing of the rest
+// of a listing, because the first listing after a restore shows that again.
+
+// Tests change these limits.
+var (
+	// stepFiles is the number of files in one step, some 50 ms of work if the archive is on disk.
+	stepFiles = 1024
+	// maxUnread is the number of unassigned ranges from which a source without event time admits no
+	// files. They take some 4 MB of a checkpoint.
+	maxUnread = 1 << 16
+)
+
+// pacer runs a function in steps, as a coroutine of the subtask's goroutine.
+type pacer struct {
+	next   func() (struct{}, bool) // nil unless a function is running
+	stop   func()
+	yield  func(struct{}) bool
+	budget int // number of iterations that are left in this step
+}
+
+func (p *pacer) running() bool { return p.next != nil }
+
+// start makes f the function that step runs.
+func (p *pacer) start(f func()) {
+	p.next, p.stop = iter.Pull(func(yield func(struct{}) bool) {
+		p.yield = yield
+		f()
+	})
+}
+
+// step continues the function for stepFiles iterations of upTo, or to its end.
+func (p *pacer) step() {
+	p.budget = stepFiles
+	if _, more := p.next(); !more {
+		*p = pacer{}
+	}
+}
+
+// abandon lets the function skip the rest of its loops. No snapshot may follow.
+func (p *pacer) abandon() {
+	if p.running() {
+		p.stop()
+	}
+}
+
+// upTo returns the numbers below n. A step may end before each, and a snapshot may then archive the
+// working set.
+func (p *pacer) upTo(n int) iter.Seq[int] {
+	return func(body func(int) bool) {
+		for i := range n {
+			if p.running() && p.budget == 0 && !p.yield(struct{}{}) {
+				return
+			}
+			p.budget--
+			if !body(i) {
+				return
+			}
+		}
+	}
+}
+
+// take does one step of moving the new files of the newest listing into left.
+func (e *enumerator) take() error {
+	p := &e.known.pacer
+	continued := e.hasStep()
+	if !continued {
+		if err := e.takeListing(); err != nil {
+			return err
+		}
+	}
+	if p.running() {
+		p.step()
+	}
+	if e.compareErr != nil {
+		return e.compareErr
+	}
+	if e.mayAdmit() {
+		e.admit()
+	}
+	e.startFingerprints()
+	if continued || e.hasStep() { // after the last step, readers or another listing may be waiting
+		e.notify()
+	}
+	return e.known.archive.err()
+}
+
+// hasStep reports whether take can continue with the last listing.
+func (e *enumerator) hasStep() bool { return e.known.pacer.running() || e.mayAdmit() }
+
+// midListing reports whether the last listing may have new files that are not in left.
+func (e *enumerator) midListing() bool { return e.known.pacer.running() || len(e.unknown) > 0 }
+
+// mayAdmit reports whether there are new files, and room for them. Event time needs all of them, because
+// any may be the earliest.
+func (e *enumerator) mayAdmit() bool {
+	return len(e.unknown) > 0 && (e.backlog != nil || len(e.left) < maxUnread)
+}
+
+// startComparison prepares the steps that compare a listing with the known files.
+func (e *enumerator) startComparison(files []watchedFile, at time.Time) {
+	done := make(chan struct{})
+	e.mu.Lock()
+	e.comparing = done
+	e.mu.Unlock()
+	e.unknown = nil // this listing has them too
+	e.known.pacer.start(func() {
+		defer close(done)
+		e.unknown, e.compareErr = e.newFiles(files, at)
+		if e.compareErr != nil || e.ctx.Err() != nil {
+			return
+		}
+		e.repeated = files
+		if e.undecided == 0 {
+			e.repeated = nil
+			e.reportAwaited()
+		}
+	})
+}
+
+// awaitComparison delays a listing, which would collect the changes again that are being compared.
+func (e *enumerator) awaitComparison() {
+	e.mu.Lock()
+	done := e.comparing
+	e.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-e.ctx.Done():
+	}
+}
+
+// admit adds the ranges of the next new files.
+func (e *enumerator) admit() {
+	n := min(stepFiles, len(e.unknown))
+	old := len(e.left)
+	e.add(e.known.admit(e.unknown[:n])...)
+	for i := old; i < len(e.left) && e.sorts(); i++ {
+		e.left[i].fresh = true
+	}
+	e.unknown = e.unknown[n:]
+	if len(e.unknown) > 0 {
+		return
+	}
+	e.unknown = nil // this frees the listing
+	if e.sorts() && len(e.again) == 0 {
+		e.again <- struct{}{}
+	}
+}
