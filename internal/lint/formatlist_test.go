@@ -125,7 +125,7 @@ var storedFormats = []storedFormat{
 		test:    "connectors/file.TestMemoryGolden", literal: `"82" + "00042f642f61"`,
 	}, {
 		number: "0x83", commit: "de04be3f", constants: []string{"internal/snapshot/position.FoundCopiesFormat"},
-		written: "for up to 256 files, or with the storage `jobmanager`",
+		written: "until the source first knows more than 256 files, or with the storage `jobmanager`",
 		test:    "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
 	}, {
 		number: "0x84", commit: "8bfcd514", constants: []string{"internal/snapshot/position.FoundArchiveFormat"},
