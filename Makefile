@@ -67,7 +67,7 @@ RACE = . ./client ./cmd/weir ./connectors/file ./connectors/http ./connectors/ka
 	./savepoint ./statebackend/backend ./statebackend/objstore/... ./stores/azure ./taskmanager ./taskmanager/exchange \
 	./taskmanager/task ./taskmanager/worker ./weirtest
 UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/host ./internal/poison \
-	./statebackend/run ./statebackend/table
+	./operator/windowing ./statebackend/run ./statebackend/table
 CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
 # Tests start their own binary as a job, and by default each such process would wait a second.
 export GORACE ?= atexit_sleep_ms=0

@@ -173,6 +173,9 @@ func (c *checker) inProgram() Operator {
 		op.States = append(op.States, s)
 	}
 	for _, old := range storedStates {
+		if op.Verdict == Incompatible && c.lacksArchive() {
+			continue // dropping the archive would not help
+		}
 		op.States = append(op.States, c.undeclared(old))
 	}
 	slices.SortFunc(op.States, func(a, b State) int { return cmp.Compare(a.Name, b.Name) })
@@ -240,12 +243,19 @@ func (c *checker) undeclared(old *storedState) State {
 	return State{Name: old.name, Kind: KindOf(old.kind), Verdict: v, Stored: typeOf(old.schema)}
 }
 
+// lacksArchive reports whether the operator is an enumerator that can't have keyed state.
+func (c *checker) lacksArchive() bool {
+	return c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && len(c.now.KeySchema) == 0
+}
+
 // keys returns the reason why the operator's keys can't be used, "" if they can.
 func (c *checker) keys() string {
 	was, is := c.old.KeySchema, c.now.KeySchema
 	switch {
 	case !hasKeyedState(c.old) || len(was) == 0 || string(was) == string(is):
 		return ""
+	case c.lacksArchive():
+		return "it has an archive of watched files, which only a file source of Weir 0.4 or later reads"
 	case len(is) == 0:
 		return "it has keyed state in the snapshot, but no key in the program"
 	}

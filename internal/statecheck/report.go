@@ -140,7 +140,12 @@ func (r *Report) Lost() (lines []string) {
 				lines = append(lines, fmt.Sprintf("the %s state %q of %s is dropped: the program does not declare it",
 					s.Kind, s.Name, nameOf(op)))
 			}
-			if len(s.DroppedFields) > 0 && s.Verdict == Migrated {
+			switch {
+			case len(s.DroppedFields) == 0 || s.Verdict != Migrated:
+			case s.Name == "pending" && slices.Equal(s.DroppedFields, []string{inlineField}):
+				lines = append(lines, fmt.Sprintf("%s has results in the field Inline, which a program of Weir 0.3 can't write; "+
+					"such a program needs the snapshot of a stop", nameOf(op)))
+			default:
 				lines = append(lines,
 					fmt.Sprintf("the %s state %q of %s loses what it has in %s: the program's type has no such field; "+
 						"for a field that was renamed, give the new one the tag `weir:\"was=OLD\"`", s.Kind, s.Name,

@@ -137,8 +137,10 @@ func takes(plan *metapb.Plan, uid string, st *metapb.OperatorState) bool {
 	})
 }
 
-// hasNoInline reports whether st has results, of which none is in a field Inline. Package wal keeps small
-// batches there, and programs of 0.3 lack the field.
+// inlineField is the field in which package wal keeps small batches. Programs of 0.3 lack it.
+const inlineField = "Inline"
+
+// hasNoInline reports whether st has results, of which none is in inlineField.
 func hasNoInline(st *metapb.OperatorState) bool {
 	if st.Mark != metapb.OperatorState_MARK_RESULTS {
 		return false
@@ -157,5 +159,5 @@ func hasNoInline(st *metapb.OperatorState) bool {
 
 // lostFields is codec.Dropped without the field Inline if that is empty; see hasNoInline.
 func lostFields(writer, reader codec.Schema, noInline bool) []string {
-	return slices.DeleteFunc(codec.Dropped(writer, reader), func(field string) bool { return noInline && field == "Inline" })
+	return slices.DeleteFunc(codec.Dropped(writer, reader), func(field string) bool { return noInline && field == inlineField })
 }
