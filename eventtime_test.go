@@ -285,7 +285,7 @@ func FuzzTimeKeeperBatches(f *testing.F) {
 		single, want := open()
 		batched, got := open()
 		if seed/6%2 == 0 {
-			batched.byRef = got
+			batched.byRef = refReceivers[int64](got)
 		}
 		for step := range int64(50) {
 			values := make([]int64, r.IntN(20))
