@@ -115,52 +115,59 @@ func backPressure(t *testing.T, dir string, settings map[string]string) {
 // TestAtLeastOnce checks that no channel waits for a barrier in at-least-once mode. Records after a
 // barrier are then processed before the snapshot, and again after a failure.
 func TestAtLeastOnce(t *testing.T) {
-	for mode, want := range map[string]string{"EXACTLY_ONCE": "each once", "AT_LEAST_ONCE": "some twice"} {
-		t.Run(mode, func(t *testing.T) {
-			dir := t.TempDir()
-			synctest.Test(t, func(t *testing.T) {
-				plan, program, err := weir.ProgramFor(nil, func(string) string { return "" }, backpressured)
-				if err != nil {
-					t.Fatal(err)
-				}
-				c := &cluster{t: t}
-				if c.Cluster, err = minicluster.Start(minicluster.Options{
-					TaskManagers: 2, Dir: dir, NewProgram: program, Memory: 8 << 20,
-				}); err != nil {
-					t.Fatal(err)
-				}
-				defer c.Close()
-				if c.id, err = c.Submit(context.Background(), plan, map[string]string{
-					"state.backend.type": "heap", "parallelism.default": "2",
-					"execution.checkpointing.interval": "500 ms",
-					"execution.checkpointing.mode":     mode, "execution.checkpointing.unaligned.enabled": "false",
-				}); err != nil {
-					t.Fatal(err)
-				}
-				c.until("a checkpoint", func() bool { return c.view().LastCheckpoint != nil })
-				if err := c.StopTaskManager(1); err != nil {
-					t.Fatal(err)
-				}
-				if err := c.AddTaskManager(); err != nil {
-					t.Fatal(err)
-				}
-				r, err := c.Wait(context.Background(), c.id)
-				if err != nil {
-					t.Fatal(err)
-				}
-				got := "each once"
-				switch n := c.view().Result.Sums["results"]; {
-				case n < many:
-					got = fmt.Sprintf("%d of %d", n, many)
-				case n > many:
-					got = "some twice"
-				}
-				if r.State != api.StateFinished || got != want {
-					t.Errorf("the job is %s with %s, want %s", r.State, got, want)
-				}
-			})
-		})
+	if n := resultsAfterFailure(t, "EXACTLY_ONCE"); n != many {
+		t.Errorf("exactly once: %d results, want %d", n, many)
 	}
+	for range 5 { // barriers that happen to arrive together let no record pass
+		switch n := resultsAfterFailure(t, "AT_LEAST_ONCE"); {
+		case n < many:
+			t.Fatalf("at least once: %d of %d results", n, many)
+		case n > many:
+			return
+		}
+	}
+	t.Error("at least once: no record was processed twice")
+}
+
+// resultsAfterFailure counts the results of backpressured if it fails after its first checkpoint.
+func resultsAfterFailure(t *testing.T, mode string) (n uint64) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		plan, program, err := weir.ProgramFor(nil, func(string) string { return "" }, backpressured)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &cluster{t: t}
+		if c.Cluster, err = minicluster.Start(minicluster.Options{
+			TaskManagers: 2, Dir: dir, NewProgram: program, Memory: 8 << 20,
+		}); err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if c.id, err = c.Submit(context.Background(), plan, map[string]string{
+			"state.backend.type": "heap", "parallelism.default": "2",
+			"execution.checkpointing.interval": "500 ms",
+			"execution.checkpointing.mode":     mode, "execution.checkpointing.unaligned.enabled": "false",
+		}); err != nil {
+			t.Fatal(err)
+		}
+		c.until("a checkpoint", func() bool { return c.view().LastCheckpoint != nil })
+		if err := c.StopTaskManager(1); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.AddTaskManager(); err != nil {
+			t.Fatal(err)
+		}
+		r, err := c.Wait(context.Background(), c.id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.State != api.StateFinished {
+			t.Fatalf("the job is %s", r.State)
+		}
+		n = c.view().Result.Sums["results"]
+	})
+	return n
 }
 
 // TestRescaleUnderBackPressure checks that, after a rescale, records in flight go to the subtask

@@ -12,10 +12,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// archive is a store whose objects can't be read.
-type archive struct{ objstore.Store }
+// archivalStore is a store whose objects can't be read.
+type archivalStore struct{ objstore.Store }
 
-func (archive) Open(context.Context, string) (objstore.Reader, error) {
+func (archivalStore) Open(context.Context, string) (objstore.Reader, error) {
 	return nil, fmt.Errorf("the object is archived: %w", errors.ErrUnsupported)
 }
 
@@ -29,7 +29,7 @@ func TestArchivedRun(t *testing.T) {
 		r.inject(1, stream.CheckpointBarrier)
 		from := r.restoredFrom(1)
 		r.stop()
-		r.store = archive{store}
+		r.store = archivalStore{store}
 		r.deploy(1, from)
 		equal(t, "statuses", r.reports.of(r.task("count", 0)), "INITIALIZING", "FAILED")
 		for _, s := range r.reports.statuses {
