@@ -17,20 +17,27 @@ import (
 // accepted lists the incompatible API changes that cannot affect users' programs. It maps a release
 // to its accepted changes, and each change to the reason. A change that is accepted for one release
 // is also accepted for all earlier releases.
-var accepted = map[string]map[string]string{"65fb166": since65fb166, "9f1c307": since9f1c307, "8c3c671": since8c3c671}
+var accepted = map[string]map[string]string{"65fb166": since65fb166, "9f1c307": since9f1c307, "437ba44": since437ba44}
 
-var since8c3c671 = map[string]string{
-	"taskmanager/exchange: AnyEdge.keepOnly: changed from func(any, KeyGroupRange)(int, error) to func(any, []string, KeyGroupRange)(int, error)": "a method that is not exported",
+const unreachable = "it exists, but only unexported methods of exchange.AnyEdge led to it"
+
+var since437ba44 = map[string]string{
+	"taskmanager/exchange: Consumer: removed":     unreachable,
+	"taskmanager/exchange: Hint.Data: removed":    unreachable,
+	"taskmanager/exchange: Hint.Subtask: removed": unreachable,
+	"taskmanager/exchange: Hint.Want: removed":    unreachable,
+	"taskmanager/exchange: Output: removed":       unreachable,
+	"taskmanager/exchange: OutputStats: removed":  unreachable,
+	"taskmanager/exchange: Piece: removed":        unreachable,
 }
 
 var since9f1c307 = map[string]string{
 	"taskmanager/task: (*Linker).Following: removed": "only the runtime can make a Linker, and it passes none to programs",
-	"taskmanager/exchange: Output.Trace: added":      "an interface that only Weir implements",
-	"taskmanager/exchange: Consumer.Pick: added":     "an interface that only Weir implements",
 }
 
 var since65fb166 = map[string]string{
-	"taskmanager/intake: Consumer.Pick: added": "an interface that only Weir implements",
+	"taskmanager/intake: Consumer: removed":    unreachable,
+	"taskmanager/inflight: Piece: removed":     unreachable,
 	"statebackend/table: Timers.Pended: added": "an interface that only Weir implements",
 	".: Replaced: changed from func(*github.com/weirstream/weir.Set) github.com/weirstream/weir.Option to func(*github.com/weirstream/weir.Replacements) github.com/weirstream/weir.Option": "its parameter is of an internal package",
 	"internal/replace: Set: removed":                         "its parameter is of an internal package",
@@ -44,8 +51,6 @@ var since65fb166 = map[string]string{
 	"statebackend/table/delta: Cut.Want: removed":            "a type of the state backend, which programs don't name",
 	"statebackend/table/delta: Sink[T any].NewWriter: added": "a type of the state backend, which programs don't name",
 	"statebackend/table/delta: State: changed from interface{Bytes() int64; ID() github.com/weirstream/weir.StateID; Len() int; Live() int; Operands() int; sort(b int, groups github.com/weirstream/weir.KeyGroupRange) github.com/weirstream/weir.emitter} to struct{…}": "a type of the state backend, which programs don't name",
-	"taskmanager/exchange: AnyEdge.frames: changed from func(any, int, func(*frame)())(int) to func(any, int, func(*frame)())(error)":                                                                                                                                      "a method that is not exported",
-	"taskmanager/exchange: Output.BarrierWaits: added":                                              "an interface that only Weir implements",
 	"weirtest: HarnessOption.applyHarness: changed from func(*course)() to func(*harnessOptions)()": "a method that is not exported",
 }
 
