@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -119,7 +120,7 @@ func TestWrittenMeanwhile(t *testing.T) {
 		at := time.Now()
 		<-time.After(2 * time.Millisecond)
 		var responses atomic.Int64
-		write := func() { c.write("lines", 0, fmt.Sprintf("%05d", n)) }
+		write := sync.OnceFunc(func() { c.write("lines", 0, fmt.Sprintf("%05d", n)) })
 		meanwhile := kafka.ClientOptions(kgo.WithHooks(responseHook{func() {
 			if responses.Add(1) == int64(n) {
 				write()
@@ -132,9 +133,7 @@ func TestWrittenMeanwhile(t *testing.T) {
 			return nil
 		}, weirtest.Capture("out", &got))
 		j.AwaitCheckpoint(1)
-		if responses.Load() < int64(n) || n == 0 {
-			write()
-		}
+		write() // in case response n has not arrived
 		j.AwaitCaptured("out", 1)
 		j.Stop()
 		if !slices.Equal(got, numbers(n, n+1)) {
