@@ -65,14 +65,16 @@ func (e *enumerator) Backlog() (watermark.Backlog, error) {
 	}
 	b := watermark.Backlog{Pending: len(e.left) > 0, Floor: watermark.Min, ListedAt: watermark.Min}
 	if e.config.watch > 0 {
-		b.Pending, b.ListedAt = b.Pending || e.listedAt.IsZero(), e.listedAt.UnixMilli()
+		b.ListedAt = e.listedAt.UnixMilli()
 	}
 	if q := e.backlog; q != nil && len(e.left) > 0 {
 		if b.Ordered = q.ordered; q.sorted == len(e.left) {
 			b.Floor = e.left[0].floor
 		}
 	}
-	if len(e.awaited) > 0 || e.undecided > 0 || e.midListing() { // their times are not known
+	// A snapshot may have only a part of the files that arrived together. The next listing has the others.
+	unlisted := e.config.watch > 0 && e.listedAt.IsZero()
+	if unlisted || len(e.awaited) > 0 || e.undecided > 0 || e.midListing() { // their times are not known
 		b = watermark.Backlog{Pending: true, Floor: watermark.Min, ListedAt: b.ListedAt}
 	}
 	return b, err

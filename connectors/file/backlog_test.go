@@ -31,3 +31,23 @@ func TestSecondListing(t *testing.T) {
 		}
 	}
 }
+
+// TestFloorNeedsListing: the unread files of a snapshot may be only a part of those that arrived together.
+// So their first time counts only after a listing, and not while listings fail.
+func TestFloorNeedsListing(t *testing.T) {
+	e, _ := manualWatch(t, "/in")
+	e.ProbeWith(func(string) watermark.Probe { return nil })
+	e.left = []fileRange{{path: "/in/restored", floor: 100}}
+	e.backlog.sorted = 1
+	expect := func(when string, floor int64) {
+		t.Helper()
+		if b, err := e.Backlog(); err != nil || !b.Pending || b.Floor != floor {
+			t.Errorf("%s: backlog %+v, want the floor %d: %v", when, b, floor, err)
+		}
+	}
+	expect("before the first listing", watermark.Min)
+	offer(e, 0)
+	expect("after it", 100)
+	e.failed = true
+	expect("after a failed listing", watermark.Min)
+}
