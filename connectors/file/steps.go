@@ -1,7 +1,10 @@
 package file
 
 import (
+	"errors"
+	"io/fs"
 	"iter"
+	"slices"
 	"time"
 )
 
@@ -144,7 +147,11 @@ func (e *enumerator) awaitComparison() {
 func (e *enumerator) admit() {
 	n := min(stepFiles, len(e.unknown))
 	old := len(e.left)
-	e.add(e.known.admit(e.unknown[:n])...)
+	files := e.unknown[:n]
+	if e.backlog == nil { // with event time they have not waited for readers
+		files = slices.DeleteFunc(files, isOutdated)
+	}
+	e.add(e.known.admit(files)...)
 	for i := old; i < len(e.left) && e.sorts(); i++ {
 		e.left[i].fresh = true
 	}
@@ -156,4 +163,18 @@ func (e *enumerator) admit() {
 	if e.sorts() && len(e.again) == 0 {
 		e.again <- struct{}{}
 	}
+}
+
+// isOutdated reports whether a local file was removed, replaced or shortened since it was listed. A later
+// listing finds what has become of it.
+func isOutdated(f *watchedFile) bool {
+	if isRemote(f.path) {
+		return false
+	}
+	now, err := statFile(f.path)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist) // its reader reports other errors
+	}
+	listed := knownFile{size: f.size, mtime: f.mtime, origin: f.origin}
+	return now.size < f.size || !listed.is(&now)
 }

@@ -2,6 +2,7 @@ package file
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -31,6 +32,18 @@ func manualWatch(t *testing.T, patterns ...string) (*enumerator, *mapArchive) {
 // offer gives e a listing of n files.
 func offer(e *enumerator, n int) {
 	e.listed = slices.AppendSeq([]watchedFile{}, numberedFiles(0, n))
+	e.at = time.Now()
+}
+
+// offerFolder gives e a listing of its patterns.
+func offerFolder(t *testing.T, e *enumerator) {
+	t.Helper()
+	e.number = e.known.archive.present.newListing()
+	files, err := e.listChanges(e.number)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.listed = files
 	e.at = time.Now()
 }
 
@@ -68,11 +81,15 @@ func TestBoundedBacklog(t *testing.T) {
 	limitSteps(t, 10, 20)
 	limitWorkingSet(t, 0)
 	const n = 200
-	e, store := manualWatch(t, "/data/incoming")
+	dir := t.TempDir()
+	for i := range n {
+		write(t, fmt.Sprint(dir, "/", i), []byte("1"))
+	}
+	e, store := manualWatch(t, dir)
 	var read []string
 	for turn := range 3000 {
 		if turn%50 == 0 {
-			offer(e, n)
+			offerFolder(t, e)
 		}
 		if err := e.take(); err != nil || len(e.left) > 30 {
 			t.Fatalf("%d unread files: %v", len(e.left), err)
@@ -84,7 +101,7 @@ func TestBoundedBacklog(t *testing.T) {
 		if turn%271 == 0 {
 			state := snapshotMemory(t, &e.known)
 			left, entries := e.left, newMapArchive(store.entries).entries
-			e, store = manualWatch(t, "/data/incoming")
+			e, store = manualWatch(t, dir)
 			e.left, store.entries = left, entries
 			if err := e.known.decode(state); err != nil {
 				t.Fatal(err)
@@ -94,6 +111,44 @@ func TestBoundedBacklog(t *testing.T) {
 	slices.Sort(read)
 	if len(read) != n || len(slices.Compact(read)) != n {
 		t.Errorf("%d files are read, want %d different ones", len(read), n)
+	}
+}
+
+// TestChangeBeforeAdmission: a file that is deleted, renamed, replaced or shortened while it waits for its
+// turn is admitted only as it is afterwards. One that grows is not put off, because it may never stop.
+func TestChangeBeforeAdmission(t *testing.T) {
+	limitSteps(t, 1, 1)
+	dir := t.TempDir() + "/"
+	for _, name := range []string{"a", "deleted", "grown", "renamed", "replaced", "shortened"} {
+		write(t, dir+name, []byte("12"))
+	}
+	e, _ := manualWatch(t, dir)
+	fill := func() {
+		for more := true; more; more = e.hasStep() {
+			if err := e.take(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	offerFolder(t, e)
+	fill()
+	time.Sleep(20 * time.Millisecond) // creation times are coarse
+	write(t, dir+".new", []byte("123"))
+	err := errors.Join(os.Remove(dir+"deleted"), os.Truncate(dir+"grown", 3), os.Rename(dir+"renamed", dir+"z"),
+		os.Rename(dir+".new", dir+"replaced"), os.Truncate(dir+"shortened", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for range 2 {
+		for fill(); len(e.left) > 0; fill() {
+			got = append(got, fmt.Sprint(e.left[0].path[len(dir):], " ", e.left[0].size))
+			e.left = e.left[1:]
+		}
+		offerFolder(t, e)
+	}
+	if want := []string{"a 2", "grown 2", "replaced 3", "shortened 1", "z 2"}; !slices.Equal(got, want) {
+		t.Errorf("admitted %q, want %q", got, want)
 	}
 }
 
