@@ -147,7 +147,8 @@ type memory struct {
 	listing uint64 // number of the listing that compare has seen last; see presence
 	// filtered is the number of the listing for compare, if that omits the files that it has marked as present.
 	filtered uint64
-	unnamed  nameIndex // the files that the patterns do not name
+	unnamed  nameIndex  // the files that the patterns do not name
+	vanished []pathFile // see noteVanished
 
 	// The rest is for a restore on a copy.
 	roots      []string   // of the patterns; see roots.go
@@ -161,6 +162,7 @@ type memory struct {
 // admit gets them. It calls changed once for each file that was modified since it was found.
 func (m *memory) compare(listed []watchedFile, at time.Time, changed func(*watchedFile)) (unknown []*watchedFile) {
 	m.looks++
+	m.vanished = nil
 	m.listing = m.filtered
 	if m.listing == 0 {
 		m.listing = m.archive.present.newListing()
@@ -393,6 +395,7 @@ func (m *memory) forget(now int64, some bool) {
 			for i := range known {
 				if k := &known[i]; m.lacks(k) && !k.mayExist(path) {
 					k.gone = now
+					m.noteVanished(path, k)
 				}
 			}
 		}

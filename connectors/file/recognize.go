@@ -22,6 +22,7 @@ const (
 	warnedCopy       = "copy"
 	warnedCopiedOver = "copied over"
 	warnedForgotten  = "forgotten"
+	warnedRenamed    = "renamed"
 	warnedSizeOnly   = "size only"
 	warnedUnreadable = "unreadable"
 )

@@ -160,6 +160,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 				"if it is a copy, its records are read twice, and so may those of other files; %s", f.path, old.path, wayToCopy)
 		}
 	}
+	e.warnOfRenames(files)
 	if e.known.looks == 1 {
 		e.warnOfCopies(files, at)
 	}
