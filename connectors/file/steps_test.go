@@ -132,8 +132,11 @@ func TestChangeBeforeAdmission(t *testing.T) {
 	}
 	offerFolder(t, e)
 	fill()
-	time.Sleep(20 * time.Millisecond) // creation times are coarse
-	write(t, dir+".new", []byte("123"))
+	originOf := func(name string) origin { return withOrigin(foundFile{path: dir + name}).origin }
+	for same := true; same; same = originOf(".new") == originOf("replaced") { // creation times are coarse
+		_ = os.Remove(dir + ".new") // the first round has none
+		write(t, dir+".new", []byte("123"))
+	}
 	err := errors.Join(os.Remove(dir+"deleted"), os.Truncate(dir+"grown", 3), os.Rename(dir+"renamed", dir+"z"),
 		os.Rename(dir+".new", dir+"replaced"), os.Truncate(dir+"shortened", 1))
 	if err != nil {
