@@ -59,7 +59,7 @@ const (
 	firstContactWait = 2 * time.Second
 	minRetryPause    = 50 * time.Millisecond
 	maxRetryPause    = time.Second
-	// A small request times out after minResponseTimeout, and each retry doubles the timeout up to
+	// A small request times out after minResponseTimeout, and each timeout doubles the next up to
 	// maxResponseTimeout. The first timeout is short because a frozen leader still accepts
 	// connections, while another JobManager may already have taken over.
 	minResponseTimeout = 5 * time.Second
@@ -297,8 +297,13 @@ type body struct {
 func (c *Client) do(ctx context.Context, method, path string, b *body, into any) error {
 	start, lastNotice := time.Now(), ""
 	retry := backoff.Backoff{Initial: minRetryPause, Max: maxRetryPause}
+	timeout := minResponseTimeout
 	for try := 0; ; try++ {
-		responded, err := c.try(ctx, method, path, b, into, try)
+		began := time.Now()
+		responded, err := c.try(ctx, method, path, b, into, try, timeout)
+		if time.Since(began) >= timeout {
+			timeout = min(2*timeout, maxResponseTimeout)
+		}
 		awaitsToken := c.awaitsToken(err)
 		switch {
 		case err == nil:
@@ -333,7 +338,9 @@ func (c *Client) do(ctx context.Context, method, path string, b *body, into any)
 
 // try makes the n-th try of a request and follows redirects. responded reports whether this cluster
 // has ever responded.
-func (c *Client) try(ctx context.Context, method, path string, b *body, into any, n int) (responded bool, err error) {
+func (c *Client) try(
+	ctx context.Context, method, path string, b *body, into any, n int, timeout time.Duration,
+) (responded bool, err error) {
 	if err := c.locate(ctx); err != nil {
 		return false, err
 	}
@@ -342,7 +349,7 @@ func (c *Client) try(ctx context.Context, method, path string, b *body, into any
 	base, responded := cmp.Or(c.mu.base, all[n%len(all)]), c.mu.responded
 	c.mu.Unlock()
 	for range maxRedirects {
-		next, err := c.send(ctx, base, method, path, b, into, n)
+		next, err := c.send(ctx, base, method, path, b, into, timeout)
 		if next != "" {
 			if strings.HasPrefix(base, "https://") && strings.HasPrefix(next, "http://") && c.credentials().token != "" {
 				return true, api.NewError(api.ErrDenied, "TOKEN_IN_CLEAR",
@@ -390,16 +397,17 @@ func (c *Client) unreachableError(base string, err error) error {
 	return api.NewError(api.ErrUnavailable, "UNREACHABLE", fmt.Sprintf("no JobManager responds at %s: %v", address, cause), hints...)
 }
 
-// send sends the n-th try of a request to the JobManager at base. If the response is a redirect,
+// send sends a request to the JobManager at base. If the response is a redirect,
 // next is the base URL that it points to. A *url.Error means that no response was received.
-func (c *Client) send(ctx context.Context, base, method, path string, b *body, into any, n int) (next string, err error) {
+func (c *Client) send(
+	ctx context.Context, base, method, path string, b *body, into any, timeout time.Duration,
+) (next string, err error) {
 	var rd io.Reader
 	if b != nil {
 		content := b.open()
 		defer content.Close()
 		rd = content
 	}
-	timeout := min(maxResponseTimeout, minResponseTimeout<<min(n, 8))
 	var cancel context.CancelFunc
 	var stalled *time.Timer
 	read, streams := into.(stream)

@@ -360,3 +360,31 @@ func TestFirstHostIsOff(t *testing.T) {
 		}
 	})
 }
+
+// TestLeaderIsSwitchedOff checks that tries which fail quickly, as during an election, do not
+// lengthen the wait for a host that has gone silent meanwhile.
+func TestLeaderIsSwitchedOff(t *testing.T) {
+	for quick := range 6 {
+		synctest.Test(t, func(t *testing.T) {
+			tries := 0
+			c := client(t, Options{Address: "a:1,b:1,c:1",
+				HTTP: &http.Client{Transport: transport(func(r *http.Request) (*http.Response, error) {
+					tries++
+					w := httptest.NewRecorder()
+					switch {
+					case tries <= quick:
+						respond(w, http.StatusServiceUnavailable, api.NewError(api.ErrUnavailable, "NO_LEADER", "no leader"))
+					case tries == quick+1:
+						<-r.Context().Done()
+						return nil, r.Context().Err()
+					default:
+						respond(w, http.StatusOK, api.Overview{})
+					}
+					return w.Result(), nil
+				})}})
+			if _, err := c.Overview(t.Context()); err != nil {
+				t.Errorf("after %d quick failures: %v", quick, err)
+			}
+		})
+	}
+}
