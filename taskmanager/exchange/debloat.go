@@ -123,6 +123,11 @@ func (d *debloater) send(now time.Time, records int) {
 	d.released = 0
 	d.inFlight += records
 	d.resize()
+	// On a wide edge the pace mostly sends a batch before it is full. If the channel kept room for a full one, it
+	// would stop its producer at half of the limit, which is when it first asks for an acknowledgement.
+	if left := d.limit - d.inFlight; d.wide > 0 && left >= records {
+		d.batch = min(d.batch, left)
+	}
 }
 
 func (d *debloater) resize() {

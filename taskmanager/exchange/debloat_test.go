@@ -115,3 +115,22 @@ func TestDrainedChannelHasRoom(t *testing.T) {
 		})
 	}
 }
+
+// TestPacedBatchesFillChannel: whatever the size of its batches, a wide channel stops its producer only when another
+// such batch would exceed the limit, and it never invites a batch that does.
+func TestPacedBatchesFillChannel(t *testing.T) {
+	now := time.Now()
+	for _, recent := range []float64{0, 30, 200, 5000} {
+		for size := 1; size <= 512; size++ {
+			d := debloater{floor: 4, wide: 32}
+			d.throughput = Throughput{target: time.Second, window: wideWindow, recent: recent, at: now}
+			d.resize()
+			for !d.full() {
+				d.send(now, min(size, d.batch))
+			}
+			if d.inFlight > d.limit || d.inFlight+size <= d.limit && size <= d.limit/2 {
+				t.Fatalf("batches of %d records stop at %d of %d", size, d.inFlight, d.limit)
+			}
+		}
+	}
+}
