@@ -3,6 +3,7 @@ package task
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -202,12 +203,22 @@ func (t *Task) operatorSnapshots() []*metapb.OperatorSnapshot {
 	return all
 }
 
+// yieldEvery is how long background work, such as loading restored state, may keep a core. The scheduler would
+// allow each subtask 10 ms or more. Channels start small and grow with each round trip, which would take that
+// time for every subtask of the worker.
+const yieldEvery = 500 * time.Microsecond
+
 // advance does a slice of the backend's work. While a snapshot is being copied it also measures how long that stalls
 // the loop.
 func (t *Task) advance() (busy bool) {
 	s := t.copying
 	if s == nil {
-		return t.backend.Advance(copySlice)
+		busy = t.backend.Advance(copySlice)
+		if busy && t.rt.Turn.Sub(t.yielded) >= yieldEvery {
+			runtime.Gosched()
+			t.yielded = t.o.Now()
+		}
+		return busy
 	}
 	begin := t.o.Now()
 	busy = t.backend.Advance(copySlice)

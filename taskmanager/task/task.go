@@ -102,6 +102,7 @@ type Task struct {
 	capturing *snapshot   // its records in flight are being captured; nil: none
 	timer     *time.Timer
 	lastTurn  time.Duration // duration of the last turn, including its sleep
+	yielded   time.Time     // when background work last gave up the core
 }
 
 // head is the source of a chain's records: a gate, a source reader or an enumerator.
