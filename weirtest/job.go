@@ -301,7 +301,8 @@ func (j *Job) KillTaskManager(i int) {
 	}
 	j.killed = before.Incarnation
 	j.await("the loss to be noticed", true, func(v *api.Job) bool {
-		return v.Restarts > before.Restarts || v.LastFailure != nil && (before.LastFailure == nil || v.LastFailure.Time.After(before.LastFailure.Time))
+		failed := v.LastFailure != nil && (before.LastFailure == nil || v.LastFailure.Time.After(before.LastFailure.Time))
+		return failed || v.Incarnation > before.Incarnation // the job may have moved before it could fail
 	})
 }
 

@@ -70,7 +70,10 @@ func (r *run) replaceTaskManager() {
 	}
 	r.must(r.cluster.AddTaskManager())
 	r.members++
-	r.await(func() string { return unless(r.alive(r.main).Restarts > before.Restarts, "the job has not restarted") })
+	// A move does not count among the restarts.
+	r.await(func() string {
+		return unless(r.alive(r.main).Incarnation > before.Incarnation, "the job has not restarted")
+	})
 }
 
 // killBetweenCheckpoints restores a checkpoint that is committed, while the sinks have later records.

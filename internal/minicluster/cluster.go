@@ -168,8 +168,8 @@ func (c *Cluster) addTaskManager(l taskmanager.Launcher) error {
 	return nil
 }
 
-// StopTaskManager stops a TaskManager and its workers. Goroutines can't be killed like processes,
-// but the JobManager sees the same: a broken connection.
+// StopTaskManager stops a TaskManager and its workers. Goroutines can't be killed like processes:
+// the JobManager may learn of the stop before the subtasks fail, and move them without a failure.
 func (c *Cluster) StopTaskManager(i int) error {
 	if i < 0 || i >= len(c.members) || c.members[i] == nil {
 		return fmt.Errorf("stop TaskManager %d of %d: there is none", i, len(c.members))

@@ -102,7 +102,7 @@ func backPressure(t *testing.T, dir string, settings map[string]string) {
 		if err := c.AddTaskManager(); err != nil {
 			t.Fatal(err)
 		}
-		c.until("a restart", func() bool { return c.view().Restarts > kill })
+		c.until("a restart", func() bool { return int(c.view().Incarnation) > kill+1 })
 	}
 	if worst > 2000 {
 		t.Errorf("the slowest checkpoint took %d ms", worst)
