@@ -248,7 +248,11 @@ func (r *run) newCluster() {
 	r.must(err)
 }
 
+// closeCluster stands for the loss of a site. TaskManagers do not end at the same instant, and an
+// attempt on the last of them would commit the checkpoint that it restores. The ledger prevents that.
 func (r *run) closeCluster() {
+	r.ledger.closing.Store(true)
+	defer r.ledger.closing.Store(false)
 	if c := r.cluster; c != nil {
 		r.cluster = nil
 		r.must(c.Close())

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir"
@@ -264,6 +265,8 @@ type ledger struct {
 	batches  int                 // the last batch.Number
 	entered  map[int]bool        // by batch.Number
 	commits  map[subtask]stream.CheckpointID
+
+	closing atomic.Bool // the cluster is being closed, so no attempt may start
 }
 
 type subtask struct {
@@ -399,6 +402,9 @@ type ledgerSink struct {
 }
 
 func (s ledgerSink) NewWriter(setup *operator.Setup) (operator.Writer[record], error) {
+	if s.closing.Load() {
+		return nil, errors.New("the site is lost")
+	}
 	return &ledgerWriter{ledgerSink: s, setup: setup, pending: setup.SplitList[batch]("batches")}, nil
 }
 
