@@ -39,7 +39,8 @@ test:
 	$(TEST),cluster ./integration/smoke
 
 # The tests that the gate leaves out come first, because they are the most likely to fail.
-test-all: test-servers-race test-race test-deploy test-releases lint test test-plain test-servers test-cluster
+# test-servers comes last, because its tests have by then passed under the race detector.
+test-all: test-servers-race test-race test-deploy test-releases lint test test-plain test-cluster test-servers
 
 # go vet and staticcheck for all modules and tags, the rules of internal/lint, the web page, and Python.
 VET = vet -vettool=$(CURDIR)/bin/tools/vettool
