@@ -14,7 +14,7 @@ BUILD = go build -ldflags '$(LDFLAGS)'
 # that the programs which tests build have it, too. A target appends its tags to $(TEST).
 TAGS = $(BUILD_TAGS),weirinvariants
 GO = GOFLAGS="$$GOFLAGS -tags=$(TAGS)" go
-TEST = $(GO) test -vet=off -timeout 45m -tags=$(TAGS)
+TEST = $(GO) test -vet=off -timeout 45m $(TEST_FLAGS) -tags=$(TAGS)
 
 # The go command as a user types it.
 PLAIN = GOFLAGS= CGO_ENABLED= go
@@ -22,7 +22,7 @@ PLAIN = GOFLAGS= CGO_ENABLED= go
 export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
-.PHONY: demo build test test-all lint test-build test-plain test-race test-servers test-cluster test-deploy \
+.PHONY: demo build test test-all lint test-sample test-plain test-race test-servers test-cluster test-deploy \
 	test-servers-race test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide scale tools proto \
 	page screenshots fmt clean
 
@@ -82,11 +82,6 @@ test-race:
 	CGO_ENABLED=1 $(TEST) -race -short -skip '^($(shell echo $(LARGE) | tr ' ' '|'))$$' $(RACE)
 	$(TEST) $(CHECKPTR) $(UNSAFE)
 
-# Compiles for test-plain and test-race, so that the gate can do that while other tests wait.
-test-build:
-	$(PLAIN) list -export -test -deps $(PUBLIC) >/dev/null
-	CGO_ENABLED=1 $(GO) list -race -export -test -deps $(RACE) >/dev/null
-
 # Only the tests that the tag adds: `make test` runs the others of their packages.
 SERVER_FILES = $(shell grep -rlx --include='*_test.go' '//go:build servers' .)
 SERVER_TESTS = -run '^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(SERVER_FILES) | paste -sd'|' -))$$' \
@@ -110,6 +105,14 @@ test-releases:
 	for commit in $$(sed '$$d' integration/released/commits.txt); do \
 		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket|Slot)$$' \
 			./integration/released -release $$commit || exit; done
+
+# The part of the slower targets that fits into the gate. It leaves out the object stores, whose
+# servers take many minutes to install.
+test-sample: tools
+	$(TEST),cluster -run '^Test(API|UserModule|Released(Graphs|Stored.*|Tests))$$' ./integration/released
+	$(TEST),servers -run '^TestWithServers$$/^(kafka|postgres)' ./integration/conformance
+	$(TEST),cluster,servers -run '^TestHosts$$' ./integration/deploy
+	$(MAKE) test-race RACE='./taskmanager/... ./jobmanager/jobmaster ./jobmanager/session ./operator ./operator/requests ./internal/loop'
 
 # Longer runs of tests that test-all runs with small counts
 
