@@ -38,7 +38,6 @@ test:
 	$(TEST) ./...
 	$(TEST),cluster ./integration/smoke
 
-# The tests that the gate leaves out come first, because they are the most likely to fail.
 # test-servers comes last, because its tests have by then passed under the race detector.
 test-all: test-servers-race test-race test-deploy test-releases lint test test-plain test-cluster test-servers
 
