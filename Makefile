@@ -108,7 +108,7 @@ test-releases:
 # The part of the slower targets that fits into the gate. It leaves out the object stores, whose
 # servers take many minutes to install.
 test-sample: tools
-	$(TEST),cluster -run '^Test(API|UserModule|Released(Graphs|Stored.*|Tests))$$' ./integration/released
+	$(TEST),cluster -run '^Test(API|UserModule|ReleasedGraphs|ReleasedStored.*|ReleasedTests)$$' ./integration/released
 	$(TEST),servers -run '^TestWithServers$$/^(kafka|postgres)' ./integration/conformance
 	$(TEST),cluster,servers -run '^TestHosts$$' ./integration/deploy
 	$(MAKE) test-race RACE='./taskmanager/... ./jobmanager/jobmaster ./jobmanager/session ./operator ./operator/requests ./internal/loop'

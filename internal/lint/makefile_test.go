@@ -51,17 +51,46 @@ func TestLargeList(t *testing.T) {
 	}
 }
 
+// TestSelectedTests checks that each name in a -run flag of the Makefile belongs to a test of the
+// command's package. The go command ignores a name without a test, so a renamed test would leave
+// its target unnoticed. Names of subtests, and patterns that make computes, are not checked.
+func TestSelectedTests(t *testing.T) {
+	r := repository(t)
+	command := regexp.MustCompile(`-run '?\^?(Test\w*)(?:\(([\w|.*]+)\))?(?:\$\$|/).*[ \t]\./(\S+)`)
+	commands := command.FindAllStringSubmatch(makefile(t), -1)
+	if len(commands) == 0 {
+		t.Fatal("the Makefile selects no test by name")
+	}
+	for _, match := range commands {
+		prefix, alternatives, dir := match[1], match[2], match[3]
+		for suffix := range strings.SplitSeq(alternatives, "|") {
+			declaration := regexp.MustCompile(`\nfunc ` + prefix + suffix + `\(t `)
+			found := slices.ContainsFunc(r.files, func(f *file) bool {
+				return f.test && filepath.Dir(f.path) == dir && declaration.Match(f.source)
+			})
+			if !found {
+				t.Errorf("%s has no test %s; correct the -run flag in the Makefile", dir, prefix+suffix)
+			}
+		}
+	}
+}
+
 // makeList returns the words of a variable of the Makefile.
 func makeList(t *testing.T, name string) []string {
+	t.Helper()
+	match := regexp.MustCompile(`(?m)^` + name + ` = (.+)`).FindStringSubmatch(makefile(t))
+	if match == nil {
+		t.Fatalf("the Makefile has no list %s", name)
+	}
+	return strings.Fields(match[1])
+}
+
+// makefile returns the text of the Makefile, in which continued lines are joined.
+func makefile(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repository(t).root, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	joined := strings.ReplaceAll(string(text), "\\\n", " ")
-	match := regexp.MustCompile(`(?m)^` + name + ` = (.+)`).FindStringSubmatch(joined)
-	if match == nil {
-		t.Fatalf("the Makefile has no list %s", name)
-	}
-	return strings.Fields(match[1])
+	return strings.ReplaceAll(string(text), "\\\n", " ")
 }
