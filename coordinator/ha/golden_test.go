@@ -62,6 +62,11 @@ func TestEntriesGolden(t *testing.T) {
 		&metapb.Exclusions{Drained: []*metapb.Exclusion{{Name: "tm"}}, Blocked: []*metapb.Exclusion{{Name: "h", UntilMs: 5}}})
 	checkEntry(t, "location", "\x0a\x04east\x12\x02/a\x18\x01\x22\x02/b", (*Jobs).Location,
 		&metapb.Location{Name: "east", Paths: []string{"/a"}, Moved: true, MovingFrom: []string{"/b"}})
+	checkEntry(t, "disposals/t", "\x0a\x01t\x10\x06\x18\x02\x22\x02/a\x50\x05\x58\x07\x9a\x01\x01u", single((*Jobs).Disposals),
+		&metapb.Operation{
+			TriggerId: "t", Kind: metapb.Operation_KIND_DISPOSAL, State: metapb.Operation_STATE_COMPLETED,
+			Target: "/a", RequestedAtMs: 5, EndedAtMs: 7, By: "u",
+		})
 
 	skips := func(j *Jobs, ctx context.Context) ([]*metapb.Skip, error) {
 		all, err := j.Skips(ctx)
@@ -70,6 +75,31 @@ func TestEntriesGolden(t *testing.T) {
 	record := &metapb.FailedRecord{Uid: "op", Source: &metapb.SourceRecord{}}
 	checkEntry(t, "skips/a/r", "\x0a\x08\x0a\x06\x12\x02op\x32\x00\x10\x01\x1a\x01b", single(skips),
 		&metapb.Skip{Poison: &metapb.Poison{Record: record}, Number: 1, JobId: "b"})
+}
+
+// TestDiagnosisGolden fixes the key and the value of a job's search for a poison record.
+func TestDiagnosisGolden(t *testing.T) {
+	const id = "0123456789abcdef0123456789abcdef"
+	diagnosis := func(j *Jobs, ctx context.Context) (*metapb.Diagnosis, error) {
+		// A job is read only if it has a record.
+		if err := j.kv.(*Memory).apply(Txn{Puts: []Entry{put(jobKey(id, "graph"), &metapb.JobRecord{JobId: id})}}); err != nil {
+			return nil, err
+		}
+		s, err := j.Get(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		return s.Diagnosis, nil
+	}
+	const stored = "\x08\x01\x10\x01\x18\x01\x22\x02op\x2a\x08\x09\x00\x00\x00\x00\x00\x00\x00" +
+		"\x32\x0a\x0a\x04\x12\x02op\x10\x05\x18\x03\x38\x07\x40\x01\xd2\x05\x02\x20\x01\xd8\x05\x01" +
+		"\xe2\x05\x02op\xe8\x05\x0b\xf0\x05\x01\xfa\x05\x07\x0a\x02op\x12\x01h"
+	checkEntry(t, "jobs/"+id+"/diagnosis", stored, diagnosis, &metapb.Diagnosis{
+		Careful: true, Exclusive: true, Hang: true, Places: []string{"op"}, Suspects: []uint64{9},
+		Named:  &metapb.Poison{Record: &metapb.FailedRecord{Uid: "op"}, FoundAtMs: 5, Restarts: 3},
+		SpanMs: 7, Counted: true, OnTrial: []*metapb.Poison{{Region: 1}}, Doubt: true, LastPlace: "op", RanMs: 11, Timed: true,
+		Hosts: []*metapb.Diagnosis_HostFailure{{Place: "op", Host: "h"}},
+	})
 }
 
 // getter is a method of Jobs that reads metadata.

@@ -64,7 +64,7 @@ func TestReleasedLogInBucket(t *testing.T) {
 		c.JobManagers[leader].Kill(t)
 		c.CheckUnharmed(before, "a leader of the other version")
 	}
-	if releaseIs(last01) { // see TestReleasedCommandRefuses
+	if releaseIs(last01, only02) { // see TestReleasedCommandRefuses
 		c.CLI = ""
 	}
 	c.AwaitFinished(c.Resume(id, append(program, "5000")...))

@@ -29,15 +29,21 @@ const (
 	changeFeed = "./integration/released/changefeed"
 )
 
+// midway has jobs that stall in the middle of their work. It needs 0.4 or later.
+const midway = "./integration/released/midway"
+
 // release is the released commit whose programs and daemons these tests run. The gate tests the
 // newest one, and `make test-releases` the earlier ones.
 var release = flag.String("release", Newest(), "the released `commit` whose programs are run")
 
-// The releases of 0.1.
-const first01, last01 = "65fb166", "9f1c307"
+// The releases of 0.1 and 0.2.
+const first01, last01, only02 = "65fb166", "9f1c307", "8c3c671"
 
 // withoutTables lists the releases that have no tables, job manifests or scheduled savepoints.
-var withoutTables = []string{first01, last01, "8c3c671"}
+var withoutTables = []string{first01, last01, only02}
+
+// withoutViews lists the releases that have no views, and so can't build midway.
+var withoutViews = []string{first01, last01, only02, "437ba44"}
 
 // releaseIs reports whether the release under test is one of these.
 func releaseIs(commits ...string) bool { return slices.Contains(commits, (*release)[:7]) }
@@ -49,7 +55,7 @@ func releasedBinary(t testing.TB, commit, pkg string) string {
 	requireCommit(t, commit)
 	source := harness.BuildOnce(t, filepath.Join(commit[:7], "source"), func(dir string) error {
 		err := Unpack(commit, dir)
-		for _, job := range []string{everyState, backlog, tableLoad, changeFeed} {
+		for _, job := range []string{everyState, backlog, tableLoad, changeFeed, midway} {
 			program := filepath.Join(dir, job)
 			err = errors.Join(err, os.RemoveAll(program), os.CopyFS(program, os.DirFS(filepath.Join(harness.Root, job))))
 		}

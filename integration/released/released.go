@@ -7,10 +7,10 @@
 // 0.1. The package reads the history of this repository with git and never fetches anything. It has
 // no state and no goroutines, and the caller owns all folders.
 //
-// The folders everystate, backlog, tableload and changefeed hold jobs. The tests build these jobs with a
-// release and run them on a current cluster. They also open data that clusters of all releases have
-// stored. The tests need the build tag cluster, and are skipped if the checkout lacks a commit that
-// they need.
+// The folders everystate, backlog, tableload, changefeed and midway hold jobs. The tests build these
+// jobs with a release and run them on a current cluster. They also open data that clusters of all
+// releases have stored. The tests need the build tag cluster, and are skipped if the checkout lacks a
+// commit that they need.
 //
 // For a new release, append its commit to commits.txt, store data with it (see TestReleasedStored),
 // and freeze its plans (see TestFrozenGraphs in package job).

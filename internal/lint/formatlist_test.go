@@ -83,6 +83,14 @@ var storedFormats = []storedFormat{
 		commit: "089a3bf7",
 		test:   "integration/released.TestReleasedStored", file: "testdata/65fb166-embedded/cluster.tar.gz",
 	}}},
+	{name: "state of temporal joins", versions: []formatVersion{{
+		commit: "089a3bf7",
+		test:   "integration/released.TestReleasedStoredMidway", file: "testdata/fb66def-midway/versions.tar.gz",
+	}}},
+	{name: "open calls of `AsyncMap` and `AsyncFlatMap`", versions: []formatVersion{{
+		commit: "ec8a9fbc",
+		test:   "integration/released.TestReleasedStoredMidway", file: "testdata/fb66def-midway/calls.tar.gz",
+	}}},
 	{name: "the progress of a table's reload", versions: []formatVersion{{
 		commit: "4bf68866",
 		test:   "weir.TestReloadGolden", literal: "struct{Number uint64;Swept bool}",
@@ -350,6 +358,14 @@ var storedFormats = []storedFormat{
 	{name: "HA metadata: skips", versions: []formatVersion{{
 		commit: "2f69a625",
 		test:   "coordinator/ha.TestEntriesGolden", literal: `"skips/a/r", "\x0a`,
+	}}},
+	{name: "HA metadata: diagnoses of poison records", versions: []formatVersion{{
+		commit: "2f69a625",
+		test:   "coordinator/ha.TestDiagnosisGolden", literal: `"\x08\x01\x10\x01\x18\x01\x22`,
+	}}},
+	{name: "HA metadata: disposals of snapshots", versions: []formatVersion{{
+		commit: "057720c1",
+		test:   "coordinator/ha.TestEntriesGolden", literal: `"disposals/t", "\x0a`,
 	}}},
 	{name: "HA metadata: the location", versions: []formatVersion{{
 		commit: "859f5279",
