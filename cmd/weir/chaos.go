@@ -206,7 +206,7 @@ func exampleText(e chaos.Example) string {
 // etcdCommand runs the etcd of a local cluster as a process, so that it can be killed.
 func (c *cli) etcdCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: localcluster.EtcdCommand + " DIR ADDRESS", Hidden: true, Args: exactArgs("DIR", "ADDRESS"),
+		Use: localcluster.EtcdCommand + " DIR URL", Hidden: true, Args: exactArgs("DIR", "URL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := interruptible(cmd.Context())
 			defer stop()

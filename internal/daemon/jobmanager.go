@@ -164,7 +164,7 @@ func rpcBind(e *config.Effective) string {
 }
 
 // checkEndpoints checks that the REST API, the RPC port and the connections to etcd are protected
-// or on loopback.
+// or stay on this host.
 func checkEndpoints(o Options, cfg *jobManagerConfig) (warnings []string, err error) {
 	e := o.Settings
 	hint := advice.MakeCertificates(cfg.ClusterID).String()
@@ -178,7 +178,7 @@ func checkEndpoints(o Options, cfg *jobManagerConfig) (warnings []string, err er
 	}
 	for _, a := range cfg.Etcd {
 		host, _, _ := net.SplitHostPort(strings.TrimPrefix(a, "http://"))
-		if cfg.Access.TLS != nil || network.IsLoopback(host) {
+		if cfg.Access.TLS != nil || network.IsLoopback(host) || strings.HasPrefix(a, "unix://") {
 			continue
 		}
 		// The connection to this etcd is unprotected. If the cluster has no certificates at all,

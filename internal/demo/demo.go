@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/internal/localcluster"
 )
 
@@ -89,7 +90,15 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	webUI, stop, err := serveWebUI(c)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stop()) }()
 	d := &demo{o: o, cluster: c, client: c.Client, audit: newAuditor(filepath.Join(o.Dir, "out")), started: time.Now()}
+	d.say("web UI: %s", webUI)
+	d.say("command line: WEIR_TOKEN_FILE=%s %s -m %s list",
+		exit.Quote(c.TokenFile()), exit.Quote(exe), strings.Join(c.Layout.REST, ","))
 	return d.run(ctx, exe)
 }
 
@@ -148,17 +157,8 @@ func (d *demo) submit(ctx context.Context, exe string) error {
 		return fmt.Errorf("submit the demo's job: %w", err)
 	}
 	d.job = submitted.JobID
-	d.say("job %s submitted to %d JobManagers and %d TaskManagers, leader at %s", d.job[:8],
-		localcluster.JobManagers, localcluster.TaskManagers, d.leaderAddress(ctx))
+	d.say("job %s submitted to %d JobManagers and %d TaskManagers", d.job[:8], localcluster.JobManagers, localcluster.TaskManagers)
 	return nil
-}
-
-func (d *demo) leaderAddress(ctx context.Context) string {
-	l, err := d.client.Leader(ctx)
-	if err != nil {
-		return "?"
-	}
-	return l.RESTAddress
 }
 
 // pollInterval is the time between two requests to the cluster.
@@ -458,7 +458,6 @@ const typedAhead = 8
 // the job.
 func (d *demo) runInteractive(ctx context.Context) error {
 	d.say("k kills a TaskManager, j the leading JobManager, u upgrades the job, r tries an upgrade that is rolled back, q ends the job")
-	d.say("the job: http://%s", d.cluster.Layout.REST[0])
 	keys, ended := make(chan byte, typedAhead), make(chan error, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	var handler sync.WaitGroup

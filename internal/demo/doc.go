@@ -9,7 +9,10 @@
 // The auditor (audit.go) reads only the files that the sink has published. Subtasks record pauses between
 // records (pauses.go), which show if the loss of a leader affected them.
 //
-// One goroutine reads keys, and one carries them out.
+// Only the user who has started the demo can reach its cluster. A reverse proxy (proxy.go) gives that user's
+// browser the web UI.
 //
-// Read demo.go, then job.go, upgrade.go, audit.go and pauses.go.
+// One goroutine reads keys, one carries them out, and one runs the proxy's HTTP server.
+//
+// Read demo.go, then job.go, upgrade.go, audit.go, pauses.go and proxy.go.
 package demo

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -41,31 +42,51 @@ type Cluster struct {
 	JobManagers  []*Process
 	TaskManagers []*Process
 	Client       *client.Client
+
+	etcdSocket string // the path in Layout.Etcd
 }
 
 // Start starts etcd and the daemons with their files in dir, and waits until the cluster is ready.
 // slots and memory are those of each TaskManager; see Layout.
+//
+// Only the user of this process can reach the cluster. The daemons demand certificates or a token,
+// and etcd listens on a unix socket. All of these are in folders that other users can't enter.
 func Start(ctx context.Context, dir string, slots int, memory string) (*Cluster, error) {
-	addresses, err := network.FreeAddresses(1 + 2*JobManagers)
+	addresses, err := network.FreeAddresses(2 * JobManagers)
 	if err != nil {
 		return nil, err
 	}
-	l := Layout{
-		Dir: dir, Etcd: addresses[0], REST: addresses[1 : 1+JobManagers], RPC: addresses[1+JobManagers:],
-		Storage: filepath.Join(dir, "ha"), Slots: slots, Memory: memory,
+	c := &Cluster{Layout: Layout{
+		Dir: dir, REST: addresses[:JobManagers], RPC: addresses[JobManagers:],
+		Storage: filepath.Join(dir, "ha"), TLS: filepath.Join(dir, "tls"), Slots: slots, Memory: memory,
 		// All processes are on one host, which must not be blocked for losing them.
-		Settings: []string{"security.tls.dir=none", "jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"},
+		Settings: []string{"jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"},
+	}}
+	if err := c.makeCredentials(); err != nil {
+		return nil, err
 	}
+	c.Client, err = client.New(client.Options{
+		Address: strings.Join(c.Layout.REST, ","), TokenFile: c.TokenFile(), Wait: readyTimeout,
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Each start of etcd empties the folder for its own sockets, and may move it. The endpoint must
+	// stay the same, so it has another folder.
+	sockets, err := network.OpenSocketFolder(filepath.Join(dir, "etcd-endpoint"))
+	if err != nil {
+		return nil, err
+	}
+	c.etcdSocket = filepath.Join(sockets.Path, "client")
+	endpoint := url.URL{Scheme: "unix", Path: c.etcdSocket}
+	c.Layout.Etcd = endpoint.String()
 	data := filepath.Join(dir, "etcd")
-	c := &Cluster{Layout: l, Etcd: &Process{Name: "etcd", Log: data + ".log", Args: []string{EtcdCommand, data, l.Etcd}}}
+	c.Etcd = &Process{Name: "etcd", Log: data + ".log", Args: []string{EtcdCommand, data, c.Layout.Etcd}}
 	for i := range JobManagers {
-		c.JobManagers = append(c.JobManagers, new(l.JobManager(i)))
+		c.JobManagers = append(c.JobManagers, new(c.Layout.JobManager(i)))
 	}
 	for i := range TaskManagers {
-		c.TaskManagers = append(c.TaskManagers, new(l.TaskManager(i)))
-	}
-	if c.Client, err = client.New(client.Options{Address: strings.Join(l.REST, ","), Wait: readyTimeout}); err != nil {
-		return nil, err
+		c.TaskManagers = append(c.TaskManagers, new(c.Layout.TaskManager(i)))
 	}
 	if err := c.launch(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -83,7 +104,7 @@ func (c *Cluster) launch(ctx context.Context) error {
 	if err := c.Etcd.Launch(command, env); err != nil {
 		return err
 	}
-	if err := c.await(ctx, func(context.Context) error { return listens(c.Layout.Etcd) }); err != nil {
+	if err := c.await(ctx, func(context.Context) error { return listens("unix", c.etcdSocket) }); err != nil {
 		return err
 	}
 	for _, p := range slices.Concat(c.JobManagers, c.TaskManagers) {
@@ -102,8 +123,8 @@ func ofAnotherCluster(variable string) bool {
 	return ours && !slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-func listens(address string) error {
-	conn, err := net.Dial("tcp", address)
+func listens(protocol, address string) error {
+	conn, err := net.Dial(protocol, address)
 	if err != nil {
 		return err
 	}
@@ -114,7 +135,7 @@ func listens(address string) error {
 func (c *Cluster) AwaitReady(ctx context.Context) error {
 	return c.await(ctx, func(ctx context.Context) error {
 		for _, address := range c.Layout.REST {
-			if err := listens(address); err != nil {
+			if err := listens("tcp", address); err != nil {
 				return err
 			}
 		}
@@ -218,10 +239,10 @@ func RemoveSockets(dir string) error {
 	})
 }
 
-// ServeEtcd runs an etcd with its data in dir until ctx is done.
-func ServeEtcd(ctx context.Context, dir, address string) error {
+// ServeEtcd runs an etcd with its data in dir until ctx is done. Its clients connect to the URL endpoint.
+func ServeEtcd(ctx context.Context, dir, endpoint string) error {
 	// StartEmbedded deposes the leader of the cluster with this id, so it is not that of the daemons.
-	etcd, err := etcdha.StartEmbedded(ctx, dir, "http://"+address, etcdha.Options{ClusterID: EtcdCommand})
+	etcd, err := etcdha.StartEmbedded(ctx, dir, endpoint, etcdha.Options{ClusterID: EtcdCommand})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/weirstream/weir/internal/identity"
 )
 
 // Layout describes the daemons of a cluster. Without Etcd and Storage, the JobManager keeps the HA
@@ -15,6 +17,7 @@ type Layout struct {
 	REST, RPC []string // the addresses of the JobManagers
 	Etcd      string   // the endpoint of an etcd for the HA metadata
 	Storage   string   // the storage folder, which has the HA metadata unless Etcd is set
+	TLS       string   // the folder with the certificates of both roles; "" leaves them to Settings
 	Slots     int      // of each TaskManager
 	Memory    string   // of each TaskManager, including its workers; "" means 512m
 	Settings  []string // key=value, for all daemons
@@ -29,7 +32,7 @@ func (l Layout) JobManager(i int) Process {
 	case l.Storage != "":
 		args = append(args, "-D", "high-availability.type=storage", "-D", "high-availability.storageDir="+l.Storage)
 	}
-	return l.daemon("jobmanager", i, args...)
+	return l.daemon(identity.JobManager, i, args...)
 }
 
 // TaskManager returns the TaskManager with index i, which is not started yet.
@@ -38,14 +41,21 @@ func (l Layout) TaskManager(i int) Process {
 	if l.Etcd == "" && l.Storage != "" {
 		leader = l.Storage
 	}
-	return l.daemon("taskmanager", i, "--jobmanager", leader, "--slots", strconv.Itoa(l.Slots),
+	return l.daemon(identity.TaskManager, i, "--jobmanager", leader, "--slots", strconv.Itoa(l.Slots),
 		"-D", "taskmanager.memory.process.size="+cmp.Or(l.Memory, "512m"))
 }
 
-func (l Layout) daemon(command string, i int, args ...string) Process {
+// certificates returns the folder with the certificates of a role.
+func (l Layout) certificates(role identity.Role) string { return filepath.Join(l.TLS, string(role)) }
+
+func (l Layout) daemon(role identity.Role, i int, args ...string) Process {
+	command := string(role)
 	name := fmt.Sprintf("%s-%d", command, i)
 	data := filepath.Join(l.Dir, name)
 	args = append([]string{command, "--data", data}, args...)
+	if l.TLS != "" {
+		args = append(args, "--tls", l.certificates(role))
+	}
 	for _, s := range l.Settings {
 		args = append(args, "-D", s)
 	}

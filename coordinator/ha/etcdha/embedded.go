@@ -83,6 +83,9 @@ func embeddedConfig(dir, listen, tmp string) (*embed.Config, error) {
 	cfg.TickMs, cfg.ElectionMs = embeddedTickMs, embeddedElectionMs
 	cfg.LogLevel = "fatal" // failures are returned as errors, so they need no log
 	cfg.AutoCompactionMode, cfg.AutoCompactionRetention = "revision", "1000"
+	// No client uses the JSON gateway. It dials the client socket by an unescaped URL, and the member
+	// serves nobody if that fails, as it does for a path with a percent sign.
+	cfg.EnableGRPCGateway = false
 	peer := url.URL{Scheme: "unix", Path: filepath.Join(tmp, "peer")}
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
 	client := url.URL{Scheme: "unix", Path: filepath.Join(tmp, "client")}
