@@ -82,9 +82,10 @@ test-race:
 	$(TEST) $(CHECKPTR) $(UNSAFE)
 
 # Only the tests that the tag adds: `make test` runs the others of their packages.
+# ONLY=./stores/gcs selects packages, also for test-cluster. .ci/packages lists those of both targets.
 SERVER_FILES = $(shell grep -rlx --include='*_test.go' '//go:build servers' .)
 SERVER_TESTS = -run '^($(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' $(SERVER_FILES) | paste -sd'|' -))$$' \
-	$(sort $(dir $(SERVER_FILES)))
+	$(or $(ONLY),$(sort $(dir $(SERVER_FILES))))
 test-servers:
 	@$(TEST),servers $(SERVER_TESTS)
 
@@ -92,8 +93,10 @@ test-servers-race:
 	@CGO_ENABLED=1 $(TEST),servers -race $(SERVER_TESTS)
 
 # One package at a time: each already runs as many clusters as the cores can serve.
+CLUSTER = ./docs ./bench/wide ./integration/cluster ./integration/web ./integration/robustness ./integration/chaos \
+	./integration/repair ./integration/deploy ./integration/released
 test-cluster: tools
-	$(TEST),cluster,servers -p 1 ./docs ./bench/wide $(addprefix ./integration/,cluster web robustness chaos repair deploy released)
+	$(TEST),cluster,servers -p 1 $(or $(ONLY),$(CLUSTER))
 
 test-deploy:
 	$(TEST),cluster,servers,deploy -count=1 -p 1 -skip '^Test(Hosts|Image)$$' ./integration/deploy ./integration/flink
@@ -105,7 +108,7 @@ test-releases:
 		$(TEST),cluster,servers -run 'TestReleased(Jobs|Upgrade|Mixed|Minors|BlueGreen|LogInBucket|Slot)$$' \
 			./integration/released -release $$commit || exit; done
 
-# The part of the slower targets that fits into the gate. It leaves out the object stores, whose
+# The part of the slower targets that the gate always runs. It leaves out the object stores, whose
 # servers take many minutes to install.
 test-sample: tools
 	$(TEST),cluster -run '^Test(API|UserModule|ReleasedGraphs|ReleasedStored.*|ReleasedTests)$$' ./integration/released
