@@ -6,12 +6,12 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 rounds=${1:-3}; shift || true
-rows=${*:-$(echo {customers,minutes,copy}/{jsonl,csv,parquet} customers/nested flink)}
+rows=${*:-$(echo {{customers,minutes}-narrow,customers,minutes,copy}/{jsonl,csv,parquet} customers/nested flink)}
 data=$(realpath -m "${DATA:-$here/../../bin/orders-data}")
 n=${ORDERS:-6000000}
 [[ $rounds =~ ^[1-9][0-9]*$ && $n =~ ^[1-9][0-9]*$ ]] || { sed -n '2,5s/^# //p' "$0" >&2; exit 2; }
 for row in $rows; do
-  [[ $row =~ ^((customers|minutes|copy)/(jsonl|csv|parquet)|customers/nested|flink)$ ]] ||
+  [[ $row =~ ^(((customers|minutes)(-narrow)?|copy)/(jsonl|csv|parquet)|customers/nested|flink)$ ]] ||
     { echo "there is no row $row: bench/README.md lists the jobs and formats" >&2; exit 2; }
 done
 command -v duckdb >/dev/null || { echo "duckdb is not in PATH: install it, for example with pip install duckdb-cli" >&2; exit 1; }
@@ -36,9 +36,11 @@ nested="{id: 'varchar', 'at': 'timestamp', cents: 'bigint', coupon: 'varchar', n
   customer: 'struct(id varchar, name varchar, address struct(city varchar, lat double, lon double))',
   items: 'struct(sku varchar, quantity bigint, price double)[]'}"
 
-# query JOB FORMAT prints the job in SQL. Weir's job decodes every field, so the query reads every column.
+# query JOB FORMAT prints the job in SQL. In the narrow jobs, both engines read only the fields that they use.
+# In the others Weir decodes every field, so the query computes a maximum of each column to read it too.
 query() {
-  local from others='max(id), max(customer), max(country), max("at"), max(channel), max(agent), max(gift)'
+  local from others=', max(id), max(customer), max(country), max("at"), max(channel), max(agent), max(gift)'
+  [[ $1 != *-narrow ]] || others=''
   case $2 in
     jsonl) from="read_json('in/orders.jsonl', columns = $flat)" ;;
     csv) from="read_csv('in/orders.csv', header = true, columns = $flat)" ;;
@@ -48,8 +50,8 @@ query() {
   case $1/$2 in
     customers/nested) echo "select customer.id as key, sum(cents) as cents, max(id), max(\"at\"), max(coupon), max(note),
       max(len(tags)), max(customer.address.lat), max(len(items)) from $from group by 1" ;;
-    customers/*) echo "select customer as key, sum(cents) as cents, $others from $from group by 1" ;;
-    minutes/*) echo "select country as key, sum(cents) as cents, $others from $from group by 1, epoch_ms(\"at\") // 60000" ;;
+    customers*) echo "select customer as key, sum(cents) as cents $others from $from group by 1" ;;
+    minutes*) echo "select country as key, sum(cents) as cents $others from $from group by 1, epoch_ms(\"at\") // 60000" ;;
     copy/*) echo "from $from where not gift" ;;
   esac
 }
