@@ -58,6 +58,7 @@ func TestDemoIsPrivate(t *testing.T) {
 
 	webUI := printed[1]
 	u.run(printed[2], 0, "RUNNING")
+	job := u.run(printed[2]+" -o name", 0).LastLine()
 	wrong := webUI[:len(webUI)-2] + "-/"
 	for _, x := range []struct {
 		method, url string
@@ -67,6 +68,7 @@ func TestDemoIsPrivate(t *testing.T) {
 		{http.MethodGet, webUI, http.StatusOK, "page.js"},
 		{http.MethodGet, strings.TrimSuffix(webUI, "/"), http.StatusOK, "page.js"},
 		{http.MethodGet, webUI + "jobs/overview", http.StatusOK, "RUNNING"},
+		{http.MethodPost, webUI + "jobs/" + job + "/savepoints", http.StatusAccepted, "request-id"},
 		{http.MethodPost, webUI + "jars/upload", http.StatusForbidden, "RIGHT_TOO_LOW"},
 		{http.MethodGet, wrong + "jobs/overview", http.StatusForbidden, "whole address"},
 	} {
@@ -89,6 +91,13 @@ func (u *user) checkPrivate() {
 		addresses = u.listeners()
 		return len(addresses) > 10
 	})
+	// An abstract socket has no permissions. Those that reserve a port accept no connection.
+	const name, inode = 7, 6
+	for _, fields := range u.sockets("unix", inode) {
+		if len(fields) > name && strings.HasPrefix(fields[name], "@") && !strings.HasPrefix(fields[name], "@weir-port-") {
+			t.Errorf("every user can connect to the abstract socket %s", fields[name])
+		}
+	}
 	for _, address := range addresses {
 		for _, url := range []string{"http://" + address, "https://" + address} {
 			for _, path := range []string{"/overview", "/metrics", "/version"} {
@@ -105,29 +114,39 @@ func (u *user) checkPrivate() {
 
 // listeners returns the addresses of the TCP ports on which the user's processes listen.
 func (u *user) listeners() (addresses []string) {
-	var sockets []string
-	for _, stat := range u.processes() {
-		pid, _, _ := strings.Cut(stat, " ")
-		descriptors, _ := filepath.Glob("/proc/" + pid + "/fd/*")
-		for _, path := range descriptors {
-			target, _ := os.Readlink(path) // the descriptor may have been closed
-			sockets = append(sockets, target)
-		}
-	}
-	table, err := os.ReadFile("/proc/net/tcp")
-	if err != nil {
-		u.T.Fatal(err)
-	}
 	const local, state, inode, listening = 1, 3, 9, "0A"
-	for line := range strings.Lines(string(table)) {
-		fields := strings.Fields(line)
-		if fields[state] == listening && slices.Contains(sockets, "socket:["+fields[inode]+"]") {
+	for _, fields := range u.sockets("tcp", inode) {
+		if fields[state] == listening {
 			_, hex, _ := strings.Cut(fields[local], ":")
 			port, _ := strconv.ParseUint(hex, 16, 16)
 			addresses = append(addresses, fmt.Sprint("127.0.0.1:", port))
 		}
 	}
 	return addresses
+}
+
+// sockets returns the rows of a table in /proc/net that belong to the user's processes. The column
+// with the index inode identifies a socket.
+func (u *user) sockets(protocol string, inode int) (rows [][]string) {
+	var open []string
+	for _, stat := range u.processes() {
+		pid, _, _ := strings.Cut(stat, " ")
+		descriptors, _ := filepath.Glob("/proc/" + pid + "/fd/*")
+		for _, path := range descriptors {
+			target, _ := os.Readlink(path) // the descriptor may have been closed
+			open = append(open, target)
+		}
+	}
+	table, err := os.ReadFile("/proc/net/" + protocol)
+	if err != nil {
+		u.T.Fatal(err)
+	}
+	for line := range strings.Lines(string(table)) {
+		if fields := strings.Fields(line); slices.Contains(open, "socket:["+fields[inode]+"]") {
+			rows = append(rows, fields)
+		}
+	}
+	return rows
 }
 
 // request sends a request without credentials, and accepts any certificate. The status is 0 if the

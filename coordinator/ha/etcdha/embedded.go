@@ -30,7 +30,7 @@ type Embedded struct {
 	*Store
 	server *embed.Etcd
 	lock   *os.File
-	tmp    *network.SocketFolder // holds the member's Unix sockets
+	tmp    *network.SocketFolder // holds the member's Unix socket
 }
 
 // ErrFolderInUse means that another process has locked the data folder.
@@ -86,8 +86,11 @@ func embeddedConfig(dir, listen, tmp string) (*embed.Config, error) {
 	// No client uses the JSON gateway. It dials the client socket by an unescaped URL, and the member
 	// serves nobody if that fails, as it does for a path with a percent sign.
 	cfg.EnableGRPCGateway = false
-	peer := url.URL{Scheme: "unix", Path: filepath.Join(tmp, "peer")}
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peer}, []url.URL{peer}
+	// A single member needs a peer URL as its identity, but must not listen at it. For peers, etcd ignores
+	// the path of a unix URL, so it would bind an abstract socket, at which any user of the machine can
+	// send Raft messages.
+	cfg.AdvertisePeerUrls = []url.URL{{Scheme: "unix", Path: filepath.Join(tmp, "peer")}}
+	cfg.ListenPeerUrls = nil
 	client := url.URL{Scheme: "unix", Path: filepath.Join(tmp, "client")}
 	if listen != "" {
 		u, err := url.Parse(listen)
