@@ -85,7 +85,11 @@ func Run(ctx context.Context, o Options) (err error) {
 			err = os.RemoveAll(o.Dir)
 		}()
 	}
-	c, err := localcluster.Start(ctx, o.Dir, 1, "")
+	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
+		return fmt.Errorf("find the folder of the demo: %w", err)
+	}
+	// The token of the web UI may write savepoints only below the cluster's folder for them.
+	c, err := localcluster.Start(ctx, o.Dir, 1, "", "execution.checkpointing.savepoint-dir="+filepath.Join(o.Dir, "savepoints"))
 	if err != nil {
 		return err
 	}
@@ -441,7 +445,7 @@ func (d *demo) drain(ctx context.Context) error {
 	if _, err := d.awaitRunning(ctx, 0); err != nil {
 		return err
 	}
-	op, err := d.client.Stop(ctx, d.job, api.StopRequest{TargetDirectory: filepath.Join(d.o.Dir, "savepoints"), Drain: true})
+	op, err := d.client.Stop(ctx, d.job, api.StopRequest{Drain: true})
 	if err == nil {
 		_, err = d.client.Watch(ctx, op, nil)
 	}

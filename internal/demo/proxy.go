@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/localcluster"
 )
@@ -91,11 +90,6 @@ func newProxy(jobManagers []string, token string) http.Handler {
 			p.Out.Header.Set("Authorization", "Bearer "+token)
 		},
 		Transport: &http.Transport{DialContext: dial, TLSClientConfig: identity.Pinned(identity.PinIn(token))},
-		// With this header, the page would leave the proxy for a JobManager when a request fails.
-		ModifyResponse: func(r *http.Response) error {
-			r.Header.Del(api.JobManagersHeader)
-			return nil
-		},
-		ErrorLog: silent,
+		ErrorLog:  silent,
 	}
 }

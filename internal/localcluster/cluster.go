@@ -47,11 +47,11 @@ type Cluster struct {
 }
 
 // Start starts etcd and the daemons with their files in dir, and waits until the cluster is ready.
-// slots and memory are those of each TaskManager; see Layout.
+// slots and memory are those of each TaskManager, and settings are for all daemons; see Layout.
 //
 // Only the user of this process can reach the cluster. The daemons demand certificates or a token,
 // and etcd listens on a unix socket. All of these are in folders that other users can't enter.
-func Start(ctx context.Context, dir string, slots int, memory string) (*Cluster, error) {
+func Start(ctx context.Context, dir string, slots int, memory string, settings ...string) (*Cluster, error) {
 	addresses, err := network.FreeAddresses(2 * JobManagers)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func Start(ctx context.Context, dir string, slots int, memory string) (*Cluster,
 		Dir: dir, REST: addresses[:JobManagers], RPC: addresses[JobManagers:],
 		Storage: filepath.Join(dir, "ha"), TLS: filepath.Join(dir, "tls"), Slots: slots, Memory: memory,
 		// All processes are on one host, which must not be blocked for losing them.
-		Settings: []string{"jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"},
+		Settings: append([]string{"jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"}, settings...),
 	}}
 	if err := c.makeCredentials(); err != nil {
 		return nil, err
