@@ -27,9 +27,21 @@ func TestGatePackages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var servers []string
 	for line := range strings.Lines(string(text)) {
-		if fields := strings.Fields(line); len(fields) == 4 && fields[0] != "#" {
+		switch fields := strings.Fields(line); {
+		case len(fields) == 0 || fields[0] == "#":
+		case len(fields) < 3:
+			t.Errorf(".ci/packages: %q has no time", line)
+		case fields[0] == "install":
+			servers = append(servers, fields[1])
+		default:
 			got = append(got, fields[0]+" "+fields[1])
+			for _, server := range fields[3:] {
+				if !slices.Contains(servers, server) {
+					t.Errorf(".ci/packages: no earlier line has the time to install %s", server)
+				}
+			}
 		}
 	}
 	first := []string{"test-cluster ./integration/robustness", "test-cluster ./integration/cluster"}
@@ -48,19 +60,21 @@ func TestGatePackages(t *testing.T) {
 // gateFiles are the surroundings of the gate in TestGate. Each command of the stand-in for make takes
 // the seconds that its arguments select, on a clock that the stand-in for date reads.
 var gateFiles = map[string]string{
-	".ci/packages": `# target package seconds first
-test-cluster ./a 1200 1800
-test-cluster ./b 1200 1800
-test-servers ./c 60 120
+	".ci/packages": `# a comment
+install kafka 500
+install minio 100
+test-cluster ./a 1200 kafka
+test-cluster ./b 1200 kafka minio
+test-servers ./c 60
 `,
 	"clock":    "0\n",
 	"bin/date": "#!/bin/sh\nawk '{ sum += $1 } END { print sum }' clock\n",
 	"bin/make": `#!/bin/sh
 case "$*" in
 test) echo "$TEST_SECONDS" >>clock ;;
-ONLY=./[ab]*) echo 1000 >>clock ;;
+ONLY=./[ab]*) echo 1000 >>clock && mkdir -p weir-test-servers/kafka-4.3 ;;
 esac
-case "$*" in ONLY=*) echo "$*" >>begun ;; esac
+case "$*" in ONLY=*) echo "$*" >>begun && echo "flags: $TEST_FLAGS" ;; esac
 [ "$*" != "$FAILING" ]
 `,
 }
@@ -83,22 +97,23 @@ func TestGate(t *testing.T) {
 	for _, run := range []struct {
 		name, testSeconds, failing string
 		begun                      []string
+		printed                    string
 	}{
-		{"no time is left", "4300", "", nil},
-		{"a failure is no reason to stop", "1500", a, []string{a, c}},
-		{"a package that has failed still needs the time of a first run", "2500", "", []string{c}},
-		{"all first runs fit", "1400", "", []string{a, b, c}},
-		{"later runs need less time", "2000", "", []string{a, b, c}},
-		{"a short package follows one that does not fit", "2001", "", []string{a, c}},
-		{"an earlier command fails", "0", "lint", []string{a, b, c}},
+		{"no time is left", "4300", "", nil, "0 s left"},
+		{"the installation does not fit", "2501", "", []string{c}, "1700 s needed, 1699 s left"},
+		{"a server is installed only once", "1900", "", []string{a, b, c}, "No package was left out"},
+		{"a short package follows one that does not fit", "1901", "", []string{a, c}, "1300 s needed, 1299 s left"},
+		{"a hang ends before CI kills the gate", "3000", "", []string{a, c}, "flags: -count=1 -timeout=1920s"},
+		{"a package fails", "0", a, []string{a, b, c}, "FAILED make " + a},
+		{"an earlier command fails", "0", "lint", []string{a, b, c}, "FAILED nice -n 19 make lint"},
 	} {
 		write("begun", "")
 		gate := exec.Command("bash", filepath.Join(dir, ".ci", "run"))
 		gate.Env = append(os.Environ(), "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"),
 			"XDG_CACHE_HOME="+dir, "TEST_SECONDS="+run.testSeconds, "FAILING="+run.failing)
 		log, err := gate.CombinedOutput()
-		if (err != nil) != (run.failing != "") {
-			t.Errorf("%s: the gate has ended with %v:\n%s", run.name, err, log)
+		if (err != nil) != (run.failing != "") || !strings.Contains(string(log), run.printed) {
+			t.Errorf("%s: want %q, but the gate has ended with %v:\n%s", run.name, run.printed, err, log)
 		}
 		begun, err := os.ReadFile(filepath.Join(dir, "begun"))
 		if got := strings.TrimSpace(string(begun)); err != nil || got != strings.Join(run.begun, "\n") {
