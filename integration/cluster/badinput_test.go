@@ -48,9 +48,9 @@ func TestBadInput(t *testing.T) {
 		}
 	}
 	// Expect four TCP ports: the JobManager's REST and RPC ports, the port on which the JobManager
-	// probes the TaskManager's liveness, and the worker's data port. The embedded etcd has two Unix
-	// sockets and the worker has one. The TaskManager must have none.
-	if found["tcp"] < 4 || found["unix"] != 3 {
+	// probes the TaskManager's liveness, and the worker's data port. The embedded etcd and the worker
+	// have one Unix socket each. The TaskManager must have none.
+	if found["tcp"] < 4 || found["unix"] != 2 {
 		t.Errorf("only these ports were found: %v", found)
 	}
 	n := uint64(len(garbage))
