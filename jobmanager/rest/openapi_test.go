@@ -29,8 +29,8 @@ import (
 const openAPIFile = "openapi.json"
 
 // TestOpenAPI checks that openapi.json describes exactly the routes that exist. With -update it
-// regenerates the paths, schemas and status codes from the responses of the handlers. Summaries,
-// descriptions and query parameters are edited in the file itself, and are preserved.
+// regenerates the paths, schemas, status codes and allowEmptyValue from the responses of the handlers.
+// Summaries, descriptions and query parameters are edited in the file itself, and are preserved.
 func TestOpenAPI(t *testing.T) {
 	before, err := openapi3.NewLoader().LoadFromFile(openAPIFile)
 	if err != nil {
@@ -113,6 +113,7 @@ func describe(t *testing.T, before *openapi3.T) *openapi3.T {
 			o.Summary, o.Description, o.Tags = was.Summary, was.Description, was.Tags
 			for _, param := range was.Parameters {
 				if param.Value.In == openapi3.ParameterInQuery {
+					param.Value.AllowEmptyValue = needsAllowEmptyValue(t, rt, param.Value)
 					o.Parameters = append(o.Parameters, param)
 				}
 			}
@@ -140,6 +141,24 @@ func describe(t *testing.T, before *openapi3.T) *openapi3.T {
 		o.AddResponse(status, openapi3.NewResponse().WithDescription(http.StatusText(status)).WithContent(openapi3.Content{kind: content}))
 	}
 	return d
+}
+
+// needsAllowEmptyValue reports whether a route accepts an empty value for a query parameter although
+// the parameter's schema forbids it. Most handlers treat an empty value as an absent one.
+func needsAllowEmptyValue(t *testing.T, rt route, param *openapi3.Parameter) bool {
+	if param.Required || param.Schema.Value.VisitJSON("") == nil {
+		return false
+	}
+	status := func(target string) int {
+		s := newTestServer(t, fullCluster(), nil)
+		return do(s, rt.method, target, func(r *http.Request) { bodyFor(rt, r) }).Code
+	}
+	target := fillIn(rt.path)
+	separator := "?"
+	if strings.Contains(target, "?") {
+		separator = "&"
+	}
+	return status(target+separator+param.Name+"=") == status(target)
 }
 
 // inPath returns the schema of the path parameter name in the path p.
