@@ -29,10 +29,10 @@ func TestOpenAPI(t *testing.T) {
 		return err == nil && !l.AwaitsTaskManagers
 	})
 	// Use one worker. With several, the order of requests varies, and the parser of Python 3.11 can
-	// fail.
+	// fail. Limit the number of cases and not the time, so that every machine sends the same requests.
 	s := harness.BeginProgram(t, c.Dir, servers.Schemathesis(t, "run", "http://"+c.REST[0]+"/openapi.json", "--exclude-checks", excludedChecks,
 		"--phases", "coverage,fuzzing", "--exclude-path", "/live", // /live streams an endless response
-		"--max-time", "60", "--continue-on-failure", "--seed", "1", "--workers", "1"), "schemathesis").Await()
+		"--max-examples", "25", "--continue-on-failure", "--seed", "1", "--workers", "1"), "schemathesis").Await()
 	if s.Code != 0 {
 		t.Errorf("schemathesis exited with %d:\n%s", s.Code, s.Stdout)
 	}
