@@ -576,8 +576,11 @@ type Plan struct {
 	// Whether the program finds a stored field under one of its former names. An older program drops
 	// the field, and starts its own at zero.
 	ReversesRenames bool `protobuf:"varint,50,opt,name=reverses_renames,json=reversesRenames,proto3" json:"reverses_renames,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the program's workers understand Preload.files_only and Preload.reports_progress, and
+	// end a Preload when the next one arrives. An older program moves before it has its state.
+	PreloadsFiles bool `protobuf:"varint,51,opt,name=preloads_files,json=preloadsFiles,proto3" json:"preloads_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
@@ -725,6 +728,13 @@ func (x *Plan) GetStores() []string {
 func (x *Plan) GetReversesRenames() bool {
 	if x != nil {
 		return x.ReversesRenames
+	}
+	return false
+}
+
+func (x *Plan) GetPreloadsFiles() bool {
+	if x != nil {
+		return x.PreloadsFiles
 	}
 	return false
 }
@@ -5309,7 +5319,7 @@ var File_proto_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\x89\x05\n" +
+	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xb0\x05\n" +
 	"\x04Plan\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -5329,7 +5339,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x0freplays_schemas\x18\x1e \x01(\bR\x0ereplaysSchemas\x12<\n" +
 	"\x1aforwards_equal_parallelism\x18\x1f \x01(\bR\x18forwardsEqualParallelism\x12\x16\n" +
 	"\x06stores\x18  \x03(\tR\x06stores\x12)\n" +
-	"\x10reverses_renames\x182 \x01(\bR\x0freversesRenames\"I\n" +
+	"\x10reverses_renames\x182 \x01(\bR\x0freversesRenames\x12%\n" +
+	"\x0epreloads_files\x183 \x01(\bR\rpreloadsFiles\"I\n" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +

@@ -4016,6 +4016,7 @@ type FromSubtasks struct {
 	//	*FromSubtasks_Answer
 	//	*FromSubtasks_Preloaded
 	//	*FromSubtasks_Paused
+	//	*FromSubtasks_PreloadProgress
 	Event         isFromSubtasks_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4171,6 +4172,15 @@ func (x *FromSubtasks) GetPaused() *WorkerPaused {
 	return nil
 }
 
+func (x *FromSubtasks) GetPreloadProgress() *PreloadProgress {
+	if x != nil {
+		if x, ok := x.Event.(*FromSubtasks_PreloadProgress); ok {
+			return x.PreloadProgress
+		}
+	}
+	return nil
+}
+
 type isFromSubtasks_Event interface {
 	isFromSubtasks_Event()
 }
@@ -4219,6 +4229,10 @@ type FromSubtasks_Paused struct {
 	Paused *WorkerPaused `protobuf:"bytes,14,opt,name=paused,proto3,oneof"` // from the TaskManager
 }
 
+type FromSubtasks_PreloadProgress struct {
+	PreloadProgress *PreloadProgress `protobuf:"bytes,15,opt,name=preload_progress,json=preloadProgress,proto3,oneof"`
+}
+
 func (*FromSubtasks_Status) isFromSubtasks_Event() {}
 
 func (*FromSubtasks_Ack) isFromSubtasks_Event() {}
@@ -4240,6 +4254,8 @@ func (*FromSubtasks_Answer) isFromSubtasks_Event() {}
 func (*FromSubtasks_Preloaded) isFromSubtasks_Event() {}
 
 func (*FromSubtasks_Paused) isFromSubtasks_Event() {}
+
+func (*FromSubtasks_PreloadProgress) isFromSubtasks_Event() {}
 
 type SubtaskRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5624,16 +5640,23 @@ func (x *TriggerCheckpoint) GetClosesPhase() bool {
 	return false
 }
 
-// Preload makes the worker of a standby load keyed state, so that a later Deploy finds most of
-// it in place. It starts no subtask. The worker responds with Preloaded.
+// Preload makes a worker load keyed state, so that a later Deploy finds most of it in place. It
+// starts no subtask, and those that run are not affected. The worker responds with Preloaded.
+//
+// Each Preload lists all that the worker should hold, and ends the one before, which may remain
+// without a response. A Preload without subtasks therefore makes the worker drop what it holds.
 type Preload struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // request id, chosen by the JobManager
 	// The deployment that would start from the checkpoint: the worker's keyed subtasks with only
 	// their keyed state. It has no incarnation and no attempt.
-	Deployment    *Deploy `protobuf:"bytes,2,opt,name=deployment,proto3" json:"deployment,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Deployment *Deploy `protobuf:"bytes,2,opt,name=deployment,proto3" json:"deployment,omitempty"`
+	// The worker only brings the files to its disk, and loads no entry into memory, because running
+	// subtasks need that memory. A Deploy does not wait for such a Preload.
+	FilesOnly       bool `protobuf:"varint,3,opt,name=files_only,json=filesOnly,proto3" json:"files_only,omitempty"`
+	ReportsProgress bool `protobuf:"varint,4,opt,name=reports_progress,json=reportsProgress,proto3" json:"reports_progress,omitempty"` // the worker sends PreloadProgress until it responds
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Preload) Reset() {
@@ -5680,6 +5703,74 @@ func (x *Preload) GetDeployment() *Deploy {
 	return nil
 }
 
+func (x *Preload) GetFilesOnly() bool {
+	if x != nil {
+		return x.FilesOnly
+	}
+	return false
+}
+
+func (x *Preload) GetReportsProgress() bool {
+	if x != nil {
+		return x.ReportsProgress
+	}
+	return false
+}
+
+// PreloadProgress is sent when a worker has found out which files it lacks, and then about once a
+// second.
+type PreloadProgress struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                               // Preload.id
+	RemainingBytes uint64                 `protobuf:"varint,2,opt,name=remaining_bytes,json=remainingBytes,proto3" json:"remaining_bytes,omitempty"` // still to be downloaded
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PreloadProgress) Reset() {
+	*x = PreloadProgress{}
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreloadProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreloadProgress) ProtoMessage() {}
+
+func (x *PreloadProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreloadProgress.ProtoReflect.Descriptor instead.
+func (*PreloadProgress) Descriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *PreloadProgress) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PreloadProgress) GetRemainingBytes() uint64 {
+	if x != nil {
+		return x.RemainingBytes
+	}
+	return 0
+}
+
 type Preloaded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`          // Preload.id
@@ -5691,7 +5782,7 @@ type Preloaded struct {
 
 func (x *Preloaded) Reset() {
 	*x = Preloaded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5794,7 @@ func (x *Preloaded) String() string {
 func (*Preloaded) ProtoMessage() {}
 
 func (x *Preloaded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[60]
+	mi := &file_proto_weirpb_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5807,7 @@ func (x *Preloaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preloaded.ProtoReflect.Descriptor instead.
 func (*Preloaded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{60}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Preloaded) GetId() uint64 {
@@ -5754,7 +5845,7 @@ type CheckpointCompleted struct {
 
 func (x *CheckpointCompleted) Reset() {
 	*x = CheckpointCompleted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +5857,7 @@ func (x *CheckpointCompleted) String() string {
 func (*CheckpointCompleted) ProtoMessage() {}
 
 func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[61]
+	mi := &file_proto_weirpb_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +5870,7 @@ func (x *CheckpointCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCompleted.ProtoReflect.Descriptor instead.
 func (*CheckpointCompleted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{61}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CheckpointCompleted) GetCheckpointId() uint64 {
@@ -5836,7 +5927,7 @@ type CheckpointAborted struct {
 
 func (x *CheckpointAborted) Reset() {
 	*x = CheckpointAborted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +5939,7 @@ func (x *CheckpointAborted) String() string {
 func (*CheckpointAborted) ProtoMessage() {}
 
 func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[62]
+	mi := &file_proto_weirpb_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +5952,7 @@ func (x *CheckpointAborted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAborted.ProtoReflect.Descriptor instead.
 func (*CheckpointAborted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{62}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CheckpointAborted) GetCheckpointId() uint64 {
@@ -5904,7 +5995,7 @@ type CancelAttempts struct {
 
 func (x *CancelAttempts) Reset() {
 	*x = CancelAttempts{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +6007,7 @@ func (x *CancelAttempts) String() string {
 func (*CancelAttempts) ProtoMessage() {}
 
 func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[63]
+	mi := &file_proto_weirpb_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +6020,7 @@ func (x *CancelAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelAttempts.ProtoReflect.Descriptor instead.
 func (*CancelAttempts) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{63}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CancelAttempts) GetIncarnation() uint64 {
@@ -5972,7 +6063,7 @@ type DrainSources struct {
 
 func (x *DrainSources) Reset() {
 	*x = DrainSources{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6075,7 @@ func (x *DrainSources) String() string {
 func (*DrainSources) ProtoMessage() {}
 
 func (x *DrainSources) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[64]
+	mi := &file_proto_weirpb_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6088,7 @@ func (x *DrainSources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainSources.ProtoReflect.Descriptor instead.
 func (*DrainSources) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{64}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DrainSources) GetIncarnation() uint64 {
@@ -6026,7 +6117,7 @@ type Adopt struct {
 
 func (x *Adopt) Reset() {
 	*x = Adopt{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6038,7 +6129,7 @@ func (x *Adopt) String() string {
 func (*Adopt) ProtoMessage() {}
 
 func (x *Adopt) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[65]
+	mi := &file_proto_weirpb_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6051,7 +6142,7 @@ func (x *Adopt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopt.ProtoReflect.Descriptor instead.
 func (*Adopt) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{65}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Adopt) GetIncarnation() uint64 {
@@ -6087,7 +6178,7 @@ type Adopted struct {
 
 func (x *Adopted) Reset() {
 	*x = Adopted{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6190,7 @@ func (x *Adopted) String() string {
 func (*Adopted) ProtoMessage() {}
 
 func (x *Adopted) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[66]
+	mi := &file_proto_weirpb_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6203,7 @@ func (x *Adopted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Adopted.ProtoReflect.Descriptor instead.
 func (*Adopted) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{66}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Adopted) GetLeaderEpoch() uint64 {
@@ -6145,7 +6236,7 @@ type CheckpointAck struct {
 
 func (x *CheckpointAck) Reset() {
 	*x = CheckpointAck{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6157,7 +6248,7 @@ func (x *CheckpointAck) String() string {
 func (*CheckpointAck) ProtoMessage() {}
 
 func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[67]
+	mi := &file_proto_weirpb_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6170,7 +6261,7 @@ func (x *CheckpointAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAck.ProtoReflect.Descriptor instead.
 func (*CheckpointAck) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{67}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CheckpointAck) GetCheckpointId() uint64 {
@@ -6276,7 +6367,7 @@ type RepairRuns struct {
 
 func (x *RepairRuns) Reset() {
 	*x = RepairRuns{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6379,7 @@ func (x *RepairRuns) String() string {
 func (*RepairRuns) ProtoMessage() {}
 
 func (x *RepairRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[68]
+	mi := &file_proto_weirpb_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6392,7 @@ func (x *RepairRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRuns.ProtoReflect.Descriptor instead.
 func (*RepairRuns) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{68}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RepairRuns) GetIncarnation() uint64 {
@@ -6331,7 +6422,7 @@ type CheckpointAckChunk struct {
 
 func (x *CheckpointAckChunk) Reset() {
 	*x = CheckpointAckChunk{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6434,7 @@ func (x *CheckpointAckChunk) String() string {
 func (*CheckpointAckChunk) ProtoMessage() {}
 
 func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[69]
+	mi := &file_proto_weirpb_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6447,7 @@ func (x *CheckpointAckChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointAckChunk.ProtoReflect.Descriptor instead.
 func (*CheckpointAckChunk) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{69}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CheckpointAckChunk) GetCheckpointId() uint64 {
@@ -6409,7 +6500,7 @@ type CheckpointTimings struct {
 
 func (x *CheckpointTimings) Reset() {
 	*x = CheckpointTimings{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6512,7 @@ func (x *CheckpointTimings) String() string {
 func (*CheckpointTimings) ProtoMessage() {}
 
 func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[70]
+	mi := &file_proto_weirpb_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6525,7 @@ func (x *CheckpointTimings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTimings.ProtoReflect.Descriptor instead.
 func (*CheckpointTimings) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{70}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CheckpointTimings) GetStartDelayNs() int64 {
@@ -6499,7 +6590,7 @@ type CheckpointDecline struct {
 
 func (x *CheckpointDecline) Reset() {
 	*x = CheckpointDecline{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6511,7 +6602,7 @@ func (x *CheckpointDecline) String() string {
 func (*CheckpointDecline) ProtoMessage() {}
 
 func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[71]
+	mi := &file_proto_weirpb_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6524,7 +6615,7 @@ func (x *CheckpointDecline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDecline.ProtoReflect.Descriptor instead.
 func (*CheckpointDecline) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{71}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CheckpointDecline) GetCheckpointId() uint64 {
@@ -6573,7 +6664,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6585,7 +6676,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[72]
+	mi := &file_proto_weirpb_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6598,7 +6689,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{72}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Committed) GetCheckpointId() uint64 {
@@ -6632,7 +6723,7 @@ type InputEnded struct {
 
 func (x *InputEnded) Reset() {
 	*x = InputEnded{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6644,7 +6735,7 @@ func (x *InputEnded) String() string {
 func (*InputEnded) ProtoMessage() {}
 
 func (x *InputEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[73]
+	mi := &file_proto_weirpb_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6657,7 +6748,7 @@ func (x *InputEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputEnded.ProtoReflect.Descriptor instead.
 func (*InputEnded) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{73}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *InputEnded) GetSubtask() *SubtaskRef {
@@ -6689,7 +6780,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6792,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[74]
+	mi := &file_proto_weirpb_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6805,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{74}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Report) GetSubtasks() []*Counters {
@@ -6759,7 +6850,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6771,7 +6862,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[75]
+	mi := &file_proto_weirpb_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6784,7 +6875,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{75}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Warning) GetUid() string {
@@ -6840,7 +6931,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6852,7 +6943,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[76]
+	mi := &file_proto_weirpb_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6865,7 +6956,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{76}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Wait) GetUid() string {
@@ -6984,7 +7075,7 @@ type Counters struct {
 
 func (x *Counters) Reset() {
 	*x = Counters{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6996,7 +7087,7 @@ func (x *Counters) String() string {
 func (*Counters) ProtoMessage() {}
 
 func (x *Counters) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[77]
+	mi := &file_proto_weirpb_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7009,7 +7100,7 @@ func (x *Counters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counters.ProtoReflect.Descriptor instead.
 func (*Counters) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{77}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Counters) GetVertex() uint32 {
@@ -7318,7 +7409,7 @@ type IdleLoss struct {
 
 func (x *IdleLoss) Reset() {
 	*x = IdleLoss{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7330,7 +7421,7 @@ func (x *IdleLoss) String() string {
 func (*IdleLoss) ProtoMessage() {}
 
 func (x *IdleLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[78]
+	mi := &file_proto_weirpb_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7343,7 +7434,7 @@ func (x *IdleLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IdleLoss.ProtoReflect.Descriptor instead.
 func (*IdleLoss) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{78}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *IdleLoss) GetSource() string {
@@ -7378,7 +7469,7 @@ type AlignTime struct {
 
 func (x *AlignTime) Reset() {
 	*x = AlignTime{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7390,7 +7481,7 @@ func (x *AlignTime) String() string {
 func (*AlignTime) ProtoMessage() {}
 
 func (x *AlignTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[79]
+	mi := &file_proto_weirpb_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7403,7 +7494,7 @@ func (x *AlignTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlignTime.ProtoReflect.Descriptor instead.
 func (*AlignTime) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{79}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AlignTime) GetIncarnation() uint64 {
@@ -7430,7 +7521,7 @@ type TimeGroup struct {
 
 func (x *TimeGroup) Reset() {
 	*x = TimeGroup{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7442,7 +7533,7 @@ func (x *TimeGroup) String() string {
 func (*TimeGroup) ProtoMessage() {}
 
 func (x *TimeGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[80]
+	mi := &file_proto_weirpb_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7455,7 +7546,7 @@ func (x *TimeGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeGroup.ProtoReflect.Descriptor instead.
 func (*TimeGroup) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{80}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TimeGroup) GetName() string {
@@ -7489,7 +7580,7 @@ type QueryState struct {
 
 func (x *QueryState) Reset() {
 	*x = QueryState{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7501,7 +7592,7 @@ func (x *QueryState) String() string {
 func (*QueryState) ProtoMessage() {}
 
 func (x *QueryState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[81]
+	mi := &file_proto_weirpb_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7514,7 +7605,7 @@ func (x *QueryState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryState.ProtoReflect.Descriptor instead.
 func (*QueryState) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{81}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueryState) GetId() uint64 {
@@ -7582,7 +7673,7 @@ type StateAnswer struct {
 
 func (x *StateAnswer) Reset() {
 	*x = StateAnswer{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7594,7 +7685,7 @@ func (x *StateAnswer) String() string {
 func (*StateAnswer) ProtoMessage() {}
 
 func (x *StateAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[82]
+	mi := &file_proto_weirpb_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7607,7 +7698,7 @@ func (x *StateAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateAnswer.ProtoReflect.Descriptor instead.
 func (*StateAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{82}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *StateAnswer) GetId() uint64 {
@@ -7665,7 +7756,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[83]
+	mi := &file_proto_weirpb_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7768,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[83]
+	mi := &file_proto_weirpb_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7781,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{83}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Counter) GetName() string {
@@ -7725,7 +7816,7 @@ type Gauge struct {
 
 func (x *Gauge) Reset() {
 	*x = Gauge{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[84]
+	mi := &file_proto_weirpb_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7737,7 +7828,7 @@ func (x *Gauge) String() string {
 func (*Gauge) ProtoMessage() {}
 
 func (x *Gauge) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[84]
+	mi := &file_proto_weirpb_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7750,7 +7841,7 @@ func (x *Gauge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gauge.ProtoReflect.Descriptor instead.
 func (*Gauge) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{84}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Gauge) GetName() string {
@@ -7790,7 +7881,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_proto_weirpb_control_proto_msgTypes[85]
+	mi := &file_proto_weirpb_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7802,7 +7893,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_weirpb_control_proto_msgTypes[85]
+	mi := &file_proto_weirpb_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7815,7 +7906,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{85}
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Histogram) GetName() string {
@@ -8203,7 +8294,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x06paused\x18\x0f \x01(\v2\x1d.weir.control.v1.WorkerPausedH\x00R\x06pausedB\t\n" +
 	"\acommandJ\x04\b\v\x10\f\"+\n" +
 	"\fWorkerPaused\x12\x1b\n" +
-	"\tworker_id\x18\x01 \x01(\x04R\bworkerId\"\xda\x05\n" +
+	"\tworker_id\x18\x01 \x01(\x04R\bworkerId\"\xa9\x06\n" +
 	"\fFromSubtasks\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x128\n" +
@@ -8219,7 +8310,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	" \x01(\v2\x18.weir.control.v1.AdoptedH\x00R\aadopted\x126\n" +
 	"\x06answer\x18\v \x01(\v2\x1c.weir.control.v1.StateAnswerH\x00R\x06answer\x12:\n" +
 	"\tpreloaded\x18\r \x01(\v2\x1a.weir.control.v1.PreloadedH\x00R\tpreloaded\x127\n" +
-	"\x06paused\x18\x0e \x01(\v2\x1d.weir.control.v1.WorkerPausedH\x00R\x06pausedB\a\n" +
+	"\x06paused\x18\x0e \x01(\v2\x1d.weir.control.v1.WorkerPausedH\x00R\x06paused\x12M\n" +
+	"\x10preload_progress\x18\x0f \x01(\v2 .weir.control.v1.PreloadProgressH\x00R\x0fpreloadProgressB\a\n" +
 	"\x05eventJ\x04\b\b\x10\t\">\n" +
 	"\n" +
 	"SubtaskRef\x12\x16\n" +
@@ -8363,12 +8455,18 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\bsubtasks\x18\x04 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\bsubtasks\x12\x1c\n" +
 	"\tunaligned\x18\x05 \x01(\bR\tunaligned\x120\n" +
 	"\x14alignment_timeout_ms\x18\x06 \x01(\rR\x12alignmentTimeoutMs\x12!\n" +
-	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\"R\n" +
+	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\"\x9c\x01\n" +
 	"\aPreload\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x127\n" +
 	"\n" +
 	"deployment\x18\x02 \x01(\v2\x17.weir.control.v1.DeployR\n" +
-	"deployment\"c\n" +
+	"deployment\x12\x1d\n" +
+	"\n" +
+	"files_only\x18\x03 \x01(\bR\tfilesOnly\x12)\n" +
+	"\x10reports_progress\x18\x04 \x01(\bR\x0freportsProgress\"J\n" +
+	"\x0fPreloadProgress\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
+	"\x0fremaining_bytes\x18\x02 \x01(\x04R\x0eremainingBytes\"c\n" +
 	"\tPreloaded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12,\n" +
@@ -8599,7 +8697,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -8663,50 +8761,51 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*Cause)(nil),                     // 59: weir.control.v1.Cause
 	(*TriggerCheckpoint)(nil),         // 60: weir.control.v1.TriggerCheckpoint
 	(*Preload)(nil),                   // 61: weir.control.v1.Preload
-	(*Preloaded)(nil),                 // 62: weir.control.v1.Preloaded
-	(*CheckpointCompleted)(nil),       // 63: weir.control.v1.CheckpointCompleted
-	(*CheckpointAborted)(nil),         // 64: weir.control.v1.CheckpointAborted
-	(*CancelAttempts)(nil),            // 65: weir.control.v1.CancelAttempts
-	(*DrainSources)(nil),              // 66: weir.control.v1.DrainSources
-	(*Adopt)(nil),                     // 67: weir.control.v1.Adopt
-	(*Adopted)(nil),                   // 68: weir.control.v1.Adopted
-	(*CheckpointAck)(nil),             // 69: weir.control.v1.CheckpointAck
-	(*RepairRuns)(nil),                // 70: weir.control.v1.RepairRuns
-	(*CheckpointAckChunk)(nil),        // 71: weir.control.v1.CheckpointAckChunk
-	(*CheckpointTimings)(nil),         // 72: weir.control.v1.CheckpointTimings
-	(*CheckpointDecline)(nil),         // 73: weir.control.v1.CheckpointDecline
-	(*Committed)(nil),                 // 74: weir.control.v1.Committed
-	(*InputEnded)(nil),                // 75: weir.control.v1.InputEnded
-	(*Report)(nil),                    // 76: weir.control.v1.Report
-	(*Warning)(nil),                   // 77: weir.control.v1.Warning
-	(*Wait)(nil),                      // 78: weir.control.v1.Wait
-	(*Counters)(nil),                  // 79: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 80: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 81: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 82: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 83: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 84: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 85: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 86: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 87: weir.control.v1.Histogram
-	nil,                               // 88: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 89: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 90: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 91: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 92: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 93: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 94: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 95: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 96: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 97: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 98: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 99: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 100: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 101: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 102: weir.meta.v1.Schema
-	(*metapb.Suspects)(nil),           // 103: weir.meta.v1.Suspects
-	(*metapb.OperatorSnapshot)(nil),   // 104: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 105: weir.meta.v1.OperatorKind
+	(*PreloadProgress)(nil),           // 62: weir.control.v1.PreloadProgress
+	(*Preloaded)(nil),                 // 63: weir.control.v1.Preloaded
+	(*CheckpointCompleted)(nil),       // 64: weir.control.v1.CheckpointCompleted
+	(*CheckpointAborted)(nil),         // 65: weir.control.v1.CheckpointAborted
+	(*CancelAttempts)(nil),            // 66: weir.control.v1.CancelAttempts
+	(*DrainSources)(nil),              // 67: weir.control.v1.DrainSources
+	(*Adopt)(nil),                     // 68: weir.control.v1.Adopt
+	(*Adopted)(nil),                   // 69: weir.control.v1.Adopted
+	(*CheckpointAck)(nil),             // 70: weir.control.v1.CheckpointAck
+	(*RepairRuns)(nil),                // 71: weir.control.v1.RepairRuns
+	(*CheckpointAckChunk)(nil),        // 72: weir.control.v1.CheckpointAckChunk
+	(*CheckpointTimings)(nil),         // 73: weir.control.v1.CheckpointTimings
+	(*CheckpointDecline)(nil),         // 74: weir.control.v1.CheckpointDecline
+	(*Committed)(nil),                 // 75: weir.control.v1.Committed
+	(*InputEnded)(nil),                // 76: weir.control.v1.InputEnded
+	(*Report)(nil),                    // 77: weir.control.v1.Report
+	(*Warning)(nil),                   // 78: weir.control.v1.Warning
+	(*Wait)(nil),                      // 79: weir.control.v1.Wait
+	(*Counters)(nil),                  // 80: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 81: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 82: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 83: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 84: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 85: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 86: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 87: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 88: weir.control.v1.Histogram
+	nil,                               // 89: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 90: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 91: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 92: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 93: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 94: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 95: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 96: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 97: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 98: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 99: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 100: weir.meta.v1.OwnedFile
+	(*metapb.ChannelState)(nil),       // 101: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 102: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 103: weir.meta.v1.Schema
+	(*metapb.Suspects)(nil),           // 104: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 105: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 106: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8719,10 +8818,10 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	89,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
-	89,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	90,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	90,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
 	19,  // 12: weir.control.v1.MakePlan.check_targets:type_name -> weir.control.v1.CheckTargets
-	89,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
+	90,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
 	20,  // 14: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
 	23,  // 15: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
 	25,  // 16: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -8732,11 +8831,11 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	24,  // 20: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
 	28,  // 21: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
 	58,  // 22: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	75,  // 23: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	74,  // 24: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	76,  // 23: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	75,  // 24: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
 	26,  // 25: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
 	46,  // 26: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	90,  // 27: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	91,  // 27: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
 	30,  // 28: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
 	32,  // 29: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
 	25,  // 30: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -8747,9 +8846,9 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	35,  // 35: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
 	4,   // 36: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
 	31,  // 37: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	89,  // 38: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	89,  // 39: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	91,  // 40: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	90,  // 38: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	90,  // 39: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	92,  // 40: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
 	38,  // 41: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
 	45,  // 42: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
 	25,  // 43: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
@@ -8762,102 +8861,103 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	33,  // 50: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
 	48,  // 51: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
 	60,  // 52: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	63,  // 53: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	64,  // 54: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	65,  // 55: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	67,  // 56: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	66,  // 57: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	81,  // 58: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	83,  // 59: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	64,  // 53: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	65,  // 54: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	66,  // 55: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	68,  // 56: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	67,  // 57: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	82,  // 58: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	84,  // 59: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
 	61,  // 60: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
 	50,  // 61: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	70,  // 62: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	71,  // 62: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
 	44,  // 63: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
 	58,  // 64: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	69,  // 65: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	73,  // 66: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	74,  // 67: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	75,  // 68: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	76,  // 69: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	71,  // 70: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	68,  // 71: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	84,  // 72: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	62,  // 73: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	70,  // 65: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	74,  // 66: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	75,  // 67: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	76,  // 68: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	77,  // 69: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	72,  // 70: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	69,  // 71: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	85,  // 72: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	63,  // 73: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
 	44,  // 74: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	47,  // 75: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	92,  // 76: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	53,  // 77: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	57,  // 78: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	93,  // 79: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	51,  // 80: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	89,  // 81: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	49,  // 82: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	94,  // 83: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	88,  // 84: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	95,  // 85: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	96,  // 86: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	46,  // 87: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	54,  // 88: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	56,  // 89: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	97,  // 90: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	98,  // 91: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	55,  // 92: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	99,  // 93: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	52,  // 94: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	100, // 95: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	101, // 96: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	102, // 97: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	46,  // 98: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 99: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 100: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	90,  // 101: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	59,  // 102: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	103, // 103: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
-	46,  // 104: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	48,  // 105: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	59,  // 106: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	47,  // 107: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 108: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 109: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 110: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 111: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	104, // 112: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	72,  // 113: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	46,  // 114: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	46,  // 115: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 116: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	59,  // 117: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	46,  // 118: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 119: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 120: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 121: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	79,  // 122: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	26,  // 123: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	77,  // 124: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	105, // 125: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	85,  // 126: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	86,  // 127: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	87,  // 128: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	80,  // 129: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	78,  // 130: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	82,  // 131: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	46,  // 132: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	59,  // 133: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	22,  // 134: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 135: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 136: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	37,  // 137: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 138: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	29,  // 139: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 140: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 141: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	39,  // 142: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 143: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	139, // [139:144] is the sub-list for method output_type
-	134, // [134:139] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	62,  // 75: weir.control.v1.FromSubtasks.preload_progress:type_name -> weir.control.v1.PreloadProgress
+	47,  // 76: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	93,  // 77: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	53,  // 78: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	57,  // 79: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	94,  // 80: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	51,  // 81: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	90,  // 82: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	49,  // 83: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	95,  // 84: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	89,  // 85: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	96,  // 86: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	97,  // 87: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	46,  // 88: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	54,  // 89: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	56,  // 90: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	98,  // 91: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	99,  // 92: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	55,  // 93: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	100, // 94: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	52,  // 95: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	101, // 96: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	102, // 97: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	103, // 98: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	46,  // 99: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 100: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 101: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	91,  // 102: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	59,  // 103: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	104, // 104: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	46,  // 105: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	48,  // 106: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	59,  // 107: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	47,  // 108: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 109: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 110: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 111: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 112: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	105, // 113: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	73,  // 114: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	46,  // 115: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	46,  // 116: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 117: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	59,  // 118: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	46,  // 119: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 120: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 121: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 122: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	80,  // 123: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	26,  // 124: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	78,  // 125: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	106, // 126: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	86,  // 127: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	87,  // 128: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	88,  // 129: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	81,  // 130: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	79,  // 131: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	83,  // 132: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	46,  // 133: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	59,  // 134: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	22,  // 135: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 136: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 137: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	37,  // 138: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 139: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	29,  // 140: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 141: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 142: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	39,  // 143: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 144: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	140, // [140:145] is the sub-list for method output_type
+	135, // [135:140] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -8933,16 +9033,17 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Answer)(nil),
 		(*FromSubtasks_Preloaded)(nil),
 		(*FromSubtasks_Paused)(nil),
+		(*FromSubtasks_PreloadProgress)(nil),
 	}
-	file_proto_weirpb_control_proto_msgTypes[67].OneofWrappers = []any{}
-	file_proto_weirpb_control_proto_msgTypes[77].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[68].OneofWrappers = []any{}
+	file_proto_weirpb_control_proto_msgTypes[78].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   87,
+			NumMessages:   88,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
