@@ -20,11 +20,16 @@ import (
 func (c *Coordinator) subsume(effects []Effect) []Effect {
 	oldest := 0
 	for spared := 0; c.unverified && spared < c.config.Retained-1 && oldest < len(c.completed); oldest++ {
-		if len(c.completed[oldest].Pointer.Pins) == 0 {
+		if !c.needed(c.completed[oldest].Pointer) {
 			spared++
 		}
 	}
 	return c.deletePointers(oldest, c.config.Retained, effects)
+}
+
+// needed reports whether a checkpoint is pinned or kept.
+func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
+	return len(p.Pins) > 0 || p.CheckpointId == uint64(c.kept) && c.phase < PhaseCommitting
 }
 
 // deletePointers removes the unpinned checkpoints in c.completed[from:] from the HA store. The
@@ -39,7 +44,7 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	damaged := c.Damaged() || len(c.completed) > 0 && c.completed[len(c.completed)-1].Metadata == nil
 	for i := len(c.completed) - 1; i >= from; i-- {
 		p := c.completed[i].Pointer
-		if len(p.Pins) > 0 || keep > 0 && damaged && c.isWhole(&c.completed[i]) {
+		if c.needed(p) || keep > 0 && damaged && c.isWhole(&c.completed[i]) {
 			continue
 		}
 		if keep > 0 && c.Suspected() && p.CheckpointId < c.verification.suspectedIn && c.completed[i].Metadata != nil {

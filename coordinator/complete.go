@@ -346,6 +346,7 @@ func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) [
 func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	p.enter(Aborted)
 	c.close(p)
+	c.abortedAt = now
 	if cause.counts() && len(p.requests) == 0 {
 		c.failures++
 	}

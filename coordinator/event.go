@@ -70,7 +70,14 @@ type Deployed struct {
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
+	// Careful says that the executions replay carefully, in which case no checkpoint is taken early.
+	Careful bool
 }
+
+// Kept keeps one completed checkpoint from being subsumed, because workers preload its files. It
+// replaces the previous one, and 0 keeps none. Unlike a pin it is not persisted, and it ends with the
+// job's last checkpoint.
+type Kept struct{ ID stream.CheckpointID }
 
 // Adopted reports that attempts continue to run after they had lost contact with the leader. Either
 // a new leader has taken them over, or they have reconnected after AttemptsLost. The coordinator
@@ -307,6 +314,7 @@ func (AttemptsLost) coordinatorEvent()        {}
 func (RestoreRequested) coordinatorEvent()    {}
 func (Tick) coordinatorEvent()                {}
 func (CheckpointRequested) coordinatorEvent() {}
+func (Kept) coordinatorEvent()                {}
 func (Unpinned) coordinatorEvent()            {}
 func (Withdrawn) coordinatorEvent()           {}
 func (PinRequested) coordinatorEvent()        {}

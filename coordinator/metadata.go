@@ -60,13 +60,14 @@ func (c *Coordinator) metadataOf(p *checkpoint) *metapb.CheckpointMetadata {
 }
 
 // NewestMetadata returns the _metadata of the newest completed checkpoint that is readable, or nil.
-func (c *Coordinator) NewestMetadata() *metapb.CheckpointMetadata {
-	for _, d := range slices.Backward(c.completed) {
-		if d.Metadata != nil {
-			return d.Metadata
-		}
+func (c *Coordinator) NewestMetadata() *metapb.CheckpointMetadata { return c.Newest().Metadata }
+
+// Newest returns the checkpoint of NewestMetadata, or the zero value.
+func (c *Coordinator) Newest() Completed {
+	if d := c.newestUsable(); d != nil {
+		return *d
 	}
-	return nil
+	return Completed{}
 }
 
 // markCurrentSchemas records in sub which schema op currently writes for each of its states. It

@@ -35,8 +35,9 @@ type Coordinator struct {
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed  []stream.CheckpointID
-	held      *Completed // a subsumed checkpoint that the next CommitPointer deletes, or nil
-	heldUntil time.Time  // when it is deleted anyway; zero if held is nil
+	held      *Completed          // a subsumed checkpoint that the next CommitPointer deletes, or nil
+	heldUntil time.Time           // when it is deleted anyway; zero if held is nil
+	kept      stream.CheckpointID // see Kept
 	registry  *registry
 	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
 	failures  int                          // consecutive failures, see TolerableFailures
@@ -63,6 +64,8 @@ type Coordinator struct {
 	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
+	restarted bool      // subtasks are starting from one of the job's checkpoints; see firstTrigger
+	abortedAt time.Time // of the last checkpoint that has failed
 	notifyAt  time.Time // when to repeat the terminal notification; zero = never
 	deleteAt  time.Time // when to retry failed deletions; zero = never
 	timer     time.Time // the time in the last SetTimer
@@ -194,6 +197,10 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 		effects = c.withdrawn(now, e, effects)
 	case Unpinned:
 		effects = c.unpinned(e, effects)
+	case Kept:
+		if c.kept = e.ID; c.phase < PhaseFinished {
+			effects = c.subsume(effects)
+		}
 	case PinRequested:
 		effects = c.pinRequested(e, effects)
 	case JobEnded:
@@ -299,7 +306,7 @@ func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	case PhaseStarting:
 		if c.allRunning() {
 			c.enter(PhaseRunning)
-			c.triggerAt = now.Add(c.config.Interval)
+			c.triggerAt, c.restarted = c.firstTrigger(now), false
 			c.planSweep(now)
 			c.drainSent = false
 			return c.settle(now, effects)

@@ -41,6 +41,25 @@ func (c *Coordinator) Hold(periodic, all bool) (changed bool) {
 	return changed
 }
 
+// restartDelay is the time from a restart to the first periodic checkpoint. It lets the sources read
+// again what they had read before, so that the checkpoint commits those results.
+const restartDelay = 500 * time.Millisecond
+
+// firstTrigger returns the time of the first periodic checkpoint of subtasks that run from now on. After
+// a restart, results have been waiting since before it. A job without a checkpoint of its own waits for
+// a whole interval, because its first checkpoint ends the time in which an upgrade can be rolled back.
+func (c *Coordinator) firstTrigger(now time.Time) time.Time {
+	regular, newest := now.Add(c.config.Interval), c.newestUsable()
+	if !c.restarted || newest == nil {
+		return regular
+	}
+	ended := later(c.abortedAt, time.UnixMilli(newest.Pointer.CompletedAtMs))
+	if early := later(now.Add(restartDelay), ended.Add(c.config.MinPause)); early.Before(regular) {
+		return early
+	}
+	return regular
+}
+
 // canTrigger reports whether another checkpoint may start now.
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&

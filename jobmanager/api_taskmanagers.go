@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
@@ -57,7 +58,8 @@ func (a API) TaskManagers(ctx context.Context) ([]api.TaskManager, error) {
 
 // Drain implements rest.Cluster.
 func (a API) Drain(ctx context.Context, taskManager string, r api.DrainRequest) error {
-	return a.exclude(ctx, taskmanagers.Drain{TaskManager: taskManager, Reason: r.Reason, Undo: r.Undo})
+	deadline := job.FetchDeadline(time.Now(), r.FetchTimeoutMS)
+	return a.exclude(ctx, taskmanagers.Drain{TaskManager: taskManager, Reason: r.Reason, Undo: r.Undo, Deadline: deadline})
 }
 
 // Unblock implements rest.Cluster.

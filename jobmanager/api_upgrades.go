@@ -54,7 +54,7 @@ func (a API) newUpgrade(ctx context.Context, id job.ID, r api.UpgradeRequest) (*
 	}
 	u := &metapb.Upgrade{
 		TriggerId: r.TriggerID, OldJob: string(id), NewJob: lineage.DerivedID(string(id), r.TriggerID),
-		BlueGreen: r.BlueGreen,
+		BlueGreen: r.BlueGreen, FetchTimeoutMs: r.FetchTimeoutMS,
 		TimeoutMs: max(0, cmp.Or(r.TimeoutMS, lineage.DefaultTimeout.Milliseconds())), By: identity.NameIn(ctx),
 	}
 	switch r.Mode {
@@ -83,7 +83,7 @@ func (a API) newUpgrade(ctx context.Context, id job.ID, r api.UpgradeRequest) (*
 		}
 		r.Upload = fmt.Sprintf("%x", upload.Sha256)
 	}
-	r.TriggerID, r.TimeoutMS, r.FromCheckpoint = "", 0, false // these do not change the outcome
+	r.TriggerID, r.TimeoutMS, r.FetchTimeoutMS, r.FromCheckpoint = "", 0, 0, false // these do not change the outcome
 	request, err := json.Marshal(r)
 	u.Digest = lineage.DerivedID(string(request))
 	return u, err

@@ -52,7 +52,7 @@ func (d *Dispatcher) stepPlacement(e taskmanagers.PlacementEvent) {
 	for _, f := range x.core.Step(time.Now(), e, nil) {
 		switch f := f.(type) {
 		case taskmanagers.Place:
-			d.pool.Place(f.TaskManager, f.Standing)
+			d.pool.Place(f)
 		case taskmanagers.BlockJob:
 			d.pool.Block(f.Job, f.Blocks)
 			d.log.Info("the hosts that are blocked for a job have changed", "job", string(f.Job), "blocks", fmt.Sprint(f.Blocks))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
@@ -80,7 +81,7 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 	d.tms.Lock()
 	d.tms.byID[hello.TaskmanagerId] = tm
 	d.tms.Unlock()
-	leaving := taskmanagers.Leaving{TaskManager: hello.TaskmanagerId, Undo: !hello.Stopping}
+	leaving := taskmanagers.Leaving{TaskManager: hello.TaskmanagerId, Undo: !hello.Stopping, Deadline: drainDeadline(hello.DrainTimeoutMs)}
 	if old != nil {
 		old.End(errReconnected)
 		d.stepPlacement(leaving)
@@ -115,6 +116,11 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 	}
 	d.takeover.observeLeaderless(hello.LeaderlessMs, len(adopting) > 0)
 	d.grant()
+}
+
+// drainDeadline returns the deadline of a TaskManager that drains itself.
+func drainDeadline(timeoutMS uint32) time.Time {
+	return job.FetchDeadline(time.Now(), int64(timeoutMS))
 }
 
 // busySlots returns the number of a worker's slots that hold a subtask that has not ended.
@@ -185,7 +191,7 @@ func (d *Dispatcher) handleMessage(tm *session.TaskManager, msg *weirpb.FromTask
 		}
 		d.stepPlacement(taskmanagers.Health{TaskManager: tm.ID(), Problem: m.Heartbeat.Problem})
 		if m.Heartbeat.Stopping {
-			d.stepPlacement(taskmanagers.Leaving{TaskManager: tm.ID()})
+			d.stepPlacement(taskmanagers.Leaving{TaskManager: tm.ID(), Deadline: drainDeadline(m.Heartbeat.DrainTimeoutMs)})
 		}
 		d.grant()
 		if m.Heartbeat.Draining {

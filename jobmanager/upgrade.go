@@ -36,7 +36,7 @@ type upgrader struct {
 	superseded atomic.Bool // see lineage.Jobs; the dispatcher sets it
 
 	preloaded uint64 // id of the old job's checkpoint that the standby job has loaded
-	unpin     func() // lets the old job delete that checkpoint
+	release   func() // lets the old job delete that checkpoint, or release the slots that it holds for the new job
 }
 
 const (
@@ -48,7 +48,7 @@ const (
 
 // startUpgrade starts the goroutine that drives the upgrade u. id is the id of its lineage.
 func (d *Dispatcher) startUpgrade(id string, u *metapb.Upgrade) {
-	g := &upgrader{d: d, lineage: id, wake: make(chan done, 1), u: u, unpin: func() {}}
+	g := &upgrader{d: d, lineage: id, wake: make(chan done, 1), u: u, release: func() {}}
 	d.lineages.upgraders[id] = g
 	// The upgrade needs the old job's snapshots, so invalidate deletions that were already decided.
 	d.collector.interlock.Invalidate()
@@ -94,7 +94,7 @@ func (d *Dispatcher) supersede(ctx context.Context, r *metapb.Upgrade) error {
 
 // run executes steps until the upgrade has ended or ctx is done.
 func (g *upgrader) run(ctx context.Context) {
-	defer func() { g.unpin() }()
+	defer func() { g.release() }()
 	var core lineage.Upgrader
 	var result lineage.Result
 	for logged := ""; ctx.Err() == nil && g.u.Phase < metapb.Upgrade_PHASE_COMPLETED; {
@@ -178,6 +178,8 @@ func (g *upgrader) do(ctx context.Context, a lineage.Action) (r lineage.Result) 
 		r.OriginLost = a.Origin != "" && !isWhole(ctx, a.Origin)
 	case lineage.Preload:
 		r.Cold, r.Err = g.preload(ctx, a)
+	case lineage.Fetch:
+		r.Err = g.fetch(ctx, a)
 	case lineage.Promote:
 		r.Err = g.promote(ctx, a.Restore)
 	case lineage.Operate:
@@ -246,8 +248,8 @@ func (g *upgrader) persist(ctx context.Context, u *metapb.Upgrade, newest, accep
 		})
 	}
 	if g.u = u; u.Phase > metapb.Upgrade_PHASE_STOP {
-		g.unpin()
-		g.unpin = func() {}
+		g.release()
+		g.release = func() {}
 	}
 	return nil
 }
@@ -424,9 +426,9 @@ func (g *upgrader) preload(ctx context.Context, a lineage.Action) (cold bool, _ 
 	if err != nil {
 		return false, err
 	}
-	previous := g.unpin
+	previous := g.release
 	defer previous()
-	if g.unpin = unpin; last.Result != nil || len(last.Pointers) == 0 {
+	if g.release = unpin; last.Result != nil || len(last.Pointers) == 0 {
 		return false, jobcore.ErrNoCheckpoint
 	}
 	warm, err := standby.Preload(ctx, last.Pointers[0].Path)
@@ -437,6 +439,37 @@ func (g *upgrader) preload(ctx context.Context, a lineage.Action) (cold bool, _ 
 		err = api.NewError(api.ErrConflict, lineage.NotLoaded, err.Error())
 	}
 	return !warm, err
+}
+
+// fetch has the old job fetch its state to the hosts on which the new job is going to run, and tells the
+// pool about these hosts. It returns early if the old job ends, or the upgrade has to give way.
+func (g *upgrader) fetch(ctx context.Context, a lineage.Action) error {
+	old, err := g.master(ctx, a.Job)
+	if err != nil {
+		return err
+	}
+	next, err := g.prepare(a.Record)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for ctx.Err() == nil && !g.superseded.Load() {
+			select {
+			case <-old.HasResult():
+				return
+			case <-time.After(upgradePoll):
+			}
+		}
+	}()
+	g.release = old.AbandonHandOver
+	slots, err := old.PrepareHandOver(ctx, next.graph, lineage.Adapted(api.Restore{}, a.Record).MapUIDs, a.Deadline)
+	if len(slots) > 0 {
+		g.d.post(func(d *Dispatcher) { d.pool.Prefer(g.lineage, slots) })
+	}
+	return err
 }
 
 // checkpoint makes a job take a checkpoint, and waits for it.

@@ -2,6 +2,7 @@ package taskmanager
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/weirstream/weir/proto/weirpb"
@@ -15,7 +16,8 @@ type drain struct {
 	// possible is the last time at which the subtasks could possibly be moved: there was a leader,
 	// and it knew another TaskManager that accepts subtasks.
 	possible time.Time
-	stop     func() // stops the TaskManager
+	deadline time.Time // when the TaskManager stops in any case
+	stop     func()    // stops the TaskManager
 }
 
 // minDrainPatience is the lower bound of drainPatience. It covers the takeover by a standby
@@ -32,13 +34,21 @@ func (t *TaskManager) drainPatience() time.Duration {
 // leaving reports whether the leader must assign no more slots here.
 func (t *TaskManager) leaving() bool { return t.stopping || t.drain != nil }
 
+// drainTimeoutMS returns the time that jobs have left to fetch their state and move, or 0 without a drain.
+func (t *TaskManager) drainTimeoutMS() uint32 {
+	if t.drain == nil {
+		return 0
+	}
+	return uint32(min(max(0, time.Until(t.drain.deadline).Milliseconds()), math.MaxUint32))
+}
+
 // startDrain starts the drain, and calls stop when it has ended.
 func (t *TaskManager) startDrain(stop func()) {
 	if t.cfg.DrainTimeout == 0 || t.stopping {
 		stop()
 		return
 	}
-	t.drain = &drain{possible: time.Now(), stop: stop}
+	t.drain = &drain{possible: time.Now(), deadline: time.Now().Add(t.cfg.DrainTimeout), stop: stop}
 	if t.session == nil {
 		t.drain.possible = t.leftAt
 	}

@@ -239,7 +239,7 @@ func (t *TaskManager) sendHeartbeat() {
 	t.reportedRefused = t.allRefused()
 	beat := &weirpb.Heartbeat{
 		Refused: t.refused, Problem: t.disk.problem, RefusedRequests: t.agentRefused.Count(),
-		Stopping: t.leaving(), Draining: t.drain != nil,
+		Stopping: t.leaving(), Draining: t.drain != nil, DrainTimeoutMs: t.drainTimeoutMS(),
 	}
 	if t.measureDue() {
 		t.measured = time.Now()

@@ -448,6 +448,7 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 		Local: !t.cfg.Launcher.NeedsBinary(), Exited: slices.Clone(t.exited),
 		PresenceAddress: t.presenceAddress(), Answers: true, Cpus: uint32(runtime.NumCPU()),
 		HostMemoryBytes: uint64(config.SystemMemory()), MetricsAddress: t.cfg.MetricsAddress, Stopping: t.leaving(),
+		DrainTimeoutMs: t.drainTimeoutMS(),
 	}
 	if !t.leftAt.IsZero() {
 		r.LeaderlessMs = uint64(max(1, time.Since(t.leftAt).Milliseconds()))

@@ -72,6 +72,8 @@ const (
 type DrainRequest struct {
 	Reason string `json:"reason,omitempty"`
 	Undo   bool   `json:"undo,omitempty"` // end the drain
+	// FetchTimeoutMS lets jobs run on while their next hosts fetch their state; see Fetch.
+	FetchTimeoutMS int64 `json:"fetch-timeout,omitempty"`
 }
 
 // BlockedHost is a host that is blocked because processes on it were lost repeatedly, or because one

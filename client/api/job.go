@@ -73,6 +73,8 @@ type Job struct {
 	Waits []Wait `json:"waits,omitempty"`
 	// OperationWaits lists the operations that wait for their checkpoint, oldest first.
 	OperationWaits []OperationWait `json:"operation-waits,omitempty"`
+	// Fetch is set while keyed state is on its way to the job's hosts.
+	Fetch *Fetch `json:"fetch,omitempty"`
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`
 	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.

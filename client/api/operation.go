@@ -85,6 +85,8 @@ type RescaleRequest struct {
 	// Fewer lets the job run at a lower parallelism if there are not enough free slots. The job
 	// scales up when slots become free.
 	Fewer bool `json:"fewer,omitempty"`
+	// FetchTimeoutMS lets the job run on while its next hosts fetch its state; see Fetch.
+	FetchTimeoutMS int64 `json:"fetch-timeout,omitempty"`
 }
 
 // DisposalRequest starts the deletion of a savepoint.
@@ -147,6 +149,7 @@ type FailureCause struct {
 
 // Phases of an operation.
 const (
+	PhaseFetch      = "fetch"      // the hosts of the rescaled job fetch their state
 	PhaseCheckpoint = "checkpoint" // subtasks write their state
 	PhaseCopy       = "copy"       // the state is copied into the savepoint
 	PhaseStop       = "stop"       // the job ends
@@ -167,6 +170,8 @@ type OperationProgress struct {
 	NextAttemptAt *time.Time `json:"next-attempt-at,omitempty"`
 	// Wait is set once the operation has been waiting for its checkpoint for some seconds.
 	Wait *OperationWait `json:"wait,omitempty"`
+	// Fetch is set in PhaseFetch.
+	Fetch *Fetch `json:"fetch,omitempty"`
 }
 
 // InProgress returns the status of an operation that has not ended.

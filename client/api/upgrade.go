@@ -40,6 +40,8 @@ type UpgradeRequest struct {
 	KeepFinished bool `json:"keep-finished,omitempty"`
 	// TimeoutMS limits each phase. 0 means 5 minutes, and a negative value no limit.
 	TimeoutMS int64 `json:"timeout,omitempty"`
+	// FetchTimeoutMS lets the old job run on while the hosts of the new one fetch its state; see Fetch.
+	FetchTimeoutMS int64 `json:"fetch-timeout,omitempty"`
 }
 
 // Values of UpgradeRequest.Mode.

@@ -262,7 +262,7 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 		l := j.Flow(time.Now()).Limit
 		head = append(head, []string{"load", printable(strings.TrimSpace(l.Text + " " + l.Detail))})
 	}
-	head = append(head, operationWaitRows(j)...)
+	head = slices.Concat(head, operationWaitRows(j), fetchRows(j))
 	head = append(head, adviceRows(j.Autoscaling)...)
 	if cp := j.LastCheckpoint; cp != nil {
 		where := cp.Path

@@ -16,15 +16,25 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 )
 
+// drainFlags holds the flags of `weir cluster drain`.
+type drainFlags struct {
+	undo, detach, noFetch bool
+	reason                string
+	limit                 time.Duration // --timeout; 0 means none
+}
+
 func (c *cli) drainCommand() *cobra.Command {
-	var undo, detach bool
-	var timeout, reason string
+	var f drainFlags
+	var timeout string
 	cmd := &cobra.Command{
 		Use: "drain TASKMANAGER", Short: "Move all subtasks off a TaskManager, so that it can be stopped",
 		Long: `Move all subtasks off a TaskManager, so that it can be stopped. The TaskManager gets no new subtasks.
-Its current ones keep running until there are free slots elsewhere; then their jobs take a checkpoint
-and continue in those slots within a second. The command waits until the TaskManager is empty, and
-reports if slots are missing.
+Its current ones keep running until there are free slots elsewhere, and until their state has been
+fetched there. Then their jobs take a checkpoint and continue in those slots within a second. The fetch
+ends in time for --timeout.
+
+The command waits until the TaskManager is empty and the state has arrived, and reports if slots are
+missing. If only state is missing after --timeout, it prints a warning and succeeds.
 
 The TaskManager stays drained until its process exits, or until --undo.
 
@@ -32,20 +42,20 @@ TASKMANAGER is an id, a prefix of an id, or a host with only one TaskManager: it
 for the host or pod where the command runs.`,
 		Example: "  weir cluster drain tm-5d41 && ssh worker-3 systemctl stop weir-taskmanager\n  weir cluster drain tm-5d41 --undo",
 		Args:    exactArgs("TASKMANAGER"), ValidArgsFunction: c.completeTaskManagers,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			limit, err := parseTimeout(timeout)
-			if err != nil {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if f.limit, err = parseTimeout(timeout); err != nil {
 				return err
 			}
-			return c.drain(cmd.Context(), args[0], api.DrainRequest{Undo: undo, Reason: reason}, detach, limit)
+			return c.drain(cmd.Context(), args[0], f)
 		},
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&undo, "undo", false, "let the TaskManager receive subtasks again")
-	fl.BoolVar(&detach, "detached", false, "do not wait until its subtasks have moved")
+	fl.BoolVar(&f.undo, "undo", false, "let the TaskManager receive subtasks again")
+	fl.BoolVar(&f.detach, "detached", false, "do not wait until its subtasks have moved")
 	fl.StringVar(&timeout, "timeout", "",
 		`maximum time to wait, such as "30s"; the TaskManager stays drained after it (default: no limit)`)
-	fl.StringVar(&reason, "reason", "", "`text` to store as the reason")
+	fl.StringVar(&f.reason, "reason", "", "`text` to store as the reason")
+	addNoFetch(cmd, &f.noFetch)
 	return cmd
 }
 
@@ -123,13 +133,13 @@ func isOwnAddress(host string) bool {
 	})
 }
 
-// drain implements `weir cluster drain`. limit is the timeout; 0 means none.
-func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach bool, limit time.Duration) error {
+// drain implements `weir cluster drain`.
+func (c *cli) drain(ctx context.Context, ref string, f drainFlags) error {
 	ctx, stop := interruptible(ctx)
 	defer stop()
-	if limit > 0 {
+	if f.limit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, limit, errTimeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, f.limit, errTimeout)
 		defer cancel()
 	}
 	cl, err := c.connect()
@@ -137,16 +147,16 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 		return err
 	}
 	var tm api.TaskManager
-	list := func(ctx context.Context) ([]api.TaskManager, error) { return c.awaitTaskManager(ctx, cl, ref) }
-	all, err := list(ctx)
+	all, err := c.awaitTaskManager(ctx, cl, ref)
 	if err == nil {
 		tm, err = findTaskManager(all, ref)
 	}
 	if err == nil {
-		err = cl.Drain(ctx, tm.ID, r)
+		err = cl.Drain(ctx, tm.ID, api.DrainRequest{Undo: f.undo, Reason: f.reason, FetchTimeoutMS: fetchTimeoutMS(ctx, f.noFetch || f.undo)})
 	}
 	if err == nil {
-		err = c.watchDrain(ctx, list, tm.ID, r.Undo || detach)
+		w := drainWatch{c: c, cl: cl, ref: ref, waits: waitReporter{c: c}}
+		err = w.run(ctx, tm, f.undo || f.detach)
 	}
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = cause
@@ -155,7 +165,7 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 	switch {
 	case errors.Is(err, errTimeout):
 		return failure(exitTimeout, "TIMEOUT",
-			fmt.Sprintf("%v passed and subtasks still run on %s; it stays drained", limit, ref),
+			fmt.Sprintf("%v passed and subtasks still run on %s; it stays drained", f.limit, ref),
 			hints...)
 	case errors.Is(err, context.Canceled):
 		c.say("detached; the drain continues")
@@ -164,64 +174,4 @@ func (c *cli) drain(ctx context.Context, ref string, r api.DrainRequest, detach 
 		return &exitError{Exit: exitDetached}
 	}
 	return err
-}
-
-// watchDrain polls until no subtask runs on the TaskManager with the given id, and then prints the
-// TaskManager's state. If the parameter once is true, it prints the current state without waiting.
-func (c *cli) watchDrain(ctx context.Context, list func(context.Context) ([]api.TaskManager, error), id string,
-	once bool) error {
-	poll, lastMessage := pollBackoff(), ""
-	for {
-		all, err := list(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return err // the client has already retried while there was no leader
-		}
-		// A TaskManager that is not in the list has exited, which counts as drained.
-		now, room := api.TaskManager{ID: id, Standing: api.TaskManagerDrained, Workers: []api.Worker{}}, 0
-		for _, t := range all {
-			if t.ID == id {
-				now = t
-			} else if t.Standing == api.TaskManagerOpen {
-				room += t.SlotsFree
-			}
-		}
-		switch {
-		case once || now.Standing == api.TaskManagerDrained:
-			return c.printDrainState(now)
-		case now.Standing != api.TaskManagerDraining:
-			return failure(exitConflict, "DRAIN_UNDONE",
-				fmt.Sprintf("the drain of %s was undone; it gets subtasks again, so do not stop it", id))
-		}
-		used := now.SlotsTotal - now.SlotsFree
-		line := fmt.Sprintf("%s runs subtasks in %s; %s free elsewhere", id, plural(used, "slot"), plural(room, "slot"))
-		if room < used {
-			line += ": waiting. Lower the parallelism of a job, or " + advice.StartTaskManager().String()
-		}
-		if line != lastMessage {
-			lastMessage = line
-			c.say(line)
-		}
-		if err := poll.Wait(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// printDrainState prints whether the TaskManager is drained, draining, or open for new subtasks.
-func (c *cli) printDrainState(t api.TaskManager) error {
-	if done, err := c.printStructured(t, []string{t.ID}); done {
-		return err
-	}
-	switch t.Standing {
-	case api.TaskManagerDrained:
-		c.say(fmt.Sprintf("TaskManager %s is drained: you can stop it", t.ID))
-	case api.TaskManagerDraining:
-		c.say(fmt.Sprintf("TaskManager %s gets no new subtasks; its current ones move when there are free slots elsewhere", t.ID))
-	default:
-		c.say(fmt.Sprintf("TaskManager %s gets subtasks again", t.ID))
-	}
-	return nil
 }

@@ -195,6 +195,9 @@ func (c *cli) watchOperation(ctx context.Context, cl *client.Client, op client.O
 			waits.report(p.Wait)
 		}
 		switch {
+		case p.Phase == api.PhaseFetch:
+			waits.reportFetch(p.Fetch)
+			return
 		case p.Phase == api.PhaseCopy:
 			b.set("copying", int64(p.CopiedBytes), int64(p.Bytes), true)
 		case p.Phase != "":

@@ -53,6 +53,7 @@ func (u *upgrade) reportWait(ctx context.Context, r *waitReporter, status *api.U
 	if err != nil {
 		return // the request for the upgrade's status reports an unavailable cluster
 	}
+	r.reportFetch(j.Fetch)
 	for i := range j.OperationWaits {
 		if w := &j.OperationWaits[i]; strings.HasPrefix(w.ID, api.UpgradeTrigger(status.NewJob)) {
 			r.report(w)

@@ -19,11 +19,12 @@ import (
 func (c *cli) rescaleCommand() *cobra.Command {
 	var f operationFlags
 	var parallelism string
-	var fewer bool
+	var fewer, noFetch bool
 	cmd := &cobra.Command{
 		Use: "rescale JOB [-p N] [uid=N…]", Short: "Change the parallelism of a running job",
 		Long: `Change the parallelism of a running job: with -p that of all operators that set none, with uid=N that of
-one operator. The job takes a checkpoint and continues from it.`,
+one operator. The job keeps running while its next hosts fetch its state. Then it takes a checkpoint and
+continues from it. The fetch ends in time for --timeout. Another rescale replaces one that is fetching.`,
 		Example: "  weir rescale orders -p 8\n  weir rescale orders parse=2 count=16",
 		Args:    cobra.ArbitraryArgs, ValidArgsFunction: c.completeJobs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,10 +36,11 @@ one operator. The job takes a checkpoint and continues from it.`,
 				return err
 			}
 			r.Fewer = fewer
-			return c.rescale(cmd.Context(), f, args[0], r)
+			return c.rescale(cmd.Context(), f, args[0], r, noFetch)
 		},
 	}
 	f.add(cmd)
+	addNoFetch(cmd, &noFetch)
 	cmd.Flags().StringVarP(&parallelism, "parallelism", "p", "", "parallelism `N` of operators that set none")
 	cmd.Flags().BoolVar(&fewer, "fewer", false,
 		"if slots are missing after 10 s, do not fail: run with fewer subtasks, and scale up when slots are free")
@@ -95,7 +97,7 @@ func withSeparator(flag string) string {
 	return flag + " "
 }
 
-func (c *cli) rescale(ctx context.Context, f operationFlags, ref string, r api.RescaleRequest) error {
+func (c *cli) rescale(ctx context.Context, f operationFlags, ref string, r api.RescaleRequest, noFetch bool) error {
 	var args []string
 	if r.Parallelism > 0 {
 		args = append(args, "-p", strconv.Itoa(r.Parallelism))
@@ -109,7 +111,7 @@ func (c *cli) rescale(ctx context.Context, f operationFlags, ref string, r api.R
 	return c.runJobOperation(ctx, f, ref, jobOperation{
 		name: "rescale", command: "rescale", args: args, changesState: true, byID: client.RescaleOperation,
 		start: func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error) {
-			r.TriggerID = trigger
+			r.TriggerID, r.FetchTimeoutMS = trigger, fetchTimeoutMS(ctx, noFetch)
 			return cl.Rescale(ctx, job, r)
 		},
 		summary: func(j *api.Job, _ *operationOutput, _ string) string {

@@ -25,6 +25,7 @@ type upgradeFlags struct {
 	blueGreen      bool
 	fromCheckpoint bool
 	install        bool
+	noFetch        bool
 	// mode is the value of --mode. With --install, upgradeFlags.check fills in the default.
 	mode string
 }
@@ -45,6 +46,9 @@ program is restarted from the same state, and the exit code is 7.
 The cluster performs the upgrade, and completes it or rolls it back even if this command is interrupted.
 Run the same command again to follow it. Without -- and args, the program gets the arguments of the old
 job. A variable that the program reads with Env.Param keeps its value unless it is set for this command.
+
+If the new job needs other hosts, as with another -p, the old job fetches its state there during the check,
+and ends that in time for --timeout.
 
 With --blue-green the output hardly pauses. The new job gets its own slots and loads the state while the
 old one is still running. It processes no record before the old job has stopped.
@@ -85,6 +89,7 @@ settings are not kept. The cluster keeps the name until weir uninstall.`,
 	cmd.Flags().BoolVar(&how.blueGreen, "blue-green", false, "load the state into the new job while the old one runs")
 	cmd.Flags().BoolVar(&how.fromCheckpoint, "from-checkpoint", false,
 		"cancel the job instead of stopping it, and continue from its last checkpoint")
+	addNoFetch(cmd, &how.noFetch)
 	cmd.Flags().BoolVar(&how.install, "install", false, "also start the program if no job runs under the name JOB")
 	cmd.Flags().StringVar(&how.mode, "mode", "",
 		"savepoint (default with --install) takes one first; last-state also replaces a job that completes no checkpoint; stateless drops the state")
@@ -160,6 +165,9 @@ func (c *cli) upgrade(ctx context.Context, f runFlags, ref, target string, args 
 	}}
 	if limit > 0 {
 		u.request.TimeoutMS = max(1, limit.Milliseconds())
+	}
+	if u.request.FetchTimeoutMS = u.request.TimeoutMS; how.noFetch {
+		u.request.FetchTimeoutMS = 1 // no time for a fetch, but the subtasks still go where their state is
 	}
 	if how.install {
 		return u.install(ctx, ref, f.restore)

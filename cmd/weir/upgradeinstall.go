@@ -181,9 +181,10 @@ func (u *upgrade) rescale(ctx context.Context, j *api.Job) error {
 	if err != nil {
 		return fmt.Errorf("read parallelism: %w", err)
 	}
-	op, err := u.cl.Rescale(ctx, j.ID, api.RescaleRequest{Parallelism: n, Fewer: true})
+	op, err := u.cl.Rescale(ctx, j.ID, api.RescaleRequest{Parallelism: n, Fewer: true, FetchTimeoutMS: u.request.FetchTimeoutMS})
 	if err == nil {
-		_, err = u.cl.Watch(ctx, op, nil)
+		waits := waitReporter{c: u.c}
+		_, err = u.cl.Watch(ctx, op, func(p api.OperationProgress) { waits.reportFetch(p.Fetch) })
 	}
 	switch {
 	case err == nil:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -99,6 +100,7 @@ func (l *leader) found(r execgraph.Registered) {
 	for _, x := range r.Exited {
 		l.workerLostOn(x)
 	}
+	l.send(preload.Reconnected{TaskManager: r.TaskManager})
 	l.send(r)
 }
 
@@ -181,7 +183,7 @@ func (l *leader) place(e taskmanagers.PlacementEvent) {
 		l.w.liveness.checkPlacement(f)
 		switch f := f.(type) {
 		case taskmanagers.Place:
-			l.pool.Place(f.TaskManager, f.Standing)
+			l.pool.Place(f)
 		case taskmanagers.PersistExclusions:
 			l.write("exclusions", func() { l.w.store.exclusions = proto.CloneOf(f.Exclusions) }, func() {})
 		case taskmanagers.BlockJob:
@@ -225,7 +227,7 @@ func (l *leader) grant() {
 		l.checkGrant(g)
 		l.granted = g.TaskManagers
 		l.send(execgraph.SlotsGranted{
-			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room,
+			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room, LeaveBy: g.LeaveBy,
 		})
 	}
 	l.checkPool()
@@ -252,7 +254,7 @@ func (k *taskManager) drain(d time.Duration) {
 	w, name := k.w, k.name
 	if l := w.leader; l.leads() && l.paused <= w.now && !k.down {
 		delete(w.undrained, name)
-		l.place(taskmanagers.Drain{TaskManager: name, Reason: "for a while"})
+		l.place(taskmanagers.Drain{TaskManager: name, Reason: "for a while", Deadline: job.FetchDeadline(w.clock(), w.fetchTimeout())})
 		l.grant()
 	}
 	w.after(d, name+" may have tasks again", func() { w.undrain(name) })

@@ -39,6 +39,8 @@ func (l *leader) carryOutGraph(f execgraph.Effect) {
 		l.cancel(f)
 	case execgraph.SetTimer:
 		l.wake(&l.graphTimer, f.At, func() { l.send(execgraph.Tick{}) })
+	case execgraph.RescaleFetches:
+		l.watchFetch(f)
 	case execgraph.RegionFailed:
 		l.checkFailure(f)
 	case execgraph.JobTerminal:

@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
@@ -43,6 +44,7 @@ type leader struct {
 	rescaleAt     time.Duration            // when the last rescale asked for its checkpoint
 	abortedCopies []string                 // by trigger id
 	deployedAt    time.Duration
+	fetch         fetchWatch
 
 	graphTimer, coordinatorTimer, storeTimer int
 
@@ -227,6 +229,10 @@ func (l *leader) settle() {
 				l.carryOut(f)
 			case storecheck.Effect:
 				l.carryOutStores(f)
+			case preload.Effect:
+				l.carryOutPreload(f)
+			case jobcore.Preload:
+				l.preload(f)
 			case taskmanagers.PlacementEvent:
 				l.placeLater(f)
 			case operations.Copy:

@@ -46,6 +46,8 @@ const (
 	AnyClosesPhase           // the completion of any checkpoint closes a phase
 	NoLinkPings              // a silent link is not noticed
 	NoWorkerPings            // a frozen worker is not noticed
+	KeepNothing              // the checkpoint that workers fetch is subsumed meanwhile
+	WaitForFetch             // a move waits for a download that hangs, because its worker is alive
 	Mutants
 )
 
@@ -56,7 +58,7 @@ var mutantNames = [Mutants]string{
 	"ack-early", "ignore-upload-error", "delete-own", "commit-all", "roll-back", "modulo", "skip-in-flight",
 	"pin-comes-back", "slot-twice", "cancel-is-end", "forget-drains", "ignore-damage", "forget-damage",
 	"ignore-folder", "skip-early", "verify-names", "ignore-failed-read", "any-closes-phase", "no-link-pings",
-	"no-worker-pings",
+	"no-worker-pings", "keep-nothing", "wait-for-fetch",
 }
 
 // String returns the mutant's name.

@@ -18,7 +18,7 @@ const (
 // plan returns the plan of a job with one pipeline for each region:
 // sources ─hash─▶ count ─rebalance─▶ sink.
 func plan(regions int) *metapb.Plan {
-	p := &metapb.Plan{FormatVersion: 1, Name: "sim"}
+	p := &metapb.Plan{FormatVersion: 1, Name: "sim", Preloads: true, PreloadsFiles: true}
 	previous := func(d metapb.Distribution) []*metapb.Input {
 		return []*metapb.Input{{From: uint32(len(p.Operators) - 1), Distribution: d}}
 	}
@@ -33,6 +33,7 @@ func plan(regions int) *metapb.Plan {
 		})
 		add("count", "n", metapb.StateKind_STATE_KIND_VALUE, &metapb.Operator{
 			Kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, Inputs: previous(metapb.Distribution_DISTRIBUTION_HASH),
+			KeySchema: []byte("key"),
 		})
 		add("sink", "prepared", metapb.StateKind_STATE_KIND_SPLIT_LIST, &metapb.Operator{
 			Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Parallelism: sinks,

@@ -45,6 +45,8 @@ type worker struct {
 	phase    workerPhase
 	slots    int
 	subtasks []*subtask // the last attempt of each
+
+	preloading *preloading // nil = none
 }
 
 type workerPhase uint8
@@ -315,6 +317,7 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 	if p == nil || p.phase != ready || w.store.over() {
 		return
 	}
+	p.preloading = nil
 	restored := stream.CheckpointID(d.from.GetCheckpointId())
 	s := &subtask{
 		w: w, host: k, worker: p, execution: x, graph: d.graph, started: restored, skips: d.skips, careful: d.careful,

@@ -33,6 +33,8 @@ type Stats struct {
 	Orphans, Repeated, FailedUploads, Fenced                    int
 	Proofs, Repairs, DamagedRestores, MissingFolders, Held      int
 	CarefulReplays, AutomaticSkips, Dropped, DamagedCopies      int
+	Fetches, Rounds, CompleteFetches                            int
+	FailedFetches, HangingFetches, InterruptedFetches           int
 
 	Delayed, Failures, PeerFailures, Probes, StepDowns, JobBlocks int
 	Phases                                                        int // that were closed
@@ -301,7 +303,7 @@ func (w *world) scheduleRequests() {
 	for i := range w.rng.IntN(4) {
 		w.after(w.stretched(5, 400), "a rescale is requested", func() {
 			w.requestOperation(&metapb.Operation{
-				TriggerId: fmt.Sprintf("r%d", i), Kind: metapb.Operation_KIND_RESCALE,
+				TriggerId: fmt.Sprintf("r%d", i), Kind: metapb.Operation_KIND_RESCALE, FetchTimeoutMs: w.fetchTimeout(),
 				Parallelism: []*metapb.OperatorParallelism{{Uid: "count", Parallelism: uint32(1 + w.rng.IntN(3))}},
 			})
 		})

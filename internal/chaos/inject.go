@@ -108,7 +108,7 @@ func (r *run) cause(s step, h hit) (heal func() error, err error) {
 }
 
 func (r *run) rescale(parallelism int) error {
-	op, err := r.cluster.Client.Rescale(r.ctx, r.job, api.RescaleRequest{Parallelism: parallelism})
+	op, err := r.cluster.Client.Rescale(r.ctx, r.job, api.RescaleRequest{Parallelism: parallelism, FetchTimeoutMS: -1})
 	if err == nil {
 		_, err = r.awaitOperation(op)
 	}

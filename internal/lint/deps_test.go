@@ -180,7 +180,8 @@ const policy = `
 	client/api, internal/poison, operator < jobmanager/diagnosis < jobmanager/jobmaster, jobmanager;
 	# The core of one job connects its state machines.
 	NONE < jobmanager/storecheck;
-	jobmanager/storecheck, jobmanager/taskmanagers < jobmanager/jobcore;
+	internal/job < jobmanager/preload;
+	jobmanager/preload, jobmanager/storecheck, jobmanager/taskmanagers < jobmanager/jobcore;
 	jobmanager/execgraph, jobmanager/operations, jobmanager/diagnosis, jobmanager/submission, jobmanager/history < jobmanager/jobcore < jobmanager/jobmaster;
 	# The JobMaster of one job: its loop runs all pure cores and uses the stores.
 	jobmanager/execgraph, jobmanager/taskmanagers, jobmanager/history, jobmanager/session < jobmanager/jobmaster;

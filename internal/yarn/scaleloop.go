@@ -82,7 +82,7 @@ func (l *scaleLoop) adjust(ctx context.Context) error {
 	l.number = s.Components[i].Number
 	switch number, drain := l.core.step(time.Now(), o.SlotsWanted, registered, s.Components[i]); {
 	case drain != "":
-		return l.leader.Drain(ctx, drain, api.DrainRequest{Reason: "no job needs it; its container goes back to YARN"})
+		return l.leader.Drain(ctx, drain, api.DrainRequest{Reason: "no job needs it; its container goes back to YARN", FetchTimeoutMS: -1})
 	case number != l.number:
 		l.log.Info("asking YARN for TaskManagers", "from", l.number, "to", number, "slots-wanted", o.SlotsWanted)
 		l.number = -1

@@ -123,6 +123,14 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
+// RescaleFetches reports that the job waits for its state to arrive where Graph.Fetching says. It is
+// repeated if a slot had to be replaced. Own is as in RescaleReady.
+type RescaleFetches struct{ Own bool }
+
+// HandOverReady has the slots in which the job's successor finds most of its state, some of which may
+// be missing. They are nil if the job has no advice.
+type HandOverReady struct{ Slots []Slot }
+
 // RescaleReady reports that the slots and workers for the new parallelism are ready. The JobMaster
 // then takes a checkpoint, so that few records are processed twice, and sends RescaleNow. Own is
 // true if nobody requested the rescale: the execution graph started it to use free slots or to
@@ -161,6 +169,8 @@ func (StateChanged) execgraphEffect()       {}
 func (RegionFailed) execgraphEffect()       {}
 func (WorkerKilled) execgraphEffect()       {}
 func (SetTimer) execgraphEffect()           {}
+func (RescaleFetches) execgraphEffect()     {}
+func (HandOverReady) execgraphEffect()      {}
 func (RescaleReady) execgraphEffect()       {}
 func (RescaleFailed) execgraphEffect()      {}
 func (Rescaled) execgraphEffect()           {}

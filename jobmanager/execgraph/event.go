@@ -58,6 +58,8 @@ type SlotsGranted struct {
 	// slots on other TaskManagers.
 	Leave []string
 	Room  int
+	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
+	LeaveBy map[string]time.Time
 }
 
 // TaskManagerLost reports that the cluster considers a TaskManager dead, together with all its
@@ -158,7 +160,23 @@ type Rescale struct {
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
 	// more slots become free.
 	Fewer bool
+	// Deadline is the time by which the rescale should be complete. Zero asks for no fetch.
+	Deadline time.Time
 }
+
+// Fetched is the response to RescaleFetches. The state has arrived, or the job should wait no longer.
+type Fetched struct{}
+
+// PrepareHandOver makes the job get the slots that its successor in an upgrade needs, and fetch the
+// state there. Graph is the job's own plan with the successor's parallelism. The response is
+// HandOverReady. The job holds these slots until it ends, or until AbandonChange.
+type PrepareHandOver struct {
+	Graph    *job.Graph
+	Deadline time.Time // as in Rescale
+}
+
+// AbandonChange gives up a hand-over, or else a rescale that has not got to RescaleReady.
+type AbandonChange struct{ HandOver bool }
 
 // RescaleNow is the response to RescaleReady. The job stops and restarts from its newest
 // checkpoint, and Rescaled is emitted when it runs again.
@@ -186,6 +204,9 @@ func (FailRegions) execgraphEvent()          {}
 func (RestartNow) execgraphEvent()           {}
 func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}
+func (Fetched) execgraphEvent()              {}
+func (PrepareHandOver) execgraphEvent()      {}
+func (AbandonChange) execgraphEvent()        {}
 func (RescaleNow) execgraphEvent()           {}
 func (Tick) execgraphEvent()                 {}
 func (KillWorker) execgraphEvent()           {}

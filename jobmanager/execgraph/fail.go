@@ -217,6 +217,9 @@ func (s *step) failJob(f Failure) {
 // stopAll stops every region. JobTerminal is emitted once all of them have stopped.
 func (s *step) stopAll(reason string) {
 	s.round, s.roundRegions = roundNone, nil
+	if c := s.change; c.handOver && c.phase != rescaleHolding {
+		s.emit(HandOverReady{})
+	}
 	s.change = rescaling{}
 	for _, r := range s.regions {
 		switch r.phase {

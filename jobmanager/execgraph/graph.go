@@ -286,6 +286,10 @@ type Config struct {
 	// StateAtRisk, if set, reports whether running subtasks may have state that no checkpoint has. A Tick
 	// must follow when that ends.
 	StateAtRisk func() bool
+	// StateBytes, if set, returns the size of the keyed state of each vertex. Subtasks are placed by it.
+	StateBytes func() []uint64
+	// Fetches says that the job's workers can fetch state before the job moves.
+	Fetches bool
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
 	ConfirmTimeout time.Duration
@@ -353,9 +357,11 @@ type Graph struct {
 	requests         uint64 // number of RequestSlots emitted
 	// currentRequest is the Number of the RequestSlots whose responses are accepted, or 0.
 	currentRequest    uint64
-	restores          uint64    // number of RestoreSnapshots emitted
-	free              int       // latest SlotsGranted.Free
-	leave             []string  // latest SlotsGranted.Leave
+	restores          uint64               // number of RestoreSnapshots emitted
+	free              int                  // latest SlotsGranted.Free
+	leave             []string             // latest SlotsGranted.Leave
+	leaveBy           map[string]time.Time // latest SlotsGranted.LeaveBy
+	startDuration     time.Duration
 	room              int       // latest SlotsGranted.Room
 	steps             uint64    // number of calls of Step
 	incident          incident  // the latest incident
@@ -453,10 +459,7 @@ func (g *Graph) FewerSlotsAt() time.Time {
 // StandbyReady reports whether the job is the standby of a blue/green upgrade, has all its slots,
 // and has a ready worker for each slot.
 func (g *Graph) StandbyReady() bool {
-	return g.standby && g.state == Starting && !slices.ContainsFunc(g.slots, func(s Slot) bool {
-		w := g.workers[s.TaskManager]
-		return w == nil || !w.Ready
-	})
+	return g.standby && g.state == Starting && !slices.ContainsFunc(g.slots, g.lacksWorker)
 }
 
 // TaskManagerFor returns the TaskManager on which the next attempt of a subtask will run, or "" if

@@ -109,7 +109,7 @@ func (m *model) index(name string) int {
 func (m *model) grants() {
 	for _, g := range m.pool.Grants() {
 		m.queues[jobManagerQueue] = append(m.queues[jobManagerQueue], func() {
-			m.step(SlotsGranted{g.Number, g.TaskManagers, g.Free, g.Leave, g.Room})
+			m.step(SlotsGranted{g.Number, g.TaskManagers, g.Free, g.Leave, g.Room, g.LeaveBy})
 		})
 	}
 }
@@ -320,7 +320,7 @@ func (m *model) fault() {
 		if err != nil {
 			m.t.Fatal(err)
 		}
-		m.step(Rescale{g, m.rng.IntN(2) == 0})
+		m.step(Rescale{Graph: g, Fewer: m.rng.IntN(2) == 0})
 	case 0, 1:
 		m.exit(i, "signal: killed")
 	case 2:
@@ -368,7 +368,7 @@ func (m *model) fault() {
 }
 
 func (m *model) place(name string, st taskmanagers.Standing) {
-	m.pool.Place(name, st)
+	m.pool.Place(taskmanagers.Place{TaskManager: name, Standing: st})
 	m.grants()
 }
 

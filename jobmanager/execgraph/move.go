@@ -3,6 +3,8 @@ package execgraph
 import (
 	"slices"
 	"time"
+
+	"github.com/weirstream/weir/internal/job"
 )
 
 // This file moves a job off the TaskManagers that are drained or blocked. A running job moves by a
@@ -43,17 +45,15 @@ func (s *step) maybeMove() bool {
 	if n == 0 || n > s.room || s.missingSlots() || !s.allRunning() {
 		return n > 0
 	}
-	s.change = rescaling{
-		phase: rescalePreparing, target: s.graph, own: true, since: s.now, before: s.wanted, spare: make([]Slot, n),
-	}
-	s.requestSlots()
+	// The TaskManagers to leave have the deadlines.
+	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.FetchDeadline(s.now, -1)}, n)
 	return true
 }
 
 // moveNow moves a job with a region that does not run. All regions share the slots, so it stops the
 // others first. It reports whether deployments must wait for the move.
 func (s *step) moveNow() bool {
-	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying {
+	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying || s.now.Before(s.awaitsStartUntil()) {
 		return false
 	}
 	leaving := s.toLeave(s.slots)
@@ -85,23 +85,4 @@ func (s *step) replaceSpares() {
 	}
 	c.since, c.retryAt = s.now, time.Time{}
 	s.requestSlots()
-}
-
-// preferOpenSlots reorders the given slots for the next deployment, which uses the first n. Each of
-// these that is on a TaskManager that the job should leave is swapped with a later slot elsewhere,
-// if there is one. The other slots keep their index, so that their subtasks find their local state.
-func (s *step) preferOpenSlots(all []Slot, n int) []Slot {
-	n = min(n, len(all))
-	for i := range n {
-		if !slices.Contains(s.leave, all[i].TaskManager) {
-			continue
-		}
-		for j := n; j < len(all); j++ {
-			if all[j] != (Slot{}) && !slices.Contains(s.leave, all[j].TaskManager) {
-				all[i], all[j] = all[j], all[i]
-				break
-			}
-		}
-	}
-	return all
 }

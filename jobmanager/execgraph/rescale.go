@@ -12,25 +12,28 @@ import (
 
 // rescalePhase is the phase of a change of parallelism.
 //
-//	none ──Rescale, or slots are free───▶ preparing ──slots and workers ready──▶ ready
-//	  ▲                                       │ not enough                         │ RescaleNow
-//	  ├───────────── RescaleFailed ◀──────────┘                                    ▼
-//	  └── deploying ◀──── all regions are down: the graph is replaced ────────── stopping
+//	none ──Rescale, or slots are free───▶ preparing ◀──slots and workers──▶ fetching ──Fetched──▶ ready
+//	  ▲                                       │ not enough                     │ of a hand-over     │ RescaleNow
+//	  ├───────────── RescaleFailed ◀──────────┘                                ▼                    │
+//	  ├───────────── AbandonChange ◀─────────────────────────────────────── holding                 ▼
+//	  └── deploying ◀──────────────── all regions are down: the graph is replaced ───────────── stopping
 //	      (all RUNNING: Rescaled)
 //
-// To keep the downtime short, the job keeps running while slots and workers are prepared and until
-// the JobMaster has taken a checkpoint.
+// To keep the downtime short, the job keeps running while slots and workers are prepared, while the
+// workers fetch their state (fetch.go), and until the JobMaster has taken a checkpoint.
 type rescalePhase uint8
 
 const (
 	rescaleNone rescalePhase = iota
 	rescalePreparing
+	rescaleFetching
+	rescaleHolding
 	rescaleReady
 	rescaleStopping
 	rescaleDeploying
 )
 
-var rescalePhaseNames = [...]string{"none", "preparing", "ready", "stopping", "deploying"}
+var rescalePhaseNames = [...]string{"none", "preparing", "fetching", "holding", "ready", "stopping", "deploying"}
 
 // String returns the name of the phase in test transcripts.
 func (p rescalePhase) String() string { return rescalePhaseNames[p] }
@@ -42,36 +45,59 @@ type rescaling struct {
 	before *job.Graph // the previous Graph.wanted, restored if the rescale fails
 	own    bool       // started by the graph itself, to use free slots or leave a TaskManager
 	fewer  bool       // accept fewer slots than the target needs
-	since  time.Time  // when the preparation began
+	since  time.Time  // when the preparation began, or the graph was replaced
 	spare  []Slot     // slots requested in addition to the current ones
 	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has failed.
 	retryAt time.Time
 	// held is true while the job still holds the slots and workers of its previous parallelism.
 	held bool
+
+	sizes    []uint64  // Config.StateBytes at the beginning, so that the plan does not change with them
+	slots    []Slot    // while the state is fetched: the slots of the target
+	deadline time.Time // of the request; zero if it has not asked for a fetch
+	setbacks int       // how often a spare slot or its worker was lost during the fetch
+	handOver bool      // the target is that of the job's successor, and is never deployed
+	leaving  int       // while holding: the number of slots to leave at the end of the fetch
 }
 
-// rescale starts a requested rescale to g. It supersedes a rescale that the graph started itself.
-func (s *step) rescale(g *job.Graph, fewer bool) {
+// interruptible reports whether the change can still be abandoned.
+func (c rescaling) interruptible() bool {
+	return c.phase == rescalePreparing || c.phase == rescaleFetching || c.phase == rescaleHolding
+}
+
+// beginChange begins to prepare c, and requests that many spare slots.
+func (s *step) beginChange(c rescaling, spare int) {
+	c.phase, c.since, c.before, c.sizes = rescalePreparing, s.now, s.wanted, s.stateBytes()
+	s.change = c
+	if spare > 0 {
+		s.change.spare = make([]Slot, spare)
+		s.requestSlots()
+	}
+}
+
+// rescale starts a requested rescale. It supersedes a rescale that the graph started itself.
+func (s *step) rescale(e Rescale) {
 	if s.Graph.state.Terminal() || s.terminalRequested {
 		return
 	}
-	s.dropSpare()
-	before := s.wanted
-	s.wanted = g
-	if s.allDown() { // nothing runs, so skip the preparation
-		s.change = rescaling{phase: rescaleStopping, target: g}
-		s.round, s.roundRegions = roundNone, nil
-		return
+	if s.change.interruptible() {
+		s.abandonChange()
 	}
-	if sameParallelism(g, s.graph) {
+	s.dropSpare()
+	switch g := e.Graph; {
+	case s.allDown(): // nothing runs, so skip the preparation
+		s.wanted = g
+		s.change = rescaling{phase: rescaleStopping, target: g, sizes: s.stateBytes()}
+		s.round, s.roundRegions = roundNone, nil
+	case sameParallelism(g, s.graph):
+		s.wanted = g
 		s.change = rescaling{}
 		s.emit(Rescaled{})
-		return
-	}
-	s.change = rescaling{phase: rescalePreparing, target: g, before: before, since: s.now, fewer: fewer}
-	if need := g.Slots() - len(s.slots); need > 0 {
-		s.change.spare = make([]Slot, need)
-		s.requestSlots()
+	default:
+		before := s.wanted
+		s.wanted = g
+		s.beginChange(rescaling{target: g, fewer: e.Fewer, deadline: e.Deadline}, g.Slots()-len(s.slots))
+		s.change.before = before
 	}
 }
 
@@ -99,6 +125,10 @@ func (s *step) advanceRescale() {
 		}
 	case rescalePreparing:
 		s.prepareRescale()
+	case rescaleFetching:
+		s.superviseFetch()
+	case rescaleHolding:
+		s.superviseHandOver()
 	case rescaleReady:
 		// A region is restarting anyway, or may never come up where it is.
 		noCheckpoint := s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0
@@ -116,6 +146,10 @@ func (s *step) advanceRescale() {
 // running.
 func (s *step) prepareRescale() {
 	c := &s.change
+	if c.handOver && (!s.allRunning() || !c.retryAt.IsZero() || !s.now.Before(c.deadline)) {
+		s.abandonChange() // the successor gets its slots and workers by itself
+		return
+	}
 	s.replaceSpares()
 	if slices.Contains(c.spare, Slot{}) {
 		switch {
@@ -142,11 +176,9 @@ func (s *step) prepareRescale() {
 		}
 		ready = ready && w != nil && w.Ready
 	}
-	if !ready {
-		return
+	if ready {
+		s.beginFetch()
 	}
-	c.phase = rescaleReady
-	s.emit(RescaleReady{Own: c.own})
 }
 
 // useAvailableSlots lowers the target of the rescale to fit the available slots. It leaves the
@@ -173,12 +205,9 @@ func (s *step) useAvailableSlots() bool {
 
 // rescaleFailed abandons the rescale and releases its additional slots and workers.
 func (s *step) rescaleFailed(reason string) {
-	c := s.change
-	s.wanted = c.before
-	s.dropSpare()
-	s.change = rescaling{}
-	s.releaseWorkers()
-	if !c.own {
+	own := s.change.own
+	s.abandonChange()
+	if !own {
 		s.emit(RescaleFailed{reason})
 	}
 }
@@ -235,10 +264,8 @@ func (s *step) replaceGraph() {
 		return
 	}
 	c := s.change
-	all := s.preferOpenSlots(append(slices.Clone(s.slots), c.spare...), c.target.Slots())
-	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own, held: true}
-	s.slots = all
-	s.setGraph(c.target) // truncates the slots to the number that the target needs
+	s.switchTo(c.target, c.spare, c.sizes)
+	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own, held: true, since: s.now}
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
@@ -336,16 +363,12 @@ func (s *step) maybeGrow() {
 		return
 	}
 	if s.allDown() {
-		s.setGraph(g)
+		s.switchTo(g, nil, s.stateBytes())
 		s.requestSlots()
 		return
 	}
 	if at := s.growAt(); !at.IsZero() && !s.now.Before(at) {
-		s.change = rescaling{
-			phase: rescalePreparing, target: g, own: true, since: s.now, before: s.wanted,
-			spare: make([]Slot, g.Slots()-len(s.slots)),
-		}
-		s.requestSlots()
+		s.beginChange(rescaling{target: g, own: true, deadline: job.FetchDeadline(s.now, -1)}, g.Slots()-len(s.slots))
 	}
 }
 

@@ -75,7 +75,17 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 	case ResultPersisted:
 		s.resultPersisted(e)
 	case Rescale:
-		s.rescale(e.Graph, e.Fewer)
+		s.rescale(e)
+	case Fetched:
+		if g.change.phase == rescaleFetching && s.active() {
+			s.endFetch()
+		}
+	case PrepareHandOver:
+		s.prepareHandOver(e)
+	case AbandonChange:
+		if g.change.interruptible() && g.change.handOver == e.HandOver {
+			s.abandonChange()
+		}
 	case RescaleNow:
 		s.rescaleNow()
 	case Tick, CheckpointsRead, WorkerPortClosed: // the last two matter only during a takeover
@@ -132,7 +142,10 @@ func (s *step) slotsGranted(e SlotsGranted) {
 		}
 	}
 	s.slotsUnconfirmed = false
-	s.free, s.leave, s.room = e.Free, e.Leave, e.Room
+	s.free, s.leave, s.leaveBy, s.room = e.Free, e.Leave, e.LeaveBy, e.Room
+	if c := s.change; c.handOver && c.phase == rescalePreparing && slices.Contains(c.spare, Slot{}) {
+		s.abandonChange() // an upgrade does not wait for slots before it stops the job
+	}
 }
 
 // runsIn reports whether a running region has a subtask in slot i.
@@ -316,16 +329,7 @@ func (s *step) maybeShrink() {
 	if g == nil {
 		return
 	}
-	slices.SortStableFunc(s.slots, func(a, b Slot) int { // granted slots first
-		switch {
-		case a.TaskManager != "" && b.TaskManager == "":
-			return -1
-		case a.TaskManager == "" && b.TaskManager != "":
-			return 1
-		}
-		return 0
-	})
-	s.setGraph(g)
+	s.switchTo(g, nil, s.stateBytes())
 	s.requestSlots() // supersede the earlier request, even if no slot is missing now
 	s.releaseWorkers()
 }
@@ -510,6 +514,7 @@ func (s *step) maybeRunning(r *region) {
 		first += s.graph.Vertices[v].Parallelism
 	}
 	r.setPhase(regionRunning)
+	s.startDuration = s.now.Sub(r.deployedAt)
 	for _, r := range s.regions {
 		if r.phase != regionRunning {
 			return
@@ -555,6 +560,11 @@ func (s *step) setTimer() {
 		case s.change.phase == rescalePreparing:
 			earliest(s.change.since.Add(s.cfg.SlotWait))
 			earliest(s.change.retryAt)
+			if s.change.handOver {
+				earliest(s.change.deadline)
+			}
+		case s.change.phase == rescaleDeploying:
+			earliest(s.awaitsStartUntil())
 		case s.change.phase == rescaleNone && min(s.free, s.wanted.Slots()) > len(s.slots):
 			earliest(s.growAt())
 		}

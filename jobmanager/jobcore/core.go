@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
@@ -52,6 +53,7 @@ type Core struct {
 	Operations  *operations.Core
 	Diagnosis   *diagnosis.Core
 	Stores      *storecheck.Core
+	Preloads    *preload.Core
 
 	cfg    Config
 	state  *ha.JobState      // the HA metadata, updated after each successful write
@@ -71,6 +73,7 @@ type Core struct {
 	pins       map[string][]uint64       // the requests that wait for each pin
 
 	source         *submission.SnapshotSource // the snapshot that the job started from; nil if not needed
+	preloaded      *submission.SnapshotSource // that of the last PreloadStandby
 	restoreRequest uint64                     // number of the last RestoreSnapshot
 	unusable       []coordinator.Damage       // damage that subtasks have found
 	snapshot       Snapshot
@@ -118,7 +121,9 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	}
 	cfg.Graph.SameFault = c.sameFault
 	cfg.Graph.StateAtRisk = c.stateAtRisk
+	cfg.Graph.StateBytes, cfg.Graph.Fetches = c.stateBytes, fetches(cfg, g)
 	c.Graph = execgraph.New(cfg.Graph, start)
+	c.Preloads = preload.New(cfg.Graph.Epoch, 2*cfg.StallTimeout) // one request to a slow store may take the whole timeout
 	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles, MayStepDown: c.mayStepDown})
 	c.Coordinator.Hold(c.Diagnosis.Holds())
 	return c, nil
@@ -172,6 +177,10 @@ func (c *Core) Step(now time.Time) []Effect {
 		c.diagnose(e)
 	case storecheck.Event:
 		c.stepStores(e)
+	case preload.Event:
+		c.stepPreloads(e)
+	case PreloadStandby:
+		c.preloadStandby(e)
 	case Written:
 		e.then(e.Err)
 	case Loaded:
@@ -193,6 +202,7 @@ func (c *Core) Step(now time.Time) []Effect {
 	default:
 		panic(fmt.Sprintf("weir: BUG: a job gets the unknown event %T", event))
 	}
+	c.watchPreloads(event)
 	c.watchWaits()
 	c.maybeCleanUp()
 	return c.effects
@@ -217,7 +227,6 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 		c.persistIncarnation(f)
 	case execgraph.Deploy:
 		c.deploy(f)
-		c.catchUpCheckpoints(false)
 	case execgraph.RegionFailed:
 		c.blameFailure(f)
 	case execgraph.TakenOver:
@@ -231,11 +240,15 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 			Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs,
 			NextStateID: c.stateIDs.Next,
 		})
-		c.catchUpCheckpoints(true)
+		c.catchUpCheckpoints()
 	case execgraph.AttemptRunning:
 		c.Send(coordinator.SubtaskRunning{Execution: f.Execution.Execution})
 	case execgraph.AttemptsLost:
 		c.Send(coordinator.AttemptsLost{Executions: Executions(f.Executions), Reason: f.Reason})
+	case execgraph.RescaleFetches:
+		if !f.Own {
+			c.Send(operations.RescaleFetches{})
+		}
 	case execgraph.RescaleReady:
 		c.Send(operations.RescaleReady{Own: f.Own})
 	case execgraph.RescaleFailed:
@@ -270,6 +283,9 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 		case coordinator.CheckpointTaken:
 			c.Send(operations.Taken{Trigger: f.TriggerID, Pointer: f.Pointer})
 		case coordinator.Refused:
+			if f.TriggerID == fetchTrigger {
+				c.Send(preload.NoCheckpoint{Reason: f.Reason})
+			}
 			c.Send(operations.Refused{Trigger: f.TriggerID, Reason: f.Reason, Hints: c.damageHints()})
 		case coordinator.Pinned:
 			c.pinned(f)
@@ -341,6 +357,8 @@ func (c *Core) stepOperations(e operations.Event) {
 			c.Send(f.Withdrawn)
 		case operations.Rescale:
 			c.rescale(f.Operation)
+		case operations.AbandonRescale:
+			c.Send(execgraph.AbandonChange{})
 		case operations.RescaleNow:
 			c.Send(execgraph.RescaleNow{})
 		case operations.PersistEnd:

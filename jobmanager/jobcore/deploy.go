@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -137,7 +138,7 @@ func (c *Core) persistIncarnation(f execgraph.PersistIncarnation) {
 func (c *Core) deploy(f execgraph.Deploy) {
 	c.Send(coordinator.Deployed{
 		Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs, NextStateID: c.stateIDs.Next,
-		Restored: stream.CheckpointID(c.snapshot.Pointer.GetCheckpointId()),
+		Restored: stream.CheckpointID(c.snapshot.Pointer.GetCheckpointId()), Careful: c.Careful(),
 	})
 	replays := c.workersReplay()
 	// A deployment has exactly one region (I32).
@@ -167,7 +168,8 @@ func (c *Core) rescale(op *metapb.Operation) {
 	default:
 		if err = c.Delivery(c.cfg.MaxSlots()).Check(meta, g, options); !errors.Is(err, restore.ErrTooLarge) {
 			c.emit(RescaleBegins{g})
-			c.Send(execgraph.Rescale{Graph: g, Fewer: op.Fewer})
+			deadline := job.FetchDeadline(time.UnixMilli(op.RequestedAtMs), op.FetchTimeoutMs)
+			c.Send(execgraph.Rescale{Graph: g, Fewer: op.Fewer, Deadline: deadline})
 			return
 		}
 	}

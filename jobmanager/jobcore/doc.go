@@ -5,6 +5,7 @@
 //	jobmanager/operations  runs the savepoints, stops and rescales that clients request
 //	jobmanager/diagnosis   finds the record that the job fails at
 //	jobmanager/storecheck  finds the hosts that can't use the checkpoint store
+//	jobmanager/preload     has workers fetch the state of subtasks before these run there
 //
 // Events wait in one queue. Step passes the oldest to its state machine, queues the events that the
 // effects imply for the others, and returns all effects. The Core also makes the decisions that
@@ -25,6 +26,7 @@
 //	deploy.go     the snapshot and the HA entry of a deployment
 //	diagnose.go   what the diagnosis is told, and skips
 //	hosts.go      what the blocklist and the check of the store are told
+//	preload.go    what the preloading is told, and the state of its rounds
 //
 // This package is not for import.
 package jobcore

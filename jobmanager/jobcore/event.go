@@ -3,8 +3,10 @@ package jobcore
 import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
+	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -49,6 +51,13 @@ type Promote struct {
 	Err     error
 }
 
+// PreloadStandby makes the workers of a standby load the keyed state of Source, a checkpoint of the old
+// job. The response follows when all have done so.
+type PreloadStandby struct {
+	Request uint64
+	Source  *submission.SnapshotSource
+}
+
 // Skip skips the named record, whose id must be ID, and restarts the region that reads it. The
 // response follows when the skip is persisted.
 type Skip struct {
@@ -91,6 +100,14 @@ type Deploy struct {
 	Executions  []execgraph.Execution
 	Skips       []*metapb.Skip
 	Diagnosis   *metapb.Diagnosis
+}
+
+// Preload follows a preload.Round, and completes it with the state of each subtask. Each worker's
+// response is a preload.Loaded.
+type Preload struct {
+	Round    preload.Round
+	Metadata *metapb.CheckpointMetadata
+	Parts    map[job.SubtaskID]restore.Subtask
 }
 
 // AwaitCollection waits until the snapshot that the job has claimed is deleted, or for a timeout.

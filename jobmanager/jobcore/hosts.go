@@ -270,12 +270,11 @@ func (c *Core) storeRoles() map[string]storecheck.Role {
 	return roles
 }
 
-// catchUpCheckpoints is called when subtasks start or are adopted. If the job has stood still, its
-// results must not wait for another interval. A job without a checkpoint does wait after a start, because
-// its first checkpoint ends the time in which an upgrade can be rolled back.
-func (c *Core) catchUpCheckpoints(adopted bool) {
+// catchUpCheckpoints is called when subtasks are adopted. If the job has stood still, its results must
+// not wait for another interval.
+func (c *Core) catchUpCheckpoints() {
 	n, interval := len(c.state.Pointers), c.cfg.Settings.Checkpoint.Interval
-	if n == 0 && !adopted || interval == 0 || c.Careful() || n > 0 && c.state.Pointers[n-1].Terminal {
+	if interval == 0 || c.Careful() || n > 0 && c.state.Pointers[n-1].Terminal {
 		return
 	}
 	since := c.record.SubmittedAtMs

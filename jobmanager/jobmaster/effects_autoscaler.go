@@ -29,9 +29,9 @@ func (m *Master) autoscale() {
 		return
 	}
 	// Setting Fewer lets the job run even if it gets fewer slots than requested. It takes the rest
-	// when they become free.
+	// when they become free. Nobody waits for the rescale, so its fetch has no deadline.
 	rec := &metapb.Operation{
-		Kind: metapb.Operation_KIND_RESCALE, TriggerId: rand.Text(), By: "the autoscaler", Fewer: true,
+		Kind: metapb.Operation_KIND_RESCALE, TriggerId: rand.Text(), By: "the autoscaler", Fewer: true, FetchTimeoutMs: -1,
 	}
 	var lines []string
 	for _, v := range slices.Sorted(maps.Keys(changes)) {

@@ -79,6 +79,8 @@ func (m *Master) applyGraphEffect(f execgraph.Effect) {
 		m.log.Warn("a cancel was ignored", "cause", f.Failure.Cause, "taskmanager", f.Failure.TaskManager)
 	case execgraph.SetTimer:
 		m.setTimer(&m.graphTimer, f.At, execgraph.Tick{})
+	case execgraph.HandOverReady:
+		m.handOverReady(f.Slots)
 	case execgraph.RescaleReady:
 		if f.Own {
 			m.history.RescaleBegins(api.RescaleSlots, m.graph.Wanted(), m.loop.Now())

@@ -21,6 +21,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/storecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -140,19 +141,20 @@ type Master struct {
 	slots atomic.Int64 // see SlotsWanted; written by the loop
 
 	// Owned by the loop.
-	core       *jobcore.Core
-	state      *ha.JobState             // the core's, which also owns the next two
-	graph      *execgraph.Graph         // only for reading
-	coord      *coordinator.Coordinator // only for reading
-	writes     []write                  // queue of HA transactions, run one at a time
-	writing    bool
-	requests   Requests // clients that wait for a response of the core
-	graphTimer *loop.Timer
-	coordTimer *loop.Timer
-	storeTimer *loop.Timer
-	skipped    map[uint64]string // last logged problem of each skipped checkpoint
-	blocked    map[string]bool   // worker addresses that refuse connections from this host
-	worked     map[string]bool   // by uid: an ack has said that the operator has worked
+	core         *jobcore.Core
+	state        *ha.JobState             // the core's, which also owns the next two
+	graph        *execgraph.Graph         // only for reading
+	coord        *coordinator.Coordinator // only for reading
+	writes       []write                  // queue of HA transactions, run one at a time
+	writing      bool
+	requests     Requests // clients that wait for a response of the core
+	graphTimer   *loop.Timer
+	coordTimer   *loop.Timer
+	storeTimer   *loop.Timer
+	preloadTimer *loop.Timer
+	skipped      map[uint64]string // last logged problem of each skipped checkpoint
+	blocked      map[string]bool   // worker addresses that refuse connections from this host
+	worked       map[string]bool   // by uid: an ack has said that the operator has worked
 	// lostDeletes becomes JobResult.LostDeletes.
 	lostDeletes   []string
 	folderMoved   bool                 // the last _metadata was written to a folder that is no longer at its path
@@ -174,7 +176,8 @@ type Master struct {
 	barriers      lastBarriers
 	queries       queryTracker
 	copies        map[string]*copyProgress // savepoint copies in progress, by trigger id
-	standby       standby
+	standbyReady  bool                     // all workers of the standby have been ready at some point under this leader
+	handOver      func([]string)           // responds to the pending call of PrepareHandOver, or is nil
 	manifests     manifestWrites
 	storeWork     storeWork
 	probing       sync.WaitGroup         // probes of the checkpoint folder
@@ -309,7 +312,7 @@ func (m *Master) Run(ctx context.Context) {
 			}
 			m.countSlots()
 		}
-		m.advancePreload()
+		m.standbyReady = m.standbyReady || m.graph.StandbyReady()
 		m.updateManifest()
 	})
 }
@@ -328,6 +331,8 @@ func (m *Master) apply(f jobcore.Effect) {
 		m.applyOperationEffect(f)
 	case storecheck.Effect:
 		m.applyStoreEffect(f)
+	case preload.Effect:
+		m.applyPreloadEffect(f)
 	case taskmanagers.PlacementEvent:
 		m.o.Leader.Place(f)
 	case diagnosis.Report:
@@ -339,6 +344,8 @@ func (m *Master) apply(f jobcore.Effect) {
 		m.persist(f)
 	case jobcore.Deploy:
 		m.deploy(f)
+	case jobcore.Preload:
+		m.preload(f)
 	case jobcore.RescaleBegins:
 		m.history.RescaleBegins(api.RescaleAsked, f.Graph, m.loop.Now())
 	case jobcore.Note:

@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
@@ -41,7 +42,7 @@ func (m *Master) Lost(taskManager, reason string, seen time.Time) {
 func (m *Master) Granted(g taskmanagers.Grant) {
 	m.post(func(m *Master) {
 		m.core.Send(execgraph.SlotsGranted{
-			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room,
+			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room, LeaveBy: g.LeaveBy,
 		})
 	})
 }
@@ -66,7 +67,7 @@ func WorkerOf(id job.ID, hello *weirpb.RegisterTaskManager) (w *weirpb.RunningWo
 // TaskManager has buffered its subtasks' reports of ended inputs and of commits. These reports are
 // passed to the coordinator.
 func (m *Master) registered(tm *session.TaskManager) {
-	m.reconnected(tm.ID())
+	m.core.Send(preload.Reconnected{TaskManager: tm.ID()})
 	e := execgraph.Registered{TaskManager: tm.ID()}
 	for _, x := range tm.Hello.Exited {
 		if x.JobId == string(m.id) {
@@ -225,6 +226,8 @@ func (m *Master) fromSubtasks(tm *session.TaskManager, f *weirpb.FromSubtasks) {
 		})
 	case *weirpb.FromSubtasks_Preloaded:
 		m.preloaded(tm.ID(), e.Preloaded)
+	case *weirpb.FromSubtasks_PreloadProgress:
+		m.core.Send(preload.Progress{TaskManager: tm.ID(), Round: e.PreloadProgress.Id, Remaining: e.PreloadProgress.RemainingBytes})
 	case *weirpb.FromSubtasks_Answer:
 		if e.Answer.Failure != "" {
 			m.core.Send(coordinator.ReadFailed{Suspects: causeOf(e.Answer.Cause, e.Answer.Failure).Suspects})

@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -63,7 +64,8 @@ type Action struct {
 	Record *metapb.JobRecord
 	// Restore is the snapshot that the job starts from, if Kind is Check, Start or Promote.
 	Restore api.Restore
-	// Deadline is the time by which a Preload action must finish. The zero value means no limit.
+	// Deadline is the time by which a Preload action must finish, where zero means no limit. For a Fetch
+	// action it is the deadline of the move, where zero asks only for the placement.
 	Deadline time.Time
 	// Checkpoint, if true, makes a Preload action trigger a checkpoint of the old job instead of
 	// waiting for the next one.
@@ -90,6 +92,7 @@ const (
 	Start         // accept Record, which starts from Restore
 	Preload       // load the old job's next checkpoint into the standby
 	Promote       // start the standby from Restore
+	Fetch         // have Job fetch its state to the hosts on which Record is going to run
 )
 
 // Result is the result of the previous action.
@@ -127,6 +130,7 @@ type Upgrader struct {
 	began        time.Time // when the previous action began
 	checked      []string  // messages from a successful Check action; nil until then
 	originLost   bool      // Result.OriginLost of that action
+	fetched      bool      // the Fetch action has ended
 	runningSince time.Time // since when all subtasks of the new job run
 	rounds       rounds
 	notLoaded    int // consecutive failed preloads
@@ -169,6 +173,8 @@ func (s step) applyResult(r Result) (Action, bool) {
 	switch {
 	case kind == Preload && r.Err != nil && s.notLoaded >= maxNotLoaded && !s.u.ClientStops:
 		return s.enterRollback(failed("the new program can't load the state: " + r.Err.Error())), true
+	case kind == Fetch: // after an error the new job downloads its state itself
+		s.fetched = true
 	case r.Err == nil && kind == Check:
 		s.checked = append([]string{}, r.Notes...)
 		s.originLost = r.OriginLost
@@ -282,6 +288,19 @@ func (s step) check() Action {
 			metapb.RestoreMode_RESTORE_MODE_CLAIM
 		if reloads(a.Record) {
 			a.Record.RestoreMode = metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
+		}
+		return a
+	}
+	return s.fetchAndStop(cancel, notes)
+}
+
+// fetchAndStop ends the CHECK phase of an upgrade without a standby. If the request has asked for it, the
+// old job first fetches its state to the hosts of the new one. A job that is cancelled does not wait for that.
+func (s step) fetchAndStop(cancel bool, notes []string) Action {
+	if s.u.FetchTimeoutMs != 0 && !s.u.WithoutState && !s.fetched {
+		a := Action{Kind: Fetch, Job: s.u.OldJob, Record: s.u.Record}
+		if !cancel {
+			a.Deadline = job.FetchDeadline(time.UnixMilli(s.u.RequestedAtMs), s.u.FetchTimeoutMs)
 		}
 		return a
 	}

@@ -46,6 +46,9 @@ type AbortCopy struct {
 // is RescaleReady or RescaleFailed, or Rescaled if nothing needs to change.
 type Rescale struct{ Operation *metapb.Operation }
 
+// AbandonRescale gives up the rescale whose state is being fetched. There is no response.
+type AbandonRescale struct{}
+
 // RescaleNow restarts the job at its new parallelism, after the rescale's checkpoint has completed
 // or failed. The response is Rescaled.
 type RescaleNow struct{}
@@ -88,6 +91,7 @@ func (AbortCheckpoint) operationsEffect() {}
 func (Copy) operationsEffect()            {}
 func (AbortCopy) operationsEffect()       {}
 func (Rescale) operationsEffect()         {}
+func (AbandonRescale) operationsEffect()  {}
 func (RescaleNow) operationsEffect()      {}
 func (Dispose) operationsEffect()         {}
 func (Verify) operationsEffect()          {}

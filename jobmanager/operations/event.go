@@ -62,6 +62,9 @@ type Copied struct {
 	Suspects *metapb.Suspects
 }
 
+// RescaleFetches reports that the requested rescale waits for its state to be fetched.
+type RescaleFetches struct{}
+
 // RescaleReady reports that the slots and workers for a rescale are ready. Own is true if the
 // execution graph started the rescale itself. Such a rescale was not requested, so it has no
 // operation.
@@ -111,18 +114,19 @@ type EndPersisted struct {
 	Problem error // nil if the write succeeded
 }
 
-func (Loaded) operationsEvent()        {}
-func (Requested) operationsEvent()     {}
-func (Withdraw) operationsEvent()      {}
-func (Persisted) operationsEvent()     {}
-func (Taken) operationsEvent()         {}
-func (Refused) operationsEvent()       {}
-func (Copied) operationsEvent()        {}
-func (RescaleReady) operationsEvent()  {}
-func (RescaleFailed) operationsEvent() {}
-func (Rescaled) operationsEvent()      {}
-func (Disposed) operationsEvent()      {}
-func (Verified) operationsEvent()      {}
-func (JobEnding) operationsEvent()     {}
-func (JobEnded) operationsEvent()      {}
-func (EndPersisted) operationsEvent()  {}
+func (Loaded) operationsEvent()         {}
+func (Requested) operationsEvent()      {}
+func (Withdraw) operationsEvent()       {}
+func (Persisted) operationsEvent()      {}
+func (Taken) operationsEvent()          {}
+func (Refused) operationsEvent()        {}
+func (Copied) operationsEvent()         {}
+func (RescaleFetches) operationsEvent() {}
+func (RescaleReady) operationsEvent()   {}
+func (RescaleFailed) operationsEvent()  {}
+func (Rescaled) operationsEvent()       {}
+func (Disposed) operationsEvent()       {}
+func (Verified) operationsEvent()       {}
+func (JobEnding) operationsEvent()      {}
+func (JobEnded) operationsEvent()       {}
+func (EndPersisted) operationsEvent()   {}

@@ -19,6 +19,7 @@ import (
 //	                          │              finishing ──result──────┤
 //	                          └──────────────────────────────────────┤
 //	       rescale ──▶ preparing ──slots──▶ taking ──▶ deploying ────┤
+//	                       └──▶ fetching ─────┘                      │
 //	       disposal ──▶ deleting ────────────────────────────────────┤
 //	       verification ──▶ verifying ───────────────────────────────┘
 //
@@ -30,6 +31,7 @@ const (
 	Persisting Phase = iota + 1 // the new operation is being persisted
 	Waiting                     // persisted, but the job's checkpoints are not loaded yet
 	Preparing                   // rescale: slots and workers are being prepared
+	Fetching                    // rescale: the workers fetch their state while the job runs
 	Taking                      // the checkpoint is in progress
 	Deploying                   // rescale: the job is restarting
 	Copying                     // the pinned checkpoint is being copied to the savepoint
@@ -42,8 +44,8 @@ const (
 )
 
 var phaseNames = [phases]string{
-	"?", "persisting", "waiting", "preparing", "taking", "deploying", "copying", "finishing", "deleting", "verifying",
-	"ending", "ended",
+	"?", "persisting", "waiting", "preparing", "fetching", "taking", "deploying", "copying", "finishing", "deleting",
+	"verifying", "ending", "ended",
 }
 
 // String returns the name of the phase.
@@ -58,7 +60,8 @@ func (p Phase) String() string {
 var phaseTransitions = [phases][]Phase{
 	Persisting: {Waiting},
 	Waiting:    {Preparing, Taking, Copying, Deleting, Verifying, Ending},
-	Preparing:  {Taking, Ending},
+	Preparing:  {Fetching, Taking, Ending},
+	Fetching:   {Taking, Ending},
 	Taking:     {Deploying, Copying, Ending},
 	Deploying:  {Ending},
 	Copying:    {Finishing, Ending},

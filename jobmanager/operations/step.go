@@ -18,6 +18,9 @@ import (
 // rescale by itself, the checkpoint for that rescale is requested under this id.
 const OwnRescale = ":scale-up"
 
+// codeSuperseded is the error code of a rescale that another one has replaced.
+const codeSuperseded = "SUPERSEDED"
+
 // step holds the state of one call of Step.
 type step struct {
 	*Core
@@ -45,6 +48,10 @@ func (c *Core) Step(now time.Time, event Event, effects []Effect) []Effect {
 		s.refused(e)
 	case Copied:
 		s.copied(e)
+	case RescaleFetches:
+		if o := s.activeRescale(); o != nil && o.phase == Preparing {
+			o.enter(Fetching)
+		}
 	case RescaleReady:
 		s.rescaleReady(e.Own)
 	case RescaleFailed:
@@ -104,6 +111,10 @@ func (s *step) request(e Requested) {
 		s.emit(Respond{e.Request, err})
 		return
 	}
+	if old := s.activeRescale(); old != nil && e.Operation.Kind == metapb.Operation_KIND_RESCALE {
+		s.emit(AbandonRescale{})
+		s.fail(old, Failure{Code: codeSuperseded, Reason: "the rescale " + trigger + " has replaced it while the state was being fetched"})
+	}
 	o := &operation{meta: proto.CloneOf(e.Operation), phase: Persisting, waiters: []uint64{e.Request}}
 	o.meta.State, o.meta.RequestedAtMs = metapb.Operation_STATE_IN_PROGRESS, s.now.UnixMilli()
 	s.byTrigger[trigger] = o
@@ -111,8 +122,9 @@ func (s *step) request(e Requested) {
 }
 
 // checkRequest returns an error if the operation cannot start now. No operation can start while a
-// stop or cancel is in progress, and no rescale can start while another rescale is. A cancel that
-// waits for its savepoint only rules out other operations that end the job.
+// stop or cancel is in progress, and no rescale can start while another rescale is, unless that one
+// still fetches its state, which may take minutes. A cancel that waits for its savepoint only rules
+// out other operations that end the job.
 func (s *step) checkRequest(e Requested) error {
 	if e.JobState != "" {
 		return s.endedError(e.JobState)
@@ -121,7 +133,7 @@ func (s *step) checkRequest(e Requested) error {
 		return s.endedError(s.ending)
 	}
 	for _, o := range s.all() {
-		if o.phase == Ended || o.awaitsSavepoint() && !endsJob(e.Operation) {
+		if o.phase == Ended || o.phase == Fetching || o.awaitsSavepoint() && !endsJob(e.Operation) {
 			continue
 		}
 		if endsJob(o.meta) || o.meta.Kind == e.Operation.Kind && o.meta.Kind == metapb.Operation_KIND_RESCALE {
@@ -341,7 +353,7 @@ func (s *step) copied(e Copied) {
 func (s *step) activeRescale() *operation {
 	for _, o := range s.all() {
 		if o.meta.Kind == metapb.Operation_KIND_RESCALE &&
-			(o.phase == Preparing || o.phase == Taking || o.phase == Deploying) {
+			(o.phase == Preparing || o.phase == Fetching || o.phase == Taking || o.phase == Deploying) {
 			return o
 		}
 	}
@@ -351,7 +363,7 @@ func (s *step) activeRescale() *operation {
 // rescaleReady requests a checkpoint, so that few records are processed twice after the rescale.
 func (s *step) rescaleReady(own bool) {
 	trigger := OwnRescale
-	if o := s.activeRescale(); !own && o != nil && o.phase == Preparing {
+	if o := s.activeRescale(); !own && o != nil && o.phase < Taking {
 		o.enter(Taking)
 		trigger = o.meta.TriggerId
 	}

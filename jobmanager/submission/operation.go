@@ -75,7 +75,7 @@ func Checkpoint(r api.CheckpointRequest) (Operation, error) {
 
 // Rescale returns the operation that changes the parallelism of a job or of some of its operators.
 func Rescale(r api.RescaleRequest) (Operation, error) {
-	rec := &metapb.Operation{Kind: metapb.Operation_KIND_RESCALE, TriggerId: r.TriggerID, Fewer: r.Fewer}
+	rec := &metapb.Operation{Kind: metapb.Operation_KIND_RESCALE, TriggerId: r.TriggerID, Fewer: r.Fewer, FetchTimeoutMs: r.FetchTimeoutMS}
 	if r.Parallelism < 0 || r.Parallelism > stream.KeyGroups || r.Parallelism == 0 && len(r.Operators) == 0 {
 		return Operation{}, api.NewError(api.ErrInvalid, "BAD_PARALLELISM",
 			fmt.Sprintf("parallelism %d is not possible", r.Parallelism))

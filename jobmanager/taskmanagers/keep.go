@@ -23,6 +23,8 @@ type keeper struct {
 	Succession
 	lineage string
 	idle    request // the slots that the lineage's jobs do not hold; it is not in Pool.requests
+	// preferred has the slots in which a job that has none yet finds its state; see Prefer.
+	preferred map[job.ID][]string
 }
 
 // Keep makes a lineage keep its slots: as many as the largest of the jobs of s has had. Those that
@@ -38,6 +40,22 @@ func (p *Pool) Keep(lineage string, s Succession) {
 	s.Slots = max(s.Slots, k.Slots)
 	k.Succession = s
 	p.lend(k, func() {})
+}
+
+// Prefer gives the new job of a lineage's upgrade these slots in this order, as far as they are available
+// when it asks. Some may be "". The lineage keeps those that the old job has got for this purpose, and the
+// job of a rollback gets the slots in which the old job runs.
+func (p *Pool) Prefer(lineage string, slots []string) {
+	i := slices.IndexFunc(p.keepers, func(k *keeper) bool { return k.lineage == lineage })
+	if i < 0 {
+		return
+	}
+	k, planned := p.keepers[i], request{slots: slots}
+	k.Slots = max(k.Slots, len(slots)-planned.missing())
+	k.preferred = map[job.ID][]string{k.New: slots}
+	if old := p.request(k.Old); old != nil {
+		k.preferred[k.Restart] = slices.Clone(old.slots)
+	}
 }
 
 // StopKeeping frees the slots that a lineage keeps and its jobs do not hold. It reports whether
@@ -131,6 +149,9 @@ func (p *Pool) grantKept(out []Grant) (_ []Grant, served []*request) {
 			idle := k.idle.slots
 			p.lend(k, func() {
 				for _, r := range p.requestsOf(k) {
+					if len(r.previous) == 0 {
+						r.previous = k.preferred[r.job]
+					}
 					if len(r.previous) == 0 { // these TaskManagers have fetched the new binary
 						r.previous = idle
 					}

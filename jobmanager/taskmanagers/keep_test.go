@@ -235,7 +235,7 @@ func TestKeepWhileDrained(t *testing.T) {
 		if ended {
 			p.Release("old")
 		}
-		p.Place("a", Closed)
+		p.Place(Place{TaskManager: "a", Standing: Closed})
 		p.Grants()
 		p.Add("b", 1)
 		p.Grants()

@@ -37,6 +37,7 @@ type Registered struct{ TaskManager, Host string }
 type Leaving struct {
 	TaskManager string
 	Undo        bool
+	Deadline    time.Time // as in Drain. Only the first one counts, because each heartbeat repeats it
 }
 
 // Health reports that a TaskManager can't run tasks. An empty Problem means that it has recovered.
@@ -56,6 +57,9 @@ type Failed struct {
 type Drain struct {
 	TaskManager, Reason string
 	Undo                bool
+	// Deadline lets jobs fetch their state first, if they can still leave by then. Zero makes them move
+	// immediately. It replaces the deadline of an earlier Drain.
+	Deadline time.Time
 }
 
 // Unblock lets a host get tasks again and resets its failure count.
@@ -80,6 +84,9 @@ type PlacementEffect interface{ placementEffect() }
 type Place struct {
 	TaskManager string
 	Standing    Standing
+	// LeaveBy is the deadline of a TaskManager that jobs leave only after they have fetched their
+	// state, or zero.
+	LeaveBy time.Time
 }
 
 // PersistExclusions writes the drained TaskManagers and blocked hosts to the HA store.
@@ -100,8 +107,10 @@ func (PlacementTimer) placementEffect()    {}
 type taskManager struct {
 	host     string
 	leaving  bool
-	problem  string // the latest Health.Problem
+	deadline time.Time // Leaving.Deadline
+	problem  string    // the latest Health.Problem
 	standing Standing
+	leaveBy  time.Time // the latest Place.LeaveBy
 }
 
 type failure struct {
@@ -183,8 +192,8 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 		c.registered[e.TaskManager] = &taskManager{host: e.Host}
 		delete(c.gone, e.TaskManager)
 	case Leaving:
-		if tm := c.registered[e.TaskManager]; tm != nil {
-			tm.leaving = !e.Undo
+		if tm := c.registered[e.TaskManager]; tm != nil && tm.leaving == e.Undo {
+			tm.leaving, tm.deadline = !e.Undo, e.Deadline
 		}
 	case Health:
 		if tm := c.registered[e.TaskManager]; tm != nil {
@@ -199,13 +208,7 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 	case Failed:
 		effects = c.recordFailure(now, e.TaskManager, e.Job, effects)
 	case Drain:
-		if delete(c.gone, e.TaskManager); e.Undo {
-			delete(c.drained, e.TaskManager)
-		} else if c.drained[e.TaskManager] == nil {
-			c.drained[e.TaskManager] = &metapb.Exclusion{
-				Name: e.TaskManager, Reason: e.Reason, SinceMs: now.UnixMilli(),
-			}
-		}
+		c.drain(now, e)
 	case Unblock:
 		delete(c.blocked, e.Host)
 		delete(c.failures, e.Host)
@@ -228,14 +231,15 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 	// thousands register.
 	var moved []string
 	for id, tm := range c.registered {
-		if tm.standing != c.standing(id) {
+		if tm.standing != c.standing(id) || !tm.leaveBy.Equal(c.leaveBy(id)) {
 			moved = append(moved, id)
 		}
 	}
 	slices.Sort(moved)
 	for _, id := range moved {
-		c.registered[id].standing = c.standing(id)
-		effects = append(effects, Place{id, c.registered[id].standing})
+		tm := c.registered[id]
+		tm.standing, tm.leaveBy = c.standing(id), c.leaveBy(id)
+		effects = append(effects, Place{id, tm.standing, tm.leaveBy})
 	}
 	effects = c.appendJobBlocks(effects)
 	if after := c.Exclusions(); !proto.Equal(before, after) {
@@ -246,6 +250,39 @@ func (c *Placement) Step(now time.Time, e PlacementEvent, effects []PlacementEff
 		effects = append(effects, PlacementTimer{next})
 	}
 	return effects
+}
+
+func (c *Placement) drain(now time.Time, e Drain) {
+	delete(c.gone, e.TaskManager)
+	if e.Undo {
+		delete(c.drained, e.TaskManager)
+		return
+	}
+	x := &metapb.Exclusion{Name: e.TaskManager, Reason: e.Reason, SinceMs: now.UnixMilli()}
+	if old := c.drained[e.TaskManager]; old != nil {
+		x.Reason, x.SinceMs = old.Reason, old.SinceMs
+	}
+	if !e.Deadline.IsZero() {
+		x.FetchDeadlineMs = e.Deadline.UnixMilli()
+	}
+	c.drained[e.TaskManager] = x
+}
+
+// leaveBy returns the earliest deadline of the drains of a TaskManager. It returns zero if there is no
+// drain, if one has asked for no fetch, or if the TaskManager is sick.
+func (c *Placement) leaveBy(id string) time.Time {
+	tm, x := c.registered[id], c.drained[id]
+	var deadlines []time.Time
+	if tm.leaving {
+		deadlines = append(deadlines, tm.deadline)
+	}
+	if x != nil {
+		deadlines = append(deadlines, time.UnixMilli(x.FetchDeadlineMs))
+	}
+	if len(deadlines) == 0 || x != nil && x.FetchDeadlineMs == 0 || tm.problem != "" || c.blocked[tm.host] != nil {
+		return time.Time{}
+	}
+	return slices.MinFunc(deadlines, time.Time.Compare)
 }
 
 func (c *Placement) standing(id string) Standing {

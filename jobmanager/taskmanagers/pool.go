@@ -3,6 +3,7 @@ package taskmanagers
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
@@ -26,6 +27,7 @@ type manager struct {
 	// negative (see Reserve).
 	free     int
 	standing Standing
+	leaveBy  time.Time // Place.LeaveBy
 	minor    weirpb.Minor
 }
 
@@ -63,6 +65,8 @@ type Grant struct {
 	Free         int      // total number of slots that the job could have
 	Leave        []string // TaskManagers that the job should move away from
 	Room         int      // free slots to which the job could move
+	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
+	LeaveBy map[string]time.Time
 }
 
 // Add adds a TaskManager and its slots to the pool.
@@ -104,11 +108,11 @@ func (r *request) lose(name string) {
 }
 
 // Place changes the standing of a TaskManager. Jobs keep the slots that they have there.
-func (p *Pool) Place(name string, st Standing) {
-	if m := p.find(name); m != nil && m.standing != st {
-		m.standing = st
+func (p *Pool) Place(f Place) {
+	if m := p.find(f.TaskManager); m != nil && (m.standing != f.Standing || !m.leaveBy.Equal(f.LeaveBy)) {
+		m.standing, m.leaveBy = f.Standing, f.LeaveBy
 		for _, r := range p.requests {
-			r.granted = r.granted && !slices.Contains(r.slots, name)
+			r.granted = r.granted && !slices.Contains(r.slots, m.name)
 		}
 		p.resetGrants()
 	}
@@ -152,6 +156,19 @@ func (p *Pool) toLeave(r *request) (leave []string, room int) {
 		return excluded, p.freeFor(r)
 	}
 	return leave, p.freeOn(Open, r)
+}
+
+// deadlinesOf returns Grant.LeaveBy. A job does not wait on a TaskManager that is blocked for it.
+func (p *Pool) deadlinesOf(r *request, leave []string) (all map[string]time.Time) {
+	for _, name := range leave {
+		if m := p.find(name); !m.leaveBy.IsZero() && !r.excluded[name] {
+			if all == nil {
+				all = map[string]time.Time{}
+			}
+			all[name] = m.leaveBy
+		}
+	}
+	return all
 }
 
 // resetGrants makes the next call of Grants respond again to every request that wants more slots.
@@ -292,7 +309,7 @@ func (p *Pool) grant(out []Grant, r *request) []Grant {
 	r.granted, r.room = true, room
 	return append(out, Grant{
 		Job: r.job, Number: r.number, TaskManagers: slices.Clone(r.slots),
-		Free: len(r.slots) - r.missing() + p.freeFor(r), Leave: leave, Room: room,
+		Free: len(r.slots) - r.missing() + p.freeFor(r), Leave: leave, Room: room, LeaveBy: p.deadlinesOf(r, leave),
 	})
 }
 

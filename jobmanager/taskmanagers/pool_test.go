@@ -56,8 +56,8 @@ func TestPool(t *testing.T) {
 				p.Request(job.ID(name), number, n, slots, 0)
 				p.SetJobMinor(job.ID(name), weirpb.MinorOf(version))
 			case "place":
-				p.Place(name, map[string]Standing{"open": Open, "avoided": Avoided,
-					"closed": Closed}[d.CmdArgs[len(d.CmdArgs)-1].Key])
+				p.Place(Place{TaskManager: name, Standing: map[string]Standing{"open": Open, "avoided": Avoided,
+					"closed": Closed}[d.CmdArgs[len(d.CmdArgs)-1].Key]})
 			case "release":
 				p.Release(job.ID(name))
 			case "spares":

@@ -739,31 +739,32 @@ func (x *Publication) GetElsewhere() bool {
 
 // Upgrade replaces the newest job of a lineage with a job that runs another program.
 type Upgrade struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TriggerId     string                 `protobuf:"bytes,1,opt,name=trigger_id,json=triggerId,proto3" json:"trigger_id,omitempty"`
-	Digest        string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // hash of the request, to recognize a repeated command
-	Phase         Upgrade_Phase          `protobuf:"varint,3,opt,name=phase,proto3,enum=weir.meta.v1.Upgrade_Phase" json:"phase,omitempty"`
-	OldJob        string                 `protobuf:"bytes,4,opt,name=old_job,json=oldJob,proto3" json:"old_job,omitempty"`
-	NewJob        string                 `protobuf:"bytes,5,opt,name=new_job,json=newJob,proto3" json:"new_job,omitempty"`
-	Record        *JobRecord             `protobuf:"bytes,6,opt,name=record,proto3" json:"record,omitempty"` // the new job, without its snapshot; cleared once it is accepted
-	BlueGreen     bool                   `protobuf:"varint,7,opt,name=blue_green,json=blueGreen,proto3" json:"blue_green,omitempty"`
-	Savepoint     bool                   `protobuf:"varint,8,opt,name=savepoint,proto3" json:"savepoint,omitempty"`                           // a savepoint is taken before the stop
-	WithoutState  bool                   `protobuf:"varint,9,opt,name=without_state,json=withoutState,proto3" json:"without_state,omitempty"` // the new job starts empty
-	MayCancel     Upgrade_Cancel         `protobuf:"varint,10,opt,name=may_cancel,json=mayCancel,proto3,enum=weir.meta.v1.Upgrade_Cancel" json:"may_cancel,omitempty"`
-	Cancel        bool                   `protobuf:"varint,11,opt,name=cancel,proto3" json:"cancel,omitempty"`                              // the old job is cancelled instead of stopped
-	ClientStops   bool                   `protobuf:"varint,12,opt,name=client_stops,json=clientStops,proto3" json:"client_stops,omitempty"` // a client that has sent "follow": true stops the old job itself
-	OldEnded      bool                   `protobuf:"varint,13,opt,name=old_ended,json=oldEnded,proto3" json:"old_ended,omitempty"`          // the old job had ended before the upgrade
-	TimeoutMs     int64                  `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // timeout of each phase; 0 = none
-	PhaseSinceMs  int64                  `protobuf:"varint,15,opt,name=phase_since_ms,json=phaseSinceMs,proto3" json:"phase_since_ms,omitempty"`
-	RequestedAtMs int64                  `protobuf:"varint,16,opt,name=requested_at_ms,json=requestedAtMs,proto3" json:"requested_at_ms,omitempty"`
-	Notes         []string               `protobuf:"bytes,17,rep,name=notes,proto3" json:"notes,omitempty"` // for the user, one line each
-	Code          string                 `protobuf:"bytes,18,opt,name=code,proto3" json:"code,omitempty"`   // stable error code of the failure
-	Failure       string                 `protobuf:"bytes,19,opt,name=failure,proto3" json:"failure,omitempty"`
-	FailureKind   string                 `protobuf:"bytes,20,opt,name=failure_kind,json=failureKind,proto3" json:"failure_kind,omitempty"` // as in Operation
-	Hints         []string               `protobuf:"bytes,21,rep,name=hints,proto3" json:"hints,omitempty"`
-	By            string                 `protobuf:"bytes,22,opt,name=by,proto3" json:"by,omitempty"` // name of the token with which it was requested
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	TriggerId      string                 `protobuf:"bytes,1,opt,name=trigger_id,json=triggerId,proto3" json:"trigger_id,omitempty"`
+	Digest         string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // hash of the request, to recognize a repeated command
+	Phase          Upgrade_Phase          `protobuf:"varint,3,opt,name=phase,proto3,enum=weir.meta.v1.Upgrade_Phase" json:"phase,omitempty"`
+	OldJob         string                 `protobuf:"bytes,4,opt,name=old_job,json=oldJob,proto3" json:"old_job,omitempty"`
+	NewJob         string                 `protobuf:"bytes,5,opt,name=new_job,json=newJob,proto3" json:"new_job,omitempty"`
+	Record         *JobRecord             `protobuf:"bytes,6,opt,name=record,proto3" json:"record,omitempty"` // the new job, without its snapshot; cleared once it is accepted
+	BlueGreen      bool                   `protobuf:"varint,7,opt,name=blue_green,json=blueGreen,proto3" json:"blue_green,omitempty"`
+	Savepoint      bool                   `protobuf:"varint,8,opt,name=savepoint,proto3" json:"savepoint,omitempty"`                           // a savepoint is taken before the stop
+	WithoutState   bool                   `protobuf:"varint,9,opt,name=without_state,json=withoutState,proto3" json:"without_state,omitempty"` // the new job starts empty
+	MayCancel      Upgrade_Cancel         `protobuf:"varint,10,opt,name=may_cancel,json=mayCancel,proto3,enum=weir.meta.v1.Upgrade_Cancel" json:"may_cancel,omitempty"`
+	Cancel         bool                   `protobuf:"varint,11,opt,name=cancel,proto3" json:"cancel,omitempty"`                              // the old job is cancelled instead of stopped
+	ClientStops    bool                   `protobuf:"varint,12,opt,name=client_stops,json=clientStops,proto3" json:"client_stops,omitempty"` // a client that has sent "follow": true stops the old job itself
+	OldEnded       bool                   `protobuf:"varint,13,opt,name=old_ended,json=oldEnded,proto3" json:"old_ended,omitempty"`          // the old job had ended before the upgrade
+	TimeoutMs      int64                  `protobuf:"varint,14,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // timeout of each phase; 0 = none
+	PhaseSinceMs   int64                  `protobuf:"varint,15,opt,name=phase_since_ms,json=phaseSinceMs,proto3" json:"phase_since_ms,omitempty"`
+	RequestedAtMs  int64                  `protobuf:"varint,16,opt,name=requested_at_ms,json=requestedAtMs,proto3" json:"requested_at_ms,omitempty"`
+	Notes          []string               `protobuf:"bytes,17,rep,name=notes,proto3" json:"notes,omitempty"` // for the user, one line each
+	Code           string                 `protobuf:"bytes,18,opt,name=code,proto3" json:"code,omitempty"`   // stable error code of the failure
+	Failure        string                 `protobuf:"bytes,19,opt,name=failure,proto3" json:"failure,omitempty"`
+	FailureKind    string                 `protobuf:"bytes,20,opt,name=failure_kind,json=failureKind,proto3" json:"failure_kind,omitempty"` // as in Operation
+	Hints          []string               `protobuf:"bytes,21,rep,name=hints,proto3" json:"hints,omitempty"`
+	By             string                 `protobuf:"bytes,22,opt,name=by,proto3" json:"by,omitempty"`                                                  // name of the token with which it was requested
+	FetchTimeoutMs int64                  `protobuf:"varint,23,opt,name=fetch_timeout_ms,json=fetchTimeoutMs,proto3" json:"fetch_timeout_ms,omitempty"` // as in Operation
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Upgrade) Reset() {
@@ -950,6 +951,13 @@ func (x *Upgrade) GetBy() string {
 	return ""
 }
 
+func (x *Upgrade) GetFetchTimeoutMs() int64 {
+	if x != nil {
+		return x.FetchTimeoutMs
+	}
+	return 0
+}
+
 // Retention is stored at retention/{job}. It holds what the cluster must remember about a job that
 // was started from a snapshot, and outlives the job history for as long as it names any files.
 type Retention struct {
@@ -1117,7 +1125,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\x04held\x18\v \x01(\bR\x04held\x12!\n" +
 	"\flost_deletes\x18\f \x03(\tR\vlostDeletes\x12\x15\n" +
 	"\x06run_id\x18\r \x01(\tR\x05runId\x12\x1c\n" +
-	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xca\a\n" +
+	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xf4\a\n" +
 	"\aUpgrade\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x12\x16\n" +
@@ -1145,7 +1153,8 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\afailure\x18\x13 \x01(\tR\afailure\x12!\n" +
 	"\ffailure_kind\x18\x14 \x01(\tR\vfailureKind\x12\x14\n" +
 	"\x05hints\x18\x15 \x03(\tR\x05hints\x12\x0e\n" +
-	"\x02by\x18\x16 \x01(\tR\x02by\"\x9e\x01\n" +
+	"\x02by\x18\x16 \x01(\tR\x02by\x12(\n" +
+	"\x10fetch_timeout_ms\x18\x17 \x01(\x03R\x0efetchTimeoutMs\"\x9e\x01\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vPHASE_CHECK\x10\x01\x12\x11\n" +

@@ -4013,18 +4013,19 @@ type Operation struct {
 	CheckpointId   uint64                 `protobuf:"varint,12,opt,name=checkpoint_id,json=checkpointId,proto3" json:"checkpoint_id,omitempty"` // the checkpoint that was taken for it
 	Location       string                 `protobuf:"bytes,13,opt,name=location,proto3" json:"location,omitempty"`                              // path of the resulting snapshot
 	Failure        string                 `protobuf:"bytes,14,opt,name=failure,proto3" json:"failure,omitempty"`
-	Code           string                 `protobuf:"bytes,15,opt,name=code,proto3" json:"code,omitempty"`                                  // stable error code of the failure
-	Bytes          uint64                 `protobuf:"varint,16,opt,name=bytes,proto3" json:"bytes,omitempty"`                               // size of the resulting snapshot
-	FailureKind    string                 `protobuf:"bytes,17,opt,name=failure_kind,json=failureKind,proto3" json:"failure_kind,omitempty"` // error kind that clients see; empty = conflict
-	Hints          []string               `protobuf:"bytes,18,rep,name=hints,proto3" json:"hints,omitempty"`                                // commands that help with the failure
-	By             string                 `protobuf:"bytes,19,opt,name=by,proto3" json:"by,omitempty"`                                      // name of the token with which it was requested
-	Fewer          bool                   `protobuf:"varint,20,opt,name=fewer,proto3" json:"fewer,omitempty"`                               // for a rescale: accept a lower parallelism if slots are missing
-	Verified       *Verification          `protobuf:"bytes,21,opt,name=verified,proto3" json:"verified,omitempty"`                          // result of a verification; bytes is then the amount read
-	Scheduled      bool                   `protobuf:"varint,60,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                       // a savepoint that the schedule of the job's lineage has requested
-	SnapshotId     string                 `protobuf:"bytes,61,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`    // of a scheduled savepoint: CheckpointMetadata.ID of the result
-	TakenAtMs      int64                  `protobuf:"varint,62,opt,name=taken_at_ms,json=takenAtMs,proto3" json:"taken_at_ms,omitempty"`    // of a scheduled savepoint: when its checkpoint was triggered
-	Verify         bool                   `protobuf:"varint,80,opt,name=verify,proto3" json:"verify,omitempty"`                             // for a checkpoint: verify the newest one instead
-	Suspects       *Suspects              `protobuf:"bytes,81,opt,name=suspects,proto3" json:"suspects,omitempty"`                          // with failure; absent in the entries of earlier releases
+	Code           string                 `protobuf:"bytes,15,opt,name=code,proto3" json:"code,omitempty"`                                              // stable error code of the failure
+	Bytes          uint64                 `protobuf:"varint,16,opt,name=bytes,proto3" json:"bytes,omitempty"`                                           // size of the resulting snapshot
+	FailureKind    string                 `protobuf:"bytes,17,opt,name=failure_kind,json=failureKind,proto3" json:"failure_kind,omitempty"`             // error kind that clients see; empty = conflict
+	Hints          []string               `protobuf:"bytes,18,rep,name=hints,proto3" json:"hints,omitempty"`                                            // commands that help with the failure
+	By             string                 `protobuf:"bytes,19,opt,name=by,proto3" json:"by,omitempty"`                                                  // name of the token with which it was requested
+	Fewer          bool                   `protobuf:"varint,20,opt,name=fewer,proto3" json:"fewer,omitempty"`                                           // for a rescale: accept a lower parallelism if slots are missing
+	Verified       *Verification          `protobuf:"bytes,21,opt,name=verified,proto3" json:"verified,omitempty"`                                      // result of a verification; bytes is then the amount read
+	Scheduled      bool                   `protobuf:"varint,60,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                                   // a savepoint that the schedule of the job's lineage has requested
+	SnapshotId     string                 `protobuf:"bytes,61,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`                // of a scheduled savepoint: CheckpointMetadata.ID of the result
+	TakenAtMs      int64                  `protobuf:"varint,62,opt,name=taken_at_ms,json=takenAtMs,proto3" json:"taken_at_ms,omitempty"`                // of a scheduled savepoint: when its checkpoint was triggered
+	Verify         bool                   `protobuf:"varint,80,opt,name=verify,proto3" json:"verify,omitempty"`                                         // for a checkpoint: verify the newest one instead
+	Suspects       *Suspects              `protobuf:"bytes,81,opt,name=suspects,proto3" json:"suspects,omitempty"`                                      // with failure; absent in the entries of earlier releases
+	FetchTimeoutMs int64                  `protobuf:"varint,82,opt,name=fetch_timeout_ms,json=fetchTimeoutMs,proto3" json:"fetch_timeout_ms,omitempty"` // for a rescale: from requested_at_ms; 0 = no fetch, negative = no limit
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4239,6 +4240,13 @@ func (x *Operation) GetSuspects() *Suspects {
 		return x.Suspects
 	}
 	return nil
+}
+
+func (x *Operation) GetFetchTimeoutMs() int64 {
+	if x != nil {
+		return x.FetchTimeoutMs
+	}
+	return 0
 }
 
 // Suspects names the files of snapshots that a reader could not read, and that may be damaged.
@@ -5025,13 +5033,15 @@ func (x *JobBlock) GetUntilMs() int64 {
 }
 
 type Exclusion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	UntilMs       int64                  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // 0 = until it is reverted
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Reason  string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	SinceMs int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs int64                  `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // 0 = until it is reverted
+	// For a drain: jobs fetch their state first, and have left by this time. 0 = they move immediately.
+	FetchDeadlineMs int64 `protobuf:"varint,5,opt,name=fetch_deadline_ms,json=fetchDeadlineMs,proto3" json:"fetch_deadline_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Exclusion) Reset() {
@@ -5088,6 +5098,13 @@ func (x *Exclusion) GetSinceMs() int64 {
 func (x *Exclusion) GetUntilMs() int64 {
 	if x != nil {
 		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *Exclusion) GetFetchDeadlineMs() int64 {
+	if x != nil {
+		return x.FetchDeadlineMs
 	}
 	return 0
 }
@@ -5688,7 +5705,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tunaligned\x18\x0e \x01(\bR\tunaligned\x12\x1c\n" +
 	"\tsavepoint\x18\x0f \x01(\tR\tsavepoint\x12A\n" +
 	"\x0esavepoint_type\x18\x10 \x01(\x0e2\x1a.weir.meta.v1.SnapshotTypeR\rsavepointType\x12+\n" +
-	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\x82\t\n" +
+	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\xac\t\n" +
 	"\tOperation\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x120\n" +
@@ -5718,7 +5735,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"snapshotId\x12\x1e\n" +
 	"\vtaken_at_ms\x18> \x01(\x03R\ttakenAtMs\x12\x16\n" +
 	"\x06verify\x18P \x01(\bR\x06verify\x122\n" +
-	"\bsuspects\x18Q \x01(\v2\x16.weir.meta.v1.SuspectsR\bsuspects\"\xa1\x01\n" +
+	"\bsuspects\x18Q \x01(\v2\x16.weir.meta.v1.SuspectsR\bsuspects\x12(\n" +
+	"\x10fetch_timeout_ms\x18R \x01(\x03R\x0efetchTimeoutMs\"\xa1\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fKIND_CHECKPOINT\x10\x01\x12\x12\n" +
@@ -5808,12 +5826,13 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x1aE\n" +
 	"\bLocation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12%\n" +
-	"\x0etaskmanager_id\x18\x02 \x01(\tR\rtaskmanagerId\"m\n" +
+	"\x0etaskmanager_id\x18\x02 \x01(\tR\rtaskmanagerId\"\x99\x01\n" +
 	"\tExclusion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"\xa8\x01\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12*\n" +
+	"\x11fetch_deadline_ms\x18\x05 \x01(\x03R\x0ffetchDeadlineMs\"\xa8\x01\n" +
 	"\x06Upload\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

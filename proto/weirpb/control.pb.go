@@ -1617,8 +1617,9 @@ type RegisterTaskManager struct {
 	MetricsAddress  string `protobuf:"bytes,16,opt,name=metrics_address,json=metricsAddress,proto3" json:"metrics_address,omitempty"` // host:port of its /metrics; "": it has none
 	Cpus            uint32 `protobuf:"varint,17,opt,name=cpus,proto3" json:"cpus,omitempty"`                                          // CPUs of the host
 	HostMemoryBytes uint64 `protobuf:"varint,18,opt,name=host_memory_bytes,json=hostMemoryBytes,proto3" json:"host_memory_bytes,omitempty"`
-	Stopping        bool   `protobuf:"varint,19,opt,name=stopping,proto3" json:"stopping,omitempty"` // as in Heartbeat
-	Probes          bool   `protobuf:"varint,20,opt,name=probes,proto3" json:"probes,omitempty"`     // it handles ProbeStore; older releases do not
+	Stopping        bool   `protobuf:"varint,19,opt,name=stopping,proto3" json:"stopping,omitempty"`                                     // as in Heartbeat
+	Probes          bool   `protobuf:"varint,20,opt,name=probes,proto3" json:"probes,omitempty"`                                         // it handles ProbeStore; older releases do not
+	DrainTimeoutMs  uint32 `protobuf:"varint,21,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3" json:"drain_timeout_ms,omitempty"` // as in Heartbeat
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1793,6 +1794,13 @@ func (x *RegisterTaskManager) GetProbes() bool {
 	return false
 }
 
+func (x *RegisterTaskManager) GetDrainTimeoutMs() uint32 {
+	if x != nil {
+		return x.DrainTimeoutMs
+	}
+	return 0
+}
+
 type RunningWorker struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	JobId           string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
@@ -1937,9 +1945,12 @@ type Heartbeat struct {
 	Draining bool `protobuf:"varint,7,opt,name=draining,proto3" json:"draining,omitempty"`
 	// From a worker: the work of the runtime, such as a read of a checkpoint's file, that has made no
 	// progress for some seconds; "" = none.
-	Stalled       string `protobuf:"bytes,8,opt,name=stalled,proto3" json:"stalled,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stalled string `protobuf:"bytes,8,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// With draining: the time until the TaskManager stops in any case. Jobs may fetch their state to
+	// their next hosts meanwhile. 0 = they move immediately.
+	DrainTimeoutMs uint32 `protobuf:"varint,9,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3" json:"drain_timeout_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -2019,6 +2030,13 @@ func (x *Heartbeat) GetStalled() string {
 		return x.Stalled
 	}
 	return ""
+}
+
+func (x *Heartbeat) GetDrainTimeoutMs() uint32 {
+	if x != nil {
+		return x.DrainTimeoutMs
+	}
+	return 0
 }
 
 // Process holds the resource metrics of a process. Counters are cumulative since its start.
@@ -7051,8 +7069,9 @@ type Counters struct {
 	ChannelsFull    uint32 `protobuf:"varint,28,opt,name=channels_full,json=channelsFull,proto3" json:"channels_full,omitempty"` // number of output channels that are full
 	CreditBytes     int64  `protobuf:"varint,29,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`    // unused credit that consumers in other workers have granted
 	// Metrics of keyed state that does not fit into memory.
-	ColdReads uint64 `protobuf:"varint,30,opt,name=cold_reads,json=coldReads,proto3" json:"cold_reads,omitempty"` // values that were looked up on disk
-	Evictions uint64 `protobuf:"varint,31,opt,name=evictions,proto3" json:"evictions,omitempty"`                  // entries that have left memory
+	ColdReads     uint64 `protobuf:"varint,30,opt,name=cold_reads,json=coldReads,proto3" json:"cold_reads,omitempty"`             // values that were looked up on disk
+	Evictions     uint64 `protobuf:"varint,31,opt,name=evictions,proto3" json:"evictions,omitempty"`                              // entries that have left memory
+	DownloadBytes uint64 `protobuf:"varint,44,opt,name=download_bytes,json=downloadBytes,proto3" json:"download_bytes,omitempty"` // bytes of the restored files that have not been downloaded yet
 	// Timings of the last checkpoint.
 	StartDelayNs    uint64       `protobuf:"varint,32,opt,name=start_delay_ns,json=startDelayNs,proto3" json:"start_delay_ns,omitempty"`
 	AlignmentNs     uint64       `protobuf:"varint,33,opt,name=alignment_ns,json=alignmentNs,proto3" json:"alignment_ns,omitempty"`
@@ -7302,6 +7321,13 @@ func (x *Counters) GetColdReads() uint64 {
 func (x *Counters) GetEvictions() uint64 {
 	if x != nil {
 		return x.Evictions
+	}
+	return 0
+}
+
+func (x *Counters) GetDownloadBytes() uint64 {
+	if x != nil {
+		return x.DownloadBytes
 	}
 	return 0
 }
@@ -8076,7 +8102,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eworker_started\x18\x03 \x01(\v2\x1e.weir.control.v1.WorkerStartedH\x00R\rworkerStarted\x12D\n" +
 	"\rworker_exited\x18\x04 \x01(\v2\x1d.weir.control.v1.WorkerExitedH\x00R\fworkerExited\x12D\n" +
 	"\rfrom_subtasks\x18\x05 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasksB\t\n" +
-	"\amessage\"\xa7\x05\n" +
+	"\amessage\"\xd1\x05\n" +
 	"\x13RegisterTaskManager\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -8099,7 +8125,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x04cpus\x18\x11 \x01(\rR\x04cpus\x12*\n" +
 	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\x12\x1a\n" +
 	"\bstopping\x18\x13 \x01(\bR\bstopping\x12\x16\n" +
-	"\x06probes\x18\x14 \x01(\bR\x06probes\"\xb5\x03\n" +
+	"\x06probes\x18\x14 \x01(\bR\x06probes\x12(\n" +
+	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\"\xb5\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
@@ -8113,7 +8140,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\tcommitted\x18\n" +
 	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\x12)\n" +
 	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\"\xf6\x01\n" +
+	"\areplays\x18\f \x01(\bR\areplays\"\xa0\x02\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x1a\n" +
 	"\bstopping\x18\x03 \x01(\bR\bstopping\x12\x18\n" +
@@ -8121,7 +8148,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x10refused_requests\x18\x05 \x01(\x04R\x0frefusedRequests\x122\n" +
 	"\aprocess\x18\x06 \x01(\v2\x18.weir.control.v1.ProcessR\aprocess\x12\x1a\n" +
 	"\bdraining\x18\a \x01(\bR\bdraining\x12\x18\n" +
-	"\astalled\x18\b \x01(\tR\astalledJ\x04\b\x01\x10\x02\"\xbc\x05\n" +
+	"\astalled\x18\b \x01(\tR\astalled\x12(\n" +
+	"\x10drain_timeout_ms\x18\t \x01(\rR\x0edrainTimeoutMsJ\x04\b\x01\x10\x02\"\xbc\x05\n" +
 	"\aProcess\x12\x15\n" +
 	"\x06cpu_ns\x18\x01 \x01(\x04R\x05cpuNs\x12%\n" +
 	"\x0eresident_bytes\x18\x02 \x01(\x04R\rresidentBytes\x12\x1d\n" +
@@ -8572,7 +8600,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\b \x01(\tR\x05stack\"\xd8\v\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\"\xff\v\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8612,7 +8640,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\fcredit_bytes\x18\x1d \x01(\x03R\vcreditBytes\x12\x1d\n" +
 	"\n" +
 	"cold_reads\x18\x1e \x01(\x04R\tcoldReads\x12\x1c\n" +
-	"\tevictions\x18\x1f \x01(\x04R\tevictions\x12$\n" +
+	"\tevictions\x18\x1f \x01(\x04R\tevictions\x12%\n" +
+	"\x0edownload_bytes\x18, \x01(\x04R\rdownloadBytes\x12$\n" +
 	"\x0estart_delay_ns\x18  \x01(\x04R\fstartDelayNs\x12!\n" +
 	"\falignment_ns\x18! \x01(\x04R\valignmentNs\x12.\n" +
 	"\x06gauges\x18\" \x03(\v2\x16.weir.control.v1.GaugeR\x06gauges\x12:\n" +

@@ -245,6 +245,7 @@ export interface Distribution {
 }
 
 export interface DrainRequest {
+  "fetch-timeout"?: number | null;
   reason?: string | null;
   undo?: boolean | null;
 }
@@ -324,6 +325,12 @@ export interface FailureCause {
   hints: string[];
   kind?: string;
   "stack-trace": string;
+}
+
+export interface Fetch {
+  deployed: boolean;
+  "remaining-bytes": number;
+  text: string;
 }
 
 export interface Figures {
@@ -459,6 +466,7 @@ export interface Job {
   duration: number;
   "ended-at": string | null;
   failures: Failure[];
+  fetch?: Fetch;
   follows?: Follows;
   held?: boolean;
   holds?: Hold[];
@@ -637,6 +645,7 @@ export interface OperationProgress {
   attempt?: number;
   bytes?: number;
   "copied-bytes"?: number;
+  fetch?: Fetch;
   "next-attempt-at"?: string;
   phase?: string;
   subtasks?: number;
@@ -827,6 +836,7 @@ export interface RecoveryRequest {
 }
 
 export interface RescaleRequest {
+  "fetch-timeout"?: number | null;
   fewer?: boolean | null;
   operators?: Record<string, number | null> | null;
   parallelism?: number | null;
@@ -1086,6 +1096,7 @@ export interface Upgrade {
 export interface UpgradeRequest {
   args?: (string | null)[] | null;
   "blue-green"?: boolean | null;
+  "fetch-timeout"?: number | null;
   "from-checkpoint"?: boolean | null;
   "keep-finished"?: boolean | null;
   mode?: string | null;

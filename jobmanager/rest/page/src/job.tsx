@@ -11,7 +11,7 @@ import { Damage, provedAge } from "./integrity";
 import { behind, checkpointAge, hasEnded } from "./jobs";
 import { useLive } from "./live";
 import { LogsView } from "./logs";
-import { OperationView, Waiting } from "./operation";
+import { Fetching, OperationView, Waiting } from "./operation";
 import { PoisonView, SkippedView } from "./poison";
 import { RecoveriesView } from "./recoveries";
 import { to } from "./route";
@@ -76,6 +76,7 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
             {f["operation-waits"]?.map((w) => (
               <Waiting key={w["request-id"]} of={w} />
             ))}
+            {f.fetch?.text && <Fetching of={f.fetch} />}
             {f.upgrade && <UpgradeView of={f.upgrade} job={f} />}
             <nav class="tabs" aria-label="Views of the job">
               {tabs

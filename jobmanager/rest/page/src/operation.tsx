@@ -1,11 +1,12 @@
 /** The progress of a savepoint, stop, checkpoint or rescale. Its path is in the URL, so it survives a reload of the page. */
-import type { Operation, OperationWait } from "./api";
+import type { Fetch, Operation, OperationWait } from "./api";
 import { bytes } from "./format";
 import { useLive } from "./live";
 import { change, to, useRoute } from "./route";
 import { Command, Hints } from "./ui";
 
 const phases: Record<string, string> = {
+  fetch: "The next hosts of the job fetch its state",
   checkpoint: "Subtasks write their state",
   copy: "The state is copied into the savepoint",
   stop: "The job ends",
@@ -61,6 +62,15 @@ export function Waiting({ of }: { of: OperationWait }) {
         {of.text}
         <Hints advice={of.advice} />
       </p>
+    </aside>
+  );
+}
+
+/** Fetching shows how much of a job's state is still on its way to its hosts. */
+export function Fetching({ of }: { of: Fetch }) {
+  return (
+    <aside class="limits" aria-label="State is being fetched">
+      <p>{of.text}</p>
     </aside>
   );
 }

@@ -1,0 +1,183 @@
+package execgraph
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/internal/job"
+)
+
+// This file has the phases in which a job keeps running while the hosts of its next deployment fetch
+// their state. The graph only says where the subtasks are going to run, and by when. Package preload
+// decides what the workers fetch, and when that is enough.
+
+const (
+	// maxSetbacks is the number of lost spare slots or workers after which a job moves without its state.
+	maxSetbacks = 3
+	// startPatience is how long a job that has just been moved may take to run, before it leaves
+	// another TaskManager without a fetch.
+	startPatience = 5 * time.Second
+)
+
+// Plan is where the subtasks of the next deployment are going to run.
+type Plan struct {
+	Graph *job.Graph
+	Slots []Slot
+	// Deadline is the time by which the job should run in these slots.
+	Deadline time.Time
+}
+
+// Plan returns the job's present graph and slots. The slots must not be changed.
+func (g *Graph) Plan() Plan { return Plan{Graph: g.graph, Slots: g.slots} }
+
+// Fetching returns the plan for which the job waits until it gets Fetched. ok is false if there is none.
+func (g *Graph) Fetching() (p Plan, ok bool) {
+	c := &g.change
+	if c.phase != rescaleFetching || g.state.Terminal() {
+		return Plan{}, false
+	}
+	return Plan{c.target, c.slots, g.fetchDeadline()}, true
+}
+
+// Changing reports whether a rescale, a move or a hand-over is in progress.
+func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.state.Terminal() }
+
+// StartDuration returns how long the subtasks of the last deployment took until they ran.
+func (g *Graph) StartDuration() time.Duration { return g.startDuration }
+
+// planSlots records the slots in which the target of the change would be deployed now.
+func (s *step) planSlots() {
+	c := &s.change
+	c.slots = s.arrange(c.target, c.spare, c.sizes)[:c.target.Slots()]
+}
+
+// fetchDeadline returns the earliest deadline of the change and of the TaskManagers that wait for it.
+// It is zero if one of them can't wait.
+func (g *Graph) fetchDeadline() time.Time {
+	deadline := g.change.deadline
+	if len(g.leave) == 0 {
+		return deadline
+	}
+	released := g.Slots()
+	for _, slot := range g.change.slots {
+		released[slot.TaskManager]--
+	}
+	for _, tm := range g.leave {
+		n, held := released[tm]
+		if waits := n > 0 || held && g.room > 0; waits && g.leaveBy[tm].Before(deadline) {
+			deadline = g.leaveBy[tm]
+		}
+	}
+	return deadline
+}
+
+// beginFetch is called when the slots and workers of a change are ready.
+func (s *step) beginFetch() {
+	c := &s.change
+	s.planSlots()
+	if !s.cfg.Fetches || c.setbacks >= maxSetbacks || !s.mayFetch() {
+		s.endFetch()
+		return
+	}
+	c.phase = rescaleFetching
+	s.emit(RescaleFetches{Own: c.own})
+}
+
+// mayFetch reports whether nothing calls for an immediate move.
+func (s *step) mayFetch() bool { return s.allRunning() && s.now.Before(s.fetchDeadline()) }
+
+// superviseFetch ends or interrupts the fetch if the cluster or the job has changed.
+func (s *step) superviseFetch() {
+	c := &s.change
+	s.planSlots()
+	leaving := len(s.toLeave(s.slots))
+	unfit := len(s.toLeave(c.spare))
+	lacking := c.target.Slots() - (len(s.slots) - leaving) - len(c.spare)
+	switch {
+	case c.own && !c.handOver && leaving == 0 && sameParallelism(c.target, s.graph): // the drain was undone
+		s.abandonChange()
+	case c.own && unfit > s.room:
+		s.abandonChange()
+	case !s.mayFetch(), unfit > s.room:
+		s.endFetch()
+	case unfit > 0 || slices.ContainsFunc(c.spare, s.lacksWorker):
+		c.setbacks++
+		c.phase, c.since = rescalePreparing, s.now
+		s.prepareRescale()
+	case c.own && lacking > 0 && lacking <= s.room: // another TaskManager is drained
+		c.spare = append(c.spare, make([]Slot, lacking)...)
+		c.phase, c.since = rescalePreparing, s.now
+		s.requestSlots()
+	}
+}
+
+func (g *Graph) lacksWorker(slot Slot) bool {
+	w := g.workers[slot.TaskManager]
+	return w == nil || !w.Ready
+}
+
+// endFetch lets the change go on with the state that has arrived.
+func (s *step) endFetch() {
+	c := &s.change
+	if c.handOver {
+		c.phase, c.leaving = rescaleHolding, len(s.toLeave(s.slots))
+		s.emit(HandOverReady{c.slots})
+	} else {
+		c.phase = rescaleReady
+		s.emit(RescaleReady{Own: c.own})
+	}
+	s.advanceRescale()
+}
+
+// abandonChange gives up a change that has not stopped the job, and releases its slots and workers.
+func (s *step) abandonChange() {
+	c := s.change
+	if c.handOver && c.phase != rescaleHolding {
+		s.emit(HandOverReady{s.arrange(c.target, nil, c.sizes)[:c.target.Slots()]})
+	}
+	s.wanted = c.before
+	s.dropSpare()
+	s.change = rescaling{}
+	s.releaseWorkers()
+}
+
+// awaitsStartUntil returns the time until which a job that is being redeployed may still start in time to
+// fetch its state before it leaves its TaskManagers. It returns zero if the job should not wait.
+func (s *step) awaitsStartUntil() time.Time {
+	if !s.cfg.Fetches || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
+		return time.Time{}
+	}
+	until := s.change.since.Add(startPatience)
+	for _, tm := range s.leave {
+		if s.leaveBy[tm].Before(until.Add(2 * startPatience)) {
+			return time.Time{}
+		}
+	}
+	return until
+}
+
+// prepareHandOver begins to get the slots and the state that the job's successor needs.
+func (s *step) prepareHandOver(e PrepareHandOver) {
+	if c := s.change; c.own && c.interruptible() {
+		s.abandonChange()
+	}
+	need := max(0, e.Graph.Slots()-len(s.slots)+len(s.toLeave(s.slots)))
+	if s.Changing() || !s.active() || need == 0 && sameParallelism(e.Graph, s.graph) {
+		s.emit(HandOverReady{})
+		return
+	}
+	s.beginChange(rescaling{target: e.Graph, own: true, handOver: true, deadline: e.Deadline}, 0)
+	if !s.cfg.Fetches || !s.allRunning() || !s.now.Before(e.Deadline) {
+		s.abandonChange()
+	} else if need > 0 {
+		s.change.spare = make([]Slot, need)
+		s.requestSlots()
+	}
+}
+
+// superviseHandOver gives up the slots for the job's successor if the job has to restart or to move.
+func (s *step) superviseHandOver() {
+	if !s.allRunning() || len(s.toLeave(s.slots)) > s.change.leaving {
+		s.abandonChange()
+	}
+}

@@ -1,0 +1,111 @@
+package execgraph
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/stream"
+)
+
+// This file decides which slot each subtask gets after a change of parallelism or a move.
+
+// affinity is the keyed state that the subtasks with one index would find on one TaskManager.
+type affinity struct {
+	index       int
+	taskManager string
+	weight      float64
+}
+
+// stateBytes returns the size of the keyed state of each vertex, or nil if it is unknown.
+func (g *Graph) stateBytes() []uint64 {
+	if g.cfg.StateBytes == nil {
+		return nil
+	}
+	return g.cfg.StateBytes()
+}
+
+// affinities returns where the subtasks of target have their key groups at present, the largest amounts
+// first. All vertices share the slots, so each counts with the size of its state.
+func (g *Graph) affinities(target *job.Graph, sizes []uint64) []affinity {
+	var all []affinity
+	known := map[affinity]int{} // positions in all, by index and TaskManager
+	for v, size := range sizes {
+		before, after := g.graph.Vertices[v].Parallelism, target.Vertices[v].Parallelism
+		for i, j := 0, 0; size > 0 && i < before && j < after; {
+			old, next := stream.RangeOf(i, before), stream.RangeOf(j, after)
+			if shared, ok := old.Intersect(next); ok {
+				key := affinity{index: j, taskManager: g.slots[i].TaskManager}
+				if _, ok := known[key]; !ok {
+					known[key] = len(all)
+					all = append(all, key)
+				}
+				all[known[key]].weight += float64(size) * float64(shared.Size())
+			}
+			if old.Last < next.Last {
+				i++
+			} else {
+				j++
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b affinity) int { return cmp.Compare(b.weight, a.weight) })
+	return all
+}
+
+// arrange orders the job's slots and the spare ones for a deployment of target. The result has the slot
+// of each index of target, which may be missing, followed by the slots that are left over.
+//
+// An index goes to the TaskManager that has most of its state and a slot for it. Otherwise it keeps its
+// slot, or takes one that is left. A TaskManager that the job should leave is used only if the others
+// have too few slots.
+func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
+	have, n := slices.Concat(g.slots, spare), target.Slots()
+	unused := map[Slot]int{}
+	for _, slot := range have {
+		unused[slot]++
+	}
+	delete(unused, Slot{})
+	order := make([]Slot, n)
+	take := func(i int, slot Slot, leaving bool) {
+		if order[i] == (Slot{}) && unused[slot] > 0 && slices.Contains(g.leave, slot.TaskManager) == leaving {
+			order[i] = slot
+			unused[slot]--
+		}
+	}
+	keepIndexes := func(leaving bool) {
+		for i := range min(n, len(have)) {
+			take(i, have[i], leaving)
+		}
+	}
+	fill := func(leaving bool) {
+		for i, next := 0, 0; i < n && next < len(have); {
+			if take(i, have[next], leaving); order[i] == (Slot{}) {
+				next++
+			} else {
+				i++
+			}
+		}
+	}
+	affinities := g.affinities(target, sizes)
+	for _, leaving := range []bool{false, true} {
+		for _, a := range affinities {
+			take(a.index, Slot{a.taskManager}, leaving)
+		}
+		keepIndexes(leaving)
+		fill(leaving)
+	}
+	for _, slot := range have {
+		if unused[slot] > 0 {
+			unused[slot]--
+			order = append(order, slot)
+		}
+	}
+	return order
+}
+
+// switchTo replaces the graph of a job whose regions are all down, and rearranges its slots.
+func (g *Graph) switchTo(target *job.Graph, spare []Slot, sizes []uint64) {
+	g.slots = g.arrange(target, spare, sizes)
+	g.setGraph(target) // truncates the slots to the number that the target needs
+}

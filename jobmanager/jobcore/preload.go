@@ -1,0 +1,151 @@
+package jobcore
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator"
+	"github.com/weirstream/weir/coordinator/restore"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/preload"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/stream"
+)
+
+// This file tells package preload about the job, and the execution graph about the size of its state.
+
+// fetchTrigger is the trigger id of the checkpoints that a fetch asks for. Clients can't use it.
+const fetchTrigger = ":fetch"
+
+// fetches reports whether a job may fetch its state before it moves.
+func fetches(cfg Config, g *job.Graph) bool {
+	keyed := slices.ContainsFunc(g.Vertices, func(v job.Vertex) bool { return preload.Keyed(g, v.ID) })
+	return keyed && cfg.Plan.PreloadsFiles && !cfg.Settings.AllInline
+}
+
+// stateBytes implements execgraph.Config.StateBytes. A keyed vertex counts even if its size is unknown.
+func (c *Core) stateBytes() []uint64 {
+	byUID := map[string]uint64{}
+	newest, _ := c.newestSnapshot()
+	for _, op := range newest.GetOperators() {
+		for _, s := range op.Subtasks {
+			for _, r := range s.Runs {
+				byUID[op.Uid] += r.Bytes
+			}
+		}
+	}
+	g := c.Graph.Job()
+	sizes := make([]uint64, len(g.Vertices))
+	for _, v := range g.Vertices {
+		if preload.Keyed(g, v.ID) {
+			sizes[v.ID] = max(1, byUID[g.Head(v.ID).Uid])
+		}
+	}
+	return sizes
+}
+
+// watchPreloads passes the job's situation to the preloading after an event that may have changed it.
+func (c *Core) watchPreloads(event Event) {
+	switch event.(type) {
+	case coordinator.Acked, preload.Event: // a wide job has thousands of these
+		return
+	}
+	if _, planned := c.Graph.Fetching(); planned || !c.Preloads.Idle() {
+		c.stepPreloads(preload.Tick{})
+	}
+}
+
+func (c *Core) situation() preload.Situation {
+	s := preload.Situation{Changing: c.Graph.Changing(), Standby: c.IsStandby(), Refusal: c.CheckStandby()}
+	current := c.Graph.Plan()
+	if c.Graph.StandbyReady() {
+		s.Next = c.placement(current)
+	}
+	next, ok := c.Graph.Fetching()
+	if !ok {
+		return s
+	}
+	s.Next, s.Current, s.Deadline = c.placement(next), c.placement(current), next.Deadline
+	s.Newest, s.Periodic = c.Coordinator.Newest().Pointer, c.cfg.Settings.Checkpoint.Interval > 0
+	s.MoveTakes = c.moveTakes(s.Newest)
+	if c.Careful() { // the job keeps failing, and its checkpoints may have to wait
+		s.Deadline = c.now
+	}
+	return s
+}
+
+func (c *Core) placement(p execgraph.Plan) preload.Placement {
+	workers := make([]preload.Worker, len(p.Slots))
+	for i, slot := range p.Slots {
+		w, _ := c.Graph.WorkerOn(slot.TaskManager)
+		workers[i] = preload.Worker{TaskManager: slot.TaskManager, ID: w.ID}
+	}
+	return preload.Placement{Graph: p.Graph, Workers: workers}
+}
+
+// moveTakes returns a generous estimate of the time that a move needs after its fetch. It waits for the
+// checkpoint in progress, takes its own, stops the subtasks, and starts new ones.
+func (c *Core) moveTakes(newest *metapb.CheckpointPointer) time.Duration {
+	const stop = 5 * time.Second
+	checkpoint := time.Duration(newest.GetDurationMs()) * time.Millisecond
+	if id, since := c.Coordinator.Oldest(); id != 0 {
+		checkpoint = max(checkpoint, c.now.Sub(since).Truncate(time.Second))
+	}
+	return 3*checkpoint + stop + 2*c.Graph.StartDuration()
+}
+
+// stepPreloads passes an event to the preloading, and acts on the effects.
+func (c *Core) stepPreloads(e preload.Event) {
+	for _, effect := range c.Preloads.Step(c.now, c.situation(), e) {
+		c.emit(effect)
+		switch f := effect.(type) {
+		case preload.Round:
+			c.beginRound(f)
+		case preload.Keep: // not through the queue, where a newer checkpoint might subsume this one first
+			c.stepCoordinator(coordinator.Kept{ID: stream.CheckpointID(f.Checkpoint)})
+		case preload.TakeCheckpoint:
+			c.Send(coordinator.CheckpointRequested{TriggerID: fetchTrigger, Kind: stream.CheckpointBarrier, Once: true})
+		case preload.Fetched:
+			if f.Shortfall != "" {
+				c.emit(Note{api.Event{Type: api.EventWarning, Text: "the job moves before all of its state is fetched: " + f.Shortfall}})
+			}
+			c.Send(execgraph.Fetched{})
+		case preload.Done:
+			c.respond(f.Request, f.Err)
+		}
+	}
+}
+
+// preloadStandby makes the workers of a standby load a checkpoint of the old job.
+func (c *Core) preloadStandby(e PreloadStandby) {
+	c.preloaded = e.Source
+	c.stepPreloads(preload.Load{Request: e.Request, Checkpoint: e.Source.Metadata.CheckpointId})
+}
+
+// beginRound distributes the checkpoint of a round over its workers.
+func (c *Core) beginRound(r preload.Round) {
+	meta, options := c.newestSnapshot()
+	if !r.FilesOnly {
+		meta, options = c.preloaded.Metadata, c.preloaded.Options(c.record)
+	}
+	subtasks, err := restore.Plan(meta, r.Graph, options)
+	parts := map[job.SubtaskID]restore.Subtask{}
+	for _, s := range subtasks {
+		parts[s.ID] = s
+	}
+	for _, tm := range slices.Sorted(maps.Keys(r.Subtasks)) {
+		switch {
+		case !c.cfg.Plan.Preloads: // the program restores its state when it is promoted
+			c.Send(preload.Loaded{TaskManager: tm, Round: r.ID})
+		case err != nil:
+			c.Send(preload.Loaded{TaskManager: tm, Round: r.ID, Failure: fmt.Sprintf("checkpoint %d: %v", r.Checkpoint, err)})
+		}
+	}
+	if c.cfg.Plan.Preloads && err == nil {
+		c.emit(Preload{r, meta, parts})
+	}
+}

@@ -1,0 +1,315 @@
+package preload
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// Worker identifies the job's process on a TaskManager.
+type Worker struct {
+	TaskManager string
+	ID          uint64
+}
+
+// Placement says where subtasks run: subtask i of each vertex runs in Workers[i].
+type Placement struct {
+	Graph   *job.Graph
+	Workers []Worker
+}
+
+func (p Placement) equal(q Placement) bool {
+	return p.Graph == q.Graph && slices.Equal(p.Workers, q.Workers)
+}
+
+// Situation is what the core needs to know about the job.
+type Situation struct {
+	// Next is the placement that the job is ready to preload for. Its Graph is nil if there is none.
+	Next Placement
+	// Standby is set if Next is that of a standby, and Refusal if the job is none or is ending.
+	Standby bool
+	Refusal error
+
+	// The remaining fields are for a move.
+	Changing bool      // the job may still be deployed with what its workers have loaded
+	Current  Placement // where the subtasks run now
+	Deadline time.Time // by when the job should run as in Next
+	// MoveTakes estimates the time from Fetched until then.
+	MoveTakes time.Duration
+	// Newest is the checkpoint that a restart would restore, or nil if the job has none of its own.
+	Newest   *metapb.CheckpointPointer
+	Periodic bool // the job takes periodic checkpoints
+}
+
+// Event is an input to Step.
+type Event interface{ preloadEvent() }
+
+// Load makes the workers of a standby load a checkpoint of the old job, once they are ready. The response
+// is Done. It makes a pending Load fail.
+type Load struct{ Request, Checkpoint uint64 }
+
+// Progress reports how many bytes a worker has yet to download in a round.
+type Progress struct {
+	TaskManager      string
+	Round, Remaining uint64
+}
+
+// Loaded is a worker's response to a round. Failure is "" if it has its state.
+type Loaded struct {
+	TaskManager string
+	Round       uint64
+	Failure     string
+}
+
+// Reconnected reports that a TaskManager has a new connection, so that messages may have been lost.
+type Reconnected struct{ TaskManager string }
+
+// NoCheckpoint is the response to TakeCheckpoint if that has failed.
+type NoCheckpoint struct{ Reason string }
+
+// Tick is sent when the Situation may have changed, and at the time requested by SetTimer.
+type Tick struct{}
+
+func (Load) preloadEvent()         {}
+func (Progress) preloadEvent()     {}
+func (Loaded) preloadEvent()       {}
+func (Reconnected) preloadEvent()  {}
+func (NoCheckpoint) preloadEvent() {}
+func (Tick) preloadEvent()         {}
+
+// Effect is an action that the caller must execute.
+type Effect interface{ preloadEffect() }
+
+// Round tells workers what to hold. Each of them responds with Loaded.
+type Round struct {
+	ID, Checkpoint uint64
+	Graph          *job.Graph
+	Subtasks       map[string][]job.SubtaskID // by TaskManager
+	FilesOnly      bool                       // the workers need their memory for the subtasks that run
+}
+
+// Drop tells the worker on a TaskManager to hold nothing any more.
+type Drop struct{ TaskManager string }
+
+// Keep keeps one of the job's checkpoints from being deleted, instead of the previous one. 0 keeps none.
+type Keep struct{ Checkpoint uint64 }
+
+// TakeCheckpoint asks for a checkpoint of the job.
+type TakeCheckpoint struct{}
+
+// Fetched lets the job move. Shortfall says why not all state has arrived, or is "".
+type Fetched struct{ Shortfall string }
+
+// Done is the response to Load.
+type Done struct {
+	Request uint64
+	Err     error
+}
+
+// SetTimer asks for a Tick at the time At and replaces the previous timer. A zero At cancels the
+// timer.
+type SetTimer struct{ At time.Time }
+
+func (Round) preloadEffect()          {}
+func (Drop) preloadEffect()           {}
+func (Keep) preloadEffect()           {}
+func (TakeCheckpoint) preloadEffect() {}
+func (Fetched) preloadEffect()        {}
+func (Done) preloadEffect()           {}
+func (SetTimer) preloadEffect()       {}
+
+// Core holds the preloading of one job under one leader.
+type Core struct {
+	patience time.Duration
+
+	rounds  uint64   // id of the last round
+	round   *round   // in progress, or nil
+	load    *Load    // pending, or nil
+	loaded  uint64   // see Loaded
+	move    *move    // nil unless a move waits for its state
+	holders []string // the TaskManagers whose workers have got a round of a move, and no Drop
+	kept    uint64   // the last Keep
+	timer   time.Time
+
+	// Of the current Step.
+	now     time.Time
+	job     Situation
+	effects []Effect
+}
+
+// round is the loading of one checkpoint.
+type round struct {
+	id        uint64
+	placement Placement
+	awaited   map[string]*progress // by TaskManager
+}
+
+// progress is that of one worker in a round.
+type progress struct {
+	remaining uint64
+	changedAt time.Time
+}
+
+// New returns the Core of the leader with this epoch. A move waits as long as patience for a worker that
+// makes no progress.
+func New(epoch uint64, patience time.Duration) *Core {
+	return &Core{patience: patience, rounds: epoch << 32} // a worker may still respond to an earlier leader's round
+}
+
+// Idle reports whether the core needs no Tick before a move is planned.
+func (c *Core) Idle() bool {
+	return c.load == nil && c.move == nil && len(c.holders) == 0 && c.kept == 0
+}
+
+// Loaded returns the id of the last checkpoint that a Load has loaded.
+func (c *Core) Loaded() uint64 { return c.loaded }
+
+// Remaining returns the bytes that the workers have yet to download in the current round, as far as they
+// have said so.
+func (c *Core) Remaining() (bytes uint64) {
+	if c.round != nil {
+		for _, p := range c.round.awaited {
+			bytes += p.remaining
+		}
+	}
+	return bytes
+}
+
+// Step applies an event that happened at now, and returns the effects.
+func (c *Core) Step(now time.Time, job Situation, event Event) []Effect {
+	c.now, c.job, c.effects = now, job, nil
+	switch e := event.(type) {
+	case Load:
+		c.endLoad(errors.New("a newer checkpoint is being preloaded"))
+		c.load = &e
+	case Progress:
+		if p := c.awaited(e.TaskManager, e.Round); p != nil && p.remaining != e.Remaining {
+			p.remaining, p.changedAt = e.Remaining, now
+		}
+	case Loaded:
+		switch {
+		case c.awaited(e.TaskManager, e.Round) == nil:
+		case e.Failure != "":
+			c.endRound(fmt.Errorf("on TaskManager %s: %s", e.TaskManager, e.Failure))
+		default:
+			delete(c.round.awaited, e.TaskManager)
+		}
+	case Reconnected:
+		if c.awaited(e.TaskManager, c.rounds) != nil {
+			c.endRound(fmt.Errorf("the connection to TaskManager %s broke while its worker was preloading", e.TaskManager))
+		}
+	case NoCheckpoint:
+		if c.move != nil && c.move.phase == awaitingCheckpoint {
+			c.endMove("the job has completed no checkpoint: " + e.Reason)
+		}
+	case Tick:
+	default:
+		panic(fmt.Sprintf("weir: BUG: preload event %T", event))
+	}
+	c.advanceLoad()
+	c.advanceMove()
+	return c.effects
+}
+
+func (c *Core) emit(f Effect) { c.effects = append(c.effects, f) }
+
+// Awaits reports whether the round is the current one, and waits for the worker on a TaskManager.
+func (c *Core) Awaits(taskManager string, round uint64) bool {
+	return c.awaited(taskManager, round) != nil
+}
+
+// awaited returns the progress of a worker if the round is the current one and waits for it, or nil.
+func (c *Core) awaited(taskManager string, round uint64) *progress {
+	if c.round == nil || c.round.id != round {
+		return nil
+	}
+	return c.round.awaited[taskManager]
+}
+
+// Keyed reports whether a vertex has keyed state that can be preloaded. An enumerator reads its own
+// when it starts.
+func Keyed(g *job.Graph, v job.VertexID) bool {
+	head := g.Head(v)
+	return len(head.KeySchema) > 0 && len(head.Inputs) > 0
+}
+
+// assign returns the keyed subtasks of next by TaskManager. It leaves out those that run there now with
+// the same key groups, and so have their files.
+func assign(next, current Placement) map[string][]job.SubtaskID {
+	all := map[string][]job.SubtaskID{}
+	for _, id := range next.Graph.Subtasks() {
+		tm := next.Workers[id.Index].TaskManager
+		stays := current.Graph != nil && current.Graph.Vertices[id.Vertex].Parallelism == next.Graph.Vertices[id.Vertex].Parallelism &&
+			current.Workers[id.Index].TaskManager == tm
+		if Keyed(next.Graph, id.Vertex) && !stays {
+			all[tm] = append(all[tm], id)
+		}
+	}
+	return all
+}
+
+// beginRound makes the workers of the next placement load the given subtasks from a checkpoint.
+func (c *Core) beginRound(checkpoint uint64, subtasks map[string][]job.SubtaskID) {
+	c.rounds++
+	c.round = &round{id: c.rounds, placement: c.job.Next, awaited: map[string]*progress{}}
+	for tm := range subtasks {
+		c.round.awaited[tm] = &progress{changedAt: c.now}
+	}
+	c.emit(Round{c.rounds, checkpoint, c.job.Next.Graph, subtasks, !c.job.Standby})
+}
+
+// endRound ends the current round. err is nil if all workers have their state.
+func (c *Core) endRound(err error) {
+	if c.round = nil; c.move != nil {
+		c.moveRoundEnded(err)
+		return
+	}
+	c.endLoad(err)
+}
+
+// advanceLoad begins or ends the round of a standby.
+func (c *Core) advanceLoad() {
+	switch {
+	case c.load == nil:
+		return
+	case c.job.Refusal != nil:
+		c.endLoad(c.job.Refusal)
+		return
+	case c.round != nil && !c.round.placement.equal(c.job.Next):
+		c.endLoad(errors.New("a worker has ended while it was preloading"))
+		return
+	case c.round == nil && c.job.Next.Graph != nil:
+		c.beginRound(c.load.Checkpoint, assign(c.job.Next, Placement{}))
+	}
+	if c.round != nil && len(c.round.awaited) == 0 {
+		c.endLoad(nil)
+	}
+}
+
+// endLoad responds to the pending Load, if there is one.
+func (c *Core) endLoad(err error) {
+	if c.load == nil {
+		return
+	}
+	if err == nil {
+		c.loaded = c.load.Checkpoint
+	}
+	c.emit(Done{c.load.Request, err})
+	if c.load = nil; c.move == nil {
+		c.round = nil
+	}
+}
+
+// slowest returns the worker of the current round that has made no progress for the longest time.
+func (r *round) slowest() (taskManager string, since time.Time) {
+	for tm, p := range r.awaited { // the name breaks ties, so the order does not matter
+		if taskManager == "" || p.changedAt.Before(since) || p.changedAt.Equal(since) && tm < taskManager {
+			taskManager, since = tm, p.changedAt
+		}
+	}
+	return taskManager, since
+}
