@@ -216,7 +216,7 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 	case "deploy":
 		return []Event{Deployed{
 			Graph: h.graph, Executions: h.executions(d), NextStateID: 1,
-			Restored: stream.CheckpointID(h.number(d, "restored", 0)),
+			Restored: stream.CheckpointID(h.number(d, "restored", 0)), Careful: d.HasArg("careful"),
 		}}
 	case "adopt":
 		return []Event{Adopted{Graph: h.graph, Executions: h.executions(d), NextStateID: 1}}
@@ -242,6 +242,8 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 		}}
 	case "unpinned":
 		return []Event{Unpinned{ID: id, TriggerID: text(d, "t", "t1"), Keep: d.HasArg("keep")}}
+	case "kept":
+		return []Event{Kept{id}}
 	case "pin":
 		return []Event{PinRequested{id, text(d, "t", "job:x")}}
 	case "job-ended":

@@ -61,39 +61,38 @@ func (g *Graph) affinities(target *job.Graph, sizes []uint64) []affinity {
 // have too few slots.
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
 	have, n := slices.Concat(g.slots, spare), target.Slots()
-	unused := map[Slot]int{}
+	leaves := func(slot Slot) bool { return slices.Contains(g.leave, slot.TaskManager) }
+	unused, lacking := map[Slot]int{}, n
 	for _, slot := range have {
-		unused[slot]++
+		if slot == (Slot{}) {
+			continue
+		}
+		if unused[slot]++; !leaves(slot) {
+			lacking--
+		}
 	}
-	delete(unused, Slot{})
 	order := make([]Slot, n)
-	take := func(i int, slot Slot, leaving bool) {
-		if order[i] == (Slot{}) && unused[slot] > 0 && slices.Contains(g.leave, slot.TaskManager) == leaving {
-			order[i] = slot
-			unused[slot]--
+	take := func(i int, slot Slot) {
+		if order[i] != (Slot{}) || unused[slot] == 0 || leaves(slot) && lacking <= 0 {
+			return
+		}
+		order[i] = slot
+		if unused[slot]--; leaves(slot) {
+			lacking--
 		}
 	}
-	keepIndexes := func(leaving bool) {
-		for i := range min(n, len(have)) {
-			take(i, have[i], leaving)
-		}
+	for _, a := range g.affinities(target, sizes) {
+		take(a.index, Slot{a.taskManager})
 	}
-	fill := func(leaving bool) {
-		for i, next := 0, 0; i < n && next < len(have); {
-			if take(i, have[next], leaving); order[i] == (Slot{}) {
-				next++
-			} else {
-				i++
-			}
-		}
+	for i := range min(n, len(have)) {
+		take(i, have[i])
 	}
-	affinities := g.affinities(target, sizes)
-	for _, leaving := range []bool{false, true} {
-		for _, a := range affinities {
-			take(a.index, Slot{a.taskManager}, leaving)
+	for i, next := 0, 0; i < n && next < len(have); {
+		if take(i, have[next]); order[i] == (Slot{}) {
+			next++
+		} else {
+			i++
 		}
-		keepIndexes(leaving)
-		fill(leaving)
 	}
 	for _, slot := range have {
 		if unused[slot] > 0 {

@@ -110,6 +110,14 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		if d.HasArg("leave") {
 			e.Leave = strings.Split(str("leave"), "/")
 		}
+		for s := range strings.SplitSeq(str("by"), "/") { // tm:duration
+			if tm, within, ok := strings.Cut(s, ":"); ok {
+				if e.LeaveBy == nil {
+					e.LeaveBy = map[string]time.Time{}
+				}
+				e.LeaveBy[tm] = r.deadline(t, within)
+			}
+		}
 		for s := range strings.SplitSeq(str("on"), "/") {
 			e.TaskManagers = append(e.TaskManagers, strings.Trim(s, "-"))
 		}
@@ -147,14 +155,17 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 			d.ScanArgs(t, "number", (*uint64)(&number))
 		}
 		return r.step(IncarnationPersisted{number, str("problem")})
-	case "rescale":
+	case "rescale", "hand-over":
 		p := 2
 		d.ScanArgs(t, "p", &p)
 		g, err := job.NewGraph(r.g.graph.Plan, p)
 		if err != nil {
 			d.Fatalf(t, "%v", err)
 		}
-		return r.step(Rescale{Graph: g, Fewer: d.HasArg("fewer")})
+		if d.Cmd == "hand-over" {
+			return r.step(PrepareHandOver{g, r.deadline(t, str("within"))})
+		}
+		return r.step(Rescale{Graph: g, Fewer: d.HasArg("fewer"), Deadline: r.deadline(t, str("within"))})
 	case "now":
 		return r.step(RescaleNow{})
 	case "status":
@@ -178,8 +189,7 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	case "show":
 		return r.show()
 	}
-	d.Fatalf(t, "unknown command")
-	return ""
+	return r.runFetch(t, d, str)
 }
 
 func (r *transcript) newGraph(t *testing.T, d *datadriven.TestData) string {
@@ -212,7 +222,11 @@ func (r *transcript) newGraph(t *testing.T, d *datadriven.TestData) string {
 			d.Fatalf(t, "%v", err)
 		}
 	}
-	r.g, r.start = New(Config{Epoch: 7, Restart: policy}, s), time.Unix(1000, 0)
+	cfg := Config{Epoch: 7, Restart: policy}
+	if d.HasArg("fetches") { // the second vertex has the state
+		cfg.Fetches, cfg.StateBytes = true, func() []uint64 { return []uint64{0, 100} }
+	}
+	r.g, r.start = New(cfg, s), time.Unix(1000, 0)
 	r.now = r.start
 	return r.show()
 }

@@ -36,6 +36,10 @@ func TestPlacement(t *testing.T) {
 				}
 				now = now.Add(pause)
 			}
+			var deadline time.Time
+			if within, err := time.ParseDuration(str("within")); err == nil {
+				deadline = now.Add(within)
+			}
 			var e PlacementEvent
 			switch d.Cmd {
 			case "registered":
@@ -43,13 +47,13 @@ func TestPlacement(t *testing.T) {
 			case "gone":
 				e = Gone{str("tm")}
 			case "leaving":
-				e = Leaving{TaskManager: str("tm")}
+				e = Leaving{TaskManager: str("tm"), Deadline: deadline}
 			case "health":
 				e = Health{str("tm"), str("problem")}
 			case "failed":
 				e = Failed{str("tm"), job.ID(str("job"))}
 			case "drain":
-				e = Drain{TaskManager: str("tm"), Reason: "maintenance", Undo: d.HasArg("undo")}
+				e = Drain{TaskManager: str("tm"), Reason: "maintenance", Undo: d.HasArg("undo"), Deadline: deadline}
 			case "unblock":
 				e = Unblock{str("host")}
 			case "tick":
@@ -65,6 +69,9 @@ func TestPlacement(t *testing.T) {
 				switch f := f.(type) {
 				case Place:
 					fmt.Fprintf(&b, "place %s: %s\n", f.TaskManager, standings[f.Standing])
+					if !f.LeaveBy.IsZero() {
+						fmt.Fprintf(&b, "  jobs may fetch their state, and leave within %v\n", f.LeaveBy.Sub(now))
+					}
 				case PersistExclusions:
 					record = f.Exclusions
 					fmt.Fprintf(&b, "persist %s", excluded(record))
