@@ -158,13 +158,13 @@ func (c *Cursor) load() error {
 // cached returns the content of the block at an offset, from the cache or else from read.
 func (c *Cursor) cached(offset uint64, read func() ([]byte, error)) (data []byte, err error) {
 	if c.Cache == nil {
-		return read()
+		return c.readTwice(read)
 	}
 	id := blockID{c.x.id, offset}
 	if data = c.Cache.blocks[id]; data != nil {
 		return data, nil
 	}
-	if data, err = read(); err == nil {
+	if data, err = c.readTwice(read); err == nil {
 		c.Cache.put(id, data)
 	}
 	return data, err

@@ -60,6 +60,9 @@ func (run Run) ReadIndex(ctx context.Context, n int, r objstore.Reader, filter b
 		f = run.Files[n]
 	}
 	t, err := Open(ctx, keptOpen{r}, run.ID, n, f)
+	if err != nil && discards(r, err) {
+		t, err = Open(ctx, keptOpen{r}, run.ID, n, f)
+	}
 	if err != nil {
 		return nil, err
 	}
