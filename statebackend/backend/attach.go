@@ -17,21 +17,17 @@ import (
 )
 
 // attachRestored gives the restored runs their coldFiles. Files on the same file system are hard-linked into the
-// list's folder, and so are copies in the cache. Others of this job are checked (size and digest of the tail), and
-// read in the checkpoint folder until they have been copied in the background. Files of another job, and files in
-// packs, which are small, are copied immediately. Runs of the backend heap are rewritten as SSTables.
-//
-// At the switch of a blue/green upgrade, the copies that the standby has made are taken over, and the
-// other files of the old job are treated like this job's, so that records do not wait for them.
+// list's folder, and so are copies in the cache, which are verified in the background. Others are checked (size and
+// digest of the tail), and read in their store until they have been copied in the background, whichever job has
+// written them. Files in packs, which are small, are copied immediately. Runs of the backend heap are rewritten as
+// SSTables, unless a standby has done that.
 //
 // The caller holds mu, so that the list does not change meanwhile.
 func (l *List) attachRestored(ctx context.Context) (err error) {
 	var files []restoredFile
 	for i, e := range l.mu.entries {
 		switch name := fmt.Sprint("restored-", i); {
-		case e.own:
-		case l.standby.copyOf(e) != nil:
-			e.cold, err = l.takeCopy(e, name)
+		case e.own, l.takeRewritten(e, name):
 		case needsRewrite(e.run):
 			var r run.Run
 			if r, err = l.rewrite(ctx, e, name); err == nil {
@@ -52,6 +48,9 @@ func (l *List) attachRestored(ctx context.Context) (err error) {
 	}
 	if err := eachFile(files, func(f restoredFile) error { return l.attach(ctx, f.e, f.coldFile) }); err != nil {
 		return err
+	}
+	for _, e := range l.mu.entries {
+		l.takeIndexes(e)
 	}
 	l.copyRemote(slices.DeleteFunc(files, func(f restoredFile) bool { return f.fetch == nil }))
 	return nil
@@ -88,7 +87,7 @@ func movedTo(r run.Run, files []*coldFile) run.Run {
 const parallelFiles = 16
 
 // eachFile calls f for all files, several at a time, until a call fails.
-func eachFile(files []restoredFile, f func(restoredFile) error) error {
+func eachFile[F any](files []F, f func(F) error) error {
 	errs := make([]error, len(files))
 	var next atomic.Int64
 	var wg sync.WaitGroup
@@ -110,13 +109,13 @@ func (l *List) attach(ctx context.Context, e *entry, c *coldFile) error {
 	if l.link(e, c) {
 		return nil
 	}
-	switch c.fetch = l.newFetch(e, c); {
-	case c.fetch.cached != nil:
+	switch c.fetch = l.newFetch(e, c, l.o.Cache.add); {
+	case c.fetch.cached:
 		return nil
-	case e.run.Files[c.n].PackSize == 0 && (e.base == "" || l.standby != nil):
-		return c.fetch.begin(ctx)
+	case e.run.Files[c.n].PackSize > 0:
+		return c.fetch.finish(ctx)
 	}
-	return c.fetch.finish(ctx)
+	return c.fetch.begin(ctx)
 }
 
 // link makes a hard link to a file of a restored run at its path, and reports whether that was
@@ -151,7 +150,7 @@ func (l *List) copyRuns(ctx context.Context, runs []*entry, name func(i int) str
 		if l.link(f.e, f.coldFile) {
 			return nil
 		}
-		return l.newFetch(f.e, f.coldFile).finish(ctx)
+		return l.newFetch(f.e, f.coldFile, l.o.Cache.add).finish(ctx)
 	})
 }
 

@@ -75,15 +75,15 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 	}
 	loaded := false
 	if s := b.standby; s != nil {
-		if err := s.lock(ctx); err != nil {
-			return err
-		}
 		b.list.standby = s
 		defer b.releaseStandby()
-		loaded = s.handOver(ctx, b, schemasOf(from))
+		var err error
+		if loaded, err = s.handOver(ctx, b, schemasOf(from)); err != nil {
+			return err
+		}
 	}
 	switch {
-	case !b.loadsUpFront(b.list.Bytes()): // also if all entries are loaded: the standby's copies are taken over now
+	case !b.loadsUpFront(b.list.Bytes()): // also if all entries are loaded: the standby's files are taken over now
 		b.list.markUnverified()
 		if err := b.cold.Open(ctx); err != nil {
 			return err
@@ -108,11 +108,10 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 	return nil
 }
 
-// releaseStandby unlocks the standby and closes it in the background: removing files takes time.
+// releaseStandby closes the standby in the background: removing files takes time.
 func (b *Backend) releaseStandby() {
 	s := b.standby
 	b.standby, b.list.standby = nil, nil
-	s.unlock()
 	b.list.background.Go(func() {
 		if err := s.Close(); err != nil {
 			s.o.Log.Warn("preloaded files stay until the worker ends", "cause", err)

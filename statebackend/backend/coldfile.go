@@ -16,10 +16,9 @@ import (
 // coldFile is a file of a run as the cold tier reads it. It implements objstore.Reader. It is opened by the first
 // read, so a restore takes the same time for any size.
 //
-// The file is in the list's folder or, until it has been copied, in the job's checkpoint folder (copying.go).
-// Until then its run stays in the list, because files of runs that are not listed are deleted. Files of another
-// job's snapshot are copied by Cold.Open instead: a full checkpoint, which lists none of them, allows that
-// snapshot to be deleted.
+// The file is in the list's folder or, until it has been copied, in the store (copying.go). Until then its run
+// stays in the list, because files of runs that are not listed are deleted, and so is the snapshot of another job
+// once no checkpoint lists any of its files.
 type coldFile struct {
 	groups   stream.KeyGroupRange // of the keys that count
 	index    atomic.Pointer[run.Index]
@@ -27,10 +26,10 @@ type coldFile struct {
 	indexing sync.Mutex // held while index is read, so that the goroutines of GetMany read it once
 
 	run   run.Run
-	n     int                     // the file's number in run
-	path  string                  // where the file is or will be; "": the run is inline
-	local atomic.Pointer[os.File] // open at path; nil: not yet, or too many files are open
-	fetch *fetch                  // brings the file to path; nil: it has been there from the start
+	n     int      // the file's number in run
+	path  string   // where the file is or will be; "": the run is inline
+	local openFile // at path
+	fetch *fetch   // brings the file to path; nil: it has been there from the start
 }
 
 // coldFiles returns the files of r that have keys of the subtask, with the path that path returns for each.
@@ -71,36 +70,54 @@ const maxOpenFiles = 1024
 
 var openFiles atomic.Int32
 
-// ReadAt implements io.ReaderAt.
-func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
-	if file := f.local.Load(); file != nil {
+// openFile keeps a local file open from its first read on, unless too many are open.
+type openFile struct{ atomic.Pointer[os.File] }
+
+// readAt reads the file, which is at path.
+func (o *openFile) readAt(path string, p []byte, off int64) (int, error) {
+	if file := o.Load(); file != nil {
 		return file.ReadAt(p, off)
 	}
-	if f.fetch != nil {
-		if n, arrived, err := f.fetch.readAt(p, off); !arrived {
-			return n, err
-		}
-	}
-	file, err := os.Open(f.path)
+	file, err := os.Open(path)
 	if err != nil {
 		return 0, err
 	}
-	if openFiles.Add(1) > maxOpenFiles || !f.local.CompareAndSwap(nil, file) {
+	if openFiles.Add(1) > maxOpenFiles || !o.CompareAndSwap(nil, file) {
 		openFiles.Add(-1)
 		defer file.Close()
 	}
 	return file.ReadAt(p, off)
 }
 
+// close closes the file. No read may be running.
+func (o *openFile) close() error {
+	file := o.Swap(nil)
+	if file == nil {
+		return nil
+	}
+	openFiles.Add(-1)
+	return file.Close()
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
+	if f.fetch != nil && f.local.Load() == nil {
+		if n, ok, err := f.fetch.readCached(p, off); ok {
+			return n, err
+		}
+		if n, arrived, err := f.fetch.readAt(p, off); !arrived {
+			return n, err
+		}
+	}
+	return f.local.readAt(f.path, p, off)
+}
+
 // Size implements objstore.Reader. If the file is shorter, reading its tail fails.
 func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
 
 // Close implements io.Closer. Only the tier calls it, when no read is running.
-func (f *coldFile) Close() (err error) {
-	if file := f.local.Swap(nil); file != nil {
-		openFiles.Add(-1)
-		err = file.Close()
-	}
+func (f *coldFile) Close() error {
+	err := f.local.close()
 	if x := f.index.Swap(nil); x != nil {
 		err = errors.Join(err, x.Close())
 	}

@@ -2,50 +2,145 @@ package backend
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// copyRemote finishes the fetches of files in the background. Their runs are pinned until all have
-// arrived. Damaged reports damaged files. The caller holds mu.
+// copying finishes the fetches of a list's restored files in the background. It downloads several
+// files at a time, and verifies the copies from the cache one after the other. Each run is pinned until
+// its files have arrived, and Damaged reports files that are damaged in the store.
+type copying struct {
+	l       *List
+	missing chan restoredFile // to be downloaded; it has room for all files
+	over    context.Context   // ends when all files have arrived, one is damaged, or the list is closed
+	end     context.CancelFunc
+
+	// mu is locked last: a fetch that discards its copy holds its own lock.
+	mu        sync.Mutex
+	left      map[*entry]int // files of each run that have not arrived
+	downloads int            // files that are in missing, or are being downloaded
+}
+
+// copyRemote begins the copying of files. The caller holds mu.
 func (l *List) copyRemote(files []restoredFile) {
 	if len(files) == 0 {
 		return
 	}
-	done := make(chan struct{})
-	l.mu.copied = done
+	c := &copying{l: l, missing: make(chan restoredFile, len(files)), left: map[*entry]int{}}
+	c.over, c.end = context.WithCancel(l.life)
+	var arrived, cached []restoredFile
 	for _, f := range files {
 		f.e.pinned = true
-		if f.fetch.remote != nil {
-			l.downloading.Store(true)
+		c.left[f.e]++
+		switch {
+		case f.fetch.arrived:
+			arrived = append(arrived, f)
+		case f.fetch.cached:
+			f.fetch.discarded = func() { c.enqueue(f) }
+			cached = append(cached, f)
+		default:
+			c.enqueue(f)
 		}
 	}
+	done := make(chan struct{})
+	l.mu.copied = done
 	l.background.Go(func() {
 		defer l.o.Wake()
 		defer close(done)
-		err := eachFile(files, func(f restoredFile) error {
-			if !l.retry("copy", f.e, func() error { return l.copy(f.fetch) }) {
-				return errStopped
-			}
-			return nil
-		})
-		if err != nil {
-			return
+		var wg sync.WaitGroup
+		for range min(parallelFiles, len(files)) {
+			wg.Go(c.download)
 		}
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for _, f := range files {
-			if e := f.e; e.pinned {
-				l.setCopy(e, movedTo(e.run, e.cold))
-				e.pinned, e.unverified = false, false
-			}
+		for _, f := range arrived {
+			c.arrived(f)
 		}
-		l.downloading.Store(false)
+		c.verify(cached)
+		wg.Wait()
 	})
 }
 
-// errStopped means that a file is damaged, or that the list is being closed.
-var errStopped = errors.New("the copying has stopped")
+// enqueue has f downloaded.
+func (c *copying) enqueue(f restoredFile) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.downloads++
+	c.l.downloading.Store(true)
+	c.missing <- f
+}
+
+// download downloads missing files until the copying is over.
+func (c *copying) download() {
+	for c.over.Err() == nil {
+		select {
+		case <-c.over.Done():
+		case f := <-c.missing:
+			if !c.l.retry("copy", f.e, func() error { return c.l.copy(f.fetch) }) {
+				c.end()
+				return
+			}
+			c.downloaded()
+			c.arrived(f)
+		}
+	}
+}
+
+// downloaded notes the end of a download. After the last one the cold tier may be scanned.
+func (c *copying) downloaded() {
+	c.mu.Lock()
+	c.downloads--
+	last := c.downloads == 0
+	c.l.downloading.Store(!last)
+	c.mu.Unlock()
+	if last {
+		c.l.o.Wake()
+	}
+}
+
+// verify verifies copies from the cache, as slowly as VerifyInBackground reads, unless the list is in a
+// hurry. It begins with the newest run, because only the runs after the last pinned one can be merged.
+func (c *copying) verify(files []restoredFile) {
+	l := c.l
+	for _, f := range slices.Backward(files) {
+		release, ok := acquireReader(c.over, l.hurried.Load)
+		if !ok {
+			return
+		}
+		arrived := f.fetch.verifyCached(c.over, func(r objstore.Reader) objstore.Reader {
+			if l.hurried.Load() {
+				return r
+			}
+			return paced(c.over, r)
+		})
+		if release(); arrived {
+			c.arrived(f)
+		}
+	}
+}
+
+// arrived notes that f is on the local disk, and verified.
+func (c *copying) arrived(f restoredFile) {
+	l, e := c.l, f.e
+	c.mu.Lock()
+	c.left[e]--
+	whole := c.left[e] == 0
+	if whole {
+		delete(c.left, e)
+	}
+	all := len(c.left) == 0
+	c.mu.Unlock()
+	if whole {
+		l.mu.Lock()
+		l.setCopy(e, movedTo(e.run, e.cold))
+		e.pinned, e.unverified = false, false
+		l.mu.Unlock()
+	}
+	if all {
+		c.end()
+	}
+}
 
 // copy finishes a fetch when it is its turn.
 func (l *List) copy(f *fetch) error {
@@ -66,6 +161,7 @@ func (l *List) waitCopied(ctx context.Context) error {
 	if done == nil {
 		return nil
 	}
+	l.hurried.Store(true)
 	select {
 	case <-done:
 		return l.Damaged()
@@ -75,7 +171,7 @@ func (l *List) waitCopied(ctx context.Context) error {
 }
 
 // pinned returns the number of runs at the front that must stay in the list, because the cold tier
-// reads the last of them in the checkpoint folder. The caller holds mu.
+// reads the last of them in the checkpoint folder, or may have to. The caller holds mu.
 func (l *List) pinned() int {
 	for i := len(l.mu.entries) - 1; i >= 0; i-- {
 		if l.mu.entries[i].pinned {

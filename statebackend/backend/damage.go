@@ -93,7 +93,7 @@ func (b *Backend) FindDamage(ctx context.Context, err error) (d statebackend.Dam
 		if e.own || named && e.run.ID != corrupt.Run {
 			continue
 		}
-		// The copies that a standby has made have other names than the files in the storage.
+		// Local copies have other names than the files in the storage.
 		isNamed := func(f run.File) bool { return named && f.Name == corrupt.File }
 		anyFile := !slices.ContainsFunc(e.run.Files, isNamed)
 		for n, f := range e.run.Files {

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -13,7 +14,7 @@ import (
 )
 
 // fetch brings the part of a restored file that a subtask needs to the local disk: from the cache if
-// that has an intact copy, and otherwise from the store, in parallel ranges.
+// that has an intact copy (cached.go), and otherwise from the store, in parallel ranges.
 //
 //	cached ──── verified ─────────────────────────────┐
 //	   │ damaged                                      ▼
@@ -21,61 +22,43 @@ import (
 //	           ▲                 │ error
 //	           └─────────────────┘
 type fetch struct {
-	l     *List
-	part  run.Part
-	path  string
-	store run.Opener
+	l      *List
+	part   run.Part
+	path   string
+	groups stream.KeyGroupRange // of the copy that a download makes
+	store  run.Opener
+	pieces chan []byte // the buffers for its requests
 
-	mu      sync.RWMutex    // held for reading during reads of remote
-	cached  *cachedCopy     // the copy of which path is a link, until it has been verified
+	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
+	wasCached bool                              // the fetch has begun with a copy from the cache
+	discarded func()                            // is called when that copy is discarded; may be nil
+
+	mu      sync.RWMutex    // held for reading during reads of copy and remote
+	cached  bool            // path is a link to a copy in the cache, which has not been verified
+	copy    openFile        // that copy
 	remote  objstore.Reader // while it is open, path has the file's tail
 	arrived bool
-	groups  stream.KeyGroupRange // of the copy at path
 }
 
 // newFetch returns the fetch of c, a file of e, and links a copy in the cache to its path.
-func (l *List) newFetch(e *entry, c *coldFile) *fetch {
+func (l *List) newFetch(e *entry, c *coldFile, keep func(digest []byte, x cachedCopy)) *fetch {
 	f := &fetch{
-		l: l, part: run.Part{Run: e.run, File: c.n, From: c.from, To: c.to}, path: c.path, store: l.opener(e), groups: c.groups,
+		l: l, part: run.Part{Run: e.run, File: c.n, From: c.from, To: c.to}, path: c.path, groups: c.groups,
+		store: l.opener(e), pieces: l.o.Cache.pieces, keep: keep,
 	}
-	if f.part.Whole() {
+	if f.linkCached(); f.part.Whole() {
 		f.groups = stream.AllKeyGroups
-	}
-	for _, x := range l.o.Cache.copiesOf(f.file().Digest, c.groups) {
-		if os.Link(x.path, f.path) == nil {
-			f.cached = &x
-			break
-		}
 	}
 	return f
 }
 
 func (f *fetch) file() run.File { return f.part.Run.Files[f.part.File] }
 
-// begin makes the file readable: it verifies the cached copy, or else opens the file in the store and
-// copies its tail.
+// begin makes the file readable: it opens the file in the store and copies its tail. There must be no
+// cached copy.
 func (f *fetch) begin(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if x := f.cached; x != nil {
-		err := f.onLocal(os.O_RDONLY, func(file *os.File) error {
-			info, err := file.Stat()
-			if err != nil {
-				return err
-			}
-			return f.part.Verify(ctx, sized{file, info.Size()})
-		})
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if f.cached = nil; err == nil {
-			f.groups = x.groups
-			f.arrive()
-			return nil
-		}
-		f.l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "copy", x.path, "cause", err)
-		_ = os.Remove(x.path) // its owner may have done that
-	}
 	if f.arrived || f.remote != nil {
 		return nil
 	}
@@ -103,6 +86,12 @@ func (f *fetch) begin(ctx context.Context) error {
 // finish returns when the part is at path, and verified. One goroutine at a time calls it.
 // A file is damaged only if two downloads say so, because that verdict condemns a checkpoint.
 func (f *fetch) finish(ctx context.Context) error {
+	if f.verifyCached(ctx, unpaced) {
+		return nil
+	}
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
 	err := f.finishOnce(ctx)
 	if errors.Is(err, statebackend.ErrCorrupt) {
 		err = f.finishOnce(ctx)
@@ -111,6 +100,9 @@ func (f *fetch) finish(ctx context.Context) error {
 }
 
 func (f *fetch) finishOnce(ctx context.Context) error {
+	if f.file().PackSize > 0 {
+		return f.unpack(ctx)
+	}
 	if err := f.begin(ctx); err != nil {
 		return err
 	}
@@ -141,10 +133,30 @@ func (f *fetch) finishOnce(ctx context.Context) error {
 	return nil
 }
 
+// unpack copies a file of a pack. It is small, so one request reads all of it, and that request does not
+// wait for the pieces of large files.
+func (f *fetch) unpack(ctx context.Context) error {
+	var content bytes.Buffer
+	if err := f.part.Run.CopyFile(ctx, f.part.File, f.store, &content); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := os.Remove(f.path); err != nil && !os.IsNotExist(err) { // a link must never be written to
+		return err
+	}
+	if err := errors.Join(f.closeRemote(), os.WriteFile(f.path, content.Bytes(), 0o644)); err != nil {
+		return err
+	}
+	f.groups = stream.AllKeyGroups
+	f.arrive()
+	return nil
+}
+
 // arrive notes that path has the verified part. The caller holds mu.
 func (f *fetch) arrive() {
 	f.arrived = true
-	f.l.o.Cache.add(f.file().Digest, cachedCopy{f.path, f.groups})
+	f.keep(f.file().Digest, cachedCopy{f.path, f.groups})
 }
 
 // download copies the bytes between two offsets in pieces. It begins with the last, because the
@@ -152,7 +164,7 @@ func (f *fetch) arrive() {
 func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.File, from, to int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	pieces := f.l.o.Cache.pieces
+	pieces := f.pieces
 	var wg sync.WaitGroup
 	for end := to; end > from && ctx.Err() == nil; end -= pieceSize {
 		select {
@@ -203,8 +215,10 @@ func (f *fetch) readAt(p []byte, off int64) (n int, arrived bool, err error) {
 	return n, f.arrived, err
 }
 
-// close closes the file in the store. Nothing may be reading it.
-func (f *fetch) close() (err error) {
+// close closes the cached copy and the file in the store. Nothing may be reading them.
+func (f *fetch) close() error { return errors.Join(f.copy.close(), f.closeRemote()) }
+
+func (f *fetch) closeRemote() (err error) {
 	if f.remote != nil {
 		err, f.remote = f.remote.Close(), nil
 	}

@@ -82,8 +82,10 @@ type List struct {
 	behind     atomic.Bool // see noteBehind
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
+	// hurried is true once a checkpoint has been held up by pinned runs. Cached copies are then verified at full speed.
+	hurried atomic.Bool
 
-	standby  *Standby // during Backend.Restore: it has local copies of runs; nil: none
+	standby  *Standby // during Backend.Restore: it has indexes and rewritten runs; nil: none
 	cold     Cold
 	version  atomic.Uint64  // counts the changes of mu.entries
 	removing sync.WaitGroup // goroutines that remove files which the cold tier has read
@@ -128,7 +130,7 @@ type entry struct {
 	// Guarded by List.mu.
 	cold     []*coldFile // set once, when the cold tier begins to read the run. It then removes the files
 	left     bool        // the run has left the list
-	pinned   bool        // the cold tier reads the run in the checkpoint folder, so it must stay in the list
+	pinned   bool        // the cold tier reads the run in its store, or may have to, so it must stay in the list
 	stored   bool        // in the store, or inline
 	firstAck uint64      // checkpoint whose ack listed the run first; 0: none yet
 	// unverified: the run is of an earlier attempt of this job, and has been neither loaded nor verified.

@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,30 +22,38 @@ import (
 // StandbyOptions configures a Standby.
 type StandbyOptions struct {
 	// Runs has the Dir, Store, Cache, Range and Cold of the standby. Dir belongs to it alone, and must be on
-	// the file system of the backend's.
+	// the file system of the backend's. Only a backend with the same Cache finds the preloaded files.
 	Runs ListOptions
-	// Declare returns an empty store without a cold tier, with the states of the subtask.
+	// Declare returns an empty store without a cold tier, with the states of the subtask; nil: the
+	// standby keeps only files.
 	Declare func() (*table.Store, error)
 	// Log receives a line on how the state was restored at the switch; nil: no log.
 	Log *slog.Logger
 }
 
-// Standby is a cache for the restore of one subtask in a blue/green upgrade. Preload fills it from
-// successive checkpoints of the old job, and Backend.Restore takes from it whatever gives the same
-// state as a restore without it. Any goroutine may call its methods.
+// Standby is a cache for the restore of one subtask that is going to start in this worker: after a
+// move, a rescale or a blue/green upgrade. Preload fills it from successive checkpoints, and
+// Backend.Restore takes from it whatever gives the same state as a restore without it. Any goroutine
+// may call its methods.
 //
-// It holds two things. Its table has the entries of the last checkpoint, and is brought to the next
-// one by the runs in which they differ (delta.go). If there is a cold tier, it has a table only if
-// that fits into memory, and it has local copies of all runs with their indexes, which the cold
-// tier takes over.
+// It has local copies of the runs (preloadfiles.go), and for a cold tier their indexes. With
+// StandbyOptions.Declare it also has a table with the entries of the last checkpoint, which is brought
+// to the next one by the runs in which they differ (delta.go). If there is a cold tier, it has a table
+// only if that fits into memory.
 type Standby struct {
-	o    StandbyOptions
-	turn chan struct{} // capacity 1: held while the fields below are used
+	o         StandbyOptions
+	remaining atomic.Int64  // see Remaining
+	turn      chan struct{} // capacity 1: held while the fields below are used
 
-	list     *List             // opens runs; it has no entries. nil: the standby is closed
-	copies   map[copyID]*entry // in Runs.Dir
-	table    *preloaded        // nil: none
-	tooLarge bool              // the table has exceeded its budget, and there is a cold tier
+	list     *List      // opens runs; it has no entries. nil: the standby is closed
+	table    *preloaded // nil: none
+	tooLarge bool       // the table has exceeded its budget, and there is a cold tier
+	unmapped bool       // an index could not be mapped during this call of Preload
+	taken    bool       // a restore has taken the table
+
+	// mu is locked, in addition to turn, to change copies. A restore reads them without the turn.
+	mu     sync.Mutex
+	copies map[copyID]*runCopy // in Runs.Dir
 }
 
 // preloaded is a table with exactly the entries of some runs.
@@ -63,7 +72,7 @@ func NewStandby(o StandbyOptions) (*Standby, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Standby{o: o, turn: make(chan struct{}, 1), list: list, copies: map[copyID]*entry{}}, nil
+	return &Standby{o: o, turn: make(chan struct{}, 1), list: list, copies: map[copyID]*runCopy{}}, nil
 }
 
 // lock waits until nobody else uses the standby.
@@ -78,32 +87,64 @@ func (s *Standby) lock(ctx context.Context) error {
 
 func (s *Standby) unlock() { <-s.turn }
 
+func (s *Standby) filesOnly() bool { return s.o.Declare == nil }
+
+// Prepare is the first step of Preload, which takes no time to speak of: it takes the files of the runs
+// that are on this host, after which Remaining is known. A standby without a table drops all others.
+func (s *Standby) Prepare(ctx context.Context, from []statebackend.Restored) error {
+	if err := s.lock(ctx); err != nil {
+		return err
+	}
+	defer s.unlock()
+	_, _, err := s.prepare(from)
+	return err
+}
+
+// prepare returns the runs of the subtask, and their files that must be downloaded or verified.
+func (s *Standby) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
+	if s.list == nil || s.taken {
+		return nil, nil, errors.New("the standby is closed")
+	}
+	if runs, err = restoredRuns(from, s.o.Runs.Range); err != nil {
+		return nil, nil, err
+	}
+	missing = s.findFiles(runs)
+	var loaded []*entry // the difference to the next checkpoint is read from them
+	if s.table != nil {
+		loaded = s.table.runs
+	}
+	s.removeCopiesExcept(slices.Concat(runs, loaded))
+	return runs, missing, nil
+}
+
+// Remaining returns the bytes of files that the standby still has to download for the last call of
+// Prepare or Preload. For a part of a file it is an estimate.
+func (s *Standby) Remaining() int64 { return s.remaining.Load() }
+
 // Preload makes the standby hold the state that Backend.Restore would restore from the same runs.
-// budget is the memory for the table in bytes; 0: no limit. After an error it may hold less than
-// before, and may be called again.
+// budget is the memory for the table in bytes; 0: no limit. After an error it may have no table, but
+// it has the files that have arrived, and may be called again.
 func (s *Standby) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
 	if err := s.lock(ctx); err != nil {
 		return err
 	}
 	defer s.unlock()
-	if s.list == nil {
-		return errors.New("the standby is closed")
-	}
-	runs, err := restoredRuns(from, s.o.Runs.Range)
+	runs, missing, err := s.prepare(from)
 	if err != nil {
 		return err
 	}
-	if err := s.copyRuns(ctx, runs); err != nil {
+	if err := eachFile(missing, func(f *fileCopy) error { return s.bring(ctx, f) }); err != nil {
 		return err
 	}
-	if cold := s.o.Runs.Cold; cold && (s.tooLarge || budget > 0 && runsOf(runs).Bytes()*bytesInMemory > budget) {
+	cold := s.o.Runs.Cold
+	if s.filesOnly() || cold && (s.tooLarge || budget > 0 && runsOf(runs).Bytes()*bytesInMemory > budget) {
 		s.table = nil
 	} else if err = s.load(ctx, runs, schemasOf(from), budget); cold && errors.Is(err, statebackend.ErrBudget) {
 		s.tooLarge, err = true, nil
 	}
 	s.removeCopiesExcept(runs)
-	if err == nil && s.o.Runs.Cold {
-		err = s.readIndexes(runs)
+	if s.unmapped = false; err == nil && cold {
+		err = s.prepareCold(ctx, runs)
 	}
 	return err
 }
@@ -174,9 +215,17 @@ func containsAll(all, some []*metapb.Schema) bool {
 }
 
 // handOver gives the table of b, whose run list has been restored, the entries of all its runs. It
-// reports false, and leaves that table empty, if it can't prove that it has them. The caller holds
-// the lock.
-func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) bool {
+// reports false, and leaves that table empty, if it can't prove that it has them. It waits for a running
+// Preload only if that may load a table.
+func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
+	if s.filesOnly() {
+		s.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", s.Remaining())
+		return false, nil
+	}
+	if err := s.lock(ctx); err != nil {
+		return false, err
+	}
+	defer s.unlock()
 	var limit int64
 	if b.cold != nil { // attaching the files is faster than loading more
 		limit = cmp.Or(b.loadLimit, defaultLoadLimit)
@@ -185,7 +234,7 @@ func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Sc
 	if err == nil {
 		err = b.store.Adopt(s.table.store)
 	}
-	s.table = nil
+	s.table, s.taken = nil, true
 	switch {
 	case err == nil:
 		s.o.Log.Info("keyed state is restored from the preloaded entries", "entries", b.store.Entries())
@@ -194,116 +243,7 @@ func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Sc
 	default:
 		s.o.Log.Warn("the preloaded keyed state can't be used; it is restored from the checkpoint", "cause", err)
 	}
-	return err == nil
-}
-
-// copyID identifies the local copy of a run. Only the files of its visible key groups are copied.
-type copyID struct {
-	runID
-	first, last uint16
-}
-
-func copyIDOf(r run.Run) copyID {
-	return copyID{idOf(r), uint16(r.Visible.First), uint16(r.Visible.Last)}
-}
-
-// copyOf returns the local copy of a run; nil if there is none, or if s is nil.
-func (s *Standby) copyOf(e *entry) *entry {
-	if s == nil {
-		return nil
-	}
-	return s.copies[copyIDOf(e.run)]
-}
-
-// nearest returns runs, with each that has a local copy replaced by it.
-func (s *Standby) nearest(runs []*entry) []*entry {
-	runs = slices.Clone(runs)
-	for i, e := range runs {
-		runs[i] = cmp.Or(s.copyOf(e), e)
-	}
-	return runs
-}
-
-// copyRuns makes the local copies that are missing. Without a cold tier only small runs are copied:
-// the next checkpoint may replace them, and they may be deleted before the switch reads them.
-func (s *Standby) copyRuns(ctx context.Context, runs []*entry) error {
-	l := s.list
-	var asTheyAre []*entry
-	for _, e := range runs {
-		switch {
-		case e.run.Inline != nil || s.copyOf(e) != nil || !s.o.Runs.Cold && e.run.Bytes > mergeNewestBytes:
-		case needsRewrite(e.run) && l.o.Cold:
-			r, err := l.rewrite(ctx, e, l.name())
-			if err != nil {
-				return fmt.Errorf("preload %w", runError(e, err))
-			}
-			s.addCopy(e, r)
-		default:
-			asTheyAre = append(asTheyAre, e)
-		}
-	}
-	copies, err := l.copyRuns(ctx, asTheyAre, func(int) string { return l.name() })
-	if err != nil {
-		for _, r := range copies {
-			err = errors.Join(err, l.removeFiles(&entry{run: r}))
-		}
-		return fmt.Errorf("preload runs: %w", err)
-	}
-	for i, e := range asTheyAre {
-		s.addCopy(e, copies[i])
-	}
-	return nil
-}
-
-func (s *Standby) addCopy(e *entry, r run.Run) {
-	s.copies[copyIDOf(e.run)] = &entry{run: r, local: true, cold: s.list.localFiles(r)}
-}
-
-// readIndexes reads and maps the indexes and filters of the copies. The first records after the
-// switch would wait for them.
-func (s *Standby) readIndexes(runs []*entry) error {
-	for _, e := range s.nearest(runs) {
-		for _, f := range e.cold {
-			if _, err := s.list.cold.index(f); err != nil {
-				return fmt.Errorf("preload the index of %w", runError(e, err))
-			}
-		}
-	}
-	return nil
-}
-
-// removeCopiesExcept removes the copies of all other runs than these.
-func (s *Standby) removeCopiesExcept(runs []*entry) {
-	for id, c := range s.copies {
-		if slices.ContainsFunc(runs, func(e *entry) bool { return copyIDOf(e.run) == id }) {
-			continue
-		}
-		delete(s.copies, id)
-		for _, f := range c.cold {
-			f.remove()
-		}
-	}
-}
-
-// takeCopy moves the files of the copy of e that the list's standby has to the list's folder. They stay
-// open, and keep their indexes.
-func (l *List) takeCopy(e *entry, id string) ([]*coldFile, error) {
-	c := l.standby.copyOf(e)
-	for _, f := range c.cold {
-		path := filepath.Join(l.o.Dir, run.FileName(id, f.n))
-		if err := os.Rename(f.path, path); err != nil {
-			return nil, err
-		}
-		f.path = path
-		if x := f.index.Load(); x != nil {
-			l.cold.indexBytes.Add(x.HeapBytes())
-		}
-	}
-	l.cold.unmapped.Store(l.standby.list.cold.unmapped.Load())
-	files := c.cold
-	c.cold = nil
-	l.setCopy(e, movedTo(c.run, files))
-	return files, nil
+	return err == nil, nil
 }
 
 // Close frees the memory and removes the folder, after a call of Preload that is running. It may be
@@ -316,6 +256,6 @@ func (s *Standby) Close() error {
 	}
 	s.removeCopiesExcept(nil)
 	err := errors.Join(s.list.Close(), os.RemoveAll(s.o.Runs.Dir))
-	s.list, s.table, s.copies = nil, nil, nil
+	s.list, s.table = nil, nil
 	return err
 }

@@ -196,6 +196,9 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	l.mu.Lock()
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
+	if s.Cut.Full() && pinned { // each such cut adds all the state to the list
+		l.hurried.Store(true)
+	}
 	switch {
 	case s.Cut.Full() && !pinned:
 	case s.afterFailed:

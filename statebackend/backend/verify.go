@@ -36,12 +36,13 @@ func (l *List) VerifyInBackground() {
 		return
 	}
 	l.background.Go(func() {
-		if !l.acquireReader() {
+		release, ok := acquireReader(l.life, func() bool { return false })
+		if !ok {
 			return
 		}
-		defer func() { <-backgroundReader }()
+		defer release()
 		for _, e := range slices.Backward(restored) { // older checkpoints do not list the newest runs
-			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, l.paced(l.opener(e))) }) {
+			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, pacedOpener(l.opener(e))) }) {
 				return
 			}
 			l.mu.Lock()
@@ -79,32 +80,41 @@ func (l *List) retry(verb string, e *entry, f func() error) bool {
 // backgroundReader is held by the list that is verifying its runs.
 var backgroundReader = make(chan struct{}, 1)
 
-// acquireReader waits for backgroundReader; it returns false if the list is being closed. It polls: in a synctest
-// bubble, waiting for a channel of the process would stop the clock, and the list that has the turn pauses.
-func (l *List) acquireReader() bool {
-	for {
+// acquireReader waits for backgroundReader, or until hurried returns true; ok is false if ctx ends first.
+// It polls: in a synctest bubble, waiting for a channel of the process would stop the clock, and the list
+// that has the turn pauses.
+func acquireReader(ctx context.Context, hurried func() bool) (release func(), ok bool) {
+	for ctx.Err() == nil {
+		if hurried() {
+			return func() {}, true
+		}
 		select {
 		case backgroundReader <- struct{}{}:
-			return true
+			return func() { <-backgroundReader }, true
 		default:
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
-		case <-l.life.Done():
-			return false
+		case <-ctx.Done():
 		}
 	}
+	return nil, false
 }
 
-// paced returns an Opener whose readers pause while they read.
-func (l *List) paced(open run.Opener) run.Opener {
+// pacedOpener returns an Opener whose readers pause while they read.
+func pacedOpener(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		return &pacedReader{Reader: r, ctx: ctx, after: time.After}, nil
+		return paced(ctx, r), nil
 	}
+}
+
+// paced returns a reader of r that pauses while it reads, until ctx ends.
+func paced(ctx context.Context, r objstore.Reader) objstore.Reader {
+	return &pacedReader{Reader: r, ctx: ctx, after: time.After}
 }
 
 type pacedReader struct {

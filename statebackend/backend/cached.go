@@ -1,0 +1,99 @@
+package backend
+
+import (
+	"context"
+	"os"
+
+	"github.com/weirstream/weir/statebackend/objstore"
+)
+
+// This file has the first state of a fetch, in which its path is a link to a copy in the cache.
+//
+// The cold tier reads such a copy before it has been verified. That is as safe as reading the list's
+// own files: package run compares the digest of the tail, which has the index, and the checksum of each
+// block. If that fails, the copy is discarded and the read is repeated in the store, where the file
+// stays because its run is pinned. Merges and repairs read only verified copies.
+
+// linkCached links a copy in the cache that has the part to path, if there is one.
+func (f *fetch) linkCached() {
+	for _, x := range f.l.o.Cache.copiesOf(f.file().Digest, f.groups) {
+		if os.Link(x.path, f.path) == nil {
+			f.cached, f.wasCached = true, true
+			f.keep(f.file().Digest, cachedCopy{f.path, x.groups})
+			return
+		}
+	}
+}
+
+// readCached reads the cached copy; ok is false if there is none, or no unverified one.
+func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
+	if !f.wasCached {
+		return 0, false, nil
+	}
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if f.cached {
+		n, err = f.copy.readAt(f.path, p, off)
+	}
+	return n, f.cached, err
+}
+
+// verifyCached reads all of the cached copy through the reader that pace returns. It reports whether
+// the part has arrived by that. Otherwise the copy has been discarded, unless ctx has ended.
+func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
+	f.mu.RLock()
+	cached := f.cached
+	f.mu.RUnlock()
+	if !cached {
+		return false
+	}
+	err := f.onLocal(os.O_RDONLY, func(file *os.File) error {
+		info, err := file.Stat()
+		if err != nil {
+			return err
+		}
+		return f.part.Verify(ctx, pace(sized{file, info.Size()}))
+	})
+	if err != nil {
+		if ctx.Err() == nil {
+			f.discard(err)
+		}
+		return false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.cached {
+		return false
+	}
+	f.cached, f.arrived = false, true
+	_ = f.copy.close() // it was only read
+	return true
+}
+
+// unpaced is the argument of verifyCached for a caller that waits for the result.
+func unpaced(r objstore.Reader) objstore.Reader { return r }
+
+// discard gives up the cached copy, if there is one, because reading it has failed with cause.
+func (f *fetch) discard(cause error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.cached {
+		return
+	}
+	f.l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", f.file().Name, "cause", cause)
+	f.cached = false
+	_ = f.copy.close() // it was only read
+	f.l.o.Cache.discard(f.file().Digest, f.path)
+	if f.discarded != nil {
+		f.discarded()
+	}
+}
+
+// Discard implements run.Discarder.
+func (f *coldFile) Discard(cause error) bool {
+	if f.fetch == nil || !f.fetch.wasCached {
+		return false
+	}
+	f.fetch.discard(cause)
+	return true
+}

@@ -1,0 +1,390 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/stream"
+)
+
+// This file has the files of a Standby. Each is in the standby's folder, and is held in the Cache,
+// where any restore finds it. A restore takes from the standby itself only what it would have to
+// compute: the indexes, and the runs that are rewritten for a cold tier.
+
+// copyID identifies the local copy of a run. Only the files of its visible key groups are copied.
+type copyID struct {
+	runID
+	first, last uint16
+}
+
+func copyIDOf(r run.Run) copyID {
+	return copyID{idOf(r), uint16(r.Visible.First), uint16(r.Visible.Last)}
+}
+
+// runCopy is the local copy of a run, or as much of it as has arrived.
+type runCopy struct {
+	files     []*fileCopy // the slice does not change
+	rewritten *entry      // the run as SSTables, with its indexes; nil: none. It is set with Standby.mu locked
+}
+
+// fileCopy is the local copy of a file. Of its coldFile only the path and the index are used.
+type fileCopy struct {
+	*coldFile
+	e     *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
+	here  bool
+	held  *keptCopy    // nil: the cache does not have it
+	lacks atomic.Int64 // bytes that it adds to Standby.remaining
+}
+
+// wants reports whether the standby keeps a copy of e. A table without a cold tier needs only small
+// runs: the next checkpoint may replace them, and they may be deleted before the switch reads them.
+func (s *Standby) wants(e *entry) bool {
+	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
+}
+
+// rewrites reports whether a restore would rewrite e.
+func (s *Standby) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
+
+// findFiles takes those files of runs that are on this host, and returns the others.
+func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
+	for _, e := range runs {
+		if !s.wants(e) {
+			continue
+		}
+		c := s.copies[copyIDOf(e.run)]
+		if c == nil {
+			c = &runCopy{}
+			for _, f := range s.list.filesAs(e, s.list.name()) {
+				c.files = append(c.files, &fileCopy{coldFile: f})
+			}
+			s.mu.Lock()
+			s.copies[copyIDOf(e.run)] = c
+			s.mu.Unlock()
+		}
+		for _, f := range c.files {
+			if f.e = e; s.find(f) != nil {
+				missing = append(missing, f)
+			}
+		}
+	}
+	return missing
+}
+
+// find links f if it is on this host, and notes how many bytes it lacks. It returns the fetch that
+// is still needed, or nil.
+//
+// A copy from the cache is verified only if the standby reads its entries. Running subtasks may have
+// written it a moment ago, and the restore verifies it anyway.
+func (s *Standby) find(f *fileCopy) *fetch {
+	l, cache := s.list, s.list.o.Cache
+	if f.here && (f.held == nil || cache.has(f.held)) {
+		return nil
+	}
+	f.remove()
+	var todo *fetch
+	var lacks int64
+	if !l.link(f.e, f.coldFile) {
+		todo = l.newFetch(f.e, f.coldFile, func(digest []byte, x cachedCopy) {
+			before := f.held
+			f.held = cache.hold(digest, x)
+			cache.release(before)
+		})
+		if !todo.cached {
+			lacks = todo.size()
+		} else if s.filesOnly() && !s.rewrites(f.e) {
+			todo = nil
+		}
+	}
+	f.here = todo == nil
+	s.remaining.Add(lacks - f.lacks.Swap(lacks))
+	return todo
+}
+
+// size estimates the bytes of the part, because only the file's index has their number.
+func (f *fetch) size() int64 {
+	file := f.file()
+	if f.groups == stream.AllKeyGroups || file.PackSize > 0 {
+		return file.Size
+	}
+	all := stream.KeyGroupRange{First: statebackend.GroupOf(file.Smallest), Last: statebackend.GroupOf(file.Largest)}
+	return file.TailSize + int64(float64(file.Size-file.TailSize)*float64(f.groups.Size())/float64(all.Size()))
+}
+
+// yieldPause is how often a standby looks whether the worker's restores have ended their downloads.
+const yieldPause = 100 * time.Millisecond
+
+// bring makes f arrive. It lets the downloads of restores go first, because records wait for these.
+func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
+	cache := s.list.o.Cache
+	large := f.lacks.Load() > pieceSize
+	if large {
+		select {
+		case cache.preloads <- struct{}{}:
+			defer func() { <-cache.preloads }()
+		case <-ctx.Done():
+		}
+	}
+	for ctx.Err() == nil && len(cache.downloads) > 0 {
+		select {
+		case <-time.After(yieldPause):
+		case <-ctx.Done():
+		}
+	}
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	todo := s.find(f) // a restore or another standby may have brought it meanwhile
+	if todo == nil {
+		return nil
+	}
+	todo.store, todo.pieces = s.watched(todo.store, f), cache.preloadPieces()
+	err := todo.finish(ctx)
+	if f.here = err == nil; f.here && large {
+		// Gigabytes of dirty pages would delay each fsync of a checkpoint.
+		err = todo.onLocal(os.O_WRONLY, (*os.File).Sync)
+	}
+	if err != nil {
+		if ctx.Err() != nil { // the error may be that of a closed reader
+			return context.Cause(ctx)
+		}
+		return fmt.Errorf("preload %w", runError(f.e, err))
+	}
+	s.remaining.Add(-f.lacks.Swap(0))
+	return nil
+}
+
+// watched returns an Opener whose readers count their bytes as progress of f. They are closed when the
+// context of the call ends, which ends their requests.
+func (s *Standby) watched(open run.Opener, f *fileCopy) run.Opener {
+	return func(ctx context.Context, name string) (objstore.Reader, error) {
+		r, err := open(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		w := &watchedReader{Reader: r, s: s, f: f, close: sync.OnceValue(r.Close)}
+		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // Close returns the error
+		return w, nil
+	}
+}
+
+type watchedReader struct {
+	objstore.Reader
+	s     *Standby
+	f     *fileCopy
+	close func() error
+	stop  func() bool
+}
+
+// ReadAt implements io.ReaderAt. A file lacks at least one byte until it has arrived.
+func (r *watchedReader) ReadAt(p []byte, off int64) (int, error) {
+	n, err := r.Reader.ReadAt(p, off)
+	for {
+		lacks := r.f.lacks.Load()
+		left := max(lacks-int64(n), min(lacks, 1))
+		if r.f.lacks.CompareAndSwap(lacks, left) {
+			r.s.remaining.Add(left - lacks)
+			return n, err
+		}
+	}
+}
+
+// Close implements io.Closer.
+func (r *watchedReader) Close() error {
+	r.stop()
+	return r.close()
+}
+
+// local returns the entry that reads the files of c, a copy of e, as they are.
+func (c *runCopy) local(e *entry) *entry {
+	r := e.run
+	for _, f := range c.files {
+		r = r.Moved(f.n, filepath.Base(f.path))
+	}
+	return &entry{run: r, local: true}
+}
+
+// nearest returns runs, with each that has a complete copy replaced by it.
+func (s *Standby) nearest(runs []*entry) []*entry {
+	runs = slices.Clone(runs)
+	for i, e := range runs {
+		if c := s.copies[copyIDOf(e.run)]; c != nil && !slices.ContainsFunc(c.files, func(f *fileCopy) bool { return !f.here }) {
+			runs[i] = c.local(e)
+		}
+	}
+	return runs
+}
+
+// prepareCold does for the copies of runs what the cold tier would do before its first reads: it
+// rewrites plain runs, and reads and maps indexes and filters.
+func (s *Standby) prepareCold(ctx context.Context, runs []*entry) error {
+	for _, e := range runs {
+		c := s.copies[copyIDOf(e.run)]
+		switch {
+		case c == nil || c.rewritten != nil:
+		case s.rewrites(e):
+			if err := s.rewrite(ctx, e, c); err != nil {
+				return fmt.Errorf("preload %w", runError(e, err))
+			}
+		default:
+			for _, f := range c.files {
+				if err := s.readIndexOf(ctx, f); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// rewrite writes c, the copy of e, as SSTables.
+func (s *Standby) rewrite(ctx context.Context, e *entry, c *runCopy) error {
+	l, from := s.list, &entry{run: e.run}
+	from.copy.Store(c.local(e))
+	r, err := l.rewrite(ctx, from, l.name())
+	if err != nil {
+		return err
+	}
+	rewritten := &entry{run: r, local: true, cold: l.localFiles(r)}
+	for _, f := range rewritten.cold {
+		if err := s.readIndex(ctx, f); err != nil {
+			return errors.Join(err, closeCold([]*entry{rewritten}), l.removeFiles(rewritten))
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c.rewritten = rewritten
+	return nil
+}
+
+// readIndexOf reads the index of f. If that fails at a copy from the cache, it downloads the file.
+func (s *Standby) readIndexOf(ctx context.Context, f *fileCopy) error {
+	err := s.readIndex(ctx, f.coldFile)
+	if err != nil && ctx.Err() == nil && f.held != nil {
+		s.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", f.run.Files[f.n].Name, "cause", err)
+		s.list.o.Cache.discard(f.run.Files[f.n].Digest, f.path)
+		f.here = false
+		if err := s.bring(ctx, f); err != nil {
+			return err
+		}
+		err = s.readIndex(ctx, f.coldFile)
+	}
+	if err != nil {
+		return fmt.Errorf("preload the index of %w", runError(f.e, err))
+	}
+	return nil
+}
+
+// readIndex reads and maps the index of f, unless that is done. The file does not stay open, and an
+// index that can't be mapped is left to the restore, because running subtasks need descriptors and memory.
+func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
+	if f.index.Load() != nil || s.unmapped {
+		return nil
+	}
+	file, err := os.Open(f.path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	x, err := f.run.ReadIndex(ctx, f.n, sized{file, f.Size()}, true)
+	if err != nil {
+		return err
+	}
+	if err := x.Map(s.list.createUnnamed); err != nil {
+		s.o.Log.Warn("indexes of keyed state are not preloaded", "cause", err)
+		s.unmapped = true
+		return x.Close()
+	}
+	f.index.Store(x)
+	return nil
+}
+
+// removeCopiesExcept removes the copies of all other runs than these.
+func (s *Standby) removeCopiesExcept(runs []*entry) {
+	wanted := map[copyID]bool{}
+	for _, e := range runs {
+		wanted[copyIDOf(e.run)] = true
+	}
+	for id, c := range s.copies {
+		if wanted[id] {
+			continue
+		}
+		s.mu.Lock()
+		delete(s.copies, id)
+		s.mu.Unlock()
+		for _, f := range c.files {
+			f.remove()
+			s.list.o.Cache.release(f.held)
+			s.remaining.Add(-f.lacks.Swap(0))
+		}
+		if c.rewritten != nil {
+			for _, f := range c.rewritten.cold {
+				f.remove()
+			}
+		}
+	}
+}
+
+// takeRewritten links the SSTables that the list's standby has written for e to the list's folder, as
+// the files of e. It reports whether there are any.
+func (l *List) takeRewritten(e *entry, id string) bool {
+	s := l.standby
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.copies[copyIDOf(e.run)]
+	if c == nil || c.rewritten == nil {
+		return false
+	}
+	files := l.filesAs(c.rewritten, id+"-preloaded")
+	for i, f := range files {
+		if os.Link(c.rewritten.cold[i].path, f.path) != nil { // the links so far are removed with the folder
+			return false
+		}
+	}
+	for i, f := range files {
+		l.takeIndex(f, c.rewritten.cold[i])
+	}
+	e.cold = files
+	l.setCopy(e, movedTo(c.rewritten.run, files))
+	return true
+}
+
+// takeIndexes gives the files of e the indexes that the list's standby has read from them.
+func (l *List) takeIndexes(e *entry) {
+	s := l.standby
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.copies[copyIDOf(e.run)]; c != nil && c.rewritten == nil && len(c.files) == len(e.cold) {
+		for i, f := range e.cold {
+			l.takeIndex(f, c.files[i].coldFile)
+		}
+	}
+}
+
+// takeIndex moves the index of from to f, if both are links to one file: the tail of any other copy has
+// not been compared with its digest.
+func (l *List) takeIndex(f, from *coldFile) {
+	if from.index.Load() == nil || !sameFile(f.path, from.path) {
+		return
+	}
+	if x := from.index.Swap(nil); x != nil {
+		x.SetReader(f)
+		l.cold.indexBytes.Add(x.HeapBytes())
+		f.index.Store(x)
+	}
+}
