@@ -35,6 +35,7 @@ const deployGrace = 2 * time.Second
 // deploy starts the subtasks of d. If an older attempt of one of them still runs, d waits until it
 // has returned (I2).
 func (w *Worker) deploy(d *weirpb.Deploy) {
+	w.standbys.last.endFetching(errDeployed)
 	old := w.runningPredecessor(d)
 	if old == "" {
 		w.startDeployment(d)

@@ -13,8 +13,9 @@
 // subtask, one that watches each fabric for broken connections to other workers, and one for each
 // ended deployment that closes its fabric and deletes its files.
 //
-// The worker of a standby loads keyed state before any subtask is deployed, with one goroutine for
-// each keyed subtask (standby.go). The first deployment of each subtask takes it over.
+// Before a move, a rescale or the switch of a blue/green upgrade, the worker preloads the keyed state
+// of the subtasks that it is going to run, with one goroutine for each Preload and one for each of its
+// subtasks (preload.go). The next deployment of each subtask takes that state over (standby.go).
 //
 // When a deployment comes while subtasks of an older one have not returned, it waits. After two
 // seconds the worker ends, because a goroutine that is stuck in user code can be ended only with

@@ -86,7 +86,7 @@ type Worker struct {
 	failure     error            // error that Run returns
 	process     stats.Meter
 
-	cleaning sync.WaitGroup // goroutines in cleanUp
+	cleaning sync.WaitGroup // goroutines that clean up or preload
 }
 
 // do posts f to the loop and does not wait for it. After the loop has ended, it does nothing.
@@ -306,7 +306,7 @@ func (w *Worker) close() {
 		}
 		d.fabric.Close()
 	}
-	w.dropStandbys(func(standbyID, *backend.Standby) bool { return true })
+	w.closeStandbys()
 	w.cleaning.Wait()
 	if w.network != nil {
 		if err := w.network.Close(); err != nil {
@@ -324,6 +324,9 @@ func (w *Worker) execute(epoch uint64, m *weirpb.ToSubtasks) {
 		w.log.Warn("refused a command of a former leader", "epoch", epoch, "newest", w.epoch, "type",
 			fmt.Sprintf("%T", m.Command))
 		return
+	}
+	if epoch > w.epoch {
+		w.expireStandbys()
 	}
 	w.epoch = epoch
 	if w.leaderless { // any command shows that there is a leader
