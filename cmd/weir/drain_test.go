@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/weirstream/weir/client/api"
 )
 
 // TestDrain compares the requests and the output of the commands for TaskManagers and blocked hosts
@@ -13,7 +15,7 @@ func TestDrain(t *testing.T) {
 	for _, args := range []string{
 		"cluster taskmanagers", "cluster tm -o name",
 		"cluster drain tm-5d41 --reason disk", "cluster drain 10.0.0.4 -o json", "cluster drain tm-5 --detached",
-		"cluster drain tm-5d41 --undo",
+		"cluster drain tm-5d41 --undo", "cluster drain tm-5d41 --no-fetch",
 		"cluster drain tm-5d41 --timeout 1s", "cluster drain tm-", "cluster drain nobody", "cluster drain",
 		"cluster blocklist", "cluster blocklist -o jsonl", "cluster unblock 10.0.0.9", "cluster unblock other",
 	} {
@@ -58,5 +60,28 @@ func TestDrainIsUndone(t *testing.T) {
 	if r := weirCommand(t, m, nil, "cluster", "drain", "tm-5d41"); r.exit != exitConflict ||
 		!strings.Contains(r.stderr, "was undone") {
 		t.Error(r)
+	}
+}
+
+// TestDrainAwaitsState checks that a drain shows the fetch instead of a lack of slots, and returns when the
+// state has arrived. If only that is missing at its timeout, it warns and succeeds.
+func TestDrainAwaitsState(t *testing.T) {
+	for _, arrives := range []bool{true, false} {
+		m := newFakeCluster()
+		m.busy, m.runs = 2, m.jobs[0].ID
+		for _, f := range []*api.Fetch{
+			{RemainingBytes: 9, Text: "9 B before the move"}, {RemainingBytes: 8, Text: "8 B before the move"},
+			{Deployed: true}, {Deployed: true, RemainingBytes: 5, Text: "5 B after the move"},
+		} {
+			m.script[m.runs] = append(m.script[m.runs], func(j *api.Job) { j.Fetch = f })
+		}
+		if arrives {
+			m.script[m.runs] = append(m.script[m.runs], func(j *api.Job) { j.Fetch = nil })
+		}
+		r := weirCommand(t, m, nil, "cluster", "drain", "tm-5d41", "--timeout", "1m")
+		if r.exit != 0 || len(m.script[m.runs]) > 0 || !strings.Contains(r.stderr, "waiting: 9 B before the move") ||
+			strings.Contains(r.stderr, "Lower the parallelism") || strings.Contains(r.stderr, "warning: ") == arrives {
+			t.Errorf("the state arrives: %v: %s", arrives, r)
+		}
 	}
 }

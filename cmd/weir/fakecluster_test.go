@@ -54,10 +54,11 @@ type fakeCluster struct {
 	effect   func(*api.Job)   // applied to the first job when the operation has ended
 	onPoll   func()           // called at each poll of an operation; may be nil
 
-	drained bool // a drain of the first TaskManager was requested
-	busy    int  // slots in use on the first TaskManager
-	stuck   bool // the drain never frees these slots
-	undone  bool // another client undoes each drain
+	drained bool   // a drain of the first TaskManager was requested
+	busy    int    // slots in use on the first TaskManager
+	stuck   bool   // the drain never frees these slots
+	runs    string // id of the job in these slots, if the test needs one
+	undone  bool   // another client undoes each drain
 	// A test sets local to 1 to put the first TaskManager on this host. Three of four calls of
 	// TaskManagers then return an empty list, like a new leader before any TaskManager has
 	// registered. Each call increments local.
@@ -87,6 +88,9 @@ func (m *fakeCluster) TaskManagers(context.Context) ([]api.TaskManager, error) {
 	first := api.TaskManager{
 		ID: "tm-5d41", Host: "10.0.0.4", SlotsTotal: 4, SlotsFree: 4 - m.busy, Workers: []api.Worker{},
 		Standing: api.TaskManagerOpen,
+	}
+	if m.busy > 0 && m.runs != "" {
+		first.Workers = []api.Worker{{JobID: m.runs}}
 	}
 	if m.local > 0 {
 		if first.Host, m.local = "127.0.0.1", m.local+1; m.local%4 != 1 {
