@@ -92,12 +92,14 @@ func TestUpgradeToOtherParallelism(t *testing.T) {
 	for _, c := range []struct {
 		program, parallelism string
 		wanted               int // in the end, with the waiting job
-	}{{"good", "1", 2}, {"fail", "1", 3}, {"fail", "3", 3}} {
+		fetchTimeout         int64
+	}{{"good", "1", 2, 0}, {"fail", "1", 3, 0}, {"fail", "3", 3, 0}, {"good", "1", 2, -1}, {"fail", "1", 3, -1}, {"fail", "3", 3, -1}} {
 		inWorld(t, func(t *testing.T, w *world) {
 			second := w.join("tm2")
 			w.queueJob(second, w.upgradable("parallelism.default=2", "execution.checkpointing.interval=10 h"))
 			u := must(w.manager.API().Upgrade(t.Context(), testJob, api.UpgradeRequest{
 				Args: []string{c.program}, Settings: map[string]string{"parallelism.default": c.parallelism},
+				FetchTimeoutMS: c.fetchTimeout,
 			}))(t)
 			w.until("the upgrade has ended", func() bool {
 				o := must(w.manager.API().Overview(t.Context()))(t)

@@ -116,7 +116,7 @@ func (g *Graph) lacksWorker(slot Slot) bool {
 	return w == nil || !w.Ready
 }
 
-// endFetch lets the change go on with the state that has arrived.
+// endFetch lets the change continue with the state that has arrived.
 func (s *step) endFetch() {
 	c := &s.change
 	if c.handOver {

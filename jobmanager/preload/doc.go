@@ -14,7 +14,7 @@
 //	idle ──a move is planned──▶ loading ──a newer checkpoint──▶ loading ──▶ … ──▶ Fetched
 //	                               └──▶ waiting for a checkpoint ──┘
 //
-// A move goes on when a round has left little to download. It does not wait beyond its deadline, for a
+// A move continues when a round has left little to download. It does not wait beyond its deadline, for a
 // worker that makes no progress, or after repeated failures (I62).
 //
 //	core.go   events, effects and rounds; read this first

@@ -61,7 +61,7 @@ func (c *Core) advanceMove() {
 	c.setTimer()
 }
 
-// fetch ends the fetch if it must not go on, and otherwise begins the round that is due.
+// fetch ends the fetch if it must not continue, and otherwise begins the round that is due.
 func (c *Core) fetch() {
 	m := c.move
 	if m.phase == loading {
@@ -122,7 +122,7 @@ func (c *Core) moveRoundEnded(err error) {
 	}
 }
 
-// endMove lets the job move. The workers go on with their round, because what arrives until the
+// endMove lets the job move. The workers continue their round, because what arrives until the
 // deployment is of use.
 func (c *Core) endMove(shortfall string) {
 	c.move.phase, c.round = ended, nil

@@ -263,3 +263,33 @@ func TestKeptSlotsAreOffered(t *testing.T) {
 		t.Errorf("the jobs could have %v", free)
 	}
 }
+
+// TestPreferredSlots checks that the new job of an upgrade gets the slots that the old one has prepared, in
+// their order, although another job waits. The job of a rollback gets those of the old job.
+func TestPreferredSlots(t *testing.T) {
+	var p Pool
+	for _, name := range []string{"a", "b", "c"} {
+		p.Add(name, 1)
+	}
+	wantSlots := func(id job.ID, want ...string) {
+		t.Helper()
+		p.Request(id, 1, len(want), nil, len(want))
+		if p.Grants(); !slices.Equal(p.request(id).slots, want) {
+			t.Errorf("job %s has the slots %q, want %q", id, p.request(id).slots, want)
+		}
+	}
+	wantSlots("old", "a", "b")
+	p.Keep("lineage", Succession{Old: "old", New: "new", Restart: "again"})
+	p.Request("old", 2, 3, []string{"a", "b", ""}, 2)
+	p.Grants()
+	wantSlots("other", "")
+	p.Prefer("lineage", []string{"a", "c", "b"})
+	p.Release("old")
+	p.Grants()
+	wantSlots("new", "a", "c", "b")
+	p.Release("new")
+	wantSlots("again", "a", "b")
+	if p.Grants(); !slices.Equal(p.request("other").slots, []string{"c"}) {
+		t.Errorf("the other job has the slots %q after the rollback", p.request("other").slots)
+	}
+}
