@@ -68,7 +68,9 @@ func (c rescaling) interruptible() bool {
 // beginChange begins to prepare c, and requests that many spare slots.
 func (s *step) beginChange(c rescaling, spare int) {
 	c.phase, c.since, c.before, c.sizes = rescalePreparing, s.now, s.wanted, s.stateBytes()
-	s.change = c
+	if s.change = c; !c.own {
+		s.wanted = c.target
+	}
 	if spare > 0 {
 		s.change.spare = make([]Slot, spare)
 		s.requestSlots()
@@ -94,10 +96,7 @@ func (s *step) rescale(e Rescale) {
 		s.change = rescaling{}
 		s.emit(Rescaled{})
 	default:
-		before := s.wanted
-		s.wanted = g
 		s.beginChange(rescaling{target: g, fewer: e.Fewer, deadline: e.Deadline}, g.Slots()-len(s.slots))
-		s.change.before = before
 	}
 }
 
