@@ -169,7 +169,8 @@ func (c *Core) observeCheckpoint(info coordinator.Info) {
 
 // checkpointsFail restarts the job after too many failed checkpoints, unless another leader will help.
 func (c *Core) checkpointsFail(f coordinator.FailJob) {
-	works := c.Stores.Works(c.now)
+	works, slots := c.Stores.Works(c.now), c.Graph.Slots()
+	maps.DeleteFunc(c.hosts.declining, func(tm string, _ bool) bool { return slots[tm] == 0 }) // the job has left it
 	if works && len(c.hosts.declining) == 0 && c.Stores.Fails(storecheck.Leader) && c.mayStepDown() {
 		return
 	}
