@@ -1,5 +1,5 @@
 // Package storetest has the tests for implementations of objstore.Store. Each implementation calls
-// Run in a test of its own. Store injects faults into another store.
+// Run in a test of its own. Store injects faults into another store, and Remote makes it slow.
 //
 // The package is for tests only. Its goroutines end with the test.
 //
