@@ -8,13 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/weirstream/weir/stream"
 )
 
 // Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale or
 // an upgrade does not download them. It also has the files that standbys have preloaded, and it limits
-// the worker's downloads. Any goroutine may use it.
+// the worker's downloads and verifications. Any goroutine may use it.
 //
 // Its files are hard links of those in the folders of lists and standbys, named by digest and key
 // groups, so they take space only once these have dropped them. A list verifies what it takes, and so
@@ -25,6 +26,7 @@ type Cache struct {
 	pieces    chan []byte   // a buffer, or nil for one, for each request in flight
 	preloads  chan struct{} // a token for each file of several pieces that a standby is downloading
 	fewPieces chan []byte   // like pieces, for standbys beside running subtasks
+	verifying chan struct{} // a token for the one list that is verifying files in the background
 
 	mu                sync.Mutex
 	own               map[string][]*keptCopy  // those in dir, by digest
@@ -71,7 +73,7 @@ func NewCache(dir string) *Cache {
 	return &Cache{
 		dir: dir, own: map[string][]*keptCopy{},
 		downloads: make(chan struct{}, maxDownloads), pieces: newPieces(maxPieces),
-		preloads: make(chan struct{}, maxPreloads), fewPieces: newPieces(maxPieces / 2),
+		preloads: make(chan struct{}, maxPreloads), fewPieces: newPieces(maxPieces / 2), verifying: make(chan struct{}, 1),
 	}
 }
 
@@ -132,6 +134,23 @@ func listCopies(root string) map[string][]cachedCopy {
 		}
 	}
 	return found
+}
+
+// Reclaimable returns the bytes of the files that only the caches of other workers have. These give
+// them up when the disk is nearly full, or their TaskManager does if they have ended.
+func (c *Cache) Reclaimable() (bytes int64) {
+	if c.dir == "" {
+		return 0
+	}
+	for _, copies := range listCopies(filepath.Dir(c.dir)) {
+		for _, x := range copies {
+			var info syscall.Stat_t
+			if filepath.Dir(x.path) != filepath.Clean(c.dir) && syscall.Stat(x.path, &info) == nil && info.Nlink == 1 {
+				bytes += min(info.Size, info.Blocks*512) // the copy of a part is sparse
+			}
+		}
+	}
+	return bytes
 }
 
 // add keeps x, a copy of a restored file, as long as a file of the newest checkpoint.

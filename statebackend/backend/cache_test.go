@@ -32,6 +32,7 @@ type host struct {
 	id       stream.CheckpointID
 	subtasks []*backend.Backend
 	values   []*table.Value[string]
+	standbys []*backend.Standby // the next restore of that many subtasks takes them
 	oracle   map[uint64]string
 
 	completed []statebackend.Restored
@@ -65,17 +66,31 @@ func (h *host) close() {
 
 // restore restores n subtasks from the completed checkpoint, and returns the bytes that they have downloaded.
 func (h *host) restore(n int) int64 {
+	before := h.store.read.Load()
+	h.start(n, 1<<(30*h.r.IntN(2)))
+	h.waitCopied()
+	h.compare()
+	return h.store.read.Load() - before
+}
+
+// start restores n subtasks from the completed checkpoint, and does not wait for their files.
+func (h *host) start(n int, loadLimit int64) {
 	h.close()
 	h.attempt++
+	h.cache.KeepPreloaded()
 	h.cache.Refresh()
-	before := h.store.read.Load()
-	for i := range n {
+	if len(h.standbys) != n {
+		h.dropStandbys()
+		h.standbys = make([]*backend.Standby, n)
+	}
+	for i, standby := range h.standbys {
 		b, err := backend.New(backend.Options{
 			Table: table.Options{Range: stream.RangeOf(i, n), KeyWidth: 8, Budget: h.budget, Fail: func(err error) { h.t.Error(err) }},
 			Runs: backend.ListOptions{
 				Dir: h.t.TempDir(), Store: h.store, Cache: h.cache, Attempt: fmt.Sprint("e1.n", h.attempt), Operator: "op", Subtask: i,
+				OnDamage: func(err error) { h.t.Error(err) },
 			},
-			Cold: h.cold, LoadLimit: 1 << (30 * h.r.IntN(2)),
+			Cold: h.cold, LoadLimit: loadLimit, Standby: standby,
 		})
 		h.check(err)
 		c, _ := codec.For[string]()
@@ -83,8 +98,18 @@ func (h *host) restore(n int) int64 {
 		h.check(err)
 		h.subtasks, h.values = append(h.subtasks, b), append(h.values, v)
 		h.check(b.Restore(h.t.Context(), h.completed))
+	}
+	h.standbys = nil
+}
+
+func (h *host) waitCopied() {
+	for _, b := range h.subtasks {
 		h.check(b.WaitCopied())
 	}
+}
+
+// compare checks that the subtasks have the state of the completed checkpoint.
+func (h *host) compare() {
 	h.oracle = map[uint64]string{}
 	for k := range uint64(hostKeys) {
 		h.oracle[k] = h.saved[k]
@@ -92,7 +117,6 @@ func (h *host) restore(n int) int64 {
 			h.t.Fatalf("attempt %d: key %d has %q, want %q", h.attempt, k, got, h.saved[k])
 		}
 	}
-	return h.store.read.Load() - before
 }
 
 // of returns the state of a key.
@@ -145,18 +169,23 @@ func (h *host) size() (bytes int64) {
 	return bytes
 }
 
-// damage changes a byte of each file in the caches, or cuts the file off, or appends to it.
+// cached returns the files in the caches.
+func (h *host) cached() []string { return must(filepath.Glob(filepath.Join(h.root, "*", "*"))) }
+
+// damage changes bytes of each file in the caches, or cuts the file off, or appends to it.
 func (h *host) damage() {
-	paths, err := filepath.Glob(filepath.Join(h.root, "*", "*"))
-	h.check(err)
-	for _, path := range paths {
+	for _, path := range h.cached() {
 		b, err := os.ReadFile(path)
 		h.check(err)
-		switch kind := h.r.IntN(4); {
+		switch kind := h.r.IntN(6); {
 		case kind == 0:
 			b = b[:len(b)/2]
 		case kind == 1:
 			b = append(b, "more"...)
+		case kind == 2: // as after a crash of the host
+			clear(b[:len(b)/2])
+		case kind == 3 && len(b) > 0:
+			b[len(b)-1] ^= 1
 		case len(b) > 0:
 			b[h.r.IntN(len(b))] ^= 1
 		}
@@ -256,11 +285,7 @@ func TestCacheIsBounded(t *testing.T) {
 	defer h.close()
 	h.newWorker(true)
 	h.restore(1)
-	files := func() int {
-		paths, err := filepath.Glob(filepath.Join(h.root, "*", "*"))
-		h.check(err)
-		return len(paths)
-	}
+	files := func() int { return len(h.cached()) }
 	h.checkpoint(100, true)
 	for range 60 {
 		h.checkpoint(100, false)

@@ -99,24 +99,33 @@ func (c *copying) downloaded() {
 	}
 }
 
-// verify verifies copies from the cache, as slowly as VerifyInBackground reads, unless the list is in a
-// hurry. It begins with the newest run, because only the runs after the last pinned one can be merged.
+// verify verifies copies from the cache. It begins with the newest run, because only the runs after the
+// last pinned one can be merged.
 func (c *copying) verify(files []restoredFile) {
-	l := c.l
 	for _, f := range slices.Backward(files) {
-		release, ok := acquireReader(c.over, l.hurried.Load)
-		if !ok {
-			return
-		}
-		arrived := f.fetch.verifyCached(c.over, func(r objstore.Reader) objstore.Reader {
-			if l.hurried.Load() {
-				return r
-			}
-			return paced(c.over, r)
-		})
-		if release(); arrived {
+		if c.over.Err() == nil && c.verifyFile(f.fetch) {
 			c.arrived(f)
 		}
+	}
+}
+
+// verifyFile verifies one copy, and reports whether it is intact. The lists of a worker take turns file by
+// file, and read as slowly as VerifyInBackground, unless they are in a hurry.
+func (c *copying) verifyFile(f *fetch) bool {
+	l := c.l
+	select {
+	case <-l.hurried:
+		return f.verifyCached(c.over, unpaced)
+	default:
+	}
+	select {
+	case l.o.Cache.verifying <- struct{}{}:
+		defer func() { <-l.o.Cache.verifying }()
+		return f.verifyCached(c.over, func(r objstore.Reader) objstore.Reader { return paced(c.over, r) })
+	case <-l.hurried:
+		return f.verifyCached(c.over, unpaced)
+	case <-c.over.Done():
+		return false
 	}
 }
 
@@ -161,7 +170,7 @@ func (l *List) waitCopied(ctx context.Context) error {
 	if done == nil {
 		return nil
 	}
-	l.hurried.Store(true)
+	l.hurry()
 	select {
 	case <-done:
 		return l.Damaged()

@@ -55,10 +55,13 @@
 // # Restored files
 //
 // A restored file that cannot be linked is fetched (fetch.go): from the worker's Cache, which has the
-// files of its last checkpoint, or else from the store, and only the blocks of the subtask's key groups.
-// Either copy is verified, and merges then read it instead of the store. The cold tier does not wait for
-// the files of this job: it reads single keys in the checkpoint folder while they are copied in the
-// background, and their runs stay in the list until then (copying.go). Only loading waits.
+// files of its last checkpoint and those that were preloaded, or else from the store, and only the blocks
+// of the subtask's key groups. Either copy is verified, and merges then read it instead of the store.
+//
+// The cold tier waits for neither, whichever job has written the file. It reads single keys in the store
+// while the file is downloaded in the background, and in a cached copy while that is verified in the
+// background (copying.go). A cached copy that turns out to be damaged is replaced by a download, and fails
+// nothing (cached.go). A run stays in the list until its files are verified. Only loading waits.
 //
 // The coordinator deletes the objects that acks have listed. The list deletes those that it has
 // uploaded and merged again before any ack listed them (uploads.go).
@@ -78,9 +81,13 @@
 //
 // # Standbys
 //
-// Before the switch of a blue/green upgrade, a Standby loads the old job's checkpoints (preload.go),
-// each by its difference to the one before (delta.go). Restore applies the last difference and adopts
-// the standby's entries and files. Where the difference can't be told, it restores without them.
+// A Standby prepares the restore of a subtask that is going to start in this worker (preload.go). From
+// successive checkpoints it brings the files of its key groups to the Cache, and reads their indexes
+// (preloadfiles.go). Restore takes what has arrived, and does not wait for the rest.
+//
+// Before the switch of a blue/green upgrade it also loads the entries, from each checkpoint by its
+// difference to the one before (delta.go). Restore applies the last difference and adopts them. Where the
+// difference can't be told, it restores without them.
 //
 // # Goroutines
 //

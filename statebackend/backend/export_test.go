@@ -8,15 +8,15 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// PauseBackgroundReads keeps all lists from verifying restored runs, and those with the cache from
-// copying them, as a slow store does.
+// PauseBackgroundReads keeps the lists with the cache from verifying restored runs and from copying
+// them, as a slow store does.
 func PauseBackgroundReads(c *Cache) (resume func()) {
-	backgroundReader <- struct{}{}
+	c.verifying <- struct{}{}
 	for range maxDownloads {
 		c.downloads <- struct{}{}
 	}
 	return func() {
-		<-backgroundReader
+		<-c.verifying
 		for range maxDownloads {
 			<-c.downloads
 		}
@@ -55,6 +55,18 @@ func (b *Backend) WaitMerged() {
 	}
 	b.cuts.Resolve()
 	b.list.removing.Wait()
+}
+
+// Unindexed returns the number of files whose index the cold tier has yet to read.
+func (b *Backend) Unindexed() (n int) {
+	for _, e := range b.cold.entries {
+		for _, f := range e.cold {
+			if f.index.Load() == nil {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // IndexesOnHeap returns the bytes of the indexes that are not mapped.

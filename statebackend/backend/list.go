@@ -82,8 +82,9 @@ type List struct {
 	behind     atomic.Bool // see noteBehind
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
-	// hurried is true once a checkpoint has been held up by pinned runs. Cached copies are then verified at full speed.
-	hurried atomic.Bool
+	// hurry closes hurried when pinned runs hold up a checkpoint. Cached copies are then verified at full speed.
+	hurry   func()
+	hurried chan struct{}
 
 	standby  *Standby // during Backend.Restore: it has indexes and rewritten runs; nil: none
 	cold     Cold
@@ -164,6 +165,8 @@ func newList(o ListOptions) (*List, error) {
 	}
 	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store), mergeLimit: mergeNewestBytes}
 	l.cold.l = l
+	l.hurried = make(chan struct{})
+	l.hurry = sync.OnceFunc(func() { close(l.hurried) })
 	l.mu.uploads.unlisted = map[string]bool{}
 	l.life, l.end = context.WithCancel(context.Background())
 	return l, nil

@@ -267,7 +267,8 @@ type upgrade struct {
 	subtasks    []running                 // of the old job
 	checkpoints [][]statebackend.Restored // completed by the old job
 	standbys    []*backend.Standby
-	declared    int // number of tables that standbys have made
+	cache       *backend.Cache // of the standbys, and of the subtasks that take them
+	declared    int            // number of tables that standbys have made
 	log         bytes.Buffer
 }
 
@@ -278,6 +279,7 @@ func newUpgrade(t *testing.T, seed uint64, paths map[string]int) *upgrade {
 		width: 8 * r.IntN(2), keys: 20 + r.IntN(100), clock: 1000,
 	}
 	u.encoded = testKeys(u.keys, u.width)
+	u.cache = backend.NewCache(must(os.MkdirTemp(t.TempDir(), "cache")))
 	if seed%10 == 0 { // a real folder is slower, because it syncs
 		u.base = filepath.Join(u.dir, "old")
 		u.store = must(objstore.OpenFS(u.base))
@@ -325,10 +327,11 @@ func (u *upgrade) tableOptions(groups stream.KeyGroupRange) table.Options {
 func (u *upgrade) start(p stateProgram, groups stream.KeyGroupRange, from []statebackend.Restored, standby *backend.Standby) running {
 	attempt, o := u.name(), u.tableOptions(groups)
 	o.Budget = p.budget
-	b := must(backend.New(backend.Options{
-		Table: o, Cold: p.cold, LoadLimit: p.loadLimit, Standby: standby,
-		Runs: backend.ListOptions{Dir: filepath.Join(u.dir, attempt), Store: u.store, Attempt: attempt, Operator: "op", InlineLimit: p.inline},
-	}))
+	runs := backend.ListOptions{Dir: filepath.Join(u.dir, attempt), Store: u.store, Attempt: attempt, Operator: "op", InlineLimit: p.inline}
+	if standby != nil {
+		runs.Cache = u.cache
+	}
+	b := must(backend.New(backend.Options{Table: o, Runs: runs, Cold: p.cold, LoadLimit: p.loadLimit, Standby: standby}))
 	u.t.Cleanup(func() { _ = b.Close() }) // if the test has failed before
 	s := running{p.declare(b.Store()), b, p}
 	s.store.SetTime(u.clock)
@@ -426,7 +429,7 @@ func (u *upgrade) newest() []statebackend.Restored {
 
 func (u *upgrade) newStandby(groups stream.KeyGroupRange) *backend.Standby {
 	return must(backend.NewStandby(backend.StandbyOptions{
-		Runs: backend.ListOptions{Dir: filepath.Join(u.dir, "standby-"+u.name()), Store: u.store, Range: groups, Cold: u.next.cold},
+		Runs: backend.ListOptions{Dir: filepath.Join(u.dir, "standby-"+u.name()), Store: u.store, Cache: u.cache, Range: groups, Cold: u.next.cold},
 		Declare: func() (*table.Store, error) {
 			u.declared++
 			return u.next.declare(table.New(u.tableOptions(groups))).store, nil

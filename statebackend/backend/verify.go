@@ -18,7 +18,7 @@ const (
 	maxPauses = 40
 )
 
-// VerifyInBackground compares the digests of the restored runs, one list at a time in a process.
+// VerifyInBackground compares the digests of the restored runs, one list at a time in a worker.
 // Readers compare only the tail of a file, and the checksum of each block that they read, so they
 // do not find damage in other blocks. Damaged returns the result.
 func (l *List) VerifyInBackground() {
@@ -36,11 +36,12 @@ func (l *List) VerifyInBackground() {
 		return
 	}
 	l.background.Go(func() {
-		release, ok := acquireReader(l.life, func() bool { return false })
-		if !ok {
+		select {
+		case l.o.Cache.verifying <- struct{}{}:
+			defer func() { <-l.o.Cache.verifying }()
+		case <-l.life.Done():
 			return
 		}
-		defer release()
 		for _, e := range slices.Backward(restored) { // older checkpoints do not list the newest runs
 			if !l.retry("verify", e, func() error { return e.run.Verify(l.life, pacedOpener(l.opener(e))) }) {
 				return
@@ -75,30 +76,6 @@ func (l *List) retry(verb string, e *entry, f func() error) bool {
 			return false
 		}
 	}
-}
-
-// backgroundReader is held by the list that is verifying its runs.
-var backgroundReader = make(chan struct{}, 1)
-
-// acquireReader waits for backgroundReader, or until hurried returns true; ok is false if ctx ends first.
-// It polls: in a synctest bubble, waiting for a channel of the process would stop the clock, and the list
-// that has the turn pauses.
-func acquireReader(ctx context.Context, hurried func() bool) (release func(), ok bool) {
-	for ctx.Err() == nil {
-		if hurried() {
-			return func() {}, true
-		}
-		select {
-		case backgroundReader <- struct{}{}:
-			return func() { <-backgroundReader }, true
-		default:
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-		}
-	}
-	return nil, false
 }
 
 // pacedOpener returns an Opener whose readers pause while they read.

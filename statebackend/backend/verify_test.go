@@ -27,12 +27,12 @@ func TestVerifyOfDeletedRun(t *testing.T) {
 		}
 		e := &entry{run: run.Run{ID: "old", Files: []run.File{{Name: "shared/old-0.sst", Size: 1}}}, stored: true}
 		l.append(e)
-		backgroundReader <- struct{}{} // as if another list had its turn
+		l.o.Cache.verifying <- struct{}{} // as if another list had its turn
 		l.VerifyInBackground()
 		if !listed {
 			l.replace([]*entry{e}, nil)
 		}
-		<-backgroundReader
+		<-l.o.Cache.verifying
 		l.background.Wait()
 		if err := l.Damaged(); (err != nil) != listed || listed && !errors.Is(err, objstore.ErrNotFound) {
 			t.Errorf("listed=%v: damage is %v", listed, err)
@@ -52,8 +52,10 @@ func TestVerifyInBubble(t *testing.T) {
 			t.Fatalf("%d bytes are read without a pause, %v", res.NewBytes, err)
 		}
 		var lists []*List
+		cache := NewCache("")
 		for _, attempt := range []string{"e2.n1", "e2.n2"} {
 			l := newJob(t, store, attempt).list
+			l.o.Cache = cache
 			if err := l.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 				t.Fatal(err)
 			}

@@ -16,7 +16,8 @@
 // properties, which finds swapped files. The checksum of a block is compared when the block is
 // read. Verify compares the digest of the whole file. A failed check is a *CorruptError
 // (errors.Is ErrCorrupt), and so is a panic of Pebble's table reader. Errors of the store are
-// returned as they are, so that an unreadable disk is not taken for a damaged snapshot.
+// returned as they are, so that an unreadable disk is not taken for a damaged snapshot. A read through an
+// Index that fails at an unverified copy of a file is repeated at the original (discard.go).
 //
 // Iter reads a run in order. Cursor reads from any key of a file, through its Index (cursor.go,
 // plainseek.go, index.go), which may be mapped from the local disk (mapping.go). A Probe asks the Bloom
