@@ -5,8 +5,12 @@ import "syscall"
 // DiskIsNearlyFull reports whether less than a tenth of the file system of dir is available.
 func DiskIsNearlyFull(dir string) bool { return DiskWouldBeNearlyFull(dir, 0) }
 
-// DiskWouldBeNearlyFull is DiskIsNearlyFull after that many more bytes have been written.
-func DiskWouldBeNearlyFull(dir string, bytes uint64) bool {
+// DiskWouldBeNearlyFull is DiskIsNearlyFull after that many more bytes have been written, or freed if
+// the number is negative.
+func DiskWouldBeNearlyFull(dir string, bytes int64) bool {
 	var fs syscall.Statfs_t
-	return syscall.Statfs(dir, &fs) == nil && fs.Bavail < (fs.Blocks-fs.Bfree+fs.Bavail)/10+bytes/max(1, uint64(fs.Bsize))
+	if syscall.Statfs(dir, &fs) != nil {
+		return false
+	}
+	return int64(fs.Bavail)-bytes/max(1, int64(fs.Bsize)) < int64((fs.Blocks-fs.Bfree+fs.Bavail)/10)
 }

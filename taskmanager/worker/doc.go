@@ -23,7 +23,7 @@
 //
 // The log and all messages pass secrets.go, which removes the values of Env.Secret.
 //
-// Read worker.go, then deploy.go, snapshot.go, memory.go and report.go.
+// Read worker.go, then deploy.go, snapshot.go, memory.go, report.go and preload.go.
 //
 // This package is not for import.
 package worker

@@ -171,16 +171,16 @@ func (p *preloading) each(f func(preloadedSubtask) error) error {
 }
 
 // remaining returns the bytes that are still to be downloaded.
-func (p *preloading) remaining() (bytes uint64) {
+func (p *preloading) remaining() (bytes int64) {
 	for _, s := range p.subtasks {
-		bytes += uint64(max(0, s.standby.Remaining()))
+		bytes += max(0, s.standby.Remaining())
 	}
 	return bytes
 }
 
 func (p *preloading) report() {
 	if p.reports {
-		m := &weirpb.PreloadProgress{Id: p.id, RemainingBytes: p.remaining()}
+		m := &weirpb.PreloadProgress{Id: p.id, RemainingBytes: uint64(p.remaining())}
 		p.w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_PreloadProgress{PreloadProgress: m}})
 	}
 }
@@ -200,11 +200,15 @@ var errDiskFull = errors.New("less than a tenth of the disk would be free")
 // checkDisk returns errDiskFull if the downloads would make the disk nearly full. That holds only for a
 // Preload of files, without which the job can still move. A blue/green upgrade would fail.
 func (p *preloading) checkDisk() error {
-	bytes := p.remaining()
-	if !p.filesOnly || !p.downloads || !host.DiskWouldBeNearlyFull(p.w.cacheDir, bytes) {
+	bytes, dir := p.remaining(), p.w.cacheDir
+	if !p.filesOnly || !p.downloads || !host.DiskWouldBeNearlyFull(dir, bytes) {
 		return nil
 	}
-	return fmt.Errorf("fetch %d MiB of keyed state to %s: %w", (bytes+1<<20-1)>>20, p.w.cacheDir, errDiskFull)
+	// In a rolling restart the host still has the files of the subtasks that it has run before.
+	if !host.DiskWouldBeNearlyFull(dir, bytes-p.w.backends.cache.Reclaimable()) {
+		return nil
+	}
+	return fmt.Errorf("fetch %d MiB of keyed state to %s: %w", (bytes+1<<20-1)>>20, dir, errDiskFull)
 }
 
 // freeIfFull makes the standbys drop their files if err is errDiskFull.

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -38,6 +39,9 @@ func standbyIDOf(g *job.Graph, s *weirpb.SubtaskDeployment, filesOnly bool) stan
 
 // standbysFor returns a standby for each subtask of p, and removes all others, which the caller must close.
 func (w *Worker) standbysFor(p *weirpb.Preload) (all, others []*backend.Standby, err error) {
+	if w.backends == nil {
+		return nil, nil, errors.New("the worker has not built the program")
+	}
 	d := p.Deployment
 	var g *job.Graph
 	if len(d.GetSubtasks()) > 0 {

@@ -40,6 +40,7 @@ type agent struct {
 	hello   chan *weirpb.AttachWorker
 	from    chan *weirpb.FromSubtasks
 	adopted chan *weirpb.FromSubtasks
+	loading chan *weirpb.FromSubtasks                           // PreloadProgress and Preloaded
 	listen  func(network, address string) (net.Listener, error) // listens for records; nil selects an in-memory listener
 	to      chan *weirpb.ToWorker                               // closing it ends the stream
 	gate    chan struct{}                                       // user code waits here
@@ -74,6 +75,8 @@ func (a *agent) Attach(s grpc.BidiStreamingServer[weirpb.FromWorker, weirpb.ToWo
 				a.from <- f
 			} else if f.GetAdopted() != nil {
 				a.adopted <- f
+			} else if f.GetPreloadProgress() != nil || f.GetPreloaded() != nil {
+				a.loading <- f
 			}
 		}
 	}()
@@ -119,7 +122,7 @@ func withJob(t *testing.T, build func(*weir.Env, *agent), setup func(*agent), te
 		a := &agent{
 			t: t, dir: dir, gate: make(chan struct{}), hello: make(chan *weirpb.AttachWorker, 1),
 			from: make(chan *weirpb.FromSubtasks, 1000), adopted: make(chan *weirpb.FromSubtasks, 9),
-			to: make(chan *weirpb.ToWorker), ended: make(chan error, 1),
+			to: make(chan *weirpb.ToWorker), ended: make(chan error, 1), loading: make(chan *weirpb.FromSubtasks, 10_000),
 		}
 		plan, program, err := weir.ProgramFor(nil, func(string) string { return "" }, func(env *weir.Env) error {
 			build(env, a)
