@@ -34,7 +34,7 @@ func TestDamagedCachedCopies(t *testing.T) {
 			}
 		}},
 		{"verification", func(h *host) { h.start(2, 1) }},
-		{"all at once", func(h *host) { h.start(2, 1); h.compare() }},
+		{"records and verification", func(h *host) { h.start(2, 1); h.compare() }},
 		{"merge", func(h *host) {
 			h.start(2, 1)
 			h.id++

@@ -121,7 +121,7 @@ func (a *agent) files() (n int) {
 	return n
 }
 
-// TestPreloadRounds: the worker reports what remains, at once and then each second. The next round
+// TestPreloadRounds: the worker reports what remains, immediately and then each second. The next round
 // downloads only what is new, and one without subtasks frees all files.
 func TestPreloadRounds(t *testing.T) {
 	withBucket(t, func(t *testing.T, a *agent, b *bucket) {
@@ -146,7 +146,7 @@ func TestPreloadRounds(t *testing.T) {
 	})
 }
 
-// TestPreloadEndsTheOneBefore: the next Preload begins at once, and finds the files that have arrived,
+// TestPreloadEndsTheOneBefore: the next Preload begins immediately, and finds the files that have arrived,
 // although it is for another parallelism.
 func TestPreloadEndsTheOneBefore(t *testing.T) {
 	withBucket(t, func(t *testing.T, a *agent, b *bucket) {
