@@ -35,6 +35,7 @@ func (l *List) copyRemote(files []restoredFile) {
 	for _, f := range files {
 		f.e.pinned = true
 		c.left[f.e]++
+		f.fetch.lacks = &lacking{total: &l.remaining}
 		switch {
 		case f.fetch.arrived:
 			arrived = append(arrived, f)
@@ -67,6 +68,7 @@ func (c *copying) enqueue(f restoredFile) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.downloads++
+	f.fetch.lacks.set(f.fetch.size())
 	c.l.downloading.Store(true)
 	c.missing <- f
 }
@@ -81,6 +83,7 @@ func (c *copying) download() {
 				c.end()
 				return
 			}
+			f.fetch.lacks.set(0)
 			c.downloaded()
 			c.arrived(f)
 		}

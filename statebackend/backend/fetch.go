@@ -28,6 +28,7 @@ type fetch struct {
 	groups stream.KeyGroupRange // of the copy that a download makes
 	store  run.Opener
 	pieces chan []byte // the buffers for its requests
+	lacks  *lacking    // nil: its progress is not counted
 
 	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
 	wasCached bool                              // the fetch has begun with a copy from the cache
@@ -178,6 +179,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				err := f.part.Read(remote, buf[:end-off], off)
 				if err == nil {
 					_, err = file.WriteAt(buf[:end-off], off)
+					f.lacks.subtract(end - off)
 				}
 				if err != nil {
 					cancel(err)

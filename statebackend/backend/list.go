@@ -82,6 +82,7 @@ type List struct {
 	behind     atomic.Bool // see noteBehind
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
+	remaining   atomic.Int64 // bytes of these files that are still to be downloaded
 	// hurry closes hurried when pinned runs hold up a checkpoint. Cached copies are then verified at full speed.
 	hurry   func()
 	hurried chan struct{}

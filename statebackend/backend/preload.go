@@ -43,6 +43,7 @@ type StandbyOptions struct {
 type Standby struct {
 	o         StandbyOptions
 	remaining atomic.Int64  // see Remaining
+	unread    atomic.Int64  // see Unread
 	turn      chan struct{} // capacity 1: held while the fields below are used
 
 	list     *List      // opens runs; it has no entries. nil: the standby is closed
@@ -89,8 +90,8 @@ func (s *Standby) unlock() { <-s.turn }
 
 func (s *Standby) filesOnly() bool { return s.o.Declare == nil }
 
-// Prepare is the first step of Preload, which takes no time to speak of: it takes the files of the runs
-// that are on this host, after which Remaining is known. A standby without a table drops all others.
+// Prepare is the first step of Preload, and reads no file: it takes the files of the runs that are
+// on this host, after which Remaining is known. A standby without a table drops all others.
 func (s *Standby) Prepare(ctx context.Context, from []statebackend.Restored) error {
 	if err := s.lock(ctx); err != nil {
 		return err
@@ -109,6 +110,7 @@ func (s *Standby) prepare(from []statebackend.Restored) (runs []*entry, missing 
 		return nil, nil, err
 	}
 	missing = s.findFiles(runs)
+	s.countUnread(runs)
 	var loaded []*entry // the difference to the next checkpoint is read from them
 	if s.table != nil {
 		loaded = s.table.runs
@@ -116,10 +118,6 @@ func (s *Standby) prepare(from []statebackend.Restored) (runs []*entry, missing 
 	s.removeCopiesExcept(slices.Concat(runs, loaded))
 	return runs, missing, nil
 }
-
-// Remaining returns the bytes of files that the standby still has to download for the last call of
-// Prepare or Preload. For a part of a file it is an estimate.
-func (s *Standby) Remaining() int64 { return s.remaining.Load() }
 
 // Preload makes the standby hold the state that Backend.Restore would restore from the same runs.
 // budget is the memory for the table in bytes; 0: no limit. After an error it may have no table, but

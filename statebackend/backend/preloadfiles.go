@@ -8,13 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
-	"github.com/weirstream/weir/stream"
 )
 
 // This file has the files of a Standby. Each is in the standby's folder, and is held in the Cache,
@@ -42,8 +39,8 @@ type fileCopy struct {
 	*coldFile
 	e     *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
 	here  bool
-	held  *keptCopy    // nil: the cache does not have it
-	lacks atomic.Int64 // bytes that it adds to Standby.remaining
+	held  *keptCopy // nil: the cache does not have it
+	lacks lacking
 }
 
 // wants reports whether the standby keeps a copy of e. A table without a cold tier needs only small
@@ -65,7 +62,7 @@ func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
 		if c == nil {
 			c = &runCopy{}
 			for _, f := range s.list.filesAs(e, s.list.name()) {
-				c.files = append(c.files, &fileCopy{coldFile: f})
+				c.files = append(c.files, &fileCopy{coldFile: f, lacks: lacking{total: &s.remaining}})
 			}
 			s.mu.Lock()
 			s.copies[copyIDOf(e.run)] = c
@@ -106,18 +103,8 @@ func (s *Standby) find(f *fileCopy) *fetch {
 		}
 	}
 	f.here = todo == nil
-	s.remaining.Add(lacks - f.lacks.Swap(lacks))
+	f.lacks.set(lacks)
 	return todo
-}
-
-// size estimates the bytes of the part, because only the file's index has their number.
-func (f *fetch) size() int64 {
-	file := f.file()
-	if f.groups == stream.AllKeyGroups || file.PackSize > 0 {
-		return file.Size
-	}
-	all := stream.KeyGroupRange{First: statebackend.GroupOf(file.Smallest), Last: statebackend.GroupOf(file.Largest)}
-	return file.TailSize + int64(float64(file.Size-file.TailSize)*float64(f.groups.Size())/float64(all.Size()))
 }
 
 // yieldPause is how often a standby looks whether the worker's restores have ended their downloads.
@@ -126,7 +113,7 @@ const yieldPause = 100 * time.Millisecond
 // bring makes f arrive. It lets the downloads of restores go first, because records wait for these.
 func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 	cache := s.list.o.Cache
-	large := f.lacks.Load() > pieceSize
+	large := f.lacks.bytes.Load() > pieceSize
 	if large {
 		select {
 		case cache.preloads <- struct{}{}:
@@ -147,7 +134,7 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 	if todo == nil {
 		return nil
 	}
-	todo.store, todo.pieces = s.watched(todo.store, f), cache.preloadPieces()
+	todo.store, todo.pieces, todo.lacks = interruptible(todo.store), cache.preloadPieces(), &f.lacks
 	err := todo.finish(ctx)
 	if f.here = err == nil; f.here && large {
 		// Gigabytes of dirty pages would delay each fsync of a checkpoint.
@@ -159,47 +146,32 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 		}
 		return fmt.Errorf("preload %w", runError(f.e, err))
 	}
-	s.remaining.Add(-f.lacks.Swap(0))
+	f.lacks.set(0)
 	return nil
 }
 
-// watched returns an Opener whose readers count their bytes as progress of f. They are closed when the
-// context of the call ends, which ends their requests.
-func (s *Standby) watched(open run.Opener, f *fileCopy) run.Opener {
+// interruptible returns an Opener whose readers are closed when the context of the call ends. That ends
+// their requests.
+func interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		w := &watchedReader{Reader: r, s: s, f: f, close: sync.OnceValue(r.Close)}
+		w := &interruptibleReader{Reader: r, close: sync.OnceValue(r.Close)}
 		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // Close returns the error
 		return w, nil
 	}
 }
 
-type watchedReader struct {
+type interruptibleReader struct {
 	objstore.Reader
-	s     *Standby
-	f     *fileCopy
 	close func() error
 	stop  func() bool
 }
 
-// ReadAt implements io.ReaderAt. A file lacks at least one byte until it has arrived.
-func (r *watchedReader) ReadAt(p []byte, off int64) (int, error) {
-	n, err := r.Reader.ReadAt(p, off)
-	for {
-		lacks := r.f.lacks.Load()
-		left := max(lacks-int64(n), min(lacks, 1))
-		if r.f.lacks.CompareAndSwap(lacks, left) {
-			r.s.remaining.Add(left - lacks)
-			return n, err
-		}
-	}
-}
-
 // Close implements io.Closer.
-func (r *watchedReader) Close() error {
+func (r *interruptibleReader) Close() error {
 	r.stop()
 	return r.close()
 }
@@ -235,15 +207,44 @@ func (s *Standby) prepareCold(ctx context.Context, runs []*entry) error {
 			if err := s.rewrite(ctx, e, c); err != nil {
 				return fmt.Errorf("preload %w", runError(e, err))
 			}
+			s.unread.Add(-e.run.Bytes)
 		default:
 			for _, f := range c.files {
+				unread := f.unread()
 				if err := s.readIndexOf(ctx, f); err != nil {
 					return err
 				}
+				s.unread.Add(-unread)
 			}
 		}
 	}
+	s.unread.Store(0)
 	return nil
+}
+
+// countUnread notes how many bytes prepareCold has to read.
+func (s *Standby) countUnread(runs []*entry) {
+	var bytes int64
+	for _, e := range runs {
+		switch c := s.copies[copyIDOf(e.run)]; {
+		case !s.o.Runs.Cold || c == nil || c.rewritten != nil:
+		case s.rewrites(e):
+			bytes += e.run.Bytes
+		default:
+			for _, f := range c.files {
+				bytes += f.unread()
+			}
+		}
+	}
+	s.unread.Store(bytes)
+}
+
+// unread returns the size of the file's tail, unless its index has been read.
+func (f *fileCopy) unread() int64 {
+	if f.index.Load() != nil {
+		return 0
+	}
+	return f.run.Files[f.n].TailSize
 }
 
 // rewrite writes c, the copy of e, as SSTables.
@@ -324,7 +325,7 @@ func (s *Standby) removeCopiesExcept(runs []*entry) {
 		for _, f := range c.files {
 			f.remove()
 			s.list.o.Cache.release(f.held)
-			s.remaining.Add(-f.lacks.Swap(0))
+			f.lacks.set(0)
 		}
 		if c.rewritten != nil {
 			for _, f := range c.rewritten.cold {

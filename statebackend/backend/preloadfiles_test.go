@@ -63,8 +63,8 @@ func (h *host) preload(n int) int64 {
 	before := h.store.read.Load()
 	h.prepare(n)
 	for _, s := range h.standbys {
-		if h.check(s.Preload(h.t.Context(), h.completed, 0)); s.Remaining() != 0 {
-			h.t.Errorf("%d bytes remain after a preload", s.Remaining())
+		if h.check(s.Preload(h.t.Context(), h.completed, 0)); s.Remaining() != 0 || s.Unread() != 0 {
+			h.t.Errorf("after a preload %d bytes remain, and %d are unread", s.Remaining(), s.Unread())
 		}
 	}
 	return h.store.read.Load() - before
@@ -214,8 +214,8 @@ func TestUnfinishedPreload(t *testing.T) {
 			defer cancel()
 			ended := make(chan error, 1)
 			go func() { ended <- standby.Preload(ctx, to.completed, 0) }()
-			if synctest.Wait(); standby.Remaining() != int64(hangs.Size-uint64(hangs.TailSize)) {
-				t.Errorf("%d bytes remain of a file of %d with a tail of %d", standby.Remaining(), hangs.Size, hangs.TailSize)
+			if synctest.Wait(); standby.Remaining() != int64(hangs.Size) || (standby.Unread() > 0) != h.cold {
+				t.Errorf("%d bytes remain of a file of %d, and %d are unread", standby.Remaining(), hangs.Size, standby.Unread())
 			}
 			close(restoring)
 			n := 1 + int(seed/3)
@@ -262,4 +262,27 @@ func TestPreloadAfterRestartOfHost(t *testing.T) {
 	if read := to.preload(2); read > 0 || to.cache.Reclaimable() > 0 {
 		t.Errorf("%d bytes were downloaded, and %d are reclaimable", read, to.cache.Reclaimable())
 	}
+}
+
+// TestRemainingAfterRestore: a backend counts what it has yet to download.
+func TestRemainingAfterRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t, 1, objstore.NewMemory("test"))
+		h.checkpoint(hostKeys/8, true)
+		to := h.spare()
+		to.store.Store = &storetest.Remote{Store: to.store.Store, Delay: func(_ string, bytes int) time.Duration {
+			return time.Duration(bytes) * time.Microsecond
+		}}
+		to.start(1, 1)
+		b := to.subtasks[0]
+		if b.Remaining() != h.size() {
+			t.Errorf("%d of %d bytes remain at the start", b.Remaining(), h.size())
+		}
+		if <-time.After(time.Second / 2); b.Remaining() == 0 || b.Remaining() >= h.size() {
+			t.Errorf("%d of %d bytes remain when the small file has arrived", b.Remaining(), h.size())
+		}
+		if to.waitCopied(); b.Remaining() != 0 {
+			t.Errorf("%d bytes remain in the end", b.Remaining())
+		}
+	})
 }

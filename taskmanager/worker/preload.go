@@ -178,11 +178,18 @@ func (p *preloading) remaining() (bytes int64) {
 	return bytes
 }
 
+// report sends the progress. It includes the indexes that are still to be read, which may take longer than
+// the JobManager waits for a number that does not change.
 func (p *preloading) report() {
-	if p.reports {
-		m := &weirpb.PreloadProgress{Id: p.id, RemainingBytes: uint64(p.remaining())}
-		p.w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_PreloadProgress{PreloadProgress: m}})
+	if !p.reports {
+		return
 	}
+	bytes := p.remaining()
+	for _, s := range p.subtasks {
+		bytes += max(0, s.standby.Unread())
+	}
+	m := &weirpb.PreloadProgress{Id: p.id, RemainingBytes: uint64(bytes)}
+	p.w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_PreloadProgress{PreloadProgress: m}})
 }
 
 func (p *preloading) respond(err error) {

@@ -1,0 +1,52 @@
+package backend
+
+import (
+	"sync/atomic"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/stream"
+)
+
+// lacking counts the bytes of one file that are still to be downloaded, as a part of those of its list
+// or standby. A nil lacking counts nothing.
+type lacking struct {
+	total *atomic.Int64
+	bytes atomic.Int64
+}
+
+func (n *lacking) set(bytes int64) { n.total.Add(bytes - n.bytes.Swap(bytes)) }
+
+// subtract notes that some bytes have arrived. One remains until set is called, because the size is an
+// estimate and a download may be repeated.
+func (n *lacking) subtract(bytes int64) {
+	for n != nil {
+		before := n.bytes.Load()
+		after := max(before-bytes, min(before, 1))
+		if n.bytes.CompareAndSwap(before, after) {
+			n.total.Add(after - before)
+			return
+		}
+	}
+}
+
+// size estimates the bytes of the part, because only the file's index has their number.
+func (f *fetch) size() int64 {
+	file := f.file()
+	if f.groups == stream.AllKeyGroups || file.PackSize > 0 {
+		return file.Size
+	}
+	all := stream.KeyGroupRange{First: statebackend.GroupOf(file.Smallest), Last: statebackend.GroupOf(file.Largest)}
+	return file.TailSize + int64(float64(file.Size-file.TailSize)*float64(f.groups.Size())/float64(all.Size()))
+}
+
+// Remaining returns the bytes of restored files that the backend has yet to download. Any goroutine may
+// call it.
+func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
+
+// Remaining returns the bytes of files that the standby has yet to download for the last call of Prepare
+// or Preload.
+func (s *Standby) Remaining() int64 { return s.remaining.Load() }
+
+// Unread returns the bytes that the standby has yet to read from its copies, for the indexes and the
+// rewritten runs of a cold tier.
+func (s *Standby) Unread() int64 { return s.unread.Load() }
