@@ -75,7 +75,29 @@ type tables struct {
 	standbys map[job.SubtaskID]*backend.Standby
 
 	mu       sync.Mutex
-	failures []error // guarded by mu: of closing
+	failures []error                            // guarded by mu: of closing
+	backends map[job.SubtaskID]*backend.Backend // guarded by mu: those that are open
+}
+
+// setBackend notes the backend of a subtask; nil: it is being closed.
+func (t *tables) setBackend(id job.SubtaskID, b *backend.Backend) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.backends == nil {
+		t.backends = map[job.SubtaskID]*backend.Backend{}
+	}
+	t.backends[id] = b
+}
+
+// downloadBytes returns the bytes of restored files that a subtask has yet to download.
+func (t *tables) downloadBytes(id job.SubtaskID) uint64 {
+	t.mu.Lock()
+	b := t.backends[id]
+	t.mu.Unlock()
+	if b == nil {
+		return 0
+	}
+	return uint64(max(0, b.Remaining()))
 }
 
 func newBackends(settings map[string]string, m memory, dir, cacheDir string) (*backends, error) {
@@ -174,7 +196,8 @@ func (b *backends) folder(a job.Attempt) string { return filepath.Join(b.dir, a.
 // waits for a running rebase to stop, and the next attempt need not wait for that.
 type backgroundCloser struct {
 	*backend.Backend
-	tables *tables
+	tables  *tables
+	subtask job.SubtaskID
 }
 
 // Close implements task.Backend. It waits only for an upload in progress, because the coordinator's
@@ -182,6 +205,7 @@ type backgroundCloser struct {
 func (b backgroundCloser) Close() error {
 	b.StopUploads()
 	t := b.tables
+	t.setBackend(b.subtask, nil)
 	t.closing.Go(func() {
 		if err := b.Backend.Close(); err != nil {
 			t.mu.Lock()
@@ -237,6 +261,7 @@ func (b *backends) factory(
 		if err != nil {
 			return nil, err
 		}
-		return backgroundCloser{state, all}, nil
+		all.setBackend(c.Subtask, state)
+		return backgroundCloser{state, all, c.Subtask}, nil
 	}
 }

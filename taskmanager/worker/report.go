@@ -160,7 +160,7 @@ func (w *Worker) reportCounters() {
 		for _, t := range d.tasks {
 			c := t.Counters()
 			c.Waits = t.Waits(&stacks)
-			c.NamesCalls = true
+			c.NamesCalls, c.DownloadBytes = true, d.tables.downloadBytes(t.Subtask())
 			p.StateBytes += c.StateBytes
 			p.ExchangeBytes += c.QueuedInBytes + uint64(c.QueuedOut)*exchange.BufferBytes
 			m.Subtasks = append(m.Subtasks, c)
