@@ -59,6 +59,8 @@ type Cursor struct {
 	x      *Index
 	lo, hi []byte // of Seek; lo is nil once the cursor is positioned
 	err    error
+	until  []byte // no block is read that has only keys after it; nil: no bound
+	end    int    // number of the first such block; 0: not looked up yet
 
 	block   int    // number of the current block of an SSTable
 	loaded  uint64 // offset of the block of x that entries reads, or noBlock
@@ -78,6 +80,7 @@ const noBlock = math.MaxUint64
 // It does not ask the filter; see Probe.
 func (c *Cursor) Get(x *Index, key []byte) (e Entry, ok bool, err error) {
 	c.Seek(x, key, nil)
+	c.until = key
 	e, ok = c.Next()
 	return e, ok && bytes.Equal(e.Key, key), c.err
 }
@@ -89,7 +92,22 @@ func (c *Cursor) Seek(x *Index, lo, hi []byte) {
 		c.x, c.loaded, c.ahead = x, noBlock, c.ahead[:0]
 		c.plain.rest = nil
 	}
-	c.lo, c.hi, c.err = lo, hi, nil
+	c.lo, c.hi, c.err, c.until, c.end = lo, hi, nil, hi, 0
+}
+
+// needs reports whether block n, which follows one that was read, exists and may have keys within the bounds.
+func (c *Cursor) needs(n int) (bool, error) {
+	if c.until == nil || n >= c.x.blocks {
+		return n < c.x.blocks, nil
+	}
+	if c.end == 0 {
+		last, err := c.x.find(c.until)
+		if err != nil {
+			return false, err
+		}
+		c.end = last + 1
+	}
+	return n < c.end, nil
 }
 
 // Next implements Source.
@@ -110,7 +128,7 @@ func (c *Cursor) next() (e Entry, ok bool, err error) {
 	if c.x.isPlain {
 		return c.nextPlain()
 	}
-	lo := c.lo
+	lo, more := c.lo, true
 	c.lo = nil
 	if lo != nil {
 		if c.block, err = c.x.find(lo); err != nil {
@@ -120,18 +138,20 @@ func (c *Cursor) next() (e Entry, ok bool, err error) {
 		return c.entry(kv.K, kv.InPlaceValue())
 	} else {
 		c.block++
+		more, err = c.needs(c.block)
 	}
-	for ; c.block < c.x.blocks; c.block++ {
+	for ; more && c.block < c.x.blocks; more, err = c.needs(c.block) {
 		if err := c.load(); err != nil {
 			return Entry{}, false, err
 		}
 		if kv := c.entries.SeekGE(lo, 0); kv != nil { // all keys are at least nil
 			return c.entry(kv.K, kv.InPlaceValue())
 		}
+		c.block++
 	}
 	c.entries.Invalidate()
 	c.loaded = noBlock
-	return Entry{}, false, nil
+	return Entry{}, false, err
 }
 
 func (c *Cursor) entry(key sstable.InternalKey, value []byte) (e Entry, ok bool, err error) {
@@ -201,6 +221,9 @@ const maxAhead = 256 << 10
 // readAt fills p from the file. While a range is read and each read begins near the end of the last one, reads
 // double in size: the file may be in a remote store, where a read takes milliseconds.
 func (c *Cursor) readAt(p []byte, off uint64) error {
+	if r := c.x.prefetcher; r != nil && r.ReadPrefetched(p, int64(off)) {
+		return nil
+	}
 	if c.hi == nil || len(p) >= maxAhead {
 		return objstore.ReadFull(c.x.r, p, int64(off))
 	}

@@ -20,7 +20,7 @@
 //
 // Iter reads a run in order. Cursor reads from any key of a file, through its Index (cursor.go,
 // plainseek.go, index.go), which may be mapped from the local disk (mapping.go). A Probe asks the Bloom
-// filters of indexes (filter.go).
+// filters of indexes (filter.go). A TimerIndex says in which key groups a file has timers, and from when (timers.go).
 //
 // This package alone imports Pebble, which writes and decodes SSTables. It knows no schema
 // and no clock, and does not decide which runs to keep. It starts no goroutine; Pebble has one

@@ -42,6 +42,8 @@ import (
 //	uvarint    range deletions in the file: 0
 //	uvarint    schemas in the run's table, then of each: uvarint state id, string schema
 //
+// The last of these schemas may be a timer index instead; see timers.go.
+//
 // Version 4 is version 2 with two additions, and is written only for files that use one of them. A
 // plain file that does so keeps the 3 in its footer.
 //
@@ -106,6 +108,7 @@ type properties struct {
 	Chunks   uint64 // that continue a value; they are not among Entries
 	Long     bool   // the file needs longVersion
 	Schemas  []Schema
+	Timers   TimerIndex // of a file that is being written; a decoded one has it in Schemas
 }
 
 func appendString[S string | []byte](dst []byte, s S) []byte {
@@ -130,8 +133,9 @@ func (p *properties) append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, p.Chunks)
 	}
 	dst = append(dst, 0) // range deletions
-	dst = binary.AppendUvarint(dst, uint64(len(p.Schemas)))
-	for _, s := range p.Schemas {
+	schemas := p.Timers.appendTo(p.Schemas)
+	dst = binary.AppendUvarint(dst, uint64(len(schemas)))
+	for _, s := range schemas {
 		dst = binary.AppendUvarint(dst, uint64(s.State))
 		dst = appendString(dst, s.Bytes)
 	}

@@ -34,16 +34,18 @@ import (
 // The key of a block is its first in a plain file, and at least its last in an SSTable. A page may
 // come back from the disk with other bytes, so each answer rests only on verified lines and records.
 type Index struct {
-	data    []byte
-	lines   uint32 // of the filter; 0: there is none
-	blocks  int
-	isPlain bool
-	mapped  bool
+	data     []byte
+	lines    uint32 // of the filter; 0: there is none
+	blocks   int
+	isPlain  bool
+	mapped   bool
+	operands bool // the file has some
 
-	id        uint64 // unique in the process
-	run, file string // for errors
-	r         objstore.Reader
-	checksum  block.ChecksumType
+	id         uint64 // unique in the process
+	run, file  string // for errors
+	r          objstore.Reader
+	prefetcher Prefetcher // r, if it is one
+	checksum   block.ChecksumType
 }
 
 // indexes counts the indexes that were read.
@@ -53,21 +55,24 @@ var indexes atomic.Uint64
 // alone; for an inline run r is not used. It makes the checks of Open. Cursors read
 // from r, and nothing closes it.
 func (run Run) ReadIndex(ctx context.Context, n int, r objstore.Reader, filter bool) (*Index, error) {
-	f := run.inlineFile()
-	if run.Inline != nil {
-		r = objstore.BytesReader(run.Inline)
-	} else {
-		f = run.Files[n]
-	}
-	t, err := Open(ctx, keptOpen{r}, run.ID, n, f)
+	t, err := run.openKept(ctx, n, r)
 	if err != nil {
 		return nil, err
 	}
-	x := &Index{id: indexes.Add(1), run: run.ID, file: f.Name, r: r}
+	x := &Index{id: indexes.Add(1), run: run.ID, file: t.file.Name, r: t.rd.r.(keptOpen).Reader, operands: t.prop.Operands > 0}
+	x.prefetcher, _ = x.r.(Prefetcher)
 	if err := errors.Join(t.guard("read the index", func() error { return x.read(t, filter) }), t.Close()); err != nil {
 		return nil, err
 	}
 	return x, nil
+}
+
+// openKept opens file n, whose bytes r has unless the run is inline. Closing the table does not close r.
+func (run Run) openKept(ctx context.Context, n int, r objstore.Reader) (*Table, error) {
+	if run.Inline != nil {
+		return Open(ctx, keptOpen{objstore.BytesReader(run.Inline)}, run.ID, n, run.inlineFile())
+	}
+	return Open(ctx, keptOpen{r}, run.ID, n, run.Files[n])
 }
 
 // keptOpen is a reader whose Close does nothing.
@@ -234,4 +239,42 @@ func (x *Index) find(key []byte) (n int, err error) {
 		n = max(n-1, 0)
 	}
 	return n, nil
+}
+
+// Filtered reports whether the index has a Bloom filter.
+func (x *Index) Filtered() bool { return x.lines > 0 }
+
+// HasOperands reports whether some entries of the file continue those of older runs.
+func (x *Index) HasOperands() bool { return x.operands }
+
+// Prefetcher is a reader of a file that may have requested blocks before a Cursor reads them; see Index.Extent.
+type Prefetcher interface {
+	// ReadPrefetched fills p with the bytes at off and returns true, if they have been requested.
+	ReadPrefetched(p []byte, off int64) bool
+}
+
+// Extent returns the offsets between which the blocks are that may have keys in [lo, hi), or the key lo if hi is nil.
+// It leaves out the blocks after the first that end beyond limit bytes. from equals to if there is no block.
+func (x *Index) Extent(lo, hi []byte, limit int64) (from, to int64, err error) {
+	first, err := x.find(lo)
+	last := first
+	if err == nil && hi != nil {
+		last, err = x.find(hi)
+	}
+	trailer := int64(block.TrailerLen)
+	if x.isPlain {
+		trailer = sumSize
+	}
+	for n := first; err == nil && n <= min(last, x.blocks-1); n++ {
+		var b blockPlace
+		if b, err = x.place(n); n == first {
+			from = b.at
+		}
+		end := b.at + int64(b.size) + trailer
+		if n > first && end-from > limit {
+			break
+		}
+		to = end
+	}
+	return from, to, err
 }

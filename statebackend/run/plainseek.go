@@ -23,8 +23,8 @@ func (c *Cursor) nextPlain() (e Entry, ok bool, err error) {
 		}
 	}
 	for len(p.rest) == 0 {
-		if p.block >= c.x.blocks {
-			return Entry{}, false, nil
+		if more, err := c.needs(p.block); !more {
+			return Entry{}, false, err
 		}
 		if err := c.loadPlain(p.block); err != nil {
 			return Entry{}, false, err

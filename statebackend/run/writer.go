@@ -41,6 +41,8 @@ type Options struct {
 	FS     FS // nil: the operating system's
 
 	Schemas []Schema // the run's schema table; ordinals count from 1
+	// Timers are the states that hold timers. If there are any, each file gets a TimerIndex.
+	Timers []statebackend.StateID
 
 	// TargetSize of a file in bytes; 0: 32 MiB. A file ends at the first new key group after this
 	// size, or when it is 1/8 larger.
@@ -168,6 +170,8 @@ type openFile struct {
 	entries  int // since the file's size was last compared with the target
 	bounded  bool
 	smallest []byte
+	// unindexed: the timer index has not seen the last key, which is a tombstone or in the file before.
+	unindexed bool
 }
 
 // NewWriter begins a run.
@@ -190,6 +194,11 @@ func (w *Writer) addValue(kind Kind, key, value []byte, rest int64) error {
 	w.endPlain(key, rest > 0 || len(value) > MaxWhole)
 	if err := w.prepare(key); err != nil {
 		return err
+	}
+	// Only the first key of a state in a group counts, or the first after tombstones.
+	if w.o.Timers != nil && (w.common < statebackend.PrefixLen || w.f.unindexed) {
+		w.f.prop.Timers.add(key)
+		w.f.unindexed = false
 	}
 	if kind == KindMerge {
 		w.f.prop.Operands++
@@ -248,6 +257,7 @@ func (w *Writer) Delete(key []byte) error {
 	if err := w.prepare(key); err != nil {
 		return err
 	}
+	w.f.unindexed = true
 	return w.keep(w.f.w.add(KindDelete, key, nil, w.common))
 }
 
@@ -338,9 +348,9 @@ func (w *Writer) open() {
 	s := newSink(limit, &w.o, func() (vfs.File, error) {
 		return w.o.FS.Create(w.local(number), vfs.WriteCategoryUnspecified)
 	})
-	p := &property{properties{ID: w.o.ID, Number: number, Schemas: w.o.Schemas}}
+	p := &property{properties{ID: w.o.ID, Number: number, Schemas: w.o.Schemas, Timers: newTimerIndex(w.o.Timers)}}
 	if w.o.Plain {
-		w.f = &openFile{sink: s, prop: p, w: &plainWriter{to: s, prop: p, target: w.o.BlockSize, compress: w.o.minSaving()}}
+		w.f = &openFile{sink: s, prop: p, unindexed: true, w: &plainWriter{to: s, prop: p, target: w.o.BlockSize, compress: w.o.minSaving()}}
 		return
 	}
 	compression := snappyData
@@ -351,7 +361,7 @@ func (w *Writer) open() {
 	if w.o.Filter {
 		filter = filterPolicy
 	}
-	w.f = &openFile{sink: s, prop: p, w: tableWriter{sstable.NewWriter(s, sstable.WriterOptions{
+	w.f = &openFile{sink: s, prop: p, unindexed: true, w: tableWriter{sstable.NewWriter(s, sstable.WriterOptions{
 		TableFormat:  sstable.TableFormatPebblev7,
 		MergerName:   MergerName,
 		BlockSize:    w.o.BlockSize,
