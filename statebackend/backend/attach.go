@@ -184,7 +184,7 @@ func (l *List) rewrite(ctx context.Context, e *entry, id string) (run.Run, error
 		from = &entry{run: copies[0], local: true}
 		defer func() { _ = l.removeFiles(from) }() // the rest is removed with the folder
 	}
-	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true})
+	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true, Timers: l.timerStates()})
 	if err != nil {
 		return run.Run{}, err
 	}

@@ -146,7 +146,10 @@ func (b *Backend) Advance(budget int) (busy bool) {
 	}
 	// A scan of files that are being downloaded would fetch them twice, and records would wait for each read.
 	loading, scans := false, b.Spilled() && !b.list.downloading.Load()
-	if err == nil && copied && scans {
+	if scans {
+		b.cold.prefetched.clear()
+	}
+	if err == nil && copied && b.Spilled() {
 		loading, err = b.store.LoadTimers(loadSlice) // even if memory is over its budget
 	}
 	switch {

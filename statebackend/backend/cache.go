@@ -23,6 +23,8 @@ type Cache struct {
 	downloads chan struct{} // a token for each file that is being copied in the background
 	pieces    chan []byte   // a buffer, or nil for one, for each request in flight
 
+	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
+
 	mu                sync.Mutex
 	files             map[string]*keptFile    // those in dir, by digest
 	found             map[string][]cachedCopy // those in dir and beside it, by digest; nil: not listed yet
@@ -60,6 +62,7 @@ func NewCache(dir string) *Cache {
 	c := &Cache{
 		dir: dir, files: map[string]*keptFile{},
 		downloads: make(chan struct{}, maxDownloads), pieces: make(chan []byte, maxPieces),
+		prefetches: make(chan struct{}, maxPrefetches),
 	}
 	for range maxPieces {
 		c.pieces <- nil

@@ -43,6 +43,9 @@ type Cold struct {
 	slow       int     // number of calls of GetMany in a row that seem to have waited for the disk
 	scan, walk rangeReader
 	blocks     run.BlockCache // of scan
+
+	prefetched prefetched
+	end        []byte // scratch of PrefetchRange
 }
 
 // Cold returns the list's cold tier.
@@ -201,6 +204,7 @@ func (c *Cold) Get(dst, key []byte) (value []byte, ok bool, err error) {
 
 // GetChunked implements table.ChunkedCold.
 func (c *Cold) GetChunked(dst, key []byte) (first []byte, rest table.Chunks, ok bool, err error) {
+	c.Prefetch(key)
 	if first, ok, err = c.get(&c.readers[0], dst, key); !ok || len(first) > len(dst) {
 		return first, nil, ok, err
 	}
@@ -236,6 +240,7 @@ func (v *chunkReader) Next() ([]byte, error) {
 
 // GetNewest implements table.ChunkedCold.
 func (c *Cold) GetNewest(dst, key []byte) (first []byte, whole, ok bool, err error) {
+	c.Prefetch(key)
 	r := &c.readers[0]
 	e, _, ok, err := c.newest(r, c.beginProbe(r, key), key)
 	if !ok || e.Kind == run.KindDelete {
@@ -313,11 +318,9 @@ func (c *Cold) get(r *keyReader, dst, key []byte) (value []byte, ok bool, err er
 }
 
 const (
-	// readers is the number of goroutines that read the keys of a GetMany while files are in a remote store,
-	// and diskReaders the number while reads of local files are slow. There are more of them than CPUs,
-	// because they wait.
-	readers     = 32
-	diskReaders = 4
+	// readers is the number of goroutines that read the keys of a GetMany while reads of local files are slow.
+	// There are more of them than CPUs, because they wait.
+	readers = 4
 	// minShare is the least number of local keys that a goroutine reads: for fewer, starting one does not pay.
 	minShare = 4
 	// slowRead is the time for a key from which reads count as slow. It is between that of a block in the
@@ -339,10 +342,8 @@ type found struct {
 func (c *Cold) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) error) error {
 	c.found = slices.Grow(c.found[:0], len(keys))[:len(keys)]
 	share, begin := len(keys), time.Now()
-	if c.l.downloading.Load() {
-		share = (len(keys) + readers - 1) / readers
-	} else if c.slow >= slowCalls && c.slow%probeEvery > 0 {
-		share = max(minShare, (len(keys)+diskReaders-1)/diskReaders)
+	if c.slow >= slowCalls && c.slow%probeEvery > 0 {
+		share = max(minShare, (len(keys)+readers-1)/readers)
 	}
 	var err error
 	if share >= len(keys) {
@@ -381,6 +382,19 @@ func (c *Cold) getAll(r *keyReader, keys [][]byte, to []found) (err error) {
 		to[i].value = r.values[from:]
 	}
 	return nil
+}
+
+// NextTimerIndex implements table.RestoredCold. A run that replaces others meanwhile has their timers, and is read too.
+func (c *Cold) NextTimerIndex() (x table.TimerIndex, groups stream.KeyGroupRange, ok bool, err error) {
+	for _, e := range c.entries {
+		if i := slices.IndexFunc(e.cold, func(f *coldFile) bool { return !f.timersKnown }); i >= 0 {
+			f := e.cold[i]
+			x, err = f.run.ReadTimerIndex(context.Background(), f.n, f)
+			f.timersKnown = err == nil
+			return x, f.groups, err == nil, err
+		}
+	}
+	return nil, groups, false, nil
 }
 
 // close closes the files. They stay in the list's folder.

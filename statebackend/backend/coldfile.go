@@ -31,6 +31,12 @@ type coldFile struct {
 	path  string                  // where the file is or will be; "": the run is inline
 	local atomic.Pointer[os.File] // open at path; nil: not yet, or too many files are open
 	fetch *fetch                  // brings the file to path; nil: it has been there from the start
+
+	timersKnown bool // Cold.NextTimerIndex has returned its index
+
+	prefetched atomic.Pointer[prefetched] // of the tier; nil: nothing was ever requested
+	extents    []*extent                  // by offset; guarded by prefetched.mu
+	requests   sync.WaitGroup             // of extents
 }
 
 // coldFiles returns the files of r that have keys of the subtask, with the path that path returns for each.
@@ -95,8 +101,9 @@ func (f *coldFile) ReadAt(p []byte, off int64) (int, error) {
 // Size implements objstore.Reader. If the file is shorter, reading its tail fails.
 func (f *coldFile) Size() int64 { return f.run.Files[f.n].Size }
 
-// Close implements io.Closer. Only the tier calls it, when no read is running.
+// Close implements io.Closer. Only the tier calls it, when no read is running but those of extents.
 func (f *coldFile) Close() (err error) {
+	f.requests.Wait()
 	if file := f.local.Swap(nil); file != nil {
 		openFiles.Add(-1)
 		err = file.Close()

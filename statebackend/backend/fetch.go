@@ -96,6 +96,7 @@ func (f *fetch) begin(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, r.Close())
 	}
+	disableReadAhead(r)
 	f.remote = r
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
@@ -35,7 +36,7 @@ func needsRewrite(r run.Run) bool { return r.Plain && !strings.HasSuffix(r.ID, s
 // file, which a plain one with a long key or value is not.
 func (l *List) nextRun(inline int64) run.Options {
 	o := run.Options{ID: l.name(), Dir: l.o.Dir, FS: l.o.FS, Folder: folder, InlineLimit: int(inline), Attempt: l.o.Attempt, Schemas: l.schemas, Away: objstore.Away(l.o.Store)}
-	o.Plain = true
+	o.Plain, o.Timers = true, l.timerStates()
 	if l.o.Cold {
 		o.BlockSize, o.ChunkLong, o.Filter = coldBlock, true, l.spilled.Load()
 		if o.Plain = !o.Filter && l.o.MemoryLimit == 0; o.Plain {
@@ -43,6 +44,16 @@ func (l *List) nextRun(inline int64) run.Options {
 		}
 	}
 	return o
+}
+
+// timerStates returns the states for the timer indexes of new files. Only a cold tier reads these.
+func (l *List) timerStates() (ids []statebackend.StateID) {
+	for _, d := range l.states() {
+		if l.o.Cold && d.Kind == metapb.StateKind_STATE_KIND_TIMER {
+			ids = append(ids, d.ID)
+		}
+	}
+	return ids
 }
 
 // write writes the run of the entries that encode passes to w.

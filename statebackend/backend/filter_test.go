@@ -60,6 +60,7 @@ func TestFilters(t *testing.T) {
 				store.n.Store(0)
 				for k := range uint64(keys) {
 					at(b, k)
+					b.DropPrefetched()
 					if x, _ := v.Get(); x != int64(k%5) {
 						t.Fatalf("key %d is %d", k, x)
 					}

@@ -54,7 +54,7 @@ func TestTimerModel(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runTimerModel(t, seed, paths) })
 		})
 	}
-	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk"} {
+	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk", "fired while loading", "fired while remote"} {
 		if paths[path] == 0 && !t.Failed() && paths["seeds"] == 16 {
 			t.Errorf("no seed took the path %q: %v", path, paths)
 		}
@@ -222,6 +222,10 @@ func (m *timerModel) restart() {
 			standby = standbys[i]
 		}
 		m.subtasks = append(m.subtasks, m.start(p, groupsOf(i, n), m.completed, standby))
+		if b := m.subtasks[i].b; b.Spilled() && r.IntN(2) == 0 {
+			m.check(b.WaitCopied())
+			b.SeemRemote(true)
+		}
 	}
 	m.want, m.next = maps.Clone(m.wantCompleted), stateProgram{cold: true}
 	for i, n := 0, r.IntN(2)*(1+r.IntN(2)); i < n; i++ {
@@ -231,7 +235,7 @@ func (m *timerModel) restart() {
 
 func (m *timerModel) loadAll() {
 	for _, s := range m.subtasks {
-		for !s.store.TimersLoaded() {
+		for s.b.SeemRemote(false); !s.store.TimersLoaded(); {
 			m.advanceAll(1)
 		}
 	}
@@ -239,10 +243,15 @@ func (m *timerModel) loadAll() {
 
 // fire fires up to limit timers of each subtask, with changes and background work in between.
 func (m *timerModel) fire(now int64, limit int) {
-	if limit > 100 {
+	if limit > 900 {
 		m.loadAll()
 	}
 	for _, s := range m.subtasks {
+		for turn := 0; limit > 100 && s.timers.Await(now) < now; turn++ {
+			if m.advanceAll(1); turn == 100 { // a file of the heap backend has no timer index
+				s.b.SeemRemote(false)
+			}
+		}
 		// due are the subtask's timers that must fire, sorted.
 		var due []timerID
 		for id := range m.want {
@@ -267,7 +276,7 @@ func (m *timerModel) fire(now int64, limit int) {
 
 // fireNext fires one timer of s, and reports whether there was one. due[0] is the earliest.
 func (m *timerModel) fireNext(s running, now int64, due []timerID) bool {
-	loaded, onDisk := s.store.TimersLoaded(), s.store.Entries() == 0
+	loaded, onDisk := s.timers.Await(now) == now, s.store.Entries() == 0
 	if next, ok := s.timers.Next(); loaded && len(due) > 0 && (!ok || next > due[0].at) {
 		m.t.Fatalf("Next is %d, %v, but timer %v exists", next, ok, due[0])
 	}
@@ -282,15 +291,21 @@ func (m *timerModel) fireNext(s running, now int64, due []timerID) bool {
 	if !m.want[id] || d.At > now {
 		m.t.Fatalf("timer %v fired at %d; it exists: %v (I18)", id, now, m.want[id])
 	}
-	for _, first := range due { // while timers are loaded, only those of a key are in order
+	for _, first := range due {
 		if first.at >= d.At {
 			break
 		}
-		if m.want[first] && (loaded || first.key == id.key) {
+		if m.want[first] {
 			m.t.Fatalf("timer %v fired before %v (I18)", id, first)
 		}
 	}
 	delete(m.want, id)
+	if !s.store.TimersLoaded() {
+		m.paths["fired while loading"]++
+	}
+	if s.store.Remote() {
+		m.paths["fired while remote"]++
+	}
 	if onDisk {
 		m.paths["fired from disk"]++
 	}

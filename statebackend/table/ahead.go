@@ -15,10 +15,16 @@ import (
 // A state is read ahead as long as it has credit, because in a state that few records use most
 // entries would be read in vain. A read that a record has to wait for gives credit. Of each slice
 // of records one entry is remembered as a sample: whether a record used it changes the credit.
+//
+// While the cold tier is remote, nothing is read ahead into the table. The tier is told the keys instead, and requests
+// their blocks in the background. So no record waits for the reads of later ones, and maps and panes take part.
 type ahead struct {
 	items []aheadItem
 	buf   []byte   // the keys of the items, and their full keys
 	keys  [][]byte // full keys, sorted
+
+	remoteReads uint64 // RestoredCold.RemoteReads when a key was last announced
+	announced   int    // number of keys since that has changed
 }
 
 type aheadItem struct {
@@ -32,6 +38,10 @@ const (
 	// creditDemand is the credit for a read that a record has waited for: a slice of records.
 	creditDemand = 32
 	maxCredit    = 64
+	// maxUnread is the number of keys that are announced to a remote tier after the last read of its store, and for
+	// a state after the last read of that state. It is far more than are on their way, because a read that is not
+	// announced takes as long as a hundred that are.
+	maxUnread = 4096
 )
 
 // sample is the key of an entry that FetchAhead has read.
@@ -44,9 +54,16 @@ type sample struct {
 // Spilled reports whether some entries are only in the cold tier.
 func (s *Store) Spilled() bool { return s.evicts && !s.complete() }
 
+// Remote reports whether records may have to wait for a remote store.
+func (s *Store) Remote() bool { return s.restored != nil && s.restored.Remote() && s.Spilled() }
+
 // Ahead notes that a record with this key comes soon. word is set if keys are words, otherwise enc.
 func (s *Store) Ahead(hash, word uint64, enc []byte) {
 	if !s.Owns(hash) || !s.spilled[s.bundleOf(hash)] {
+		return
+	}
+	if s.restored != nil && s.restored.Remote() {
+		s.prefetchCold(hash, word, enc)
 		return
 	}
 	a := &s.ahead
@@ -64,6 +81,41 @@ func (s *Store) Ahead(hash, word uint64, enc []byte) {
 			a.buf = append(a.buf, enc...)
 		}
 		a.items = append(a.items, aheadItem{t, hash, word, from, end, len(a.buf)})
+	}
+}
+
+// prefetchCold is Ahead for a remote tier.
+func (s *Store) prefetchCold(hash, word uint64, enc []byte) {
+	a := &s.ahead
+	if n := s.restored.RemoteReads(); n != a.remoteReads {
+		a.remoteReads, a.announced = n, 0
+	}
+	if a.announced++; a.announced > maxUnread {
+		return
+	}
+	for _, t := range s.states {
+		t.prefetchCold(hash, word, enc)
+	}
+}
+
+func (t *tbl[V]) prefetchCold(hash, word uint64, enc []byte) {
+	s := t.s
+	if t.hooks.timers != nil || t.announced >= maxUnread || !s.spilled[s.bundleOf(hash)] {
+		return
+	}
+	single := t.hooks.split == nil && t.hooks.time == nil // otherwise the entry's namespace or time is not known
+	if single {
+		g := t.segmentFor(hash)
+		if at, known := t.find(g, hash, word, enc, 0); known && !t.partial(g, at) || !t.mayBeCold(g, hash) {
+			return
+		}
+	}
+	t.announced++
+	s.key = append(statebackend.AppendPrefix(s.key[:0], groupOf(hash), t.d.ID), enc...)
+	if s.key = appendWord(s.key, word, s.opt.KeyWidth); single {
+		s.restored.Prefetch(s.key)
+	} else {
+		s.restored.PrefetchRange(s.key, s.key)
 	}
 }
 

@@ -126,19 +126,23 @@ type PaneLists interface {
 
 // Timers are times at which the operator is called for a key. A key has at most one timer for a
 // time. Timers fire in the order of their times, also those that have left memory. After a restore
-// that only attached the files of the cold tier, Store.LoadTimers loads them, and the timers of a
-// bundle do not fire before all of them are loaded, so that the timers of a key fire in order.
+// that only attached the files of the cold tier, Store.LoadTimers loads them, and a timer does not fire
+// before all up to its time are loaded.
 type Timers interface {
 	// Register adds a timer for the current key. Nothing changes if there is one for that time.
 	Register(at int64)
 	// Delete removes the current key's timer for that time.
 	Delete(at int64)
 	// Next returns the earliest time at which a timer may be due; ok is false if there is none. It
-	// may be the time of a deleted timer.
+	// may be the time of a deleted timer. While the earliest timers are on their way from a remote
+	// store, ok is false too.
 	Next() (at int64, ok bool)
 	// Due removes and returns the earliest timer whose time is not after now, and makes its key the
 	// current one; ok is false if there is none.
 	Due(now int64) (d Timer, ok bool)
+	// Await makes Store.LoadTimers load the timers up to at before all others, as Due does. It returns at
+	// if they are loaded, and otherwise an earlier time up to which all are, or math.MinInt64.
+	Await(at int64) (loaded int64)
 	// Pended reports whether the current key had a timer for that time or later when Pended was
 	// first called for any key. The first call reads all timers and keeps the latest time of each
 	// key.

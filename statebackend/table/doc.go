@@ -14,7 +14,9 @@
 //
 // If there is a cold tier, entries leave memory by eviction (evict.go), and come back when a record
 // needs them or by LoadSpilled (reload.go). Evicted timers also go to a queue in temporary files,
-// sorted by time, and fire from there (timerevict.go, timerspill.go).
+// sorted by time, and fire from there (timerevict.go, timerspill.go). After a restore, those that are due are loaded
+// first (timerload.go). While the cold tier reads a remote store, it is told the keys of the next records and timers
+// (ahead.go, timerahead.go).
 //
 // A long list leaves memory even while it is appended to, and a loop over it reads it from the cold
 // tier in chunks (tail.go, list.go).

@@ -34,8 +34,9 @@ type tbl[V any] struct {
 
 	loops int // number of running loops over lists or keys, whose bytes must not be overwritten
 
-	credit int // see ahead.go
-	sample sample
+	credit    int // see ahead.go
+	announced int // number of keys announced to a remote tier since the last read of the cold tier
+	sample    sample
 
 	dirty  []*segment[V] // segments with a dirty bit, each once
 	frozen []*segment[V] // of the cut being copied
@@ -243,6 +244,7 @@ func (t *tbl[V]) failRead(err error) {
 func (t *tbl[V]) coldKey(group stream.KeyGroup, key []byte) []byte {
 	t.s.key = append(statebackend.AppendPrefix(t.s.key[:0], group, t.d.ID), key...)
 	t.s.cold.Reads++
+	t.announced = 0
 	return t.s.key
 }
 

@@ -1,18 +1,16 @@
 package table
 
-// timerQueues has a timerHeap for each bundle, and finds the earliest timer of all. Timers of a
-// paused heap do not fire, because not all of its timers are loaded yet.
+// timerQueues has a timerHeap for each bundle, and finds the earliest timer of all.
 type timerQueues struct {
-	heaps  []timerHeap
-	front  timerFront
-	paused []bool
-	stale  []int // by heap: number of items whose timers are gone
-	bytes  int64 // memory of all heaps
+	heaps []timerHeap
+	front timerFront
+	stale []int // by heap: number of items whose timers are gone
+	bytes int64 // memory of all heaps
 }
 
 // newTimerQueues returns n empty heaps.
 func newTimerQueues(n int) timerQueues {
-	return timerQueues{heaps: make([]timerHeap, n), front: newTimerFront(n), paused: make([]bool, n), stale: make([]int, n)}
+	return timerQueues{heaps: make([]timerHeap, n), front: newTimerFront(n), stale: make([]int, n)}
 }
 
 // Len returns the number of items.
@@ -26,14 +24,8 @@ func (q *timerQueues) Len() (n int) {
 // Bytes returns the memory of the heaps, including unused room.
 func (q *timerQueues) Bytes() int64 { return q.bytes }
 
-// Pause stops timers of heap i from firing, or lets them fire again.
-func (q *timerQueues) Pause(i int, on bool) {
-	q.paused[i] = on
-	q.look(i)
-}
-
-// First returns the earliest time of all heaps that are not paused, and its heap, the lowest of
-// several; ok is false if there is none.
+// First returns the earliest time of all heaps, and its heap, the lowest of several; ok is false if
+// there is none.
 func (q *timerQueues) First() (i int, at int64, ok bool) { return q.front.First() }
 
 // Rebuild replaces the items of heap i by those that fill pushes. With reuse, the heap keeps its
@@ -91,7 +83,7 @@ func (q *timerQueues) PopBytes(i int, dst []byte) (at int64, key []byte) {
 
 // look updates front with the first time of heap i.
 func (q *timerQueues) look(i int) {
-	if at, ok := q.heaps[i].First(); ok && !q.paused[i] {
+	if at, ok := q.heaps[i].First(); ok {
 		q.front.Set(i, at)
 	} else {
 		q.front.Clear(i)

@@ -18,6 +18,12 @@ type timers struct {
 	latest latestTimers
 	hints  timerHints
 
+	// After a restore that has only attached files; see timerload.go and timerahead.go.
+	restoring  bool        // Due is dueRestoring
+	cold       *coldTimers // nil: all timers are loaded
+	soon       []soonTimer // by time
+	spillAhead int         // number of the spill's next records whose keys are announced
+
 	maxKeyBytes uint64 // of a heap, whose positions have 32 bits; slabRange, except in tests
 
 	loaded   int64 // bytes that a restore has loaded since it last evicted timers
@@ -109,7 +115,7 @@ func (m *timers) Delete(at int64) {
 	case ok && g.slots[i].meta&flagGone == 0:
 		m.remove(g, i)
 		m.noteStale(g.bundle)
-	case !ok && m.mayBeOnDisk(g.bundle, at):
+	case !ok && m.mayBeOnDisk(at):
 		m.remove(m.insert(hash, at))
 	}
 }
@@ -121,10 +127,10 @@ func (m *timers) remove(g *segment[due], i int) {
 }
 
 // mayBeOnDisk reports whether the current key may have a timer for that time which is not in the
-// table. b is its bundle.
-func (m *timers) mayBeOnDisk(b int, at int64) bool {
+// table.
+func (m *timers) mayBeOnDisk(at int64) bool {
 	s := m.t.s
-	if loading := s.timers.in(b); loading || m.spill.empty() {
+	if loading := m.cold != nil && m.mayBeCold(groupOf(s.hash), at); loading || m.spill.empty() {
 		return loading
 	}
 	s.ns = s.appendKey(s.ns[:0])
@@ -139,7 +145,7 @@ func (m *timers) insert(hash uint64, at int64) (g *segment[due], i int) {
 		enc = t.s.enc
 	}
 	g, i = t.putTimed(hash, t.s.word, enc, at)
-	if (t.s.timers.left > 0 || !m.spill.empty()) && m.mayBeOnDisk(g.bundle, at) { // mostly without a call
+	if (m.cold != nil || !m.spill.empty()) && m.mayBeOnDisk(at) { // mostly without a call
 		g.slots[i].meta |= flagStored
 	}
 	return g, i
@@ -147,12 +153,14 @@ func (m *timers) insert(hash uint64, at int64) (g *segment[due], i int) {
 
 func (m *timers) Next() (at int64, ok bool) {
 	_, at, ok = m.queues.First()
-	switch r := m.spill.queue.first(); {
-	case r == nil:
-	case !m.t.s.TimersLoaded(): // the spill has timers of bundles that are still being loaded
-		return 0, false
-	case !ok || r.at < at:
-		return r.at, true
+	if r := m.spill.queue.first(); r != nil && (!ok || r.at < at) {
+		at, ok = r.at, true
+	}
+	if len(m.soon) > 0 && (!ok || m.soon[0].at < at) {
+		at, ok = m.soon[0].at, true
+	}
+	if l := m.cold; l != nil && (!ok || l.earliest <= at) {
+		return l.earliest, l.indexed && !l.waiting
 	}
 	return at, ok
 }
@@ -161,13 +169,14 @@ func (m *timers) Due(now int64) (d Timer, ok bool) {
 	if m.t == nil {
 		Unbound(m.name)
 	}
+	if m.restoring {
+		return m.dueRestoring(now)
+	}
 	s := m.t.s
 	for {
 		b, at, ok := m.queues.First()
 		r := m.spill.queue.first()
 		switch {
-		case r != nil && !s.TimersLoaded(): // see Next
-			return Timer{}, false
 		case r != nil && r.at <= now && (!ok || r.at <= at):
 			if at = r.at; !m.popSpilled() {
 				if s.err != nil {
@@ -195,16 +204,11 @@ func (m *timers) Due(now int64) (d Timer, ok bool) {
 // popSpilled removes the first record of the spill. If its timer exists, it removes the timer, makes
 // its key the current one, and returns true.
 func (m *timers) popSpilled() bool {
-	s := m.t.s
 	r, err := m.spill.pop()
 	if !m.check(err) || r.deleted {
 		return false
 	}
-	if m.t.words {
-		s.SetWord(codec.HashBytes(r.key), wordOf(r.key))
-	} else {
-		s.SetKey(codec.HashBytes(r.key), r.key)
-	}
+	m.setKey(r.key)
 	switch g, i, hash, ok := m.find(r.at); {
 	case !ok:
 		g, i = m.insert(hash, r.at)
@@ -219,7 +223,7 @@ func (m *timers) popSpilled() bool {
 	return true
 }
 
-func (m *timers) Len() int { return m.queues.Len() + int(m.spill.len()) }
+func (m *timers) Len() int { return m.queues.Len() + len(m.soon) + int(m.spill.len()) }
 
 func (m *timers) push(at int64, hash, word uint64, enc []byte) {
 	b, was := m.t.s.bundleOf(hash), m.queues.Bytes()

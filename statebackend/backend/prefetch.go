@@ -1,0 +1,234 @@
+package backend
+
+import (
+	"bytes"
+	"cmp"
+	"container/list"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weirstream/weir/statebackend"
+	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
+	"github.com/weirstream/weir/statebackend/table"
+)
+
+// While restored files are in a remote store, a read of a block takes tens of milliseconds, and a key may need a block
+// of each run. So the table announces what it will read, and the tier requests those blocks in the background, of all
+// runs at the same time. The read itself then finds its block, or waits for a request that is under way.
+//
+// Files never change, so a prefetched block is never stale, and a wrong guess only costs a request. An error is not
+// kept: the read repeats the request, and reports its own error.
+
+const (
+	// maxPrefetches is the number of a worker's requests for blocks in flight: 2,560 a second at 50 ms, about half of
+	// what S3 allows a prefix at first. They do not count as pieces of downloads, and so never wait for one.
+	maxPrefetches = 128
+	// maxPrefetchBytes is how much of a range is prefetched from each file. It takes no longer than one block does.
+	maxPrefetchBytes = 32 << 10
+	// maxPrefetched limits the bytes of a tier's extents if its cache may be larger. They are the requests of three seconds.
+	maxPrefetched = 32 << 20
+)
+
+// extent is a range of adjacent blocks of a file that one request reads.
+type extent struct {
+	file     *coldFile
+	from, to int64         // offsets
+	used     *list.Element // in prefetched.used
+
+	hurry func()        // makes the request begin without a token: a read waits for it, or the extent was dropped
+	done  chan struct{} // closed when data is set
+	data  []byte        // nil: the request has failed, or was not made
+}
+
+// prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero value is empty.
+type prefetched struct {
+	mu    sync.Mutex // the goroutines of GetMany read files, too
+	used  list.List  // of *extent, the least recently used first
+	bytes int64      // only the mailbox goroutine uses it
+
+	reads atomic.Uint64 // of blocks that may be in the store
+}
+
+var _ table.RestoredCold = (*Cold)(nil)
+
+// Remote implements table.RestoredCold.
+func (c *Cold) Remote() bool { return c.l.downloading.Load() }
+
+// RemoteReads implements table.RestoredCold.
+func (c *Cold) RemoteReads() uint64 { return c.prefetched.reads.Load() }
+
+// Prefetch implements table.RestoredCold.
+func (c *Cold) Prefetch(key []byte) {
+	if !c.Remote() {
+		return
+	}
+	r, group := &c.readers[0], statebackend.GroupOf(key)
+	for _, f := range slices.Backward(c.beginProbe(r, key)) {
+		if !f.covers(group, key) {
+			continue
+		}
+		x, err := c.index(f)
+		if err != nil {
+			return // the read reports it
+		}
+		if may, _ := r.probe.MayBeIn(x); !may {
+			continue
+		}
+		c.request(f, x, key, nil)
+		if x.Filtered() && !x.HasOperands() { // it nearly always has the key, and then hides the older files
+			return
+		}
+	}
+}
+
+// PrefetchRange implements table.RestoredCold.
+func (c *Cold) PrefetchRange(from, prefix []byte) (arrived bool) {
+	if !c.Remote() {
+		return true
+	}
+	arrived, c.end = true, appendSuccessor(c.end[:0], prefix)
+	for _, f := range c.filesAt(from) {
+		lo, hi := run.MaxKey(from, f.from), run.MinKey(c.end, f.to)
+		if !f.mayBeRemote() || bytes.Compare(lo, hi) >= 0 {
+			continue
+		}
+		if x, err := c.index(f); err == nil && !c.request(f, x, lo, hi) {
+			arrived = false
+		}
+	}
+	return arrived
+}
+
+// mayBeRemote reports whether a read of f may go to the store.
+func (f *coldFile) mayBeRemote() bool { return f.fetch != nil && f.local.Load() == nil }
+
+// request requests the first blocks that a run.Cursor reads for [lo, hi), or for the key lo if hi is nil, unless they
+// have been requested. It reports whether all those requests have ended.
+func (c *Cold) request(f *coldFile, x *run.Index, lo, hi []byte) (arrived bool) {
+	if !f.mayBeRemote() {
+		return true
+	}
+	from, to, err := x.Extent(lo, hi, maxPrefetchBytes)
+	if err != nil {
+		return true // the read reports it
+	}
+	p, limit := &c.prefetched, min(max(c.cacheLimit(), minCacheBytes), maxPrefetched)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for arrived = true; from < to; {
+		i := f.extentAfter(from)
+		if i == len(f.extents) || f.extents[i].from > from {
+			end := to
+			if i < len(f.extents) {
+				end = min(to, f.extents[i].from)
+			}
+			f.extents = slices.Insert(f.extents, i, c.begin(f, from, end))
+		}
+		e := f.extents[i]
+		p.used.MoveToBack(e.used)
+		arrived, from = arrived && e.ended(), e.to
+	}
+	for p.bytes > limit && p.used.Len() > 1 {
+		p.dropOldest()
+	}
+	return arrived
+}
+
+// extentAfter returns the index of the first extent that ends after off. The caller holds prefetched.mu.
+func (f *coldFile) extentAfter(off int64) int {
+	i, _ := slices.BinarySearchFunc(f.extents, off+1, func(e *extent, end int64) int { return cmp.Compare(e.to, end) })
+	return i
+}
+
+func (e *extent) ended() bool {
+	select {
+	case <-e.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// begin returns a new extent, whose request is made when it is its turn. The caller holds prefetched.mu.
+func (c *Cold) begin(f *coldFile, from, to int64) *extent {
+	l, p, urgent := c.l, &c.prefetched, make(chan struct{})
+	e := &extent{file: f, from: from, to: to, hurry: sync.OnceFunc(func() { close(urgent) }), done: make(chan struct{})}
+	e.used, p.bytes = p.used.PushBack(e), p.bytes+to-from
+	f.prefetched.Store(p)
+	f.requests.Go(func() {
+		defer l.o.Wake() // timers may be waiting
+		defer close(e.done)
+		select {
+		case l.o.Cache.prefetches <- struct{}{}:
+			defer func() { <-l.o.Cache.prefetches }()
+		case <-urgent:
+		case <-l.life.Done():
+		}
+		p.mu.Lock()
+		dropped := e.used == nil
+		p.mu.Unlock()
+		if dropped || l.life.Err() != nil {
+			return
+		}
+		data := make([]byte, to-from)
+		if n, _ := f.ReadAt(data, from); n == len(data) {
+			e.data = data
+		}
+	})
+	return e
+}
+
+// dropOldest drops the least recently used extent. The caller holds mu.
+func (p *prefetched) dropOldest() {
+	e := p.used.Remove(p.used.Front()).(*extent)
+	i := e.file.extentAfter(e.from)
+	e.file.extents = slices.Delete(e.file.extents, i, i+1)
+	e.used, p.bytes = nil, p.bytes-(e.to-e.from)
+	e.hurry()
+}
+
+// clear drops all extents.
+func (p *prefetched) clear() {
+	if p.bytes == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.used.Len() > 0 {
+		p.dropOldest()
+	}
+}
+
+// ReadPrefetched implements run.Prefetcher.
+func (f *coldFile) ReadPrefetched(b []byte, off int64) bool {
+	p := f.prefetched.Load()
+	if p == nil || !f.mayBeRemote() {
+		return false
+	}
+	p.reads.Add(1)
+	p.mu.Lock()
+	var e *extent
+	if i := f.extentAfter(off); i < len(f.extents) && f.extents[i].from <= off && off+int64(len(b)) <= f.extents[i].to {
+		e = f.extents[i]
+	}
+	p.mu.Unlock()
+	if e == nil {
+		return false
+	}
+	e.hurry()
+	if <-e.done; e.data == nil {
+		return false
+	}
+	copy(b, e.data[off-e.from:])
+	return true
+}
+
+// disableReadAhead makes r request only the bytes that are read. Otherwise a block that happens to follow the last one
+// would become a request of hundreds of KiB, which shares the bandwidth with the pieces of downloads.
+func disableReadAhead(r objstore.Reader) {
+	if r, ok := r.(interface{ DisableReadAhead() }); ok {
+		r.DisableReadAhead()
+	}
+}
