@@ -92,6 +92,7 @@ func (t *Throughput) recordsIn(d time.Duration) int {
 type debloater struct {
 	throughput Throughput
 	floor      int // of limit
+	depth      int // another floor, which the consumer sets; see Gate.SetDeep
 	wide       int // channels of the producer if the edge is wide, else 0
 	local      int // records in localBatches; 0: the channel leads to another worker
 
@@ -135,7 +136,7 @@ func (d *debloater) resize() {
 	if records < 2*stream.MaxBatch && records*d.wide >= wideRecords {
 		records = min(wideFactor*records, 2*stream.MaxBatch)
 	}
-	d.limit = max(d.floor, records)
+	d.limit = max(d.floor, d.depth, records)
 	d.batch = min(d.limit/2, stream.MaxBatch)
 	// A gate takes one batch of each channel in turn. If batches grew in proportion to the throughput, a channel
 	// with a small share would keep it. With the power of 3/4 the shares converge. On a wide edge, where each
@@ -147,6 +148,14 @@ func (d *debloater) resize() {
 	if d.local > 0 {
 		d.limit = min(d.limit, max(d.local, d.throughput.recordsIn(localTarget)))
 		d.batch = min(d.batch, d.local/localBatches)
+	}
+}
+
+// setDepth sets the depth. The limit falls only at the next hand-over, which can ask for the acknowledgement that frees
+// the channel again.
+func (d *debloater) setDepth(records int) {
+	if d.depth = records; records > d.limit {
+		d.resize()
 	}
 }
 

@@ -48,6 +48,9 @@
 // acknowledged in credit frames. The size of batches follows the limit. A consumer takes nothing from its channels while
 // it processes restored records, so they stay at their minimum until those are used up.
 //
+// A consumer that reads its state in a remote store is as fast as it has reads in flight. Meanwhile its keyed channels
+// hold more records than it takes in a second, and it looks at them before their turn (lookahead.go).
+//
 // # Barriers that overtake
 //
 // A barrier always has its place in the queue. A barrier that may overtake is also announced (Gate.Attend, News),

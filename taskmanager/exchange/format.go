@@ -50,8 +50,10 @@ package exchange
 //	4 hint    want i32 · data (the rest), from the consumer; the latest counts
 //	5 bye     nothing: the sender closes its fabric on purpose; no channel
 //	6 ping    nothing: the sender is alive; no channel
+//	7 depth   records u32: the channel may hold that many whatever its throughput;
+//	          0: as many as its throughput allows. The latest counts
 //
-// Data and event frames run from producer to consumer, credit and hint frames the
+// Data and event frames run from producer to consumer, credit, hint and depth frames the
 // other way; edge, from and to always name the channel as its producer sees it.
 
 const (
@@ -81,7 +83,11 @@ const (
 	hintFrame   frameKind = 4
 	byeFrame    frameKind = 5
 	pingFrame   frameKind = 6
+	depthFrame  frameKind = 7
 )
+
+// isUpstream reports whether frames of the kind run from the consumer to the producer.
+func (k frameKind) isUpstream() bool { return k == creditFrame || k == hintFrame || k == depthFrame }
 
 // Flags of a data frame: those of a piece, flagAck, flagTraces and flagOrigin. NB: on the wire; never renumber.
 const (

@@ -149,6 +149,8 @@ func (h header) check() error {
 		return h.checkLength(8, 8)
 	case hintFrame:
 		return h.checkLength(4, 4+MaxHintBytes)
+	case depthFrame:
+		return h.checkLength(4, 4)
 	case byeFrame, pingFrame:
 		return h.checkLength(0, 0)
 	}

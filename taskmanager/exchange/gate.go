@@ -63,6 +63,8 @@ type Gate struct {
 	scratch  []byte    // for edgeCore.sizeOf
 	taken    GateStats // without Queued, Memory and Room
 	spare    []any     // for each input, a used batch to decode the next frame into
+	deep     bool      // see SetDeep
+	unseen   []unseen  // scratch of LookAhead
 
 	mu sync.Mutex
 	// Guarded by mu, as are the channels' queues.
@@ -128,6 +130,7 @@ type entry struct {
 	bytes   int64  // memory of batch or frame
 	records uint16 // in batch or frame
 	ack     bool   // the frame has flagAck
+	seen    bool   // LookAhead has passed it on
 	event   stream.Event
 	since   time.Time // of a barrier: when it arrived here
 }
@@ -441,14 +444,19 @@ func (g *Gate) Release(it Item) {
 		g.releaseRemote(c, it)
 		return
 	}
-	var freed *outputCore
 	g.mu.Lock()
 	c.unused--
 	c.debloater.release(int(it.records))
 	if len(c.free) < max(c.room, min(c.capacity, localBatches))+2 {
 		c.free = append(c.free, it.Batch)
 	}
-	// The producer is woken when half of the room is free, not for each batch.
+	c.unlockAndFree()
+}
+
+// unlockAndFree unlocks gate.mu. The producer in this worker is woken when half of the room is free, not for each batch.
+func (c *channel) unlockAndFree() {
+	g := c.gate
+	var freed *outputCore
 	if c.full && c.unused <= c.capacity/2 && c.debloater.halfEmpty() && g.state != gateClosed {
 		c.full, freed = false, c.producer
 	}
@@ -657,6 +665,7 @@ func (g *Gate) Close() {
 // connect attaches a producer in this worker. The memory of the channel suffices for that many batches.
 func (c *channel) connect(p *outputCore, batches int, d debloater) {
 	c.gate.mu.Lock()
+	d.setDepth(c.debloater.depth)
 	c.producer, c.capacity, c.debloater = p, min(c.capacity, batches), d
 	c.setRoom(min(c.capacity, d.limit/d.batch))
 	if g := c.gate; g.state == gateClosed {

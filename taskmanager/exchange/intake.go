@@ -17,6 +17,8 @@ type Consumer interface {
 	// the record during which Runtime.Attention was raised. next is the index of the next record; the batch is
 	// used up if it equals Len(batch).
 	Run(batch any, from int) (next int)
+	// Warm passes the records of batch to the receiver's operator.Warmer, if it has one.
+	Warm(batch any)
 	// Len returns the number of records of batch.
 	Len(batch any) int
 	// Origin returns the range of source positions that the records of batch come from.
@@ -50,6 +52,13 @@ type batchConsumer struct {
 
 func (*batchConsumer) Len(batch any) int       { return viewOf(batch).Len() }
 func (*batchConsumer) Origin(batch any) string { return viewOf(batch).Origin }
+
+func (c *batchConsumer) Warm(batch any) {
+	w, ok := c.runner.(interface{ warm(batch any, from, to int) })
+	for at, n := 0, c.Len(batch); ok && at < n; at += operator.MaxWarm {
+		w.warm(batch, at, min(at+operator.MaxWarm, n))
+	}
+}
 
 func (e *Edge[T]) newRunner(rt *operator.Runtime, receiver any) (runner, error) {
 	w, _ := receiver.(operator.Warmer[T])
@@ -133,7 +142,7 @@ func (c *keyedConsumer[T]) Run(batch any, from int) int {
 			slots, values = later, soon
 		}
 		if c.warmer != nil && (at-from)%operator.MaxWarm == 0 {
-			c.warm(b, at, min(at+operator.MaxWarm, n))
+			c.warm(batch, at, min(at+operator.MaxWarm, n))
 		}
 		if ahead := at + 4*prefetchStep; ahead < n {
 			c.prefetchRecords(b, ahead)
@@ -158,7 +167,11 @@ func (c *keyedConsumer[T]) prefetchRecords(b *stream.Batch[T], at int) {
 	host.Prefetch(&c.lines, n)
 }
 
-func (c *keyedConsumer[T]) warm(b *stream.Batch[T], from, to int) {
+func (c *keyedConsumer[T]) warm(batch any, from, to int) {
+	if c.warmer == nil {
+		return
+	}
+	b := batch.(*stream.Batch[T])
 	var times []int64
 	if b.Times != nil {
 		times = b.Times[from:to]

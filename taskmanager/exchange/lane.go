@@ -57,6 +57,7 @@ func (l *remoteLane) wantLocked() int64 {
 // connect attaches the producer. Until the first grant the lane is full.
 func (l *remoteLane) connect(c *outputCore, d debloater) {
 	l.mu.Lock()
+	d.setDepth(l.debloater.depth)
 	l.core, l.debloater = c, d
 	c.credit.Add(l.credit)
 	l.full = l.credit < l.wantLocked()
@@ -201,9 +202,20 @@ func (l *remoteLane) granted(bytes int64, records int) {
 	if l.urgent {
 		l.expediteLocked()
 	}
-	// As inside a worker, the producer continues when half of the room is free.
+	l.unlockAndFree()
+}
+
+// setDepth applies the depth that the consumer has sent.
+func (l *remoteLane) setDepth(records int) {
+	l.mu.Lock()
+	l.debloater.setDepth(records)
+	l.unlockAndFree()
+}
+
+// unlockAndFree unlocks mu. As inside a worker, the producer of a full lane continues when half of the room is free.
+func (l *remoteLane) unlockAndFree() {
 	var freed *outputCore
-	if l.full && l.queue.Len() == 0 && l.credit >= l.window/2 && l.debloater.halfEmpty() {
+	if l.full && l.window > 0 && l.queue.Len() == 0 && l.credit >= l.window/2 && l.debloater.halfEmpty() {
 		l.full, freed = false, l.core
 	}
 	l.mu.Unlock()

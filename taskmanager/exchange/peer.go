@@ -45,7 +45,7 @@ type peer struct {
 	// Guarded by mu.
 	state   peerState
 	conn    net.Conn // from peerGreeting on
-	control []*frame // credits and hints: written before data
+	control []*frame // frames to producers: written before data
 	data    []*frame // data and events; those of each channel in order
 	lanes   map[laneKey]*remoteLane
 	// silence is set once: when this worker starts to dial, or has accepted the connection. There is
@@ -119,7 +119,7 @@ func (p *peer) enqueue(f *frame) {
 		f.release()
 		return
 	}
-	if k := f.header().kind; k == creditFrame || k == hintFrame {
+	if f.header().kind.isUpstream() {
 		p.control = append(p.control, f)
 	} else {
 		p.data = append(p.data, f)
@@ -140,6 +140,13 @@ func (p *peer) grant(edge, from, to int, bytes int64, records int) {
 func (p *peer) hint(edge, from int, h Hint) {
 	f := p.newFrame(hintFrame, edge, from, h.Subtask)
 	f.buf = append(binary.LittleEndian.AppendUint32(f.buf, uint32(h.Want)), h.Data...)
+	p.enqueue(f)
+}
+
+// deepen tells the producer of a channel its depth; see Gate.SetDeep.
+func (p *peer) deepen(edge, from, to, records int) {
+	f := p.newFrame(depthFrame, edge, from, to)
+	f.buf = binary.LittleEndian.AppendUint32(f.buf, uint32(records))
 	p.enqueue(f)
 }
 
@@ -325,7 +332,7 @@ func (p *peer) deliver(f *frame, h header) error {
 	from := job.SubtaskID{Vertex: e.From, Index: int(h.from)}
 	to := job.SubtaskID{Vertex: e.To, Index: int(h.to)}
 	source, sink := from, to
-	if h.kind == creditFrame || h.kind == hintFrame {
+	if h.kind.isUpstream() {
 		source, sink = to, from
 	}
 	// A subtask that does not exist has no location, so its worker is "".
@@ -339,6 +346,11 @@ func (p *peer) deliver(f *frame, h header) error {
 		records := int(binary.LittleEndian.Uint32(f.payload()[4:]))
 		f.release()
 		p.lane(int(h.edge), from.Index, to.Index).granted(bytes, records)
+		return nil
+	case depthFrame:
+		records := int(min(binary.LittleEndian.Uint32(f.payload()), unlimited))
+		f.release()
+		p.lane(int(h.edge), from.Index, to.Index).setDepth(records)
 		return nil
 	case hintFrame:
 		hint := Hint{to.Index, int(int32(binary.LittleEndian.Uint32(f.payload()))), string(f.payload()[4:])}

@@ -36,7 +36,8 @@ type eventTime struct {
 	untimed []int             // see ignoreUntimed; inputs treats them as idle
 	later   []int             // channels of the second stream of Stream.Then, see ignoreLater
 	timers  table.Timers      // of the head; nil if it has no timer callback
-	merged  int64             // watermark of inputs; Runtime.Watermark follows when all timers are loaded
+	merged  int64             // watermark of inputs; Runtime.Watermark follows as far as timers are loaded
+	awaited int64             // the highest time up to which timers were asked for
 	passed  int64             // last watermark that the head has sent; less than Runtime.Watermark while timers fire
 	ended   bool              // all inputs have ended
 	idle    bool              // the head has sent IdleEvent
@@ -88,6 +89,7 @@ func (t *Task) resumeTime() {
 			}
 		}
 	}
+	e.awaited = watermark.Min
 	e.every, e.ticked = t.o.WatermarkInterval, t.begun
 	t.rt.Watermark, e.passed, e.merged = watermark.Min, watermark.Min, watermark.Min
 	if t.fed {
@@ -251,10 +253,14 @@ func (t *Task) timersLeft() bool {
 	return t.rt.Watermark > t.time.passed || t.time.merged > t.rt.Watermark
 }
 
-// advanceWatermark advances Runtime.Watermark to the merged watermark, if all timers are loaded.
+// advanceWatermark advances Runtime.Watermark to the merged watermark, as far as the timers are loaded.
 func (t *Task) advanceWatermark() {
 	e := &t.time
-	if e.merged <= t.rt.Watermark || t.chain[0].keeper != nil || !t.timersLoaded() {
+	if e.merged <= t.rt.Watermark || t.chain[0].keeper != nil || e.ended && !t.timersLoaded() {
+		return
+	}
+	if loaded := t.awaitTimers(e.merged); loaded < e.merged {
+		t.rt.Watermark = max(t.rt.Watermark, loaded)
 		return
 	}
 	if e.ended && !t.rt.Ending {
@@ -273,10 +279,10 @@ func (t *Task) advanceWatermark() {
 }
 
 // mustAdvanceTime reports whether advanceTime comes before the next record. A restored watermark is
-// held back while timers are loaded, and records are processed meanwhile: some timers up to it may
+// held back while timers up to it are loaded, and records are processed meanwhile: some timers up to it may
 // not have fired before the snapshot, and their results would be late downstream.
 func (t *Task) mustAdvanceTime() bool {
-	return t.rt.Watermark > t.time.passed && (t.rt.Ending || t.timersLoaded())
+	return t.rt.Watermark > t.time.passed && (t.rt.Ending || t.awaitTimers(t.rt.Watermark) == t.rt.Watermark)
 }
 
 // advanceTime fires a slice of the timers up to Runtime.Watermark. After the last one it sends the watermark.
@@ -348,11 +354,25 @@ func (t *Task) passWatermark() error {
 
 func (t *Task) timersLoaded() bool { return t.backend == nil || t.backend.Store().TimersLoaded() }
 
+// awaitTimers returns the time up to which the event-time timers are loaded, but at most at. The next turns load
+// those up to at.
+func (t *Task) awaitTimers(at int64) (loaded int64) {
+	e := &t.time
+	if e.timers == nil {
+		return at
+	}
+	if loaded = e.timers.Await(at); loaded < at && at > e.awaited {
+		e.awaited = at
+		t.wakeUp() // the backend has had its part of this turn
+	}
+	return loaded
+}
+
 // finishTimers reports whether all timers up to Runtime.Watermark have fired. It fires those that were set or loaded
 // after the watermark had passed them, which would wait for the next one.
 func (t *Task) finishTimers() (done bool, err error) {
 	e := &t.time
-	if t.rt.Watermark > e.passed || !t.timersLoaded() {
+	if t.timersLeft() {
 		return false, nil
 	}
 	if e.timers == nil {

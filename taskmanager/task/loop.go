@@ -578,11 +578,23 @@ func (h *gateHead) position() string {
 func (h *gateHead) splitName(int32) string { return "of all inputs" }
 func (h *gateHead) close() error           { return nil }
 
+// lookAhead announces the keys of the records that wait in the gate, while the state is read in a remote store. In a
+// careful replay, user code runs only for the record whose turn it is.
+func (h *gateHead) lookAhead() {
+	t := h.t
+	remote := t.backend != nil && t.careful == nil && t.backend.Store().Remote()
+	if t.gate.SetDeep(remote); remote {
+		t.doing(0, notCareful)
+		t.gate.LookAhead(func(input int, batch any) { t.consumers[input].Warm(batch) })
+	}
+}
+
 // step implements head. While a barrier is overdue, the strict channels that it waits for come first.
 func (h *gateHead) step() (bool, time.Duration, error) {
 	t := h.t
 	var it exchange.Item
 	polled := false
+	h.lookAhead()
 	if h.strict.Batch == nil && t.aligner.Overdue() {
 		if it, polled = t.gate.PollStrict(); !polled && t.overdraft.active {
 			stepped, err := h.stepEvents()
