@@ -146,7 +146,7 @@ func (c *copier) mergeTask(ctx context.Context, sched *scheduler, uid string, su
 func (c *copier) merge(ctx context.Context, sched *scheduler, uid string, sub *metapb.SubtaskSnapshot, sources []run.Source) error {
 	entries := run.Merge(sources, true)
 	entries.Chunked = func([]byte, int64) bool { return true } // so a long list is never in memory
-	r, err := c.t.write(ctx, sched, runID(c.s.Meta, uid, sub.Index), c.inline, tableOf(sub.Schemas), declared(entries, sub))
+	r, err := c.t.write(ctx, sched, runID(c.s.Meta, uid, sub.Index), c.inline, sub.Schemas, declared(entries, sub))
 	if err := errors.Join(err, entries.Close()); err != nil {
 		return err
 	}
@@ -201,6 +201,16 @@ func tableOf(schemas []*metapb.Schema) []run.Schema {
 		}
 		table = append(table, run.Schema{State: statebackend.StateID(schemas[i].StateId), Bytes: schemas[i].Schema})
 	}
+}
+
+// timersOf returns the states that hold timers.
+func timersOf(schemas []*metapb.Schema) (ids []statebackend.StateID) {
+	for _, c := range schemas {
+		if id := statebackend.StateID(c.StateId); c.Kind == metapb.StateKind_STATE_KIND_TIMER && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // part is a file of a run that is copied to the target under a new name.

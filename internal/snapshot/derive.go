@@ -97,7 +97,7 @@ func (o *OperatorWriter) rewrite(sub *metapb.SubtaskSnapshot, entries run.Source
 		kept.Source = old
 		entries = run.Merge([]run.Source{kept, entries}, true)
 	}
-	r, err := w.t.write(w.ctx, nil, runID(w.meta, o.op.Uid, sub.Index), w.inline, tableOf(sub.Schemas), entries)
+	r, err := w.t.write(w.ctx, nil, runID(w.meta, o.op.Uid, sub.Index), w.inline, sub.Schemas, entries)
 	if sub.Runs = nil; r != nil {
 		sub.Runs = []*metapb.Run{r}
 	}

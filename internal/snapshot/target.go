@@ -171,7 +171,7 @@ func (t *target) checkWritten(ctx context.Context, err error, r run.Run, n int, 
 
 // write writes a run with the entries, and returns nil if there are none. Each file is uploaded and
 // removed while the next is written. sched is nil unless a task calls it.
-func (t *target) write(ctx context.Context, sched *scheduler, id string, inline int, schemas []run.Schema, entries run.Source) (r *metapb.Run, err error) {
+func (t *target) write(ctx context.Context, sched *scheduler, id string, inline int, schemas []*metapb.Schema, entries run.Source) (r *metapb.Run, err error) {
 	dir, err := os.MkdirTemp(t.temp, tempFolder)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrTarget, err)
@@ -197,8 +197,8 @@ func (t *target) write(ctx context.Context, sched *scheduler, id string, inline 
 		})
 	}
 	w, err := run.NewWriter(run.Options{
-		ID: id, Dir: dir, BlockSize: readBlock, InlineLimit: inline, Attempt: attempt, Schemas: schemas,
-		Away: objstore.Away(t.store), Early: upload,
+		ID: id, Dir: dir, BlockSize: readBlock, InlineLimit: inline, Attempt: attempt, Schemas: tableOf(schemas),
+		Timers: timersOf(schemas), Away: objstore.Away(t.store), Early: upload,
 	})
 	if err != nil {
 		return nil, err

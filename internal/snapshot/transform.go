@@ -126,7 +126,7 @@ func (t *Transform) rewrite(ctx context.Context, to *target, old *Operator, op *
 			entries = run.Merge([]run.Source{src, &single{run.Entry{Key: rw.Set.RunKey, Value: value, Kind: run.KindSet}}}, true)
 		}
 	}
-	r, err := to.write(ctx, nil, runID(t.Meta, op.Uid, sub.Index), maxInline, tableOf(schemas), entries)
+	r, err := to.write(ctx, nil, runID(t.Meta, op.Uid, sub.Index), maxInline, schemas, entries)
 	if err := cmp.Or(err, entries.Close()); err != nil {
 		return fmt.Errorf("subtask %d: %w", sub.Index, err)
 	}
