@@ -28,6 +28,8 @@ type Cache struct {
 	fewPieces chan []byte   // like pieces, for standbys beside running subtasks
 	verifying chan struct{} // a token for the one list that is verifying files in the background
 
+	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
+
 	mu                sync.Mutex
 	own               map[string][]*keptCopy  // those in dir, by digest
 	found             map[string][]cachedCopy // those in dir and beside it, by digest; nil: not listed yet
@@ -74,6 +76,7 @@ func NewCache(dir string) *Cache {
 		dir: dir, own: map[string][]*keptCopy{},
 		downloads: make(chan struct{}, maxDownloads), pieces: newPieces(maxPieces),
 		preloads: make(chan struct{}, maxPreloads), fewPieces: newPieces(maxPieces / 2), verifying: make(chan struct{}, 1),
+		prefetches: make(chan struct{}, maxPrefetches),
 	}
 }
 

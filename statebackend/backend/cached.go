@@ -18,7 +18,8 @@ import (
 func (f *fetch) linkCached() {
 	for _, x := range f.l.o.Cache.copiesOf(f.file().Digest, f.groups) {
 		if os.Link(x.path, f.path) == nil {
-			f.cached, f.wasCached = true, true
+			f.wasCached = true
+			f.cached.Store(true)
 			f.keep(f.file().Digest, cachedCopy{f.path, x.groups})
 			return
 		}
@@ -27,24 +28,21 @@ func (f *fetch) linkCached() {
 
 // readCached reads the cached copy; ok is false if there is none, or no unverified one.
 func (f *fetch) readCached(p []byte, off int64) (n int, ok bool, err error) {
-	if !f.wasCached {
+	if !f.cached.Load() {
 		return 0, false, nil
 	}
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if f.cached {
+	if ok = f.cached.Load(); ok {
 		n, err = f.copy.readAt(f.path, p, off)
 	}
-	return n, f.cached, err
+	return n, ok, err
 }
 
 // verifyCached reads all of the cached copy through the reader that pace returns. It reports whether
 // the part has arrived by that. Otherwise the copy has been discarded, unless ctx has ended.
 func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) objstore.Reader) (arrived bool) {
-	f.mu.RLock()
-	cached := f.cached
-	f.mu.RUnlock()
-	if !cached {
+	if !f.cached.Load() {
 		return false
 	}
 	err := f.onLocal(os.O_RDONLY, func(file *os.File) error {
@@ -62,10 +60,11 @@ func (f *fetch) verifyCached(ctx context.Context, pace func(objstore.Reader) obj
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.cached {
+	if !f.cached.Load() {
 		return false
 	}
-	f.cached, f.arrived = false, true
+	f.cached.Store(false)
+	f.arrived = true
 	_ = f.copy.close() // it was only read
 	return true
 }
@@ -77,11 +76,11 @@ func unpaced(r objstore.Reader) objstore.Reader { return r }
 func (f *fetch) discard(cause error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.cached {
+	if !f.cached.Load() {
 		return
 	}
 	f.l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", f.file().Name, "cause", cause)
-	f.cached = false
+	f.cached.Store(false)
 	_ = f.copy.close() // it was only read
 	f.l.o.Cache.discard(f.file().Digest, f.path)
 	if f.discarded != nil {

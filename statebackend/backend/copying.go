@@ -39,7 +39,7 @@ func (l *List) copyRemote(files []restoredFile) {
 		switch {
 		case f.fetch.arrived:
 			arrived = append(arrived, f)
-		case f.fetch.cached:
+		case f.fetch.cached.Load():
 			f.fetch.discarded = func() { c.enqueue(f) }
 			cached = append(cached, f)
 		default:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -35,7 +36,7 @@ type fetch struct {
 	discarded func()                            // is called when that copy is discarded; may be nil
 
 	mu      sync.RWMutex    // held for reading during reads of copy and remote
-	cached  bool            // path is a link to a copy in the cache, which has not been verified
+	cached  atomic.Bool     // path is a link to an unverified copy in the cache; it is cleared with mu locked
 	copy    openFile        // that copy
 	remote  objstore.Reader // while it is open, path has the file's tail
 	arrived bool
@@ -80,6 +81,7 @@ func (f *fetch) begin(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, r.Close())
 	}
+	disableReadAhead(r)
 	f.remote = r
 	return nil
 }

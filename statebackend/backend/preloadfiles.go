@@ -96,7 +96,7 @@ func (s *Standby) find(f *fileCopy) *fetch {
 			f.held = cache.hold(digest, x)
 			cache.release(before)
 		})
-		if !todo.cached {
+		if !todo.cached.Load() {
 			lacks = todo.size()
 		} else if s.filesOnly() && !s.rewrites(f.e) {
 			todo = nil
@@ -158,6 +158,7 @@ func interruptible(open run.Opener) run.Opener {
 		if err != nil {
 			return nil, err
 		}
+		disableReadAhead(r)
 		w := &interruptibleReader{Reader: r, close: sync.OnceValue(r.Close)}
 		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // Close returns the error
 		return w, nil

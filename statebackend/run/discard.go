@@ -3,8 +3,8 @@ package run
 import "github.com/weirstream/weir/statebackend/objstore"
 
 // Discarder is a reader that may be reading an unverified copy of its file, and that can read the
-// original instead. ReadIndex and Cursor use no byte whose checksum or digest they have not compared,
-// so they can repeat a read that has failed.
+// original instead. ReadIndex, ReadTimerIndex and Cursor use no byte whose checksum or digest they
+// have not compared, so they can repeat a read that has failed.
 type Discarder interface {
 	// Discard gives up the copy, because a read has failed with cause. It reports whether that read
 	// may have used the copy. Several goroutines may call it.
@@ -30,4 +30,7 @@ func (c *Cursor) readTwice(read func() ([]byte, error)) ([]byte, error) {
 
 // SetReader makes cursors read the blocks from r, another reader of the same file. No cursor may
 // have used the index yet.
-func (x *Index) SetReader(r objstore.Reader) { x.r = r }
+func (x *Index) SetReader(r objstore.Reader) {
+	x.r = r
+	x.prefetcher, _ = r.(Prefetcher)
+}
