@@ -389,7 +389,11 @@ func (c *Cold) NextTimerIndex() (x table.TimerIndex, groups stream.KeyGroupRange
 	for _, e := range c.entries {
 		if i := slices.IndexFunc(e.cold, func(f *coldFile) bool { return !f.timersKnown }); i >= 0 {
 			f := e.cold[i]
-			x, err = f.run.ReadTimerIndex(context.Background(), f.n, f)
+			if preloaded := f.timers.Swap(nil); preloaded != nil {
+				x = *preloaded
+			} else {
+				x, err = f.run.ReadTimerIndex(context.Background(), f.n, f)
+			}
 			f.timersKnown = err == nil
 			return x, f.groups, err == nil, err
 		}

@@ -31,7 +31,8 @@ type coldFile struct {
 	local openFile // at path
 	fetch *fetch   // brings the file to path; nil: it has been there from the start
 
-	timersKnown bool // Cold.NextTimerIndex has returned its index
+	timers      atomic.Pointer[run.TimerIndex] // that a standby has read; nil: none
+	timersKnown bool                           // Cold.NextTimerIndex has returned its index
 
 	prefetched atomic.Pointer[prefetched] // of the tier; nil: nothing was ever requested
 	extents    []*extent                  // by offset; guarded by prefetched.mu

@@ -57,11 +57,11 @@ func (b *Backend) WaitMerged() {
 	b.list.removing.Wait()
 }
 
-// Unindexed returns the number of files whose index the cold tier has yet to read.
+// Unindexed returns the number of files whose index or timer index the cold tier has yet to read.
 func (b *Backend) Unindexed() (n int) {
 	for _, e := range b.cold.entries {
 		for _, f := range e.cold {
-			if f.index.Load() == nil {
+			if f.index.Load() == nil || f.timers.Load() == nil {
 				n++
 			}
 		}

@@ -34,7 +34,7 @@ type runCopy struct {
 	rewritten *entry      // the run as SSTables, with its indexes; nil: none. It is set with Standby.mu locked
 }
 
-// fileCopy is the local copy of a file. Of its coldFile only the path and the index are used.
+// fileCopy is the local copy of a file. Of its coldFile only the path and the indexes are used.
 type fileCopy struct {
 	*coldFile
 	e     *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
@@ -286,8 +286,9 @@ func (s *Standby) readIndexOf(ctx context.Context, f *fileCopy) error {
 	return nil
 }
 
-// readIndex reads and maps the index of f, unless that is done. The file does not stay open, and an
-// index that can't be mapped is left to the restore, because running subtasks need descriptors and memory.
+// readIndex reads the timer index of f, and reads and maps its index, unless that is done. The file does
+// not stay open, and an index that can't be mapped is left to the restore, because running subtasks need
+// descriptors and memory.
 func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || s.unmapped {
 		return nil
@@ -297,6 +298,10 @@ func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
 		return err
 	}
 	defer file.Close()
+	timers, err := f.run.ReadTimerIndex(ctx, f.n, sized{file, f.Size()})
+	if err != nil {
+		return err
+	}
 	x, err := f.run.ReadIndex(ctx, f.n, sized{file, f.Size()}, true)
 	if err != nil {
 		return err
@@ -306,6 +311,7 @@ func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
 		s.unmapped = true
 		return x.Close()
 	}
+	f.timers.Store(&timers)
 	f.index.Store(x)
 	return nil
 }
@@ -378,7 +384,7 @@ func (l *List) takeIndexes(e *entry) {
 	}
 }
 
-// takeIndex moves the index of from to f, if both are links to one file: the tail of any other copy has
+// takeIndex moves the indexes of from to f, if both are links to one file: the tail of any other copy has
 // not been compared with its digest.
 func (l *List) takeIndex(f, from *coldFile) {
 	if from.index.Load() == nil || !sameFile(f.path, from.path) {
@@ -388,5 +394,6 @@ func (l *List) takeIndex(f, from *coldFile) {
 		x.SetReader(f)
 		l.cold.indexBytes.Add(x.HeapBytes())
 		f.index.Store(x)
+		f.timers.Store(from.timers.Swap(nil))
 	}
 }
