@@ -264,7 +264,7 @@ func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 func (c *KeyCursor[K]) Prefetch(later, soon []uint64) { c.store.Prefetch(later, soon) }
 
 // Warm reports whether some of the keys with these hashes may be on disk. In that case call
-// Ahead for each key and then FetchAhead, to bring them into memory.
+// Ahead for each key and then FetchAhead, so that their reads overlap.
 func (c *KeyCursor[K]) Warm(hashes []uint64) (cold bool) { return len(hashes) > 0 && c.store.Spilled() }
 
 // Ahead announces the key of a record that will come soon. The current key does not change.

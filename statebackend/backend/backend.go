@@ -145,6 +145,7 @@ func (b *Backend) Advance(budget int) (busy bool) {
 		err = b.list.Damaged()
 	}
 	// A scan of files that are being downloaded would fetch them twice, and records would wait for each read.
+	// LoadTimers reads only the timers that are due meanwhile, and waits for none.
 	loading, scans := false, b.Spilled() && !b.list.downloading.Load()
 	if scans {
 		b.cold.prefetched.clear()

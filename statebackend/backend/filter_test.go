@@ -34,8 +34,8 @@ func (r countedReader) ReadAt(p []byte, off int64) (int, error) {
 	return r.Reader.ReadAt(p, off)
 }
 
-// TestFilters: runs for a cold tier have filters, so that a read loads blocks only of the run that
-// has its key, also after a restore. Subtasks with all entries in memory write no filters.
+// TestFilters: runs for a cold tier have filters, so that a read loads blocks only of runs that
+// have its key, also after a restore. Subtasks with all entries in memory write no filters.
 func TestFilters(t *testing.T) {
 	const keys = 4000
 	run := func(spilled bool) {
@@ -66,7 +66,8 @@ func TestFilters(t *testing.T) {
 					}
 				}
 				// Of a key with k%5 == i the run of cut i is the newest: without filters, 4-i others are read first.
-				if got := store.n.Load(); spilled && got > keys*11/10 || !spilled && got < 2*keys {
+				// With them, the block of the run before is prefetched too, in case that a filter errs.
+				if got := store.n.Load(); spilled && got > 2*keys || !spilled && got <= 2*keys {
 					t.Errorf("spilled: %v: %d blocks were read for %d keys", spilled, got, keys)
 				}
 				break

@@ -27,6 +27,9 @@ const (
 	maxPrefetches = 128
 	// maxPrefetchBytes is how much of a range is prefetched from each file. It takes no longer than one block does.
 	maxPrefetchBytes = 32 << 10
+	// maxPassed is the number of files whose filters pass a key and whose blocks are prefetched. The newest mostly has the
+	// key, and hides the others. But with eight runs it does not for one key in fifteen, which would wait on its own.
+	maxPassed = 2
 	// maxPrefetched limits the bytes of a tier's extents if its cache may be larger. They are the requests of three seconds.
 	maxPrefetched = 32 << 20
 )
@@ -64,7 +67,7 @@ func (c *Cold) Prefetch(key []byte) {
 	if !c.Remote() {
 		return
 	}
-	r, group := &c.readers[0], statebackend.GroupOf(key)
+	r, group, passed := &c.readers[0], statebackend.GroupOf(key), 0
 	for _, f := range slices.Backward(c.beginProbe(r, key)) {
 		if !f.covers(group, key) {
 			continue
@@ -77,8 +80,10 @@ func (c *Cold) Prefetch(key []byte) {
 			continue
 		}
 		c.request(f, x, key, nil)
-		if x.Filtered() && !x.HasOperands() { // it nearly always has the key, and then hides the older files
-			return
+		if x.Filtered() && !x.HasOperands() {
+			if passed++; passed == maxPassed {
+				return
+			}
 		}
 	}
 }
