@@ -20,13 +20,17 @@ func (g *Gate) SetDeep(deep bool) {
 	}
 	g.owner.Touch()
 	g.deep = deep
+	channels := make([]int, len(g.edges)) // by input
+	for _, c := range g.channels {
+		channels[c.input]++
+	}
 	for _, c := range g.channels {
 		if !g.edges[c.input].keyed {
 			continue
 		}
 		records := 0
 		if deep {
-			records = max(minDepth, aheadRecords/g.fabric.graph.Vertices[c.from.Vertex].Parallelism)
+			records = max(minDepth, aheadRecords/channels[c.input])
 		}
 		if c.peer != nil {
 			c.peer.deepen(c.edge, c.from.Index, g.subtask.Index, records)

@@ -14,6 +14,8 @@
 //  4. if every output has room: fire a slice of the due timers, or process one batch of records;
 //  5. flush batches that have waited long enough.
 //
+// While the keyed state is read in a remote store, step 4 first announces the keys of the records that wait in the gate.
+//
 // Records that one call emits beyond the room of the outputs are queued, so a turn never blocks, and barriers, aborts
 // and cancels are handled under back pressure too. Without work the loop flushes, and waits for a wake-up or a timer.
 //
