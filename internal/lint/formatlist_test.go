@@ -67,6 +67,11 @@ var storedFormats = []storedFormat{
 		written: "for a file with a value above 256 KiB (`pebble`), or with appends to a list of a window or join above 64 KiB",
 		test:    "statebackend/run.TestGoldenChunks", file: "testdata/v4/e7.n2-41-0.sst",
 	}}},
+	{name: "timer index in the files of runs", versions: []formatVersion{{
+		number: "1", commit: "87999722", constants: []string{"statebackend/run.timerIndexVersion"},
+		written: "for an operator with timers, with `pebble` and in savepoints; earlier releases ignore it",
+		test:    "statebackend/run.TestTimerIndexGolden", literal: `"0107050304a902050800"`,
+	}}},
 	{name: "packs of small runs", versions: []formatVersion{{
 		commit: "d5bc8ac0",
 		test:   "savepoint.TestGolden", file: "testdata/v2/job/shared/64a7a5f88507-e1.n1-w7-1.pack",
