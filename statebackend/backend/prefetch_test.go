@@ -152,7 +152,7 @@ func lostHost(t *testing.T, spilled bool, budget int64, due func(k uint64) int64
 		t.Fatalf("%d runs; the first is plain: %v", len(res.Runs), res.Runs[0].Plain)
 	}
 	j = newRemoteJob(t, store, "e2.n1", budget)
-	resume = sync.OnceFunc(backend.PauseDownloads(j.Cache()))
+	resume = sync.OnceFunc(backend.PauseBackgroundReads(j.Cache()))
 	t.Cleanup(resume)
 	if err := j.Restore(t.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 		t.Fatal(err)
@@ -384,7 +384,7 @@ func TestTimersWithoutIndex(t *testing.T) {
 		}
 		res := snapshot(t, old.Backend, 1)
 		j := newRemoteJob(t, store, "e2.n1", 0)
-		resume := backend.PauseDownloads(j.Cache())
+		resume := backend.PauseBackgroundReads(j.Cache())
 		if err := j.Restore(t.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 			t.Fatal(err)
 		}

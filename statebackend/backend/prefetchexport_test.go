@@ -5,19 +5,6 @@ import "github.com/weirstream/weir/statebackend"
 // MaxPrefetches is the number of requests for blocks in flight.
 const MaxPrefetches = maxPrefetches
 
-// PauseDownloads keeps the lists with the cache from copying restored runs. Unlike PauseBackgroundReads, it uses
-// nothing outside of a synctest bubble.
-func PauseDownloads(c *Cache) (resume func()) {
-	for range maxDownloads {
-		c.downloads <- struct{}{}
-	}
-	return func() {
-		for range maxDownloads {
-			<-c.downloads
-		}
-	}
-}
-
 // DropPrefetched makes the next reads go to the store again.
 func (b *Backend) DropPrefetched() { b.cold.prefetched.clear() }
 
