@@ -110,7 +110,7 @@ func (l *List) attach(ctx context.Context, e *entry, c *coldFile) error {
 		return nil
 	}
 	switch c.fetch = l.newFetch(e, c, l.o.Cache.add); {
-	case c.fetch.cached:
+	case c.fetch.cached.Load():
 		return nil
 	case e.run.Files[c.n].PackSize > 0:
 		return c.fetch.finish(ctx)
@@ -183,7 +183,7 @@ func (l *List) rewrite(ctx context.Context, e *entry, id string) (run.Run, error
 		from = &entry{run: copies[0], local: true}
 		defer func() { _ = l.removeFiles(from) }() // the rest is removed with the folder
 	}
-	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true})
+	w, err := run.NewWriter(run.Options{ID: id, Dir: l.o.Dir, BlockSize: coldBlock, Filter: true, Unsynced: true, Timers: l.timerStates()})
 	if err != nil {
 		return run.Run{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -28,13 +29,14 @@ type fetch struct {
 	groups stream.KeyGroupRange // of the copy that a download makes
 	store  run.Opener
 	pieces chan []byte // the buffers for its requests
+	lacks  *lacking    // nil: its progress is not counted
 
 	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
 	wasCached bool                              // the fetch has begun with a copy from the cache
 	discarded func()                            // is called when that copy is discarded; may be nil
 
 	mu      sync.RWMutex    // held for reading during reads of copy and remote
-	cached  bool            // path is a link to a copy in the cache, which has not been verified
+	cached  atomic.Bool     // path is a link to an unverified copy in the cache; it is cleared with mu locked
 	copy    openFile        // that copy
 	remote  objstore.Reader // while it is open, path has the file's tail
 	arrived bool
@@ -79,6 +81,7 @@ func (f *fetch) begin(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, r.Close())
 	}
+	disableReadAhead(r)
 	f.remote = r
 	return nil
 }
@@ -178,6 +181,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				err := f.part.Read(remote, buf[:end-off], off)
 				if err == nil {
 					_, err = file.WriteAt(buf[:end-off], off)
+					f.lacks.subtract(end - off)
 				}
 				if err != nil {
 					cancel(err)
