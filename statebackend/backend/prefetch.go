@@ -16,7 +16,7 @@ import (
 
 // While restored files are in a remote store, a read of a block takes tens of milliseconds, and a key may need a block
 // of each run. So the table announces what it will read, and the tier requests those blocks in the background, of all
-// runs at the same time. The read itself then finds its block, or waits for a request that is under way.
+// runs at the same time. The read itself then finds its block, or waits for a request that is in progress.
 //
 // Files never change, so a prefetched block is never stale, and a wrong guess only costs a request. An error is not
 // kept: the read repeats the request, and reports its own error.
