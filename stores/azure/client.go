@@ -35,7 +35,8 @@ const (
 	// which Azurite and some regions refuse for months.
 	apiVersion = "2023-11-03"
 	// connections is how many idle connections to an account are kept open.
-	connections = 64
+	// A worker that reads its state in the container has that many requests in flight, in bursts.
+	connections = 160
 	// maxRetries is how often a request is repeated. The pauses add up to about 12 s.
 	maxRetries = 5
 	// retryDelay is the first of these pauses.

@@ -26,7 +26,7 @@ func newTransport(stall time.Duration) *http.Transport {
 			}
 			return watchedConn{c, stall}, nil
 		},
-		MaxIdleConnsPerHost: 100,
+		MaxIdleConnsPerHost: 160, // a worker that reads its state in the bucket has that many requests in flight
 		IdleConnTimeout:     stall / 2,
 	}
 }

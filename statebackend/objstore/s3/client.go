@@ -52,7 +52,8 @@ type Options struct {
 
 const (
 	// connections is how many idle connections to the server are kept open.
-	connections = 64
+	// A worker that reads its state in the bucket has that many requests in flight, in bursts.
+	connections = 160
 	// uploads is how many parts and files a process sends at the same time.
 	uploads = 8
 	// tries is how many attempts a request has, with doubling pauses: some 5 s in all, or 30 s if
