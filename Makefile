@@ -23,7 +23,7 @@ export RAPID_SEED ?= 1
 
 .NOTPARALLEL:
 .PHONY: demo build test test-all lint test-sample test-plain test-race test-servers test-cluster test-deploy \
-	test-servers-race test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide scale tools proto \
+	test-servers-race test-releases fuzz sim mutants chaos chaos-examples operations changes transactions orphans soak example-orders bench bench-wide bench-moves scale tools proto \
 	page screenshots fmt clean
 
 demo: build
@@ -51,7 +51,7 @@ lint: tools
 	cd jobmanager/rest/page && npm ci --no-audit --no-fund --loglevel=error && npm run --silent check
 	python3 -m venv bin/.python && bin/.python/bin/pip install --quiet --disable-pip-version-check -r tools/requirements.txt
 	bin/.python/bin/ruff check --no-cache --select E9,F bench
-	bin/.python/bin/mypy --cache-dir bin/.python/cache --disallow-untyped-defs --follow-imports silent bench/slow.py
+	bin/.python/bin/mypy --cache-dir bin/.python/cache --disallow-untyped-defs --follow-imports silent bench/slow.py bench/cluster.py bench/moves*.py
 
 # The packages that users import, from the table of docs/compatibility.md.
 PUBLIC = $(shell sed -n 's,^| `weir\(/[a-z/.]*\)\{0\,1\}` |.*,.\1,p' docs/compatibility.md)
@@ -176,6 +176,14 @@ bench-wide:
 	@$(if $(PROFILES),mkdir -p $(PROFILES) &&) go -C bench/wide test -vet=off -timeout 0 -tags=$(BUILD_TAGS),cluster -run '^TestTable$$' \
 		-rows '$(or $(ROWS),.)' -rounds $(or $(ROUNDS),1) -scale $(or $(SCALE),1) -profiles '$(abspath $(PROFILES))' -binaries '$(abspath $(BINARIES))' \
 		-limit '$(LIMIT)'
+
+# The job is named by its files, so that it also builds with the packages of another CHECKOUT.
+MOVES = $(CURDIR)/bin$(if $(CHECKOUT),/other)
+bench-moves: GOGC =
+bench-moves:
+	@$(BUILD) -o bin/ ./bench/bucket
+	@cd $(or $(CHECKOUT),.) && $(BUILD) -o $(MOVES)/ ./cmd/weir && $(BUILD) -o $(MOVES)/moves $(CURDIR)/bench/moves/*.go
+	@bench/moves.py --weir $(MOVES)/weir --bench $(MOVES)/moves $(ARGS)
 
 scale:
 	go run ./bench/scale

@@ -10,14 +10,12 @@ The exit code is 1 if a target is missed, or if a record is lost or doubled.
 
 import argparse
 import collections
-import json
 import os
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from pathlib import Path
 from typing import Any
 
@@ -110,10 +108,7 @@ def flinkctl(*args: str) -> None:
 
 
 def flink_rest(path: str, body: dict[str, str] | None = None) -> dict[str, Any]:
-    data = json.dumps(body).encode() if body else None
-    request = urllib.request.Request(f"http://127.0.0.1:18081{path}", data, {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=60) as response:
-        return json.load(response)
+    return cluster.call(18081, path, body)
 
 
 def flink_is_starting(job: str) -> bool:

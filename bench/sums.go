@@ -47,8 +47,7 @@ func (w *sumWriter[T]) slow() {
 	}
 }
 
-// Write implements weir.Writer. It logs the first result of an attempt; recovery.py and
-// upgrade.py read that line.
+// Write implements weir.Writer. It logs the first result of an attempt, which upgrade.py reads.
 func (w *sumWriter[T]) Write(v T) error {
 	if !w.begun {
 		w.begun = true

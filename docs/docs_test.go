@@ -170,7 +170,7 @@ const serverFlags = "--apply-to --auto-compaction-mode --auto-compaction-retenti
 // TestFlags checks that each flag on a page belongs to a command, a script or an example, or is one
 // of serverFlags.
 func TestFlags(t *testing.T) {
-	known := read(t, "../cmd/weir/testdata/help.txt") + read(t, "../bench/recovery.py") + read(t, "../bench/slow.py") + serverFlags
+	known := read(t, "../cmd/weir/testdata/help.txt") + read(t, "../bench/moves.py") + read(t, "../bench/slow.py") + serverFlags
 	programs := read(t, "../examples/quiet/main.go") + read(t, "../examples/wordcount/main.go") + read(t, "../examples/sales/main.go") +
 		read(t, "../bench/workload.go")
 	for page, text := range pages(t) {

@@ -243,6 +243,8 @@ const policy = `
 	# Tests of several packages may import everything.
 	cmd/weir, bench, weirtest < integration;
 	coordinator/ha/hatest, statebackend/objstore/storetest < integration;
+	# Serves the S3 server of the tests to the processes of bench/moves.py.
+	integration < bench/bucket;
 
 	# Both sides share only proto; local mode links them.
 	jobmanager !< taskmanager;
@@ -254,7 +256,7 @@ const policy = `
 `
 
 // groups are folders whose packages share their rules: connectors/file is "connectors".
-var groups = []string{"connectors/persisted", "connectors", "examples", "bench", "integration", "cmd/weir", "internal/config"}
+var groups = []string{"connectors/persisted", "connectors", "examples", "bench/bucket", "bench", "integration", "cmd/weir", "internal/config"}
 
 // outOfPolicy are packages without rules: nothing imports them, and they import no other package of this
 // module.
