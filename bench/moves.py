@@ -33,6 +33,7 @@ from moves_results import PARTITIONS, Result, Results, now
 MIB = 2**20
 STEADY_MS = 20_000
 QUIET_MS = 2000  # a job has settled after this time without a late result or a busy link
+UNCOMMITTED_MS = 5000  # and while no older input waits for a checkpoint
 COLUMNS = ["scene", "command", "first record", "first commit", "worst", "worst timer", "downloaded",
            "input to commit, p50 / p99", "checkpoint, p50 / p99", "exact", "load"]
 
@@ -76,7 +77,7 @@ class Run:
         SCENES[scene](self)
 
     def settle(self) -> None:
-        """Waits until the job has caught up, has committed all input until then, and has no more large transfers."""
+        """Waits until the job has caught up, has committed its recent input, and has no more large downloads."""
         disturbed = sampled = now()
         traffic = self.engine.traffic()
 
@@ -87,7 +88,7 @@ class Run:
             if any(n - before.get(link, 0) > self.o.mib * MIB * seconds / 2 for link, n in traffic.items() if link[1] == "Down"):
                 disturbed = sampled
             self.results.read()
-            return self.results.complete() > max(disturbed, self.results.last_late) + QUIET_MS
+            return self.results.complete() > max(disturbed + QUIET_MS, self.results.last_late + QUIET_MS, now() - UNCOMMITTED_MS)
 
         self.engine.until(f"{self.scene or 'load'}: all results, without a backlog", settled, 900, 0.5)
 

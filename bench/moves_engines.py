@@ -138,7 +138,9 @@ FLINK_SETTINGS = {
     "restart-strategy.type": "fixed-delay",
     "restart-strategy.fixed-delay.attempts": "100",
     "restart-strategy.fixed-delay.delay": "100ms",
-    "pekko.ask.timeout": "2min",  # for a busy machine
+    # These are for a busy machine.
+    "pekko.ask.timeout": "2min",
+    "pekko.startup-timeout": "2min",
     # A rescale begins as soon as the next checkpoint has completed.
     "jobmanager.scheduler": "adaptive",
     "jobmanager.adaptive-scheduler.executing.cooldown-after-rescaling": "0s",
@@ -149,25 +151,32 @@ FLINK_SETTINGS = {
     "execution.async-state.active-buffer-timeout": "10",
     "pipeline.auto-watermark-interval": "50ms",
     "pipeline.object-reuse": "true",
+    # With levels, every fourth checkpoint uploads a rewritten level, and takes as long as the loss of a host.
+    "state.backend.rocksdb.compaction.style": "UNIVERSAL",
+    "state.backend.forst.compaction.style": "UNIVERSAL",
     "state.backend.rocksdb.use-bloom-filter": "true",
     "state.backend.rocksdb.checkpoint.transfer.thread.num": "8",
-    "state.backend.rocksdb.use-ingest-db-restore-mode": "true",
     "state.backend.rocksdb.rescaling.use-delete-files-in-range": "true",
     "state.backend.forst.use-bloom-filter": "true",
-    "state.backend.forst.use-ingest-db-restore-mode": "true",
     "state.backend.forst.rescaling.use-delete-files-in-range": "true",
     "state.backend.forst.executor.read-io-parallelism": "32",
     "state.backend.forst.cache.size-based-limit": "1tb",
-    # The bucket knows neither chunked payloads nor tokens. The key in the environment names the host.
-    "s3.region": "us-east-1",
+    # Each process has fixed credentials, whose access key names its host.
+    "s3.access-key": "jm",
+    "s3.secret-key": "unchecked",
+    "s3.use-instance-credentials": "false",
     "s3.path-style-access": "true",
-    "s3.chunked-encoding.enabled": "false",
-    "s3.checksum-validation.enabled": "false",
-    "s3.connection.max": "128",
-    "s3.read.buffer.size": "65536",
-    "fs.s3.aws.credentials.provider": "org.apache.flink.fs.s3native.shaded.software.amazon.awssdk.auth.credentials.EnvironmentVariableCredentialsProvider",
+    "s3.signer-type": "S3SignerType",  # version 4 would hash each upload, which it does not over TLS
+    "s3.max-connections": "128",
+    "s3.multipart.min-file-size": str(5 * 2**30),  # the bucket can't list parts, and they would share one link anyway
     "security.delegation.tokens.enabled": "false",
 }
+JVM_FLAGS = [
+    # The input is slow, so six optimizing compilers would take more CPU time than they save.
+    "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+    # The ETags of the bucket are not MD5 sums.
+    "-Dcom.amazonaws.services.s3.disableGetObjectMD5Validation", "-Dcom.amazonaws.services.s3.disablePutObjectMD5Validation",
+]
 
 
 class Flink(Engine):
@@ -181,8 +190,7 @@ class Flink(Engine):
             "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "FLINK_WORK": os.environ.get("FLINK_WORK", ""),
             "FLINK_RUN": self.folder, "FLINK_PORT": str(self.o.port), "TM_MEM": "1728m",
             "FLINK_EXTRA": "\n".join(f"{key}: {value}" for key, value in settings.items()),
-            # The input is slow, so six optimizing compilers would take more CPU time than they save.
-            "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+            "JAVA_TOOL_OPTIONS": " ".join(JVM_FLAGS),
         }
 
     def boot(self) -> None:
@@ -198,7 +206,7 @@ class Flink(Engine):
         data = f"{self.folder}/tm{i}"
         os.mkdir(data)
         self.start(f"tm{i}", FLINKCTL, "taskmanager", f"tm{i}",
-                   *cluster.defines([f"taskmanager.resource-id=tm{i}", f"process.working-dir={data}", f"io.tmp.dirs={data}"]))
+                   *cluster.defines([f"taskmanager.resource-id=tm{i}", f"s3.access-key=tm{i}", f"process.working-dir={data}", f"io.tmp.dirs={data}"]))
 
     def submit(self, args: list[str]) -> None:
         self.job = self.run(self.parallelism, args)

@@ -18,6 +18,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -71,6 +72,9 @@ func newBucket(s3 *servers.FakeS3) http.Handler {
 		},
 		ModifyResponse: func(r *http.Response) error {
 			r.Body = &transfer{ReadCloser: r.Body, bucket: b, link: &b.host(r.Request).Down}
+			if r.Request.URL.Query().Has("prefix") {
+				return addDates(r)
+			}
 			return nil
 		},
 	}
@@ -86,9 +90,24 @@ func newBucket(s3 *servers.FakeS3) http.Handler {
 	})
 }
 
+// addDates gives the objects of a listing a date, without which Flink's client fails.
+func addDates(r *http.Response) error {
+	defer r.Body.Close()
+	list, err := io.ReadAll(r.Body)
+	dated := strings.ReplaceAll(string(list), "</Size>", "</Size><LastModified>2000-01-01T00:00:00Z</LastModified>")
+	r.Body = io.NopCloser(strings.NewReader(dated))
+	r.Header.Del("Content-Length")
+	return err
+}
+
+// accessKey finds the key in a signature of version 4 or 2.
+var accessKey = regexp.MustCompile(`(?:Credential=|^AWS )(\w+)`)
+
 func (b *bucket) host(r *http.Request) *host {
-	_, scope, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
-	name, _, _ := strings.Cut(scope, "/")
+	var name string
+	if m := accessKey.FindStringSubmatch(r.Header.Get("Authorization")); m != nil {
+		name = m[1]
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.hosts[name] == nil {

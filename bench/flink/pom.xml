@@ -45,7 +45,7 @@
   <build>
     <finalName>flink-bench</finalName>
     <plugins>
-      <!-- The Python package, from which flinkctl takes Flink, has no file system for S3. -->
+      <!-- The Python package, from which flinkctl takes Flink, has no file system for S3. ForSt fails on flink-s3-fs-native. -->
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <version>3.6.1</version>
@@ -54,7 +54,7 @@
             <phase>package</phase>
             <goals><goal>copy</goal></goals>
             <configuration>
-              <artifact>org.apache.flink:flink-s3-fs-native:${flink.version}</artifact>
+              <artifact>org.apache.flink:flink-s3-fs-presto:${flink.version}</artifact>
               <outputDirectory>${project.build.directory}/plugins/s3</outputDirectory>
             </configuration>
           </execution>
