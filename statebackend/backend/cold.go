@@ -44,6 +44,7 @@ type Cold struct {
 	scan, walk rangeReader
 	blocks     run.BlockCache // of scan
 
+	downloads  downloadOrder // any goroutine may use it
 	prefetched prefetched
 	end        []byte // scratch of PrefetchRange
 }

@@ -155,7 +155,9 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 	defer cancel(nil)
 	pieces := f.l.o.Cache.pieces
 	var wg sync.WaitGroup
-	for end := to; end > from && ctx.Err() == nil; end -= pieceSize {
+	order := &f.l.cold.downloads
+	order.join(f)
+	for end := to; end > from && order.await(ctx, f); end -= pieceSize {
 		select {
 		case <-ctx.Done():
 		case buf := <-pieces:
@@ -178,6 +180,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 			})
 		}
 	}
+	order.leave(f)
 	wg.Wait()
 	return context.Cause(ctx)
 }
