@@ -169,7 +169,9 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 	defer cancel(nil)
 	pieces := f.pieces
 	var wg sync.WaitGroup
-	for end := to; end > from && ctx.Err() == nil; end -= pieceSize {
+	order := &f.l.cold.downloads
+	order.join(f)
+	for end := to; end > from && order.await(ctx, f); end -= pieceSize {
 		select {
 		case <-ctx.Done():
 		case buf := <-pieces:
@@ -193,6 +195,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 			})
 		}
 	}
+	order.leave(f)
 	wg.Wait()
 	return context.Cause(ctx)
 }
