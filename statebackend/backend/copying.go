@@ -32,7 +32,7 @@ func (l *List) copyRemote(files []restoredFile) {
 	c := &copying{l: l, missing: make(chan restoredFile, len(files)), left: map[*entry]int{}}
 	c.over, c.end = context.WithCancel(l.life)
 	var arrived, cached []restoredFile
-	for _, f := range files {
+	for _, f := range slices.Backward(files) { // the newest runs are the smallest; see downloadOrder
 		f.e.pinned = true
 		c.left[f.e]++
 		f.fetch.lacks = &lacking{total: &l.remaining}
@@ -105,7 +105,7 @@ func (c *copying) downloaded() {
 // verify verifies copies from the cache. It begins with the newest run, because only the runs after the
 // last pinned one can be merged.
 func (c *copying) verify(files []restoredFile) {
-	for _, f := range slices.Backward(files) {
+	for _, f := range files {
 		if c.over.Err() == nil && c.verifyFile(f.fetch) {
 			c.arrived(f)
 		}

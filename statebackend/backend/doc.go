@@ -8,8 +8,8 @@
 //
 // The cold tier reads the files of the run list (I37). It is opened by the first eviction, or by Restore
 // if the runs are too large to be loaded up front: Restore then only attaches the runs' files, and a file
-// is read when a record needs it. Afterwards Advance loads the timers, then the other entries,
-// bundle by bundle, while memory is below four fifths of the budget. Timers that exceed the budget go to
+// is read when a record needs it. Afterwards Advance loads the timers, those that are due first, then the
+// other entries, bundle by bundle, while memory is below four fifths of the budget. Timers that exceed the budget go to
 // temporary files of the table (tempfile.go).
 //
 // Over the budget, Advance evicts one bundle of key groups at a time, in the manner of a clock.
@@ -61,7 +61,12 @@
 // The cold tier waits for neither, whichever job has written the file. It reads single keys in the store
 // while the file is downloaded in the background, and in a cached copy while that is verified in the
 // background (copying.go). A cached copy that turns out to be damaged is replaced by a download, and fails
-// nothing (cached.go). A run stays in the list until its files are verified. Only loading waits.
+// nothing (cached.go). A run stays in the list until its files are verified.
+//
+// During a download the table announces the keys of the next records and timers, and the tier requests
+// their blocks from all runs together (prefetch.go). The files of the smallest runs are downloaded first
+// (downloadorder.go). Due timers are found by the files' timer indexes, and the loading of all other entries
+// waits for the download.
 //
 // The coordinator deletes the objects that acks have listed. The list deletes those that it has
 // uploaded and merged again before any ack listed them (uploads.go).
@@ -93,7 +98,8 @@
 //
 // The subtask's mailbox goroutine uses Backend, Cuts and Cold. Snapshot.Finish runs anywhere, one at a time
 // in the order of the cuts. A mutex guards the list. Only Cold.Open holds it during I/O. Close ends the
-// rebase. A Packer writes each pack in a goroutine of its own.
+// rebase. A Packer writes each pack in a goroutine of its own. Each prefetch has a goroutine too, which ends
+// before its file is closed.
 //
 // Invariants: I37 to I40, I12, I17. Read backend.go first, then list.go, snapshot.go, rebase.go, evict.go and cold.go.
 //

@@ -76,10 +76,8 @@ type List struct {
 	background sync.WaitGroup
 	uploading  sync.WaitGroup         // the upload of a rebase; added to with mu locked, before life ends
 	damaged    atomic.Pointer[damage] // changed with mu locked; nil: none is known
-	// mergeLimit is mergeNewestBytes, except in tests.
-	mergeLimit int64
-	spilled    atomic.Bool // the cold tier is in use, so new runs are SSTables with Bloom filters
-	behind     atomic.Bool // see noteBehind
+	spilled    atomic.Bool            // the cold tier is in use, so new runs are SSTables with Bloom filters
+	behind     atomic.Bool            // see noteBehind
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of these files that are still to be downloaded
@@ -164,7 +162,7 @@ func newList(o ListOptions) (*List, error) {
 	if o.Wake == nil {
 		o.Wake = func() {}
 	}
-	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store), mergeLimit: mergeNewestBytes}
+	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store)}
 	l.cold.l = l
 	l.hurried = make(chan struct{})
 	l.hurry = sync.OnceFunc(func() { close(l.hurried) })
@@ -182,9 +180,9 @@ func jobOf(s objstore.Store) string {
 // Restore sets the list to the runs of the old subtasks, by reference, each with the key groups
 // that this subtask takes over.
 //
-// Old lists have no keys in common, so their runs may be mixed in any order. The newest runs of all
-// lists come last: only adjacent runs can be merged, and the runs that are merged with the next cut
-// should be small.
+// Old lists have no keys in common, so their runs may be mixed in any order. They are sorted by the size
+// of a run and the newer ones of its list: only adjacent runs can be merged, and the runs that are merged
+// with the next cut should be small.
 func (l *List) Restore(from []statebackend.Restored) error {
 	entries, err := restoredRuns(from, l.o.Range)
 	l.mu.Lock()
@@ -195,8 +193,7 @@ func (l *List) Restore(from []statebackend.Restored) error {
 
 // restoredRuns returns the list that Restore gives a subtask with these key groups.
 func restoredRuns(from []statebackend.Restored, groups stream.KeyGroupRange) (entries []*entry, _ error) {
-	var parts [][]*entry
-	longest := 0
+	weight := map[*entry]int64{}
 	for _, old := range from {
 		list, err := run.FromProto(old.Runs)
 		if err != nil {
@@ -212,16 +209,14 @@ func restoredRuns(from []statebackend.Restored, groups stream.KeyGroupRange) (en
 				part = append(part, &entry{run: r, base: old.Runs[i].BasePath, stored: true, firstAck: r.FirstAck})
 			}
 		}
-		parts = append(parts, part)
-		longest = max(longest, len(part))
-	}
-	for age := longest; age > 0; age-- {
-		for _, part := range parts {
-			if age <= len(part) {
-				entries = append(entries, part[len(part)-age])
-			}
+		var bytes int64
+		for _, e := range slices.Backward(part) {
+			bytes += e.run.Bytes
+			weight[e] = bytes
 		}
+		entries = append(entries, part...)
 	}
+	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(weight[b], weight[a]) })
 	return entries, nil
 }
 

@@ -228,7 +228,11 @@ func (l *List) mergeNewest(ctx context.Context) (written int64, err error) {
 			minRuns = minNewRuns
 		}
 		young := list[first:]
-		from, to := young.PlanSmall(max(minRuns, maxOverlap-list[:first].Overlap()), l.mergeLimit)
+		allowed := max(minRuns, maxOverlap-list[:first].Overlap())
+		from, to := young.PlanSmall(allowed, mergeNewestBytes)
+		if from < to && !entries[first+from].own { // after a restore results wait for this ack, and no rebase has had time
+			from, to = young.PlanSmall(allowed, 0)
+		}
 		if from == to && len(list) > maxAckRuns && len(young) > 1 {
 			from, to = len(young)/2, len(young)
 		}

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -316,7 +317,7 @@ func TestMergeNewestAboveRestored(t *testing.T) {
 }
 
 // TestMergeNewestLeavesRestored: the first cut after a restore merges only as many runs as it must,
-// not gigabytes that no rebase has merged yet.
+// because results wait for its upload.
 func TestMergeNewestLeavesRestored(t *testing.T) {
 	store := objstore.NewMemory("test")
 	old := newJob(t, store, "e1.n1")
@@ -330,7 +331,6 @@ func TestMergeNewestLeavesRestored(t *testing.T) {
 	}
 	j := newJob(t, store, "e2.n1")
 	j.id = old.id
-	j.list.mergeLimit = 2 * int64(res.Runs[0].Bytes) // as if they were large
 	if err := j.list.Restore([]statebackend.Restored{{Range: stream.AllKeyGroups, Runs: res.Runs, Schemas: res.Schemas}}); err != nil {
 		t.Fatal(err)
 	}
@@ -350,8 +350,14 @@ func TestMergeNewestLeavesRestored(t *testing.T) {
 }
 
 // TestMergeNewestAfterRescale: in a list that was made of two, the large runs of both are not
-// merged.
+// merged, even if one of them is also the newest of its list.
 func TestMergeNewestAfterRescale(t *testing.T) {
+	for _, secondRuns := range []int{maxOverlap, 2, 1} {
+		t.Run(fmt.Sprint(secondRuns), func(t *testing.T) { testMergeNewestAfterRescale(t, secondRuns) })
+	}
+}
+
+func testMergeNewestAfterRescale(t *testing.T, secondRuns int) {
 	store := objstore.NewMemory("test")
 	old := newJob(t, store, "e1.n1")
 	release := hold(t)
@@ -372,7 +378,7 @@ func TestMergeNewestAfterRescale(t *testing.T) {
 	first, second := stream.AllKeyGroups, stream.AllKeyGroups
 	first.Last /= 2
 	second.First = first.Last + 1
-	if err := j.list.Restore([]statebackend.Restored{{Range: first, Runs: res.Runs, Schemas: res.Schemas}, {Range: second, Runs: res.Runs}}); err != nil {
+	if err := j.list.Restore([]statebackend.Restored{{Range: first, Runs: res.Runs, Schemas: res.Schemas}, {Range: second, Runs: res.Runs[:secondRuns]}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 5 {
