@@ -11,6 +11,6 @@ type Fetch struct {
 	// Deployed is true if the subtasks have already started on these hosts. They are slower until their
 	// state has arrived.
 	Deployed bool `json:"deployed"`
-	// Text says this. It is "" if subtasks have just started, and may have nothing to download.
+	// Text says this. It is "" around a move, while it is not known that any state is missing.
 	Text string `json:"text"`
 }

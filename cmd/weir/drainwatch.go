@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,8 +52,8 @@ func (w *drainWatch) run(ctx context.Context, tm api.TaskManager, once bool) err
 		if room < used {
 			line += ": waiting. Lower the parallelism of a job, or " + advice.StartTaskManager().String()
 		}
-		// A job that fetches has its next slots, which are not free any more.
-		if w.fetching(ctx, false) == nil && line != lastMessage {
+		// A job that is moving has its next slots, which are not free any more.
+		if !w.moves(ctx) && line != lastMessage {
 			lastMessage = line
 			w.c.say(line)
 		}
@@ -76,12 +77,12 @@ func findDrained(all []api.TaskManager, id string) (tm api.TaskManager, room int
 	return tm, room
 }
 
-// fetching returns a job whose state is on its way before or after its deployment, and reports that. It
-// returns nil if there is none.
-func (w *drainWatch) fetching(ctx context.Context, deployed bool) *api.Job {
+// find returns the first job for which matches holds, and reports its fetch. It returns nil if there is
+// none. Nothing is known yet about a job that a new leader is taking over, so that one matches too.
+func (w *drainWatch) find(ctx context.Context, matches func(*api.Fetch) bool) *api.Job {
 	for _, id := range w.jobs {
 		j, err := w.cl.Job(ctx, id)
-		if err == nil && (j.Fetch != nil && j.Fetch.Deployed == deployed || j.State == "RECONCILING") {
+		if err == nil && (j.Fetch != nil && matches(j.Fetch) || j.State == "RECONCILING") {
 			w.waits.reportFetch(j.Fetch)
 			return j
 		}
@@ -89,12 +90,17 @@ func (w *drainWatch) fetching(ctx context.Context, deployed bool) *api.Job {
 	return nil
 }
 
+// moves reports whether a job is on its way to other hosts.
+func (w *drainWatch) moves(ctx context.Context) bool {
+	return w.find(ctx, func(f *api.Fetch) bool { return !f.Deployed || f.RemainingBytes == 0 }) != nil
+}
+
 // awaitState waits until the jobs that have left tm have downloaded their state. Otherwise the next drain of
 // a rolling restart would move a job that is still slow.
 func (w *drainWatch) awaitState(ctx context.Context, tm api.TaskManager) error {
 	var last *api.Job
 	for poll := pollBackoff(); ctx.Err() == nil; _ = poll.Wait(ctx) {
-		if j := w.fetching(ctx, true); j != nil {
+		if j := w.find(ctx, func(f *api.Fetch) bool { return f.Deployed }); j != nil {
 			last = j
 		} else if ctx.Err() == nil {
 			return w.c.printDrainState(tm)
@@ -103,8 +109,9 @@ func (w *drainWatch) awaitState(ctx context.Context, tm api.TaskManager) error {
 	if cause := context.Cause(ctx); !errors.Is(cause, errTimeout) {
 		return cause
 	}
-	if last != nil && last.Fetch != nil && last.Fetch.RemainingBytes > 0 {
-		w.c.say(fmt.Sprintf("warning: the state of job %q has not arrived within --timeout. %s", last.Name, printable(last.Fetch.Text)))
+	if last != nil && last.Fetch != nil {
+		text := cmp.Or(last.Fetch.Text, "The subtasks of the job are starting.")
+		w.c.say(fmt.Sprintf("warning: the state of job %q has not arrived within --timeout. %s", last.Name, printable(text)))
 		w.c.say(advice.Describe(last.ID).For("to see what remains").String())
 	}
 	return w.c.printDrainState(tm)

@@ -42,6 +42,11 @@ func (g *Graph) Fetching() (p Plan, ok bool) {
 // Changing reports whether a rescale, a move or a hand-over is in progress.
 func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.state.Terminal() }
 
+// Moving reports whether the job has the slots for a change, and has not been deployed in them yet.
+func (g *Graph) Moving() bool {
+	return g.Changing() && g.change.phase != rescaleDeploying && !slices.Contains(g.change.spare, Slot{})
+}
+
 // StartDuration returns how long the subtasks of the last deployment took until they ran.
 func (g *Graph) StartDuration() time.Duration { return g.startDuration }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/operations"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -58,6 +59,9 @@ func (m *Master) operationWait(v operations.View, p api.OperationProgress) *api.
 	o, now := v.Operation, m.loop.Now()
 	if v.Phase != operations.Taking || o.Verify || now.Sub(time.UnixMilli(o.RequestedAtMs)) < operationWaitAfter {
 		return nil
+	}
+	if o.Kind == metapb.Operation_KIND_RESCALE && now.Sub(m.fetchedAt) < operationWaitAfter {
+		return nil // it has been waiting for its state, not for its checkpoint
 	}
 	w := history.WaitingOperation{Job: m.id, Operation: o, Kind: operations.Name(o.Kind), Progress: p}
 	if id := m.coord.CheckpointOf(o.TriggerId); id != 0 {

@@ -167,6 +167,7 @@ type Master struct {
 	replay        history.Replay
 	rescales      int
 	scaler        *autoscaler
+	fetchedAt     time.Time   // when the last fetch before a move has ended
 	restoredAt    time.Time   // when subtasks were last deployed with a snapshot
 	hasSkippedDir bool        // see createSkippedDir
 	progressTimer *loop.Timer // pending call of diagnoseProgress, or nil

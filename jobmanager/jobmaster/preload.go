@@ -27,6 +27,7 @@ func (m *Master) applyPreloadEffect(f preload.Effect) {
 			m.sendPreload(f.TaskManager, &weirpb.Preload{FilesOnly: true})
 		}
 	case preload.Fetched:
+		m.fetchedAt = m.loop.Now()
 		m.log.Info("the fetch of the state has ended", "shortfall", f.Shortfall)
 	case preload.SetTimer:
 		m.setTimer(&m.preloadTimer, f.At, preload.Tick{})
@@ -116,22 +117,34 @@ func (m *Master) fetch() *api.Fetch {
 	case n > 0:
 		return &api.Fetch{RemainingBytes: n, Text: "The standby fetches the state of the old job: " + config.FormatSize(n) + " remain."}
 	}
-	return m.download()
+	if f := m.download(); f != nil || !m.graph.Moving() {
+		return f
+	}
+	return &api.Fetch{}
 }
 
 // download returns what the job's subtasks still download of the state that they have started with, or nil.
 func (m *Master) download() *api.Fetch {
-	f, g, unknown := &api.Fetch{Deployed: true}, m.graph.Job(), false
+	f, g := &api.Fetch{Deployed: true}, m.graph.Job()
+	restoring, unknown := false, false
 	for _, id := range g.Subtasks() {
-		if x, _ := m.graph.Execution(id); preload.Keyed(g, id.Vertex) && x.State.Live() && x.State != execgraph.Canceling {
+		switch x, _ := m.graph.Execution(id); {
+		case !preload.Keyed(g, id.Vertex):
+		case x.State == execgraph.Waiting: // after a move, this subtask's region waits for its deployment
+			unknown = unknown || m.graph.Changing()
+		case x.State.Live() && x.State != execgraph.Canceling:
 			s, reported := m.recent.Subtask(id, x.Attempt)
 			f.RemainingBytes += s.Counters.GetDownloadBytes()
-			unknown = unknown || !reported && len(m.state.Pointers) > 0
+			restoring, unknown = restoring || s.Counters.GetRestoring(), unknown || !reported
 		}
 	}
 	switch {
 	case f.RemainingBytes > 0:
 		f.Text = "The job is slower until its hosts have downloaded its state: " + config.FormatSize(f.RemainingBytes) + " remain."
+	case len(m.state.Pointers) == 0:
+		return nil
+	case restoring:
+		f.Text = "The subtasks of the job are restoring their state."
 	case !unknown:
 		return nil
 	}

@@ -7072,6 +7072,7 @@ type Counters struct {
 	ColdReads     uint64 `protobuf:"varint,30,opt,name=cold_reads,json=coldReads,proto3" json:"cold_reads,omitempty"`             // values that were looked up on disk
 	Evictions     uint64 `protobuf:"varint,31,opt,name=evictions,proto3" json:"evictions,omitempty"`                              // entries that have left memory
 	DownloadBytes uint64 `protobuf:"varint,44,opt,name=download_bytes,json=downloadBytes,proto3" json:"download_bytes,omitempty"` // bytes of the restored files that have not been downloaded yet
+	Restoring     bool   `protobuf:"varint,45,opt,name=restoring,proto3" json:"restoring,omitempty"`                              // the restore of keyed state has not ended, so download_bytes may still rise
 	// Timings of the last checkpoint.
 	StartDelayNs    uint64       `protobuf:"varint,32,opt,name=start_delay_ns,json=startDelayNs,proto3" json:"start_delay_ns,omitempty"`
 	AlignmentNs     uint64       `protobuf:"varint,33,opt,name=alignment_ns,json=alignmentNs,proto3" json:"alignment_ns,omitempty"`
@@ -7330,6 +7331,13 @@ func (x *Counters) GetDownloadBytes() uint64 {
 		return x.DownloadBytes
 	}
 	return 0
+}
+
+func (x *Counters) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
 }
 
 func (x *Counters) GetStartDelayNs() uint64 {
@@ -8600,7 +8608,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\b \x01(\tR\x05stack\"\xff\v\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\"\x9d\f\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8641,7 +8649,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\n" +
 	"cold_reads\x18\x1e \x01(\x04R\tcoldReads\x12\x1c\n" +
 	"\tevictions\x18\x1f \x01(\x04R\tevictions\x12%\n" +
-	"\x0edownload_bytes\x18, \x01(\x04R\rdownloadBytes\x12$\n" +
+	"\x0edownload_bytes\x18, \x01(\x04R\rdownloadBytes\x12\x1c\n" +
+	"\trestoring\x18- \x01(\bR\trestoring\x12$\n" +
 	"\x0estart_delay_ns\x18  \x01(\x04R\fstartDelayNs\x12!\n" +
 	"\falignment_ns\x18! \x01(\x04R\valignmentNs\x12.\n" +
 	"\x06gauges\x18\" \x03(\v2\x16.weir.control.v1.GaugeR\x06gauges\x12:\n" +

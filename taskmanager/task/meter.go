@@ -218,7 +218,7 @@ func (t *Task) Counters() *weirpb.Counters {
 		Vertex: uint32(t.o.Subtask.Vertex), Subtask: uint32(t.o.Subtask.Index),
 		Epoch: t.o.Attempt.Epoch, Attempt: t.o.Attempt.N, RecordsIn: r.in, RecordsOut: r.outputs.Records,
 		BusyMs: uint64(r.spent[busy].Milliseconds()), IdleMs: uint64(r.spent[idle].Milliseconds()), BackpressuredMs: uint64(r.spent[blocked].Milliseconds()),
-		StateBytes: uint64(r.state), ColdReads: r.cold.Reads, Evictions: r.cold.Evictions,
+		StateBytes: uint64(r.state), ColdReads: r.cold.Reads, Evictions: r.cold.Evictions, Restoring: !t.hasState.Load(),
 		BytesIn: r.gate.Bytes, BuffersIn: r.gate.Buffers, BuffersInRemote: r.gate.Remote, QueuedIn: uint32(r.gate.Queued), QueueLimit: uint32(r.gate.Room),
 		BytesOut: r.outputs.Bytes, BuffersOut: r.outputs.Batches, QueuedOut: uint32(r.outputs.Queued), ChannelsOut: uint32(r.outputs.Channels),
 		ChannelsFull: uint32(r.outputs.Full), CreditBytes: r.outputs.Credit, StartDelayNs: uint64(r.delay), AlignmentNs: uint64(r.alignment),

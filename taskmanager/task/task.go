@@ -37,6 +37,7 @@ type Task struct {
 	mail        mailbox
 	leaderFound atomic.Bool   // a LeaderFound has been posted since the last LeaderLost
 	canceled    atomic.Bool   // a Cancel has been posted
+	hasState    atomic.Bool   // the restore of keyed state has ended
 	wake        chan struct{} // capacity 1
 	meter       meter
 	monitor     monitor
@@ -316,6 +317,7 @@ func (t *Task) begin() error {
 	if err := t.restore(); err != nil {
 		return err
 	}
+	t.hasState.Store(true)
 	if err := t.restoreChannels(); err != nil {
 		return err
 	}
