@@ -138,9 +138,7 @@ FLINK_SETTINGS = {
     "restart-strategy.type": "fixed-delay",
     "restart-strategy.fixed-delay.attempts": "100",
     "restart-strategy.fixed-delay.delay": "100ms",
-    # These are for a busy machine.
-    "pekko.ask.timeout": "2min",
-    "pekko.startup-timeout": "2min",
+    "pekko.ask.timeout": "2min",  # for a busy machine
     # A rescale begins as soon as the next checkpoint has completed.
     "jobmanager.scheduler": "adaptive",
     "jobmanager.adaptive-scheduler.executing.cooldown-after-rescaling": "0s",
@@ -174,6 +172,7 @@ FLINK_SETTINGS = {
 JVM_FLAGS = [
     # The input is slow, so six optimizing compilers would take more CPU time than they save.
     "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+    "-Dpekko.remote.classic.startup-timeout=2minutes",  # for a busy machine; Flink's setting does not change it
     # The ETags of the bucket are not MD5 sums.
     "-Dcom.amazonaws.services.s3.disableGetObjectMD5Validation", "-Dcom.amazonaws.services.s3.disablePutObjectMD5Validation",
 ]
