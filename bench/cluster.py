@@ -65,8 +65,13 @@ class Processes:
     def stop(self, *names: str) -> None:
         for name in names:
             self.started[name].terminate()
-        for name in names:
-            self.started.pop(name).wait()
+        deadline = time.time() + 30
+        for process in [self.started.pop(name) for name in names]:
+            try:
+                process.wait(max(0, deadline - time.time()))
+            except subprocess.TimeoutExpired:  # a TaskManager of Flink with ForSt may never end
+                process.kill()
+                process.wait()
 
     def execute(self, *command: str) -> str:
         """Runs a command to its end, and returns its output."""
