@@ -126,6 +126,9 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 				return nil, api.NewError(api.ErrConflict, "OPERATION_RUNNING",
 					fmt.Sprintf("the trigger id %s is that of an upgrade of job %s", u.TriggerId, same.OldJob))
 			}
+			if m := d.jobTable.get(id).master; m != nil && u.FetchTimeoutMs > 0 && same == lineage.InProgress(l) {
+				m.HurryHandOver(job.FetchDeadline(time.Now(), u.FetchTimeoutMs))
+			}
 			return lineage.View(l, same), nil
 		}
 		return nil, cmp.Or(t.MayUpgrade(old, r.Mode != ""), lineage.CheckFinished(old, r))

@@ -47,8 +47,13 @@ func (c *cli) completeHint(line string) string {
 	return line
 }
 
-// reportWait prints what the upgrade waits for in its old job, if anything.
+// reportWait prints what the upgrade waits for in its old job or its standby, if anything.
 func (u *upgrade) reportWait(ctx context.Context, r *waitReporter, status *api.Upgrade) {
+	if status.Phase == api.UpgradeStandby {
+		if standby, err := u.cl.Job(ctx, status.NewJob); err == nil {
+			r.reportFetch(standby.Fetch)
+		}
+	}
 	j, err := u.cl.Job(ctx, status.OldJob)
 	if err != nil {
 		return // the request for the upgrade's status reports an unavailable cluster

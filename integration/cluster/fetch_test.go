@@ -155,8 +155,8 @@ func TestFetchEndsInTime(t *testing.T) {
 	if !strings.Contains(r.Stderr, "has not arrived within --timeout") || !strings.Contains(r.Stderr, "is drained") {
 		t.Errorf("drain: %v", r)
 	}
-	if r := g.Follow(r.Stderr, advice.Describe(g.id)); !strings.Contains(r.Stdout, "until its hosts have downloaded its state") {
-		t.Errorf("describe does not show the download: %v", r)
+	if r := g.Follow(r.Stderr, advice.Describe(g.id)); !strings.Contains(r.Stdout, "are restoring their state") {
+		t.Errorf("describe does not show the restore: %v", r)
 	}
 	if events := g.Must("events", g.id).Stdout; !strings.Contains(events, "its deadline is near") {
 		t.Errorf("events:\n%s", events)
@@ -204,6 +204,7 @@ func TestUpgradeFetchesFirst(t *testing.T) {
 	j := g.Describe(g.id)
 	upgrade := g.Begin("upgrade", g.id, harness.Binary(t, "./integration/cluster/jobs/count"), "-p", "3")
 	g.awaitFetch(j)
+	harness.CheckError(t, g.Run("rescale", g.id, "-p", "1"), 4, "for an upgrade")
 	var spare string
 	all, err := g.Client.TaskManagers(t.Context())
 	for _, tm := range all {
@@ -224,4 +225,32 @@ func TestUpgradeFetchesFirst(t *testing.T) {
 	if result := g.AwaitFinished(next.ID).Result; !strings.HasSuffix(result.ClosingLine, harness.CountResult) {
 		t.Errorf("the new job has the result %+v", result)
 	}
+}
+
+// TestUpgradeWithoutFetch checks that the same upgrade with --no-fetch ends the fetch, and that a cancel does.
+func TestUpgradeWithoutFetch(t *testing.T) {
+	g := newGatedCluster(t)
+	j := g.Describe(g.id)
+	args := []string{"upgrade", g.id, harness.Binary(t, "./integration/cluster/jobs/count"), "-p", "3"}
+	first := g.Begin(args...)
+	g.awaitFetch(j)
+	second := g.Begin(append(args, "--no-fetch")...)
+	g.AwaitJob(g.id, "has stopped", func(j *api.Job) bool { return api.Terminal(j.State) })
+	if events := g.Must("events", g.id).Stdout; strings.Contains(events, "has made no progress") {
+		t.Errorf("the fetch has ended by itself:\n%s", events)
+	}
+	holdAgain := g.allow()
+	r := second.Await()
+	if first.Await().Code != 0 || r.Code != 0 {
+		t.Fatal(r)
+	}
+
+	j = g.AwaitJob(r.LastLine(), "has its state", func(j *api.Job) bool { return harness.IsRunning(j) && j.Fetch == nil })
+	holdAgain()
+	args[1], args[4] = j.ID, "4"
+	third := g.Begin(args...)
+	g.awaitFetch(j)
+	g.Must("cancel", j.ID)
+	harness.CheckError(t, third.Await(), 4, "is CANCELED")
+	g.AwaitSlots(4)
 }

@@ -175,6 +175,9 @@ type PrepareHandOver struct {
 	Deadline time.Time // as in Rescale
 }
 
+// HurryHandOver gives the hand-over in progress an earlier deadline.
+type HurryHandOver struct{ Deadline time.Time }
+
 // AbandonChange gives up a hand-over, or else a rescale that has not got to RescaleReady.
 type AbandonChange struct{ HandOver bool }
 
@@ -206,6 +209,7 @@ func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}
 func (Fetched) execgraphEvent()              {}
 func (PrepareHandOver) execgraphEvent()      {}
+func (HurryHandOver) execgraphEvent()        {}
 func (AbandonChange) execgraphEvent()        {}
 func (RescaleNow) execgraphEvent()           {}
 func (Tick) execgraphEvent()                 {}

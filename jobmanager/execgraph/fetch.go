@@ -42,6 +42,9 @@ func (g *Graph) Fetching() (p Plan, ok bool) {
 // Changing reports whether a rescale, a move or a hand-over is in progress.
 func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.state.Terminal() }
 
+// HandsOver reports whether the job prepares or holds slots for its successor.
+func (g *Graph) HandsOver() bool { return g.Changing() && g.change.handOver }
+
 // Moving reports whether the job has the slots for a change, and has not been deployed in them yet.
 func (g *Graph) Moving() bool {
 	return g.Changing() && g.change.phase != rescaleDeploying && !slices.Contains(g.change.spare, Slot{})

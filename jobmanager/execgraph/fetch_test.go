@@ -13,7 +13,7 @@ import (
 //
 //	run on=t1/t2   starts the job in these slots, without output
 //	deploy         answers the next deployment until its subtasks initialize, and prints its slots
-//	plan · fetched · abandon [hand-over]
+//	plan · fetched · hurry within=1s · abandon [hand-over]
 func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(string) string) string {
 	switch d.Cmd {
 	case "run":
@@ -41,6 +41,8 @@ func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(str
 		return fmt.Sprintln("none; the change is", r.g.change.phase)
 	case "fetched":
 		return r.step(Fetched{})
+	case "hurry":
+		return r.step(HurryHandOver{r.deadline(t, str("within"))})
 	case "abandon":
 		return r.step(AbandonChange{HandOver: d.HasArg("hand-over")})
 	}

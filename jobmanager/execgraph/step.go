@@ -82,6 +82,10 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		}
 	case PrepareHandOver:
 		s.prepareHandOver(e)
+	case HurryHandOver:
+		if g.change.handOver && e.Deadline.Before(g.change.deadline) {
+			g.change.deadline = e.Deadline
+		}
 	case AbandonChange:
 		if g.change.interruptible() && g.change.handOver == e.HandOver {
 			s.abandonChange()

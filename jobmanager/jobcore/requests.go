@@ -73,6 +73,11 @@ func (c *Core) operate(e operations.Requested) {
 		return
 	}
 	if e.Operation.Kind == metapb.Operation_KIND_RESCALE {
+		if _, repeated := c.Operations.Lookup(e.Operation.TriggerId); c.Graph.HandsOver() && !repeated {
+			c.respond(e.Request, api.NewError(api.ErrConflict, "UPGRADE_RUNS", fmt.Sprintf(
+				"job %s is fetching its state for an upgrade; rescale the new job when that has ended", c.state.ID)))
+			return
+		}
 		if _, err := c.rescaled(e.Operation); err != nil {
 			c.respond(e.Request, fmt.Errorf("%w: %w", submission.ErrRefused, err))
 			return

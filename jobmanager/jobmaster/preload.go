@@ -92,6 +92,11 @@ func (m *Master) PrepareHandOver(ctx context.Context, next *job.Graph, renamed m
 	})
 }
 
+// HurryHandOver makes a pending call of PrepareHandOver return in time for this deadline too.
+func (m *Master) HurryHandOver(deadline time.Time) {
+	m.post(send(execgraph.HurryHandOver{Deadline: deadline}))
+}
+
 // AbandonHandOver releases what PrepareHandOver has got.
 func (m *Master) AbandonHandOver() { m.post(send(execgraph.AbandonChange{HandOver: true})) }
 

@@ -304,6 +304,9 @@ func (s step) fetchAndStop(cancel bool, notes []string) Action {
 		}
 		return a
 	}
+	if s.fetched && s.Old.Intent != nil { // a cancel has ended the fetch, and ends the job
+		return Action{}
+	}
 	a := s.enter(metapb.Upgrade_PHASE_STOP, notes...)
 	a.Upgrade.Cancel = cancel
 	return a

@@ -58,7 +58,8 @@ type Drain struct {
 	TaskManager, Reason string
 	Undo                bool
 	// Deadline lets jobs fetch their state first, if they can still leave by then. Zero makes them move
-	// immediately. It replaces the deadline of an earlier Drain.
+	// immediately. The deadline of an earlier Drain stays if it comes first and has not passed, because
+	// its client may still be waiting.
 	Deadline time.Time
 }
 
@@ -259,11 +260,14 @@ func (c *Placement) drain(now time.Time, e Drain) {
 		return
 	}
 	x := &metapb.Exclusion{Name: e.TaskManager, Reason: e.Reason, SinceMs: now.UnixMilli()}
-	if old := c.drained[e.TaskManager]; old != nil {
-		x.Reason, x.SinceMs = old.Reason, old.SinceMs
-	}
 	if !e.Deadline.IsZero() {
 		x.FetchDeadlineMs = e.Deadline.UnixMilli()
+	}
+	if old := c.drained[e.TaskManager]; old != nil {
+		x.Reason, x.SinceMs = old.Reason, old.SinceMs
+		if old.FetchDeadlineMs > now.UnixMilli() {
+			x.FetchDeadlineMs = min(x.FetchDeadlineMs, old.FetchDeadlineMs)
+		}
 	}
 	c.drained[e.TaskManager] = x
 }
