@@ -216,7 +216,7 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 	case "deploy":
 		return []Event{Deployed{
 			Graph: h.graph, Executions: h.executions(d), NextStateID: 1,
-			Restored: stream.CheckpointID(h.number(d, "restored", 0)), Careful: d.HasArg("careful"),
+			Restored: stream.CheckpointID(h.number(d, "restored", 0)), Diagnosing: d.HasArg("diagnosing"),
 		}}
 	case "adopt":
 		return []Event{Adopted{Graph: h.graph, Executions: h.executions(d), NextStateID: 1}}

@@ -70,8 +70,9 @@ type Deployed struct {
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
-	// Careful says that the executions replay carefully, in which case no checkpoint is taken early.
-	Careful bool
+	// Diagnosing says that the cause of the job's failures is being sought. No checkpoint is taken early
+	// then, because it would count as a sign that the job has passed the place of the failure.
+	Diagnosing bool
 }
 
 // Kept keeps one completed checkpoint from being subsumed, because workers preload its files. It

@@ -48,7 +48,7 @@ func (c *Coordinator) deployed(now time.Time, e Deployed, effects []Effect) []Ef
 		invariants.Check("I5", uint64(e.Restored) == d.Pointer.CheckpointId,
 			"restored checkpoint %d, the newest completed is %d", e.Restored, d.Pointer.CheckpointId)
 	}
-	c.restarted = c.newestUsable() != nil && !e.Careful
+	c.restarted = c.newestUsable() != nil && !e.Diagnosing
 	effects = c.assign(now, e.Graph, e.Executions, e.StateIDs, e.NextStateID, deployed, effects)
 	for _, x := range e.Executions {
 		c.member(x).restores = e.Restored

@@ -138,7 +138,7 @@ func (c *Core) persistIncarnation(f execgraph.PersistIncarnation) {
 func (c *Core) deploy(f execgraph.Deploy) {
 	c.Send(coordinator.Deployed{
 		Graph: c.Graph.Job(), Executions: Executions(f.Executions), StateIDs: c.stateIDs.IDs, NextStateID: c.stateIDs.Next,
-		Restored: stream.CheckpointID(c.snapshot.Pointer.GetCheckpointId()), Careful: c.Careful(),
+		Restored: stream.CheckpointID(c.snapshot.Pointer.GetCheckpointId()), Diagnosing: c.Careful() || c.Diagnosis.State().GetDoubt(),
 	})
 	replays := c.workersReplay()
 	// A deployment has exactly one region (I32).
