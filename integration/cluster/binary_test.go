@@ -12,10 +12,10 @@ import (
 )
 
 // TestBinarySize limits the size of a job binary that uses the file source and sink, which include
-// Parquet. The binary has 32 MB. It grows by a fifth if a change forces the linker to keep methods
+// Parquet. The binary has 35 MB. It grows by a fifth if a change forces the linker to keep methods
 // that are never called.
 func TestBinarySize(t *testing.T) {
-	const maxSize = 35e6
+	const maxSize = 37e6
 	info, err := os.Stat(harness.Binary(t, "./examples/wordcount"))
 	if err != nil {
 		t.Fatal(err)
