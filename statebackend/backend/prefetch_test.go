@@ -183,7 +183,7 @@ func (j *remoteJob) announce(n int) (keys []uint64) {
 
 // await runs the backend as a subtask does, until the timers up to at are loaded.
 func (j *remoteJob) await(at int64) {
-	for j.timers.Await(at) < at {
+	for j.Store().AwaitTimers(j.timers, at) < at {
 		before := time.Now()
 		busy := j.Advance(4096)
 		if time.Since(before) > 0 {
@@ -389,11 +389,11 @@ func TestTimersWithoutIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, reads, _ := store.measure(func() {
-			for j.timers.Await(10); j.Advance(4096); {
+			for j.Store().AwaitTimers(j.timers, 10); j.Advance(4096); {
 			}
 		})
-		if _, ok := j.timers.Next(); reads > 0 || ok || j.timers.Await(10) >= 0 {
-			t.Errorf("%d requests; timers are loaded up to %d, and Next reports %v", reads, j.timers.Await(10), ok)
+		if _, ok := j.timers.Next(); reads > 0 || ok || j.Store().AwaitTimers(j.timers, 10) >= 0 {
+			t.Errorf("%d requests; timers are loaded up to %d, and Next reports %v", reads, j.Store().AwaitTimers(j.timers, 10), ok)
 		}
 		resume()
 		j.await(10)

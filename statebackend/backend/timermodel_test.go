@@ -247,7 +247,7 @@ func (m *timerModel) fire(now int64, limit int) {
 		m.loadAll()
 	}
 	for _, s := range m.subtasks {
-		for turn := 0; limit > 100 && s.timers.Await(now) < now; turn++ {
+		for turn := 0; limit > 100 && s.store.AwaitTimers(s.timers, now) < now; turn++ {
 			if m.advanceAll(1); turn == 100 { // a file of the heap backend has no timer index
 				s.b.SeemRemote(false)
 			}
@@ -276,7 +276,7 @@ func (m *timerModel) fire(now int64, limit int) {
 
 // fireNext fires one timer of s, and reports whether there was one. due[0] is the earliest.
 func (m *timerModel) fireNext(s running, now int64, due []timerID) bool {
-	loaded, onDisk := s.timers.Await(now) == now, s.store.Entries() == 0
+	loaded, onDisk := s.store.AwaitTimers(s.timers, now) == now, s.store.Entries() == 0
 	if next, ok := s.timers.Next(); loaded && len(due) > 0 && (!ok || next > due[0].at) {
 		m.t.Fatalf("Next is %d, %v, but timer %v exists", next, ok, due[0])
 	}

@@ -140,9 +140,6 @@ type Timers interface {
 	// Due removes and returns the earliest timer whose time is not after now, and makes its key the
 	// current one; ok is false if there is none.
 	Due(now int64) (d Timer, ok bool)
-	// Await makes Store.LoadTimers load the timers up to at before all others, as Due does. It returns at
-	// if they are loaded, and otherwise an earlier time up to which all are, or math.MinInt64.
-	Await(at int64) (loaded int64)
 	// Pended reports whether the current key had a timer for that time or later when Pended was
 	// first called for any key. The first call reads all timers and keeps the latest time of each
 	// key.

@@ -24,7 +24,7 @@ type soonTimer struct {
 // dueRestoring is Due while timers are being loaded or the store is remote.
 func (m *timers) dueRestoring(now int64) (d Timer, ok bool) {
 	s := m.t.s
-	if now = m.Await(now); m.cold != nil && m.cold.earliest == math.MinInt64 {
+	if now = m.await(now); m.cold != nil && m.cold.earliest == math.MinInt64 {
 		return Timer{}, false
 	}
 	remote := s.Remote()

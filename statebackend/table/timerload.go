@@ -77,8 +77,11 @@ func (m *timers) mayBeCold(group stream.KeyGroup, at int64) bool {
 	return l != nil && (!l.indexed || l.pending[g] && at >= l.from.times[g])
 }
 
-// Await implements Timers.
-func (m *timers) Await(at int64) (loaded int64) {
+// AwaitTimers makes LoadTimers load those of the given timers up to at before all others, as Timers.Due does.
+// It returns at if they are loaded, and otherwise an earlier time up to which all are, or math.MinInt64.
+func (s *Store) AwaitTimers(of Timers, at int64) (loaded int64) { return of.(*timers).await(at) }
+
+func (m *timers) await(at int64) (loaded int64) {
 	l := m.cold
 	if l == nil {
 		return at

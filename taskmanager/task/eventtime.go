@@ -361,7 +361,7 @@ func (t *Task) awaitTimers(at int64) (loaded int64) {
 	if e.timers == nil {
 		return at
 	}
-	if loaded = e.timers.Await(at); loaded < at && at > e.awaited {
+	if loaded = t.backend.Store().AwaitTimers(e.timers, at); loaded < at && at > e.awaited {
 		e.awaited = at
 		t.wakeUp() // the backend has had its part of this turn
 	}
