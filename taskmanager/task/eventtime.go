@@ -358,7 +358,7 @@ func (t *Task) timersLoaded() bool { return t.backend == nil || t.backend.Store(
 // those up to at.
 func (t *Task) awaitTimers(at int64) (loaded int64) {
 	e := &t.time
-	if e.timers == nil {
+	if e.timers == nil || t.timersLoaded() {
 		return at
 	}
 	if loaded = t.backend.Store().AwaitTimers(e.timers, at); loaded < at && at > e.awaited {
