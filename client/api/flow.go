@@ -59,6 +59,7 @@ type Flow struct {
 	Warnings    []Event        `json:"warnings,omitempty"`  // as in Job
 
 	OperationWaits []OperationWait `json:"operation-waits,omitempty"` // as in Job
+	Fetch          *Fetch          `json:"fetch,omitempty"`           // as in Job
 }
 
 // OperatorLoad is the current load of a vertex, aggregated over its subtasks. Fractions of time are
@@ -136,7 +137,7 @@ func (j *Job) Flow(now time.Time) *Flow {
 		Careful:        j.Careful,
 		Poison:         j.Poison,
 		Skipped:        j.Skipped,
-	}, Waits: j.Waits, Holds: j.Holds, Warnings: j.Warnings, OperationWaits: j.OperationWaits}
+	}, Waits: j.Waits, Holds: j.Holds, Warnings: j.Warnings, OperationWaits: j.OperationWaits, Fetch: j.Fetch}
 	for i := range j.Failures {
 		if now.Sub(j.Failures[i].Time) < 24*time.Hour {
 			f.FailuresToday++

@@ -358,6 +358,7 @@ export interface Flow {
   duration: number;
   "ended-at": string | null;
   "failures-last-day": number;
+  fetch?: Fetch;
   holds?: Hold[];
   id: string;
   integrity?: Integrity;
