@@ -96,7 +96,9 @@ function Rescale({ of }: { of: Flow }) {
       name="Rescale…"
       title="Change the parallelism"
       command={which ? `weir rescale ${of.id} ${quoted(which)}=${n}` : `weir rescale ${of.id} -p ${n}`}
-      run={() => begin(of.id, "PATCH", "rescaling", "rescaling", { ...(which ? { operators: { [which]: parallelism } } : { parallelism }), "fetch-timeout": -1 })}
+      run={() =>
+        begin(of.id, "PATCH", "rescaling", "rescaling", { ...(which ? { operators: { [which]: parallelism } } : { parallelism }), "fetch-timeout": -1 })
+      }
     >
       <p>The job takes a checkpoint and continues from it with more or fewer subtasks.</p>
       <label>

@@ -165,7 +165,10 @@ function Drain({ of }: { of: TaskManager }) {
           command={`weir cluster drain ${quoted(of.id)}${reason && ` --reason ${quoted(reason)}`}`}
           run={() => call("POST", path, { reason, "fetch-timeout": -1 })}
         >
-          <p>It gets no new subtasks, and those that it has move to others as soon as there is room and their state has been fetched there. Then it can be stopped without a failure.</p>
+          <p>
+            It gets no new subtasks, and those that it has move to others as soon as there is room and their state has been fetched there. Then it can be
+            stopped without a failure.
+          </p>
           <label>
             Reason
             <input value={reason} placeholder="for others who look at this page" onInput={(e) => set(e.currentTarget.value)} />
