@@ -264,7 +264,8 @@ func (c *Core) beginRound(checkpoint uint64, subtasks map[string][]job.SubtaskID
 
 // endRound ends the current round. err is nil if all workers have their state.
 func (c *Core) endRound(err error) {
-	if c.round = nil; c.move != nil {
+	c.round = nil
+	if c.move != nil {
 		c.moveRoundEnded(err)
 		return
 	}
@@ -299,7 +300,8 @@ func (c *Core) endLoad(err error) {
 		c.loaded = c.load.Checkpoint
 	}
 	c.emit(Done{c.load.Request, err})
-	if c.load = nil; c.move == nil {
+	c.load = nil
+	if c.move == nil {
 		c.round = nil
 	}
 }

@@ -114,10 +114,12 @@ func (c *Core) nextRound(newer bool) {
 
 func (c *Core) moveRoundEnded(err error) {
 	m := c.move
-	if m.phase, m.complete = betweenRounds, err == nil; err == nil {
+	m.phase, m.complete = betweenRounds, err == nil
+	if m.complete {
 		return
 	}
-	if m.failures++; m.failures >= maxFailures {
+	m.failures++
+	if m.failures >= maxFailures {
 		c.endMove(err.Error())
 	}
 }
