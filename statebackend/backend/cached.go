@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/weirstream/weir/statebackend/objstore"
+	"github.com/weirstream/weir/statebackend/run"
 )
 
 // This file has the first state of a fetch, in which its path is a link to a copy in the cache.
@@ -79,13 +80,18 @@ func (f *fetch) discard(cause error) {
 	if !f.cached.Load() {
 		return
 	}
-	f.l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", f.file().Name, "cause", cause)
 	f.cached.Store(false)
 	_ = f.copy.close() // it was only read
-	f.l.o.Cache.discard(f.file().Digest, f.path)
+	f.l.discardCopy(f.file(), f.path, cause)
 	if f.discarded != nil {
 		f.discarded()
 	}
+}
+
+// discardCopy reports that the copy of file at path is damaged, and removes it from the cache.
+func (l *List) discardCopy(file run.File, path string, cause error) {
+	l.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", file.Name, "cause", cause)
+	l.o.Cache.discard(file.Digest, path)
 }
 
 // Discard implements run.Discarder.

@@ -272,8 +272,7 @@ func (s *Standby) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 func (s *Standby) readIndexOf(ctx context.Context, f *fileCopy) error {
 	err := s.readIndex(ctx, f.coldFile)
 	if err != nil && ctx.Err() == nil && f.held != nil {
-		s.o.Log.Warn("the local copy of a file of keyed state is damaged; the file is downloaded", "file", f.run.Files[f.n].Name, "cause", err)
-		s.list.o.Cache.discard(f.run.Files[f.n].Digest, f.path)
+		s.list.discardCopy(f.run.Files[f.n], f.path, err)
 		f.here = false
 		if err := s.bring(ctx, f); err != nil {
 			return err
