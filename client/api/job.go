@@ -75,6 +75,8 @@ type Job struct {
 	OperationWaits []OperationWait `json:"operation-waits,omitempty"`
 	// Fetch is set while keyed state is on its way to the job's hosts.
 	Fetch *Fetch `json:"fetch,omitempty"`
+	// Copies is set while a job with the setting state.standby-copies=1 has not ended.
+	Copies *Copies `json:"standby-copies,omitempty"`
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`
 	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.

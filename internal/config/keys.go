@@ -79,6 +79,9 @@ var (
 		"Where keyed state is stored: in memory (heap; also called hashmap or filesystem), or in memory with "+
 			"rarely used state on disk (pebble; also called rocksdb).",
 		"state.backend")
+	StandbyCopies = intKey("state.standby-copies", "0", 0, 1, Job,
+		"With 1, another host keeps the files of each subtask's newest checkpoint, so that the loss of a host "+
+			"needs almost no download. It doubles the disk space for keyed state.")
 	Parallelism = intKey("parallelism.default", "1", 1, 32768, Job,
 		"Number of subtasks for operators that do not set their own (-p).")
 	Name = stringKey("pipeline.name", "", Job,

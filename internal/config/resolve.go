@@ -273,6 +273,7 @@ type JobConfig struct {
 	SkipsPerHour      int
 	Autoscaling       job.Autoscaling
 	Backend           string // "heap" or "pebble"
+	StandbyCopies     bool
 	Parallelism       int
 	WatermarkInterval time.Duration
 	DebloatTarget     time.Duration
@@ -296,7 +297,7 @@ func (e *Effective) Job() JobConfig {
 	return JobConfig{
 		Checkpoints: e.checkpoints(), Restart: policy, SkipsPerHour: e.Get(SkipsPerHour), Autoscaling: e.autoscaling(),
 		Backend: e.Get(Backend), Parallelism: e.Get(Parallelism), WatermarkInterval: e.Get(WatermarkInterval),
-		DebloatTarget: e.Get(DebloatTarget),
+		DebloatTarget: e.Get(DebloatTarget), StandbyCopies: e.Get(StandbyCopies) > 0,
 	}
 }
 

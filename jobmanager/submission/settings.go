@@ -35,6 +35,7 @@ type Settings struct {
 	// instead of being stored separately.
 	InlineThreshold int64
 	AllInline       bool              // checkpoint storage "jobmanager": all state is in _metadata
+	StandbyCopies   bool              // state.standby-copies
 	Fallback        string            // execution.checkpointing.fallback
 	Effective       []*metapb.Setting // all settings, sorted by key
 }
@@ -157,6 +158,7 @@ func parse(effective []*metapb.Setting) (Settings, error) {
 		SavepointDir: c.Checkpoints.SavepointDir, Restart: c.Restart, Fallback: c.Checkpoints.Fallback,
 		Autoscaling: c.Autoscaling, SkipsPerHour: c.SkipsPerHour, VerifyRate: c.Checkpoints.VerificationRate,
 		SavepointInterval: c.Checkpoints.SavepointInterval, SavepointRetention: c.Checkpoints.SavepointRetention,
+		StandbyCopies: c.StandbyCopies,
 		Checkpoint: coordinator.Config{
 			Interval: c.Checkpoints.Interval, Timeout: c.Checkpoints.Timeout, MinPause: c.Checkpoints.MinPause,
 			TolerableFailures: c.Checkpoints.TolerableFailures, Retained: c.Checkpoints.Retained,
