@@ -11,6 +11,7 @@ README.md describes the scenes and the columns. The exit code is 1 if a result i
     --request-ms   time of each request to the bucket
     --rate         records a second of the whole job
     --timers       each key has a timer, and 2 % of the records set one that fires a second later
+    --copies       the job keeps standby copies, and each scene begins when they cover it
     --memory       MiB of each TaskManager of Weir
     --slots        of each host; the job fills four hosts
     --interval     of checkpoints
@@ -34,7 +35,7 @@ MIB = 2**20
 STEADY_MS = 20_000
 QUIET_MS = 2000  # a job has settled after this time without a late result or a busy link
 UNCOMMITTED_MS = 5000  # and while no older input waits for a checkpoint
-COLUMNS = ["scene", "command", "first record", "first commit", "worst", "worst timer", "downloaded",
+COLUMNS = ["scene", "command", "first record", "first commit", "worst", "worst timer", "downloaded", "uploaded",
            "input to commit, p50 / p99", "checkpoint, p50 / p99", "exact", "load"]
 
 
@@ -72,9 +73,14 @@ class Run:
             self.rescaled = False
             self.settle()
         self.scene = scene
-        self.engine.replace_spare()
-        self.settle()
+        self.replace_spare()
         SCENES[scene](self)
+
+    def replace_spare(self) -> None:
+        self.engine.replace_spare()
+        if self.o.copies:
+            self.weir.await_cover()
+        self.settle()
 
     def settle(self) -> None:
         """Waits until the job has caught up, has committed its recent input, and has no more large downloads."""
@@ -92,21 +98,22 @@ class Run:
 
         self.engine.until(f"{self.scene or 'load'}: all results, without a backlog", settled, 900, 0.5)
 
-    def downloaded(self) -> int:
-        return sum(n for (_, way), n in self.engine.traffic().items() if way == "Down")
+    def transferred(self, direction: str) -> int:
+        return sum(n for (_, way), n in self.engine.traffic().items() if way == direction)
 
     def measure(self, act: Callable[[], object], cells: Callable[[int, int, list[Result]], dict[str, str]]) -> None:
         """Prints the row for the results that are committed from the start of act until the job has settled."""
-        downloaded, begin = self.downloaded(), now()
+        downloaded, uploaded, begin = self.transferred("Down"), self.transferred("Up"), now()
         act()
         end = now()
         self.settle()
-        downloaded = self.downloaded() - downloaded
+        downloaded, uploaded = self.transferred("Down") - downloaded, self.transferred("Up") - uploaded
         results = [r for r in self.results.all if r.committed >= begin]
         row = cells(begin, end, results) | {
             "scene": self.scene,
             "worst": seconds(max(r.committed - r.due for r in results if not r.timer)),
             "downloaded": f"{downloaded / MIB:.0f} MiB, {100 * downloaded / (1024 * self.results.keys):.0f} %",
+            "uploaded": f"{uploaded / MIB:.0f} MiB",
             "exact": ", ".join(f"{n} {what}" for what, n in self.results.errors.items()) or "yes",
             "load": f"{os.getloadavg()[0]:.1f}",
         }
@@ -165,8 +172,7 @@ class Run:
     def host_after_upgrade(self) -> None:
         self.weir.upgrade()
         self.settle()
-        self.weir.replace_spare()  # the upgrade may have moved a subtask to the spare
-        self.settle()
+        self.replace_spare()  # the upgrade may have moved a subtask to the spare
         self.host()
 
 
@@ -229,18 +235,21 @@ def main() -> None:
     parser.add_argument("scenes", nargs="*", metavar="SCENE", help=f"default: all, which are {', '.join(SCENES)}")
     parser.add_argument("--engine", choices=["weir", "rocksdb", "forst"], default="weir")
     parser.add_argument("--timers", action="store_true")
+    parser.add_argument("--copies", action="store_true")
     parser.set_defaults(folder=False)
     o = cluster.options(parser, bench=f"{cluster.root}/bin/moves", bucket=f"{cluster.root}/bin/bucket",
                         gib=0.17, mib=2.0, request_ms=50, rate=400, memory=64, slots=1, interval="1s")
     known = list(SCENES) if o.engine == "weir" else FLINK_SCENES
     if unknown := set(o.scenes) - set(known):
         parser.error(f"{o.engine} has no scene {min(unknown)}; it has {', '.join(known)}")
+    if o.copies and o.engine != "weir":
+        parser.error("only Weir has standby copies")
     if min(o.gib, o.mib) <= 0 or not 0 < o.rate <= 50_000 or not 0 < o.slots <= 4:
         parser.error("--gib and --mib must be positive, --rate 1 to 50000, and --slots 1 to 4")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     scenes = [s for s in known if s in (o.scenes or known)]
-    print(f"{o.engine}: {o.gib} GiB {'with' if o.timers else 'without'} timers, {o.rate} records/s, checkpoints at an interval of {o.interval},"
-          f" {o.request_ms} ms a request, {o.mib:g} MiB/s a host\n")
+    print(f"{o.engine}: {o.gib} GiB {'with' if o.timers else 'without'} timers{', standby copies' if o.copies else ''}, {o.rate} records/s,"
+          f" checkpoints at an interval of {o.interval}, {o.request_ms} ms a request, {o.mib:g} MiB/s a host\n")
     print_row(COLUMNS)
     print_row(["---"] * len(COLUMNS))
     clusters = [[s for s in scenes if not variant(s, o)], *([s] for s in scenes if variant(s, o))]

@@ -111,7 +111,17 @@ class Weir(Engine, cluster.Cluster):
         settings = ["restart-strategy.exponential-delay.reset-backoff-threshold=2s"]  # so that no scene inherits a backoff
         if self.o.interval:
             settings.append(f"execution.checkpointing.interval={self.o.interval}")
+        if self.o.copies:
+            settings.append("state.standby-copies=1")
         self.run(*args, parallelism=self.parallelism, flags=cluster.defines(settings))
+
+    def await_cover(self) -> None:
+        """Waits until the standby copies cover the job, and are no more than a few checkpoints behind."""
+        def covered() -> bool:
+            copies = self.get(f"/jobs/{self.job}")["standby-copies"]
+            return not copies["uncovered"] and copies["behind"] < 3000
+
+        self.until("the standby copies", covered, 3600, 0.5)
 
     def busy(self) -> list[int]:
         pids = {s.get("taskmanager-pid") for s in self.subtasks()}

@@ -108,6 +108,11 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 			d.pool.Reserve(id, hello.TaskmanagerId, int(w.Slots), busySlots(jobmaster.WorkerOf(id, hello)))
 			continue
 		}
+		// A takeover does not wait for a worker that only keeps standby copies.
+		if m := d.jobTable.get(id).master; m != nil && w.Slots == 0 {
+			m.Registered(tm)
+			continue
+		}
 		d.stopWorker(tm, w) // stop it before its slots go to other jobs
 	}
 	adopting := d.jobTable.activeIn(jobAdopting)

@@ -43,6 +43,7 @@ func (t *TaskManager) makeFolders() error {
 // worker is replaced, because programs of all releases make some of their folders only once.
 func (w *worker) lostFolder(m *weirpb.FromSubtasks) bool {
 	failed := m.GetStatus().GetState() == weirpb.SubtaskStatus_STATE_FAILED ||
+		w.start.Slots == 0 && m.GetPreloaded().GetFailure() != "" ||
 		strings.Contains(m.GetDecline().GetReason(), filepath.Base(w.data)) // most declines are not about a file
 	return failed && (missing(w.data) || missing(w.cacheDir()))
 }

@@ -59,6 +59,7 @@ type worker struct {
 	statuses    map[subtaskKey]*weirpb.SubtaskStatus // last reported
 	inputEnded  map[subtaskKey]*weirpb.InputEnded    // by subtasks whose input has ended
 	committed   map[subtaskKey]*weirpb.Committed     // last reported
+	copies      []uint32                             // as in RunningWorker
 	stuck       []*weirpb.SubtaskRef                 // subtasks that ignored their cancellation, for which the worker is killed
 	reason      string                               // why the worker was stopped or killed
 	killed      bool
@@ -216,10 +217,17 @@ func (w *worker) launch() {
 
 func (w *worker) logDir() string { return filepath.Join(w.tm.cfg.Data, "logs", w.start.JobId) }
 
+// copiesMemory is the most memory of a worker without slots, which only keeps standby copies. It needs
+// buffers for downloads, and the list of its files.
+const copiesMemory = 128 << 20
+
 // memory returns the worker's share of the TaskManager's memory. It is proportional to the worker's
 // slots, and capped at the worker's limit.
 func (w *worker) memory() int64 {
 	share := w.tm.memory * int64(max(1, w.start.Slots)) / int64(max(1, w.tm.cfg.Slots))
+	if w.start.Slots == 0 {
+		share = min(share, copiesMemory)
+	}
 	if l := w.tm.cfg.Limits; l != nil && l.Memory > 0 {
 		return min(share, l.Memory)
 	}
@@ -374,12 +382,24 @@ func (t *TaskManager) relay(epoch uint64, m *weirpb.ToSubtasks) {
 				}
 			}
 		}
+		if p := m.GetPreload(); p.GetCopies() {
+			w.copies = indexesOf(p.Deployment)
+		}
 		w.send(&weirpb.ToWorker{LeaderEpoch: epoch, Message: &weirpb.ToWorker_ToSubtasks{ToSubtasks: m}})
 		if c := m.GetCancel(); c != nil && c.GraceMs > 0 {
 			grace := time.Duration(c.GraceMs) * time.Millisecond
 			t.loop.After(grace, func(*TaskManager) { w.killStuck(job.Incarnation(c.Incarnation), grace) })
 		}
 	}
+}
+
+// indexesOf returns the sorted subtask indexes of d.
+func indexesOf(d *weirpb.Deploy) (indexes []uint32) {
+	for _, s := range d.GetSubtasks() {
+		indexes = append(indexes, s.Subtask.GetSubtask())
+	}
+	slices.Sort(indexes)
+	return slices.Compact(indexes)
 }
 
 // killStuck kills the worker if cancelled subtasks of the incarnation have not returned within
@@ -456,7 +476,7 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 	for _, id := range slices.Sorted(maps.Keys(t.workers)) {
 		w := t.workers[id]
 		running := &weirpb.RunningWorker{
-			JobId: w.start.JobId, WorkerId: id, Slots: w.start.Slots, Ready: w.phase == workerReady,
+			JobId: w.start.JobId, WorkerId: id, Slots: w.start.Slots, Ready: w.phase == workerReady, Copies: w.copies,
 		}
 		if w.hello != nil {
 			running.Pid, running.DataAddress, running.UnixAddress = w.hello.Pid, w.hello.DataAddress,

@@ -113,6 +113,23 @@ func (g *Graph) Slots() int {
 	return n
 }
 
+// Keyed reports whether a vertex has keyed state that can be preloaded. An enumerator reads its own
+// when it starts.
+func (g *Graph) Keyed(v VertexID) bool {
+	head := g.Head(v)
+	return len(head.KeySchema) > 0 && len(head.Inputs) > 0
+}
+
+// KeyedSlots returns the number of slots that have subtasks of Keyed vertices. They are the first ones.
+func (g *Graph) KeyedSlots() (n int) {
+	for _, v := range g.Vertices {
+		if g.Keyed(v.ID) {
+			n = max(n, v.Parallelism)
+		}
+	}
+	return n
+}
+
 // maxSubtasks is the maximum parallelism: one subtask for each key group.
 const maxSubtasks = 1 << 16
 

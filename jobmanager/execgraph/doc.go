@@ -24,6 +24,7 @@
 //	move.go      moves to other TaskManagers
 //	fetch.go     the wait for the state before either, and before the hand-over of an upgrade
 //	placement.go which slot a subtask gets afterwards
+//	copies.go    the places and workers of standby copies
 //
 // This package is not for import.
 package execgraph

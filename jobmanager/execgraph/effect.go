@@ -19,6 +19,9 @@ type RequestSlots struct {
 	// Wanted is the number of slots that the job could use. If it exceeds N, the job receives
 	// another SlotsGranted when more slots become free.
 	Wanted int
+	// Copies asks for a standby copy of each of the first len(Copies) slots. It has the TaskManager on
+	// which each should stay, or "". Full lists the TaskManagers on whose disks a copy has not fit.
+	Copies, Full []string
 }
 
 // ReleaseSlots returns all slots of the job to the pool.
@@ -29,8 +32,11 @@ type ReleaseSlots struct{}
 type StartWorker struct {
 	TaskManager string
 	ID          uint64
-	Slots       int
+	Slots       int // 0 if the worker only keeps standby copies
 }
+
+// ShrinkWorker tells a TaskManager that the job's worker has no slots there, and only keeps standby copies.
+type ShrinkWorker struct{ TaskManager string }
 
 // StopWorker stops a worker. If Grace is zero, the worker is killed immediately.
 type StopWorker struct {
@@ -154,6 +160,7 @@ type JobTerminal struct {
 func (RequestSlots) execgraphEffect()       {}
 func (ReleaseSlots) execgraphEffect()       {}
 func (StartWorker) execgraphEffect()        {}
+func (ShrinkWorker) execgraphEffect()       {}
 func (StopWorker) execgraphEffect()         {}
 func (RestoreSnapshot) execgraphEffect()    {}
 func (PersistIncarnation) execgraphEffect() {}

@@ -33,6 +33,7 @@ type Registered struct {
 	Worker      *Worker        // the job's worker on the TaskManager, or nil
 	Executions  []Status       // the last status of each subtask of Worker
 	Exited      []WorkerExited // workers that exited since the previous connection
+	Copies      []int          // the slots of which Worker keeps standby copies
 }
 
 // WorkerPortClosed is sent while a new leader takes over the job. It reports that a TaskManager has
@@ -60,6 +61,15 @@ type SlotsGranted struct {
 	Room  int
 	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
 	LeaveBy map[string]time.Time
+	// Copies has the TaskManager of each standby copy, or "". NoSlot marks those for which no slot is free there.
+	Copies []string
+	NoSlot []bool
+}
+
+// CopiesDoNotFit reports that the disk of a TaskManager has no room for the standby copies of these slots.
+type CopiesDoNotFit struct {
+	TaskManager string
+	Slots       []int
 }
 
 // TaskManagerLost reports that the cluster considers a TaskManager dead, together with all its
@@ -196,6 +206,7 @@ func (WorkerPortClosed) execgraphEvent()     {}
 func (Confirmed) execgraphEvent()            {}
 func (TaskManagerMissing) execgraphEvent()   {}
 func (SlotsGranted) execgraphEvent()         {}
+func (CopiesDoNotFit) execgraphEvent()       {}
 func (TaskManagerLost) execgraphEvent()      {}
 func (WorkerStarted) execgraphEvent()        {}
 func (WorkerExited) execgraphEvent()         {}

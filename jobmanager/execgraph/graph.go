@@ -290,6 +290,10 @@ type Config struct {
 	StateBytes func() []uint64
 	// Fetches says that the job's workers can fetch state before the job moves.
 	Fetches bool
+	// Copies says that the job keeps standby copies. CopiesPause is how long it makes no new one after a
+	// failure or a takeover. The default is 10 s.
+	Copies      bool
+	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
 	ConfirmTimeout time.Duration
@@ -310,6 +314,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CancelGrace == 0 {
 		c.CancelGrace = 2 * time.Second
+	}
+	if c.CopiesPause == 0 {
+		c.CopiesPause = 10 * time.Second
 	}
 	if c.SlotWait == 0 {
 		c.SlotWait = job.SlotWait
@@ -336,6 +343,7 @@ type Graph struct {
 	confirmation confirmation
 	regions      []*region
 	slots        []Slot
+	copies       standbyCopies
 	workers      map[string]*Worker // by TaskManager
 	nextWorker   uint64
 	incarnation  job.Incarnation
@@ -390,7 +398,7 @@ func New(cfg Config, s Start) *Graph {
 	g := &Graph{
 		cfg: cfg.withDefaults(), state: Created, workers: map[string]*Worker{}, nextWorker: cfg.WorkerIDs,
 		incarnation: s.Incarnation, attempt: s.Attempt, restarts: s.Restarts, resumed: s.Incarnation > 0,
-		standby: s.Standby,
+		standby: s.Standby, copies: standbyCopies{retryAt: map[string]time.Time{}, fullSince: map[string]time.Time{}},
 	}
 	g.wanted = s.Graph
 	if s.Deployed == nil {

@@ -45,7 +45,7 @@ func (s *step) reportKilledWorker(e WorkerExited) {
 
 func (s *step) workerExited(e WorkerExited) {
 	if w := s.workers[e.TaskManager]; w != nil && w.ID == e.ID {
-		if !w.Ready && s.change.phase == rescalePreparing {
+		if !w.Ready && s.change.phase == rescalePreparing && s.hasSlot(w.TaskManager) {
 			s.change.retryAt = s.now.Add(standbyRestartDelay)
 		}
 		s.reportKilledWorker(e)
@@ -57,6 +57,7 @@ func (s *step) workerExited(e WorkerExited) {
 // running (I32). seen is the time of the last heartbeat, or zero if it is unknown.
 func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	delete(s.workers, w.TaskManager)
+	s.delayCopyWorker(w)
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
@@ -132,6 +133,7 @@ func (s *step) hasSlotOn(r *region, taskManager string) bool {
 
 // taskManagerLost removes the job's slots and worker on a dead TaskManager.
 func (s *step) taskManagerLost(e TaskManagerLost) {
+	s.loseCopies(e.TaskManager)
 	lost := false
 	for _, slots := range [][]Slot{s.slots, s.change.spare} {
 		for i := range slots {
@@ -183,6 +185,9 @@ func (s *step) registered(e Registered) {
 		s.workerExited(x)
 	}
 	w := s.workers[e.TaskManager]
+	if w == nil && e.Worker != nil && s.adoptCopyWorker(e) {
+		return
+	}
 	if e.Worker != nil && (w == nil || w.ID != e.Worker.ID || s.Graph.state.Terminal()) {
 		s.emit(StopWorker{TaskManager: e.TaskManager, ID: e.Worker.ID, Reason: NotNeeded})
 	}

@@ -109,7 +109,7 @@ func (m *model) index(name string) int {
 func (m *model) grants() {
 	for _, g := range m.pool.Grants() {
 		m.queues[jobManagerQueue] = append(m.queues[jobManagerQueue], func() {
-			m.step(SlotsGranted{g.Number, g.TaskManagers, g.Free, g.Leave, g.Room, g.LeaveBy})
+			m.step(SlotsGranted{g.Number, g.TaskManagers, g.Free, g.Leave, g.Room, g.LeaveBy, g.Copies, g.NoSlot})
 		})
 	}
 }

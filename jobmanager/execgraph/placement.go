@@ -25,17 +25,20 @@ func (g *Graph) stateBytes() []uint64 {
 	return g.cfg.StateBytes()
 }
 
-// affinities returns where the subtasks of target have their key groups at present, the largest amounts
-// first. All vertices share the slots, so each counts with the size of its state.
-func (g *Graph) affinities(target *job.Graph, sizes []uint64) []affinity {
+// affinities returns where the subtasks of target have their key groups in the plan now, the largest
+// amounts first. All vertices share the slots, so each counts with the size of its state.
+func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
+	if now.Graph == nil {
+		return nil
+	}
 	var all []affinity
 	known := map[affinity]int{} // positions in all, by index and TaskManager
 	for v, size := range sizes {
-		before, after := g.graph.Vertices[v].Parallelism, target.Vertices[v].Parallelism
+		before, after := now.Graph.Vertices[v].Parallelism, target.Vertices[v].Parallelism
 		for i, j := 0, 0; size > 0 && i < before && j < after; {
 			old, next := stream.RangeOf(i, before), stream.RangeOf(j, after)
 			if shared, ok := old.Intersect(next); ok {
-				key := affinity{index: j, taskManager: g.slots[i].TaskManager}
+				key := affinity{index: j, taskManager: now.Slots[i].TaskManager}
 				if _, ok := known[key]; !ok {
 					known[key] = len(all)
 					all = append(all, key)
@@ -56,9 +59,9 @@ func (g *Graph) affinities(target *job.Graph, sizes []uint64) []affinity {
 // arrange orders the job's slots and the spare ones for a deployment of target. The result has the slot
 // of each index of target, which may be missing, followed by the slots that are left over.
 //
-// An index goes to the TaskManager that has most of its state and a slot for it. Otherwise it keeps its
-// slot, or takes one that is left. A TaskManager that the job should leave is used only if the others
-// have too few slots.
+// An index goes to the TaskManager that has most of its state and a slot for it, or else to that of a
+// standby copy. Otherwise it keeps its slot, or takes one that is left. A TaskManager that the job
+// should leave is used only if the others have too few slots.
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
 	have, n := slices.Concat(g.slots, spare), target.Slots()
 	leaves := func(slot Slot) bool { return slices.Contains(g.leave, slot.TaskManager) }
@@ -81,7 +84,7 @@ func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot 
 			lacking--
 		}
 	}
-	for _, a := range g.affinities(target, sizes) {
+	for _, a := range slices.Concat(affinities(g.Plan(), target, sizes), affinities(g.Copies(), target, sizes)) {
 		take(a.index, Slot{a.taskManager})
 	}
 	for i := range min(n, len(have)) {
@@ -105,6 +108,8 @@ func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot 
 
 // switchTo replaces the graph of a job whose regions are all down, and rearranges its slots.
 func (g *Graph) switchTo(target *job.Graph, spare []Slot, sizes []uint64) {
-	g.slots = g.arrange(target, spare, sizes)
+	slots := g.arrange(target, spare, sizes)
+	g.proposeCopies(target, slots, sizes)
+	g.slots = slots
 	g.setGraph(target) // truncates the slots to the number that the target needs
 }

@@ -2,8 +2,8 @@ package execgraph
 
 import (
 	"fmt"
+	"maps"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/weirstream/weir/internal/job"
@@ -297,21 +297,21 @@ func (g *Graph) allDown() bool {
 	return true
 }
 
-// releaseWorkers stops the workers on TaskManagers where the job has no slots.
+// releaseWorkers stops the workers on TaskManagers where the job has no slots, unless they keep standby
+// copies.
 func (s *step) releaseWorkers() {
-	var names []string
-	for tm := range s.workers {
-		if !slices.Contains(s.slots, Slot{tm}) {
-			names = append(names, tm)
+	for _, tm := range slices.Sorted(maps.Keys(s.workers)) {
+		switch {
+		case slices.Contains(s.slots, Slot{tm}):
+		case s.copies.keptBy(tm):
+			s.emit(ShrinkWorker{tm})
+		default:
+			s.emit(StopWorker{
+				TaskManager: tm, ID: s.workers[tm].ID, Reason: "the job does not need this worker any more",
+				Grace: s.cfg.CancelGrace,
+			})
+			delete(s.workers, tm)
 		}
-	}
-	sort.Strings(names)
-	for _, tm := range names {
-		s.emit(StopWorker{
-			TaskManager: tm, ID: s.workers[tm].ID, Reason: "the job does not need this worker any more",
-			Grace: s.cfg.CancelGrace,
-		})
-		delete(s.workers, tm)
 	}
 }
 

@@ -38,6 +38,8 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		g.Continue(e.After)
 	case SlotsGranted:
 		s.slotsGranted(e)
+	case CopiesDoNotFit:
+		s.copiesDoNotFit(e)
 	case TaskManagerLost:
 		s.taskManagerLost(e)
 	case TaskManagerMissing:
@@ -146,6 +148,7 @@ func (s *step) slotsGranted(e SlotsGranted) {
 		}
 	}
 	s.slotsUnconfirmed = false
+	s.copiesGranted(e)
 	s.free, s.leave, s.leaveBy, s.room = e.Free, e.Leave, e.LeaveBy, e.Room
 	if c := s.change; c.handOver && c.phase == rescalePreparing && slices.Contains(c.spare, Slot{}) {
 		s.abandonChange() // an upgrade does not wait for slots before it stops the job
@@ -250,6 +253,7 @@ func (s *step) advance() {
 	}
 	s.advanceSlots()
 	s.advanceRescale()
+	s.advanceCopies()
 	if s.change.phase == rescaleStopping || s.active() && s.moveNow() {
 		return
 	}
@@ -319,7 +323,9 @@ func (s *step) requestSlots() {
 	s.requests++
 	s.currentRequest = s.requests
 	have := s.slotOwners()
-	s.emit(RequestSlots{Number: s.requests, N: len(have), Have: have, Wanted: s.wanted.Slots()})
+	r := RequestSlots{Number: s.requests, N: len(have), Have: have, Wanted: s.wanted.Slots()}
+	s.addCopies(&r)
+	s.emit(r)
 }
 
 // maybeShrink lowers the job's parallelism to the number of available slots, because starting with
@@ -408,6 +414,9 @@ func (s *step) incarnationPersisted(e IncarnationPersisted) {
 	}
 	d := Deploy{Incarnation: s.incarnation, Attempt: s.currentAttempt()}
 	for _, r := range regions {
+		if r.deployed && !r.planned {
+			s.pauseCopies()
+		}
 		r.deployed, r.planned, r.knownRunning, r.attempts, r.deployedAt = true, false, 0, r.attempts+1, s.now
 		r.setPhase(regionDeploying)
 		before := States{Waiting: r.waitingSince, Scheduled: s.roundSince}
@@ -555,6 +564,10 @@ func (s *step) setTimer() {
 			if r.phase == regionBackoff {
 				earliest(r.backoffUntil)
 			}
+		}
+		earliest(s.copies.pausedUntil)
+		for _, at := range s.copies.retryAt {
+			earliest(at)
 		}
 		if !s.slotsMissingSince.IsZero() {
 			earliest(s.slotsMissingSince.Add(s.cfg.SlotWait))

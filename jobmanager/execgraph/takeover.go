@@ -38,6 +38,7 @@ type registration struct {
 	worker     *Worker // nil if the job has no worker there
 	executions map[job.SubtaskID]Status
 	exited     []WorkerExited
+	copies     []int
 }
 
 func newTakeover(g *Graph, s Start) *takeover {
@@ -90,7 +91,7 @@ func (s *step) reconcile(e Event) bool {
 	case CheckpointsRead:
 		t.checkpointsRead, t.terminal = true, e.Terminal
 	case Registered:
-		r := &registration{worker: e.Worker, executions: map[job.SubtaskID]Status{}, exited: e.Exited}
+		r := &registration{worker: e.Worker, executions: map[job.SubtaskID]Status{}, exited: e.Exited, copies: e.Copies}
 		for _, x := range e.Executions {
 			r.executions[x.Subtask] = x
 		}
@@ -355,7 +356,7 @@ func (s *step) rejectReason(taskManager string) string {
 	if !r.worker.Ready {
 		return "the leader that started it is lost"
 	}
-	if _, ok := t.expected[taskManager]; !ok {
+	if _, ok := t.expected[taskManager]; !ok && len(r.copies) == 0 {
 		return "the job has no slots there"
 	}
 	var first *Status
@@ -386,6 +387,7 @@ func (t *takeover) toExecution(x Status) Execution {
 // have been stopped (I2).
 func (s *step) finishTakeover(regions []regionOutcome) {
 	t := s.takeover
+	s.awaitCopies()
 	for _, tm := range slices.Sorted(maps.Keys(t.registered)) {
 		w := t.registered[tm].worker
 		if w == nil {
@@ -393,6 +395,11 @@ func (s *step) finishTakeover(regions []regionOutcome) {
 		}
 		if why := s.rejectReason(tm); why != "" {
 			s.emit(StopWorker{TaskManager: tm, ID: w.ID, Reason: why})
+			continue
+		}
+		s.adoptCopies(tm, t.registered[tm].copies)
+		if _, hasSlots := t.expected[tm]; !hasSlots && !s.copies.keptBy(tm) {
+			s.emit(StopWorker{TaskManager: tm, ID: w.ID, Reason: NotNeeded})
 			continue
 		}
 		s.workers[tm] = w

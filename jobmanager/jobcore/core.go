@@ -79,6 +79,9 @@ type Core struct {
 	snapshot       Snapshot
 	stateIDs       restore.StateIDs
 
+	copies       preload.Placement // of the standby copies; see watchCopies
+	distribution distribution
+
 	diagnosed  *metapb.Diagnosis // the state of the diagnosis that was written last
 	skipWrites int               // writes of skips in progress
 	afterSkips []Event           // they wait for these writes
@@ -104,6 +107,8 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	start.ReportDeadline = now.Add(cfg.Graph.ConfirmTimeout)
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
+	cfg.Graph.Fetches = fetches(cfg, g)
+	cfg.Graph.Copies = cfg.Graph.Fetches && set.StandbyCopies && cfg.Plan.KeepsCopies
 	c := &Core{
 		Coordinator: coordinator.New(set.CheckpointOf(cfg.Plan), coordinator.Identity{
 			ClusterID: cfg.ClusterID, JobID: s.ID, JobName: s.Record.Name, Epoch: cfg.Graph.Epoch,
@@ -121,7 +126,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	}
 	cfg.Graph.SameFault = c.sameFault
 	cfg.Graph.StateAtRisk = c.stateAtRisk
-	cfg.Graph.StateBytes, cfg.Graph.Fetches = c.stateBytes, fetches(cfg, g)
+	cfg.Graph.StateBytes = c.stateBytes
 	c.Graph = execgraph.New(cfg.Graph, start)
 	c.Preloads = preload.New(cfg.Graph.Epoch, 2*cfg.StallTimeout) // one request to a slow store may take the whole timeout
 	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles, MayStepDown: c.mayStepDown})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -23,8 +24,7 @@ const fetchTrigger = ":fetch"
 
 // fetches reports whether a job may fetch its state before it moves.
 func fetches(cfg Config, g *job.Graph) bool {
-	keyed := slices.ContainsFunc(g.Vertices, func(v job.Vertex) bool { return preload.Keyed(g, v.ID) })
-	return keyed && cfg.Plan.PreloadsFiles && !cfg.Settings.AllInline
+	return g.KeyedSlots() > 0 && cfg.Plan.PreloadsFiles && !cfg.Settings.AllInline
 }
 
 // stateBytes implements execgraph.Config.StateBytes. A keyed vertex counts even if its size is unknown.
@@ -41,7 +41,7 @@ func (c *Core) stateBytes() []uint64 {
 	g := c.Graph.Job()
 	sizes := make([]uint64, len(g.Vertices))
 	for _, v := range g.Vertices {
-		if preload.Keyed(g, v.ID) {
+		if g.Keyed(v.ID) {
 			sizes[v.ID] = max(1, byUID[g.Head(v.ID).Uid])
 		}
 	}
@@ -51,16 +51,40 @@ func (c *Core) stateBytes() []uint64 {
 // watchPreloads passes the job's situation to the preloading after an event that may have changed it.
 func (c *Core) watchPreloads(event Event) {
 	switch event.(type) {
-	case coordinator.Acked, preload.Event: // a wide job has thousands of these
+	case preload.Event, coordinator.Acked: // a wide job has thousands of these
 		return
 	}
-	if _, planned := c.Graph.Fetching(); planned || !c.Preloads.Idle() {
+	if _, planned := c.Graph.Fetching(); c.watchCopies(event) || planned || !c.Preloads.Idle() {
 		c.stepPreloads(preload.Tick{})
 	}
 }
 
+// watchCopies updates c.copies, and reports whether the standby copies may have work.
+func (c *Core) watchCopies(event Event) bool {
+	switch event.(type) {
+	case execgraph.Status, coordinator.SubtaskRunning, coordinator.Committed, coordinator.InputEnded:
+		return false // each subtask sends these, and another event follows if they have changed the job
+	}
+	if c.copies = (preload.Placement{}); c.cfg.Graph.Copies && c.ending == "" {
+		c.copies = c.placement(c.Graph.Copies())
+	}
+	return c.cfg.Graph.Copies
+}
+
+// mayBeContinued reports whether another job is likely to follow this one, which is ending. That job's
+// workers then find the standby copies in the caches of this one's.
+func (c *Core) mayBeContinued() bool {
+	ofUpgrade := func(o *metapb.Operation) bool {
+		return strings.HasPrefix(o.TriggerId, strings.TrimSuffix(api.UpgradeTrigger(""), "-"))
+	}
+	return c.ending == api.StateFailed || c.state.Intent.GetRetain() || slices.ContainsFunc(c.state.Operations, ofUpgrade)
+}
+
 func (c *Core) situation() preload.Situation {
-	s := preload.Situation{Changing: c.Graph.Changing(), Standby: c.IsStandby(), Refusal: c.CheckStandby()}
+	s := preload.Situation{
+		Changing: c.Graph.Changing(), Standby: c.IsStandby(), Refusal: c.CheckStandby(), Newest: c.Coordinator.Newest().Pointer,
+		Copies: c.copies, KeepCopies: !c.TakenOver() || c.ending != "" && c.mayBeContinued(),
+	}
 	current := c.Graph.Plan()
 	if c.Graph.StandbyReady() {
 		s.Next = c.placement(current)
@@ -70,7 +94,7 @@ func (c *Core) situation() preload.Situation {
 		return s
 	}
 	s.Next, s.Current, s.Deadline = c.placement(next), c.placement(current), next.Deadline
-	s.Newest, s.Periodic = c.Coordinator.Newest().Pointer, c.cfg.Settings.Checkpoint.Interval > 0
+	s.Periodic = c.cfg.Settings.Checkpoint.Interval > 0
 	s.MoveTakes = c.moveTakes(s.Newest)
 	if c.Careful() { // the job keeps failing, and its checkpoints may have to wait
 		s.Deadline = c.now
@@ -81,8 +105,10 @@ func (c *Core) situation() preload.Situation {
 func (c *Core) placement(p execgraph.Plan) preload.Placement {
 	workers := make([]preload.Worker, len(p.Slots))
 	for i, slot := range p.Slots {
-		w, _ := c.Graph.WorkerOn(slot.TaskManager)
-		workers[i] = preload.Worker{TaskManager: slot.TaskManager, ID: w.ID}
+		workers[i].TaskManager = slot.TaskManager
+		if w, _ := c.Graph.WorkerOn(slot.TaskManager); w.Ready {
+			workers[i].ID = w.ID
+		}
 	}
 	return preload.Placement{Graph: p.Graph, Workers: workers}
 }
@@ -107,6 +133,8 @@ func (c *Core) stepPreloads(e preload.Event) {
 			c.beginRound(f)
 		case preload.Keep: // not through the queue, where a newer checkpoint might subsume this one first
 			c.stepCoordinator(coordinator.Kept{ID: stream.CheckpointID(f.Checkpoint)})
+		case preload.NoDisk:
+			c.Send(execgraph.CopiesDoNotFit{TaskManager: f.TaskManager, Slots: f.Slots})
 		case preload.TakeCheckpoint:
 			c.Send(coordinator.CheckpointRequested{TriggerID: fetchTrigger, Kind: stream.CheckpointBarrier, Once: true})
 		case preload.Fetched:
@@ -132,11 +160,7 @@ func (c *Core) beginRound(r preload.Round) {
 	if !r.FilesOnly {
 		meta, options = c.preloaded.Metadata, c.preloaded.Options(c.record)
 	}
-	subtasks, err := restore.Plan(meta, r.Graph, options)
-	parts := map[job.SubtaskID]restore.Subtask{}
-	for _, s := range subtasks {
-		parts[s.ID] = s
-	}
+	parts, err := c.distribution.of(meta, r.Graph, options)
 	for _, tm := range slices.Sorted(maps.Keys(r.Subtasks)) {
 		switch {
 		case !c.cfg.Plan.Preloads: // the program restores its state when it is promoted
@@ -148,4 +172,27 @@ func (c *Core) beginRound(r preload.Round) {
 	if c.cfg.Plan.Preloads && err == nil {
 		c.emit(Preload{r, meta, parts})
 	}
+}
+
+// distribution is the last distribution of a checkpoint over the subtasks of a round. The workers with
+// standby copies begin their rounds of one checkpoint at different times.
+type distribution struct {
+	meta  *metapb.CheckpointMetadata
+	graph *job.Graph
+	parts map[job.SubtaskID]restore.Subtask
+}
+
+func (d *distribution) of(meta *metapb.CheckpointMetadata, g *job.Graph, o restore.Options) (map[job.SubtaskID]restore.Subtask, error) {
+	if d.meta == meta && d.graph == g {
+		return d.parts, nil
+	}
+	subtasks, err := restore.Plan(meta, g, o)
+	if err != nil {
+		return nil, err
+	}
+	*d = distribution{meta, g, map[job.SubtaskID]restore.Subtask{}}
+	for _, s := range subtasks {
+		d.parts[s.ID] = s
+	}
+	return d.parts, nil
 }

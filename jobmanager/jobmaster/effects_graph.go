@@ -41,6 +41,8 @@ func (m *Master) applyGraphEffect(f execgraph.Effect) {
 				Slots: uint32(f.Slots), JobName: m.core.Record().Name, PlanSha256: m.core.Record().PlanSha256, Plan: m.plan,
 				StallTimeoutMs: uint32(m.o.StallTimeout.Milliseconds()),
 			}}})
+	case execgraph.ShrinkWorker:
+		m.setWorkerSlots(f.TaskManager, 0)
 	case execgraph.StopWorker:
 		m.o.Leader.Command(f.TaskManager,
 			&weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_StopWorker{StopWorker: &weirpb.StopWorker{
@@ -154,6 +156,13 @@ func (m *Master) toSubtasks(taskManager string, c *weirpb.ToSubtasks) {
 	m.o.Leader.Command(taskManager, &weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_ToSubtasks{ToSubtasks: c}})
 }
 
+// setWorkerSlots tells a TaskManager how many slots the job's worker has there.
+func (m *Master) setWorkerSlots(taskManager string, slots int) {
+	m.o.Leader.Command(taskManager, &weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_WorkerSlots{WorkerSlots: &weirpb.WorkerSlots{
+		JobId: string(m.id), Slots: uint32(slots),
+	}}})
+}
+
 // addWorkers adds to a deployment what the next leader needs to reach its workers.
 func (m *Master) addWorkers(inc *metapb.Incarnation) {
 	inc.Secret = m.secret
@@ -187,9 +196,7 @@ func (m *Master) deploy(f jobcore.Deploy) {
 	slots := m.graph.Slots()
 	// Tell every worker its number of slots, including workers that have lost slots to other jobs.
 	for _, tm := range slices.Sorted(maps.Keys(slots)) {
-		m.o.Leader.Command(tm, &weirpb.ToTaskManager{Message: &weirpb.ToTaskManager_WorkerSlots{WorkerSlots: &weirpb.WorkerSlots{
-			JobId: string(m.id), Slots: uint32(slots[tm]),
-		}}})
+		m.setWorkerSlots(tm, slots[tm])
 	}
 	onCopy := snapshot.Foreign && (m.accepted.OnCopy || m.settings.Setting(config.OnCopy.Key) == "true")
 	var predecessors []string

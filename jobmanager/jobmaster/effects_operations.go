@@ -20,7 +20,7 @@ func (m *Master) applyOperationEffect(f operations.Effect) {
 	case operations.Copy:
 		m.copySnapshot(f)
 	case operations.AbortCopy:
-		if c := m.copies[f.Trigger]; c != nil {
+		if c := m.savepointCopies[f.Trigger]; c != nil {
 			if f.Discard {
 				c.abort(errCopyWithdrawn)
 			} else {
@@ -60,7 +60,7 @@ var (
 func (m *Master) copySnapshot(f operations.Copy) {
 	aborted, abort := context.WithCancelCause(context.Background())
 	c := &copyProgress{abort: abort}
-	m.copies[f.Trigger] = c
+	m.savepointCopies[f.Trigger] = c
 	m.loop.Go("copy savepoint", func(ctx context.Context) event {
 		copying, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
@@ -79,7 +79,7 @@ func (m *Master) copySnapshot(f operations.Copy) {
 			e.ID, err = submission.SnapshotID(ctx, f.To)
 		}
 		return func(m *Master) {
-			delete(m.copies, f.Trigger)
+			delete(m.savepointCopies, f.Trigger)
 			if err != nil {
 				e.Problem, e.Damaged = err.Error(), submission.IsSourceDamaged(err)
 				e.Suspects = statebackend.SuspectsOf(err)
@@ -94,7 +94,7 @@ func (m *Master) progress(trigger string, v operations.View) api.OperationProgre
 	switch v.Phase {
 	case operations.Copying:
 		p := api.OperationProgress{Phase: api.PhaseCopy, Bytes: v.Bytes}
-		if c := m.copies[trigger]; c != nil && c.all.Load() > 0 {
+		if c := m.savepointCopies[trigger]; c != nil && c.all.Load() > 0 {
 			p.Bytes, p.CopiedBytes = c.all.Load(), c.done.Load()
 		}
 		return p

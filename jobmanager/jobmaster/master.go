@@ -156,34 +156,34 @@ type Master struct {
 	blocked      map[string]bool   // worker addresses that refuse connections from this host
 	worked       map[string]bool   // by uid: an ack has said that the operator has worked
 	// lostDeletes becomes JobResult.LostDeletes.
-	lostDeletes   []string
-	folderMoved   bool                 // the last _metadata was written to a folder that is no longer at its path
-	loadFailed    bool                 // a failure to read the checkpoints has been reported
-	pieces        session.AckAssembler // large acks that are partly received
-	history       history.History
-	sampler       history.Sampler
-	recent        stats.Recent // counters of subtasks
-	recoveries    history.Recoveries
-	replay        history.Replay
-	rescales      int
-	scaler        *autoscaler
-	fetchedAt     time.Time   // when the last fetch before a move has ended
-	restoredAt    time.Time   // when subtasks were last deployed with a snapshot
-	hasSkippedDir bool        // see createSkippedDir
-	progressTimer *loop.Timer // pending call of diagnoseProgress, or nil
-	alignment     timeAlignment
-	phased        map[job.SubtaskID]bool // subtasks whose last report had a phase; see reportPhase
-	alignTimer    *loop.Timer            // pending call of alignTime, or nil
-	barriers      lastBarriers
-	queries       queryTracker
-	copies        map[string]*copyProgress // savepoint copies in progress, by trigger id
-	standbyReady  bool                     // all workers of the standby have been ready at some point under this leader
-	handOver      func([]string)           // responds to the pending call of PrepareHandOver, or is nil
-	manifests     manifestWrites
-	storeWork     storeWork
-	probing       sync.WaitGroup         // probes of the checkpoint folder
-	probed        map[string]bool        // the TaskManagers of those probes
-	schedule      *api.SavepointSchedule // see ShowSchedule
+	lostDeletes     []string
+	folderMoved     bool                 // the last _metadata was written to a folder that is no longer at its path
+	loadFailed      bool                 // a failure to read the checkpoints has been reported
+	pieces          session.AckAssembler // large acks that are partly received
+	history         history.History
+	sampler         history.Sampler
+	recent          stats.Recent // counters of subtasks
+	recoveries      history.Recoveries
+	replay          history.Replay
+	rescales        int
+	scaler          *autoscaler
+	fetchedAt       time.Time   // when the last fetch before a move has ended
+	restoredAt      time.Time   // when subtasks were last deployed with a snapshot
+	hasSkippedDir   bool        // see createSkippedDir
+	progressTimer   *loop.Timer // pending call of diagnoseProgress, or nil
+	alignment       timeAlignment
+	phased          map[job.SubtaskID]bool // subtasks whose last report had a phase; see reportPhase
+	alignTimer      *loop.Timer            // pending call of alignTime, or nil
+	barriers        lastBarriers
+	queries         queryTracker
+	savepointCopies map[string]*copyProgress // in progress, by trigger id
+	standbyReady    bool                     // all workers of the standby have been ready at some point under this leader
+	handOver        func([]string)           // responds to the pending call of PrepareHandOver, or is nil
+	manifests       manifestWrites
+	storeWork       storeWork
+	probing         sync.WaitGroup         // probes of the checkpoint folder
+	probed          map[string]bool        // the TaskManagers of those probes
+	schedule        *api.SavepointSchedule // see ShowSchedule
 }
 
 // event is a unit of work for the JobMaster's loop: a call, the result of background work, or a
@@ -226,7 +226,7 @@ func New(o Options, s *ha.JobState, plan *metapb.Plan, seq uint64) (*Master, err
 		o: o, id: id, accepted: s.Record, plan: plan, settings: chosen,
 		log: o.Log.With("job", string(id), "name", s.Record.Name), secret: rand.Text(),
 		core: core, state: s, graph: core.Graph, coord: core.Coordinator,
-		skipped: map[uint64]string{}, copies: map[string]*copyProgress{}, hasResult: make(chan struct{}),
+		skipped: map[uint64]string{}, savepointCopies: map[string]*copyProgress{}, hasResult: make(chan struct{}),
 		blocked: map[string]bool{}, phased: map[job.SubtaskID]bool{}, scaler: newAutoscaler(chosen.Autoscaling),
 		worked: map[string]bool{}, probed: map[string]bool{},
 		loop: loop.New(loop.Options[event]{Name: "jobmaster " + string(id), Grace: StopGrace}),

@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/preload"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -24,7 +25,7 @@ func (m *Master) applyPreloadEffect(f preload.Effect) {
 	switch f := f.(type) {
 	case preload.Drop:
 		if _, ok := m.graph.WorkerOn(f.TaskManager); ok {
-			m.sendPreload(f.TaskManager, &weirpb.Preload{FilesOnly: true})
+			m.sendPreload(f.TaskManager, &weirpb.Preload{FilesOnly: true, Copies: f.Copies})
 		}
 	case preload.Fetched:
 		m.fetchedAt = m.loop.Now()
@@ -41,7 +42,10 @@ func (m *Master) sendPreload(taskManager string, p *weirpb.Preload) {
 // preload sends each worker of a round the keyed state of the subtasks that it is going to run.
 func (m *Master) preload(f jobcore.Preload) {
 	r, g := f.Round, f.Round.Graph
-	m.log.Info("workers preload state", "checkpoint", r.Checkpoint, "workers", len(r.Subtasks))
+	if !r.Copies {
+		m.log.Info("workers preload state", "checkpoint", r.Checkpoint, "workers", len(r.Subtasks))
+	}
+	slots := m.graph.Slots()
 	common := encodeCommon(&weirpb.Deploy{
 		Parallelism: jobcore.ParallelismOf(g), StateIds: restore.AllocateStateIDs(restore.LiveStateIDs(f.Metadata), m.plan).IDs,
 		ClusterId: m.o.ClusterID, CheckpointDir: m.CheckpointFolder(), RestoredCheckpoint: r.Checkpoint,
@@ -53,9 +57,13 @@ func (m *Master) preload(f jobcore.Preload) {
 		for _, id := range r.Subtasks[tm] {
 			s := &weirpb.SubtaskDeployment{Subtask: subtaskPB(id)}
 			for _, o := range f.Parts[id].Copies() {
-				if o.Uid == g.Head(id.Vertex).Uid {
-					s.Operators = append(s.Operators, &weirpb.RestoredOperator{Uid: o.Uid, Keyed: o.Keyed})
+				if o.Uid != g.Head(id.Vertex).Uid {
+					continue
 				}
+				if r.FilesOnly {
+					removeInlineRuns(o.Keyed)
+				}
+				s.Operators = append(s.Operators, &weirpb.RestoredOperator{Uid: o.Uid, Keyed: o.Keyed})
 			}
 			d.Subtasks = append(d.Subtasks, s)
 		}
@@ -66,8 +74,25 @@ func (m *Master) preload(f jobcore.Preload) {
 			m.core.Send(preload.Loaded{TaskManager: tm, Round: r.ID})
 			continue
 		}
-		m.sendPreload(tm, &weirpb.Preload{Id: r.ID, Deployment: d, FilesOnly: r.FilesOnly, ReportsProgress: true})
+		m.sendPreload(tm, &weirpb.Preload{
+			Id: r.ID, Deployment: d, FilesOnly: r.FilesOnly, ReportsProgress: true, Copies: r.Copies, NoSlots: slots[tm] == 0,
+		})
 	}
+}
+
+// removeInlineRuns leaves out the runs that have no file.
+func removeInlineRuns(keyed []*weirpb.RestoredKeyed) {
+	for _, k := range keyed {
+		k.Runs = slices.DeleteFunc(slices.Clone(k.Runs), func(r *metapb.Run) bool { return len(r.InlineTable) > 0 })
+	}
+}
+
+// slotIndexes converts the subtask indexes of a message.
+func slotIndexes(indexes []uint32) (slots []int) {
+	for _, i := range indexes {
+		slots = append(slots, int(i))
+	}
+	return slots
 }
 
 // preloaded is called when a worker responds to a preload command.
@@ -76,7 +101,7 @@ func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
 		m.log.Warn("a worker cannot preload state", "taskmanager", taskManager, "cause", r.Failure)
 		m.shareSuspects(causeOf(r.Cause, r.Failure).Suspects)
 	}
-	m.core.Send(preload.Loaded{TaskManager: taskManager, Round: r.Id, Failure: r.Failure})
+	m.core.Send(preload.Loaded{TaskManager: taskManager, Round: r.Id, Failure: r.Failure, NoDisk: slotIndexes(r.NoDisk)})
 }
 
 // PrepareHandOver makes the job get the slots that its successor with the graph next needs, and fetch
@@ -134,7 +159,7 @@ func (m *Master) download() *api.Fetch {
 	restoring, unknown := false, false
 	for _, id := range g.Subtasks() {
 		switch x, _ := m.graph.Execution(id); {
-		case !preload.Keyed(g, id.Vertex):
+		case !g.Keyed(id.Vertex):
 		case x.State == execgraph.Waiting: // after a move, this subtask's region waits for its deployment
 			unknown = unknown || m.graph.Changing()
 		case x.State.Live() && x.State != execgraph.Canceling:

@@ -43,6 +43,7 @@ func (m *Master) Granted(g taskmanagers.Grant) {
 	m.post(func(m *Master) {
 		m.core.Send(execgraph.SlotsGranted{
 			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room, LeaveBy: g.LeaveBy,
+			Copies: g.Copies, NoSlot: g.NoSlot,
 		})
 	})
 }
@@ -67,14 +68,14 @@ func WorkerOf(id job.ID, hello *weirpb.RegisterTaskManager) (w *weirpb.RunningWo
 // TaskManager has buffered its subtasks' reports of ended inputs and of commits. These reports are
 // passed to the coordinator.
 func (m *Master) registered(tm *session.TaskManager) {
-	m.core.Send(preload.Reconnected{TaskManager: tm.ID()})
-	e := execgraph.Registered{TaskManager: tm.ID()}
+	w := WorkerOf(m.id, tm.Hello)
+	m.core.Send(preload.Reconnected{TaskManager: tm.ID(), HasCopies: len(w.GetCopies()) > 0})
+	e := execgraph.Registered{TaskManager: tm.ID(), Copies: slotIndexes(w.GetCopies())}
 	for _, x := range tm.Hello.Exited {
 		if x.JobId == string(m.id) {
 			e.Exited = append(e.Exited, m.exitEvent(tm, x))
 		}
 	}
-	w := WorkerOf(m.id, tm.Hello)
 	if w == nil {
 		m.core.Send(e)
 		return

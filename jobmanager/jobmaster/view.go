@@ -19,6 +19,7 @@ func (m *Master) view() *api.Job {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.core.Careful()
 		j.Integrity, j.Waits, j.OperationWaits = m.integrity(), m.waits(), m.operationWaits()
 		j.Schedule, j.Holds, j.Fetch = m.schedule, history.Holds(m.graph, &m.recent), m.fetch()
+		j.Copies = m.copies()
 		if slices.ContainsFunc(j.Waits, func(w api.Wait) bool { return w.Kind == api.KindSink }) {
 			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."
 		}

@@ -34,15 +34,21 @@ type Situation struct {
 	Standby bool
 	Refusal error
 
+	// Newest is the checkpoint that a restart would restore, or nil if the job has none of its own.
+	Newest *metapb.CheckpointPointer
+
+	// Copies says where the standby copies should be. A worker that is not ready has the id 0.
+	Copies Placement
+	// KeepCopies says that workers should not drop the copies that are missing from Copies yet.
+	KeepCopies bool
+
 	// The remaining fields are for a move.
 	Changing bool      // the job may still be deployed with what its workers have loaded
 	Current  Placement // where the subtasks run now
 	Deadline time.Time // by when the job should run as in Next
 	// MoveTakes estimates the time from Fetched until then.
 	MoveTakes time.Duration
-	// Newest is the checkpoint that a restart would restore, or nil if the job has none of its own.
-	Newest   *metapb.CheckpointPointer
-	Periodic bool // the job takes periodic checkpoints
+	Periodic  bool // the job takes periodic checkpoints
 }
 
 // Event is an input to Step.
@@ -63,10 +69,14 @@ type Loaded struct {
 	TaskManager string
 	Round       uint64
 	Failure     string
+	NoDisk      []int // the slots whose standby copies the worker has given up
 }
 
 // Reconnected reports that a TaskManager has a new connection, so that messages may have been lost.
-type Reconnected struct{ TaskManager string }
+type Reconnected struct {
+	TaskManager string
+	HasCopies   bool // its worker keeps standby copies
+}
 
 // NoCheckpoint is the response to TakeCheckpoint if that has failed.
 type NoCheckpoint struct{ Reason string }
@@ -90,10 +100,20 @@ type Round struct {
 	Graph          *job.Graph
 	Subtasks       map[string][]job.SubtaskID // by TaskManager
 	FilesOnly      bool                       // the workers need their memory for the subtasks that run
+	Copies         bool                       // the subtasks are standby copies, which workers keep apart from those of other rounds
 }
 
-// Drop tells the worker on a TaskManager to hold nothing any more.
-type Drop struct{ TaskManager string }
+// Drop tells the worker on a TaskManager to drop what it has loaded: its standby copies, or all else.
+type Drop struct {
+	TaskManager string
+	Copies      bool
+}
+
+// NoDisk asks for other places for the standby copies of some slots, which do not fit on a TaskManager.
+type NoDisk struct {
+	TaskManager string
+	Slots       []int
+}
 
 // Keep keeps one of the job's checkpoints from being deleted, instead of the previous one. 0 keeps none.
 type Keep struct{ Checkpoint uint64 }
@@ -116,6 +136,7 @@ type SetTimer struct{ At time.Time }
 
 func (Round) preloadEffect()          {}
 func (Drop) preloadEffect()           {}
+func (NoDisk) preloadEffect()         {}
 func (Keep) preloadEffect()           {}
 func (TakeCheckpoint) preloadEffect() {}
 func (Fetched) preloadEffect()        {}
@@ -133,6 +154,7 @@ type Core struct {
 	move    *move    // nil unless a move waits for its state
 	holders []string // the TaskManagers whose workers have got a round of a move, and no Drop
 	kept    uint64   // the last Keep
+	copies  copies
 	timer   time.Time
 
 	// Of the current Step.
@@ -160,7 +182,7 @@ func New(epoch uint64, patience time.Duration) *Core {
 	return &Core{patience: patience, rounds: epoch << 32} // a worker may still respond to an earlier leader's round
 }
 
-// Idle reports whether the core needs no Tick before a move is planned.
+// Idle reports whether the core needs no Tick before a move is planned, except for standby copies.
 func (c *Core) Idle() bool {
 	return c.load == nil && c.move == nil && len(c.holders) == 0 && c.kept == 0
 }
@@ -187,11 +209,17 @@ func (c *Core) Step(now time.Time, job Situation, event Event) []Effect {
 		c.endLoad(errors.New("a newer checkpoint is being preloaded"))
 		c.load = &e
 	case Progress:
-		if p := c.awaited(e.TaskManager, e.Round); p != nil && p.remaining != e.Remaining {
+		p := c.awaited(e.TaskManager, e.Round)
+		if h := c.copies.inRound(e.TaskManager, e.Round); h != nil {
+			p = h.progress
+		}
+		if p != nil && p.remaining != e.Remaining {
 			p.remaining, p.changedAt = e.Remaining, now
 		}
 	case Loaded:
-		switch {
+		switch h := c.copies.inRound(e.TaskManager, e.Round); {
+		case h != nil:
+			c.copiesLoaded(h, e)
 		case c.awaited(e.TaskManager, e.Round) == nil:
 		case e.Failure != "":
 			c.endRound(fmt.Errorf("on TaskManager %s: %s", e.TaskManager, e.Failure))
@@ -199,23 +227,37 @@ func (c *Core) Step(now time.Time, job Situation, event Event) []Effect {
 			delete(c.round.awaited, e.TaskManager)
 		}
 	case Reconnected:
-		if c.awaited(e.TaskManager, c.rounds) != nil {
+		c.copiesReconnected(e)
+		if c.round != nil && c.round.awaited[e.TaskManager] != nil {
 			c.endRound(fmt.Errorf("the connection to TaskManager %s broke while its worker was preloading", e.TaskManager))
 		}
 	case NoCheckpoint:
 		if c.move != nil && c.move.phase == awaitingCheckpoint {
 			c.endMove("the job has completed no checkpoint: " + e.Reason)
 		}
-	case Tick:
+	case Tick: // the other events come from each worker of a wide job, and must not visit all copies
+		c.advanceCopies()
 	default:
 		panic(fmt.Sprintf("weir: BUG: preload event %T", event))
 	}
 	c.advanceLoad()
 	c.advanceMove()
+	c.setTimer()
 	return c.effects
 }
 
 func (c *Core) emit(f Effect) { c.effects = append(c.effects, f) }
+
+func (c *Core) setTimer() {
+	at := c.moveDeadline()
+	if tick := c.copies.tickAt; at.IsZero() || !tick.IsZero() && tick.Before(at) {
+		at = tick
+	}
+	if !at.Equal(c.timer) {
+		c.timer = at
+		c.emit(SetTimer{at})
+	}
+}
 
 // Awaits reports whether the round is the current one, and waits for the worker on a TaskManager.
 func (c *Core) Awaits(taskManager string, round uint64) bool {
@@ -230,13 +272,6 @@ func (c *Core) awaited(taskManager string, round uint64) *progress {
 	return c.round.awaited[taskManager]
 }
 
-// Keyed reports whether a vertex has keyed state that can be preloaded. An enumerator reads its own
-// when it starts.
-func Keyed(g *job.Graph, v job.VertexID) bool {
-	head := g.Head(v)
-	return len(head.KeySchema) > 0 && len(head.Inputs) > 0
-}
-
 // assign returns the keyed subtasks of next by TaskManager. It leaves out those that run there now with
 // the same key groups, and so have their files.
 func assign(next, current Placement) map[string][]job.SubtaskID {
@@ -245,7 +280,7 @@ func assign(next, current Placement) map[string][]job.SubtaskID {
 		tm := next.Workers[id.Index].TaskManager
 		stays := current.Graph != nil && current.Graph.Vertices[id.Vertex].Parallelism == next.Graph.Vertices[id.Vertex].Parallelism &&
 			current.Workers[id.Index].TaskManager == tm
-		if Keyed(next.Graph, id.Vertex) && !stays {
+		if next.Graph.Keyed(id.Vertex) && !stays {
 			all[tm] = append(all[tm], id)
 		}
 	}
@@ -259,7 +294,7 @@ func (c *Core) beginRound(checkpoint uint64, subtasks map[string][]job.SubtaskID
 	for tm := range subtasks {
 		c.round.awaited[tm] = &progress{changedAt: c.now}
 	}
-	c.emit(Round{c.rounds, checkpoint, c.job.Next.Graph, subtasks, !c.job.Standby})
+	c.emit(Round{ID: c.rounds, Checkpoint: checkpoint, Graph: c.job.Next.Graph, Subtasks: subtasks, FilesOnly: !c.job.Standby})
 }
 
 // endRound ends the current round. err is nil if all workers have their state.

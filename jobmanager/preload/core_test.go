@@ -108,16 +108,18 @@ func (r *transcript) placement(t *testing.T, workers string) (p Placement) {
 func (r *transcript) event(t *testing.T, d *datadriven.TestData) Event {
 	var tm, failure string
 	var load Load
+	var noDisk []int
 	var remaining uint64
 	round := r.c.rounds
 	for key, value := range map[string]any{
 		"tm": &tm, "failure": &failure, "request": &load.Request, "ckpt": &load.Checkpoint, "remaining": &remaining, "round": &round,
+		"no-disk": &noDisk,
 	} {
 		d.MaybeScanArgs(t, key, value)
 	}
 	e, ok := map[string]Event{
-		"new": Tick{}, "tick": Tick{}, "load": load, "no-checkpoint": NoCheckpoint{"it has expired"}, "reconnected": Reconnected{tm},
-		"progress": Progress{tm, round, remaining}, "loaded": Loaded{tm, round, failure},
+		"new": Tick{}, "tick": Tick{}, "load": load, "no-checkpoint": NoCheckpoint{"it has expired"}, "reconnected": Reconnected{tm, d.HasArg("has-copies")},
+		"progress": Progress{tm, round, remaining}, "loaded": Loaded{tm, round, failure, noDisk},
 	}[d.Cmd]
 	if !ok {
 		d.Fatalf(t, "unknown command")
@@ -129,6 +131,10 @@ func (r *transcript) format(f Effect) string {
 	switch f := f.(type) {
 	case Round:
 		return fmt.Sprintf("round %d of checkpoint %d, files only %v: %v", f.ID, f.Checkpoint, f.FilesOnly, f.Subtasks)
+	case Drop:
+		if !f.Copies {
+			return fmt.Sprintf("Drop{TaskManager:%s}", f.TaskManager)
+		}
 	case SetTimer:
 		if f.At.IsZero() {
 			return "timer off"

@@ -1,6 +1,6 @@
 // Package preload decides which worker holds the files of which subtask before that subtask runs there.
-// It serves planned moves (drains, rescales, and upgrades that change hosts) and the standby of a
-// blue/green upgrade.
+// It serves planned moves (drains, rescales, and upgrades that change hosts), the standby of a
+// blue/green upgrade, and standby copies.
 //
 // The package is pure: Step takes a time, the job's situation and an event, and returns effects.
 //
@@ -17,8 +17,11 @@
 // A move continues when a round has left little to download. It does not wait beyond its deadline, for a
 // worker that makes no progress, or after repeated failures (I62).
 //
-//	core.go   events, effects and rounds; read this first
-//	move.go   the rounds of a move, and their end
+// The rounds of standby copies never end: each checkpoint is followed by one. Nothing waits for them (I63).
+//
+//	core.go    events, effects and rounds; read this first
+//	move.go    the rounds of a move, and their end
+//	copies.go  the rounds of standby copies
 //
 // This package is not for import.
 package preload

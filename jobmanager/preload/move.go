@@ -58,7 +58,6 @@ func (c *Core) advanceMove() {
 		c.dropHolders(nil)
 		c.keep(0)
 	}
-	c.setTimer()
 }
 
 // fetch ends the fetch if it must not continue, and otherwise begins the round that is due.
@@ -147,14 +146,14 @@ func (c *Core) keep(checkpoint uint64) {
 func (c *Core) dropHolders(subtasks map[string][]job.SubtaskID) {
 	for _, tm := range c.holders {
 		if subtasks[tm] == nil {
-			c.emit(Drop{tm})
+			c.emit(Drop{TaskManager: tm})
 		}
 	}
 	c.holders = slices.Sorted(maps.Keys(subtasks))
 }
 
-func (c *Core) setTimer() {
-	var at time.Time
+// moveDeadline returns the time at which the fetch of a move needs a Tick, or zero.
+func (c *Core) moveDeadline() (at time.Time) {
 	if c.move != nil && c.move.phase != ended {
 		at = c.lastMoment()
 	}
@@ -163,8 +162,5 @@ func (c *Core) setTimer() {
 			at = since.Add(c.patience)
 		}
 	}
-	if !at.Equal(c.timer) {
-		c.timer = at
-		c.emit(SetTimer{at})
-	}
+	return at
 }

@@ -55,6 +55,7 @@ type request struct {
 	room     int      // the last Grant.Room sent
 	// excluded has the TaskManagers that the job's blocks rule out.
 	excluded map[string]bool
+	copies   copies
 }
 
 // Grant is the response to a slot request.
@@ -67,6 +68,9 @@ type Grant struct {
 	Room         int      // free slots to which the job could move
 	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
 	LeaveBy map[string]time.Time
+	// Copies has the TaskManager of each standby copy, or "". NoSlot marks those for which no slot is free there.
+	Copies []string
+	NoSlot []bool
 }
 
 // Add adds a TaskManager and its slots to the pool.
@@ -194,6 +198,9 @@ func (p *Pool) Request(id job.ID, number uint64, n int, have []string, wanted in
 		r = &request{job: id}
 		p.requests = append(p.requests, r)
 	}
+	if r.number > 0 { // the job keeps what it was granted, even on an overcommitted TaskManager
+		r.runs = slices.Clone(r.slots)
+	}
 	r.number, r.wanted = number, wanted
 	p.lend(p.keeperOf(id), func() { p.resize(r, n, have) })
 }
@@ -282,6 +289,10 @@ func (p *Pool) Grants() []Grant {
 			out = p.grant(out, r)
 		}
 	}
+	for _, r := range p.placeCopies() {
+		out = slices.DeleteFunc(out, func(g Grant) bool { return g.Job == r.job })
+		out = append(out, p.grantOf(r))
+	}
 	return out
 }
 
@@ -306,18 +317,26 @@ func (p *Pool) grant(out []Grant, r *request) []Grant {
 	if r.granted && (len(leave) == 0 || r.room == room) {
 		return out
 	}
+	return append(out, p.grantOf(r))
+}
+
+// grantOf returns the current Grant of r, which the caller must send.
+func (p *Pool) grantOf(r *request) Grant {
+	leave, room := p.toLeave(r)
 	r.granted, r.room = true, room
-	return append(out, Grant{
+	return Grant{
 		Job: r.job, Number: r.number, TaskManagers: slices.Clone(r.slots),
 		Free: len(r.slots) - r.missing() + p.freeFor(r), Leave: leave, Room: room, LeaveBy: p.deadlinesOf(r, leave),
-	})
+		Copies: r.copies.at, NoSlot: r.copies.noSlot,
+	}
 }
 
 // fill assigns the missing slots of r, trying TaskManagers with the given standings in order. A
-// slot goes to the TaskManager that it was on before, if that TaskManager has room. Otherwise it
-// goes to the TaskManager with the largest fraction of free slots.
+// slot goes to its standby copy or to the TaskManager that it was on before, if there is room.
+// Otherwise it goes to the TaskManager with the largest fraction of free slots.
 func (p *Pool) fill(r *request, standings ...Standing) {
 	for _, st := range standings {
+		p.fillFromCopies(r, st)
 		for i, tm := range r.slots {
 			if tm == "" && i < len(r.previous) {
 				r.take(i, p.find(r.previous[i]), st)

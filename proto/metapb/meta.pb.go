@@ -579,6 +579,8 @@ type Plan struct {
 	// Whether the program's workers understand Preload.files_only and Preload.reports_progress, and
 	// end a Preload when the next one arrives. An older program moves before it has its state.
 	PreloadsFiles bool `protobuf:"varint,51,opt,name=preloads_files,json=preloadsFiles,proto3" json:"preloads_files,omitempty"`
+	// Whether the program's workers understand Preload.copies. An older program has no standby copies.
+	KeepsCopies   bool `protobuf:"varint,52,opt,name=keeps_copies,json=keepsCopies,proto3" json:"keeps_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +737,13 @@ func (x *Plan) GetReversesRenames() bool {
 func (x *Plan) GetPreloadsFiles() bool {
 	if x != nil {
 		return x.PreloadsFiles
+	}
+	return false
+}
+
+func (x *Plan) GetKeepsCopies() bool {
+	if x != nil {
+		return x.KeepsCopies
 	}
 	return false
 }
@@ -5336,7 +5345,7 @@ var File_proto_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xb0\x05\n" +
+	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xd3\x05\n" +
 	"\x04Plan\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -5357,7 +5366,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x1aforwards_equal_parallelism\x18\x1f \x01(\bR\x18forwardsEqualParallelism\x12\x16\n" +
 	"\x06stores\x18  \x03(\tR\x06stores\x12)\n" +
 	"\x10reverses_renames\x182 \x01(\bR\x0freversesRenames\x12%\n" +
-	"\x0epreloads_files\x183 \x01(\bR\rpreloadsFiles\"I\n" +
+	"\x0epreloads_files\x183 \x01(\bR\rpreloadsFiles\x12!\n" +
+	"\fkeeps_copies\x184 \x01(\bR\vkeepsCopies\"I\n" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +

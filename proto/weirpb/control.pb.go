@@ -1815,6 +1815,7 @@ type RunningWorker struct {
 	Committed       []*Committed           `protobuf:"bytes,10,rep,name=committed,proto3" json:"committed,omitempty"`                                     // the last commit of each subtask
 	ProtocolVersion uint32                 `protobuf:"varint,11,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"` // as in WorkerStarted
 	Replays         bool                   `protobuf:"varint,12,opt,name=replays,proto3" json:"replays,omitempty"`                                        // as in WorkerStarted
+	Copies          []uint32               `protobuf:"varint,13,rep,packed,name=copies,proto3" json:"copies,omitempty"`                                   // the subtask indexes of its last Preload with copies
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1931,6 +1932,13 @@ func (x *RunningWorker) GetReplays() bool {
 		return x.Replays
 	}
 	return false
+}
+
+func (x *RunningWorker) GetCopies() []uint32 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
 }
 
 type Heartbeat struct {
@@ -2858,7 +2866,7 @@ type StartWorker struct {
 	Args         []string               `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`
 	Params       []*metapb.Setting      `protobuf:"bytes,5,rep,name=params,proto3" json:"params,omitempty"`
 	Config       []*metapb.Setting      `protobuf:"bytes,6,rep,name=config,proto3" json:"config,omitempty"`
-	Slots        uint32                 `protobuf:"varint,7,opt,name=slots,proto3" json:"slots,omitempty"` // number of this TaskManager's slots that the job has
+	Slots        uint32                 `protobuf:"varint,7,opt,name=slots,proto3" json:"slots,omitempty"` // number of this TaskManager's slots that the job has; 0: the worker only keeps copies
 	JobName      string                 `protobuf:"bytes,8,opt,name=job_name,json=jobName,proto3" json:"job_name,omitempty"`
 	PlanSha256   []byte                 `protobuf:"bytes,9,opt,name=plan_sha256,json=planSha256,proto3" json:"plan_sha256,omitempty"`
 	Plan         *metapb.Plan           `protobuf:"bytes,10,opt,name=plan,proto3" json:"plan,omitempty"` // the plan that the worker must build
@@ -5673,8 +5681,13 @@ type Preload struct {
 	// subtasks need that memory. A Deploy does not wait for such a Preload.
 	FilesOnly       bool `protobuf:"varint,3,opt,name=files_only,json=filesOnly,proto3" json:"files_only,omitempty"`
 	ReportsProgress bool `protobuf:"varint,4,opt,name=reports_progress,json=reportsProgress,proto3" json:"reports_progress,omitempty"` // the worker sends PreloadProgress until it responds
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The subtasks are those of which the worker keeps standby copies. These are a second list: such a
+	// Preload ends only the one before that had copies. It needs files_only.
+	Copies bool `protobuf:"varint,5,opt,name=copies,proto3" json:"copies,omitempty"`
+	// The job has no slot on this TaskManager, so no restore needs the files of subtasks that have run here.
+	NoSlots       bool `protobuf:"varint,6,opt,name=no_slots,json=noSlots,proto3" json:"no_slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Preload) Reset() {
@@ -5735,6 +5748,20 @@ func (x *Preload) GetReportsProgress() bool {
 	return false
 }
 
+func (x *Preload) GetCopies() bool {
+	if x != nil {
+		return x.Copies
+	}
+	return false
+}
+
+func (x *Preload) GetNoSlots() bool {
+	if x != nil {
+		return x.NoSlots
+	}
+	return false
+}
+
 // PreloadProgress is sent when a worker has found out which files it lacks, and then about once a
 // second.
 type PreloadProgress struct {
@@ -5790,10 +5817,13 @@ func (x *PreloadProgress) GetRemainingBytes() uint64 {
 }
 
 type Preloaded struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`          // Preload.id
-	Failure       string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"` // "": the checkpoint is loaded
-	Cause         *Cause                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`     // with failure
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`          // Preload.id
+	Failure string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"` // "": the checkpoint is loaded
+	Cause   *Cause                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`     // with failure
+	// The subtask indexes whose copies the worker has given up, because they do not fit on its disk. It
+	// responds again if it has to give up more before the next Preload.
+	NoDisk        []uint32 `protobuf:"varint,4,rep,packed,name=no_disk,json=noDisk,proto3" json:"no_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5845,6 +5875,13 @@ func (x *Preloaded) GetFailure() string {
 func (x *Preloaded) GetCause() *Cause {
 	if x != nil {
 		return x.Cause
+	}
+	return nil
+}
+
+func (x *Preloaded) GetNoDisk() []uint32 {
+	if x != nil {
+		return x.NoDisk
 	}
 	return nil
 }
@@ -8134,7 +8171,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\x12\x1a\n" +
 	"\bstopping\x18\x13 \x01(\bR\bstopping\x12\x16\n" +
 	"\x06probes\x18\x14 \x01(\bR\x06probes\x12(\n" +
-	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\"\xb5\x03\n" +
+	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\"\xcd\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +
@@ -8148,7 +8185,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\tcommitted\x18\n" +
 	" \x03(\v2\x1a.weir.control.v1.CommittedR\tcommitted\x12)\n" +
 	"\x10protocol_version\x18\v \x01(\rR\x0fprotocolVersion\x12\x18\n" +
-	"\areplays\x18\f \x01(\bR\areplays\"\xa0\x02\n" +
+	"\areplays\x18\f \x01(\bR\areplays\x12\x16\n" +
+	"\x06copies\x18\r \x03(\rR\x06copies\"\xa0\x02\n" +
 	"\tHeartbeat\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x1a\n" +
 	"\bstopping\x18\x03 \x01(\bR\bstopping\x12\x18\n" +
@@ -8491,7 +8529,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\bsubtasks\x18\x04 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\bsubtasks\x12\x1c\n" +
 	"\tunaligned\x18\x05 \x01(\bR\tunaligned\x120\n" +
 	"\x14alignment_timeout_ms\x18\x06 \x01(\rR\x12alignmentTimeoutMs\x12!\n" +
-	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\"\x9c\x01\n" +
+	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\"\xcf\x01\n" +
 	"\aPreload\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x127\n" +
 	"\n" +
@@ -8499,14 +8537,17 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"deployment\x12\x1d\n" +
 	"\n" +
 	"files_only\x18\x03 \x01(\bR\tfilesOnly\x12)\n" +
-	"\x10reports_progress\x18\x04 \x01(\bR\x0freportsProgress\"J\n" +
+	"\x10reports_progress\x18\x04 \x01(\bR\x0freportsProgress\x12\x16\n" +
+	"\x06copies\x18\x05 \x01(\bR\x06copies\x12\x19\n" +
+	"\bno_slots\x18\x06 \x01(\bR\anoSlots\"J\n" +
 	"\x0fPreloadProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
-	"\x0fremaining_bytes\x18\x02 \x01(\x04R\x0eremainingBytes\"c\n" +
+	"\x0fremaining_bytes\x18\x02 \x01(\x04R\x0eremainingBytes\"|\n" +
 	"\tPreloaded\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12,\n" +
-	"\x05cause\x18\x03 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\"\xe6\x01\n" +
+	"\x05cause\x18\x03 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\x12\x17\n" +
+	"\ano_disk\x18\x04 \x03(\rR\x06noDisk\"\xe6\x01\n" +
 	"\x13CheckpointCompleted\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +

@@ -29,6 +29,7 @@ type Cache struct {
 	verifying chan struct{} // a token for the one list that is verifying files in the background
 
 	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
+	background background    // limits the downloads of standby copies
 
 	mu                sync.Mutex
 	own               map[string][]*keptCopy  // those in dir, by digest
@@ -76,7 +77,7 @@ func NewCache(dir string) *Cache {
 		dir: dir, own: map[string][]*keptCopy{},
 		downloads: make(chan struct{}, maxDownloads), pieces: newPieces(maxPieces),
 		preloads: make(chan struct{}, maxPreloads), fewPieces: newPieces(maxPieces / 2), verifying: make(chan struct{}, 1),
-		prefetches: make(chan struct{}, maxPrefetches),
+		prefetches: make(chan struct{}, maxPrefetches), background: newBackground(),
 	}
 }
 
@@ -86,17 +87,6 @@ func newPieces(n int) chan []byte {
 		pieces <- nil
 	}
 	return pieces
-}
-
-// preloadPieces returns the buffers for the requests of a standby. In a worker whose subtasks upload
-// files, it gets half as many as a restore, and none of the restore's.
-func (c *Cache) preloadPieces() chan []byte {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.newest > 0 {
-		return c.fewPieces
-	}
-	return c.pieces
 }
 
 // Refresh makes the next restore or preload list the folders again.

@@ -27,12 +27,15 @@ type StandbyOptions struct {
 	// Declare returns an empty store without a cold tier, with the states of the subtask; nil: the
 	// standby keeps only files.
 	Declare func() (*table.Store, error)
+	// Background makes the standby's downloads give way to all other transfers of the worker. It is set
+	// for a standby copy, for which nothing waits.
+	Background bool
 	// Log receives a line on how the state was restored at the switch; nil: no log.
 	Log *slog.Logger
 }
 
 // Standby is a cache for the restore of one subtask that is going to start in this worker: after a
-// move, a rescale or a blue/green upgrade. Preload fills it from successive checkpoints, and
+// move, a rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive checkpoints, and
 // Backend.Restore takes from it whatever gives the same state as a restore without it. Any goroutine
 // may call its methods.
 //

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/run"
@@ -84,7 +83,7 @@ func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
 // written it a moment ago, and the restore verifies it anyway.
 func (s *Standby) find(f *fileCopy) *fetch {
 	l, cache := s.list, s.list.o.Cache
-	if f.here && (f.held == nil || cache.has(f.held)) {
+	if f.here && (f.held == nil || cache.has(f.held) && s.stillWhole(f)) {
 		return nil
 	}
 	f.remove()
@@ -107,34 +106,37 @@ func (s *Standby) find(f *fileCopy) *fetch {
 	return todo
 }
 
-// yieldPause is how often a standby looks whether the worker's restores have ended their downloads.
-const yieldPause = 100 * time.Millisecond
+// stillWhole reports whether both names of f still lead to a file of its size. A standby copy keeps a file
+// for days, and a user may clean the disk meanwhile. Other damage shows only when a restore reads the file.
+func (s *Standby) stillWhole(f *fileCopy) bool {
+	info, err := os.Stat(f.path)
+	if err == nil && info.Size() != f.Size() {
+		s.list.discardCopy(f.run.Files[f.n], f.path, fmt.Errorf("it has %d bytes instead of %d", info.Size(), f.Size()))
+		return false
+	}
+	return err == nil && sameFile(f.path, f.held.path)
+}
 
-// bring makes f arrive. It lets the downloads of restores go first, because records wait for these.
+// bring makes f arrive, after the downloads that go first.
 func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 	cache := s.list.o.Cache
+	files, pieces := cache.preloadLimits(s.o.Background)
 	large := f.lacks.bytes.Load() > pieceSize
 	if large {
 		select {
-		case cache.preloads <- struct{}{}:
-			defer func() { <-cache.preloads }()
+		case files <- struct{}{}:
+			defer func() { <-files }()
 		case <-ctx.Done():
 		}
 	}
-	for ctx.Err() == nil && len(cache.downloads) > 0 {
-		select {
-		case <-time.After(yieldPause):
-		case <-ctx.Done():
-		}
-	}
-	if err := context.Cause(ctx); err != nil {
+	if err := cache.yield(ctx, s.o.Background); err != nil {
 		return err
 	}
 	todo := s.find(f) // a restore or another standby may have brought it meanwhile
 	if todo == nil {
 		return nil
 	}
-	todo.store, todo.pieces, todo.lacks = interruptible(todo.store), cache.preloadPieces(), &f.lacks
+	todo.store, todo.pieces, todo.lacks = s.interruptible(todo.store), pieces, &f.lacks
 	err := todo.finish(ctx)
 	if f.here = err == nil; f.here && large {
 		// Gigabytes of dirty pages would delay each fsync of a checkpoint.
@@ -151,8 +153,8 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 }
 
 // interruptible returns an Opener whose readers are closed when the context of the call ends. That ends
-// their requests.
-func interruptible(open run.Opener) run.Opener {
+// their requests. Those of a standby copy wait for their turn.
+func (s *Standby) interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
 		if err != nil {
@@ -160,6 +162,9 @@ func interruptible(open run.Opener) run.Opener {
 		}
 		disableReadAhead(r)
 		w := &interruptibleReader{Reader: r, close: sync.OnceValue(r.Close)}
+		if cache := s.list.o.Cache; s.o.Background {
+			w.turn = func(request func() (int, error)) (int, error) { return cache.inBackground(ctx, request) }
+		}
 		w.stop = context.AfterFunc(ctx, func() { _ = w.close() }) // Close returns the error
 		return w, nil
 	}
@@ -169,6 +174,15 @@ type interruptibleReader struct {
 	objstore.Reader
 	close func() error
 	stop  func() bool
+	turn  func(request func() (int, error)) (int, error) // nil: requests do not wait
+}
+
+// ReadAt implements io.ReaderAt.
+func (r *interruptibleReader) ReadAt(p []byte, off int64) (int, error) {
+	if r.turn == nil {
+		return r.Reader.ReadAt(p, off)
+	}
+	return r.turn(func() (int, error) { return r.Reader.ReadAt(p, off) })
 }
 
 // Close implements io.Closer.

@@ -182,6 +182,7 @@ func (l *List) uploadMerged(ctx context.Context, e *entry) {
 		return
 	}
 	defer l.uploading.Done()
+	defer l.o.Cache.beginUpload()()
 	e.stored = l.store(ctx, e) == nil
 }
 

@@ -233,6 +233,7 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 // upload uploads the files that the store does not have, and returns the list for the ack. The
 // caller holds change.
 func (l *List) upload(ctx context.Context, id stream.CheckpointID, m *member, st *storing) ([]*metapb.Run, error) {
+	defer l.o.Cache.beginUpload()()
 	entries := l.listed()
 	if err := l.writeOlderInline(entries); err != nil {
 		return nil, err

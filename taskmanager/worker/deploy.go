@@ -36,6 +36,9 @@ const deployGrace = 2 * time.Second
 // has returned (I2).
 func (w *Worker) deploy(d *weirpb.Deploy) {
 	w.standbys.last.endFetching(errDeployed)
+	if p := w.copies.last; p != nil {
+		p.interrupt(errDeployed) // it still watches the disk
+	}
 	old := w.runningPredecessor(d)
 	if old == "" {
 		w.startDeployment(d)

@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/weirstream/weir/internal/host"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -21,6 +22,7 @@ type preloading struct {
 	w         *Worker
 	id        uint64
 	filesOnly bool
+	copies    bool
 	reports   bool
 	subtasks  []preloadedSubtask
 	budget    int64 // for the table of each, in bytes
@@ -28,6 +30,12 @@ type preloading struct {
 	ctx  context.Context
 	end  context.CancelCauseFunc
 	done chan struct{} // closed when its goroutine has returned
+	// loading ends with ctx, or with interrupt, after which the files that have arrived stay.
+	loading   context.Context
+	interrupt context.CancelCauseFunc
+
+	trimTo stream.CheckpointID // see Preload.no_slots; 0: the worker has slots
+	noDisk []uint32            // see Preloaded.no_disk
 	// downloads says that this Preload, or one that it continues, has lacked files. Otherwise the
 	// standbys hold only links to files that were on the disk already. It may be read after done.
 	downloads bool
@@ -56,15 +64,19 @@ func (p *preloading) endFetching(cause error) {
 
 // preload makes the standbys hold the keyed state of the subtasks of m, and responds when they do.
 func (w *Worker) preload(m *weirpb.Preload) {
-	before := w.standbys.last
+	set := &w.standbys
+	if m.Copies {
+		set = &w.copies
+	}
+	before := set.last
 	if before != nil {
 		before.end(errReplaced)
 	}
-	p := &preloading{w: w, id: m.Id, filesOnly: m.FilesOnly, reports: m.ReportsProgress, done: make(chan struct{})}
-	all, others, err := w.standbysFor(m)
-	if w.standbys.expiry != nil {
-		w.standbys.expiry.Stop()
-		w.standbys.expiry = nil
+	p := &preloading{w: w, id: m.Id, filesOnly: m.FilesOnly, copies: m.Copies, reports: m.ReportsProgress, done: make(chan struct{})}
+	all, others, err := w.standbysFor(set, m)
+	if set.expiry != nil {
+		set.expiry.Stop()
+		set.expiry = nil
 	}
 	if err != nil {
 		p.respond(err)
@@ -80,8 +92,13 @@ func (w *Worker) preload(m *weirpb.Preload) {
 	}
 	p.budget = w.backends.standbyBudget(len(all))
 	p.ctx, p.end = context.WithCancelCause(context.Background())
-	w.standbys.last = p
-	w.backends.cache.Refresh()
+	p.loading, p.interrupt = context.WithCancelCause(p.ctx)
+	set.last = p
+	if !m.Copies { // their rounds are frequent, and no other worker writes their files here
+		w.backends.cache.Refresh()
+	} else if m.NoSlots {
+		p.trimTo = stream.CheckpointID(m.Deployment.GetRestoredCheckpoint())
+	}
 	w.cleaning.Go(func() {
 		defer close(p.done)
 		if before != nil {
@@ -99,30 +116,36 @@ func (p *preloading) run(others []*backend.Standby) {
 	for _, s := range others {
 		p.w.closeStandby(s)
 	}
+	if p.trimTo != 0 { // only workers with subtasks are told that a checkpoint has completed
+		p.w.backends.cache.Trim(p.trimTo, false)
+	}
 	if err == nil {
-		p.downloads = p.downloads || p.remaining() > 0
+		p.downloads = p.downloads || p.remaining() > 0 || p.copies && len(p.subtasks) > 0
 		err = p.load()
 	}
-	cause := context.Cause(p.ctx)
-	if cause == errReplaced {
+	for p.copies && errors.Is(err, errDiskFull) { // the remaining copies may fit
+		err = p.load()
+	}
+	cause := context.Cause(p.loading)
+	if context.Cause(p.ctx) == errReplaced {
 		return
 	}
 	if err != nil && cause != nil {
 		err = cause
 	}
 	if p.respond(err); p.filesOnly && p.downloads {
-		p.watchDisk()
+		p.watchDisk(err)
 	}
 }
 
 // load preloads all subtasks. Meanwhile it reports the progress and watches the disk.
 func (p *preloading) load() error {
-	if err := errors.Join(context.Cause(p.ctx), p.checkDisk()); err != nil {
+	if err := errors.Join(context.Cause(p.loading), p.checkDisk()); err != nil {
 		p.freeIfFull(err)
 		return err
 	}
 	p.report()
-	ctx, stop := context.WithCancel(p.ctx)
+	ctx, stop := context.WithCancel(p.loading)
 	defer stop()
 	loaded := make(chan error, 1)
 	go func() {
@@ -193,52 +216,10 @@ func (p *preloading) report() {
 }
 
 func (p *preloading) respond(err error) {
-	r := &weirpb.Preloaded{Id: p.id}
+	r := &weirpb.Preloaded{Id: p.id, NoDisk: slices.Clone(p.noDisk)}
 	if err != nil {
 		r.Failure = err.Error()
 		r.Cause = task.CauseOf(err, p.w.localDirs())
 	}
 	p.w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_Preloaded{Preloaded: r}})
-}
-
-// errDiskFull says that preloaded files would take room that running subtasks may need.
-var errDiskFull = errors.New("less than a tenth of the disk would be free")
-
-// checkDisk returns errDiskFull if the downloads would make the disk nearly full. That holds only for a
-// Preload of files, without which the job can still move. A blue/green upgrade would fail.
-func (p *preloading) checkDisk() error {
-	bytes, dir := p.remaining(), p.w.cacheDir
-	if !p.filesOnly || !p.downloads || !host.DiskWouldBeNearlyFull(dir, bytes) {
-		return nil
-	}
-	// In a rolling restart the host still has the files of the subtasks that it has run before.
-	if !host.DiskWouldBeNearlyFull(dir, bytes-p.w.backends.cache.Reclaimable()) {
-		return nil
-	}
-	return fmt.Errorf("fetch %d MiB of keyed state to %s: %w", (bytes+1<<20-1)>>20, dir, errDiskFull)
-}
-
-// freeIfFull makes the standbys drop their files if err is errDiskFull.
-func (p *preloading) freeIfFull(err error) {
-	if !errors.Is(err, errDiskFull) {
-		return
-	}
-	p.w.log.Warn("the preloaded files of keyed state are dropped", "cause", err)
-	p.downloads = false
-	// The only error is that of a standby that has been closed.
-	_ = p.each(func(s preloadedSubtask) error { return s.standby.Prepare(context.Background(), nil) })
-}
-
-// watchDisk drops the files if the disk becomes nearly full before the next Preload or deployment.
-func (p *preloading) watchDisk() {
-	tick := time.NewTicker(reportInterval)
-	defer tick.Stop()
-	for p.downloads {
-		select {
-		case <-tick.C:
-			p.freeIfFull(p.checkDisk())
-		case <-p.ctx.Done():
-			return
-		}
-	}
 }

@@ -19,10 +19,9 @@ import (
 
 // standbys hold the keyed state that the worker has preloaded, until deployments take it.
 type standbys struct {
-	of      map[standbyID]*backend.Standby
-	created int         // number of standbys so far, for the names of their folders
-	last    *preloading // the newest Preload, which may have ended; nil: there was none
-	expiry  *loop.Timer // see expireStandbys; nil: it is not running
+	of     map[standbyID]*backend.Standby
+	last   *preloading // the newest Preload, which may have ended; nil: there was none
+	expiry *loop.Timer // see expireStandbys; nil: it is not running
 }
 
 // standbyID is a keyed subtask. With another parallelism it has other key groups.
@@ -38,7 +37,7 @@ func standbyIDOf(g *job.Graph, s *weirpb.SubtaskDeployment, filesOnly bool) stan
 }
 
 // standbysFor returns a standby for each subtask of p, and removes all others, which the caller must close.
-func (w *Worker) standbysFor(p *weirpb.Preload) (all, others []*backend.Standby, err error) {
+func (w *Worker) standbysFor(set *standbys, p *weirpb.Preload) (all, others []*backend.Standby, err error) {
 	if w.backends == nil {
 		return nil, nil, errors.New("the worker has not built the program")
 	}
@@ -51,24 +50,26 @@ func (w *Worker) standbysFor(p *weirpb.Preload) (all, others []*backend.Standby,
 	}
 	for _, s := range d.GetSubtasks() {
 		id := standbyIDOf(g, s, p.FilesOnly)
-		if w.standbys.of[id] == nil {
-			standby, err := w.newStandby(d, g, id)
+		if set.of[id] == nil {
+			standby, err := w.newStandby(p, g, id)
 			if err != nil {
 				return nil, nil, err
 			}
-			w.standbys.of[id] = standby
+			set.of[id] = standby
 		}
-		all = append(all, w.standbys.of[id])
+		all = append(all, set.of[id])
 	}
-	return all, w.removeStandbys(func(_ standbyID, s *backend.Standby) bool { return !slices.Contains(all, s) }), nil
+	return all, set.remove(func(_ standbyID, s *backend.Standby) bool { return !slices.Contains(all, s) }), nil
 }
 
-func (w *Worker) newStandby(d *weirpb.Deploy, g *job.Graph, id standbyID) (*backend.Standby, error) {
+func (w *Worker) newStandby(p *weirpb.Preload, g *job.Graph, id standbyID) (*backend.Standby, error) {
+	d := p.Deployment
 	store, err := w.openStore(d)
 	if err != nil {
 		return nil, fmt.Errorf("open checkpoint folder: %w", err)
 	}
-	w.standbys.created++
+	w.backends.cache.Refresh()
+	w.standbysCreated++
 	log := w.log.With("uid", g.VertexUID(id.subtask.Vertex), "subtask", id.subtask.Index)
 	o := task.Options{
 		Graph: g, Subtask: id.subtask, StateIDs: d.StateIds,
@@ -87,33 +88,47 @@ func (w *Worker) newStandby(d *weirpb.Deploy, g *job.Graph, id standbyID) (*back
 	}
 	return backend.NewStandby(backend.StandbyOptions{
 		Runs: backend.ListOptions{
-			Dir: filepath.Join(w.backends.dir, fmt.Sprint("standby-", w.standbys.created)), Store: store,
+			Dir: filepath.Join(w.backends.dir, fmt.Sprint("standby-", w.standbysCreated)), Store: store,
 			Range: stream.RangeOf(id.subtask.Index, id.parallelism), Cold: w.backends.kind == "pebble",
 			Cache: w.backends.cache, Log: log,
 		},
-		Declare: declare, Log: log,
+		Declare: declare, Background: p.Copies, Log: log,
 	})
 }
 
 // takeStandbys returns the standbys of the subtasks of d, which the caller must close. It drops the
 // tables of another parallelism. Other standbys stay for the deployments of the job's other regions,
-// or for the move that a restart has interrupted.
+// or for the move that a restart has interrupted, and so do the copies of other subtasks.
 func (w *Worker) takeStandbys(g *job.Graph, d *weirpb.Deploy) map[job.SubtaskID]*backend.Standby {
 	w.backends.cache.KeepPreloaded()
 	taken := map[job.SubtaskID]*backend.Standby{}
 	for _, s := range d.Subtasks {
-		for id, standby := range w.standbys.of {
-			if id.subtask == subtaskOf(s.Subtask) && id == standbyIDOf(g, s, id.filesOnly) {
-				taken[id.subtask] = standby
-				delete(w.standbys.of, id)
-			}
+		// A restore finds the files of both in the cache, so it needs only one for the indexes.
+		standby := w.standbys.take(g, s)
+		if standby == nil {
+			standby = w.copies.take(g, s)
+		}
+		if standby != nil {
+			taken[subtaskOf(s.Subtask)] = standby
 		}
 	}
-	w.dropStandbys(func(id standbyID, _ *backend.Standby) bool {
+	w.dropStandbys(&w.standbys, func(id standbyID, _ *backend.Standby) bool {
 		return !id.filesOnly && id.parallelism != g.Vertices[id.subtask.Vertex].Parallelism
 	})
 	w.expireStandbys()
 	return taken
+}
+
+// take removes and returns the standby of a subtask of g, or nil.
+func (set *standbys) take(g *job.Graph, s *weirpb.SubtaskDeployment) *backend.Standby {
+	for _, filesOnly := range []bool{false, true} {
+		id := standbyIDOf(g, s, filesOnly)
+		if standby := set.of[id]; standby != nil {
+			delete(set.of, id)
+			return standby
+		}
+	}
+	return nil
 }
 
 // keepPreloadedFor is how long preloaded files stay that the JobManager may have forgotten. It is as long
@@ -129,13 +144,13 @@ func (w *Worker) expireStandbys() {
 	w.standbys.expiry = w.loop.After(keepPreloadedFor, func(*Worker) {
 		w.standbys.expiry = nil
 		w.standbys.last.endFetching(errExpired)
-		w.dropStandbys(func(id standbyID, _ *backend.Standby) bool { return id.filesOnly })
+		w.dropStandbys(&w.standbys, func(id standbyID, _ *backend.Standby) bool { return id.filesOnly })
 	})
 }
 
-// removeStandbys removes the standbys for which remove returns true, and returns them.
-func (w *Worker) removeStandbys(remove func(standbyID, *backend.Standby) bool) (removed []*backend.Standby) {
-	maps.DeleteFunc(w.standbys.of, func(id standbyID, s *backend.Standby) bool {
+// remove removes the standbys for which remove returns true, and returns them.
+func (set *standbys) remove(remove func(standbyID, *backend.Standby) bool) (removed []*backend.Standby) {
+	maps.DeleteFunc(set.of, func(id standbyID, s *backend.Standby) bool {
 		if !remove(id, s) {
 			return false
 		}
@@ -146,19 +161,28 @@ func (w *Worker) removeStandbys(remove func(standbyID, *backend.Standby) bool) (
 }
 
 // dropStandbys closes, in the background, the standbys for which drop returns true.
-func (w *Worker) dropStandbys(drop func(standbyID, *backend.Standby) bool) {
-	for _, s := range w.removeStandbys(drop) {
+func (w *Worker) dropStandbys(set *standbys, drop func(standbyID, *backend.Standby) bool) {
+	for _, s := range set.remove(drop) {
 		w.cleaning.Go(func() { w.closeStandby(s) })
 	}
 }
 
 // closeStandbys ends the preloading when the worker ends. The files stay in the cache for the next worker.
 func (w *Worker) closeStandbys() {
-	if p := w.standbys.last; p != nil {
-		p.end(errReplaced)
+	sets, preloaded := []*standbys{&w.standbys, &w.copies}, false
+	for _, set := range sets {
+		if p := set.last; p != nil {
+			p.end(errReplaced)
+			<-p.done // a Preload without subtasks has then dropped its files
+			preloaded = true
+		}
+	}
+	if preloaded {
 		w.backends.cache.KeepPreloaded()
 	}
-	w.dropStandbys(func(standbyID, *backend.Standby) bool { return true })
+	for _, set := range sets {
+		w.dropStandbys(set, func(standbyID, *backend.Standby) bool { return true })
+	}
 }
 
 func (w *Worker) closeStandby(s *backend.Standby) {

@@ -78,13 +78,16 @@ type Worker struct {
 	turns       *task.Turns
 	network     *exchange.Network
 	backends    *backends
-	standbys    standbys
 	deployments map[job.Incarnation]*deployment
 	leaderless  bool             // no command has arrived since the leader was lost
 	epoch       uint64           // highest epoch of a leader that has sent a command (I2)
 	waiting     []*weirpb.Deploy // deployments that wait for subtasks of older incarnations to return
 	failure     error            // error that Run returns
 	process     stats.Meter
+
+	standbys        standbys // of a move or a blue/green upgrade
+	copies          standbys // standby copies of subtasks that run on other hosts
+	standbysCreated int      // for the names of their folders
 
 	cleaning sync.WaitGroup // goroutines that clean up or preload
 }
@@ -102,7 +105,8 @@ func newWorker(o Options) *Worker {
 	w := &Worker{
 		o: o, log: o.Log, loop: loop.New(loop.Options[event]{Name: fmt.Sprintf("worker %d", o.WorkerID)}),
 		out: loop.NewQueue[*weirpb.FromWorker](), deployments: map[job.Incarnation]*deployment{},
-		standbys: standbys{of: map[standbyID]*backend.Standby{}}, turns: task.NewTurns(),
+		standbys: standbys{of: map[standbyID]*backend.Standby{}}, copies: standbys{of: map[standbyID]*backend.Standby{}},
+		turns: task.NewTurns(),
 	}
 	if w.log == nil {
 		w.log = slog.New(slog.DiscardHandler)

@@ -1,0 +1,228 @@
+package execgraph
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/internal/job"
+)
+
+// This file has the job's standby copies. The slot pool places them, the graph decides when a place takes
+// effect and keeps a worker there, and package preload has that worker fetch the files. No region ever
+// waits for a copy, or fails because of one (I63).
+
+const (
+	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
+	// cause is likely to last, and nothing waits for that worker.
+	copyStartRetry = 30 * time.Second
+	// fullFor is how long new copies avoid a TaskManager on whose disk one has not fit.
+	fullFor = 10 * time.Minute
+)
+
+// standbyCopies has the places of the copies. Each slice is indexed by slot.
+type standbyCopies struct {
+	// placed is what the pool has granted. While pending is set, it is what the graph asks for instead.
+	placed  []Slot
+	noSlot  []bool
+	pending bool
+	changed bool // the pool has not been told of placed yet
+
+	// active are the copies that workers keep. They have the key groups of graph, which is nil before the
+	// job's first deployment.
+	active []Slot
+	graph  *job.Graph
+
+	pausedUntil time.Time            // no new copy becomes active before
+	retryAt     map[string]time.Time // by TaskManager: the earliest start of its next worker
+	fullSince   map[string]time.Time // by TaskManager: the last CopiesDoNotFit
+}
+
+// Copies returns the copies that the job's workers should keep: the keyed subtasks with index i of p.Graph
+// have theirs on p.Slots[i], which may be missing. The slots must not be changed.
+func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
+
+// CopyPlace returns the TaskManager to which the subtasks of a slot would go if their host were lost, or "" if
+// there is none. It may not have their copy yet. hasSlot is false if no slot is free there for them.
+func (g *Graph) CopyPlace(slot int) (taskManager string, hasSlot bool) {
+	c := &g.copies
+	if slot >= len(c.placed) {
+		return "", false
+	}
+	return c.placed[slot].TaskManager, slot >= len(c.noSlot) || !c.noSlot[slot]
+}
+
+// addCopies completes a request for slots.
+func (s *step) addCopies(r *RequestSlots) {
+	c := &s.copies
+	if !s.cfg.Copies {
+		return
+	}
+	r.Copies = make([]string, s.graph.KeyedSlots())
+	for i, slot := range c.placed[:min(len(c.placed), len(r.Copies))] {
+		r.Copies[i] = slot.TaskManager
+	}
+	maps.DeleteFunc(c.fullSince, func(_ string, since time.Time) bool { return s.now.Sub(since) >= fullFor })
+	r.Full = slices.Sorted(maps.Keys(c.fullSince))
+	c.pending, c.changed = true, false
+}
+
+// copiesGranted takes the places from the response to the current request.
+func (s *step) copiesGranted(e SlotsGranted) {
+	c := &s.copies
+	if c.changed {
+		return
+	}
+	c.placed, c.noSlot, c.pending = make([]Slot, len(e.Copies)), e.NoSlot, false
+	for i, tm := range e.Copies {
+		c.placed[i] = Slot{tm}
+	}
+}
+
+// copiesDoNotFit asks the pool for other places.
+func (s *step) copiesDoNotFit(e CopiesDoNotFit) {
+	c := &s.copies
+	c.fullSince[e.TaskManager] = s.now
+	for _, i := range e.Slots {
+		if c.graph == s.graph && i < len(c.placed) && c.placed[i].TaskManager == e.TaskManager {
+			c.placed[i], c.changed = Slot{}, true
+		}
+	}
+}
+
+// adoptCopies continues the copies that a worker has kept under an earlier leader.
+func (s *step) adoptCopies(taskManager string, slots []int) {
+	c, n := &s.copies, s.graph.KeyedSlots()
+	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {
+		return
+	}
+	c.placed = append(c.placed, make([]Slot, max(0, n-len(c.placed)))...)
+	c.active = slices.Clone(c.active)
+	for _, i := range slots {
+		if i < n && c.active[i] == (Slot{}) {
+			c.placed[i], c.active[i], c.changed = Slot{taskManager}, Slot{taskManager}, true
+		}
+	}
+}
+
+// adoptCopyWorker keeps a worker without subtasks that has registered after the takeover, if the job
+// continues any of its copies.
+func (s *step) adoptCopyWorker(e Registered) bool {
+	runs := slices.ContainsFunc(e.Executions, func(x Status) bool { return x.State.Live() })
+	if !s.active() || !e.Worker.Ready || runs || e.Worker.ID > s.cfg.WorkerIDs {
+		return false
+	}
+	s.adoptCopies(e.TaskManager, e.Copies)
+	if !s.copies.keptBy(e.TaskManager) {
+		return false
+	}
+	s.workers[e.TaskManager] = e.Worker
+	return true
+}
+
+// awaitCopies gives the TaskManagers time to report the copies of an earlier leader. A takeover does not wait
+// for those without subtasks.
+func (s *step) awaitCopies() {
+	if s.cfg.Copies {
+		s.copies.graph, s.copies.active = s.graph, make([]Slot, s.graph.KeyedSlots())
+		s.pauseCopies()
+	}
+}
+
+// pauseCopies delays new copies, so that their downloads do not compete with a job that is catching up.
+func (s *step) pauseCopies() {
+	if s.cfg.Copies {
+		s.copies.pausedUntil = s.now.Add(s.cfg.CopiesPause)
+	}
+}
+
+// loseCopies forgets the copies on a TaskManager.
+func (s *step) loseCopies(taskManager string) {
+	c := &s.copies
+	c.active = slices.Clone(c.active)
+	for _, slots := range [][]Slot{c.placed, c.active} {
+		for i := range slots {
+			if slots[i].TaskManager == taskManager {
+				slots[i] = Slot{}
+			}
+		}
+	}
+}
+
+// delayCopyWorker sets the time at which a worker that has ended is replaced, if only copies need it.
+func (s *step) delayCopyWorker(w *Worker) {
+	if !s.copies.keptBy(w.TaskManager) {
+		return
+	}
+	delay := standbyRestartDelay
+	if !w.Ready {
+		delay = copyStartRetry
+	}
+	s.copies.retryAt[w.TaskManager] = s.now.Add(delay)
+}
+
+func (c *standbyCopies) keptBy(taskManager string) bool {
+	return slices.Contains(c.active, Slot{taskManager})
+}
+
+// proposeCopies chooses the places of the copies for target, which is going to run in slots. Each copy
+// goes where most of its key groups are now, as a copy or as a subtask that leaves.
+func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
+	c := &g.copies
+	if !g.cfg.Copies {
+		return
+	}
+	c.placed, c.noSlot, c.pending, c.changed = make([]Slot, target.KeyedSlots()), nil, true, true
+	for _, a := range slices.Concat(affinities(g.Copies(), target, sizes), affinities(g.Plan(), target, sizes)) {
+		if slot := (Slot{a.taskManager}); c.placed[a.index] == (Slot{}) && slot != slots[a.index] {
+			c.placed[a.index] = slot
+		}
+	}
+}
+
+// advanceCopies activates the copies that the pool has placed, and starts their workers.
+func (s *step) advanceCopies() {
+	c := &s.copies
+	if !s.cfg.Copies {
+		return
+	}
+	if c.changed && !s.change.held {
+		s.requestSlots()
+	}
+	// A subtask that is on its way to its copy needs that copy until it has been deployed.
+	if !c.pending && !s.Changing() && !s.anyRegionDown() {
+		s.activateCopies()
+	}
+	maps.DeleteFunc(c.retryAt, func(_ string, at time.Time) bool { return !s.now.Before(at) })
+	for _, slot := range c.active {
+		// Where the job has a slot, the restart strategy decides when the worker is replaced.
+		tm := slot.TaskManager
+		if tm != "" && s.workers[tm] == nil && c.retryAt[tm].IsZero() && !s.hasSlot(tm) {
+			s.startWorker(tm, 0)
+		}
+	}
+}
+
+// activateCopies makes the placed copies the active ones. During a pause it only ends those whose subtasks
+// now run on the same TaskManager.
+func (s *step) activateCopies() {
+	c := &s.copies
+	next := slices.Clone(c.placed)
+	if c.graph == s.graph && s.now.Before(c.pausedUntil) {
+		next = slices.Clone(c.active)
+		for i := range next {
+			if next[i] == s.slots[i] {
+				next[i] = Slot{}
+			}
+		}
+	}
+	if c.graph != s.graph || !slices.Equal(next, c.active) {
+		c.graph, c.active = s.graph, next
+		s.releaseWorkers()
+	}
+}
+
+// hasSlot reports whether the job has a slot on a TaskManager, or is preparing one there.
+func (g *Graph) hasSlot(taskManager string) bool {
+	return slices.Contains(g.slots, Slot{taskManager}) || slices.Contains(g.change.spare, Slot{taskManager})
+}

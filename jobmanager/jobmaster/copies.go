@@ -1,0 +1,131 @@
+package jobmaster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/jobmanager/preload"
+)
+
+// This file tells users whether the job's standby copies cover it.
+
+// The values of api.UncoveredHost.Reason.
+const (
+	olderProgram = "older-program"
+	noHost       = "no-host"
+	noDisk       = "no-disk"
+	noFreeSlot   = "no-free-slot"
+	building     = "building"
+	behind       = "behind"
+)
+
+// uncoveredReasons is in the order in which users have to remove the causes.
+var uncoveredReasons = []string{olderProgram, noHost, noDisk, noFreeSlot, building, behind}
+
+// maxCopyLag is the time for which a copy may lack files and still count as cover. Each checkpoint makes it
+// lack some for a moment.
+const maxCopyLag = 30 * time.Second
+
+// copies returns the state of the job's standby copies, or nil if the job has not asked for any.
+func (m *Master) copies() *api.Copies {
+	if !m.settings.StandbyCopies || m.state.Result != nil {
+		return nil
+	}
+	view, g := &api.Copies{Uncovered: []api.UncoveredHost{}}, m.graph.Job()
+	if g.KeyedSlots() == 0 || m.settings.AllInline {
+		view.Text = "The job has no keyed state in files, so it needs no copies."
+		return view
+	}
+	kept, byHost := m.core.Preloads.Copies(), map[string]api.UncoveredHost{}
+	if m.graph.Copies().Graph != g { // they have the key groups of another parallelism
+		kept = nil
+	}
+	kept = append(slices.Clone(kept), make([]preload.Copy, g.KeyedSlots()-len(kept))...)
+	slots, placed := m.graph.Plan().Slots, true
+	for i, c := range kept {
+		shown := m.copyView(i, c)
+		view.Slots, view.BehindMS = append(view.Slots, shown), max(view.BehindMS, shown.BehindMS)
+		host := m.o.Leader.Host(slots[i].TaskManager)
+		if host == "" {
+			placed = false
+			continue
+		}
+		reason, why := m.uncovered(i, c, shown)
+		if other, ok := byHost[host]; reason != "" && (!ok || slices.Index(uncoveredReasons, reason) < slices.Index(uncoveredReasons, other.Reason)) {
+			byHost[host] = api.UncoveredHost{Host: host, Reason: reason, Text: fmt.Sprintf("The loss of %s would need a download: %s.", host, why)}
+		}
+	}
+	for _, host := range slices.Sorted(maps.Keys(byHost)) {
+		view.Uncovered = append(view.Uncovered, byHost[host])
+	}
+	view.RemainingBytes = m.core.Preloads.CopiesRemaining()
+	view.Text = summarizeCopies(view, placed)
+	return view
+}
+
+func (m *Master) copyView(slot int, c preload.Copy) api.Copy {
+	shown := api.Copy{Subtask: slot, TaskManager: c.TaskManager, Host: m.o.Leader.Host(c.TaskManager), Checkpoint: c.Checkpoint}
+	if w, ok := m.graph.WorkerOn(c.TaskManager); ok {
+		shown.WorkerPID = int(w.PID)
+	}
+	if !c.LacksSince.IsZero() {
+		shown.BehindMS = m.loop.Now().Sub(c.LacksSince).Milliseconds()
+	}
+	return shown
+}
+
+// uncovered returns why the subtasks of a slot could not continue from their copy, or "".
+func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy) (reason, why string) {
+	place, hasSlot := m.graph.CopyPlace(slot)
+	host, lag := m.o.Leader.Host(place), time.Duration(shown.BehindMS)*time.Millisecond
+	var failure string
+	if c.Failure != "" {
+		failure = "; its last download has failed: " + c.Failure
+	}
+	switch {
+	case !m.plan.KeepsCopies:
+		return olderProgram, "the job's program is too old to keep copies; build it with this release of Weir, and upgrade the job"
+	case place == "":
+		return noHost, "no other host can keep a copy; start a TaskManager on another host"
+	case c.NoDisk && c.TaskManager == place:
+		return noDisk, fmt.Sprintf("its copy would leave less than a tenth of the disk of %s free; add disk space or a spare host", host)
+	case !hasSlot:
+		return noFreeSlot, fmt.Sprintf("its copy is on %s, which has no free slot for it; start a spare TaskManager", host)
+	case m.coord.Newest().Pointer == nil:
+		return building, "the job has completed no checkpoint yet"
+	case c.Checkpoint == 0 || c.TaskManager != place:
+		return building, fmt.Sprintf("its copy on %s is being built%s", host, failure)
+	case lag > maxCopyLag:
+		return behind, fmt.Sprintf("its copy on %s is %v behind%s", host, lag.Round(time.Second), failure)
+	}
+	return "", ""
+}
+
+// summarizeCopies returns api.Copies.Text. placed is false if the job lacks slots.
+func summarizeCopies(view *api.Copies, placed bool) string {
+	text := "The job is covered against the loss of any one host"
+	switch n := len(view.Uncovered); {
+	case n == 1:
+		text = "The job is not covered against the loss of 1 host"
+	case n > 1:
+		text = fmt.Sprintf("The job is not covered against the loss of %d hosts", n)
+	case !placed:
+		return "The job is not covered until it has its slots."
+	}
+	lag := (time.Duration(view.BehindMS) * time.Millisecond).Round(100 * time.Millisecond)
+	switch {
+	case !slices.ContainsFunc(view.Slots, func(c api.Copy) bool { return c.TaskManager != "" }):
+		return text + "; it has no copies."
+	case view.RemainingBytes > 0:
+		return fmt.Sprintf("%s; its copies are up to %v behind, and have %s to download.", text, lag, config.FormatSize(view.RemainingBytes))
+	case lag > 0:
+		return fmt.Sprintf("%s; its copies are up to %v behind.", text, lag)
+	case slices.ContainsFunc(view.Slots, func(c api.Copy) bool { return c.Checkpoint == 0 }):
+		return text + "."
+	}
+	return text + "; its copies have the newest checkpoint."
+}

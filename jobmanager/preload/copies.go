@@ -1,0 +1,237 @@
+package preload
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weirstream/weir/internal/job"
+)
+
+// This file keeps the standby copies of a job current. Each worker has rounds of its own, so that a slow one
+// delays no other. These rounds keep no checkpoint from being deleted: a file that is gone is of no use to a
+// copy either, so the round fails, and the next one continues with the files that have arrived.
+
+const (
+	// copiesTick is the time between two checks for rounds that hang or are to be repeated.
+	copiesTick = time.Second
+	// maxCopyRetry limits the time between the beginnings of two rounds that fail. That time doubles, because
+	// each of them may download a large file that is damaged in the store.
+	maxCopyRetry = time.Minute
+	// askAgainAfter is the time after which a copy that does not fit asks for another place again.
+	askAgainAfter = 10 * time.Minute
+)
+
+// Copy is the state of the standby copy of one slot.
+type Copy struct {
+	Worker
+	// Checkpoint is the last one of which the copy has had all files, or 0.
+	Checkpoint uint64
+	// LacksSince is the time since which the copy has lacked files of a completed checkpoint, or zero.
+	LacksSince time.Time
+	NoDisk     bool   // the copy has not fit on its disk in the last round
+	Failure    string // of the last round, or ""
+
+	askedAt time.Time // the last NoDisk effect
+}
+
+// holder is a TaskManager whose worker keeps copies.
+type holder struct {
+	Worker
+	slots []int // the indexes of its subtasks; none: it has to drop its copies
+	due   bool  // it needs a round even without a newer checkpoint
+
+	// These describe its last round.
+	round, checkpoint uint64
+	beganAt           time.Time
+	progress          *progress // nil once the round has ended
+	outdatedAt        time.Time // when a newer checkpoint was first seen, or zero
+	failures          int       // in a row
+}
+
+// copies holds the standby copies of the job.
+type copies struct {
+	placement Placement
+	slots     []Copy
+	holders   []*holder // sorted by TaskManager
+	tickAt    time.Time
+}
+
+// Copies returns the copy of each slot with keyed subtasks. The result must not be changed.
+func (c *Core) Copies() []Copy { return c.copies.slots }
+
+// CopiesRemaining is like Remaining for the rounds of copies.
+func (c *Core) CopiesRemaining() (bytes uint64) {
+	for _, h := range c.copies.holders {
+		if h.progress != nil {
+			bytes += h.progress.remaining
+		}
+	}
+	return bytes
+}
+
+// holder returns the holder on a TaskManager. If there is none, it adds one or returns nil.
+func (x *copies) holder(taskManager string, add bool) *holder {
+	i, found := slices.BinarySearchFunc(x.holders, taskManager, func(h *holder, tm string) int { return cmp.Compare(h.TaskManager, tm) })
+	if !found && !add {
+		return nil
+	}
+	if !found {
+		x.holders = slices.Insert(x.holders, i, &holder{Worker: Worker{TaskManager: taskManager}})
+	}
+	return x.holders[i]
+}
+
+// inRound returns the holder whose last round this is, or nil.
+func (x *copies) inRound(taskManager string, round uint64) *holder {
+	if h := x.holder(taskManager, false); h != nil && h.round == round && round != 0 { // a Drop is answered too
+		return h
+	}
+	return nil
+}
+
+// copiesReconnected repeats the last command to a worker, because it or its response may be lost.
+func (c *Core) copiesReconnected(e Reconnected) {
+	if h := c.copies.holder(e.TaskManager, e.HasCopies); h != nil {
+		h.due = true
+	}
+}
+
+// copiesLoaded ends the round of h. A worker responds once more if it has to give up copies later.
+func (c *Core) copiesLoaded(h *holder, e Loaded) {
+	if h.progress = nil; e.Failure == "" {
+		h.failures = 0
+	} else {
+		h.failures++
+	}
+	var ask []int
+	for _, i := range h.slots {
+		x := &c.copies.slots[i]
+		x.Failure, x.NoDisk = e.Failure, slices.Contains(e.NoDisk, i)
+		switch {
+		case x.NoDisk:
+			x.Checkpoint, x.LacksSince = 0, cmp.Or(x.LacksSince, c.now)
+			if x.askedAt.IsZero() || c.now.Sub(x.askedAt) >= askAgainAfter {
+				x.askedAt, ask = c.now, append(ask, i)
+			}
+		case e.Failure == "":
+			x.Checkpoint, x.LacksSince = h.checkpoint, h.outdatedAt
+		}
+	}
+	if len(ask) > 0 {
+		c.emit(NoDisk{h.TaskManager, ask})
+	}
+	c.beginCopyRounds([]*holder{h})
+}
+
+// advanceCopies follows the job's placement of its copies and its checkpoints.
+func (c *Core) advanceCopies() {
+	x := &c.copies
+	if !x.placement.equal(c.job.Copies) {
+		c.placeCopies()
+	}
+	newest := c.job.Newest.GetCheckpointId()
+	for i := range x.slots {
+		if s := &x.slots[i]; s.Checkpoint < newest {
+			s.LacksSince = cmp.Or(s.LacksSince, c.now)
+		}
+	}
+	for _, h := range x.holders {
+		if h.checkpoint < newest {
+			h.outdatedAt = cmp.Or(h.outdatedAt, c.now)
+		}
+		if h.progress != nil && c.now.Sub(h.progress.changedAt) >= c.patience {
+			c.copiesLoaded(h, Loaded{Failure: fmt.Sprintf("the download has made no progress for %v", c.patience)})
+		}
+	}
+	c.dropCopies()
+	c.beginCopyRounds(x.holders)
+	switch {
+	case len(x.holders) == 0:
+		x.tickAt = time.Time{}
+	case !c.now.Before(x.tickAt):
+		x.tickAt = c.now.Add(copiesTick)
+	}
+}
+
+// placeCopies assigns the copies to their new holders. A round in progress does not count for a holder that
+// has other subtasks or another worker now.
+func (c *Core) placeCopies() {
+	x, next := &c.copies, c.job.Copies
+	slots, assigned := make([]Copy, len(next.Workers)), map[Worker][]int{}
+	for i, w := range next.Workers {
+		if next.Graph == x.placement.Graph && x.slots[i].TaskManager == w.TaskManager {
+			slots[i] = x.slots[i]
+		}
+		if slots[i].Worker = w; w.TaskManager != "" {
+			assigned[w] = append(assigned[w], i)
+		}
+	}
+	workers := map[string]Worker{}
+	for w := range assigned {
+		workers[w.TaskManager] = w
+		x.holder(w.TaskManager, true)
+	}
+	for _, h := range x.holders {
+		w := cmp.Or(workers[h.TaskManager], Worker{TaskManager: h.TaskManager})
+		if w != h.Worker || next.Graph != x.placement.Graph || !slices.Equal(assigned[w], h.slots) {
+			*h = holder{Worker: w, slots: assigned[w], due: true}
+		}
+	}
+	x.placement, x.slots = next, slots
+}
+
+// dropCopies tells the holders without subtasks to drop their files. It waits while a new leader does not
+// know its copies yet, and it leaves them to a job that is going to be continued.
+func (c *Core) dropCopies() {
+	if c.job.KeepCopies {
+		return
+	}
+	c.copies.holders = slices.DeleteFunc(c.copies.holders, func(h *holder) bool {
+		if len(h.slots) == 0 {
+			c.emit(Drop{TaskManager: h.TaskManager, Copies: true})
+		}
+		return len(h.slots) == 0
+	})
+}
+
+// beginCopyRounds sends the newest checkpoint to those of the holders that lack it and are ready.
+func (c *Core) beginCopyRounds(holders []*holder) {
+	g, newest := c.copies.placement.Graph, c.job.Newest.GetCheckpointId()
+	subtasks := map[string][]job.SubtaskID{}
+	for _, h := range holders {
+		if newest == 0 || !c.needsRound(h, newest) {
+			continue
+		}
+		h.round, h.checkpoint, h.due = c.rounds+1, newest, false
+		h.beganAt, h.outdatedAt, h.progress = c.now, time.Time{}, &progress{changedAt: c.now}
+		for _, i := range h.slots {
+			for _, v := range g.Vertices {
+				if g.Keyed(v.ID) && i < v.Parallelism {
+					subtasks[h.TaskManager] = append(subtasks[h.TaskManager], job.SubtaskID{Vertex: v.ID, Index: i})
+				}
+			}
+		}
+	}
+	if len(subtasks) > 0 {
+		c.rounds++
+		c.emit(Round{ID: c.rounds, Checkpoint: newest, Graph: g, Subtasks: subtasks, FilesOnly: true, Copies: true})
+	}
+}
+
+func (c *Core) needsRound(h *holder, newest uint64) bool {
+	switch {
+	case h.ID == 0 || len(h.slots) == 0:
+		return false
+	case h.due:
+		return true
+	case h.progress != nil:
+		return false
+	case h.failures > 0:
+		return c.now.Sub(h.beganAt) >= min(copiesTick<<min(h.failures-1, 10), maxCopyRetry)
+	}
+	// A job without new checkpoints must not wait for one to try a full disk again.
+	noDisk := slices.ContainsFunc(h.slots, func(i int) bool { return c.copies.slots[i].NoDisk })
+	return h.checkpoint != newest || noDisk && c.now.Sub(h.beganAt) >= maxCopyRetry
+}
