@@ -118,7 +118,7 @@ class Weir(Engine, cluster.Cluster):
     def await_cover(self) -> None:
         """Waits until the standby copies cover the job, and are no more than a few checkpoints behind."""
         def covered() -> bool:
-            copies = self.get(f"/jobs/{self.job}")["standby-copies"]
+            copies = self.describe()["standby-copies"]
             return not copies["uncovered"] and copies["behind"] < 3000
 
         self.until("the standby copies", covered, 3600, 0.5)
