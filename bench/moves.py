@@ -11,7 +11,7 @@ README.md describes the scenes and the columns. The exit code is 1 if a result i
     --request-ms   time of each request to the bucket
     --rate         records a second of the whole job
     --timers       each key has a timer, and 2 % of the records set one that fires a second later
-    --copies       the job keeps standby copies, and each scene begins when they cover it
+    --copies       the job keeps standby copies, and each scene begins when they have been built
     --memory       MiB of each TaskManager of Weir
     --slots        of each host; the job fills four hosts
     --interval     of checkpoints
@@ -79,7 +79,7 @@ class Run:
     def replace_spare(self) -> None:
         self.engine.replace_spare()
         if self.o.copies:
-            self.weir.await_cover()
+            self.weir.await_copies()
         self.settle()
 
     def settle(self) -> None:
@@ -91,7 +91,11 @@ class Run:
             nonlocal disturbed, sampled, traffic
             before, seconds = traffic, (now() - sampled) / 1000
             traffic, sampled = self.engine.traffic(), now()
-            if any(n - before.get(link, 0) > self.o.mib * MIB * seconds / 2 for link, n in traffic.items() if link[1] == "Down"):
+            if self.o.copies:  # they download all the time, and a scene must not wait for a good moment
+                downloads = "fetch" in self.weir.describe()
+            else:
+                downloads = any(n - before.get(link, 0) > self.o.mib * MIB * seconds / 2 for link, n in traffic.items() if link[1] == "Down")
+            if downloads:
                 disturbed = sampled
             self.results.read()
             return self.results.complete() > max(disturbed + QUIET_MS, self.results.last_late + QUIET_MS, now() - UNCOMMITTED_MS)

@@ -115,13 +115,9 @@ class Weir(Engine, cluster.Cluster):
             settings.append("state.standby-copies=1")
         self.run(*args, parallelism=self.parallelism, flags=cluster.defines(settings))
 
-    def await_cover(self) -> None:
-        """Waits until the standby copies cover the job, and are no more than a few checkpoints behind."""
-        def covered() -> bool:
-            copies = self.describe()["standby-copies"]
-            return not copies["uncovered"] and copies["behind"] < 3000
-
-        self.until("the standby copies", covered, 3600, 0.5)
+    def await_copies(self) -> None:
+        """Waits until the standby copies have been built, and have made up for the time that this has taken."""
+        self.until("the standby copies", lambda: not self.describe()["standby-copies"]["uncovered"], 3600, 0.5)
 
     def busy(self) -> list[int]:
         pids = {s.get("taskmanager-pid") for s in self.subtasks()}

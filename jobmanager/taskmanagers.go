@@ -108,12 +108,10 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 			d.pool.Reserve(id, hello.TaskmanagerId, int(w.Slots), busySlots(jobmaster.WorkerOf(id, hello)))
 			continue
 		}
-		// A takeover does not wait for a worker that only keeps standby copies.
-		if m := d.jobTable.get(id).master; m != nil && w.Slots == 0 {
-			m.Registered(tm)
-			continue
-		}
 		d.stopWorker(tm, w) // stop it before its slots go to other jobs
+		if m := d.jobTable.get(id).master; m != nil && len(w.Copies) > 0 {
+			m.Registered(tm) // the takeover has not waited for a TaskManager with only standby copies
+		}
 	}
 	adopting := d.jobTable.activeIn(jobAdopting)
 	for _, id := range adopting {

@@ -27,6 +27,9 @@ type Copy struct {
 	Checkpoint uint64 `json:"checkpoint"`
 	// BehindMS is the time for which the copy has lacked files of a completed checkpoint.
 	BehindMS int64 `json:"behind"`
+	// LackingBytes is the size of the subtasks' files that were written after Checkpoint. The loss of their
+	// host needs at most this download.
+	LackingBytes uint64 `json:"lacking-bytes"`
 }
 
 // UncoveredHost is a host whose loss would make a job download state.
@@ -39,7 +42,7 @@ type UncoveredHost struct {
 	//	no-disk        the copy does not fit on the disk of its host
 	//	no-free-slot   the host of the copy has no slot for the subtasks
 	//	building       the copy is not complete yet
-	//	behind         the copy has lacked files for more than 30 s
+	//	behind         the copy has lacked files for 30 s, or more than a tenth of its state for 5 s
 	//
 	// If the copies of a host have several reasons, it is the first in this list.
 	Reason string `json:"reason"`

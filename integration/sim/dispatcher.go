@@ -91,6 +91,9 @@ func (l *leader) registered(s *session, r registration) {
 		l.found(r.Registered)
 	case r.Worker != nil:
 		l.dismiss(r.TaskManager, r.Worker.ID)
+		if len(r.Copies) > 0 {
+			l.found(r.Registered)
+		}
 	}
 	l.grant()
 }
@@ -100,7 +103,7 @@ func (l *leader) found(r execgraph.Registered) {
 	for _, x := range r.Exited {
 		l.workerLostOn(x)
 	}
-	l.send(preload.Reconnected{TaskManager: r.TaskManager})
+	l.send(preload.Reconnected{TaskManager: r.TaskManager, HasCopies: len(r.Copies) > 0})
 	l.send(r)
 }
 
@@ -204,6 +207,7 @@ func (l *leader) place(e taskmanagers.PlacementEvent) {
 func (l *leader) requestSlots(e execgraph.RequestSlots) {
 	l.fromMaster.send("slots are requested", func() {
 		l.pool.Request(thisJob, e.Number, e.N, e.Have, e.Wanted)
+		l.pool.RequestCopies(thisJob, e.Copies, e.Full)
 		l.granted = e.Have
 		l.grant()
 	})
@@ -225,9 +229,11 @@ func (l *leader) grant() {
 			continue
 		}
 		l.checkGrant(g)
+		l.checkCopyPlaces(g)
 		l.granted = g.TaskManagers
 		l.send(execgraph.SlotsGranted{
 			Number: g.Number, TaskManagers: g.TaskManagers, Free: g.Free, Leave: g.Leave, Room: g.Room, LeaveBy: g.LeaveBy,
+			Copies: g.Copies, NoSlot: g.NoSlot,
 		})
 	}
 	l.checkPool()

@@ -25,6 +25,12 @@ func (l *leader) carryOutGraph(f execgraph.Effect) {
 		})
 	case execgraph.StartWorker:
 		l.command(f.TaskManager, "start a worker", func(k *taskManager) { k.startWorker(f.ID, f.Slots) })
+	case execgraph.ShrinkWorker:
+		l.command(f.TaskManager, "shrink a worker", func(k *taskManager) {
+			if k.worker != nil {
+				k.worker.slots = 0
+			}
+		})
 	case execgraph.StopWorker:
 		l.command(f.TaskManager, "stop a worker", func(k *taskManager) { k.stopWorker(f.ID, f.Reason) })
 	case execgraph.RestoreSnapshot:
@@ -42,7 +48,9 @@ func (l *leader) carryOutGraph(f execgraph.Effect) {
 	case execgraph.RescaleFetches:
 		l.watchFetch(f)
 	case execgraph.RegionFailed:
-		l.checkFailure(f)
+		if l.checkFailure(f); l.copies.harmless[f.Failure.Cause] {
+			l.w.fail("I63", "a region fails because a worker with only copies has ended: %s", f.Failure.Cause)
+		}
 	case execgraph.JobTerminal:
 		if s := l.w.store; f.State != execgraph.Canceled && !s.everDamaged(s.newest()) && l.epoch == s.epoch {
 			l.w.fail("I11", "the job has failed: %s", f.Failure.Cause)
@@ -118,6 +126,7 @@ func (l *leader) cancel(f execgraph.CancelAttempts) {
 
 func (l *leader) workerExited(e execgraph.WorkerExited) {
 	l.workerLostOn(e)
+	l.noteCopyExit(e)
 	l.send(e)
 }
 

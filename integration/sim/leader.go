@@ -45,6 +45,7 @@ type leader struct {
 	abortedCopies []string                 // by trigger id
 	deployedAt    time.Duration
 	fetch         fetchWatch
+	copies        copyWatch
 
 	graphTimer, coordinatorTimer, storeTimer int
 
@@ -60,6 +61,7 @@ type leader struct {
 // sent still arrive, and are valid until the election is over.
 func (w *world) lead() {
 	l := &leader{w: w, deposed: w.leader, acked: map[stream.CheckpointID][]string{}}
+	l.copies = copyWatch{sent: map[string][]int{}, harmless: map[string]bool{}}
 	if old := w.leader; old != nil {
 		if !old.leads() {
 			l.deposed = old.deposed
@@ -121,7 +123,7 @@ func (l *leader) openMaster() {
 		ClusterID: "sim", Plan: w.plan, Settings: w.settings(), KeptOperations: keptOperations,
 		Graph: execgraph.Config{
 			Epoch: l.epoch, WorkerIDs: l.epoch << 40, CancelGrace: w.cancelGrace, SlotTimeout: time.Hour,
-			ConfirmTimeout: w.reportWindow,
+			ConfirmTimeout: w.reportWindow, CopiesPause: w.copiesPause,
 		},
 		MaxSlots: func() int { return w.slots }, Skips: func() []*metapb.Skip { return l.skips },
 		Open: l.pool.Offers, StallTimeout: w.stallTimeout, MayStepDown: func() bool { return true },
@@ -138,6 +140,7 @@ func (w *world) settings() submission.Settings {
 	}
 	return submission.Settings{
 		Parallelism: w.parallelism, SlotWait: 10 * time.Millisecond, SkipsPerHour: w.skipsPerHour, Fallback: "ask",
+		StandbyCopies: w.hasCopies(),
 		Checkpoint: coordinator.Config{
 			Interval: 20 * time.Millisecond, Timeout: 60 * time.Millisecond, MinPause: w.pause(), Concurrent: w.concurrent,
 			TolerableFailures: w.rng.IntN(coordinator.DefaultTolerableFailures + 1), Retained: w.retained,

@@ -86,6 +86,7 @@ func (v *liveness) tick() {
 	w.after(time.Second, "a second passes", v.tick)
 	if v.observes() && w.now >= v.until {
 		v.over = true
+		v.checkCovered()
 	}
 	if !v.over {
 		w.records++

@@ -46,6 +46,10 @@ func (l *leader) carryOutPreload(f preload.Effect) {
 			l.send(coordinator.Kept{})
 		}
 	case preload.Drop:
+		if f.Copies {
+			l.dropCopies(f.TaskManager)
+			return
+		}
 		l.command(f.TaskManager, "drop what is preloaded", func(k *taskManager) {
 			if k.worker != nil {
 				k.worker.preloading = nil
@@ -61,21 +65,14 @@ func (l *leader) carryOutPreload(f preload.Effect) {
 // preload sends a round to its workers.
 func (l *leader) preload(f jobcore.Preload) {
 	w := l.w
+	if f.Round.Copies {
+		l.sendCopies(f)
+		return
+	}
 	w.Rounds++
 	l.fetch.loaded = map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(f.Round.Subtasks)) {
-		var files []string
-		for _, id := range f.Round.Subtasks[name] {
-			for _, op := range f.Parts[id].Operators {
-				for _, keyed := range op.Keyed {
-					for _, run := range keyed.Runs {
-						for _, file := range run.Files {
-							files = append(files, file.Name)
-						}
-					}
-				}
-			}
-		}
+		files := filesOf(f, name)
 		l.command(name, "preload", func(k *taskManager) {
 			if p := k.worker; p != nil && p.phase == ready {
 				p.preloading = &preloading{leader: l, round: f.Round.ID, files: files, hangs: w.chance(0.1), pace: w.stretched(0, 1)}
@@ -86,6 +83,22 @@ func (l *leader) preload(f jobcore.Preload) {
 			}
 		})
 	}
+}
+
+// filesOf returns the files that the worker on a TaskManager needs in a round.
+func filesOf(f jobcore.Preload, taskManager string) (files []string) {
+	for _, id := range f.Round.Subtasks[taskManager] {
+		for _, op := range f.Parts[id].Operators {
+			for _, keyed := range op.Keyed {
+				for _, run := range keyed.Runs {
+					for _, file := range run.Files {
+						files = append(files, file.Name)
+					}
+				}
+			}
+		}
+	}
+	return files
 }
 
 // preload copies the next file of x, or responds.

@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
@@ -31,6 +32,7 @@ type taskManager struct {
 	worker     *worker       // nil = none
 	exited     []execgraph.WorkerExited
 	mount      mount
+	disk       copyDisk
 	sick       bool // it is outside the healthy quorum
 	runsOther  bool // a worker of the other job runs here
 }
@@ -47,6 +49,8 @@ type worker struct {
 	subtasks []*subtask // the last attempt of each
 
 	preloading *preloading // nil = none
+	copyRound  *copyRound  // nil = none
+	copies     []int       // the slots of its last round of copies
 }
 
 type workerPhase uint8
@@ -64,6 +68,7 @@ func (k *taskManager) start() {
 		return
 	}
 	k.down, k.armed, k.name = false, 0, fmt.Sprintf("tm-%d.%d", k.index, k.life)
+	k.disk = copyDisk{map[string]bool{}, map[copyVersion]bool{}}
 	k.seek()
 }
 
@@ -214,7 +219,7 @@ func (r registration) busy() int {
 func (k *taskManager) inventory() registration {
 	r := registration{Registered: execgraph.Registered{TaskManager: k.name, Exited: k.exited}, runsOther: k.runsOther}
 	if p := k.worker; p != nil {
-		r.slots = p.slots
+		r.slots, r.Copies = p.slots, p.copies
 		r.Worker = &execgraph.Worker{TaskManager: k.name, Host: k.hostName(), ID: p.id, Ready: p.phase == ready, Replays: true}
 		for _, s := range p.subtasks {
 			r.Executions = append(r.Executions, s.status())
@@ -318,6 +323,10 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 		return
 	}
 	p.preloading = nil
+	p.respondToCopies(preload.Loaded{Failure: "subtasks were deployed"})
+	if roleOf(x.Subtask) == countVertex && slices.Contains(p.copies, x.Subtask.Index) {
+		w.StartsAtCopies++
+	}
 	restored := stream.CheckpointID(d.from.GetCheckpointId())
 	s := &subtask{
 		w: w, host: k, worker: p, execution: x, graph: d.graph, started: restored, skips: d.skips, careful: d.careful,

@@ -35,6 +35,8 @@ type Stats struct {
 	CarefulReplays, AutomaticSkips, Dropped, DamagedCopies      int
 	Fetches, Rounds, CompleteFetches                            int
 	FailedFetches, HangingFetches, InterruptedFetches           int
+	StartsAtCopies, CurrentCopies                               int
+	FailedCopies, LostCopies, FullDisks                         int
 
 	Delayed, Failures, PeerFailures, Probes, StepDowns, JobBlocks int
 	Phases                                                        int // that were closed

@@ -34,6 +34,7 @@ type standbyCopies struct {
 	graph  *job.Graph
 
 	pausedUntil time.Time            // no new copy becomes active before
+	idleUntil   time.Time            // see CopiesIdle
 	retryAt     map[string]time.Time // by TaskManager: the earliest start of its next worker
 	fullSince   map[string]time.Time // by TaskManager: the last CopiesDoNotFit
 }
@@ -41,6 +42,9 @@ type standbyCopies struct {
 // Copies returns the copies that the job's workers should keep: the keyed subtasks with index i of p.Graph
 // have theirs on p.Slots[i], which may be missing. The slots must not be changed.
 func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
+
+// CopiesIdle reports whether no copy should download anything, because the job is catching up after a failure.
+func (g *Graph) CopiesIdle(now time.Time) bool { return now.Before(g.copies.idleUntil) }
 
 // CopyPlace returns the TaskManager to which the subtasks of a slot would go if their host were lost, or "" if
 // there is none. It may not have their copy yet. hasSlot is false if no slot is free there for them.
@@ -90,7 +94,8 @@ func (s *step) copiesDoNotFit(e CopiesDoNotFit) {
 	}
 }
 
-// adoptCopies continues the copies that a worker has kept under an earlier leader.
+// adoptCopies continues the copies that a worker has kept under an earlier leader. If that worker
+// has registered after the takeover, it is stopped, and its successor finds the files in its cache.
 func (s *step) adoptCopies(taskManager string, slots []int) {
 	c, n := &s.copies, s.graph.KeyedSlots()
 	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {
@@ -105,34 +110,21 @@ func (s *step) adoptCopies(taskManager string, slots []int) {
 	}
 }
 
-// adoptCopyWorker keeps a worker without subtasks that has registered after the takeover, if the job
-// continues any of its copies.
-func (s *step) adoptCopyWorker(e Registered) bool {
-	runs := slices.ContainsFunc(e.Executions, func(x Status) bool { return x.State.Live() })
-	if !s.active() || !e.Worker.Ready || runs || e.Worker.ID > s.cfg.WorkerIDs {
-		return false
-	}
-	s.adoptCopies(e.TaskManager, e.Copies)
-	if !s.copies.keptBy(e.TaskManager) {
-		return false
-	}
-	s.workers[e.TaskManager] = e.Worker
-	return true
-}
-
 // awaitCopies gives the TaskManagers time to report the copies of an earlier leader. A takeover does not wait
 // for those without subtasks.
 func (s *step) awaitCopies() {
 	if s.cfg.Copies {
 		s.copies.graph, s.copies.active = s.graph, make([]Slot, s.graph.KeyedSlots())
-		s.pauseCopies()
+		s.copies.pausedUntil = s.now.Add(s.cfg.CopiesPause)
 	}
 }
 
-// pauseCopies delays new copies, so that their downloads do not compete with a job that is catching up.
+// pauseCopies is called when a region restarts after a failure. The store and the disks then belong to the
+// job until it has caught up, and a host that has only been restarted may come back with its files.
 func (s *step) pauseCopies() {
-	if s.cfg.Copies {
-		s.copies.pausedUntil = s.now.Add(s.cfg.CopiesPause)
+	if c := &s.copies; s.cfg.Copies {
+		c.pausedUntil = s.now.Add(s.cfg.CopiesPause)
+		c.idleUntil = c.pausedUntil
 	}
 }
 

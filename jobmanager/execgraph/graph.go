@@ -291,7 +291,7 @@ type Config struct {
 	// Fetches says that the job's workers can fetch state before the job moves.
 	Fetches bool
 	// Copies says that the job keeps standby copies. CopiesPause is how long it makes no new one after a
-	// failure or a takeover. The default is 10 s.
+	// takeover, and updates none after a failure. The default is 10 s.
 	Copies      bool
 	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is

@@ -185,8 +185,8 @@ func (s *step) registered(e Registered) {
 		s.workerExited(x)
 	}
 	w := s.workers[e.TaskManager]
-	if w == nil && e.Worker != nil && s.adoptCopyWorker(e) {
-		return
+	if w == nil {
+		s.adoptCopies(e.TaskManager, e.Copies)
 	}
 	if e.Worker != nil && (w == nil || w.ID != e.Worker.ID || s.Graph.state.Terminal()) {
 		s.emit(StopWorker{TaskManager: e.TaskManager, ID: e.Worker.ID, Reason: NotNeeded})

@@ -84,6 +84,7 @@ func (c *Core) situation() preload.Situation {
 	s := preload.Situation{
 		Changing: c.Graph.Changing(), Standby: c.IsStandby(), Refusal: c.CheckStandby(), Newest: c.Coordinator.Newest().Pointer,
 		Copies: c.copies, KeepCopies: !c.TakenOver() || c.ending != "" && c.mayBeContinued(),
+		CopiesIdle: c.Graph.CopiesIdle(c.now),
 	}
 	current := c.Graph.Plan()
 	if c.Graph.StandbyReady() {

@@ -26,9 +26,12 @@ const (
 // uncoveredReasons is in the order in which users have to remove the causes.
 var uncoveredReasons = []string{olderProgram, noHost, noDisk, noFreeSlot, building, behind}
 
-// maxCopyLag is the time for which a copy may lack files and still count as cover. Each checkpoint makes it
-// lack some for a moment.
-const maxCopyLag = 30 * time.Second
+// Each checkpoint makes a copy lack some files for a moment. It still counts as cover for maxCopyLag, or for
+// maxMergeLag if it lacks more than a tenth of its state, as after a large merge.
+const (
+	maxCopyLag  = 30 * time.Second
+	maxMergeLag = 5 * time.Second
+)
 
 // copies returns the state of the job's standby copies, or nil if the job has not asked for any.
 func (m *Master) copies() *api.Copies {
@@ -46,15 +49,17 @@ func (m *Master) copies() *api.Copies {
 	}
 	kept = append(slices.Clone(kept), make([]preload.Copy, g.KeyedSlots()-len(kept))...)
 	slots, placed := m.graph.Plan().Slots, true
+	sizes := m.copySizes(kept)
 	for i, c := range kept {
 		shown := m.copyView(i, c)
+		shown.LackingBytes = sizes[i].lacking
 		view.Slots, view.BehindMS = append(view.Slots, shown), max(view.BehindMS, shown.BehindMS)
 		host := m.o.Leader.Host(slots[i].TaskManager)
 		if host == "" {
 			placed = false
 			continue
 		}
-		reason, why := m.uncovered(i, c, shown)
+		reason, why := m.uncovered(i, c, shown, sizes[i].all)
 		if other, ok := byHost[host]; reason != "" && (!ok || slices.Index(uncoveredReasons, reason) < slices.Index(uncoveredReasons, other.Reason)) {
 			byHost[host] = api.UncoveredHost{Host: host, Reason: reason, Text: fmt.Sprintf("The loss of %s would need a download: %s.", host, why)}
 		}
@@ -65,6 +70,35 @@ func (m *Master) copies() *api.Copies {
 	view.RemainingBytes = m.core.Preloads.CopiesRemaining()
 	view.Text = summarizeCopies(view, placed)
 	return view
+}
+
+// copySize has the bytes of the files of a slot in the newest checkpoint, and of those that are newer than its copy.
+type copySize struct{ all, lacking uint64 }
+
+// copySizes returns the sizes for each of the copies. After a rescale they are estimates until the next checkpoint.
+func (m *Master) copySizes(copies []preload.Copy) []copySize {
+	sizes, g := make([]copySize, len(copies)), m.graph.Job()
+	parallelism := map[string]int{}
+	for _, v := range g.Vertices {
+		if g.Keyed(v.ID) {
+			parallelism[g.Head(v.ID).Uid] = v.Parallelism
+		}
+	}
+	for _, op := range m.coord.NewestMetadata().GetOperators() {
+		for i, s := range op.Subtasks {
+			slot := i * parallelism[op.Uid] / len(op.Subtasks)
+			for _, r := range s.Runs {
+				if parallelism[op.Uid] == 0 || len(r.Files) == 0 {
+					continue
+				}
+				sizes[slot].all += r.Bytes
+				if had := copies[slot].Checkpoint; had == 0 || r.FirstAck > had {
+					sizes[slot].lacking += r.Bytes
+				}
+			}
+		}
+	}
+	return sizes
 }
 
 func (m *Master) copyView(slot int, c preload.Copy) api.Copy {
@@ -78,8 +112,9 @@ func (m *Master) copyView(slot int, c preload.Copy) api.Copy {
 	return shown
 }
 
-// uncovered returns why the subtasks of a slot could not continue from their copy, or "".
-func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy) (reason, why string) {
+// uncovered returns why the subtasks of a slot could not continue from their copy, or "". bytes is the size
+// of their state.
+func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy, bytes uint64) (reason, why string) {
 	place, hasSlot := m.graph.CopyPlace(slot)
 	host, lag := m.o.Leader.Host(place), time.Duration(shown.BehindMS)*time.Millisecond
 	var failure string
@@ -99,8 +134,9 @@ func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy) (reason, wh
 		return building, "the job has completed no checkpoint yet"
 	case c.Checkpoint == 0 || c.TaskManager != place:
 		return building, fmt.Sprintf("its copy on %s is being built%s", host, failure)
-	case lag > maxCopyLag:
-		return behind, fmt.Sprintf("its copy on %s is %v behind%s", host, lag.Round(time.Second), failure)
+	case lag > maxCopyLag, lag > maxMergeLag && shown.LackingBytes > bytes/10:
+		return behind, fmt.Sprintf("its copy on %s is %v behind, and lacks up to %s%s", host, lag.Round(time.Second),
+			config.FormatSize(shown.LackingBytes), failure)
 	}
 	return "", ""
 }

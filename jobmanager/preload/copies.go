@@ -222,7 +222,7 @@ func (c *Core) beginCopyRounds(holders []*holder) {
 
 func (c *Core) needsRound(h *holder, newest uint64) bool {
 	switch {
-	case h.ID == 0 || len(h.slots) == 0:
+	case h.ID == 0 || len(h.slots) == 0 || c.job.CopiesIdle:
 		return false
 	case h.due:
 		return true

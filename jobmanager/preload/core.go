@@ -41,6 +41,8 @@ type Situation struct {
 	Copies Placement
 	// KeepCopies says that workers should not drop the copies that are missing from Copies yet.
 	KeepCopies bool
+	// CopiesIdle says that they should begin no download now.
+	CopiesIdle bool
 
 	// The remaining fields are for a move.
 	Changing bool      // the job may still be deployed with what its workers have loaded
