@@ -28,6 +28,7 @@ func planOf(d *datadriven.TestData) *metapb.Plan {
 				op.Inputs = append(op.Inputs, &metapb.Input{
 					From: index[from], Distribution: metapb.Distribution_DISTRIBUTION_HASH,
 				})
+				op.KeySchema = []byte("key")
 				continue
 			}
 			fmt.Sscan(a, &op.Parallelism)
@@ -118,9 +119,7 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 				e.LeaveBy[tm] = r.deadline(t, within)
 			}
 		}
-		for s := range strings.SplitSeq(str("on"), "/") {
-			e.TaskManagers = append(e.TaskManagers, strings.Trim(s, "-"))
-		}
+		e.TaskManagers, e.Copies = names(str("on")), names(str("copies"))
 		return r.step(e)
 	case "lost":
 		return r.step(TaskManagerLost{TaskManager: str("tm"), Reason: "its stream broke"})
@@ -192,6 +191,17 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	return r.runFetch(t, d, str)
 }
 
+// names parses a list of TaskManagers such as t1/-/t2, in which - is a missing one.
+func names(list string) (all []string) {
+	if list == "" {
+		return nil
+	}
+	for s := range strings.SplitSeq(list, "/") {
+		all = append(all, strings.Trim(s, "-"))
+	}
+	return all
+}
+
 func (r *transcript) newGraph(t *testing.T, d *datadriven.TestData) string {
 	parallelism := 2
 	if d.HasArg("p") {
@@ -226,6 +236,7 @@ func (r *transcript) newGraph(t *testing.T, d *datadriven.TestData) string {
 	if d.HasArg("fetches") { // the second vertex has the state
 		cfg.Fetches, cfg.StateBytes = true, func() []uint64 { return []uint64{0, 100} }
 	}
+	cfg.Copies = d.HasArg("copies")
 	r.g, r.start = New(cfg, s), time.Unix(1000, 0)
 	r.now = r.start
 	return r.show()
@@ -311,7 +322,7 @@ func (r *transcript) startTakeover(t *testing.T, d *datadriven.TestData, str fun
 			if int(id.Vertex) == len(plan.Operators) {
 				op := &metapb.Operator{Uid: fmt.Sprint("v", id.Vertex), Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE}
 				if i > 0 {
-					op.Kind = metapb.OperatorKind_OPERATOR_KIND_SINK
+					op.Kind, op.KeySchema = metapb.OperatorKind_OPERATOR_KIND_SINK, []byte("key")
 					op.Inputs = []*metapb.Input{{
 						From: uint32(id.Vertex) - 1, Distribution: metapb.Distribution_DISTRIBUTION_HASH,
 					}}
@@ -326,7 +337,7 @@ func (r *transcript) startTakeover(t *testing.T, d *datadriven.TestData, str fun
 		d.Fatalf(t, "%v", err)
 	}
 	s.Graph, s.Incarnation, s.Attempt = s.Deployed, 6, 6
-	r.g = New(Config{Epoch: 7, Restart: job.DefaultRestart}, s)
+	r.g = New(Config{Epoch: 7, Restart: job.DefaultRestart, Copies: d.HasArg("copies")}, s)
 	return ""
 }
 
@@ -334,6 +345,7 @@ func (r *transcript) startTakeover(t *testing.T, d *datadriven.TestData, str fun
 // for each subtask of the worker, and a line "exited why [user]" for each worker that exited.
 func (r *transcript) registered(t *testing.T, d *datadriven.TestData, str func(string) string, id uint64) string {
 	e := Registered{TaskManager: str("tm")}
+	d.MaybeScanArgs(t, "copies", &e.Copies)
 	if id > 0 {
 		e.Worker = &Worker{TaskManager: e.TaskManager, ID: id, Ready: !d.HasArg("building")}
 	}
@@ -460,6 +472,12 @@ func (r *transcript) effect(f Effect) string {
 		return fmt.Sprintf("JobTerminal %v %q", f.State, f.Failure.Cause)
 	case RequestSlots:
 		s := fmt.Sprintf("RequestSlots %d: %d, have %q", f.Number, f.N, f.Have)
+		if len(f.Copies) > 0 {
+			s += fmt.Sprintf(", copies %q", f.Copies)
+		}
+		if len(f.Full) > 0 {
+			s += fmt.Sprintf(", full %q", f.Full)
+		}
 		if f.Wanted > f.N {
 			s += fmt.Sprintf(", would use %d", f.Wanted)
 		}

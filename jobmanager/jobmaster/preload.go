@@ -97,7 +97,7 @@ func slotIndexes(indexes []uint32) (slots []int) {
 
 // preloaded is called when a worker responds to a preload command.
 func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
-	if r.Failure != "" && m.core.Preloads.Awaits(taskManager, r.Id) {
+	if r.Failure != "" && (m.core.Preloads.Awaits(taskManager, r.Id) || m.core.Preloads.CopiesKeepFailing(taskManager, r.Id)) {
 		m.log.Warn("a worker cannot preload state", "taskmanager", taskManager, "cause", r.Failure)
 		m.shareSuspects(causeOf(r.Cause, r.Failure).Suspects)
 	}

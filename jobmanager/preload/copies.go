@@ -71,6 +71,14 @@ func (c *Core) CopiesRemaining() (bytes uint64) {
 	return bytes
 }
 
+// CopiesKeepFailing reports whether a failure of this round would be the third in a row of the standby copies
+// on a TaskManager. Earlier ones are expected: a deployment ends a round, and a merge makes its files obsolete.
+// Later ones are no news.
+func (c *Core) CopiesKeepFailing(taskManager string, round uint64) bool {
+	h := c.copies.inRound(taskManager, round)
+	return h != nil && h.progress != nil && h.failures == maxFailures-1
+}
+
 // holder returns the holder on a TaskManager. If there is none, it adds one or returns nil.
 func (x *copies) holder(taskManager string, add bool) *holder {
 	i, found := slices.BinarySearchFunc(x.holders, taskManager, func(h *holder, tm string) int { return cmp.Compare(h.TaskManager, tm) })

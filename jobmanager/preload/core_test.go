@@ -28,13 +28,18 @@ type transcript struct {
 //	progress tm=a [round=1] remaining=10 · loaded tm=a [round=1] [failure=x]
 //
 // The arguments are after=1s, now=a/b and next=a/c for placements (a' is a new worker on a), none, over,
-// within=1m, takes=5s, newest=3 with new-bytes=10, periodic, standby and promoted.
+// within=1m, takes=5s, newest=3 with new-bytes=10, periodic, standby and promoted. For standby copies
+// they are copies=c/- (c? is a worker that is not ready), keep=true, idle=true, no-disk=(0,1) and has-copies,
+// and the command show prints them.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var r *transcript
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			if d.Cmd == "new" {
 				r = &transcript{c: New(0, time.Minute), now: time.Unix(1000, 0), graphs: map[int]*job.Graph{}}
+			}
+			if d.Cmd == "show" {
+				return r.show()
 			}
 			r.change(t, d)
 			var b strings.Builder
@@ -44,7 +49,7 @@ func TestTranscripts(t *testing.T) {
 			if n := r.c.Remaining(); n > 0 {
 				fmt.Fprintln(&b, n, "bytes remain")
 			}
-			if r.c.Idle() {
+			if r.c.Idle() && r.job.Copies.Graph == nil {
 				fmt.Fprintln(&b, "idle")
 			}
 			return b.String()
@@ -73,6 +78,14 @@ func (r *transcript) change(t *testing.T, d *datadriven.TestData) {
 			s.Newest = &metapb.CheckpointPointer{CompletedAtMs: r.now.UnixMilli()}
 			d.ScanArgs(t, "newest", &s.Newest.CheckpointId)
 			d.MaybeScanArgs(t, "new-bytes", &s.Newest.NewBytes)
+		case "copies":
+			if s.Copies = (Placement{}); value != "none" {
+				s.Copies = r.placement(t, value)
+			}
+		case "keep":
+			s.KeepCopies = value == "true"
+		case "idle":
+			s.CopiesIdle = value == "true"
 		case "periodic":
 			s.Periodic = true
 		case "standby":
@@ -85,7 +98,11 @@ func (r *transcript) change(t *testing.T, d *datadriven.TestData) {
 
 func (r *transcript) placement(t *testing.T, workers string) (p Placement) {
 	for w := range strings.SplitSeq(workers, "/") {
-		p.Workers = append(p.Workers, Worker{strings.TrimRight(w, "'"), uint64(len(w))})
+		worker := Worker{strings.TrimRight(w, "'?-"), uint64(len(w))}
+		if strings.ContainsAny(w, "?-") {
+			worker.ID = 0
+		}
+		p.Workers = append(p.Workers, worker)
 	}
 	n := len(p.Workers)
 	if r.graphs[n] == nil {
@@ -130,6 +147,9 @@ func (r *transcript) event(t *testing.T, d *datadriven.TestData) Event {
 func (r *transcript) format(f Effect) string {
 	switch f := f.(type) {
 	case Round:
+		if f.Copies {
+			return fmt.Sprintf("round %d of checkpoint %d, copies: %v", f.ID, f.Checkpoint, f.Subtasks)
+		}
 		return fmt.Sprintf("round %d of checkpoint %d, files only %v: %v", f.ID, f.Checkpoint, f.FilesOnly, f.Subtasks)
 	case Drop:
 		if !f.Copies {
@@ -142,4 +162,22 @@ func (r *transcript) format(f Effect) string {
 		return fmt.Sprint("timer in ", f.At.Sub(r.now))
 	}
 	return strings.TrimPrefix(fmt.Sprintf("%T%+v", f, f), "preload.")
+}
+
+func (r *transcript) show() string {
+	var b strings.Builder
+	for i, c := range r.c.Copies() {
+		fmt.Fprintf(&b, "%d on %q has checkpoint %d", i, c.TaskManager, c.Checkpoint)
+		if !c.LacksSince.IsZero() {
+			fmt.Fprintf(&b, ", lacks files for %v", r.now.Sub(c.LacksSince))
+		}
+		if c.NoDisk {
+			b.WriteString(", does not fit")
+		}
+		fmt.Fprintln(&b, strings.TrimSuffix(": "+c.Failure, ": "))
+	}
+	if n := r.c.CopiesRemaining(); n > 0 {
+		fmt.Fprintln(&b, n, "bytes remain")
+	}
+	return b.String()
 }

@@ -144,15 +144,19 @@ func (r subtaskReporter) Warning(m *weirpb.Warning) {
 const reportInterval = time.Second
 
 // reportCounters reports the counters of all subtasks every reportInterval, in one report for each
-// deployment. The last of these reports also carries the stats of the process.
+// deployment. The last of these reports also carries the stats of the process. A worker with only
+// standby copies sends those alone.
 func (w *Worker) reportCounters() {
 	w.loop.After(reportInterval, (*Worker).reportCounters)
-	if len(w.deployments) == 0 {
+	if len(w.deployments) == 0 && len(w.copies.of) == 0 {
 		return
 	}
 	p := w.process.Read()
 	p.StateIndexBytes = uint64(backend.MappedBytes())
 	p.StateLimitBytes, p.ExchangeLimitBytes = uint64(w.memory.state), uint64(w.memory.exchange)
+	if len(w.deployments) == 0 {
+		w.reporter(0).report(&weirpb.Report{Process: p})
+	}
 	var stacks task.Stacks
 	left := len(w.deployments)
 	for _, d := range w.deployments {
