@@ -28,12 +28,23 @@ type gatedCluster struct {
 
 	mu   sync.Mutex
 	open chan struct{} // closed while downloads proceed
+	// downloads counts the requests for files of state, by access key, path and range.
+	downloads map[string]int
 }
 
 // newGatedCluster starts the job with two subtasks on four TaskManagers, and holds all downloads.
 func newGatedCluster(t *testing.T) *gatedCluster {
+	g := newGatedLayout(t)
+	g.Start()
+	g.id = g.StartCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b")
+	g.AwaitCheckpoints(g.id, 2)
+	return g
+}
+
+// newGatedLayout is like newGatedCluster, but starts no process.
+func newGatedLayout(t *testing.T) *gatedCluster {
 	t.Parallel()
-	g := &gatedCluster{open: make(chan struct{})}
+	g := &gatedCluster{open: make(chan struct{}), downloads: map[string]int{}}
 	bucket, err := url.Parse(servers.NewFakeS3(t).Endpoint)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +53,9 @@ func newGatedCluster(t *testing.T) *gatedCluster {
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/shared/") {
+			key, _, _ := strings.Cut(r.Header.Get("Authorization"), "/")
 			g.mu.Lock()
+			g.downloads[key+" "+r.URL.Path+" "+r.Header.Get("Range")]++
 			open := g.open
 			g.mu.Unlock()
 			select {
@@ -54,14 +67,12 @@ func newGatedCluster(t *testing.T) *gatedCluster {
 	}))
 	t.Cleanup(gate.Close)
 	g.Cluster = harness.NewCluster(t, harness.Layout{
-		TaskManagers: 4, Settings: []string{"taskmanager.drain-timeout=1h", "execution.checkpointing.dir=s3://weir/checkpoints"},
+		TaskManagers: 4, Late: true, Settings: []string{"taskmanager.drain-timeout=1h", "execution.checkpointing.dir=s3://weir/checkpoints"},
 		Env: []string{
 			"AWS_ENDPOINT_URL_S3=" + gate.URL, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test",
 			"AWS_EC2_METADATA_DISABLED=true",
 		},
 	})
-	g.id = g.StartCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b")
-	g.AwaitCheckpoints(g.id, 2)
 	return g
 }
 

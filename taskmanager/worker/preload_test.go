@@ -74,17 +74,23 @@ func (b *bucket) write(id string) *metapb.Run {
 	return r.Proto()
 }
 
-// preload asks for the files of runs, for subtask 0 of a parallelism.
-func (a *agent) preload(id uint64, parallelism uint32, runs ...*metapb.Run) {
+// deploymentWith returns a deployment in which subtask 0 of a parallelism has these runs.
+func (a *agent) deploymentWith(parallelism uint32, runs ...*metapb.Run) *weirpb.Deploy {
 	d := &weirpb.Deploy{CheckpointDir: bucketURL, Subtasks: []*weirpb.SubtaskDeployment{{
-		Subtask:   &weirpb.SubtaskRef{},
+		Subtask:   &weirpb.SubtaskRef{Vertex: uint32(a.graph.Vertices[len(a.graph.Vertices)-1].ID)},
 		Operators: []*weirpb.RestoredOperator{{Keyed: []*weirpb.RestoredKeyed{{LastGroup: stream.KeyGroups - 1, Runs: runs}}}},
 	}}}
 	for _, v := range a.graph.Vertices {
 		d.Parallelism = append(d.Parallelism, &metapb.VertexParallelism{Vertex: uint32(v.ID), Parallelism: parallelism})
 	}
-	if d.Subtasks[0].Subtask.Vertex = uint32(a.graph.Vertices[len(a.graph.Vertices)-1].ID); len(runs) == 0 {
-		d = nil
+	return d
+}
+
+// preload asks for the files of runs, for subtask 0 of a parallelism.
+func (a *agent) preload(id uint64, parallelism uint32, runs ...*metapb.Run) {
+	var d *weirpb.Deploy
+	if len(runs) > 0 {
+		d = a.deploymentWith(parallelism, runs...)
 	}
 	a.command(&weirpb.ToSubtasks{Command: &weirpb.ToSubtasks_Preload{
 		Preload: &weirpb.Preload{Id: id, Deployment: d, FilesOnly: true, ReportsProgress: true},
