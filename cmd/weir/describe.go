@@ -276,6 +276,7 @@ func summaryRows(j *api.Job, last *api.Recovery) [][]string {
 	}
 	head = append(head, locationRows(j)...)
 	head = append(head, integrityRows(j.Integrity)...)
+	head = append(head, copiesRows(j.Copies)...)
 	head = append(head, scheduleRows(j.Schedule)...)
 	head = append(head, lagRows(j)...)
 	if v, s := j.TimeHolder(); s != nil {
