@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -67,5 +68,13 @@ func TestErrorKeepsItsKind(t *testing.T) {
 		if err := json.Unmarshal(b, &e); err != nil || !errors.Is(&e, kind) || MarkOf(&e) != kind {
 			t.Errorf("%v is read back as %v (%v)", kind, MarkOf(&e), err)
 		}
+	}
+}
+
+func TestFlowOmitsSlotsOfCopies(t *testing.T) {
+	want := &Copies{BehindMS: 5, Uncovered: []UncoveredHost{{Host: "a"}}}
+	j := &Job{Copies: &Copies{BehindMS: 5, Uncovered: want.Uncovered, Slots: []Copy{{Host: "b"}}}}
+	if diff := cmp.Diff(want, j.Flow(time.Time{}).Copies); diff != "" || len(j.Copies.Slots) != 1 {
+		t.Errorf("the job has the slots %v; its flow: %s", j.Copies.Slots, diff)
 	}
 }

@@ -96,8 +96,10 @@ type Worker struct {
 	// Version is the version of Weir that the job's program was built with.
 	Version string `json:"version,omitempty"`
 	// Protocol is the worker's version of the control protocol. It is omitted if the TaskManager
-	// does not report it.
+	// does not report it, and for a worker with OnlyCopies.
 	Protocol int `json:"protocol,omitempty"`
+	// OnlyCopies is true if the worker keeps standby copies, and runs no subtask.
+	OnlyCopies bool `json:"only-copies,omitempty"`
 }
 
 // JobManagersHeader is a response header that lists the REST addresses of the leader and all

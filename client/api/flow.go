@@ -60,6 +60,7 @@ type Flow struct {
 
 	OperationWaits []OperationWait `json:"operation-waits,omitempty"` // as in Job
 	Fetch          *Fetch          `json:"fetch,omitempty"`           // as in Job
+	Copies         *Copies         `json:"standby-copies,omitempty"`  // as in Job, without Slots
 }
 
 // OperatorLoad is the current load of a vertex, aggregated over its subtasks. Fractions of time are
@@ -138,6 +139,10 @@ func (j *Job) Flow(now time.Time) *Flow {
 		Poison:         j.Poison,
 		Skipped:        j.Skipped,
 	}, Waits: j.Waits, Holds: j.Holds, Warnings: j.Warnings, OperationWaits: j.OperationWaits, Fetch: j.Fetch}
+	if j.Copies != nil {
+		c := *j.Copies
+		c.Slots, f.Copies = nil, &c
+	}
 	for i := range j.Failures {
 		if now.Sub(j.Failures[i].Time) < 24*time.Hour {
 			f.FailuresToday++

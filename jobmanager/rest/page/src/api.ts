@@ -187,6 +187,23 @@ export interface ClusterSummary {
   "weir-version": string;
 }
 
+export interface Copies {
+  behind: number;
+  "remaining-bytes": number;
+  slots?: Copy[];
+  text: string;
+  uncovered: UncoveredHost[];
+}
+
+export interface Copy {
+  behind: number;
+  checkpoint: number;
+  host: string;
+  subtask: number;
+  taskmanager: string;
+  "worker-pid"?: number;
+}
+
 export interface DamagedFile {
   checkpoint: number;
   "found-at": string;
@@ -376,6 +393,7 @@ export interface Flow {
   restarts: number;
   "running-subtasks": number;
   "skipped-records"?: number;
+  "standby-copies"?: Copies;
   "started-at": string | null;
   state: string;
   "state-bytes": number;
@@ -488,6 +506,7 @@ export interface Job {
   "savepoint-schedule"?: SavepointSchedule;
   settings: Record<string, string>;
   "skipped-records"?: number;
+  "standby-copies"?: Copies;
   "started-at": string | null;
   "started-from"?: StartedFrom;
   state: string;
@@ -1082,6 +1101,12 @@ export interface Triggered {
   "request-id": string;
 }
 
+export interface UncoveredHost {
+  host: string;
+  reason: string;
+  text: string;
+}
+
 export interface Upgrade {
   "blue-green": boolean;
   error?: Error;
@@ -1161,6 +1186,7 @@ export interface Withdrawn {
 
 export interface Worker {
   "job-id": string;
+  "only-copies"?: boolean;
   pid: number;
   protocol?: number;
   version?: string;
