@@ -15,6 +15,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/inspect"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -77,6 +78,11 @@ func (a API) processes(ctx context.Context, q api.ProfileQuery) (all []inspect.P
 		if len(all) == 0 {
 			return nil, api.NewError(api.ErrConflict, "JOB_NOT_RUNNING",
 				fmt.Sprintf("no subtask of job %q runs; it is %s", j.Name, j.State))
+		}
+		for id, w := range history.Workers(j) {
+			if w.OnlyCopies && !slices.ContainsFunc(all, func(p inspect.ProcessProfile) bool { return p.TaskManager == id }) {
+				all = append(all, inspect.ProcessProfile{TaskManager: id, JobID: q.JobID})
+			}
 		}
 		slices.SortFunc(all, func(a, b inspect.ProcessProfile) int {
 			return strings.Compare(a.TaskManager, b.TaskManager)

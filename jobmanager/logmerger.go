@@ -249,6 +249,11 @@ func (l *logMerger) rescan(ctx context.Context) error {
 			ids = append(ids, s.TaskManagerID)
 		}
 	}
+	if j.Copies != nil {
+		for _, c := range j.Copies.Slots {
+			ids = append(ids, c.TaskManager)
+		}
+	}
 	for _, id := range ids {
 		if tm := l.d.taskManager(id); tm != nil && l.readers[id] == nil {
 			l.read(ctx, tm)

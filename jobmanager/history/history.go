@@ -162,9 +162,17 @@ func (h *History) Vertices(now time.Time, g *execgraph.Graph, recent *stats.Rece
 	return all
 }
 
-// Workers returns the workers of a job, keyed by TaskManager id.
+// Workers returns the workers of a job, keyed by TaskManager id. They include those that only keep
+// standby copies.
 func Workers(j *api.Job) map[string]api.Worker {
 	all := map[string]api.Worker{}
+	if j.Copies != nil {
+		for _, c := range j.Copies.Slots {
+			if c.WorkerPID != 0 {
+				all[c.TaskManager] = api.Worker{JobID: j.ID, PID: c.WorkerPID, Version: j.WeirVersion, OnlyCopies: true}
+			}
+		}
+	}
 	for _, v := range j.Vertices {
 		for _, s := range v.Subtasks {
 			if s.WorkerPID != 0 {

@@ -219,3 +219,17 @@ func TestSampler(t *testing.T) {
 		t.Error(d)
 	}
 }
+
+func TestWorkersWithCopies(t *testing.T) {
+	j := &api.Job{
+		ID:       "j",
+		Vertices: []api.Vertex{{Subtasks: []api.Subtask{{TaskManagerID: "a", WorkerPID: 1, WorkerProtocol: 7}}}},
+		Copies: &api.Copies{Slots: []api.Copy{
+			{TaskManager: "a", WorkerPID: 1}, {TaskManager: "b", WorkerPID: 2}, {TaskManager: "starting"}, {},
+		}},
+	}
+	want := map[string]api.Worker{"a": {JobID: "j", PID: 1, Protocol: 7}, "b": {JobID: "j", PID: 2, OnlyCopies: true}}
+	if diff := cmp.Diff(want, Workers(j)); diff != "" {
+		t.Error(diff)
+	}
+}
