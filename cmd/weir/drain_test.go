@@ -85,3 +85,15 @@ func TestDrainAwaitsState(t *testing.T) {
 		}
 	}
 }
+
+// TestDrainIgnoresCopies checks that a drain does not wait for the download of a job that has only kept
+// standby copies on the TaskManager.
+func TestDrainIgnoresCopies(t *testing.T) {
+	m := newFakeCluster()
+	m.busy, m.copies = 2, m.jobs[0].ID
+	m.jobs[0].Fetch = &api.Fetch{Deployed: true, RemainingBytes: 5, Text: "5 B remain"}
+	if r := weirCommand(t, m, nil, "cluster", "drain", "tm-5d41", "--timeout", "1m"); r.exit != 0 ||
+		strings.Contains(r.stderr, "5 B remain") || !strings.Contains(r.stderr, "tm-5d41 is drained") {
+		t.Error(r)
+	}
+}

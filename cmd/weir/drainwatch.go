@@ -26,7 +26,7 @@ type drainWatch struct {
 func (w *drainWatch) run(ctx context.Context, tm api.TaskManager, once bool) error {
 	for poll, lastMessage := pollBackoff(), ""; ; {
 		for _, worker := range tm.Workers {
-			if !slices.Contains(w.jobs, worker.JobID) {
+			if !worker.OnlyCopies && !slices.Contains(w.jobs, worker.JobID) {
 				w.jobs = append(w.jobs, worker.JobID)
 			}
 		}

@@ -58,6 +58,7 @@ type fakeCluster struct {
 	busy    int    // slots in use on the first TaskManager
 	stuck   bool   // the drain never frees these slots
 	runs    string // id of the job in these slots, if the test needs one
+	copies  string // id of a job that only has standby copies there
 	undone  bool   // another client undoes each drain
 	// A test sets local to 1 to put the first TaskManager on this host. Three of four calls of
 	// TaskManagers then return an empty list, like a new leader before any TaskManager has
@@ -91,6 +92,9 @@ func (m *fakeCluster) TaskManagers(context.Context) ([]api.TaskManager, error) {
 	}
 	if m.busy > 0 && m.runs != "" {
 		first.Workers = []api.Worker{{JobID: m.runs}}
+	}
+	if m.copies != "" {
+		first.Workers = append(first.Workers, api.Worker{JobID: m.copies, OnlyCopies: true})
 	}
 	if m.local > 0 {
 		if first.Host, m.local = "127.0.0.1", m.local+1; m.local%4 != 1 {
