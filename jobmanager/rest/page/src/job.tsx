@@ -3,6 +3,7 @@
 import { JobActions, startNotices } from "./actions";
 import type { Autoscaling, Flow, OperatorLoad } from "./api";
 import { CheckpointsView } from "./checkpoints";
+import { CopiesView } from "./copies";
 import { JobKeys } from "./entries";
 import { FailuresView } from "./failures";
 import { bytes, clock, count, plural, span } from "./format";
@@ -77,6 +78,7 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
               <Waiting key={w["request-id"]} of={w} />
             ))}
             {f.fetch?.text && <Fetching of={f.fetch} />}
+            {f["standby-copies"] && <CopiesView of={f["standby-copies"]} />}
             {f.upgrade && <UpgradeView of={f.upgrade} job={f} />}
             <nav class="tabs" aria-label="Views of the job">
               {tabs

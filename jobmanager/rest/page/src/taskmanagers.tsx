@@ -138,6 +138,7 @@ function One({ of }: { of: TaskManager }) {
                   </a>
                 ),
               },
+              { name: "has", text: true, of: (w) => (w["only-copies"] ? "standby copies, in no slot" : "subtasks") },
               { name: "process", of: (w) => w.pid },
             ]}
           />
