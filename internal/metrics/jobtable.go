@@ -256,6 +256,30 @@ func waitDuration(name, help string) []row[stats.Wait] {
 	return []row[stats.Wait]{{name, gauge, help, "", 0, 0, func(w stats.Wait) float64 { return w.Duration.Seconds() }}}
 }
 
+// copiesRows are the metrics of a job with standby copies.
+var copiesRows = []row[*stats.Copies]{
+	{
+		"job_copies_behind_seconds", gauge, "Longest time for which a standby copy has lacked files of a completed checkpoint.",
+		"", 0, 0, func(c *stats.Copies) float64 { return c.Behind.Seconds() },
+	},
+	{
+		"job_copies_remaining_bytes", gauge, "Size of the files that standby copies have yet to download.", "", 0, 0,
+		func(c *stats.Copies) float64 { return float64(c.RemainingBytes) },
+	},
+	{
+		"job_copies_uncovered_hosts", gauge, "Hosts whose loss would need a download of state; 0 if the job is covered.",
+		"", 0, 0, func(c *stats.Copies) float64 { return float64(len(c.Uncovered)) },
+	},
+}
+
+// uncoveredRows are the metrics of a host that the standby copies of a job do not cover.
+var uncoveredRows = []row[struct{}]{
+	{
+		"job_copies_host_uncovered", gauge, "1 for a host whose loss would need a download of state.", "", 0, 0,
+		func(struct{}) float64 { return 1 },
+	},
+}
+
 // adviceRows are the metrics of a vertex whose load the autoscaler has measured.
 var adviceRows = []row[stats.Advice]{
 	{

@@ -59,7 +59,7 @@ func TestJavaNumber(t *testing.T) {
 }
 
 // units matches the metric names that end in a unit, and the few names that need none.
-var units = regexp.MustCompile(`_(seconds|files|bytes|total|buffers|channels|records|transactions|cores|goroutines|threads|fds|slots|workers|subtasks|connected|running|failed|epoch|progress|free|wanted|parallelism|ratio)$|^(leader|jobs|slots|taskmanagers)$`)
+var units = regexp.MustCompile(`_(seconds|files|bytes|total|buffers|channels|records|transactions|cores|goroutines|threads|fds|slots|workers|subtasks|connected|running|failed|epoch|progress|free|wanted|parallelism|ratio|hosts|uncovered)$|^(leader|jobs|slots|taskmanagers)$`)
 
 func checkRows[T any](t *testing.T, rows []row[T], seen map[string]string) {
 	t.Helper()
@@ -95,6 +95,8 @@ func TestTable(t *testing.T) {
 	checkRows(t, clusterRows, seen)
 	checkRows(t, jobRows, seen)
 	checkRows(t, adviceRows, seen)
+	checkRows(t, copiesRows, seen)
+	checkRows(t, uncoveredRows, seen)
 	checkRows(t, failedRows, seen)
 	checkRows(t, certificateRows, seen)
 	checkRows(t, subtaskRows, seen)

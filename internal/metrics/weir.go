@@ -183,6 +183,12 @@ func OfJobManager(j *stats.JobManager, now time.Time) []*dto.MetricFamily {
 		for _, a := range r.Advice {
 			add(f, adviceRows, one(a, append(jobLabels(&r.Job, names), "operator", a.UID)...))
 		}
+		if c := r.Copies; c != nil {
+			add(f, copiesRows, one(c, jobLabels(&r.Job, names)...))
+			for _, host := range slices.Sorted(maps.Keys(c.Uncovered)) {
+				add(f, uncoveredRows, one(struct{}{}, append(jobLabels(&r.Job, names), "host", host, "reason", c.Uncovered[host])...))
+			}
+		}
 		for _, w := range r.Waits {
 			add(f, waitRows, one(w, append(jobLabels(&r.Job, names),
 				"operator", w.UID, "kind", w.Kind, "server", w.Server, "error", errorLabel(w.Error))...))

@@ -107,6 +107,7 @@ type Running struct {
 	Recoveries   Recoveries
 	Advice       []Advice   // none until the autoscaler has measured the load
 	Integrity    *Integrity // nil if checkpoints are not verified
+	Copies       *Copies    // nil for a job without standby copies
 	// Waits has the operators that wait for another system, Calls those in a long call, Stores the
 	// processes that can't use a store, and Stalls whatever else the job waits for.
 	Waits, Calls, Stores, Stalls []Wait
@@ -131,6 +132,13 @@ type Integrity struct {
 	Overdue  time.Duration
 	Damaged  int // files
 	Repaired uint64
+}
+
+// Copies describes the standby copies of a job; see api.Copies.
+type Copies struct {
+	Behind         time.Duration
+	RemainingBytes uint64
+	Uncovered      map[string]string // the reason for each host whose loss would need a download
 }
 
 // Advice is the autoscaler's recommendation for a vertex.
