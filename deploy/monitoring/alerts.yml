@@ -110,6 +110,21 @@ groups:
         annotations:
           summary: Job {{ or $labels.installed $labels.job }} has had no scheduled savepoint for {{ $value | humanizeDuration }}
           description: "The last attempt and why it has failed: weir describe {{ or $labels.job_id $labels.job }}"
+      - alert: WeirJobIsNotCovered
+        # The wait leaves time to build the copies after a start or a loss; raise it if a host needs longer to download its state.
+        # Hosts and reasons are not labels, because each change of them would begin the wait again. The range bridges a change of the leader.
+        expr: max by (cluster, namespace, job, installed, job_id) (last_over_time(weir_job_copies_uncovered_hosts[2m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The standby copies of job {{ or $labels.installed $labels.job }} do not cover {{ $value }} of its hosts
+          description: >-
+            {{ $job := printf "{cluster=%q,namespace=%q,job=%q,installed=%q,job_id=%q}" $labels.cluster $labels.namespace $labels.job $labels.installed $labels.job_id -}}
+            After the loss of such a host, the job has to download state.
+            {{ range $i, $h := query (print "weir_job_copies_host_uncovered" $job) | sortByLabel "host" -}}
+            {{ if lt $i 5 }}{{ $h.Labels.host }}: {{ $h.Labels.reason }}. {{ end }}{{ end -}}
+            {{ with query (print "weir_job_copies_behind_seconds" $job) }}The copies are {{ first . | value | humanizeDuration }} behind. {{ end -}}
+            What to do: weir describe {{ or $labels.job_id $labels.job }}
       - alert: WeirTransactionNearsItsTimeout
         expr: min by (cluster, namespace, job, installed, operator) (weir_operator_transaction_timeout_seconds) < 120
         labels: {severity: critical}

@@ -26,6 +26,9 @@ tests:
       - {series: 'weir_job_scheduled_savepoint_interval_seconds{job="orders"}', values: 3600x60}
       - {series: 'weir_job_scheduled_savepoint_age_seconds{job="refunds"}', values: _x50 604800+60x10}
       - {series: 'weir_job_scheduled_savepoint_interval_seconds{job="refunds"}', values: _x50 3600x10}
+      # One job is covered, and another has been building its copies for 25 minutes.
+      - {series: 'weir_job_copies_uncovered_hosts{job="orders"}', values: 0x60}
+      - {series: 'weir_job_copies_uncovered_hosts{job="refunds"}', values: 3x20 0x13 1x25}
       - {series: 'weir_job_checkpoints_total{job="orders",result="failed"}', values: 0x60}
       - {series: 'weir_operator_transaction_timeout_seconds{job="orders",operator="out"}', values: 800x60}
       - {series: 'weir_operator_retained_log_bytes{job="orders",operator="in"}', values: 50000000x60}
@@ -64,6 +67,7 @@ tests:
       - {series: 'weir_job_checkpoint_verification_overdue_seconds{job="orders"}', values: 86400+60x60}
       - {series: 'weir_job_scheduled_savepoint_age_seconds{job="orders"}', values: 5400+60x60}
       - {series: 'weir_job_scheduled_savepoint_interval_seconds{job="orders"}', values: 3600x60}
+      - {series: 'weir_job_copies_uncovered_hosts{job="orders"}', values: 1x60}
       - {series: 'weir_operator_transaction_timeout_seconds{job="orders",operator="out"}', values: 100x60}
       - {series: 'weir_operator_retained_log_bytes{job="orders",operator="in"}', values: 20000000000x60}
       - {series: 'weir_job_waiting_seconds{job="orders",operator="out",kind="sink"}', values: 0+60x60}
@@ -100,6 +104,7 @@ tests:
           - {labels: '{alertname="WeirCheckpointIsDamaged"}', value: 1}
           - {labels: '{alertname="WeirCheckpointIsNotVerified"}', value: 1}
           - {labels: '{alertname="WeirScheduledSavepointIsLate"}', value: 1}
+          - {labels: '{alertname="WeirJobIsNotCovered"}', value: 1}
           - {labels: '{alertname="WeirTransactionNearsItsTimeout"}', value: 1}
           - {labels: '{alertname="WeirSlotRetainsLog"}', value: 1}
           - {labels: '{alertname="WeirOperatorWaits"}', value: 1}
@@ -169,6 +174,32 @@ tests:
       - {alertname: WeirJobHasFailed, eval_time: 12m, exp_alerts: *failed}
       - {alertname: WeirJobHasFailed, eval_time: 20m, exp_alerts: *failed}
       - {alertname: WeirJobHasFailed, eval_time: 23m, exp_alerts: []}
+  - name: A job stays uncovered while the reason and the leader change, and its alert names five of its own hosts
+    interval: 1m
+    input_series:
+      - {series: 'weir_job_copies_uncovered_hosts{instance="a",job="pay"}', values: 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="a",job="pay",host="h1",reason="building"}', values: 1x19 stale}
+      - {series: 'weir_job_copies_uncovered_hosts{instance="b",job="pay"}', values: _x21 6x19 0x10}
+      - {series: 'weir_job_copies_behind_seconds{instance="b",job="pay"}', values: _x21 90x30}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h1",reason="no-disk"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h2",reason="no-free-slot"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h3",reason="no-free-slot"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h4",reason="no-free-slot"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h5",reason="no-free-slot"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{instance="b",job="pay",host="h6",reason="no-free-slot"}', values: _x21 1x19 stale}
+      - {series: 'weir_job_copies_host_uncovered{namespace="other",job="pay",host="a",reason="building"}', values: 1x50}
+    alert_rule_test:
+      - {alertname: WeirJobIsNotCovered, eval_time: 29m, exp_alerts: []}
+      - alertname: WeirJobIsNotCovered
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: pay}
+            exp_annotations:
+              summary: The standby copies of job pay do not cover 6 of its hosts
+              description: >-
+                After the loss of such a host, the job has to download state. h1: no-disk. h2: no-free-slot. h3: no-free-slot.
+                h4: no-free-slot. h5: no-free-slot. The copies are 1m 30s behind. What to do: weir describe pay
+      - {alertname: WeirJobIsNotCovered, eval_time: 41m, exp_alerts: []}
   - name: A WeirJob is Degraded for changing reasons
     interval: 1m
     input_series:

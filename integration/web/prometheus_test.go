@@ -160,9 +160,9 @@ func checkAlerts(t *testing.T, p *servers.Prometheus, dir string) {
 }
 
 // optionalMetrics matches the metrics that exist only if a job uses event time, a source that
-// reports its lag or a transactional sink, or has failed, and only with TLS or on Kubernetes. The
-// test's cluster does not export them.
-var optionalMetrics = regexp.MustCompile(`weir_operator_(watermark_lag_seconds|late_records_dropped_total|lag_records|open_transactions|transaction_timeout_seconds)|weir_(job_failed|certificate_remaining_seconds|weirjob_condition)`)
+// reports its lag, a transactional sink or standby copies, or has failed, and only with TLS or on
+// Kubernetes. The test's cluster does not export them.
+var optionalMetrics = regexp.MustCompile(`weir_operator_(watermark_lag_seconds|late_records_dropped_total|lag_records|open_transactions|transaction_timeout_seconds)|weir_(job_failed|job_copies_[a-z_]+|certificate_remaining_seconds|weirjob_condition)`)
 
 // variable matches a variable of a dashboard.
 var variable = regexp.MustCompile(`\$[a-z]+`)
