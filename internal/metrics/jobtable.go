@@ -267,7 +267,7 @@ var copiesRows = []row[*stats.Copies]{
 		func(c *stats.Copies) float64 { return float64(c.RemainingBytes) },
 	},
 	{
-		"job_copies_uncovered_hosts", gauge, "Hosts whose loss would need a download of state; 0 if the job is covered.",
+		"job_copies_uncovered_hosts", gauge, "Hosts whose loss would need a download of state; 0 if the job is covered, or has no slot yet.",
 		"", 0, 0, func(c *stats.Copies) float64 { return float64(len(c.Uncovered)) },
 	},
 }

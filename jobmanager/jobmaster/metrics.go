@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/stats"
 )
 
@@ -20,7 +21,7 @@ func (m *Master) metrics(subtasks bool) *stats.Running {
 		Job:   stats.NewJob(string(m.id), m.core.Record().Name, m.core.Record().Config, m.graph.Job()),
 		State: state.String(), Since: since, Restarts: m.graph.Restarts(), Rescales: m.rescales,
 		Recoveries: m.recoveries.Figures, RestoredAt: m.restoredAt, Skipped: m.o.Skips.Count(),
-		Integrity: m.integrityMetrics(),
+		Integrity: m.integrityMetrics(), Copies: measureCopies(m.copies()),
 	}
 	if s := m.schedule; s != nil && m.state.Result == nil {
 		r.SavepointInterval, r.SavepointAt = time.Duration(s.IntervalMS)*time.Millisecond, s.Since
@@ -50,4 +51,18 @@ func (m *Master) metrics(subtasks bool) *stats.Running {
 		}
 	}
 	return r
+}
+
+// measureCopies returns the metrics of a job's standby copies, or nil if c is nil.
+func measureCopies(c *api.Copies) *stats.Copies {
+	if c == nil {
+		return nil
+	}
+	s := &stats.Copies{
+		Behind: time.Duration(c.BehindMS) * time.Millisecond, RemainingBytes: c.RemainingBytes, Uncovered: map[string]string{},
+	}
+	for _, h := range c.Uncovered {
+		s.Uncovered[h.Host] = h.Reason
+	}
+	return s
 }
