@@ -6,12 +6,13 @@ import { Name } from "./ui";
 /** shownHosts is the number of hosts that are visible for each reason. The others are folded away. */
 const shownHosts = 3;
 
-export function CopiesView({ of }: { of: Copies }) {
+/** CopiesView shows the coverage. A job that is not running may have no hosts, so an empty list does not mean that it is covered. */
+export function CopiesView({ of, running }: { of: Copies; running: boolean }) {
   const hosts = of.uncovered ?? [];
   if (hosts.length === 0) {
     return (
       <aside class="copies" aria-label="Standby copies">
-        <p class="state good">
+        <p class={running ? "state good" : "state busy"}>
           <i aria-hidden="true" />
           {of.text}
         </p>

@@ -78,7 +78,7 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
               <Waiting key={w["request-id"]} of={w} />
             ))}
             {f.fetch?.text && <Fetching of={f.fetch} />}
-            {f["standby-copies"] && <CopiesView of={f["standby-copies"]} />}
+            {f["standby-copies"] && <CopiesView of={f["standby-copies"]} running={f.state === "RUNNING"} />}
             {f.upgrade && <UpgradeView of={f.upgrade} job={f} />}
             <nav class="tabs" aria-label="Views of the job">
               {tabs
