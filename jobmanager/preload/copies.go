@@ -71,6 +71,14 @@ func (c *Core) CopiesRemaining() (bytes uint64) {
 	return bytes
 }
 
+// CopiesKeepFailing reports whether a failure of this round would be the third in a row of the standby copies
+// on a TaskManager. Earlier ones are expected: a deployment ends a round, and a merge makes its files obsolete.
+// Later ones are no news.
+func (c *Core) CopiesKeepFailing(taskManager string, round uint64) bool {
+	h := c.copies.inRound(taskManager, round)
+	return h != nil && h.progress != nil && h.failures == maxFailures-1
+}
+
 // holder returns the holder on a TaskManager. If there is none, it adds one or returns nil.
 func (x *copies) holder(taskManager string, add bool) *holder {
 	i, found := slices.BinarySearchFunc(x.holders, taskManager, func(h *holder, tm string) int { return cmp.Compare(h.TaskManager, tm) })
@@ -222,7 +230,7 @@ func (c *Core) beginCopyRounds(holders []*holder) {
 
 func (c *Core) needsRound(h *holder, newest uint64) bool {
 	switch {
-	case h.ID == 0 || len(h.slots) == 0:
+	case h.ID == 0 || len(h.slots) == 0 || c.job.CopiesIdle:
 		return false
 	case h.due:
 		return true
