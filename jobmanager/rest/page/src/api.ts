@@ -199,6 +199,7 @@ export interface Copy {
   behind: number;
   checkpoint: number;
   host: string;
+  "lacking-bytes": number;
   subtask: number;
   taskmanager: string;
   "worker-pid"?: number;
