@@ -8,7 +8,7 @@ type Copies struct {
 	// RemainingBytes is what the copies have yet to download, as far as their hosts have reported it.
 	RemainingBytes uint64 `json:"remaining-bytes"`
 	// Uncovered lists the hosts whose loss would need a download, sorted by name. The job is covered if
-	// it is empty.
+	// it is empty, unless the job waits for slots.
 	Uncovered []UncoveredHost `json:"uncovered"`
 	// Text says in one sentence whether the job is covered, and how far its copies are behind.
 	Text string `json:"text"`

@@ -16,16 +16,20 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-// newCopiesCluster starts a count job with two subtasks and standby copies on four hosts. The job takes
-// checkpoints on request, so that the test knows when its copies have nothing to download.
-func newCopiesCluster(t *testing.T) *gatedCluster {
+// newCopiesCluster starts four hosts with that many slots, and a count job with standby copies that needs half
+// of them. The job takes checkpoints on request, so that the test knows when its copies have nothing to download.
+func newCopiesCluster(t *testing.T, slots int) *gatedCluster {
 	g := newGatedLayout(t)
 	for i, p := range g.TaskManagers {
+		p.Args[slices.Index(p.Args, "--slots")+1] = fmt.Sprint(slots)
 		p.Args = append(p.Args, "--host", fmt.Sprint("127.0.0.", i+2))
 		p.Env = append(p.Env, fmt.Sprint("AWS_ACCESS_KEY_ID=", p.Name))
 	}
-	g.Start()
-	g.id = g.SubmitCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b", "-D", "state.standby-copies=1",
+	for _, p := range slices.Concat(g.JobManagers, g.TaskManagers) {
+		p.Start(t)
+	}
+	g.AwaitSlots(slots * len(g.TaskManagers))
+	g.id = g.SubmitCount(2000, "-p", fmt.Sprint(2*slots), "-D", "execution.checkpointing.data-inline-threshold=1b", "-D", "state.standby-copies=1",
 		"-D", "execution.checkpointing.min-pause=1h")
 	g.AwaitJob(g.id, "has a checkpoint", harness.HasCheckpoint(1))
 	return g
@@ -97,7 +101,7 @@ func (g *gatedCluster) cachedFiles(p *harness.Process, id string) []string {
 // TestCopiesSpareTheDownload keeps copies through checkpoints, the death of their worker, a change of leader and
 // an upgrade, and then loses a host while the bucket serves no file.
 func TestCopiesSpareTheDownload(t *testing.T) {
-	g := newCopiesCluster(t)
+	g := newCopiesCluster(t, 1)
 	j := g.awaitReason("building")
 	g.Must("checkpoint", g.id) // a download that hangs delays no checkpoint
 	holdAgain := g.allow()
@@ -163,7 +167,7 @@ func TestCopiesSpareTheDownload(t *testing.T) {
 
 // TestDamagedCopies: copies whose files are deleted or cut are restored, and flipped bytes change no result.
 func TestDamagedCopies(t *testing.T) {
-	g := newCopiesCluster(t)
+	g := newCopiesCluster(t, 1)
 	g.allow()
 	j := g.awaitCurrent(g.id)
 	spare := g.processOf(copiesOf(j)[0])
@@ -202,7 +206,7 @@ func TestDamagedCopies(t *testing.T) {
 
 // TestCopiesFollowTheJob takes copies through a rescale and a drain, and sees them go with their job.
 func TestCopiesFollowTheJob(t *testing.T) {
-	g := newCopiesCluster(t)
+	g := newCopiesCluster(t, 1)
 	g.allow()
 	g.awaitCurrent(g.id)
 	g.Must("rescale", g.id, "-p", "4")
@@ -222,4 +226,31 @@ func TestCopiesFollowTheJob(t *testing.T) {
 		_, err := os.Stat(cache)
 		return os.IsNotExist(err) && syscall.Kill(worker, 0) != nil
 	})
+}
+
+// TestCopiesDownloadOnce: copies download each uploaded byte once, also if the subtasks of a worker share packs
+// and have their copies on several hosts.
+func TestCopiesDownloadOnce(t *testing.T) {
+	g := newCopiesCluster(t, 4)
+	g.allow()
+	g.awaitCurrent(g.id)
+	g.mu.Lock()
+	older := maps.Clone(g.uploaded)
+	g.mu.Unlock()
+	for range 4 {
+		g.Must("checkpoint", g.id)
+		g.awaitCurrent(g.id)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.uploaded, func(path string, _ int64) bool { return older[path] > 0 })
+	for path, size := range g.uploaded {
+		const opening = 2 // a reader of a pack begins with its last byte
+		if g.downloaded[path] > size+opening {
+			t.Errorf("%d bytes were downloaded of %s, which has %d", g.downloaded[path], path, size)
+		}
+	}
+	if len(g.uploaded) < 4 {
+		t.Errorf("the copies have only downloaded %v", g.uploaded)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -30,6 +31,8 @@ type gatedCluster struct {
 	open chan struct{} // closed while downloads proceed
 	// downloads counts the requests for files of state, by access key, path and range.
 	downloads map[string]int
+	// uploaded has the sizes of these files, and downloaded the bytes that were read of each, by path.
+	uploaded, downloaded map[string]int64
 }
 
 // newGatedCluster starts the job with two subtasks on four TaskManagers, and holds all downloads.
@@ -44,13 +47,23 @@ func newGatedCluster(t *testing.T) *gatedCluster {
 // newGatedLayout is like newGatedCluster, but starts no process.
 func newGatedLayout(t *testing.T) *gatedCluster {
 	t.Parallel()
-	g := &gatedCluster{open: make(chan struct{}), downloads: map[string]int{}}
+	g := &gatedCluster{open: make(chan struct{}), downloads: map[string]int{}, uploaded: map[string]int64{}, downloaded: map[string]int64{}}
 	bucket, err := url.Parse(servers.NewFakeS3(t).Endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(bucket)
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if path := r.Request.URL.Path; r.StatusCode == http.StatusPartialContent && strings.Contains(path, "/shared/") {
+			_, size, _ := strings.Cut(r.Header.Get("Content-Range"), "/")
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.downloaded[path] += r.ContentLength
+			g.uploaded[path], _ = strconv.ParseInt(size, 10, 64)
+		}
+		return nil
+	}
 	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/shared/") {
 			key, _, _ := strings.Cut(r.Header.Get("Authorization"), "/")

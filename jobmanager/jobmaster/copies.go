@@ -132,7 +132,9 @@ func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy, bytes uint6
 		return noFreeSlot, fmt.Sprintf("its copy is on %s, which has no free slot for it; start a spare TaskManager", host)
 	case m.coord.Newest().Pointer == nil:
 		return building, "the job has completed no checkpoint yet"
-	case c.Checkpoint == 0 || c.TaskManager != place:
+	case c.TaskManager != place:
+		return building, fmt.Sprintf("its copy is going to be built on %s", host)
+	case c.Checkpoint == 0:
 		return building, fmt.Sprintf("its copy on %s is being built%s", host, failure)
 	case lag > maxCopyLag, lag > maxMergeLag && shown.LackingBytes > bytes/10:
 		return behind, fmt.Sprintf("its copy on %s is %v behind, and lacks up to %s%s", host, lag.Round(time.Second),

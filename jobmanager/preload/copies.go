@@ -141,7 +141,7 @@ func (c *Core) advanceCopies() {
 	}
 	newest := c.job.Newest.GetCheckpointId()
 	for i := range x.slots {
-		if s := &x.slots[i]; s.Checkpoint < newest {
+		if s := &x.slots[i]; s.Checkpoint < newest && s.TaskManager != "" {
 			s.LacksSince = cmp.Or(s.LacksSince, c.now)
 		}
 	}

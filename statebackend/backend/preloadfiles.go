@@ -137,6 +137,14 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 		return nil
 	}
 	todo.store, todo.pieces, todo.lacks = s.interruptible(todo.store), pieces, &f.lacks
+	if file := todo.file(); s.o.Background && file.PackSize > 0 {
+		// The end of a pack belongs to its last file. The others would each download it again.
+		tail := int64(1)
+		if file.Offset+file.Size == file.PackSize {
+			tail = file.Size
+		}
+		ctx = objstore.WithTailLimit(ctx, tail)
+	}
 	err := todo.finish(ctx)
 	if f.here = err == nil; f.here && large {
 		// Gigabytes of dirty pages would delay each fsync of a checkpoint.

@@ -65,6 +65,22 @@ type Reader interface {
 	Size() int64
 }
 
+type tailLimitKey struct{}
+
+// WithTailLimit returns a context in which Store.Open downloads at most n bytes, which must be positive. A
+// remote store otherwise begins with the end of the object, which is wasted on a caller that needs another part.
+func WithTailLimit(ctx context.Context, n int64) context.Context {
+	return context.WithValue(ctx, tailLimitKey{}, n)
+}
+
+// TailLimit returns how many bytes Store.Open may download, for a store that would download usual.
+func TailLimit(ctx context.Context, usual int64) int64 {
+	if n, ok := ctx.Value(tailLimitKey{}).(int64); ok {
+		return min(n, usual)
+	}
+	return usual
+}
+
 // Part returns a Reader for the n bytes of r from off, which must be within r. Closing it closes r.
 func Part(r Reader, off, n int64) Reader { return part{io.NewSectionReader(r, off, n), r} }
 

@@ -95,14 +95,15 @@ func (r *reader) buffered(p []byte, off int64) (n int) {
 
 // fetch requests data from the server. If the last read ended at off, it requests more than p.
 func (r *reader) fetch(p []byte, off int64) (int, error) {
-	want := min(int64(len(p)), r.o.Size-off)
+	left := r.o.Size - int64(len(r.o.Tail)) - off // the tail is not requested again
+	want := min(int64(len(p)), left)
 	r.mu.Lock()
 	if off == r.next && !r.exact {
 		r.step = min(max(2*r.step, minAhead), maxAhead)
 	} else {
 		r.step = 0
 	}
-	all := min(max(want, r.step), r.o.Size-off)
+	all := min(max(want, r.step), left)
 	r.next = off + want
 	r.mu.Unlock()
 	b := p[:want]

@@ -51,7 +51,7 @@ func (s *Store) Open(ctx context.Context, name string) (objstore.Reader, error) 
 	if err := begin(ctx, "open", name); err != nil {
 		return nil, err
 	}
-	o, err := s.bucket.Open(ctx, s.prefix+name, TailSize)
+	o, err := s.bucket.Open(ctx, s.prefix+name, objstore.TailLimit(ctx, TailSize))
 	if err != nil {
 		return nil, fmt.Errorf("open object %s: %w", name, objstore.Unread(err))
 	}

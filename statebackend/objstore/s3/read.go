@@ -41,15 +41,16 @@ func (s *Store) Open(ctx context.Context, name string) (objstore.Reader, error) 
 
 // tail requests the size, the end and the version of an object.
 func (s *Store) tail(ctx context.Context, key string) (o blob.Object, etag string, err error) {
-	err = s.get(ctx, key, "", fmt.Sprint("bytes=-", blob.TailSize), blob.TailSize, func(out *http.Response) error {
+	limit := objstore.TailLimit(ctx, blob.TailSize)
+	err = s.get(ctx, key, "", fmt.Sprint("bytes=-", limit), limit, func(out *http.Response) error {
 		first := int64(0)
 		if o, etag = (blob.Object{Size: out.ContentLength}), out.Header.Get("ETag"); out.StatusCode == http.StatusPartialContent {
 			first, _, o.Size = contentRange(out.Header)
 		}
-		if out.ContentLength > blob.TailSize {
+		if out.ContentLength > limit {
 			return nil
 		}
-		tail, err := io.ReadAll(io.LimitReader(out.Body, blob.TailSize+1))
+		tail, err := io.ReadAll(io.LimitReader(out.Body, limit+1))
 		if err != nil {
 			return fmt.Errorf("the response breaks off: %w", err)
 		}
