@@ -16,8 +16,8 @@ import (
 	"github.com/weirstream/weir/integration/harness"
 )
 
-// newCopiesCluster starts four hosts with that many slots, and a count job with standby copies that needs half
-// of them. The job takes checkpoints on request, so that the test knows when its copies have nothing to download.
+// newCopiesCluster starts four hosts with that many slots, and a count job with two subtasks and standby
+// copies. The job takes checkpoints on request, so that the test knows when its copies have nothing to download.
 func newCopiesCluster(t *testing.T, slots int) *gatedCluster {
 	g := newGatedLayout(t)
 	for i, p := range g.TaskManagers {
@@ -29,7 +29,7 @@ func newCopiesCluster(t *testing.T, slots int) *gatedCluster {
 		p.Start(t)
 	}
 	g.AwaitSlots(slots * len(g.TaskManagers))
-	g.id = g.SubmitCount(2000, "-p", fmt.Sprint(2*slots), "-D", "execution.checkpointing.data-inline-threshold=1b", "-D", "state.standby-copies=1",
+	g.id = g.SubmitCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b", "-D", "state.standby-copies=1",
 		"-D", "execution.checkpointing.min-pause=1h")
 	g.AwaitJob(g.id, "has a checkpoint", harness.HasCheckpoint(1))
 	return g
@@ -233,6 +233,8 @@ func TestCopiesFollowTheJob(t *testing.T) {
 func TestCopiesDownloadOnce(t *testing.T) {
 	g := newCopiesCluster(t, 4)
 	g.allow()
+	g.Must("rescale", g.id, "-p", "8", "--no-fetch")
+	g.Must("checkpoint", g.id)
 	g.awaitCurrent(g.id)
 	g.mu.Lock()
 	older := maps.Clone(g.uploaded)

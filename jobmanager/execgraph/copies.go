@@ -23,6 +23,7 @@ const (
 // standbyCopies has the places of the copies. Each slice is indexed by slot.
 type standbyCopies struct {
 	// placed is what the pool has granted. While pending is set, it is what the graph asks for instead.
+	// It includes the slots without keyed subtasks, because the job needs room for those too after a loss.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
@@ -62,7 +63,7 @@ func (s *step) addCopies(r *RequestSlots) {
 	if !s.cfg.Copies {
 		return
 	}
-	r.Copies = make([]string, s.graph.KeyedSlots())
+	r.Copies = make([]string, len(s.slots))
 	for i, slot := range c.placed[:min(len(c.placed), len(r.Copies))] {
 		r.Copies[i] = slot.TaskManager
 	}
@@ -164,7 +165,7 @@ func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	if !g.cfg.Copies {
 		return
 	}
-	c.placed, c.noSlot, c.pending, c.changed = make([]Slot, target.KeyedSlots()), nil, true, true
+	c.placed, c.noSlot, c.pending, c.changed = make([]Slot, target.Slots()), nil, true, true
 	for _, a := range slices.Concat(affinities(g.Copies(), target, sizes), affinities(g.Plan(), target, sizes)) {
 		if slot := (Slot{a.taskManager}); c.placed[a.index] == (Slot{}) && slot != slots[a.index] {
 			c.placed[a.index] = slot
@@ -189,7 +190,7 @@ func (s *step) advanceCopies() {
 	for _, slot := range c.active {
 		// Where the job has a slot, the restart strategy decides when the worker is replaced.
 		tm := slot.TaskManager
-		if tm != "" && s.workers[tm] == nil && c.retryAt[tm].IsZero() && !s.hasSlot(tm) {
+		if tm != "" && s.workers[tm] == nil && c.retryAt[tm].IsZero() && !s.HasSlot(tm) {
 			s.startWorker(tm, 0)
 		}
 	}
@@ -199,7 +200,8 @@ func (s *step) advanceCopies() {
 // now run on the same TaskManager.
 func (s *step) activateCopies() {
 	c := &s.copies
-	next := slices.Clone(c.placed)
+	next := make([]Slot, s.graph.KeyedSlots())
+	copy(next, c.placed)
 	if c.graph == s.graph && s.now.Before(c.pausedUntil) {
 		next = slices.Clone(c.active)
 		for i := range next {
@@ -214,7 +216,7 @@ func (s *step) activateCopies() {
 	}
 }
 
-// hasSlot reports whether the job has a slot on a TaskManager, or is preparing one there.
-func (g *Graph) hasSlot(taskManager string) bool {
+// HasSlot reports whether the job has a slot on a TaskManager, or is preparing one there.
+func (g *Graph) HasSlot(taskManager string) bool {
 	return slices.Contains(g.slots, Slot{taskManager}) || slices.Contains(g.change.spare, Slot{taskManager})
 }

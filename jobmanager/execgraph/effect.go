@@ -19,7 +19,7 @@ type RequestSlots struct {
 	// Wanted is the number of slots that the job could use. If it exceeds N, the job receives
 	// another SlotsGranted when more slots become free.
 	Wanted int
-	// Copies asks for a standby copy of each of the first len(Copies) slots. It has the TaskManager on
+	// Copies asks for a place for the standby copy of each slot, except for spare ones. It has the TaskManager on
 	// which each should stay, or "". Full lists the TaskManagers on whose disks a copy has not fit.
 	Copies, Full []string
 }

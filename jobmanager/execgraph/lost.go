@@ -45,7 +45,7 @@ func (s *step) reportKilledWorker(e WorkerExited) {
 
 func (s *step) workerExited(e WorkerExited) {
 	if w := s.workers[e.TaskManager]; w != nil && w.ID == e.ID {
-		if !w.Ready && s.change.phase == rescalePreparing && s.hasSlot(w.TaskManager) {
+		if !w.Ready && s.change.phase == rescalePreparing && s.HasSlot(w.TaskManager) {
 			s.change.retryAt = s.now.Add(standbyRestartDelay)
 		}
 		s.reportKilledWorker(e)

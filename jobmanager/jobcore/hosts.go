@@ -2,10 +2,12 @@ package jobcore
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/storecheck"
@@ -135,8 +137,15 @@ func (c *Core) observe(event Event) {
 			c.stepStores(storecheck.Failed{})
 		}
 	case execgraph.WorkerExited:
-		// No region fails if a worker does not start in a slot that a move or a rescale prepares.
-		if w, ok := c.Graph.WorkerOn(e.TaskManager); ok && w.ID == e.ID && !w.Ready && c.Graph.Slots()[e.TaskManager] == 0 {
+		switch w, ok := c.Graph.WorkerOn(e.TaskManager); {
+		case !ok || w.ID != e.ID || c.ending != "":
+		case !c.Graph.HasSlot(e.TaskManager):
+			if slices.Contains(c.Graph.Copies().Slots, execgraph.Slot{TaskManager: e.TaskManager}) {
+				text := fmt.Sprintf("the worker with standby copies on TaskManager %s has ended: %s", e.TaskManager, e.Reason)
+				c.emit(Note{api.Event{Type: api.EventWarning, Text: text}})
+			}
+		case !w.Ready && c.Graph.Slots()[e.TaskManager] == 0:
+			// No region fails if a worker does not start in a slot that a move or a rescale prepares.
 			c.blame(taskmanagers.JobFailed{TaskManager: e.TaskManager, Local: true, Proof: "the job's worker does not start there"})
 		}
 	case coordinator.Declined:

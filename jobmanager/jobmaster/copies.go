@@ -26,6 +26,11 @@ const (
 // uncoveredReasons is in the order in which users have to remove the causes.
 var uncoveredReasons = []string{olderProgram, noHost, noDisk, noFreeSlot, building, behind}
 
+// precedes reports whether users should see the reason a instead of b. Each may be "" for none.
+func precedes(a, b string) bool {
+	return a != "" && (b == "" || slices.Index(uncoveredReasons, a) < slices.Index(uncoveredReasons, b))
+}
+
 // Each checkpoint makes a copy lack some files for a moment. It still counts as cover for maxCopyLag, or for
 // maxMergeLag if it lacks more than a tenth of its state, as after a large merge.
 const (
@@ -48,19 +53,20 @@ func (m *Master) copies() *api.Copies {
 		kept = nil
 	}
 	kept = append(slices.Clone(kept), make([]preload.Copy, g.KeyedSlots()-len(kept))...)
-	slots, placed := m.graph.Plan().Slots, true
-	sizes := m.copySizes(kept)
-	for i, c := range kept {
-		shown := m.copyView(i, c)
-		shown.LackingBytes = sizes[i].lacking
-		view.Slots, view.BehindMS = append(view.Slots, shown), max(view.BehindMS, shown.BehindMS)
-		host := m.o.Leader.Host(slots[i].TaskManager)
-		if host == "" {
-			placed = false
-			continue
+	sizes, placed := m.copySizes(kept), true
+	for i, slot := range m.graph.Plan().Slots {
+		reason, why := m.unplaced(i)
+		if i < len(kept) {
+			shown := m.copyView(i, kept[i], sizes[i].lacking)
+			view.Slots, view.BehindMS = append(view.Slots, shown), max(view.BehindMS, shown.BehindMS)
+			if other, text := m.incomplete(i, kept[i], shown, sizes[i].all); precedes(other, reason) {
+				reason, why = other, text
+			}
 		}
-		reason, why := m.uncovered(i, c, shown, sizes[i].all)
-		if other, ok := byHost[host]; reason != "" && (!ok || slices.Index(uncoveredReasons, reason) < slices.Index(uncoveredReasons, other.Reason)) {
+		switch host := m.o.Leader.Host(slot.TaskManager); {
+		case host == "":
+			placed = false
+		case precedes(reason, byHost[host].Reason):
 			byHost[host] = api.UncoveredHost{Host: host, Reason: reason, Text: fmt.Sprintf("The loss of %s would need a download: %s.", host, why)}
 		}
 	}
@@ -101,8 +107,10 @@ func (m *Master) copySizes(copies []preload.Copy) []copySize {
 	return sizes
 }
 
-func (m *Master) copyView(slot int, c preload.Copy) api.Copy {
-	shown := api.Copy{Subtask: slot, TaskManager: c.TaskManager, Host: m.o.Leader.Host(c.TaskManager), Checkpoint: c.Checkpoint}
+func (m *Master) copyView(slot int, c preload.Copy, lacking uint64) api.Copy {
+	shown := api.Copy{
+		Subtask: slot, TaskManager: c.TaskManager, Host: m.o.Leader.Host(c.TaskManager), Checkpoint: c.Checkpoint, LackingBytes: lacking,
+	}
 	if w, ok := m.graph.WorkerOn(c.TaskManager); ok {
 		shown.WorkerPID = int(w.PID)
 	}
@@ -112,28 +120,37 @@ func (m *Master) copyView(slot int, c preload.Copy) api.Copy {
 	return shown
 }
 
-// uncovered returns why the subtasks of a slot could not continue from their copy, or "". bytes is the size
-// of their state.
-func (m *Master) uncovered(slot int, c preload.Copy, shown api.Copy, bytes uint64) (reason, why string) {
-	place, hasSlot := m.graph.CopyPlace(slot)
+// unplaced returns why the subtasks of a slot have nowhere to go after the loss of their host, or "".
+func (m *Master) unplaced(slot int) (reason, why string) {
+	switch place, hasSlot := m.graph.CopyPlace(slot); {
+	case !m.plan.KeepsCopies:
+		return olderProgram, "the job's program is too old to keep copies; build it with this release of Weir, and upgrade the job"
+	case place == "":
+		return noHost, "no other host can keep a copy; start a TaskManager on another host"
+	case !hasSlot:
+		return noFreeSlot, fmt.Sprintf("its copy is on %s, which has no free slot for it; start a spare TaskManager", m.o.Leader.Host(place))
+	}
+	return "", ""
+}
+
+// incomplete returns why the copy of a slot does not have enough of its state, or "". bytes is the size of
+// that state.
+func (m *Master) incomplete(slot int, c preload.Copy, shown api.Copy, bytes uint64) (reason, why string) {
+	place, _ := m.graph.CopyPlace(slot)
 	host, lag := m.o.Leader.Host(place), time.Duration(shown.BehindMS)*time.Millisecond
 	var failure string
 	if c.Failure != "" {
 		failure = "; its last download has failed: " + c.Failure
 	}
 	switch {
-	case !m.plan.KeepsCopies:
-		return olderProgram, "the job's program is too old to keep copies; build it with this release of Weir, and upgrade the job"
-	case place == "":
-		return noHost, "no other host can keep a copy; start a TaskManager on another host"
-	case c.NoDisk && c.TaskManager == place:
-		return noDisk, fmt.Sprintf("its copy would leave less than a tenth of the disk of %s free; add disk space or a spare host", host)
-	case !hasSlot:
-		return noFreeSlot, fmt.Sprintf("its copy is on %s, which has no free slot for it; start a spare TaskManager", host)
 	case m.coord.Newest().Pointer == nil:
 		return building, "the job has completed no checkpoint yet"
-	case c.TaskManager != place:
+	case c.TaskManager != place || place == "":
 		return building, fmt.Sprintf("its copy is going to be built on %s", host)
+	case c.NoDisk:
+		return noDisk, fmt.Sprintf("its copy would leave less than a tenth of the disk of %s free; add disk space or a spare host", host)
+	case c.ID == 0 && (c.Checkpoint == 0 || lag > maxCopyLag):
+		return building, fmt.Sprintf("the worker for its copy on %s has not started", host)
 	case c.Checkpoint == 0:
 		return building, fmt.Sprintf("its copy on %s is being built%s", host, failure)
 	case lag > maxCopyLag, lag > maxMergeLag && shown.LackingBytes > bytes/10:

@@ -12,7 +12,7 @@ import (
 
 // copies are the standby copies of one job.
 type copies struct {
-	at     []string // the TaskManager of the copy of each slot with keyed subtasks; "" if it has none
+	at     []string // the TaskManager of the copy of each slot; "" if it has none
 	noSlot []bool   // by slot: no free slot is left for that copy
 	full   []string // the TaskManagers on whose disks a copy of the job has not fit
 }
@@ -22,6 +22,19 @@ type copies struct {
 // in full get a new copy only if no other one is as good.
 func (p *Pool) RequestCopies(id job.ID, have, full []string) {
 	p.request(id).copies = copies{at: slices.Clone(have), noSlot: make([]bool, len(have)), full: full}
+}
+
+// fitsAtCopies reports whether r has lost slots, and a free slot was waiting at the copy of each.
+func (r *request) fitsAtCopies() bool {
+	if len(r.copies.at) == 0 || r.missing() == 0 {
+		return false
+	}
+	for i, tm := range r.slots {
+		if tm == "" && (i >= len(r.copies.at) || r.copies.at[i] == "" || r.copies.noSlot[i]) {
+			return false
+		}
+	}
+	return true
 }
 
 // fillFromCopies gives the missing slots of r to the TaskManagers with that standing that have the state.

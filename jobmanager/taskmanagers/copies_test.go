@@ -44,7 +44,9 @@ func (c *copyCluster) ask(id job.ID, slots, copies string, full ...string) {
 	split := func(list string) []string { return strings.Split(strings.ReplaceAll(list, "-", ""), "/") }
 	have := split(slots)
 	c.Request(id, c.grants[id].Number+1, len(have), have, len(have))
-	c.RequestCopies(id, split(copies), full)
+	if copies != "" {
+		c.RequestCopies(id, split(copies), full)
+	}
 	c.settle()
 }
 
@@ -128,7 +130,8 @@ func TestUpgradeInheritsCopies(t *testing.T) {
 }
 
 // TestCopiesKeepTheirWord changes clusters with several jobs at random. No copy is on the host of its subtasks,
-// none moves without a reason, and if all copies of a host have a slot, its loss brings each subtask to its copy.
+// none moves without a reason, and if a job's copies of a host have slots, its loss brings each subtask to its
+// copy, whatever other jobs need.
 func TestCopiesKeepTheirWord(t *testing.T) {
 	covered := 0
 	for seed := range uint64(500) {
@@ -141,7 +144,9 @@ func TestCopiesKeepTheirWord(t *testing.T) {
 			case 0, 1:
 				c.add(1+rng.IntN(3), fmt.Sprint(host, ".", step))
 			case 2:
-				if none := strings.Repeat("-/", rng.IntN(3)) + "-"; !runs {
+				if none := strings.Repeat("-/", rng.IntN(3)) + "-"; !runs && id == "j0" {
+					c.ask(id, none, "")
+				} else if !runs {
 					c.ask(id, none, none)
 				}
 			case 3:
@@ -160,16 +165,16 @@ func TestCopiesKeepTheirWord(t *testing.T) {
 	}
 }
 
-// checkLoss returns the number of slots that have gone to their copies, if the host was covered.
+// checkLoss returns the number of slots that have gone to their copies, of the jobs that were covered.
 func (c *copyCluster) checkLoss(t *testing.T, seed uint64, host string, before map[job.ID]Grant) (n int) {
-	for _, g := range before {
-		for i, tm := range g.TaskManagers {
-			if tm == "" || hostOf(tm) == host && (g.Copies[i] == "" || g.NoSlot[i]) {
-				return 0
-			}
-		}
-	}
 	for id, g := range before {
+		covered := len(g.Copies) > 0
+		for i, tm := range g.Copies {
+			covered = covered && g.TaskManagers[i] != "" && (hostOf(g.TaskManagers[i]) != host || tm != "" && !g.NoSlot[i])
+		}
+		if !covered {
+			continue
+		}
 		for i, tm := range g.TaskManagers {
 			if hostOf(tm) != host {
 				continue

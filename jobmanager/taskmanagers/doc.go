@@ -24,7 +24,8 @@
 // During an upgrade the slots belong to the lineage (Keep): those that one of its jobs releases are
 // not free, but wait for its next job. A lineage that lacks slots is served before all other jobs.
 //
-// The pool also places the standby copies of jobs, and gives a lost slot to its copy (copies.go).
+// The pool also places the standby copies of jobs, and gives a lost slot to its copy before it serves
+// other requests (copies.go).
 //
 // # Placement
 //

@@ -284,6 +284,11 @@ func (p *Pool) releaseSlots(r *request) {
 // received yet.
 func (p *Pool) Grants() []Grant {
 	out, served := p.grantKept(nil)
+	for _, r := range p.requests { // other jobs of a lost host would take the slots that these have counted on
+		if r.fitsAtCopies() && !slices.Contains(served, r) {
+			out, served = p.grant(out, r), append(served, r)
+		}
+	}
 	for _, r := range p.requests {
 		if !slices.Contains(served, r) {
 			out = p.grant(out, r)
