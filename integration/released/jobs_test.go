@@ -95,6 +95,19 @@ func TestReleasedJobs(t *testing.T) {
 		c.AwaitFinished(c.Resume(exerciseJob(c, append(program, "5")...), append(program, "5000")...))
 		checkResults(t, out)
 	})
+	t.Run("standby copies", func(t *testing.T) {
+		args := []string{"--", "--out", filepath.Join(c.Dir, "copied"), "--rate", "5"}
+		program := []string{"-D", "state.standby-copies=1", releasedBinary(t, *release, everyState)}
+		j := c.AwaitJob(c.Submit(slices.Concat(harness.FastRecovery, program, args)...), "has a checkpoint", harness.HasCheckpoint(1))
+		if hosts := j.Copies.Uncovered; len(hosts) != 1 || hosts[0].Reason != "older-program" {
+			t.Errorf("the copies are %+v", j.Copies)
+		}
+		id := c.Must(append([]string{"upgrade", j.ID, harness.Binary(t, everyState)}, args...)...).LastLine()
+		if hosts := c.Describe(id).Copies.Uncovered; len(hosts) != 1 || hosts[0].Reason != "no-host" {
+			t.Errorf("after an upgrade to this release, the uncovered hosts are %+v", hosts)
+		}
+		c.Must("cancel", id)
+	})
 	t.Run("skip", func(t *testing.T) {
 		id := c.Submit(slices.Concat(harness.FastRecovery, []string{releasedBinary(t, last01, trouble), "--", "--mode", "panic"})...)
 		c.AwaitJob(id, "fails again and again", func(j *api.Job) bool { return j.Restarts > 3 })
