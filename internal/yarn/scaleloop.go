@@ -17,6 +17,7 @@ const scaleEvery = 2 * time.Second
 // not the leader.
 type Leader interface {
 	Overview(context.Context) (api.Overview, error)
+	Jobs(context.Context) ([]*api.Job, error)
 	TaskManagers(context.Context) ([]api.TaskManager, error)
 	Drain(ctx context.Context, taskManager string, r api.DrainRequest) error
 }
@@ -62,12 +63,17 @@ func (l *scaleLoop) adjust(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	jobs, err := l.leader.Jobs(ctx)
+	if err != nil {
+		return err
+	}
+	slots := l.core.slotsFor(o.SlotsWanted, jobs)
 	registered, err := l.leader.TaskManagers(ctx)
 	if err != nil {
 		return err
 	}
 	drained := slices.ContainsFunc(registered, func(t api.TaskManager) bool { return t.Standing == api.TaskManagerDrained })
-	if n := l.core.needed(o.SlotsWanted, registered); n == l.number && n == len(registered) && !drained &&
+	if n := l.core.needed(slots, registered); n == l.number && n == len(registered) && !drained &&
 		l.core.spareSince.IsZero() {
 		return nil // the steady state needs no request to the ResourceManager
 	}
@@ -80,11 +86,12 @@ func (l *scaleLoop) adjust(ctx context.Context) error {
 		return errors.New("the service has no ApplicationMaster")
 	}
 	l.number = s.Components[i].Number
-	switch number, drain := l.core.step(time.Now(), o.SlotsWanted, registered, s.Components[i]); {
+	switch number, drain := l.core.step(time.Now(), slots, registered, s.Components[i]); {
 	case drain != "":
 		return l.leader.Drain(ctx, drain, api.DrainRequest{Reason: "no job needs it; its container goes back to YARN", FetchTimeoutMS: -1})
 	case number != l.number:
-		l.log.Info("asking YARN for TaskManagers", "from", l.number, "to", number, "slots-wanted", o.SlotsWanted)
+		l.log.Info("asking YARN for TaskManagers", "from", l.number, "to", number, "slots-wanted", o.SlotsWanted,
+			"spare-slots", slots-o.SlotsWanted)
 		l.number = -1
 		return l.cluster.flex(ctx, number)
 	}

@@ -25,6 +25,15 @@ type scaler struct {
 	spareSince time.Time // zero while all TaskManagers are needed
 }
 
+// slotsFor returns the slots that the cluster should have, given those that its jobs want. A standby
+// copy helps only where a slot is free, so while a job has copies, that is one TaskManager more.
+func (s Scaling) slotsFor(wanted int, jobs []*api.Job) int {
+	if slices.ContainsFunc(jobs, func(j *api.Job) bool { return j.Copies != nil && len(j.Copies.Slots) > 0 }) {
+		return wanted + s.Slots
+	}
+	return wanted
+}
+
 // needed returns the number of TaskManagers that the given number of slots requires. Draining and
 // drained TaskManagers offer no slots, so each needs a replacement.
 func (s *scaler) needed(slots int, registered []api.TaskManager) int {

@@ -46,3 +46,23 @@ func TestScaler(t *testing.T) {
 		}
 	}
 }
+
+func TestSpareForCopies(t *testing.T) {
+	s := scaler{Scaling: Scaling{Min: 1, Max: 4, Slots: 2}}
+	plain, stateless := &api.Job{}, &api.Job{Copies: &api.Copies{}}
+	copied := &api.Job{Copies: &api.Copies{Slots: make([]api.Copy, 1)}}
+	for _, c := range []struct {
+		why           string
+		jobs          []*api.Job
+		slots, number int
+	}{
+		{"no job has copies", []*api.Job{plain, stateless}, 2, 1},
+		{"one has", []*api.Job{plain, copied}, 2, 2},
+		{"jobs share the spare", []*api.Job{copied, copied}, 3, 3},
+		{"the maximum holds", []*api.Job{copied}, 8, 4},
+	} {
+		if n := s.needed(s.slotsFor(c.slots, c.jobs), nil); n != c.number {
+			t.Errorf("%s: %d TaskManagers, want %d", c.why, n, c.number)
+		}
+	}
+}
