@@ -99,7 +99,7 @@ func (r *reconciler) reconcileAll(ctx context.Context) error {
 		}
 	}
 	var failures error
-	wanted := overview.SlotsWanted
+	p := pool{slotsWanted: overview.SlotsWanted}
 	for name, w := range byName {
 		s := observation{weirJob: w, unavailable: unavailable}
 		var upgrade *batchv1.Job
@@ -112,16 +112,19 @@ func (r *reconciler) reconcileAll(ctx context.Context) error {
 		if l, ok := installed[name]; ok {
 			r.observeJob(ctx, &s, l)
 		}
-		wanted += s.extraSlots()
+		p.slotsWanted += s.extraSlots()
+		if s.job != nil && s.job.Copies != nil {
+			p.copies = append(p.copies, s.job.Copies.Slots...)
+		}
 		// A conflict means that the cache was stale.
 		if err := r.act(ctx, name, s, upgrade); err != nil && !apierrors.IsConflict(err) {
 			failures = errors.Join(failures, fmt.Errorf("%s%s: %w", installPrefix, name, err))
 		}
 	}
 	if unavailable != nil {
-		wanted = unknownSlots
+		p.slotsWanted = unknownSlots
 	}
-	return errors.Join(unavailable, failures, r.scale(ctx, wanted, pods.Items))
+	return errors.Join(unavailable, failures, r.scale(ctx, p, pods.Items))
 }
 
 // observeJob fills in s with the state of the lineage's job. The cluster keeps the newest job of an
@@ -206,16 +209,17 @@ func (r *reconciler) report(w *WeirJob, why reason, message string) {
 		strings.ToValidUTF8(message[:min(len(message), longestNote)], ""))
 }
 
-// scale sets the number of TaskManager replicas. A terminating pod drains itself.
-func (r *reconciler) scale(ctx context.Context, slotsWanted int, pods []corev1.Pod) (err error) {
+// scale sets the number of TaskManager replicas. p has what the jobs need, and scale adds the rest.
+// A terminating pod drains itself.
+func (r *reconciler) scale(ctx context.Context, p pool, pods []corev1.Pod) (err error) {
 	deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: r.namespace, Name: "weir-taskmanager"}}
 	var scale autoscalingv1.Scale
 	if err := r.kube.SubResource("scale").Get(ctx, deployment, &scale); err != nil {
 		return fmt.Errorf("count TaskManagers: %w", err)
 	}
-	p := pool{replicas: int(scale.Spec.Replicas), slotsWanted: slotsWanted}
+	p.replicas = int(scale.Spec.Replicas)
 	p.pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return p.Labels[componentKey] != "taskmanager" })
-	if slotsWanted != unknownSlots {
+	if p.slotsWanted != unknownSlots {
 		if p.registered, err = r.weir.TaskManagers(ctx); err != nil {
 			p.slotsWanted = unknownSlots
 		}

@@ -40,6 +40,7 @@ type pool struct {
 	pods        []corev1.Pod // those of the Deployment
 	slotsWanted int          // unknownSlots if the cluster does not respond
 	registered  []api.TaskManager
+	copies      []api.Copy // the standby copies of the WeirJobs
 }
 
 // unknownSlots replaces the number of wanted slots while the cluster does not respond.
@@ -126,12 +127,27 @@ func (p pool) usedSlots(pod corev1.Pod) int {
 	return used
 }
 
-// changedCosts returns the pods whose deletion cost is not their number of used slots. Among ready
-// pods, Kubernetes deletes those with the lowest cost first.
+// slotCost is the deletion cost of a used slot. That of a standby copy is 1, and all copies of a pod
+// together cost less than a slot: a copy is downloaded again in the background, but a move pauses a job.
+const slotCost = 1000
+
+// deletionCost returns the cost of deleting a pod. It is negative if its TaskManager is not registered.
+func (p pool) deletionCost(pod corev1.Pod) int {
+	copies := 0
+	for _, c := range p.copies {
+		if c.TaskManager != "" && c.Host == pod.Status.PodIP {
+			copies++
+		}
+	}
+	return p.usedSlots(pod)*slotCost + min(copies, slotCost-1)
+}
+
+// changedCosts returns the pods whose annotation is not their deletionCost. Among ready pods,
+// Kubernetes deletes those with the lowest cost first.
 func (p pool) changedCosts() map[string]string {
 	costs := map[string]string{}
 	for _, pod := range p.pods {
-		cost := strconv.Itoa(p.usedSlots(pod))
+		cost := strconv.Itoa(p.deletionCost(pod))
 		if pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil &&
 			pod.Annotations[corev1.PodDeletionCost] != cost {
 			costs[pod.Name] = cost

@@ -2,6 +2,7 @@ package main
 
 import (
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -133,15 +134,35 @@ func TestDeletionCosts(t *testing.T) {
 	register(0, 2)
 	check("no surplus", 3, nil)
 	p.slotsWanted = 2
-	costs := map[string]string{"a": "2", "b": "0", "c": "-1"}
+	costs := map[string]string{"a": "2000", "b": "0", "c": "-1000"}
 	check("a surplus", 3, costs)
 	check("the costs are not set", 3, costs)
 	setCosts(p, costs)
 	p.registered = nil
 	check("a new leader", 3, nil)
 	register(2, 0)
-	costs = map[string]string{"a": "0", "b": "2"}
+	costs = map[string]string{"a": "0", "b": "2000"}
 	check("the job has moved", 3, costs)
 	setCosts(p, costs)
 	check("the costs are set", 1, nil)
+}
+
+// TestCopiesInDeletionCosts checks that an idle pod with standby copies is kept before one without,
+// and that it is removed all the same if no job wants its slots.
+func TestCopiesInDeletionCosts(t *testing.T) {
+	s, p := scaler{slots: 2, minReplicas: 1, maxReplicas: 5}, pool{replicas: 4, slotsWanted: 1}
+	for host, free := range map[string]int{"busy": 1, "idle": 2, "one": 2, "many": 2} {
+		p.pods = append(p.pods, runningPod(host, true))
+		p.registered = append(p.registered, api.TaskManager{Host: host, SlotsTotal: 2, SlotsFree: free})
+	}
+	p.copies = append(slices.Repeat([]api.Copy{{TaskManager: "m", Host: "many"}}, 5000),
+		api.Copy{TaskManager: "o", Host: "one"}, api.Copy{})
+	_, costs := s.step(noon, p)
+	if !maps.Equal(costs, map[string]string{"idle": "0", "one": "1", "many": "999", "busy": "1000"}) {
+		t.Errorf("costs %v", costs)
+	}
+	setCosts(p, costs)
+	if n, _ := s.step(noon, p); n != 1 {
+		t.Errorf("%d replicas", n)
+	}
 }
