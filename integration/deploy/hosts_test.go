@@ -45,6 +45,9 @@ func TestHosts(t *testing.T) {
 	s.runSection("Change a setting")
 	s.awaitTaskManagers(3)
 	s.runSection("Run a job")
+	s.must(s.admin, `echo job=$(weir upgrade $job ./orders -D `+inlineThreshold+`=0) >>variables`)
+	s.runSection("Standby copies")
+	covered := s.awaitCovered()
 
 	lost := s.leader()
 	lost.CutOff()
@@ -54,6 +57,7 @@ func TestHosts(t *testing.T) {
 	if harness.CheckRecovered(t, before); s.leader() == lost || runsOn(before, lost) {
 		t.Errorf("the host that is off still leads, or has subtasks: %+v", before.Vertices)
 	}
+	checkRunsOnCopies(t, covered, before, lost.Address)
 	lost.Boot()
 	s.awaitTaskManagers(3)
 
@@ -70,6 +74,7 @@ func TestHosts(t *testing.T) {
 	if s.job("$job").ID == before.ID {
 		t.Error("the old job still runs")
 	}
+	s.awaitCovered()
 	s.must(s.admin, `weir snapshot verify $(weir savepoint $job)
 		weir wait $(weir upgrade $job ./orders -- --rate 1000000 --output /shared/weir/data/orders)`)
 	harness.CheckWrittenOnce(t, filepath.Join(s.shared, "weir/data/orders"), 1_000_000)
@@ -148,6 +153,13 @@ func (s *site) queryJSON(command string, result any) {
 func (s *site) job(id string) (j *api.Job) {
 	s.t.Helper()
 	s.queryJSON("describe "+id, &j)
+	return j
+}
+
+// awaitCovered waits until the standby copies of the page's job cover it, and returns its status.
+func (s *site) awaitCovered() (j *api.Job) {
+	s.t.Helper()
+	harness.Until(s.t, "the job is covered", func() bool { j = s.job("$job"); return isCovered(j) })
 	return j
 }
 

@@ -56,6 +56,7 @@ func TestKubernetes(t *testing.T) {
 	k.checkPods()
 	k.drain()
 	k.scale()
+	k.turnOnCopies()
 	k.killPods()
 	k.loseAPIServer()
 
@@ -365,8 +366,36 @@ func (k *kube) awaitTaskManagers(n int) {
 	k.eventually(fmt.Sprint("test $(kubectl get pods -l app.kubernetes.io/component=taskmanager -o name | wc -l) = ", n))
 }
 
+// turnOnCopies gives the job standby copies and a spare TaskManager. Then it checks that the pod of
+// that TaskManager, which has only copies, ends with a complete drain and does not disturb the job.
+func (k *kube) turnOnCopies() {
+	k.patch("orders", `{config: {`+inlineThreshold+`: "0"}}`, "Running")
+	k.runSection("Standby copies")
+	before := k.awaitCovered()
+	spare := before.Copies.Slots[0].Host
+	k.eventually(`process=$(grep -lsxzF -e --host=` + spare + ` /proc/[0-9]*/cmdline)
+		find ${process%/*}/root/var/lib/weir/cache -type f | grep .`)
+	pod := k.must("kubectl get pods -o name --field-selector status.podIP=" + spare)
+	began := time.Now()
+	log := k.must("kubectl logs -f " + pod + " >spare.log & until test -s spare.log; do sleep 0.1; done\n" +
+		"kubectl delete " + pod + "; wait; cat spare.log")
+	k.t.Logf("figure: a pod with only copies is deleted: %.1f s", time.Since(began).Seconds())
+	if !strings.Contains(log, `"msg":"drained"`) {
+		k.t.Errorf("the drain was not complete:\n%s", log)
+	}
+	k.checkUndisturbed("orders", before)
+}
+
+// awaitCovered waits until the standby copies of "orders" cover it, and returns its status.
+func (k *kube) awaitCovered() (j *api.Job) {
+	k.t.Helper()
+	k.awaitPods()
+	harness.Until(k.t, "the job is covered", func() bool { j = k.job("orders"); return isCovered(j) })
+	return j
+}
+
 // killPods kills the processes in the leader's pod, which must not restart the job. Then it kills
-// the processes in a TaskManager's pod, and waits for the job to recover.
+// the processes in a TaskManager's pod, and checks that its subtasks go to their standby copies.
 func (k *kube) killPods() {
 	kill := func(address string) {
 		// The script runs in a PID namespace that contains only the processes of the test cluster.
@@ -377,8 +406,11 @@ func (k *kube) killPods() {
 	kill(k.leader())
 	k.eventually("weir checkpoint " + before.ID)
 	k.checkUndisturbed("orders", before)
-	kill(before.Vertices[0].Subtasks[0].Host)
+	before = k.awaitCovered()
+	lost := before.Vertices[0].Subtasks[0].Host
+	kill(lost)
 	harness.Until(k.t, "a restart", func() bool { return k.job("orders").Restarts > before.Restarts })
+	checkRunsOnCopies(k.t, before, k.job("orders"), lost)
 	k.awaitPods()
 	k.await("orders", "Running")
 }

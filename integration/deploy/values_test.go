@@ -254,6 +254,13 @@ operator: {pod: {tolerations: [{operator: Exists, effect: NoSchedule}]}}`, 600))
 	m.check(operatorPod+"spec tolerations", fmt.Sprintf("[{operator: Exists, effect: NoSchedule}, "+notReady+", "+unreachable+"]", 0, 0))
 	m.check(jobManagerPod+"spec topologySpreadConstraints 0 topologyKey", "rack")
 	m.check(jobManagerPod+"spec topologySpreadConstraints 1", "null")
+
+	m = render(t, docValues(t, "chart.md", "Placement", 1)[0])
+	const apart = taskManagerPod + "spec affinity podAntiAffinity requiredDuringSchedulingIgnoredDuringExecution 0 "
+	m.check(apart+"topologyKey", "kubernetes.io/hostname")
+	if diff := cmp.Diff(m.at(taskManagerPod+"metadata labels"), m.at(apart+"labelSelector matchLabels")); diff != "" {
+		t.Errorf("the anti-affinity does not select the TaskManagers:\n%s", diff)
+	}
 }
 
 func TestChartDisks(t *testing.T) {

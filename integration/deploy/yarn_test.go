@@ -41,6 +41,7 @@ func TestYARN(t *testing.T) {
 	h.must("weir rescale $job -p 2 -yid $id")
 	h.checkMistakes() // uses the wait for the idle second TaskManager to be released
 	h.await("one TaskManager", func() bool { return h.application().RunningContainers == 4 })
+	h.turnOnCopies()
 	h.must("weir checkpoint $job -yid $id")
 	h.killContainers()
 
@@ -218,8 +219,25 @@ func (h *hadoop) awaitJob(description string, holds func(*api.Job) bool) (j *api
 	return j
 }
 
-// killContainers kills the ApplicationMaster, then both JobManagers, then the TaskManager. It
-// checks that only the loss of the TaskManager restarts the job.
+// turnOnCopies checks that a job with standby copies gets a spare TaskManager, and that it does not
+// count as covered, because both containers are on one node.
+func (h *hadoop) turnOnCopies() {
+	h.runSection("Standby copies")
+	h.await("a spare TaskManager", func() bool {
+		var all []api.TaskManager
+		h.queryJSON("weir cluster taskmanagers -yid $id -o json", &all)
+		return len(all) == 2
+	})
+	h.must("weir checkpoint $job -yid $id")
+	c := h.awaitJob("the job", harness.IsRunning).Copies
+	if c == nil || len(c.Uncovered) != 1 || c.Uncovered[0].Reason != "no-host" {
+		h.t.Fatalf("on one node, the copies are %+v", c)
+	}
+	h.t.Log(c.Uncovered[0].Text)
+}
+
+// killContainers kills the ApplicationMaster, then both JobManagers, then the job's TaskManager.
+// It checks that only the loss of the TaskManager restarts the job, which continues on the spare one.
 func (h *hadoop) killContainers() {
 	before, containers := h.awaitJob("the job", harness.IsRunning), h.status().Containers
 	master := func() string { return filepath.Base(filepath.Dir(h.application().AMContainerLogs)) }
@@ -244,8 +262,12 @@ func (h *hadoop) killContainers() {
 	h.must("weir logs -yid $id " + containers[2].ID + " | grep 'TaskManager started'")
 	h.timed("TaskManager killed, until the job runs", func() {
 		h.Kill(containers[2].ID)
-		harness.CheckRecovered(h.t, h.awaitJob("a restart", func(j *api.Job) bool { return j.Restarts > 0 }))
+		after = h.awaitJob("a restart", func(j *api.Job) bool { return j.Restarts > 0 })
 	})
+	harness.CheckRecovered(h.t, after)
+	if on := after.Vertices[0].Subtasks[0].TaskManagerID; on != containers[3].ID {
+		h.t.Errorf("the job runs on %s, not on the spare TaskManager %s", on, containers[3].ID)
+	}
 }
 
 // checkPrivate checks that other users cannot read the cluster's private keys, either in HDFS or on
