@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -28,21 +29,46 @@ type gatedCluster struct {
 
 	mu   sync.Mutex
 	open chan struct{} // closed while downloads proceed
+	// downloads counts the requests for files of state, by access key, path and range.
+	downloads map[string]int
+	// uploaded has the sizes of these files, and downloaded the bytes that were read of each, by path.
+	uploaded, downloaded map[string]int64
 }
 
 // newGatedCluster starts the job with two subtasks on four TaskManagers, and holds all downloads.
 func newGatedCluster(t *testing.T) *gatedCluster {
+	g := newGatedLayout(t)
+	g.Start()
+	g.id = g.StartCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b")
+	g.AwaitCheckpoints(g.id, 2)
+	return g
+}
+
+// newGatedLayout is like newGatedCluster, but starts no process.
+func newGatedLayout(t *testing.T) *gatedCluster {
 	t.Parallel()
-	g := &gatedCluster{open: make(chan struct{})}
+	g := &gatedCluster{open: make(chan struct{}), downloads: map[string]int{}, uploaded: map[string]int64{}, downloaded: map[string]int64{}}
 	bucket, err := url.Parse(servers.NewFakeS3(t).Endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(bucket)
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if path := r.Request.URL.Path; r.StatusCode == http.StatusPartialContent && strings.Contains(path, "/shared/") {
+			_, size, _ := strings.Cut(r.Header.Get("Content-Range"), "/")
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			g.downloaded[path] += r.ContentLength
+			g.uploaded[path], _ = strconv.ParseInt(size, 10, 64)
+		}
+		return nil
+	}
 	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/shared/") {
+			key, _, _ := strings.Cut(r.Header.Get("Authorization"), "/")
 			g.mu.Lock()
+			g.downloads[key+" "+r.URL.Path+" "+r.Header.Get("Range")]++
 			open := g.open
 			g.mu.Unlock()
 			select {
@@ -54,14 +80,12 @@ func newGatedCluster(t *testing.T) *gatedCluster {
 	}))
 	t.Cleanup(gate.Close)
 	g.Cluster = harness.NewCluster(t, harness.Layout{
-		TaskManagers: 4, Settings: []string{"taskmanager.drain-timeout=1h", "execution.checkpointing.dir=s3://weir/checkpoints"},
+		TaskManagers: 4, Late: true, Settings: []string{"taskmanager.drain-timeout=1h", "execution.checkpointing.dir=s3://weir/checkpoints"},
 		Env: []string{
 			"AWS_ENDPOINT_URL_S3=" + gate.URL, "AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test",
 			"AWS_EC2_METADATA_DISABLED=true",
 		},
 	})
-	g.id = g.StartCount(2000, "-D", "execution.checkpointing.data-inline-threshold=1b")
-	g.AwaitCheckpoints(g.id, 2)
 	return g
 }
 
