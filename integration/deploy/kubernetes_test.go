@@ -373,8 +373,8 @@ func (k *kube) turnOnCopies() {
 	k.runSection("Standby copies")
 	before := k.awaitCovered()
 	spare := before.Copies.Slots[0].Host
-	k.eventually(`process=$(grep -lsxzF -e --host=` + spare + ` /proc/[0-9]*/cmdline)
-		find ${process%/*}/root/var/lib/weir/cache -type f | grep .`)
+	k.eventually(`pid=$(grep -lsxzF -e --host=` + spare + ` /proc/[0-9]*/cmdline | cut -d/ -f3)
+		find /proc/$pid/root/var/lib/weir/cache -type f | grep .`)
 	pod := k.must("kubectl get pods -o name --field-selector status.podIP=" + spare)
 	began := time.Now()
 	log := k.must("kubectl logs -f " + pod + " >spare.log & until test -s spare.log; do sleep 0.1; done\n" +
