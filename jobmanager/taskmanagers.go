@@ -95,6 +95,7 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 	d.pool.Add(hello.TaskmanagerId, int(hello.Slots))
 	d.manager.maxSlots.Store(int64(d.pool.MaxSlots()))
 	d.pool.SetHost(hello.TaskmanagerId, hello.Host)
+	d.pool.SetNode(hello.TaskmanagerId, hello.Node)
 	d.pool.SetMinor(hello.TaskmanagerId, weirpb.MinorOf(hello.Version))
 	d.stepPlacement(taskmanagers.Registered{TaskManager: hello.TaskmanagerId, Host: hello.Host})
 	if hello.Stopping {

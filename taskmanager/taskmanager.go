@@ -27,6 +27,7 @@ type Config struct {
 	ID          string   // random if empty
 	ClusterID   string   // "" accepts the cluster id of the JobManagers
 	Host        string   // address on which workers listen for records, and at which others reach them; default 127.0.0.1
+	Node        string   // the machine, if TaskManagers with other values of Host may share it
 	Slots       int      // default 1
 	JobManagers []string // RPC addresses, tried in turn; not used if Locate is set
 	// Locate finds the RPC address of the leader. It is called before each attempt to connect.

@@ -464,7 +464,7 @@ func (t *TaskManager) inventory() *weirpb.RegisterTaskManager {
 	r := &weirpb.RegisterTaskManager{
 		ProtocolVersion: weirpb.ProtocolVersion, Version: t.cfg.Version, TaskmanagerId: t.cfg.ID, Host: t.cfg.Host,
 		Slots: uint32(t.cfg.Slots), Pid: uint32(os.Getpid()), ClusterId: t.cfg.ClusterID, MemoryBytes: uint64(t.memory),
-		Machine: host.ID(), Probes: t.cfg.ProbeStore != nil,
+		Machine: host.ID(), Node: t.cfg.Node, Probes: t.cfg.ProbeStore != nil,
 		Local: !t.cfg.Launcher.NeedsBinary(), Exited: slices.Clone(t.exited),
 		PresenceAddress: t.presenceAddress(), Answers: true, Cpus: uint32(runtime.NumCPU()),
 		HostMemoryBytes: uint64(config.SystemMemory()), MetricsAddress: t.cfg.MetricsAddress, Stopping: t.leaving(),

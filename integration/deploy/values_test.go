@@ -239,6 +239,7 @@ func TestChartPlacement(t *testing.T) {
 		m.check(pod+"spec affinity podAntiAffinity preferredDuringSchedulingIgnoredDuringExecution 0 podAffinityTerm topologyKey",
 			"kubernetes.io/hostname")
 	}
+	m.check(taskManagerPod+"spec containers 0 env WEIR_TASKMANAGER_NODE valueFrom fieldRef fieldPath", "spec.nodeName")
 	// GKE Autopilot refuses an anti-affinity for pods with less than half a CPU.
 	render(t, "", "--api-versions=auto.gke.io/v1").check(jobManagerPod+"spec affinity", "null")
 	render(t, `storage: {url: "gs://bucket/weir"}`).check(jobManagerPod+"spec affinity", "null")

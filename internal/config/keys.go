@@ -274,6 +274,9 @@ var (
 			"host, shared by all TaskManagers of one user on a host.")
 	TaskHost = stringKey("taskmanager.host", "127.0.0.1", Cluster,
 		"Address at which workers on other hosts reach the workers of this TaskManager (--host).")
+	TaskNode = stringKey("taskmanager.node", "", Cluster,
+		"Name of the machine, where TaskManagers with different addresses share one, as pods do. A standby copy "+
+			"is never on the node of its subtask. By default each taskmanager.host is a node.")
 	TaskMetricsAddress = stringKey("taskmanager.metrics.address", "127.0.0.1", Cluster,
 		"Address on which the TaskManager serves GET /metrics for Prometheus, for itself and its workers.")
 	TaskMetricsPort = portsKey("taskmanager.metrics.port", "9249-9748", Cluster,

@@ -32,6 +32,7 @@ type taskManagerConfig struct {
 	Data      string // the data folder, which exists and is locked
 	Lock      *folderLock
 	Host      string
+	Node      string
 	ClusterID string
 	Memory    int64 // bytes
 	// MemoryPool is the cgroup or "host" whose TaskManagers share Memory. It is "" if the memory
@@ -68,7 +69,7 @@ func RunTaskManager(ctx context.Context, o Options, id string) error {
 	prober := &storeProber{otherUser: cfg.WorkerUser != nil}
 	t, err := taskmanager.New(taskmanager.Config{
 		ID: id, ClusterID: cfg.ClusterID, Host: cfg.Host, Slots: cfg.Slots, JobManagers: cfg.JobManagers,
-		Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
+		Node: cfg.Node, Locate: cfg.Locate, Data: cfg.Data, Memory: cfg.Memory, MemoryPool: cfg.MemoryPool,
 		Isolation: cfg.Isolation, RegistrationTimeout: cfg.RegistrationTimeout, Identity: cfg.Identity,
 		WorkerUser: cfg.WorkerUser, Limits: cfg.Limits, DrainTimeout: cfg.DrainTimeout,
 		ProbeStore: prober.probe, Relock: cfg.Lock.relock,
@@ -114,7 +115,7 @@ func prepareTaskManager(o Options) (cfg taskManagerConfig, release func(), err e
 	memory, pool := e.ProcessMemory()
 	cfg = taskManagerConfig{
 		JobManagers: e.Get(config.TaskJobManagers), Slots: e.Get(config.TaskSlots), Host: e.Get(config.TaskHost),
-		ClusterID: e.Given()[config.ClusterID.Option.Key], Memory: memory, MemoryPool: pool,
+		Node: e.Get(config.TaskNode), ClusterID: e.Given()[config.ClusterID.Option.Key], Memory: memory, MemoryPool: pool,
 		MetricsHost: e.Get(config.TaskMetricsAddress), Isolation: e.Get(config.TaskIsolation),
 		Environment: e.Get(config.TaskEnvironment), Secrets: e.Get(config.TaskSecrets),
 		RegistrationTimeout: e.Get(config.TaskRegistration), DrainTimeout: e.Get(config.TaskDrainTimeout),

@@ -1,6 +1,7 @@
 package taskmanagers
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/weirstream/weir/internal/job"
@@ -16,6 +17,13 @@ type copies struct {
 	noSlot []bool   // by slot: no free slot is left for that copy
 	full   []string // the TaskManagers on whose disks a copy of the job has not fit
 }
+
+// SetNode sets the node of a TaskManager in the pool, or "". For copies, the TaskManagers of a node are on
+// one host, although each may have its own address, as pods do.
+func (p *Pool) SetNode(name, node string) { p.find(name).node = node }
+
+// machine returns the name that m shares with the TaskManagers that are lost together with it.
+func (m *manager) machine() string { return cmp.Or(m.node, m.host) }
 
 // RequestCopies makes the pool place a copy of each of the job's first len(have) slots. It must follow each
 // Request of such a job. have is the TaskManager on which each copy should stay, or "". The TaskManagers
@@ -121,7 +129,7 @@ func (plan *copyPlan) source(r *request, i int) *manager {
 
 // mayKeep reports whether m may keep a copy of the subtasks that the job of r has on source. m may be nil.
 func (m *manager) mayKeep(r *request, source *manager) bool {
-	return m != nil && m.offers(Open, r) && m.host != source.host
+	return m != nil && m.offers(Open, r) && m.machine() != source.machine()
 }
 
 // inherit proposes places for the first copies of a job that replaces another one in an upgrade: those of
@@ -177,10 +185,10 @@ func (plan *copyPlan) improve(r *request, c copies) {
 func (plan *copyPlan) best(r *request, source *manager, candidates []*manager, needsSlot bool) (best *manager) {
 	var bestRank []int
 	for _, m := range candidates {
-		if !m.mayKeep(r, source) || needsSlot && plan.claimed[route{source.host, m}] >= m.free {
+		if !m.mayKeep(r, source) || needsSlot && plan.claimed[route{source.machine(), m}] >= m.free {
 			continue
 		}
-		rank := [...]int{0, plan.between[[2]string{source.host, m.host}], plan.load[m]}
+		rank := [...]int{0, plan.between[[2]string{source.machine(), m.machine()}], plan.load[m]}
 		if slices.Contains(r.copies.full, m.name) {
 			rank[0] = 1
 		}
@@ -193,9 +201,9 @@ func (plan *copyPlan) best(r *request, source *manager, candidates []*manager, n
 
 // add counts a copy on m of subtasks on source, and reports whether a free slot was left for it.
 func (plan *copyPlan) add(source, m *manager) (hasSlot bool) {
-	plan.between[[2]string{source.host, m.host}]++
+	plan.between[[2]string{source.machine(), m.machine()}]++
 	plan.load[m]++
-	way := route{source.host, m}
+	way := route{source.machine(), m}
 	plan.claimed[way]++
 	return plan.claimed[way] <= m.free
 }

@@ -22,6 +22,7 @@ type Pool struct {
 type manager struct {
 	name  string
 	host  string
+	node  string // see SetNode
 	slots int
 	// free is the number of unassigned slots, even if the standing rules out using them. It can be
 	// negative (see Reserve).

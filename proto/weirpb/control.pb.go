@@ -1620,6 +1620,7 @@ type RegisterTaskManager struct {
 	Stopping        bool   `protobuf:"varint,19,opt,name=stopping,proto3" json:"stopping,omitempty"`                                     // as in Heartbeat
 	Probes          bool   `protobuf:"varint,20,opt,name=probes,proto3" json:"probes,omitempty"`                                         // it handles ProbeStore; older releases do not
 	DrainTimeoutMs  uint32 `protobuf:"varint,21,opt,name=drain_timeout_ms,json=drainTimeoutMs,proto3" json:"drain_timeout_ms,omitempty"` // as in Heartbeat
+	Node            string `protobuf:"bytes,22,opt,name=node,proto3" json:"node,omitempty"`                                              // taskmanager.node; "": the host is a machine of its own
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1799,6 +1800,13 @@ func (x *RegisterTaskManager) GetDrainTimeoutMs() uint32 {
 		return x.DrainTimeoutMs
 	}
 	return 0
+}
+
+func (x *RegisterTaskManager) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
 }
 
 type RunningWorker struct {
@@ -8147,7 +8155,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0eworker_started\x18\x03 \x01(\v2\x1e.weir.control.v1.WorkerStartedH\x00R\rworkerStarted\x12D\n" +
 	"\rworker_exited\x18\x04 \x01(\v2\x1d.weir.control.v1.WorkerExitedH\x00R\fworkerExited\x12D\n" +
 	"\rfrom_subtasks\x18\x05 \x01(\v2\x1d.weir.control.v1.FromSubtasksH\x00R\ffromSubtasksB\t\n" +
-	"\amessage\"\xd1\x05\n" +
+	"\amessage\"\xe5\x05\n" +
 	"\x13RegisterTaskManager\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12%\n" +
@@ -8171,7 +8179,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x11host_memory_bytes\x18\x12 \x01(\x04R\x0fhostMemoryBytes\x12\x1a\n" +
 	"\bstopping\x18\x13 \x01(\bR\bstopping\x12\x16\n" +
 	"\x06probes\x18\x14 \x01(\bR\x06probes\x12(\n" +
-	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\"\xcd\x03\n" +
+	"\x10drain_timeout_ms\x18\x15 \x01(\rR\x0edrainTimeoutMs\x12\x12\n" +
+	"\x04node\x18\x16 \x01(\tR\x04node\"\xcd\x03\n" +
 	"\rRunningWorker\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12!\n" +

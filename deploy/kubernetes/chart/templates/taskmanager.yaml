@@ -37,6 +37,8 @@ spec:
             - --define=taskmanager.secrets-dir=/secrets
             {{- end }}
           env:
+            {{- /* This is not a flag, which an older image would refuse. */}}
+            - {name: WEIR_TASKMANAGER_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             {{- include "weir.env" . | nindent 12 }}
           envFrom: {{ toJson .Values.envFrom }}
           ports: [{name: metrics, containerPort: 9249}]
