@@ -70,7 +70,8 @@ type worker struct {
 	measured    *weirpb.Process // last reported process stats; nil if there are none
 	graph       *job.Graph      // see graphOf
 
-	storeStall storeStall
+	storeStall  storeStall
+	attachTimer *loop.Timer // nil before the launch. It would keep an ended worker in memory
 
 	silentTicks  int  // ticks since its last message; see checkAlive
 	idleTicks    int  // those of them that count against it
@@ -199,7 +200,7 @@ func (w *worker) launch() {
 	}
 	w.process, w.phase = p, workerStarting
 	t.log.Info("worker started", "job", w.start.JobId, "worker", w.start.WorkerId, "pid", p.PID())
-	t.loop.After(attachTimeout, func(*TaskManager) {
+	w.attachTimer = t.loop.After(attachTimeout, func(*TaskManager) {
 		if w.listed() && (w.phase == workerStarting || w.phase == workerBuilding) {
 			w.userError = true
 			w.kill(fmt.Sprintf("it is still %v after %v: main must call the job's Run soon, and build must return",
@@ -272,6 +273,9 @@ func (w *worker) ended(exit Exit) {
 	delete(t.workers, w.start.WorkerId)
 	if w.out != nil {
 		w.out.Close()
+	}
+	if w.attachTimer != nil {
+		w.attachTimer.Stop()
 	}
 	if w.reason == "" { // the agent did not end it
 		t.checkDisk(t.diskCause(nil, exit.Reason))
