@@ -72,7 +72,7 @@ func (p masterPort) Host(taskManager string) string {
 func (p masterPort) WantSlots(id job.ID, r execgraph.RequestSlots) {
 	p.d.post(func(d *Dispatcher) {
 		d.pool.Request(id, r.Number, r.N, r.Have, r.Wanted)
-		d.pool.RequestCopies(id, r.Copies, r.Full)
+		d.pool.RequestCopies(id, r.Copies, r.Avoid)
 		if m := d.jobTable.get(id).master; m != nil {
 			d.pool.SetJobMinor(id, weirpb.MinorOf(m.WeirVersion()))
 		}

@@ -27,8 +27,8 @@ type Copy struct {
 	Checkpoint uint64 `json:"checkpoint"`
 	// BehindMS is the time for which the copy has lacked files of a completed checkpoint.
 	BehindMS int64 `json:"behind"`
-	// LackingBytes is the size of the subtasks' files that were written after Checkpoint. The loss of their
-	// host needs at most this download.
+	// LackingBytes is an upper bound for the download after the loss of the subtasks' host: the size of the
+	// files that were written after Checkpoint, or that the copy has lost.
 	LackingBytes uint64 `json:"lacking-bytes"`
 }
 

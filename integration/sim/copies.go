@@ -133,8 +133,11 @@ func (w *world) injureCopy(k *taskManager) {
 		return
 	}
 	w.LostCopies++
-	slot := k.worker.copies[0]
-	switch w.rng.IntN(4) {
+	slot, fault := k.worker.copies[0], w.rng.IntN(4)
+	if fault >= 2 {
+		w.Faults[CrashHost]++ // it explains failures
+	}
+	switch fault {
 	case 0:
 		clear(k.disk.files)
 		k.worker.respondToCopies(preload.Loaded{Failure: "the files were deleted"})

@@ -207,7 +207,7 @@ func (l *leader) place(e taskmanagers.PlacementEvent) {
 func (l *leader) requestSlots(e execgraph.RequestSlots) {
 	l.fromMaster.send("slots are requested", func() {
 		l.pool.Request(thisJob, e.Number, e.N, e.Have, e.Wanted)
-		l.pool.RequestCopies(thisJob, e.Copies, e.Full)
+		l.pool.RequestCopies(thisJob, e.Copies, e.Avoid)
 		l.granted = e.Have
 		l.grant()
 	})

@@ -16,8 +16,8 @@ const (
 	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
 	// cause is likely to last, and nothing waits for that worker.
 	copyStartRetry = 30 * time.Second
-	// fullFor is how long new copies avoid a TaskManager on whose disk one has not fit.
-	fullFor = 10 * time.Minute
+	// avoidFor is how long new copies avoid a TaskManager that could not keep one.
+	avoidFor = 10 * time.Minute
 )
 
 // standbyCopies has the places of the copies. Each slice is indexed by slot.
@@ -34,10 +34,10 @@ type standbyCopies struct {
 	active []Slot
 	graph  *job.Graph
 
-	pausedUntil time.Time            // no new copy becomes active before
-	idleUntil   time.Time            // see CopiesIdle
-	retryAt     map[string]time.Time // by TaskManager: the earliest start of its next worker
-	fullSince   map[string]time.Time // by TaskManager: the last CopiesDoNotFit
+	pausedUntil  time.Time            // no new copy becomes active before
+	idleUntil    time.Time            // see CopiesIdle
+	retryAt      map[string]time.Time // by TaskManager: the earliest start of its next worker
+	avoidedSince map[string]time.Time // by TaskManager: the last RelocateCopies
 }
 
 // Copies returns the copies that the job's workers should keep: the keyed subtasks with index i of p.Graph
@@ -67,8 +67,8 @@ func (s *step) addCopies(r *RequestSlots) {
 	for i, slot := range c.placed[:min(len(c.placed), len(r.Copies))] {
 		r.Copies[i] = slot.TaskManager
 	}
-	maps.DeleteFunc(c.fullSince, func(_ string, since time.Time) bool { return s.now.Sub(since) >= fullFor })
-	r.Full = slices.Sorted(maps.Keys(c.fullSince))
+	maps.DeleteFunc(c.avoidedSince, func(_ string, since time.Time) bool { return s.now.Sub(since) >= avoidFor })
+	r.Avoid = slices.Sorted(maps.Keys(c.avoidedSince))
 	c.pending, c.changed = true, false
 }
 
@@ -84,10 +84,10 @@ func (s *step) copiesGranted(e SlotsGranted) {
 	}
 }
 
-// copiesDoNotFit asks the pool for other places.
-func (s *step) copiesDoNotFit(e CopiesDoNotFit) {
+// relocateCopies asks the pool for other places.
+func (s *step) relocateCopies(e RelocateCopies) {
 	c := &s.copies
-	c.fullSince[e.TaskManager] = s.now
+	c.avoidedSince[e.TaskManager] = s.now
 	for _, i := range e.Slots {
 		if c.graph == s.graph && i < len(c.placed) && c.placed[i].TaskManager == e.TaskManager {
 			c.placed[i], c.changed = Slot{}, true

@@ -20,8 +20,8 @@ type RequestSlots struct {
 	// another SlotsGranted when more slots become free.
 	Wanted int
 	// Copies asks for a place for the standby copy of each slot, except for spare ones. It has the TaskManager on
-	// which each should stay, or "". Full lists the TaskManagers on whose disks a copy has not fit.
-	Copies, Full []string
+	// which each should stay, or "". Avoid lists the TaskManagers that could not keep a copy.
+	Copies, Avoid []string
 }
 
 // ReleaseSlots returns all slots of the job to the pool.

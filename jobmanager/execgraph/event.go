@@ -66,8 +66,8 @@ type SlotsGranted struct {
 	NoSlot []bool
 }
 
-// CopiesDoNotFit reports that the disk of a TaskManager has no room for the standby copies of these slots.
-type CopiesDoNotFit struct {
+// RelocateCopies reports that a TaskManager can't keep the standby copies of these slots.
+type RelocateCopies struct {
 	TaskManager string
 	Slots       []int
 }
@@ -206,7 +206,7 @@ func (WorkerPortClosed) execgraphEvent()     {}
 func (Confirmed) execgraphEvent()            {}
 func (TaskManagerMissing) execgraphEvent()   {}
 func (SlotsGranted) execgraphEvent()         {}
-func (CopiesDoNotFit) execgraphEvent()       {}
+func (RelocateCopies) execgraphEvent()       {}
 func (TaskManagerLost) execgraphEvent()      {}
 func (WorkerStarted) execgraphEvent()        {}
 func (WorkerExited) execgraphEvent()         {}

@@ -41,8 +41,8 @@ func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(str
 		return fmt.Sprintln("none; the change is", r.g.change.phase)
 	case "copies":
 		return fmt.Sprintln(r.g.Copies().Slots, "idle:", r.g.CopiesIdle(r.now))
-	case "do-not-fit":
-		e := CopiesDoNotFit{TaskManager: str("tm")}
+	case "relocate":
+		e := RelocateCopies{TaskManager: str("tm")}
 		d.ScanArgs(t, "slots", &e.Slots)
 		return r.step(e)
 	case "fetched":

@@ -398,7 +398,7 @@ func New(cfg Config, s Start) *Graph {
 	g := &Graph{
 		cfg: cfg.withDefaults(), state: Created, workers: map[string]*Worker{}, nextWorker: cfg.WorkerIDs,
 		incarnation: s.Incarnation, attempt: s.Attempt, restarts: s.Restarts, resumed: s.Incarnation > 0,
-		standby: s.Standby, copies: standbyCopies{retryAt: map[string]time.Time{}, fullSince: map[string]time.Time{}},
+		standby: s.Standby, copies: standbyCopies{retryAt: map[string]time.Time{}, avoidedSince: map[string]time.Time{}},
 	}
 	g.wanted = s.Graph
 	if s.Deployed == nil {

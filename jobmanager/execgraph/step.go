@@ -38,8 +38,8 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		g.Continue(e.After)
 	case SlotsGranted:
 		s.slotsGranted(e)
-	case CopiesDoNotFit:
-		s.copiesDoNotFit(e)
+	case RelocateCopies:
+		s.relocateCopies(e)
 	case TaskManagerLost:
 		s.taskManagerLost(e)
 	case TaskManagerMissing:

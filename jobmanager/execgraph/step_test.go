@@ -475,8 +475,8 @@ func (r *transcript) effect(f Effect) string {
 		if len(f.Copies) > 0 {
 			s += fmt.Sprintf(", copies %q", f.Copies)
 		}
-		if len(f.Full) > 0 {
-			s += fmt.Sprintf(", full %q", f.Full)
+		if len(f.Avoid) > 0 {
+			s += fmt.Sprintf(", avoid %q", f.Avoid)
 		}
 		if f.Wanted > f.N {
 			s += fmt.Sprintf(", would use %d", f.Wanted)

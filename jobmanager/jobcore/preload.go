@@ -134,8 +134,8 @@ func (c *Core) stepPreloads(e preload.Event) {
 			c.beginRound(f)
 		case preload.Keep: // not through the queue, where a newer checkpoint might subsume this one first
 			c.stepCoordinator(coordinator.Kept{ID: stream.CheckpointID(f.Checkpoint)})
-		case preload.NoDisk:
-			c.Send(execgraph.CopiesDoNotFit{TaskManager: f.TaskManager, Slots: f.Slots})
+		case preload.Relocate:
+			c.Send(execgraph.RelocateCopies{TaskManager: f.TaskManager, Slots: f.Slots})
 		case preload.TakeCheckpoint:
 			c.Send(coordinator.CheckpointRequested{TriggerID: fetchTrigger, Kind: stream.CheckpointBarrier, Once: true})
 		case preload.Fetched:

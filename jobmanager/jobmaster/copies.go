@@ -53,7 +53,8 @@ func (m *Master) copies() *api.Copies {
 		kept = nil
 	}
 	kept = append(slices.Clone(kept), make([]preload.Copy, g.KeyedSlots()-len(kept))...)
-	sizes, placed := m.copySizes(kept), true
+	remaining, sizes, placed := m.core.Preloads.CopiesRemaining(), m.copySizes(kept), true
+	addLostFiles(sizes, kept, remaining)
 	for i, slot := range m.graph.Plan().Slots {
 		reason, why := m.unplaced(i)
 		if i < len(kept) {
@@ -73,7 +74,9 @@ func (m *Master) copies() *api.Copies {
 	for _, host := range slices.Sorted(maps.Keys(byHost)) {
 		view.Uncovered = append(view.Uncovered, byHost[host])
 	}
-	view.RemainingBytes = m.core.Preloads.CopiesRemaining()
+	for _, bytes := range remaining {
+		view.RemainingBytes += bytes
+	}
 	view.Text = summarizeCopies(view, placed)
 	return view
 }
@@ -105,6 +108,18 @@ func (m *Master) copySizes(copies []preload.Copy) []copySize {
 		}
 	}
 	return sizes
+}
+
+// addLostFiles corrects sizes if a worker has more to download than the newer files of its copies, because
+// files were deleted from its disk. Any of its copies may be the one that lacks them.
+func addLostFiles(sizes []copySize, copies []preload.Copy, remaining map[string]uint64) {
+	lost := maps.Clone(remaining)
+	for i, c := range copies {
+		lost[c.TaskManager] -= min(lost[c.TaskManager], sizes[i].lacking)
+	}
+	for i, c := range copies {
+		sizes[i].lacking = min(sizes[i].all, sizes[i].lacking+lost[c.TaskManager])
+	}
 }
 
 func (m *Master) copyView(slot int, c preload.Copy, lacking uint64) api.Copy {
@@ -148,7 +163,7 @@ func (m *Master) incomplete(slot int, c preload.Copy, shown api.Copy, bytes uint
 	case c.TaskManager != place || place == "":
 		return building, fmt.Sprintf("its copy is going to be built on %s", host)
 	case c.NoDisk:
-		return noDisk, fmt.Sprintf("its copy would leave less than a tenth of the disk of %s free; add disk space or a spare host", host)
+		return noDisk, fmt.Sprintf("its copy would leave less than a fifth of the disk of %s free; add disk space or a spare host", host)
 	case c.ID == 0 && (c.Checkpoint == 0 || lag > maxCopyLag):
 		return building, fmt.Sprintf("the worker for its copy on %s has not started", host)
 	case c.Checkpoint == 0:

@@ -19,7 +19,7 @@ const (
 	// maxCopyRetry limits the time between the beginnings of two rounds that fail. That time doubles, because
 	// each of them may download a large file that is damaged in the store.
 	maxCopyRetry = time.Minute
-	// askAgainAfter is the time after which a copy that does not fit asks for another place again.
+	// askAgainAfter is the time after which a copy that its host can't keep asks for another place again.
 	askAgainAfter = 10 * time.Minute
 )
 
@@ -33,7 +33,7 @@ type Copy struct {
 	NoDisk     bool   // the copy has not fit on its disk in the last round
 	Failure    string // of the last round, or ""
 
-	askedAt time.Time // the last NoDisk effect
+	askedAt time.Time // the last Relocate
 }
 
 // holder is a TaskManager whose worker keeps copies.
@@ -48,6 +48,9 @@ type holder struct {
 	progress          *progress // nil once the round has ended
 	outdatedAt        time.Time // when a newer checkpoint was first seen, or zero
 	failures          int       // in a row
+	// stuck counts the failures since any byte has arrived, and stuckAt is the checkpoint of the first.
+	stuck   int
+	stuckAt uint64
 }
 
 // copies holds the standby copies of the job.
@@ -61,11 +64,12 @@ type copies struct {
 // Copies returns the copy of each slot with keyed subtasks. The result must not be changed.
 func (c *Core) Copies() []Copy { return c.copies.slots }
 
-// CopiesRemaining is like Remaining for the rounds of copies.
-func (c *Core) CopiesRemaining() (bytes uint64) {
+// CopiesRemaining is like Remaining for the rounds of copies, by TaskManager.
+func (c *Core) CopiesRemaining() map[string]uint64 {
+	bytes := map[string]uint64{}
 	for _, h := range c.copies.holders {
-		if h.progress != nil {
-			bytes += h.progress.remaining
+		if h.progress != nil && h.progress.remaining > 0 {
+			bytes[h.TaskManager] = h.progress.remaining
 		}
 	}
 	return bytes
@@ -108,11 +112,9 @@ func (c *Core) copiesReconnected(e Reconnected) {
 
 // copiesLoaded ends the round of h. A worker responds once more if it has to give up copies later.
 func (c *Core) copiesLoaded(h *holder, e Loaded) {
-	if h.progress = nil; e.Failure == "" {
-		h.failures = 0
-	} else {
-		h.failures++
-	}
+	h.countFailure(e.Failure != "")
+	// The store works for the job's subtasks, or it would not have a newer checkpoint.
+	cutOff := h.stuck >= maxFailures && c.job.Newest.GetCheckpointId() > h.stuckAt
 	var ask []int
 	for _, i := range h.slots {
 		x := &c.copies.slots[i]
@@ -120,17 +122,33 @@ func (c *Core) copiesLoaded(h *holder, e Loaded) {
 		switch {
 		case x.NoDisk:
 			x.Checkpoint, x.LacksSince = 0, cmp.Or(x.LacksSince, c.now)
-			if x.askedAt.IsZero() || c.now.Sub(x.askedAt) >= askAgainAfter {
-				x.askedAt, ask = c.now, append(ask, i)
-			}
 		case e.Failure == "":
 			x.Checkpoint, x.LacksSince = h.checkpoint, h.outdatedAt
 		}
+		if (x.NoDisk || cutOff) && (x.askedAt.IsZero() || c.now.Sub(x.askedAt) >= askAgainAfter) {
+			x.askedAt, ask = c.now, append(ask, i)
+		}
 	}
 	if len(ask) > 0 {
-		c.emit(NoDisk{h.TaskManager, ask})
+		c.emit(Relocate{h.TaskManager, ask})
 	}
 	c.beginCopyRounds([]*holder{h})
+}
+
+// countFailure notes the end of the round of h.
+func (h *holder) countFailure(failed bool) {
+	switch {
+	case h.progress == nil: // the worker has responded before
+	case !failed:
+		h.failures, h.stuck = 0, 0
+	case h.progress.advanced:
+		h.failures, h.stuck = h.failures+1, 0
+	case h.stuck == 0:
+		h.failures, h.stuck, h.stuckAt = h.failures+1, 1, h.checkpoint
+	default:
+		h.failures, h.stuck = h.failures+1, h.stuck+1
+	}
+	h.progress = nil
 }
 
 // advanceCopies follows the job's placement of its copies and its checkpoints.

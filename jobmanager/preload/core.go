@@ -111,8 +111,9 @@ type Drop struct {
 	Copies      bool
 }
 
-// NoDisk asks for other places for the standby copies of some slots, which do not fit on a TaskManager.
-type NoDisk struct {
+// Relocate asks for other places for the standby copies of some slots. They do not fit on the disk of a
+// TaskManager, or it can't download them.
+type Relocate struct {
 	TaskManager string
 	Slots       []int
 }
@@ -138,7 +139,7 @@ type SetTimer struct{ At time.Time }
 
 func (Round) preloadEffect()          {}
 func (Drop) preloadEffect()           {}
-func (NoDisk) preloadEffect()         {}
+func (Relocate) preloadEffect()       {}
 func (Keep) preloadEffect()           {}
 func (TakeCheckpoint) preloadEffect() {}
 func (Fetched) preloadEffect()        {}
@@ -176,6 +177,7 @@ type round struct {
 type progress struct {
 	remaining uint64
 	changedAt time.Time
+	advanced  bool // remaining has decreased
 }
 
 // New returns the Core of the leader with this epoch. A move waits as long as patience for a worker that
@@ -216,6 +218,7 @@ func (c *Core) Step(now time.Time, job Situation, event Event) []Effect {
 			p = h.progress
 		}
 		if p != nil && p.remaining != e.Remaining {
+			p.advanced = p.advanced || e.Remaining < p.remaining
 			p.remaining, p.changedAt = e.Remaining, now
 		}
 	case Loaded:

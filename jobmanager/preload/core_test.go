@@ -176,8 +176,8 @@ func (r *transcript) show() string {
 		}
 		fmt.Fprintln(&b, strings.TrimSuffix(": "+c.Failure, ": "))
 	}
-	if n := r.c.CopiesRemaining(); n > 0 {
-		fmt.Fprintln(&b, n, "bytes remain")
+	if bytes := r.c.CopiesRemaining(); len(bytes) > 0 {
+		fmt.Fprintln(&b, bytes, "bytes remain")
 	}
 	return b.String()
 }

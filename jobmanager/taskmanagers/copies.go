@@ -15,8 +15,11 @@ import (
 type copies struct {
 	at     []string // the TaskManager of the copy of each slot; "" if it has none
 	noSlot []bool   // by slot: no free slot is left for that copy
-	full   []string // the TaskManagers on whose disks a copy of the job has not fit
+	avoid  []string // the TaskManagers that could not keep a copy of the job
 }
+
+// oldCopies has the TaskManagers of the copies of a job that an upgrade replaces, and of their subtasks.
+type oldCopies struct{ at, sources []string }
 
 // SetNode sets the node of a TaskManager in the pool, or "". For copies, the TaskManagers of a node are on
 // one host, although each may have its own address, as pods do.
@@ -27,9 +30,13 @@ func (m *manager) machine() string { return cmp.Or(m.node, m.host) }
 
 // RequestCopies makes the pool place a copy of each of the job's first len(have) slots. It must follow each
 // Request of such a job. have is the TaskManager on which each copy should stay, or "". The TaskManagers
-// in full get a new copy only if no other one is as good.
-func (p *Pool) RequestCopies(id job.ID, have, full []string) {
-	p.request(id).copies = copies{at: slices.Clone(have), noSlot: make([]bool, len(have)), full: full}
+// in avoid get a new copy only if no other one is as good.
+func (p *Pool) RequestCopies(id job.ID, have, avoid []string) {
+	r := p.request(id)
+	r.copies = copies{at: slices.Clone(have), noSlot: make([]bool, len(have)), avoid: avoid}
+	if k := p.keeperOf(id); k != nil { // the keeper may be gone by the time that the job has its slots
+		r.inherited = k.old
+	}
 }
 
 // fitsAtCopies reports whether r has lost slots, and a free slot was waiting at the copy of each.
@@ -91,8 +98,8 @@ func (p *Pool) placeCopies() (changed []*request) {
 	plan := p.newCopyPlan()
 	next := make([]copies, len(requests))
 	for n, r := range requests {
-		next[n] = copies{at: slices.Clone(r.copies.at), noSlot: make([]bool, len(r.copies.at)), full: r.copies.full}
-		plan.inherit(r, next[n].at, p.keeperOf(r.job))
+		next[n] = copies{at: slices.Clone(r.copies.at), noSlot: make([]bool, len(r.copies.at)), avoid: r.copies.avoid}
+		plan.inherit(r, next[n].at)
 		plan.keep(r, next[n])
 	}
 	for n, r := range requests {
@@ -133,16 +140,20 @@ func (m *manager) mayKeep(r *request, source *manager) bool {
 }
 
 // inherit proposes places for the first copies of a job that replaces another one in an upgrade: those of
-// the old job's copies, or else of its subtasks. Their hosts still have the files. k may be nil.
-func (plan *copyPlan) inherit(r *request, at []string, k *keeper) {
-	if k == nil || len(k.copies) == 0 || r.missing() > 0 || slices.ContainsFunc(at, isSet) {
+// the old job's copies, or else of its subtasks. Their hosts still have the files.
+func (plan *copyPlan) inherit(r *request, at []string) {
+	old := r.inherited
+	if len(old.at) == 0 || r.missing() > 0 {
+		return
+	}
+	if r.inherited = (oldCopies{}); slices.ContainsFunc(at, isSet) {
 		return
 	}
 	for i := range at {
 		// The middle of the subtask's key groups is in this slot of the old job.
-		old := (2*i + 1) * len(k.copies) / (2 * len(at))
-		if at[i] = k.copies[old]; !plan.byName[at[i]].mayKeep(r, plan.source(r, i)) {
-			at[i] = k.sources[old]
+		j := (2*i + 1) * len(old.at) / (2 * len(at))
+		if at[i] = old.at[j]; !plan.byName[at[i]].mayKeep(r, plan.source(r, i)) {
+			at[i] = old.sources[j]
 		}
 	}
 }
@@ -189,7 +200,7 @@ func (plan *copyPlan) best(r *request, source *manager, candidates []*manager, n
 			continue
 		}
 		rank := [...]int{0, plan.between[[2]string{source.machine(), m.machine()}], plan.load[m]}
-		if slices.Contains(r.copies.full, m.name) {
+		if slices.Contains(r.copies.avoid, m.name) {
 			rank[0] = 1
 		}
 		if best == nil || slices.Compare(rank[:], bestRank) < 0 {

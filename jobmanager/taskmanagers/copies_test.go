@@ -40,12 +40,12 @@ func (c *copyCluster) settle() {
 }
 
 // ask requests slots and copies. Both lists are as in a/-/b, where - is a missing one.
-func (c *copyCluster) ask(id job.ID, slots, copies string, full ...string) {
+func (c *copyCluster) ask(id job.ID, slots, copies string, avoid ...string) {
 	split := func(list string) []string { return strings.Split(strings.ReplaceAll(list, "-", ""), "/") }
 	have := split(slots)
 	c.Request(id, c.grants[id].Number+1, len(have), have, len(have))
 	if copies != "" {
-		c.RequestCopies(id, split(copies), full)
+		c.RequestCopies(id, split(copies), avoid)
 	}
 	c.settle()
 }
@@ -120,10 +120,13 @@ func TestUpgradeInheritsCopies(t *testing.T) {
 	c.ask("new", "-/-", "-/-")
 	c.check(t, "new", "a/b", "y/x")
 
-	c.StopKeeping("lineage")
-	c.Keep("lineage", Succession{Old: "new", New: "green", Restart: "again"})
-	c.ask("green", "y/x", "-/-")
 	c.Release("new")
+	c.ask("again", "-/-", "-/-") // a rollback
+	c.check(t, "again", "a/b", "y/x")
+
+	c.Keep("lineage", Succession{Old: "again", New: "green", Restart: "blue"})
+	c.ask("green", "y/x", "-/-")
+	c.Release("again")
 	c.StopKeeping("lineage")
 	c.settle()
 	c.check(t, "green", "y/x", "a/b")
@@ -213,4 +216,16 @@ func (c *copyCluster) unclaimed(taskManager, host string) int {
 		}
 	}
 	return n
+}
+
+// TestCopyAvoidsNode: the pods of one node count as one host.
+func TestCopyAvoidsNode(t *testing.T) {
+	var c copyCluster
+	c.add(1, "a", "b")
+	c.SetNode("a", "one")
+	c.SetNode("b", "one")
+	c.ask("j", "a", "-")
+	c.check(t, "j", "a", "")
+	c.add(1, "c")
+	c.check(t, "j", "a", "c")
 }

@@ -25,8 +25,7 @@ type keeper struct {
 	idle    request // the slots that the lineage's jobs do not hold; it is not in Pool.requests
 	// preferred has the slots in which a job that has none yet finds its state; see Prefer.
 	preferred map[job.ID][]string
-	// copies and sources are the TaskManagers of the old job's standby copies, and of their subtasks.
-	copies, sources []string
+	old       oldCopies // of the job Old, when it last had a request
 }
 
 // Keep makes a lineage keep its slots: as many as the largest of the jobs of s has had. Those that
@@ -128,7 +127,7 @@ func (p *Pool) lend(k *keeper, change func()) {
 	for _, r := range p.requestsOf(k) {
 		had = append(had, r.slots...)
 		if n := len(r.copies.at); r.job == k.Old && n <= len(r.slots) {
-			k.copies, k.sources = r.copies.at, slices.Clone(r.slots[:n])
+			k.old = oldCopies{r.copies.at, slices.Clone(r.slots[:n])}
 		}
 	}
 	p.releaseSlots(&k.idle)

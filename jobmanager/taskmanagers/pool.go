@@ -55,8 +55,9 @@ type request struct {
 	granted  bool     // the job has been sent a Grant for the current slots
 	room     int      // the last Grant.Room sent
 	// excluded has the TaskManagers that the job's blocks rule out.
-	excluded map[string]bool
-	copies   copies
+	excluded  map[string]bool
+	copies    copies
+	inherited oldCopies // until the job has its slots
 }
 
 // Grant is the response to a slot request.

@@ -232,7 +232,7 @@ func TestFailedPreload(t *testing.T) {
 		huge := proto.CloneOf(b.runs[2])
 		huge.Bytes, huge.Files[0].Size = 1<<60, 1<<60
 		a.preload(3, 1, b.runs[0], huge)
-		if failure, _ := a.preloaded(3); !strings.Contains(failure, "a tenth of the disk") || a.files() > 0 {
+		if failure, _ := a.preloaded(3); !strings.Contains(failure, "less than a tenth") || a.files() > 0 {
 			t.Errorf("%d files are left; the failure is %q", a.files(), failure)
 		}
 		if n := a.statuses(1); len(n) > 0 {

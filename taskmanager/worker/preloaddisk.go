@@ -13,24 +13,28 @@ import (
 // This file keeps preloaded files from filling the disk.
 
 // errDiskFull says that preloaded files would take room that running subtasks may need.
-var errDiskFull = errors.New("less than a tenth of the disk would be free")
+var errDiskFull = errors.New("too little of the disk would be free")
+
+// copiesLeaveFree is the percentage of the disk that standby copies leave free. The kubelet evicts pods below
+// 10 or 15 %, and YARN gives up a disk below 10 %, so copies must yield before that.
+const copiesLeaveFree = 20
 
 // checkDisk returns errDiskFull if the downloads would make the disk nearly full. That holds only for a
 // Preload of files, without which the job can still move. A blue/green upgrade would fail.
 func (p *preloading) checkDisk() error {
 	bytes, dir := p.remaining(), p.w.cacheDir
-	if p.copies {
+	switch {
+	case !p.filesOnly || !p.downloads:
+	case p.copies:
 		// A copy that has just fit would be given up at the next merge, and then be downloaded again.
-		bytes += bytes / 2
-	}
-	if !p.filesOnly || !p.downloads || !host.DiskWouldBeNearlyFull(dir, bytes) {
-		return nil
-	}
+		if host.DiskWouldHaveLess(dir, bytes+bytes/2, copiesLeaveFree) {
+			return fmt.Errorf("keep standby copies in %s: %w: less than a fifth", dir, errDiskFull)
+		}
 	// In a rolling restart the host still has the files of the subtasks that it has run before.
-	if !host.DiskWouldBeNearlyFull(dir, bytes-p.w.backends.cache.Reclaimable()) {
-		return nil
+	case host.DiskWouldBeNearlyFull(dir, bytes) && host.DiskWouldBeNearlyFull(dir, bytes-p.w.backends.cache.Reclaimable()):
+		return fmt.Errorf("fetch %d MiB of keyed state to %s: %w: less than a tenth", (bytes+1<<20-1)>>20, dir, errDiskFull)
 	}
-	return fmt.Errorf("fetch %d MiB of keyed state to %s: %w", (bytes+1<<20-1)>>20, dir, errDiskFull)
+	return nil
 }
 
 // freeIfFull makes standbys drop their files if err is errDiskFull, and reports whether it is. Of standby
@@ -39,11 +43,11 @@ func (p *preloading) freeIfFull(err error) bool {
 	if !errors.Is(err, errDiskFull) {
 		return false
 	}
-	slot, lacked := p.mostLacking()
+	slot, remaining := p.largestDownload()
 	if p.copies {
 		p.noDisk = append(p.noDisk, uint32(slot))
 	}
-	if !p.copies || lacked == 0 { // a copy that has never fit is refused in each round
+	if !p.copies || remaining == 0 { // a copy that has never fit is refused in each round
 		p.w.log.Warn("preloaded files of keyed state are dropped", "cause", err)
 	}
 	p.subtasks = slices.DeleteFunc(p.subtasks, func(s preloadedSubtask) bool {
@@ -57,9 +61,9 @@ func (p *preloading) freeIfFull(err error) bool {
 	return true
 }
 
-// mostLacking returns the subtask index with the most bytes to download, and these bytes. Of equal ones it
+// largestDownload returns the subtask index with the most bytes to download, and these bytes. Of equal ones it
 // returns the highest.
-func (p *preloading) mostLacking() (slot int, bytes int64) {
+func (p *preloading) largestDownload() (slot int, bytes int64) {
 	bySlot := map[int]int64{}
 	for _, s := range p.subtasks {
 		bySlot[s.id.Index] += max(0, s.standby.Remaining())
