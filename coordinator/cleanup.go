@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -191,11 +192,12 @@ func (c *Coordinator) terminalID() stream.CheckpointID {
 // accumulators), merged from all operators and subtasks in the terminal checkpoint.
 func (c *Coordinator) finished() Finished {
 	newest := c.completed[len(c.completed)-1]
-	if newest.Metadata == nil {
+	meta := cmp.Or(newest.Metadata, c.terminal)
+	if meta == nil {
 		return Finished{Problem: newest.Problem}
 	}
 	var all []*metapb.Result
-	for _, op := range newest.Metadata.Operators {
+	for _, op := range meta.Operators {
 		for _, s := range op.Subtasks {
 			all = append(all, s.Results...)
 		}

@@ -23,6 +23,9 @@ func (c *Coordinator) markDamaged(effects []Effect) []Effect {
 			d := &c.completed[i]
 			if id := stream.CheckpointID(d.Pointer.CheckpointId); d.Metadata != nil &&
 				(id == bad.ID || bad.listedBy(d.Metadata)) {
+				if d.Pointer.Terminal { // its sinks may commit all the same, and its results are intact
+					c.terminal = d.Metadata
+				}
 				d.Metadata, d.Problem = nil, bad.Reason
 				c.forgetVerification()
 				effects = append(effects, Report{CheckpointDamagedInfo{id, d.Problem}})

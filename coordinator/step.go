@@ -35,9 +35,10 @@ type Coordinator struct {
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed  []stream.CheckpointID
-	held      *Completed          // a subsumed checkpoint that the next CommitPointer deletes, or nil
-	heldUntil time.Time           // when it is deleted anyway; zero if held is nil
-	kept      stream.CheckpointID // see Kept
+	held      *Completed                 // a subsumed checkpoint that the next CommitPointer deletes, or nil
+	heldUntil time.Time                  // when it is deleted anyway; zero if held is nil
+	kept      stream.CheckpointID        // see Kept
+	terminal  *metapb.CheckpointMetadata // of the terminal checkpoint, once that is marked as damaged
 	registry  *registry
 	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
 	failures  int                          // consecutive failures, see TolerableFailures

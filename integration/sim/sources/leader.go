@@ -109,7 +109,7 @@ func (l *leader) step(e coordinator.Event) {
 			results = append(results, coordinator.PointersDeleted{IDs: f.IDs, Outcome: coordinator.OK})
 		case coordinator.NotifyCompleted:
 			l.command(f.To, func(s *subtask) { s.completed(f) })
-			l.w.finished = f.Terminal
+			l.w.finished = l.w.finished || f.Terminal // the end of an earlier phase may be announced later
 		}
 	}
 	for _, result := range results {
