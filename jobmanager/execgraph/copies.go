@@ -1,6 +1,7 @@
 package execgraph
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -16,6 +17,9 @@ const (
 	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
 	// cause is likely to last, and nothing waits for that worker.
 	copyStartRetry = 30 * time.Second
+	// copyReportShare is the part of Config.CopiesPause for which a takeover waits for copies. That is 2 s by
+	// default, twice the longest pause of a TaskManager that looks for the leader.
+	copyReportShare = 5
 	// avoidFor is how long new copies avoid a TaskManager that could not keep one.
 	avoidFor = 10 * time.Minute
 )
@@ -111,9 +115,31 @@ func (s *step) adoptCopies(taskManager string, slots []int) {
 	}
 }
 
-// awaitCopies gives the TaskManagers time to report the copies of an earlier leader. A takeover does not wait
-// for those without subtasks.
-func (s *step) awaitCopies() {
+// awaitsCopyReports reports whether a takeover should wait, because a host was lost with the leader, and no
+// TaskManager has reported the copies of its subtasks yet. These would otherwise start on an empty host.
+func (s *step) awaitsCopyReports() bool {
+	t := s.takeover
+	if !s.cfg.Copies {
+		return false
+	}
+	reported := map[int]bool{}
+	for _, r := range t.registered {
+		for _, i := range r.copies {
+			reported[i] = true
+		}
+	}
+	for i, tm := range t.slots[:min(len(t.slots), s.graph.KeyedSlots())] {
+		if t.registered[tm] == nil && !reported[i] {
+			t.copiesBy = cmp.Or(t.copiesBy, s.now.Add(s.cfg.CopiesPause/copyReportShare))
+			return s.now.Before(t.copiesBy)
+		}
+	}
+	return false
+}
+
+// expectCopies gives the TaskManagers time to report the copies of an earlier leader. A takeover without a
+// lost host does not wait for them.
+func (s *step) expectCopies() {
 	if s.cfg.Copies {
 		s.copies.graph, s.copies.active = s.graph, make([]Slot, s.graph.KeyedSlots())
 		s.copies.pausedUntil = s.now.Add(s.cfg.CopiesPause)

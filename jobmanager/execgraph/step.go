@@ -558,6 +558,7 @@ func (s *step) setTimer() {
 	}
 	if s.takeover != nil && s.takeover.checkpointsRead {
 		earliest(s.takeover.deadline)
+		earliest(s.takeover.copiesBy)
 	}
 	if s.active() {
 		for _, r := range s.regions {

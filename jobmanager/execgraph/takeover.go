@@ -31,6 +31,8 @@ type takeover struct {
 	// differs is set once a TaskManager's report deviates from the persisted deployment. In that
 	// case it may be clear that a region must restart before all TaskManagers have registered.
 	differs bool
+	// copiesBy ends the wait of awaitsCopyReports. It is zero until that wait begins.
+	copiesBy time.Time
 }
 
 // registration is the latest Registered event of a TaskManager, updated by later events.
@@ -175,7 +177,9 @@ func (s *step) maybeFinishTakeover() {
 		}
 		regions[i] = f
 	}
-	s.finishTakeover(regions)
+	if over || !s.awaitsCopyReports() {
+		s.finishTakeover(regions)
+	}
 }
 
 // regionOutcome is the result of the takeover for one region.
@@ -387,7 +391,7 @@ func (t *takeover) toExecution(x Status) Execution {
 // have been stopped (I2).
 func (s *step) finishTakeover(regions []regionOutcome) {
 	t := s.takeover
-	s.awaitCopies()
+	s.expectCopies()
 	for _, tm := range slices.Sorted(maps.Keys(t.registered)) {
 		w := t.registered[tm].worker
 		if w == nil {

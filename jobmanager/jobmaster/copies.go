@@ -141,7 +141,7 @@ func (m *Master) unplaced(slot int) (reason, why string) {
 	case !m.plan.KeepsCopies:
 		return olderProgram, "the job's program is too old to keep copies; build it with this release of Weir, and upgrade the job"
 	case place == "":
-		return noHost, "no other host can keep a copy; start a TaskManager on another host"
+		return noHost, "no other host has a TaskManager for a copy; start one that is not drained, blocked or older than the program"
 	case !hasSlot:
 		return noFreeSlot, fmt.Sprintf("its copy is on %s, which has no free slot for it; start a spare TaskManager", m.o.Leader.Host(place))
 	}
@@ -159,11 +159,12 @@ func (m *Master) incomplete(slot int, c preload.Copy, shown api.Copy, bytes uint
 	}
 	switch {
 	case m.coord.Newest().Pointer == nil:
-		return building, "the job has completed no checkpoint yet"
+		return building, "copies are made of checkpoints, and the job has completed none yet"
 	case c.TaskManager != place || place == "":
 		return building, fmt.Sprintf("its copy is going to be built on %s", host)
 	case c.NoDisk:
-		return noDisk, fmt.Sprintf("its copy would leave less than a fifth of the disk of %s free; add disk space or a spare host", host)
+		return noDisk, fmt.Sprintf("its copy needs %s on the disk of %s, beyond the fifth that stays free; add disk space or a spare host",
+			config.FormatSize(bytes+bytes/2), host)
 	case c.ID == 0 && (c.Checkpoint == 0 || lag > maxCopyLag):
 		return building, fmt.Sprintf("the worker for its copy on %s has not started", host)
 	case c.Checkpoint == 0:

@@ -20,7 +20,8 @@ const (
 	// each of them may download a large file that is damaged in the store.
 	maxCopyRetry = time.Minute
 	// askAgainAfter is the time after which a copy that its host can't keep asks for another place again.
-	askAgainAfter = 10 * time.Minute
+	// It is short, because the user may have started another TaskManager meanwhile.
+	askAgainAfter = 15 * time.Second
 )
 
 // Copy is the state of the standby copy of one slot.
