@@ -15,6 +15,7 @@ README.md describes the scenes and the columns. The exit code is 1 if a result i
     --memory       MiB of each TaskManager of Weir
     --slots        of each host; the job fills four hosts
     --interval     of checkpoints
+    --steady       seconds of the scene steady
     --port         the first of 80 ports
 """
 
@@ -32,7 +33,6 @@ from moves_engines import HOSTS, Engine, Flink, Weir
 from moves_results import PARTITIONS, Result, Results, now
 
 MIB = 2**20
-STEADY_MS = 20_000
 QUIET_MS = 2000  # a job has settled after this time without a late result or a busy link
 UNCOMMITTED_MS = 5000  # and while no older input waits for a checkpoint
 COLUMNS = ["scene", "command", "first record", "first commit", "worst", "worst timer", "downloaded", "uploaded",
@@ -133,17 +133,24 @@ class Run:
 
     def steady(self) -> None:
         durations: dict[int, int] = {}  # by checkpoint
+        lacking: list[int] = []  # bytes, of each copy at each moment
 
         def watch() -> None:
             begin = now()
-            while now() < begin + STEADY_MS:
+            while now() < begin + 1000 * self.o.steady:
                 time.sleep(0.5)
                 durations.update({c["id"]: c["end_to_end_duration"] for c in self.engine.checkpoints() if c["trigger_timestamp"] >= begin})
+                if self.o.copies:
+                    lacking.extend(c["lacking-bytes"] for c in self.weir.describe()["standby-copies"]["slots"])
 
         self.measure(watch, lambda _begin, _end, results: {
             "input to commit, p50 / p99": percentiles([r.committed - r.due for r in results if not r.timer]),
             "checkpoint, p50 / p99": percentiles(list(durations.values())),
         })
+        if lacking:
+            large = sum(n > 0.05 * 1024 * self.results.keys for n in lacking) / len(lacking)
+            print(f"A copy lacks {sorted(lacking)[len(lacking) // 2] / MIB:.1f} MiB in the median, and more than 5 % of the job's state"
+                  f" for {100 * large:.0f} % of the time.", file=sys.stderr)
 
     def worker(self) -> None:
         (pid,) = self.weir.workers(self.weir.busy()[0])
@@ -242,7 +249,7 @@ def main() -> None:
     parser.add_argument("--copies", action="store_true")
     parser.set_defaults(folder=False)
     o = cluster.options(parser, bench=f"{cluster.root}/bin/moves", bucket=f"{cluster.root}/bin/bucket",
-                        gib=0.17, mib=2.0, request_ms=50, rate=400, memory=64, slots=1, interval="1s")
+                        gib=0.17, mib=2.0, request_ms=50, rate=400, memory=64, slots=1, interval="1s", steady=20)
     known = list(SCENES) if o.engine == "weir" else FLINK_SCENES
     if unknown := set(o.scenes) - set(known):
         parser.error(f"{o.engine} has no scene {min(unknown)}; it has {', '.join(known)}")

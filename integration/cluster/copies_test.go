@@ -99,7 +99,7 @@ func (g *gatedCluster) cachedFiles(p *harness.Process, id string) []string {
 }
 
 // TestCopiesSpareTheDownload keeps copies through checkpoints, the death of their worker, a change of leader and
-// an upgrade, and then loses a host while the bucket serves no file.
+// an upgrade, and then loses a host with the leader, while the bucket serves no file.
 func TestCopiesSpareTheDownload(t *testing.T) {
 	g := newCopiesCluster(t, 1)
 	j := g.awaitReason("building")
@@ -146,7 +146,10 @@ func TestCopiesSpareTheDownload(t *testing.T) {
 	check()
 
 	holdAgain()
-	g.processOf(slotsOf(j)[1]).Kill(t)
+	lost := g.processOf(slotsOf(j)[1])
+	g.JobManagers[0].Kill(t)
+	lost.Kill(t)
+	g.JobManagers[0].Start(t)
 	j = g.AwaitJob(next, "runs with all its state", func(now *api.Job) bool {
 		return now.Incarnation > j.Incarnation && harness.IsRunning(now) && now.Fetch == nil
 	})
@@ -199,6 +202,10 @@ func TestDamagedCopies(t *testing.T) {
 		}
 	}
 	g.processOf(slotsOf(j)[0]).Kill(t)
+	now := g.AwaitJob(g.id, "runs again", func(now *api.Job) bool { return now.Incarnation > j.Incarnation && harness.IsRunning(now) })
+	if slotsOf(now)[0] != copiesOf(j)[0] {
+		t.Errorf("the job runs on %v, and its copies were on %v", slotsOf(now), copiesOf(j))
+	}
 	if j = g.FinishCount(g.id); len(files) == 0 || j.Restarts != 1 {
 		t.Errorf("%d restarts with the damaged files %v", j.Restarts, files)
 	}
