@@ -147,9 +147,10 @@ func (s *step) expectCopies() {
 }
 
 // pauseCopies is called when a region restarts after a failure. The store and the disks then belong to the
-// job until it has caught up, and a host that has only been restarted may come back with its files.
+// job until it has caught up, and a host that has only been restarted may come back with its files. Two
+// pauses are a pause apart, so that a job that keeps failing still has copies.
 func (s *step) pauseCopies() {
-	if c := &s.copies; s.cfg.Copies {
+	if c := &s.copies; s.cfg.Copies && !s.now.Before(c.idleUntil.Add(s.cfg.CopiesPause)) {
 		c.pausedUntil = s.now.Add(s.cfg.CopiesPause)
 		c.idleUntil = c.pausedUntil
 	}
