@@ -26,6 +26,7 @@ type Layout struct {
 	TaskManagers int
 	Slots        int      // slots per TaskManager; 0 means 1
 	Memory       string   // memory per TaskManager, including its workers; "" means 512m
+	OwnHosts     bool     // each TaskManager has a loopback address of its own, and so counts as a host
 	Etcd         bool     // keep HA metadata in an etcd that runs in the test's process
 	InStorage    bool     // keep HA metadata in the storage folder
 	Storage      string   // location of the storage folder with InStorage; "" means Cluster.Storage
@@ -85,6 +86,12 @@ func NewCluster(t testing.TB, l Layout) *Cluster {
 	daemons := localcluster.Layout{
 		Dir: c.Dir, REST: c.REST, RPC: c.RPC, Slots: max(1, l.Slots), Memory: l.Memory,
 		Settings: append(defaults, l.Settings...),
+	}
+	if l.OwnHosts {
+		var err error
+		if daemons.Hosts, err = localcluster.LoopbackHosts(l.TaskManagers); err != nil {
+			t.Fatal(err)
+		}
 	}
 	switch {
 	case l.Etcd:

@@ -109,7 +109,7 @@ func (t *test) runAll(ctx context.Context) (err error) {
 		t.say("the job will not be rescaled, because each operator sets its own parallelism")
 	}
 	t.say("starting etcd, %d JobManagers and %d TaskManagers", localcluster.JobManagers, localcluster.TaskManagers)
-	if t.cluster, err = localcluster.Start(ctx, t.dir, t.slots(), t.Memory); err != nil {
+	if t.cluster, err = localcluster.Start(ctx, t.dir, localcluster.Options{Slots: t.slots(), Memory: t.Memory}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.cluster.Close()) }()

@@ -89,7 +89,9 @@ func Run(ctx context.Context, o Options) (err error) {
 		return fmt.Errorf("find the folder of the demo: %w", err)
 	}
 	// The token of the web UI may write savepoints only below the cluster's folder for them.
-	c, err := localcluster.Start(ctx, o.Dir, 1, "", "execution.checkpointing.savepoint-dir="+filepath.Join(o.Dir, "savepoints"))
+	c, err := localcluster.Start(ctx, o.Dir, localcluster.Options{
+		Slots: 1, Settings: []string{"execution.checkpointing.savepoint-dir=" + filepath.Join(o.Dir, "savepoints")},
+	})
 	if err != nil {
 		return err
 	}

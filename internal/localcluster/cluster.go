@@ -46,21 +46,28 @@ type Cluster struct {
 	etcdSocket string // the path in Layout.Etcd
 }
 
+// Options configures the cluster of Start. The fields are those of Layout.
+type Options struct {
+	Slots    int
+	Memory   string
+	Hosts    []string // see LoopbackHosts
+	Settings []string
+}
+
 // Start starts etcd and the daemons with their files in dir, and waits until the cluster is ready.
-// slots and memory are those of each TaskManager, and settings are for all daemons; see Layout.
 //
 // Only the user of this process can reach the cluster. The daemons demand certificates or a token,
 // and etcd listens on a unix socket. All of these are in folders that other users can't enter.
-func Start(ctx context.Context, dir string, slots int, memory string, settings ...string) (*Cluster, error) {
+func Start(ctx context.Context, dir string, o Options) (*Cluster, error) {
 	addresses, err := network.FreeAddresses(2 * JobManagers)
 	if err != nil {
 		return nil, err
 	}
 	c := &Cluster{Layout: Layout{
 		Dir: dir, REST: addresses[:JobManagers], RPC: addresses[JobManagers:],
-		Storage: filepath.Join(dir, "ha"), TLS: filepath.Join(dir, "tls"), Slots: slots, Memory: memory,
-		// All processes are on one host, which must not be blocked for losing them.
-		Settings: append([]string{"jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"}, settings...),
+		Storage: filepath.Join(dir, "ha"), TLS: filepath.Join(dir, "tls"), Slots: o.Slots, Memory: o.Memory, Hosts: o.Hosts,
+		// No host must be blocked for losing its processes.
+		Settings: append([]string{"jobmanager.blocklist.failures=0", "taskmanager.metrics.port=0"}, o.Settings...),
 	}}
 	if err := c.makeCredentials(); err != nil {
 		return nil, err

@@ -3,6 +3,7 @@
 //
 // Layout makes the daemons of a cluster. Start runs the cluster of the two commands, whereas tests
 // first put proxies and namespaces around the daemons. An Injury applies to a daemon or a worker.
+// TaskManagers can count as different hosts, which are lost with their disks (hosts.go).
 //
 // The cluster of Start runs programs as its owner, so it has certificates and tokens of its own
 // (credentials.go), and its etcd has no TCP port.

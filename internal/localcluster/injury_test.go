@@ -1,9 +1,11 @@
 package localcluster
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 func shell(t *testing.T, script string) *Process {
@@ -37,5 +39,29 @@ func TestUnexpectedEnd(t *testing.T) {
 		if err := c.Err(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", script, err)
 		}
+	}
+}
+
+func TestLoseHost(t *testing.T) {
+	p := shell(t, "exec sleep 1000")
+	dir := t.TempDir()
+	p.Data = filepath.Join(dir, "data")
+	if err := os.CopyFS(p.Data, fstest.MapFS{"cache/run": {}, "logs/worker": {}}); err != nil {
+		t.Fatal(err)
+	}
+	hosts, err := LoopbackHosts(2)
+	if err != nil || hosts[0] == hosts[1] {
+		t.Fatal(hosts, err)
+	}
+	c := &Cluster{Layout: Layout{Hosts: hosts}, TaskManagers: []*Process{nil, p}}
+	heal, err := c.LoseHost(hosts[1])
+	if err != nil || p.Running() {
+		t.Fatalf("%v, running %v", err, p.Running())
+	}
+	if left, _ := filepath.Glob(filepath.Join(dir, "*", "*")); len(left) != 1 || filepath.Base(left[0]) != "logs" {
+		t.Errorf("the host has left %v, want only its logs", left)
+	}
+	if err := heal(); err != nil || !p.Running() {
+		t.Errorf("healing: %v, running %v", err, p.Running())
 	}
 }

@@ -20,6 +20,7 @@ type Layout struct {
 	TLS       string   // the folder with the certificates of both roles; "" leaves them to Settings
 	Slots     int      // of each TaskManager
 	Memory    string   // of each TaskManager, including its workers; "" means 512m
+	Hosts     []string // the address of each TaskManager; nil puts all on one host
 	Settings  []string // key=value, for all daemons
 }
 
@@ -41,8 +42,13 @@ func (l Layout) TaskManager(i int) Process {
 	if l.Etcd == "" && l.Storage != "" {
 		leader = l.Storage
 	}
-	return l.daemon(identity.TaskManager, i, "--jobmanager", leader, "--slots", strconv.Itoa(l.Slots),
-		"-D", "taskmanager.memory.process.size="+cmp.Or(l.Memory, "512m"))
+	args := []string{
+		"--jobmanager", leader, "--slots", strconv.Itoa(l.Slots), "-D", "taskmanager.memory.process.size=" + cmp.Or(l.Memory, "512m"),
+	}
+	if l.Hosts != nil {
+		args = append(args, "--host", l.Hosts[i])
+	}
+	return l.daemon(identity.TaskManager, i, args...)
 }
 
 // certificates returns the folder with the certificates of a role.
@@ -59,5 +65,5 @@ func (l Layout) daemon(role identity.Role, i int, args ...string) Process {
 	for _, s := range l.Settings {
 		args = append(args, "-D", s)
 	}
-	return Process{Name: name, Log: data + ".log", Args: args}
+	return Process{Name: name, Log: data + ".log", Args: args, Data: data}
 }

@@ -45,6 +45,7 @@ type Process struct {
 	Name string
 	Log  string // file to which stdout and stderr are appended
 	Args []string
+	Data string // its data folder, for LoseHost
 
 	current atomic.Pointer[child] // nil before the first start
 }
