@@ -31,7 +31,7 @@ func (c *cli) chaosCommand() *cobra.Command {
 		Short: "Test your own job with failovers on this machine",
 		Long: `Start etcd, two JobManagers and three TaskManagers on this machine. Run the job undisturbed, and then while
 processes are killed and frozen, and the job is rescaled and started from a savepoint. Compare what the sinks
-have committed, and the final keyed state.
+have committed, and the final keyed state. A job with state.standby-copies=1 also loses hosts and their copies.
 
 Sinks are replaced by a recorder, and checkpoints go to a temporary folder. The input must end, and reading must
 not change it. The program's own calls to other systems are real. With --real the sources and sinks are real,
@@ -155,6 +155,9 @@ func (c *cli) printChaosReport(r chaos.Report) {
 		for _, o := range r.Outputs {
 			fmt.Fprint(c.stdout, printableLines(outputLines(o)))
 		}
+	}
+	if r.Copies != nil && r.Copies.LostSlots > 0 {
+		fmt.Fprintf(c.stdout, "standby copies: took over %d of %s of lost hosts\n", r.Copies.TakenOver, plural(r.Copies.LostSlots, "slot"))
 	}
 	fmt.Fprintf(c.stdout, "%s after %s, seed %d\n", r.Verdict, plural(len(r.Faults), "fault"), r.Seed)
 }

@@ -91,12 +91,26 @@ func TestCorrectJob(t *testing.T) {
 	}
 	want := []string{`state "total" of operator "sum" 7`, `sink "totals" 2000`, `sink "rejected" 40`}
 	unrecovered := func(f chaos.Fault) bool { return f.PauseMS == nil }
-	if report.Verdict != "equal" || !slices.Equal(compared, want) || len(report.Faults) != 19 || slices.ContainsFunc(report.Faults, unrecovered) {
+	if report.Verdict != "equal" || !slices.Equal(compared, want) || len(report.Faults) != 19 || slices.ContainsFunc(report.Faults, unrecovered) ||
+		report.Copies != nil {
 		t.Error(r)
 	}
 	if files, _ := os.ReadDir(u.out); len(files) > 0 {
 		t.Errorf("the job has written to its own folder: %v", files)
 	}
+}
+
+// TestCopies gives the setting once as a flag, and once in the program.
+func TestCopies(t *testing.T) {
+	t.Parallel()
+	t.Run("recorded", func(t *testing.T) {
+		newUser(t).run(`weir chaos -p 2 -D state.standby-copies=1 "$JOB"`, 0, " host lost during a checkpoint", "copy's worker killed",
+			"copy's host lost", "host and copy lost", "\nstandby copies: took over 2 of 2 slots of lost hosts\nequal after 24 faults")
+	})
+	t.Run("real", func(t *testing.T) {
+		newUser(t).run(`weir chaos -p 4 --real 20s --check 'test $(cat "$OUT"/* | wc -l) = 2000' "$JOB" --out "$OUT" --copies`, 0,
+			"\nstandby copies: took over ", "\npassed after ")
+	})
 }
 
 func TestPlantedMistakes(t *testing.T) {

@@ -109,7 +109,14 @@ func (t *test) runAll(ctx context.Context) (err error) {
 		t.say("the job will not be rescaled, because each operator sets its own parallelism")
 	}
 	t.say("starting etcd, %d JobManagers and %d TaskManagers", localcluster.JobManagers, localcluster.TaskManagers)
-	if t.cluster, err = localcluster.Start(ctx, t.dir, localcluster.Options{Slots: t.slots(), Memory: t.Memory}); err != nil {
+	layout := localcluster.Options{Slots: t.slots(), Memory: t.Memory}
+	if t.hasCopies() {
+		if layout.Hosts, err = localcluster.LoopbackHosts(localcluster.TaskManagers); err != nil {
+			return err
+		}
+		t.say("the job keeps standby copies, so each TaskManager counts as a host")
+	}
+	if t.cluster, err = localcluster.Start(ctx, t.dir, layout); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.cluster.Close()) }()

@@ -10,6 +10,8 @@
 // pauses or the parallelism alone have caused it. Rescales have a run of their own, so that outputs
 // which depend on the parallelism are still compared after all other faults.
 //
+// A job with standby copies gets one more run, in which hosts and copies are lost (copies.go).
+//
 // One goroutine drives the runs, and one serves each subtask's connection. They share a monitor,
 // which has a mutex.
 //

@@ -25,14 +25,19 @@ var etcdOutage = map[localcluster.Injury]time.Duration{localcluster.Killed: time
 
 // inject feeds the job until a subtask with work reaches the step's point, causes the fault, and waits
 // for the recovery. It causes none if giveUp returns true first.
-func (r *run) inject(s step, giveUp func() bool) error {
+func (r *run) inject(s step, giveUp func() bool) (err error) {
+	if s.action.needsCopies() {
+		if r.covered, err = r.awaitCovered(giveUp); r.covered == nil {
+			return err
+		}
+	}
 	b := breakpoint{at: s.at}
 	if r.Real > 0 && (s.at == instrument.BeforeCommit || s.at == instrument.AfterCommit) {
 		b.sinksUntil = time.Now().Add(sinkPatience)
 	}
 	portion := r.portion(s.lead)
 	r.monitor.allow(portion, b)
-	err := r.await(func() bool {
+	err = r.await(func() bool {
 		if r.monitor.settled() {
 			r.monitor.refill()
 		}
@@ -43,7 +48,8 @@ func (r *run) inject(s step, giveUp func() bool) error {
 	}
 	time.Sleep(downstreamDelay)
 	r.faultAt = time.Now()
-	heal, err := r.cause(s, <-r.monitor.hits)
+	h := <-r.monitor.hits
+	heal, err := r.cause(s, h)
 	if err == nil {
 		r.monitor.interrupt()
 		r.monitor.allow(portion, breakpoint{})
@@ -60,6 +66,9 @@ func (r *run) inject(s step, giveUp func() bool) error {
 	f.PauseMS = new(resumed.Sub(r.faultAt).Milliseconds())
 	r.addFault(f)
 	r.faults++
+	if s.action == loseHost {
+		err = cmp.Or(r.countTakeovers(h), err)
+	}
 	return cmp.Or(r.cluster.AwaitReady(r.ctx), err)
 }
 
@@ -91,6 +100,10 @@ func (r *run) cause(s step, h hit) (heal func() error, err error) {
 	case rescale:
 		h.reply <- instrument.Reply{}
 		return heal, r.rescale(s.parallelism)
+	case loseHost, hitCopyWorker, loseCopyHost, loseBothHosts:
+		heal, err = r.hitCopies(s, h)
+		h.reply <- instrument.Reply{}
+		return heal, err
 	case hitWorker:
 		victim = localcluster.Worker(h.WorkerPID)
 	case hitTaskManager:

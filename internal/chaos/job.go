@@ -68,11 +68,11 @@ func (t *test) planJob(ctx context.Context) error {
 	t.plan = plan
 	t.sources = newSources(plan)
 	t.submission = client.Submission{Binary: t.Program.Local, Plan: encoded, Settings: settings}
-	return t.chooseParallelism()
+	return t.applySettings()
 }
 
-// chooseParallelism sets the parallelism of the job, and that to which it is rescaled.
-func (t *test) chooseParallelism() error {
+// applySettings sets the parallelism of the job, that to which it is rescaled, and whether it has copies.
+func (t *test) applySettings() error {
 	cluster, err := config.Resolve()
 	if err != nil {
 		return err
@@ -85,10 +85,14 @@ func (t *test) chooseParallelism() error {
 	if slices.ContainsFunc(t.plan.Operators, func(op *metapb.Operator) bool { return op.Parallelism == 0 }) {
 		t.rescaled = t.parallelism + 1
 	}
+	if effective.Get(config.StandbyCopies) > 0 {
+		t.planCopies(effective)
+	}
 	return nil
 }
 
 // slots returns the slots of each TaskManager. Two of them can run the job, and three the rescaled one.
+// So the standby copies of any one host can have free slots.
 func (t *test) slots() int {
 	most := t.parallelism
 	for _, op := range t.plan.Operators {

@@ -40,14 +40,21 @@ func (t *test) realSteps() []step {
 	if t.rescaled > 0 {
 		quick = append(quick, rescales(t.rng, t.parallelism, t.rescaled)...)
 	}
-	return slices.Insert(failures(t.rng), quickFailures, quick...)
+	steps := slices.Insert(failures(t.rng), quickFailures, quick...)
+	if !t.hasCopies() {
+		return steps
+	}
+	// After a failure, a loss has to wait until the copies are updated again.
+	lost := losses(t.rng)
+	return slices.Concat(lost[:1], steps, lost[1:])
 }
 
 // noteOmitted reports the kinds of faults that have not hit.
 func (t *test) noteOmitted() {
 	for _, s := range t.realSteps() {
 		name := s.fault().Name
-		if !slices.ContainsFunc(t.report.Faults, func(f Fault) bool { return f.Name == name }) {
+		hasHit := slices.ContainsFunc(t.report.Faults, func(f Fault) bool { return f.Name == name })
+		if !hasHit && !slices.Contains(t.report.Omitted, name) {
 			t.report.Omitted = append(t.report.Omitted, name)
 		}
 	}

@@ -21,8 +21,16 @@ type Report struct {
 	Omitted []string `json:"omitted-faults,omitempty"`
 	// StillReading is set if real sources still had records when the job was drained.
 	StillReading bool `json:"still-reading,omitempty"`
+	// Copies is nil unless the job has keyed state and the setting state.standby-copies=1.
+	Copies *Copies `json:"copies,omitempty"`
 	// Outputs are in the order of the program, so an operator comes before its consumers.
 	Outputs []*Output `json:"outputs"`
+}
+
+// Copies says what the standby copies have done in the faults that lose a host and no copy.
+type Copies struct {
+	LostSlots int `json:"lost-slots"` // with keyed subtasks
+	TakenOver int `json:"taken-over"` // those of them that have continued at their copy
 }
 
 // Fault is a fault that has hit the job.

@@ -43,6 +43,7 @@ type run struct {
 	asked   time.Time // for the status
 	faultAt time.Time // of the last fault; zero in an undisturbed run
 	faults  int       // from which the job has recovered
+	covered *api.Job  // the status before the last fault that needed copies
 
 	atEnd    sync.Once // for the action at the final checkpoint
 	finalErr error     // of that action

@@ -20,7 +20,14 @@ const (
 	hitEtcd
 	stopAndStart
 	rescale
+	// The following actions wait until the job is covered by standby copies.
+	loseHost
+	hitCopyWorker
+	loseCopyHost
+	loseBothHosts
 )
+
+func (a action) needsCopies() bool { return a >= loseHost }
 
 // step is a portion of the input, followed by a fault.
 type step struct {
@@ -46,6 +53,10 @@ func (s step) fault() Fault {
 		hitEtcd:        "etcd " + injury,
 		stopAndStart:   "stopped and started from a savepoint",
 		rescale:        fmt.Sprintf("rescaled to %d", s.parallelism),
+		loseHost:       "host lost",
+		hitCopyWorker:  "copy's worker " + injury,
+		loseCopyHost:   "copy's host lost",
+		loseBothHosts:  "host and copy lost",
 	}
 	moments := map[instrument.Point]string{
 		instrument.Poll:         "while reading",
@@ -97,6 +108,18 @@ func rescales(rng *rand.Rand, from, to int) []step {
 		{action: hitWorker, injury: localcluster.Killed, at: instrument.Checkpoint},
 		{action: rescale, at: instrument.Poll, parallelism: from},
 	})
+}
+
+// losses returns the steps for a job with standby copies. The one that uses them comes first, in case
+// the time for real sinks is short.
+func losses(rng *rand.Rand) []step {
+	others := shuffled(rng, []step{
+		{action: hitCopyWorker, injury: localcluster.Killed, at: instrument.Checkpoint},
+		{action: loseCopyHost, at: instrument.Poll},
+		{action: loseBothHosts, at: instrument.BeforeCommit},
+		{action: loseHost, at: instrument.BeforeCommit}, // the copies lack the newest checkpoint, or have just got it
+	})
+	return spread(rng, slices.Insert(others, 0, step{action: loseHost, at: instrument.Checkpoint}))
 }
 
 // pacedShare is the part of the input that the steps of a run share. With the records around the

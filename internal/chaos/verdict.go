@@ -23,6 +23,11 @@ func (t *test) runRecorded(ctx context.Context) error {
 	if err := t.try(ctx, fmt.Sprintf("with the faults of seed %d", t.Seed), failures(t.rng), t.parallelism); err != nil {
 		return err
 	}
+	if t.hasCopies() {
+		if err := t.try(ctx, "with the loss of hosts and of their standby copies", losses(t.rng), t.parallelism); err != nil {
+			return err
+		}
+	}
 	if t.rescaled > 0 {
 		if err := t.try(ctx, "with rescales", rescales(t.rng, t.parallelism, t.rescaled), t.rescaled); err != nil {
 			return err

@@ -35,8 +35,12 @@ func build(env *weir.Env) error {
 	n := fs.Uint64("payments", 2000, "`number` of payments, each of which arrives twice")
 	out := fs.String("out", "", "`folder` for the totals, and for checkpoints")
 	broker := fs.String("kafka", "", "also read from this `broker`, with a consumer group")
+	copies := fs.Bool("copies", false, "keep standby copies")
 	if err := env.ParseFlags(fs); err != nil {
 		return err
+	}
+	if *copies {
+		env.Set("state.standby-copies", "1")
 	}
 	env.Set("state.checkpoints.dir", filepath.Join(*out, "checkpoints"))
 	env.Set("execution.savepoint.path", filepath.Join(*out, "savepoint"))
