@@ -134,7 +134,7 @@ mutants: tools
 SOAK = $(TEST),cluster,servers -count=1 -v -timeout 0
 chaos:
 	$(SOAK) -run 'TestChaos$$' ./integration/robustness -chaos-minutes $(or $(MINUTES),10) -seed $(or $(SEED),0) \
-		-chaos-faults "$(NAMES)"
+		-chaos-faults "$(NAMES)" -chaos-copies=$(or $(COPIES),1)
 
 chaos-examples:
 	$(SOAK) -run 'TestExamples$$' ./integration/chaos -example-seeds $(or $(SEEDS),10)

@@ -15,6 +15,7 @@ import (
 var (
 	chaosMinutes = flag.Int("chaos-minutes", 0, "how long TestChaos makes trouble; 0 = one fault of some kinds")
 	chaosFaults  = flag.String("chaos-faults", "", "regular expression that selects the faults of TestChaos by name")
+	chaosCopies  = flag.Bool("chaos-copies", true, "the job of TestChaos keeps standby copies")
 )
 
 // chaosRate is the number of records per second of each pipeline in TestChaos.
@@ -29,9 +30,12 @@ const chaosRate = 300
 // A long run has the default timeouts, checkpoint interval and restart strategy. It also checks that
 // results come within a minute (I29), and that the job has no failure that the fault does not
 // explain. The short run only logs such failures, because an overloaded machine causes them too.
+//
+// Unless -chaos-copies is false, the job keeps standby copies, which further faults aim at. A long run
+// checks that it is covered again within a minute of each repair.
 func TestChaos(t *testing.T) {
 	t.Parallel()
-	l := layout{members: 3, taskManagers: 3, slots: 2, disk: 512, separateHosts: true, shortTimeouts: true}
+	l := layout{members: 3, taskManagers: 3, slots: 2, disk: 512, separateHosts: true, shortTimeouts: true, copies: *chaosCopies}
 	if *chaosMinutes == 0 {
 		// Some faults break the checkpoint store, for the time of many checkpoints.
 		l.settings = append([]string{"execution.checkpointing.tolerable-failed-checkpoints=100"}, fastRecovery...)
@@ -64,10 +68,18 @@ func TestChaos(t *testing.T) {
 	h.checkHistory()
 }
 
+// faults returns the faults that apply to the job.
+func (h *chaosRun) faults() []nemesis {
+	if h.copies {
+		return slices.Concat(nemeses, copyNemeses)
+	}
+	return slices.Clone(nemeses)
+}
+
 // shuffledFaults returns the faults that the flag -chaos-faults selects, in random order.
 func (h *chaosRun) shuffledFaults() []nemesis {
 	selected := regexp.MustCompile(*chaosFaults)
-	all := slices.DeleteFunc(slices.Clone(nemeses), func(x nemesis) bool { return !selected.MatchString(x.name) })
+	all := slices.DeleteFunc(h.faults(), func(x nemesis) bool { return !selected.MatchString(x.name) })
 	if len(all) == 0 {
 		h.t.Fatalf("no fault matches %q", selected)
 	}
@@ -79,7 +91,7 @@ func (h *chaosRun) shuffledFaults() []nemesis {
 func (h *chaosRun) report() {
 	var table strings.Builder
 	table.WriteString("| fault | next results, counted from | count | median | max |\n|---|---|--:|--:|--:|\n")
-	for _, x := range nemeses {
+	for _, x := range h.faults() {
 		var pauses []float64
 		from := "its end"
 		for _, r := range h.injections {

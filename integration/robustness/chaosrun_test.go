@@ -23,6 +23,10 @@ import (
 // ledgerPipelines is the number of pipelines, and so of regions, of the job of a chaosRun.
 const ledgerPipelines = 3
 
+// ledgerBallast is the number of bytes that each key of a job with copies stores once. So a copy has
+// files of about a MiB that stay for many checkpoints.
+const ledgerBallast = 8 << 10
+
 // fastRecovery has the settings of the runs that measure no pauses.
 var fastRecovery = []string{
 	"execution.checkpointing.interval=500ms",
@@ -45,6 +49,10 @@ type chaosRun struct {
 	lastEvent   uint64           // the sequence number of the last event that was checked
 	restarts    int              // of the job before the current fault
 
+	copies  bool     // the job keeps standby copies
+	covered *api.Job // the job when awaitCovered last returned; nil if it was not covered
+	standby standby  // the target of the current fault, if that is one of copyNemeses
+
 	current    injection
 	injections []injection // the faults that have hit their target
 	violations []string
@@ -66,6 +74,9 @@ func newChaosRun(t testing.TB, l layout, rate int, duration time.Duration) *chao
 		cluster: newCluster(t, l), t: t, rng: rand.New(rand.NewPCG(harness.Seed(t), 6)),
 		parallelism: (l.taskManagers - 1) * max(1, l.slots),
 		records:     int((duration + 20*time.Minute).Seconds()) * rate,
+	}
+	if h.copies = l.copies && h.hosts != nil; l.copies && !h.copies {
+		t.Log("all TaskManagers are on one host, so the job keeps no copies")
 	}
 	for _, p := range h.TaskManagers {
 		p.Env = append(slices.Clone(p.Env), "LEDGER_SICK_IF="+h.sickFile(p))
@@ -92,6 +103,10 @@ func (h *chaosRun) output(pipeline int) string {
 
 // submit starts the job. No state is inlined, so workers write to the store as they do with large state.
 func (h *chaosRun) submit(flags []string, programArgs ...string) {
+	if h.copies {
+		flags = append(flags, "-D", "state.standby-copies=1")
+		programArgs = append(programArgs, "--ballast", strconv.Itoa(ledgerBallast))
+	}
 	h.id = h.Submit(slices.Concat(flags, []string{
 		"-p", strconv.Itoa(h.parallelism), "-D", "execution.checkpointing.data-inline-threshold=0",
 		harness.Binary(h.t, "./integration/robustness/jobs/ledger"), "--",
@@ -121,6 +136,12 @@ func (h *chaosRun) inject(x nemesis) (failures int) {
 		return 0
 	}
 	h.current = injection{name: x.name, began: time.Now()}
+	needsCopy := slices.ContainsFunc(copyNemeses, func(y nemesis) bool { return y.name == x.name })
+	if needsCopy && !h.pickStandby() {
+		h.violate("the fault has no target: no TaskManager only keeps copies")
+		return 0
+	}
+	h.current = injection{name: x.name, began: time.Now()}
 	h.t.Logf("%s %s", h.current.began.Format("15:04:05.000"), x.name)
 	hit := x.inject(h)
 	if !h.current.lasting {
@@ -133,6 +154,10 @@ func (h *chaosRun) inject(x nemesis) (failures int) {
 		h.Close()
 		h.Start()
 		h.mustPublish()
+	}
+	// Copies are rebuilt only after a pause, for which the short run has no time after each fault.
+	if h.copies && !h.lenient {
+		h.awaitCovered()
 	}
 	failures = h.checkFailures(x)
 	if !hit {
@@ -150,6 +175,16 @@ func (h *chaosRun) violate(format string, args ...any) {
 	text := fmt.Sprintf("%s %s: %s", h.current.began.Format(time.TimeOnly), h.current.name, fmt.Sprintf(format, args...))
 	h.violations = append(h.violations, text)
 	h.t.Error("VIOLATION " + text)
+}
+
+// complain reports what an overloaded machine can cause too. That is a violation unless h is lenient.
+func (h *chaosRun) complain(format string, args ...any) {
+	h.t.Helper()
+	if h.lenient {
+		h.t.Logf(format, args...)
+	} else {
+		h.violate(format, args...)
+	}
 }
 
 // outlast waits until the job has published results in spite of the fault that has just begun.
@@ -227,10 +262,6 @@ func (h *chaosRun) running() *api.Job { return h.AwaitJob(h.id, "runs", harness.
 // checkFailures checks that x explains the failures of the job since the last call. It returns their
 // number as the restart strategy counts them: regions that fail together count once.
 func (h *chaosRun) checkFailures(x nemesis) int {
-	complain := h.violate
-	if h.lenient {
-		complain = h.t.Logf
-	}
 	incidents := map[[2]uint64]bool{}
 	for _, e := range h.newEvents() {
 		if e.Type != api.EventFailure || e.Incident == nil {
@@ -238,7 +269,7 @@ func (h *chaosRun) checkFailures(x nemesis) int {
 		}
 		cause, _, _ := strings.Cut(e.Text, "\n")
 		if x.cause == "" || !regexp.MustCompile(x.cause).MatchString(cause) {
-			complain("a failure whose cause was not injected: %s", cause)
+			h.complain("a failure whose cause was not injected: %s", cause)
 		}
 		if key := [2]uint64{e.Epoch, uint64(e.Incident.Number)}; e.Incident.Number != 0 && !incidents[key] {
 			incidents[key] = true
@@ -250,7 +281,7 @@ func (h *chaosRun) checkFailures(x nemesis) int {
 	restarts := h.running().Restarts - h.restarts
 	h.restarts += restarts
 	if len(incidents) > x.failures || restarts > x.failures*ledgerPipelines {
-		complain("%d failures with %d restarts of regions, want at most %d failures", len(incidents), restarts, x.failures)
+		h.complain("%d failures with %d restarts of regions, want at most %d failures", len(incidents), restarts, x.failures)
 	}
 	return len(incidents)
 }

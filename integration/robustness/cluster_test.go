@@ -28,6 +28,7 @@ type layout struct {
 	disk                             int  // if not 0, high-availability.storageDir gets a file system of this many MiB
 	local                            int  // if not 0, each TaskManager's data folder gets a file system of this many MiB
 	separateHosts                    bool // each TaskManager runs in its own network namespace
+	copies                           bool // jobs keep standby copies; this needs separateHosts
 	shortTimeouts                    bool // the test waits until a heartbeat or an adoption times out
 	// mounted is a folder, relative to high-availability.storageDir, of which each daemon gets its own
 	// mount. With "" there is none.

@@ -14,6 +14,7 @@
 //
 // TestChaos injects the faults of nemesis_test.go in random order, and most of them stay until the job
 // has published results again (chaosrun_test.go). The tests of sick_test.go inject one such fault each.
+// Its job keeps standby copies, and copies_test.go has the faults that lose hosts and copies.
 //
 // TestOperations tests user commands: upgrades, stops, starts, repairs and deletions in a random
 // order must lose no result and leave no file behind (operations_test.go). Its job also moves to other

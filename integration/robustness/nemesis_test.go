@@ -41,12 +41,15 @@ const (
 	causeSilentLink   = `has been silent for \S+ \(twice heartbeat.timeout\)`
 	causeStore        = `could not use the checkpoint store for \S+ \(jobmanager.stall-timeout\)`
 	causeSickHost     = `this host is sick`
+
+	causeHostOrLeaderLost = causeProcessEnded + "|" + causeNotAdopted
 )
 
-func hasHosts(c *cluster) bool { return c.hosts != nil }
-func hasDisk(c *cluster) bool  { return c.disk != nil }
+func hasHosts(c *cluster) bool  { return c.hosts != nil }
+func hasDisk(c *cluster) bool   { return c.disk != nil }
+func hasMounts(c *cluster) bool { return c.mounts != nil }
 
-// nemeses lists the faults that TestChaos chooses from.
+// nemeses lists the faults that TestChaos chooses from for any job. See also copyNemeses.
 var nemeses = []nemesis{
 	{name: "leader killed", smoke: true, inject: func(h *chaosRun) bool {
 		old, epoch := h.Leader()
@@ -153,7 +156,7 @@ var nemeses = []nemesis{
 		heal()
 		return true
 	}},
-	{name: "TaskManager and leader killed", failures: 1, cause: causeProcessEnded + "|" + causeNotAdopted, inject: func(h *chaosRun) bool {
+	{name: "TaskManager and leader killed", failures: 1, cause: causeHostOrLeaderLost, inject: func(h *chaosRun) bool {
 		p, _ := h.pickWorker()
 		old, _ := h.Leader()
 		p.Kill(h.t)
@@ -313,7 +316,11 @@ var nemeses = []nemesis{
 
 // injure injures a process, and returns the function that heals it.
 func (h *chaosRun) injure(v localcluster.Victim, how localcluster.Injury) func() {
-	heal, err := v.Injure(how)
+	return h.healer(v.Injure(how))
+}
+
+// healer returns heal as a function that fails the test. err is the error of the injury.
+func (h *chaosRun) healer(heal func() error, err error) func() {
 	if err != nil {
 		h.t.Fatal(err)
 	}

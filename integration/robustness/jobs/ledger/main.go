@@ -8,10 +8,13 @@
 package main
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 
 	"github.com/weirstream/weir"
@@ -45,6 +48,7 @@ func build(env *weir.Env) error {
 		"`times` that the job is restarted: first half because its process ends, then because a record is refused")
 	failureFile := flags.String("failure-file", "", "`file` that counts these failures")
 	sickly := flags.Bool("sickly", false, "the first pipeline fails in a worker whose $LEDGER_SICK_IF names a file that exists")
+	ballast := flags.Int("ballast", 0, "`bytes` that each key stores with its first record, and checks with each later one")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
 	}
@@ -58,6 +62,9 @@ func build(env *weir.Env) error {
 			KeyBy(func(id uint64) uint64 { return id % keys }).
 			Process("number"+suffix, func(s *weir.Setup) *numberer {
 				n := &numberer{last: s.Value[keyState]("last"), sabotage: *sabotage, failureFile: *failureFile}
+				if *ballast > 0 {
+					n.ballast, n.wantBallast = s.Value[[]byte]("ballast"), make([]byte, *ballast)
+				}
 				if pipeline == 0 && *sickly {
 					n.sickIf = os.Getenv("LEDGER_SICK_IF")
 				}
@@ -81,6 +88,9 @@ type numberer struct {
 	records     int // the number of records that this attempt has processed
 	failureFile string
 	sickIf      string // each record fails while this file exists
+
+	ballast     *weir.Value[[]byte] // nil without --ballast
+	wantBallast []byte              // a buffer of its size
 }
 
 // Process implements weir.KeyedOperator.
@@ -96,6 +106,11 @@ func (p *numberer) Process(ctx *weir.Ctx[uint64], id uint64, out *weir.Collector
 		}
 	}
 	l, _ := p.last.Get()
+	if p.ballast != nil {
+		if err := p.checkBallast(id%keys, l.N == 0); err != nil {
+			return err
+		}
+	}
 	l = l.add(id)
 	p.last.Set(l)
 	e := entry{id % keys, l.N, id, l.Sum}
@@ -110,6 +125,19 @@ func (p *numberer) Process(ctx *weir.Ctx[uint64], id uint64, out *weir.Collector
 		e.ID -= keys
 	}
 	out.Emit(e)
+	return nil
+}
+
+// checkBallast stores or checks the ballast of a key. Its bytes follow from the key, and can't be compressed.
+func (p *numberer) checkBallast(key uint64, first bool) error {
+	var seed [32]byte
+	binary.LittleEndian.PutUint64(seed[:], key)
+	_, _ = rand.NewChaCha8(seed).Read(p.wantBallast) // it never fails
+	if first {
+		p.ballast.Set(bytes.Clone(p.wantBallast))
+	} else if got, _ := p.ballast.Get(); !bytes.Equal(got, p.wantBallast) {
+		return fmt.Errorf("the ballast of key %d has changed", key)
+	}
 	return nil
 }
 
