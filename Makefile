@@ -156,7 +156,7 @@ orphans:
 
 soak:
 	$(SOAK) -run 'TestSoak$$' ./integration/soak -checkpoints $(or $(CHECKPOINTS),100000) -restarts $(or $(RESTARTS),1000) \
-		-upgrades $(or $(UPGRADES),300) -leaders $(or $(LEADERS),36)
+		-upgrades $(or $(UPGRADES),300) -leaders $(or $(LEADERS),36) -copies=$(or $(COPIES),1)
 
 example-orders:
 	$(SOAK) -run 'TestOrders$$' ./integration/cluster -seed $(or $(SEED),0)

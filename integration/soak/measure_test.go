@@ -28,6 +28,9 @@ func (s *soak) sample() reading {
 	taken := 0
 	harness.Until(s.T, "all processes report their metrics", func() bool {
 		s.awaitProgress(s.job.ID)
+		if *copies {
+			s.awaitCopies()
+		}
 		r := reading{{name: "checkpoint: bytes of state", noise: 8 << 10}: int64(s.job.LastCheckpoint.Bytes)}
 		if !s.readProcesses(r) {
 			return false
@@ -45,7 +48,8 @@ func (s *soak) sample() reading {
 }
 
 // readProcesses measures the leader, the standby, the TaskManager whose workers are killed, and the
-// worker of the other one. It returns false if one has not reported yet.
+// worker of the other one; with copies also their worker and its TaskManager. It returns false if one has
+// not reported yet.
 func (s *soak) readProcesses(r reading) bool {
 	taskManagers, err := s.Client.TaskManagers(s.T.Context())
 	s.must(err)
@@ -55,6 +59,13 @@ func (s *soak) readProcesses(r reading) bool {
 	}
 	leader, _ := s.Leader()
 	first, second := s.TaskManagers[0], s.TaskManagers[1]
+	if *copies {
+		third := s.TaskManagers[keeper].PID()
+		if !s.readProcess(r, "copy's TaskManager", "taskmanager", third, address[third]) ||
+			!s.readProcess(r, "copy's worker", "worker", s.copyWorker(), address[third]) {
+			return false
+		}
+	}
 	return s.readProcess(r, "leader", "jobmanager", s.JobManagers[leader].PID(), s.REST[leader]) &&
 		s.readProcess(r, "standby", "jobmanager", s.JobManagers[1-leader].PID(), s.REST[1-leader]) &&
 		s.readProcess(r, "TaskManager", "taskmanager", second.PID(), address[second.PID()]) &&
@@ -79,7 +90,7 @@ func (s *soak) readProcess(r reading, name, label string, pid int, address strin
 	s.must(err)
 	r[series{name: name + ": heap, KiB", noise: 4 << 10}] = metric("heap_bytes") >> 10
 	r[series{name: name + ": anonymous memory, KiB", noise: 8 << 10}] = number(proc("status"), `RssAnon:\s+(\d+)`)
-	r[series{name: name + ": goroutines", noise: 8, lingers: label == "worker"}] = metric("goroutines")
+	r[series{name: name + ": goroutines", noise: 8, lingers: name == "worker"}] = metric("goroutines")
 	r[series{name: name + ": descriptors", noise: 5}] = int64(len(descriptors))
 	r[series{name: name + ": mappings", noise: 20}] = int64(strings.Count(proc("maps"), "\n"))
 	r[series{name: name + ": lines of metrics", limit: 350}] = int64(strings.Count(string(metrics), "\n"))
@@ -113,9 +124,9 @@ type fileSeries struct {
 func allFileSeries() []fileSeries {
 	of := regexp.MustCompile
 	kills := int64(*leaders + *restarts/3)
-	return []fileSeries{
+	all := []fileSeries{
 		{series{name: "checkpoint: bytes of _metadata", noise: 6 << 10}, of(`/_metadata$`), largest},
-		{series{name: "checkpoint: files", noise: 30}, of(`^ha/checkpoints/`), count},
+		{series{name: "checkpoint: files", noise: 30}, of(`^(ha/)?checkpoints/`), count},
 		{series{name: "checkpoint: bytes of the manifest", noise: 512, history: true}, of(`/_job/manifest`), largest},
 		// The id of each job stays, so that it is accepted only once (I6).
 		{series{name: "HA: bytes of metadata", noise: 3 << 10, history: true, perJob: 70}, of(`^ha/ha/.*\.snapshot$`), largest},
@@ -129,17 +140,26 @@ func allFileSeries() []fileSeries {
 		// The limits are those for ended jobs, and a few files of the running one.
 		{series{name: "TaskManager: binaries", limit: 103}, of(`^taskmanager-1/binaries/`), count},
 		{series{name: "TaskManager: caches", limit: 75}, of(`^taskmanager-1/cache/[^/]+$`), count},
-		{series{name: "TaskManager: files in caches", limit: 750}, of(`^taskmanager-./cache/`), count},
+		{series{name: "TaskManager: files in caches", limit: 750}, of(`^taskmanager-[01]/cache/`), count},
 		{series{name: "TaskManager: files of logs", limit: 230}, of(`^taskmanager-1/logs/`), count},
 		{series{name: "TaskManager: sockets", noise: 1}, of(`^taskmanager-./sockets/`), count},
-		{series{name: "worker: files", noise: 30, lingers: true}, of(`^taskmanager-./workers/`), count},
+		{series{name: "worker: files", noise: 30, lingers: true}, of(`^taskmanager-[01]/workers/`), count},
 	}
+	if !*copies {
+		return all
+	}
+	return append(all, []fileSeries{
+		{series{name: "copy's TaskManager: caches", limit: 75}, of(`^taskmanager-2/cache/[^/]+$`), count},
+		{series{name: "copy's TaskManager: files in caches", limit: 750}, of(`^taskmanager-2/cache/`), count},
+		{series{name: "copy's worker: files", noise: 30}, of(`^taskmanager-2/workers/`), count},
+		{series{name: "copy's worker: bytes of files", noise: 64 << 10}, of(`^taskmanager-2/workers/.*/standby-[^/]+/`), total},
+	}...)
 }
 
 var (
-	temporary = regexp.MustCompile(`^ha/(.*/)?\.[^/]+$`)
-	// twins are the files that both TaskManagers have, and that are counted for the second one.
-	twins      = regexp.MustCompile(`^taskmanager-0/(binaries|logs)/`)
+	temporary = regexp.MustCompile(`^(ha|checkpoints)/(.*/)?\.[^/]+$`)
+	// twins are the files that all TaskManagers have, and that are counted for the second one.
+	twins      = regexp.MustCompile(`^taskmanager-[02]/(binaries|logs)/`)
 	otherFiles = series{name: "other files", noise: 3}
 )
 
@@ -154,7 +174,7 @@ func (s *soak) readFiles(r reading) {
 		if err != nil || e == nil || twins.MatchString(path) {
 			return nil // files come and go during the walk
 		}
-		if e.Type() == fs.ModeSymlink && info.IsDir() { // the folder for sockets
+		if e.Type() == fs.ModeSymlink && info.IsDir() { // the folder for sockets, or that for checkpoints
 			return fs.WalkDir(os.DirFS(s.Dir), path, visit)
 		}
 		known := false

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -53,10 +54,7 @@ func TestSoak(t *testing.T) {
 	s := &soak{target: &target{t: t, batches: map[string]bool{}}, program: harness.Binary(t, "./integration/soak/counter")}
 	server := httptest.NewServer(s.target)
 	t.Cleanup(server.Close)
-	s.Cluster = harness.NewCluster(t, harness.Layout{
-		JobManagers: 2, TaskManagers: 2, InStorage: true, Settings: settings, Env: []string{"GOGC="},
-	})
-	s.awaitProgress(s.Submit("-p", "2", s.program, "--", "--keys", fmt.Sprint(keys), "--url", server.URL))
+	s.start(t, server.URL)
 
 	var all report
 	for _, p := range []phase{
@@ -72,6 +70,32 @@ func TestSoak(t *testing.T) {
 	all.judge(t)
 	s.Must("stop", s.job.ID, "--drain", "-p", filepath.Join(s.Dir, "savepoints"))
 	s.target.checkComplete(s.AwaitFinished(s.job.ID).Result.Sums["counted"])
+}
+
+// start starts the cluster, and the job on its first two TaskManagers.
+func (s *soak) start(t *testing.T, url string) {
+	l := harness.Layout{JobManagers: 2, TaskManagers: 2, InStorage: true, Settings: settings, Env: []string{"GOGC="}, Late: true}
+	if *copies {
+		l.TaskManagers, l.OwnHosts = keeper+1, true
+		// The job would leave the host on which it keeps failing, and take the free slot of its copies.
+		l.Settings = append(l.Settings, "jobmanager.blocklist.failures=0")
+	}
+	s.Cluster = harness.NewCluster(t, l)
+	for _, p := range slices.Concat(s.JobManagers, s.TaskManagers[:2]) {
+		p.Start(t)
+	}
+	s.AwaitTaskManagers(2)
+	leader, _ := s.Leader()
+	s.AwaitStandby(1-leader, leader)
+	flags := []string{"-p", "2"}
+	if *copies {
+		flags = append(flags, s.copyFlags()...)
+	}
+	s.awaitProgress(s.Submit(append(flags, s.program, "--", "--keys", fmt.Sprint(keys), "--url", url)...))
+	if *copies {
+		s.TaskManagers[keeper].Start(t)
+		s.awaitCopies()
+	}
 }
 
 func (s *soak) run(p phase) column {
