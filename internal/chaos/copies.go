@@ -44,7 +44,7 @@ func (r *run) awaitCovered(giveUp func() bool) (*api.Job, error) {
 	r.status = nil
 	covered := func() bool {
 		j := r.status
-		if !r.running() || j.LastCheckpoint == nil || j.Copies == nil {
+		if j == nil || j.State != api.StateRunning || j.LastCheckpoint == nil || j.Copies == nil {
 			return false
 		}
 		newest = cmp.Or(newest, j.LastCheckpoint.ID)
@@ -71,12 +71,15 @@ func (r *run) awaitCovered(giveUp func() bool) (*api.Job, error) {
 	return r.status, nil
 }
 
-// slotsOf maps the index of each slot of a job to one of its subtasks.
+// slotsOf maps the index of each slot of a job to one of its subtasks. A finished one is the last
+// choice, because it stays behind when the slot moves.
 func slotsOf(j *api.Job) map[int]api.Subtask {
 	slots := map[int]api.Subtask{}
 	for _, v := range j.Vertices {
 		for _, s := range v.Subtasks {
-			slots[s.Index] = s
+			if _, known := slots[s.Index]; !known || s.State != api.StateFinished {
+				slots[s.Index] = s
+			}
 		}
 	}
 	return slots
