@@ -270,9 +270,6 @@ func (h *chaosRun) injureCopy(how localcluster.Injury) bool {
 	return true
 }
 
-// standbyFolders is a pattern for filesOf. A worker makes such a folder when it begins a copy.
-const standbyFolders = "workers/JOB-*/state/standby-*"
-
 // filesOf returns the paths in a TaskManager's data folder that match a pattern, in which JOB is the job's id.
 func (h *chaosRun) filesOf(p *harness.Process, pattern string) []string {
 	paths, err := filepath.Glob(filepath.Join(p.Data, strings.Replace(pattern, "JOB", h.id, 1)))
@@ -285,7 +282,7 @@ func (h *chaosRun) filesOf(p *harness.Process, pattern string) []string {
 // spoilCopies applies spoil to each file that the keeper of h.standby has of the job's state, and returns
 // their number. The checkpoints must be on another file system, or these files would be theirs.
 func (h *chaosRun) spoilCopies(spoil func(path string, size int64) error) (files int) {
-	cached, linked := h.filesOf(h.standby.keeper, "cache/JOB-*/*"), h.filesOf(h.standby.keeper, standbyFolders+"/*")
+	cached, linked := h.filesOf(h.standby.keeper, "cache/JOB-*/*"), h.filesOf(h.standby.keeper, "workers/JOB-*/state/standby-*/*")
 	var spoiled []fs.FileInfo
 	for _, path := range slices.Concat(cached, linked) {
 		info, err := os.Stat(path)
@@ -322,7 +319,7 @@ func (h *chaosRun) moveToDamagedCopies(damage func(path string, size int64) erro
 }
 
 // interruptRebuild loses the host of h.standby, and brings it back. It returns when a worker there has
-// begun to rebuild copies, whose downloads hang until resume is called.
+// begun to rebuild copies, and hangs in the checkpoint store until resume is called.
 func (h *chaosRun) interruptRebuild() (resume func()) {
 	p := h.standby.host
 	heal := h.loseHost(p)
@@ -331,6 +328,11 @@ func (h *chaosRun) interruptRebuild() (resume func()) {
 	h.AwaitTaskManagers(len(h.TaskManagers))
 	h.unblockHosts()
 	h.mounts[p].hang()
-	harness.Until(h.t, p.Name+" begins a copy", func() bool { return len(h.filesOf(p, standbyFolders)) > 0 })
+	h.AwaitJob(h.id, "rebuilds copies on "+p.Name, func(j *api.Job) bool {
+		return j.Copies != nil && slices.ContainsFunc(j.Copies.Slots, func(c api.Copy) bool {
+			return c.WorkerPID != 0 && slices.Contains(p.Args, c.Host)
+		})
+	})
+	h.sleep(h.randomDuration(0.5, 2))
 	return h.mounts[p].heal
 }
