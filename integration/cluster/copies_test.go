@@ -45,9 +45,9 @@ func (g *gatedCluster) awaitCurrent(id string) *api.Job {
 }
 
 // awaitReason waits until all hosts of the job are uncovered for that reason.
-func (g *gatedCluster) awaitReason(reason string) *api.Job {
+func (g *gatedCluster) awaitReason(reason string) {
 	g.T.Helper()
-	return g.AwaitJob(g.id, "is uncovered: "+reason, func(j *api.Job) bool {
+	g.AwaitJob(g.id, "is uncovered: "+reason, func(j *api.Job) bool {
 		other := func(h api.UncoveredHost) bool { return h.Reason != reason }
 		return len(j.Copies.Uncovered) == j.Parallelism && !slices.ContainsFunc(j.Copies.Uncovered, other)
 	})
@@ -102,10 +102,10 @@ func (g *gatedCluster) cachedFiles(p *harness.Process, id string) []string {
 // an upgrade, and then loses a host with the leader, while the bucket serves no file.
 func TestCopiesSpareTheDownload(t *testing.T) {
 	g := newCopiesCluster(t, 1)
-	j := g.awaitReason("building")
+	g.awaitReason("building")
 	g.Must("checkpoint", g.id) // a download that hangs delays no checkpoint
 	holdAgain := g.allow()
-	j = g.awaitCurrent(g.id)
+	j := g.awaitCurrent(g.id)
 	copies := copiesOf(j)
 	if copies[0] == copies[1] || slices.Contains(slotsOf(j), copies[0]) || slices.Contains(slotsOf(j), copies[1]) {
 		t.Fatalf("the job runs on %v, and has its copies on %v", slotsOf(j), copies)
