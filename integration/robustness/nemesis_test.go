@@ -34,7 +34,7 @@ const (
 	causeProcessEnded = `TaskManager \S+ was lost: .*its process has ended`
 	causeNoHeartbeat  = `TaskManager \S+ was lost: .*no heartbeat for`
 	causeNotBack      = `TaskManager \S+ was lost: .*did not come back in`
-	causeNotAdopted   = `no TaskManager has reported|has not registered with the new leader`
+	causeNotAdopted   = `no TaskManager has reported|has not registered with the new leader|was lost with the leader`
 	causeKilled       = `signal: killed`
 	causeEmptied      = causeKilled + `|its files in the data folder \S+ were deleted`
 	causeNoPings      = `has not responded for \S+ \(twice heartbeat.timeout\)`
