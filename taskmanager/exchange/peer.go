@@ -205,7 +205,6 @@ func (p *peer) end(s peerState) bool {
 	}
 	p.data, p.control = nil, nil
 	p.mu.Unlock()
-	p.work.Broadcast()
 	switch {
 	case conn == nil:
 	case s == peerClosed && before == peerConnected:
@@ -215,6 +214,7 @@ func (p *peer) end(s peerState) bool {
 	default:
 		_ = conn.Close() // the cause has been reported
 	}
+	p.work.Broadcast()
 	return true
 }
 
