@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
@@ -173,34 +172,6 @@ func (t *Task) prepare(id stream.CheckpointID) error {
 		return fmt.Errorf("snapshot for %v: %w", id, err)
 	}
 	return t.failed()
-}
-
-// operatorSnapshots returns the part of the ack for each operator, without runs.
-func (t *Task) operatorSnapshots() []*metapb.OperatorSnapshot {
-	all := make([]*metapb.OperatorSnapshot, 0, len(t.chain))
-	owned := stream.RangeOf(t.o.Subtask.Index, t.vertex.Parallelism)
-	for _, in := range t.chain {
-		s := &metapb.SubtaskSnapshot{
-			Index: uint32(t.o.Subtask.Index), FirstGroup: uint32(owned.First), LastGroup: uint32(owned.Last),
-			Ended: in.ended, Watermark: t.watermarkOf(in),
-		}
-		if in.number == 0 {
-			s.ReleasedBy = t.releasedBy
-			if t.reader != nil {
-				s.ReleasedBy = t.reader.ReleasedBy()
-			}
-		}
-		if in.setup != nil {
-			in.setup.Snapshot(s)
-		}
-		if in.affinity != nil {
-			s.OperatorStates[0].Affinities = in.affinity.snapshot()
-		}
-		all = append(all, &metapb.OperatorSnapshot{
-			Uid: in.plan.Uid, Parallelism: uint32(t.vertex.Parallelism), Subtasks: []*metapb.SubtaskSnapshot{s},
-		})
-	}
-	return all
 }
 
 // yieldEvery is how long background work, such as loading restored state, may keep a core. The scheduler would

@@ -8,10 +8,6 @@ import (
 
 // This file has what the subtasks behind a source do at a barrier that closes a phase.
 
-// draining reports whether a barrier that closes a phase waits for results: those of asynchronous operators, of timers
-// that are due, and of the end of the input. Nothing may be taken from the inputs meanwhile, because it comes after that barrier.
-func (t *Task) draining() bool { return t.held != nil && t.held.Barrier.ClosesPhase }
-
 // stepEvents handles the events that wait at the inputs, unless the subtask is draining.
 func (t *Task) stepEvents() (bool, error) {
 	if t.draining() {

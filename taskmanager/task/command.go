@@ -1,6 +1,8 @@
 package task
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -8,6 +10,8 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
 // CommandKind is the kind of a Command.
@@ -129,4 +133,96 @@ func (m *mailbox) take() []Command {
 	m.spare, m.queue = m.queue, m.spare[:0]
 	m.mu.Unlock()
 	return m.spare
+}
+
+// lookUp handles errors, commands and barriers that may overtake, after Attention was raised.
+func (t *Task) lookUp() error {
+	if err := t.failed(); err != nil {
+		return err
+	}
+	for _, c := range t.mail.take() {
+		if t.cancelled() {
+			return nil
+		}
+		if err := t.command(c); err != nil || t.phase.over() {
+			return err
+		}
+	}
+	t.doing(0, "")
+	return t.checkOvertaking()
+}
+
+func (t *Task) command(c Command) error {
+	t.atKey = false
+	t.doing(0, "")
+	switch c.Kind {
+	case Inject:
+		if t.phase == ending {
+			t.delayed = append(t.delayed, c)
+			return nil
+		}
+		if t.gate != nil {
+			return fmt.Errorf("barrier %v was injected, but this subtask has inputs, which bring its barriers", c.Barrier.ID)
+		}
+		t.head.finishBatch()
+		if err := t.failed(); err != nil {
+			return err
+		}
+		c.Barrier.Age += t.o.Now().Sub(c.posted)
+		return t.align(align.Event{Kind: align.BarrierInjected, Channel: align.Local, Barrier: c.Barrier})
+	case Abort:
+		return t.cancelBarriers(cmp.Or(c.First, c.ID), c.ID, c.Reason)
+	case LeaderLost:
+		return t.leaderLost()
+	case LeaderFound:
+		t.leaderless = false
+		return nil
+	case Completed:
+		return t.completed(c)
+	case finished:
+		return t.written(c)
+	case stored:
+		return t.channelsStored(c)
+	case Drain:
+		return t.drain()
+	case Repair:
+		if t.backend != nil {
+			t.backend.Repair(c.Runs)
+		}
+		return nil
+	case AlignTime:
+		return t.alignTime(c.Groups)
+	case Query:
+		t.queries = append(t.queries, c)
+		return nil
+	case Fail:
+		// After the job's last checkpoint, subtasks only commit. Another worker may have finished that, and
+		// closed its connections, before its handshake with this one was complete.
+		if t.o.Terminal && errors.As(c.Err, new(*exchange.PeerError)) {
+			return nil
+		}
+		return c.Err
+	case EndCareful:
+		t.endCareful()
+		return nil
+	case Cancel:
+		return nil // Post has cancelled the context
+	}
+	panic(fmt.Sprintf("weir: BUG: %v", c.Kind))
+}
+
+// completed commits, and finishes the attempt if the checkpoint was the last.
+func (t *Task) completed(c Command) error {
+	if c.ClosesPhase {
+		return t.phaseClosed(c)
+	}
+	t.rt.OldestRetained = max(t.rt.OldestRetained, c.Oldest)
+	if err := t.commit(c.ID, c.Terminal); err != nil {
+		return err
+	}
+	t.o.Reporter.Committed(&weirpb.Committed{CheckpointId: uint64(c.ID), Subtask: t.subtask(), Attempt: t.attempt()})
+	if c.Terminal {
+		t.phase.to(phaseFinished)
+	}
+	return nil
 }

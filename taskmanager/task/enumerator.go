@@ -129,7 +129,7 @@ func (h *enumeratorHead) notify() {
 
 func (h *enumeratorHead) step() (bool, time.Duration, error) {
 	t := h.t
-	if t.phase != running || t.silent != 0 {
+	if t.phase != running || t.stopped() {
 		return false, 0, nil
 	}
 	var events []sourcecore.Event
@@ -141,7 +141,7 @@ func (h *enumeratorHead) step() (bool, time.Duration, error) {
 		if err != nil {
 			return false, 0, err
 		}
-		events = append(events, sourcecore.Event{Kind: sourcecore.Reported, Reader: hint.Subtask, Report: report, Checkpoint: t.started})
+		events = append(events, sourcecore.Event{Kind: sourcecore.Reported, Reader: hint.Subtask, Report: report, Checkpoint: t.lastStarted()})
 	}
 	for _, e := range append(events, sourcecore.Event{Kind: sourcecore.Turn}) {
 		if err := t.stepCore(e); err != nil {

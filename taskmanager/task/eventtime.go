@@ -287,7 +287,7 @@ func (t *Task) mustAdvanceTime() bool {
 
 // advanceTime fires a slice of the timers up to Runtime.Watermark. After the last one it sends the watermark.
 func (t *Task) advanceTime() (progress bool, err error) {
-	if t.silent != 0 { // nothing may be emitted after a stop barrier
+	if t.stopped() { // nothing may be emitted after a stop barrier
 		return t.stepEvents()
 	}
 	if t.rt.Ending && !t.timersLoaded() { // restored after the inputs had ended

@@ -114,7 +114,7 @@ func (t *Task) applyGraces() (changed bool) {
 
 // expireGraces calls applyGraces if that is due. Otherwise wait is the time until it is; 0: never.
 func (t *Task) expireGraces() (progress bool, wait time.Duration) {
-	if t.time.graceEnd.IsZero() || t.phase != running || t.silent != 0 {
+	if t.time.graceEnd.IsZero() || t.phase != running || t.stopped() {
 		return false, 0
 	}
 	if left := t.time.graceEnd.Sub(t.rt.Turn); left > 0 {

@@ -76,7 +76,7 @@ func (t *Task) pause() (wait time.Duration, err error) {
 func (t *Task) tick() error {
 	e := &t.time
 	e.ticked, e.tickedIn, e.wake = t.rt.Turn, t.meter.own.in, time.Time{}
-	if t.phase != running || t.silent != 0 || t.isHeld() {
+	if t.phase != running || t.stopped() || t.isHeld() {
 		return nil
 	}
 	return t.sendWatermarks()

@@ -58,7 +58,7 @@ func (s tableShell) execute(sourcecore.Effect) (sourcecore.Event, error) {
 
 // sweepTable deletes a slice of stale rows, if it is time for that.
 func (t *Task) sweepTable() (progress bool) {
-	if t.table == nil || !t.table.Sweeping() || t.silent != 0 || t.rt.Attention.Load() {
+	if t.table == nil || !t.table.Sweeping() || t.stopped() || t.rt.Attention.Load() {
 		return false
 	}
 	t.rt.Fail(t.stepCore(sourcecore.Event{Kind: sourcecore.Turn}))

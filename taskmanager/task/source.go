@@ -124,7 +124,7 @@ func (h *readerHead) step() (bool, time.Duration, error) {
 	if err := h.turn(); err != nil {
 		return false, 0, err
 	}
-	reason, wait := t.reader.MayPoll(t.rt.Turn, sourcecore.Conditions{Stopped: t.silent != 0, Ahead: t.time.ahead})
+	reason, wait := t.reader.MayPoll(t.rt.Turn, sourcecore.Conditions{Stopped: t.stopped(), Ahead: t.time.ahead})
 	switch reason {
 	case sourcecore.Ready:
 	case sourcecore.Ended:

@@ -66,7 +66,7 @@ func (t *Task) phaseClosed(c Command) error {
 	if t.phase != running {
 		return nil
 	}
-	return t.stepCore(sourcecore.Event{Kind: sourcecore.PhaseClosed, Checkpoint: c.ID, Released: c.Released, Stopped: t.silent != 0})
+	return t.stepCore(sourcecore.Event{Kind: sourcecore.PhaseClosed, Checkpoint: c.ID, Released: c.Released, Stopped: t.stopped()})
 }
 
 // usesOf returns what the job does with the source that has this index.
