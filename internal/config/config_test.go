@@ -445,3 +445,14 @@ func TestSystemMemory(t *testing.T) {
 		}
 	}
 }
+
+// TestGivenResetThreshold checks that a threshold that is given, or may have been, is the only rule that
+// resets the delay, even if it has the default's value.
+func TestGivenResetThreshold(t *testing.T) {
+	for origin, want := range map[string]time.Duration{OriginDefault: time.Minute, OriginSubmission: 0, "program": 0, "": 0} {
+		c, err := OfSettings([]*metapb.Setting{{Key: RestartReset.Key, Value: "1 h", Origin: origin}})
+		if err != nil || c.Restart.ResetAfter != time.Hour || c.Restart.RecoveredAfter != want {
+			t.Errorf("origin %q: %+v, %v", origin, c.Restart, err)
+		}
+	}
+}

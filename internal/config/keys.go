@@ -172,7 +172,8 @@ var (
 	RestartMultiplier = floatKey("restart-strategy.exponential-delay.backoff-multiplier", "1.5", 1, Job,
 		"Factor by which the delay grows with each failure.")
 	RestartReset = durationKey("restart-strategy.exponential-delay.reset-backoff-threshold", "1 h", Job,
-		"Time without a failure after which the delay is reset to initial-backoff.")
+		"Time without a failure after which the delay is reset to initial-backoff. Unless this is set, the delay is "+
+			"also reset when the job has run and completed its checkpoints for a minute.")
 	RestartAttempts = intKey("restart-strategy.fixed-delay.attempts", "1", 0, math.MaxInt32, Job,
 		"How many restarts before the job fails.")
 	RestartDelay = durationKey("restart-strategy.fixed-delay.delay", "1 s", Job,

@@ -286,6 +286,9 @@ func (e *Effective) Job() JobConfig {
 		Multiplier: e.Get(RestartMultiplier), ResetAfter: e.Get(RestartReset),
 		Delay: e.Get(RestartDelay), Attempts: e.Get(RestartAttempts),
 	}
+	if e.Origin(RestartReset.Key) == OriginDefault { // a threshold that the user has given is the only rule
+		policy.RecoveredAfter = job.DefaultRestart.RecoveredAfter
+	}
 	for _, k := range []job.RestartKind{job.ExponentialDelay, job.FixedDelay, job.FailureRate, job.NoRestart} {
 		if k.String() == e.Get(RestartType) {
 			policy.Kind = k
@@ -314,15 +317,19 @@ func (e *Effective) JobSettings() []*metapb.Setting {
 }
 
 // OfSettings parses the result of JobSettings. It ignores unknown keys, because another version of
-// Weir may have written them.
+// Weir may have written them. A value without an origin counts as given, because it may have been.
 func OfSettings(settings []*metapb.Setting) (JobConfig, error) {
-	l := newLayer("job metadata")
+	given, defaults := newLayer("job metadata"), newLayer(OriginDefault)
 	for _, s := range settings {
+		l := &given
+		if s.Origin == OriginDefault {
+			l = &defaults
+		}
 		if _, _, err := Lookup(s.Key); err == nil {
 			l.Set(s.Key, s.Value, "job metadata")
 		}
 	}
-	e, err := Resolve(l)
+	e, err := Resolve(given, defaults)
 	if err != nil {
 		return JobConfig{}, err
 	}

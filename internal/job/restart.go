@@ -12,7 +12,7 @@ type RestartKind uint8
 // Restart strategies.
 const (
 	// ExponentialDelay increases the delay with each failure, and resets it after some time
-	// without one.
+	// without one, or when the job has recovered.
 	ExponentialDelay RestartKind = iota + 1
 	// FixedDelay restarts a limited number of times, always after the same delay.
 	FixedDelay
@@ -47,6 +47,9 @@ type RestartPolicy struct {
 	Max        time.Duration // longest delay
 	Multiplier float64
 	ResetAfter time.Duration // time without a failure after which the delay is Initial again
+	// RecoveredAfter is the time of running with checkpoints that has the same effect; see Ran. With 0
+	// only ResetAfter applies.
+	RecoveredAfter time.Duration
 
 	// For FixedDelay and FailureRate:
 	Delay time.Duration
@@ -59,10 +62,12 @@ type RestartPolicy struct {
 }
 
 // DefaultRestart has the defaults of Flink: exponential delay from 1 s to 1 min with a
-// factor of 1.5, reset after an hour, without a limit on the number of restarts.
+// factor of 1.5, reset after an hour, without a limit on the number of restarts. Unlike in Flink, a
+// minute with checkpoints resets the delay too. That is the longest delay, so a job that fails right
+// after each reset still runs for longer than it would otherwise wait.
 var DefaultRestart = RestartPolicy{
 	Kind: ExponentialDelay, Initial: time.Second, Max: time.Minute, Multiplier: 1.5, ResetAfter: time.Hour,
-	Delay: time.Second, Attempts: 1,
+	RecoveredAfter: time.Minute, Delay: time.Second, Attempts: 1,
 }
 
 // RestartHistory is the state of a RestartPolicy for one job.
@@ -115,6 +120,15 @@ func (p RestartPolicy) Next(h *RestartHistory, now time.Time, lostProcess bool) 
 		h.Lost = p.increase(h.Lost)
 	}
 	return h.Lost, true
+}
+
+// Ran notes that all subtasks of the job have run for the time d without interruption, and have completed
+// checkpoints on schedule. If that is long enough, the next failure is not a repetition of the last one.
+// The strategies that limit the number of failures keep their count.
+func (p RestartPolicy) Ran(h *RestartHistory, d time.Duration) {
+	if p.Kind == ExponentialDelay && p.RecoveredAfter > 0 && d >= p.RecoveredAfter {
+		*h = RestartHistory{}
+	}
 }
 
 // increase returns the delay that follows the delay d.

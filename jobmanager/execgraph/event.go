@@ -151,6 +151,10 @@ type FailRegions struct {
 	Excused bool // see Failure
 }
 
+// CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due at
+// NextDue. Until then, the restart strategy counts the time that the job runs as progress.
+type CheckpointCompleted struct{ NextDue time.Time }
+
 // RestartNow restarts a region because the cause of its failures was removed. No region waits for
 // the end of its back-off, and the restart strategy forgets the failures so far.
 type RestartNow struct {
@@ -215,6 +219,7 @@ func (IncarnationPersisted) execgraphEvent() {}
 func (Status) execgraphEvent()               {}
 func (CancelJob) execgraphEvent()            {}
 func (FailRegions) execgraphEvent()          {}
+func (CheckpointCompleted) execgraphEvent()  {}
 func (RestartNow) execgraphEvent()           {}
 func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}

@@ -35,7 +35,7 @@ func (s *step) failRegions(regions []*region, f Failure, fatal bool) {
 func (s *step) stopRegion(r *region, reason string) {
 	r.setPhase(regionStopping)
 	r.stopDeadline = s.now.Add(s.cfg.CancelGrace + stopMargin)
-	s.runningSince = time.Time{}
+	s.endRun()
 	var lost []Execution
 	cancel := map[string]CancelAttempts{}
 	for _, x := range s.executionsOf(r) {
@@ -59,6 +59,16 @@ func (s *step) stopRegion(r *region, reason string) {
 		s.setState(Restarting)
 	}
 	s.maybeStopped(r)
+}
+
+// endRun ends the time in which all subtasks have run, and tells the restart strategy for how much of it
+// the job has made progress. That time ends when a checkpoint is overdue, and a job without a checkpoint
+// since its restart has none: it would fail at the same place again.
+func (s *step) endRun() {
+	if !s.checkpointDue.IsZero() {
+		s.cfg.Restart.Ran(&s.history, min(s.now.Sub(s.runningSince), s.checkpointDue.Sub(s.runningSince)))
+	}
+	s.runningSince, s.checkpointDue = time.Time{}, time.Time{}
 }
 
 // stopMargin is the time that a TaskManager has, after Config.CancelGrace has passed, to kill a

@@ -335,6 +335,8 @@ type Graph struct {
 	state        JobState
 	stateSince   time.Time
 	runningSince time.Time // when the last subtask reached RUNNING; zero unless all are running
+	// checkpointDue is the last CheckpointCompleted.NextDue since runningSince, or zero.
+	checkpointDue time.Time
 	// wanted is the job graph at the desired parallelism. It is used if there are enough slots.
 	wanted       *job.Graph
 	change       rescaling

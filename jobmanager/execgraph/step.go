@@ -72,6 +72,11 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		}
 	case FailRegions:
 		s.failRegions(slices.Clone(g.regions), Failure{Time: now, Cause: e.Reason, Excused: e.Excused}, false)
+	case CheckpointCompleted:
+		if !g.runningSince.IsZero() { // a checkpoint may complete after its subtasks have failed
+			g.checkpointDue = e.NextDue
+		}
+		return s.effects
 	case RestartNow:
 		s.restartNow(e)
 	case ResultPersisted:

@@ -161,6 +161,8 @@ func (c *Core) observeCheckpoint(info coordinator.Info) {
 	switch i := info.(type) {
 	case coordinator.CheckpointCompletedInfo:
 		c.stepStores(storecheck.Reset{})
+		set := c.cfg.Settings.Checkpoint
+		c.Send(execgraph.CheckpointCompleted{NextDue: c.now.Add(max(set.Interval, set.MinPause))})
 		clear(c.hosts.declining)
 		// A checkpoint may complete after its subtasks have failed.
 		if state, _ := c.Graph.State(); c.hosts.blamed && state == execgraph.Running {
