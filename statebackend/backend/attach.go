@@ -171,6 +171,26 @@ func (l *List) setCopy(e *entry, r run.Run) {
 	}
 }
 
+// preferLinks makes merges read the runs of another job in the cold tier's files, so that a full snapshot
+// succeeds if that job's folder has been deleted.
+func (l *List) preferLinks(runs []*entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range runs {
+		if c := e.coldCopy(); c != nil && e.base != "" && !e.pinned {
+			e.copy.CompareAndSwap(nil, c)
+		}
+	}
+}
+
+// coldCopy returns a restored run as the cold tier has it in the list's folder, or nil. The caller holds mu.
+func (e *entry) coldCopy() *entry {
+	if e.own || len(e.cold) == 0 || e.run.Inline != nil {
+		return nil
+	}
+	return &entry{run: movedTo(e.cold[0].run, e.cold), local: true}
+}
+
 // rewrite writes the entries of a plain run to SSTables in the list's folder: the job had no cold tier when it
 // wrote the run.
 func (l *List) rewrite(ctx context.Context, e *entry, id string) (run.Run, error) {

@@ -320,6 +320,7 @@ func (l *List) mergeAll(ctx context.Context) (written int64, err error) {
 	if err := l.waitCopied(ctx); err != nil {
 		return 0, err
 	}
+	l.preferLinks(old)
 	e, err := l.merge(ctx, old, true, l.o.InlineLimit)
 	if err != nil {
 		return 0, err

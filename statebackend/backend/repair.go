@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,10 +95,8 @@ func (l *List) rewriteLocal(ctx context.Context, e *entry) (*entry, error) {
 	// from is not in the list, so damage to it does not fail the attempt (noteDamage).
 	from := &entry{run: e.run, base: e.base, local: e.local}
 	pinned, acked := e.pinned, e.proto()
-	if c := e.copy.Load(); c != nil {
+	if c := cmp.Or(e.copy.Load(), e.coldCopy()); c != nil {
 		from.run, from.local = c.run, true
-	} else if !e.own && len(e.cold) > 0 && e.run.Inline == nil {
-		from.run, from.local = movedTo(e.cold[0].run, e.cold), true
 	}
 	l.mu.Unlock()
 	if pinned {

@@ -227,3 +227,39 @@ func TestRepairOfHardLink(t *testing.T) {
 		})
 	}
 }
+
+// TestFullWithoutSnapshot: a full checkpoint has all state although the snapshot that the job was started
+// from has been deleted, whether the state is in memory or in hard links of the snapshot's files.
+func TestFullWithoutSnapshot(t *testing.T) {
+	for _, job := range []repairing{{}, {cold: true}, {cold: true, budget: smallBudget}} {
+		synctest.Test(t, func(t *testing.T) {
+			job.store = folderStore(t)
+			j, _ := newRepairing(t, job)
+			folder, err := objstore.LocalPath(j.store.URL())
+			j.check(err)
+			for _, res := range j.results {
+				for _, r := range res.Runs {
+					r.BasePath = folder
+				}
+			}
+			j.store = folderStore(t)
+			j.start("e1.n2", 3)
+			j.check(os.RemoveAll(folder))
+			j.results = nil
+			for _, b := range j.all {
+				b.Repair(nil)
+				s, err := b.Freeze(j.id + 1)
+				j.check(err)
+				for !b.Store().CopyFrozen(4096) {
+				}
+				s.MakeFull()
+				res, err := s.Finish(t.Context())
+				j.check(err)
+				j.results = append(j.results, res)
+			}
+			j.cold, j.budget = false, 0
+			j.start("e1.n3", 2)
+			j.checkValues()
+		})
+	}
+}
