@@ -370,6 +370,9 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		pause = max(pause, time.Second) // an immediate retry would only fail again
 	}
 	c.triggerAt = later(c.triggerAt, now.Add(pause))
+	if retry := now.Add(max(pause, repeatInterval)); c.sourceInDoubt() && (c.config.Interval == 0 || retry.Before(c.triggerAt)) {
+		c.triggerAt = retry
+	}
 	effects = c.retryOrReject(now, p, cause, reason, effects)
 	// Requests now wait until a periodic checkpoint has started, so start that one early.
 	if c.yield {

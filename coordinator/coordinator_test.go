@@ -70,7 +70,7 @@ func joinTable(plan *metapb.Plan) {
 //	ack ckpt=1 [sub=0] [runs=a,b] [still=c] [owned=/other] [attempt=1] [unverified]
 //	ended · committed ckpt=1 [sub=0] · job-ended state=FINISHED [discard] · stop
 //	request [t=t1] [kind=checkpoint|full|savepoint|stop] [drain] · unpinned ckpt=1 [t=t1] [keep]
-//	pin ckpt=1 [t=job:x]
+//	pin ckpt=1 [t=job:x] · source-found
 //	new table · phase sub=0 [held|stale] [loaded] [finished]
 //	new verify=1h · whole file=a · damaged file=a · unreadable file=a · integrity · takeover resume
 //	read-failed, with the error as its input · request verify · request kind=stop copied
@@ -252,6 +252,8 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 		return []Event{Withdrawn{text(d, "t", "t1"), "timeout"}}
 	case "stop":
 		return []Event{Stop{}}
+	case "source-found":
+		return []Event{SourceFound{}}
 	case "read-failed":
 		return []Event{ReadFailed{suspects(d)}}
 	case "whole", "damaged", "unreadable":

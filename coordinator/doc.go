@@ -24,7 +24,7 @@
 //	recovery.go    chooses the checkpoint to restore
 //	cleanup.go     subsumes old checkpoints, and cleans up after the job has ended
 //	registry.go    counts the references of checkpoints to objects
-//	source.go      releases the snapshot that the job was started from
+//	source.go      releases the snapshot that the job was started from, or replaces it after a takeover
 //	orphans.go     deletes objects that no checkpoint lists
 //	verify.go      reads the files of the newest checkpoint (files.go) once in an interval
 //	suspect.go     has the files read first that other readers have failed at

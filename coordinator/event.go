@@ -296,6 +296,9 @@ type FileVerified struct {
 // a run or a file of the newest checkpoint.
 type ReadFailed struct{ Suspects *metapb.Suspects }
 
+// SourceFound reports that the snapshot that the job was started from is readable and has all its files.
+type SourceFound struct{}
+
 // FolderChecked is the result of CheckFolder.
 type FolderChecked struct {
 	CheckFolder
@@ -304,6 +307,7 @@ type FolderChecked struct {
 }
 
 func (FolderChecked) coordinatorEvent()       {}
+func (SourceFound) coordinatorEvent()         {}
 func (ReadFailed) coordinatorEvent()          {}
 func (FileVerified) coordinatorEvent()        {}
 func (ObjectsListed) coordinatorEvent()       {}

@@ -140,10 +140,11 @@ func (c *Coordinator) assign(
 		return !ok || x.Attempt.Less(c.members[i].execution.Attempt)
 	})
 	clear(c.attempts)
-	c.assigned = true
+	c.assigned, c.inherited = true, false
 	for i := range c.members {
 		a := c.members[i].execution.Attempt
 		c.assigned = c.assigned && a != job.Attempt{}
+		c.inherited = c.inherited || a != job.Attempt{} && a.Epoch < c.identity.Epoch
 		c.attempts[a.String()] = true
 	}
 	return effects

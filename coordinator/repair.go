@@ -35,7 +35,9 @@ const (
 func (c *Coordinator) Damaged() bool { return len(c.verification.state.Damaged) > 0 }
 
 // StateAtRisk reports whether the running subtasks have, or may have, state that a restart would lose.
-func (c *Coordinator) StateAtRisk() bool { return c.stateDamaged() || c.Suspected() }
+func (c *Coordinator) StateAtRisk() bool {
+	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
+}
 
 // stateDamaged is like Damaged, but ignores _metadata, because the coordinator has its content.
 func (c *Coordinator) stateDamaged() bool {

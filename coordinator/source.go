@@ -25,6 +25,26 @@ const (
 	SourceShared
 )
 
+// A new leader that adopts subtasks before the job's first checkpoint does not know what has become of the
+// source snapshot, so these subtasks may have the only state. It takes a checkpoint without delay, even if
+// the job takes no periodic ones. That checkpoint is full, because an incremental one would list the files
+// of the snapshot, and the subtasks are asked to write it from memory, because a merge would read them.
+// Savepoints and stops, whose checkpoints are not full, wait for it.
+
+// sourceInDoubt reports whether the job has no checkpoint, and has subtasks that an earlier leader has
+// started from the source snapshot.
+func (c *Coordinator) sourceInDoubt() bool {
+	return c.inherited && c.source != SourceNone && len(c.completed) == 0
+}
+
+// sourceAtRisk reports whether, in addition, a restart might not find the snapshot (I53).
+func (c *Coordinator) sourceAtRisk() bool { return c.sourceInDoubt() && !c.sourceFound }
+
+// rescueScheduled reports whether the checkpoint that ends the doubt will be triggered at triggerAt.
+func (c *Coordinator) rescueScheduled() bool {
+	return c.sourceInDoubt() && len(c.open) == 0 && c.canTrigger()
+}
+
 // releaseSource emits SourceReleased if no retained checkpoint refers any more to the snapshot that
 // the job was started from.
 func (c *Coordinator) releaseSource(effects []Effect) []Effect {

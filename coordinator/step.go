@@ -22,6 +22,7 @@ type Coordinator struct {
 	attempts    map[string]bool                // the members' attempts, formatted by Attempt.String
 	deferred    map[job.Execution]earlyReports // reports from executions that are not adopted yet
 	assigned    bool                           // this leader knows the current attempt of every subtask
+	inherited   bool                           // an earlier leader has deployed one of these attempts
 	incarnation job.Incarnation
 	stateIDs    []*metapb.StateID
 	nextStateID uint32
@@ -78,6 +79,7 @@ type Coordinator struct {
 
 	verification  verification
 	folderMissing bool // see FolderMissing
+	sourceFound   bool // see SourceFound
 }
 
 // reservation tracks whether a ReserveIDs is in progress.
@@ -105,7 +107,8 @@ const (
 	cleanedUp
 )
 
-// repeatInterval is the delay before a notification, a deletion or a listing is retried.
+// repeatInterval is the delay before a notification, a deletion, a listing or the checkpoint of
+// rescueScheduled is retried.
 const repeatInterval = 10 * time.Second
 
 // unknownOutcomeDelay is the delay before the HA store is asked again after an unknown outcome.
@@ -243,6 +246,8 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 		effects = c.folderChecked(now, e, effects)
 	case FileVerified:
 		effects = c.fileVerified(now, e, effects)
+	case SourceFound:
+		c.sourceFound = true
 	case ReadFailed:
 		effects = c.suspectNamed(now, e.Suspects, effects)
 	default:
@@ -362,7 +367,7 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 		earlier(r.retryAt)
 	}
 	if c.reservation == noReservation && (c.phase == PhaseEnding && len(c.open) == 0 && !c.holdsAll ||
-		(c.phase == PhaseRunning || c.phase == PhaseDraining) && c.periodicScheduled()) {
+		(c.phase == PhaseRunning || c.phase == PhaseDraining) && (c.periodicScheduled() || c.rescueScheduled())) {
 		earlier(c.triggerAt)
 	}
 	if c.reservation == noReservation && c.closingScheduled() {

@@ -47,8 +47,12 @@ const restartDelay = 500 * time.Millisecond
 
 // firstTrigger returns the time of the first periodic checkpoint of subtasks that run from now on. After
 // a restart, results have been waiting since before it. A job without a checkpoint of its own waits for
-// a whole interval, because its first checkpoint ends the time in which an upgrade can be rolled back.
+// a whole interval, because its first checkpoint ends the time in which an upgrade can be rolled back,
+// unless its state may be nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
+	if c.sourceInDoubt() {
+		return now
+	}
 	regular, newest := now.Add(c.config.Interval), c.newestUsable()
 	if !c.restarted || newest == nil {
 		return regular
@@ -72,7 +76,7 @@ func (c *Coordinator) periodicScheduled() bool {
 }
 
 // triggerDue triggers a requested checkpoint if there is one, or else the periodic checkpoint if it
-// is due, has damage to repair or a phase to close.
+// is due, has damage to repair, state to rescue or a phase to close.
 func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	if !c.canTrigger() {
 		return effects
@@ -80,7 +84,8 @@ func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	if kind, requests := c.nextRequests(); kind != 0 {
 		return c.trigger(now, kind, requests, effects)
 	}
-	if c.repairDue() || c.periodicScheduled() && !now.Before(c.triggerAt) || !now.Before(c.closeAt) && c.closingScheduled() {
+	scheduled := c.periodicScheduled() || c.rescueScheduled()
+	if c.repairDue() || scheduled && !now.Before(c.triggerAt) || !now.Before(c.closeAt) && c.closingScheduled() {
 		return c.trigger(now, c.periodicKind(), nil, effects)
 	}
 	return effects
@@ -120,7 +125,7 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	if c.Damaged() {
 		effects = c.requestRepair(p.executions(), effects)
 	}
-	if slices.ContainsFunc(requests, func(r request) bool { return r.copied && r.stops() }) {
+	if c.sourceInDoubt() || slices.ContainsFunc(requests, func(r request) bool { return r.copied && r.stops() }) {
 		effects = append(effects, Repair{To: p.executions()})
 	}
 	return append(effects,
