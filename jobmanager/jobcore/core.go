@@ -72,7 +72,8 @@ type Core struct {
 	committing coordinator.CommitPointer // the last one
 	pins       map[string][]uint64       // the requests that wait for each pin
 
-	source         *submission.SnapshotSource // the snapshot that the job started from; nil if not needed
+	source         *submission.SnapshotSource // the snapshot that the job started from; nil if not needed or not read
+	sourceWait     sourceWait
 	preloaded      *submission.SnapshotSource // that of the last PreloadStandby
 	restoreRequest uint64                     // number of the last RestoreSnapshot
 	unusable       []coordinator.Damage       // damage that subtasks have found
@@ -190,6 +191,8 @@ func (c *Core) Step(now time.Time) []Effect {
 		e.then(e.Err)
 	case Loaded:
 		c.loaded(e)
+	case SourceRead:
+		c.sourceRead(e)
 	case Cancel:
 		c.cancel(e)
 	case Pin:
@@ -280,7 +283,9 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 		case coordinator.CommitPointer:
 			f.Pointer.Path, c.committing = c.folder()+"/"+f.ID.String(), f
 		case coordinator.RestoreFrom:
-			c.Send(execgraph.SnapshotReady{Number: c.restoreRequest, Problem: c.restoreFrom(f)})
+			if !c.awaitsSource(f) {
+				c.Send(execgraph.SnapshotReady{Number: c.restoreRequest, Problem: c.restoreFrom(f)})
+			}
 		case coordinator.FailJob:
 			c.checkpointsFail(f)
 		case coordinator.Finished:

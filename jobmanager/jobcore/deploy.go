@@ -53,10 +53,12 @@ func (c *Core) restoreFrom(f coordinator.RestoreFrom) (problem string) {
 	switch {
 	case f.Problem != "":
 		return f.Problem
-	case f.Metadata != nil || c.source == nil:
+	case f.Metadata != nil || c.record.RestoreFrom == "":
+	case c.source == nil:
+		return "the job has no checkpoint yet, and " + sourceUnreadable + c.sourceWait.last.Problem + "\n" +
+			advice.StartAgain(string(c.state.ID)).For("when the snapshot is back, start the job again").String()
 	case c.source.Problem != "":
-		return "the snapshot that the job was started from cannot be read: " + c.source.Problem + "\n" +
-			advice.VerifySnapshot(c.record.RestoreFrom).String()
+		return sourceUnreadable + c.source.Problem + "\n" + advice.VerifySnapshot(c.record.RestoreFrom).String()
 	default: // the job has no checkpoint of its own yet
 		s = Snapshot{Pointer: c.source.Pointer(), Metadata: c.source.Metadata, Foreign: true}
 		options = c.source.Options(c.record)

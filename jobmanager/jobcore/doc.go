@@ -24,6 +24,7 @@
 //	lifecycle.go  takeover, promotion of a standby, result and clean-up
 //	requests.go   cancels, operations and pins
 //	deploy.go     the snapshot and the HA entry of a deployment
+//	source.go     the wait for the snapshot that the job was started from
 //	diagnose.go   what the diagnosis is told, and skips
 //	hosts.go      what the blocklist and the check of the store are told
 //	preload.go    what the preloading is told, and the state of its rounds

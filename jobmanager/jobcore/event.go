@@ -18,9 +18,18 @@ import (
 type Event any
 
 // Loaded reports that the job's checkpoints have been read. The job does nothing before it.
-type Loaded struct {
-	Completed []coordinator.Completed
-	Source    *submission.SnapshotSource // the snapshot to start from, if the job has no checkpoint
+type Loaded struct{ Completed []coordinator.Completed }
+
+// SourceRead is the result of reading the snapshot that a job without checkpoints was started from. The
+// shell tries again for as long as Core.NeedsSource reports true.
+//
+// If the job was never deployed, a result with Source or Lost must precede Loaded, because the job continues
+// the ids of the snapshot. Otherwise Loaded comes first and must not wait for it: running subtasks are adopted
+// whatever has become of the snapshot, and only a restart needs it.
+type SourceRead struct {
+	Source  *submission.SnapshotSource // nil if its metadata can't be read
+	Problem string                     // why it or one of its files can't be read, or ""
+	Lost    bool                       // Source is nil, and not because its store is unavailable
 }
 
 // Cancel cancels the job. The response follows when Intent is persisted, and no subtask is

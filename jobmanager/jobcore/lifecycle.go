@@ -75,7 +75,7 @@ func startOf(s *ha.JobState, plan *metapb.Plan, g *job.Graph) (start execgraph.S
 // loaded starts the coordinator and the execution graph. A job that has ended is cleaned up, a job
 // that was never deployed is scheduled, and any other job is taken over from the previous leader.
 func (c *Core) loaded(e Loaded) {
-	c.takeover, c.source = takeoverReporting, e.Source
+	c.takeover = takeoverReporting
 	if !c.IsStandby() { // the coordinator of a standby starts with its promotion
 		c.Graph.Continue(c.startCoordinator(e.Completed))
 	}
@@ -114,10 +114,11 @@ func (c *Core) startCoordinator(completed []coordinator.Completed) job.Incarnati
 			t.Last = o.TriggerId
 		}
 	}
+	// Continue the checkpoint ids and incarnation numbers of the snapshot. They must not be
+	// reused: the names of state files and sink files contain them, and a subtask ignores
+	// barriers with ids that it has already seen. A persisted deployment has both.
+	t.Reserved = max(t.Reserved, stream.CheckpointID(c.state.Incarnation.GetRestored().GetCheckpointId()))
 	if c.source != nil {
-		// Continue the checkpoint ids and incarnation numbers of the snapshot. They must not be
-		// reused: the names of state files and sink files contain them, and a subtask ignores
-		// barriers with ids that it has already seen.
 		t.Reserved = max(t.Reserved, stream.CheckpointID(c.source.Metadata.CheckpointId))
 		t.Incarnation = max(t.Incarnation, job.Incarnation(c.source.Metadata.Incarnation))
 	}

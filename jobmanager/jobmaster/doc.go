@@ -28,7 +28,7 @@
 //	effects_*.go     execution of each state machine's effects
 //	writes.go        writes to the HA store
 //	requests.go      client requests
-//	takeover.go      reading the checkpoints that an earlier leader left
+//	takeover.go      reading the checkpoints that an earlier leader left, and the snapshot to start from
 //	cleanup.go       deleting the files of an ended job
 //	manifest.go      keeping the manifest beside the checkpoints current
 //	preload.go       the fetch before a move; standby.go has the requests of a blue/green upgrade

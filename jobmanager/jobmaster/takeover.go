@@ -20,6 +20,7 @@ func (m *Master) startLoad() {
 	// If the job will not run again, unreadable checkpoints are not an error.
 	lenient := m.core.Cancelled() || m.state.Result != nil
 	pointers, rec := m.state.Pointers, m.core.Record()
+	sourceFirst := m.core.NeedsSource() && !m.NeedsTakeover() // see jobcore.SourceRead
 	var size uint64
 	for _, p := range pointers {
 		size += p.Size
@@ -27,8 +28,11 @@ func (m *Master) startLoad() {
 	m.loop.Go("load", func(ctx context.Context) event {
 		l := new(loadedCheckpoints)
 		err := m.storeWork.do("the read of the checkpoints", size, func() error { return m.load(ctx, l, pointers, lenient) })
-		if err == nil && rec.RestoreFrom != "" && len(l.completed) == 0 && !lenient {
-			err = m.readSource(ctx, l, rec)
+		if err == nil && sourceFirst {
+			source := m.readSource(ctx, rec)
+			if l.source = &source; source.Source == nil && !source.Lost {
+				err = fmt.Errorf("read the snapshot to start from: %s", source.Problem)
+			}
 		}
 		if err != nil {
 			err = errors.Join(err, objstore.Close(l.store))
@@ -62,15 +66,44 @@ func (m *Master) load(ctx context.Context, l *loadedCheckpoints, pointers []*met
 
 var errEmptyFolder = errors.New("empty or missing")
 
-// readSource reads the snapshot that a job without checkpoints starts from.
-func (m *Master) readSource(ctx context.Context, l *loadedCheckpoints, rec *metapb.JobRecord) (err error) {
-	if l.source, err = m.readSnapshot(ctx, rec.RestoreFrom); err == nil {
-		err = l.source.CheckOrigin(rec)
+// readSource reads the snapshot that a job without checkpoints starts from. It runs outside the loop.
+func (m *Master) readSource(ctx context.Context, rec *metapb.JobRecord) jobcore.SourceRead {
+	source, err := m.readSnapshot(ctx, rec.RestoreFrom)
+	if err == nil {
+		err = source.CheckOrigin(rec)
 	}
 	if err != nil {
-		return fmt.Errorf("read the snapshot to start from: %w", err)
+		return jobcore.SourceRead{Problem: err.Error(), Lost: submission.IsLost(err)}
 	}
-	return nil
+	return jobcore.SourceRead{Source: source, Problem: source.Problem}
+}
+
+// sourcePatience is the time after which a read of that snapshot is reported as hanging. The read continues.
+const sourcePatience = 10 * time.Second
+
+// seekSource reads that snapshot beside a takeover, until it succeeds or the job no longer needs it.
+func (m *Master) seekSource() {
+	if !m.core.NeedsSource() {
+		return
+	}
+	rec := m.core.Record()
+	hangs := m.loop.After(sourcePatience, send(jobcore.SourceRead{
+		Problem: fmt.Sprintf("the read of %s does not return", objstore.Redact(rec.RestoreFrom)),
+	}))
+	m.loop.Go("read source", func(ctx context.Context) event {
+		e := m.readSource(ctx, rec)
+		if e.Problem == "" {
+			if err := e.Source.CheckFiles(ctx, rec); err != nil {
+				e.Problem = err.Error()
+			}
+		}
+		return func(m *Master) {
+			hangs.Stop()
+			if m.core.Send(e); e.Source == nil {
+				m.loop.After(loadRetry, (*Master).seekSource)
+			}
+		}
+	})
 }
 
 // read reads the _metadata file of each checkpoint in pointers. The result gone is true if pointers
@@ -124,16 +157,20 @@ func (m *Master) retryLoad(err error) {
 type loadedCheckpoints struct {
 	store     objstore.Store // the job's checkpoint folder
 	completed []coordinator.Completed
-	source    *submission.SnapshotSource // the snapshot to start from, if the job has no checkpoint
+	source    *jobcore.SourceRead // nil unless the job starts from a snapshot and was never deployed
 }
 
 // loaded is called once the job's checkpoints have been read.
 func (m *Master) loaded(l *loadedCheckpoints) {
 	m.store = l.store
-	m.core.Send(jobcore.Loaded{Completed: l.completed, Source: l.source})
+	if l.source != nil {
+		m.core.Send(*l.source)
+	}
+	m.core.Send(jobcore.Loaded{Completed: l.completed})
 	if !m.NeedsTakeover() {
 		return
 	}
+	m.seekSource()
 	if n := len(l.completed); n > 0 && l.completed[n-1].Pointer.Terminal {
 		m.log.Info("the job's terminal checkpoint is complete; only its commits are left")
 	}

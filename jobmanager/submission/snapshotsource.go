@@ -159,10 +159,19 @@ func (s *SnapshotSource) SetAsOrigin(rec *metapb.JobRecord) {
 // the job's metadata rec.
 func (s *SnapshotSource) CheckOrigin(rec *metapb.JobRecord) error {
 	if rec.RestoreId != "" && rec.RestoreId != s.ID {
-		return fmt.Errorf("%s has been replaced with another snapshot: put the first one back, or cancel the job",
-			s.Path)
+		return fmt.Errorf("%s %w", s.Path, errReplaced)
 	}
 	return nil
+}
+
+var errReplaced = errors.New("has been replaced with another snapshot")
+
+// IsLost reports whether an error of ReadSnapshot or CheckOrigin means that the snapshot is gone or
+// damaged, so that another attempt can't succeed until someone puts it back.
+func IsLost(err error) bool {
+	return slices.ContainsFunc([]error{
+		savepoint.ErrNotFound, savepoint.ErrDamaged, savepoint.ErrForeign, restore.ErrIncompatible, errReplaced,
+	}, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // Options returns the options for restoring a job from s. rec is the job's metadata.

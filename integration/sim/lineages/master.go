@@ -101,9 +101,32 @@ func (m *master) load() {
 	for ; err != nil; e, err = m.read() {
 		m.sleep(2 * time.Second)
 	}
+	if m.state.Incarnation == nil {
+		m.seekSource()
+	}
 	if m.feed(e); !m.core.TakenOver() {
 		m.deliver(pick[jobcore.Event](m.world,
 			execgraph.WorkerPortClosed{TaskManager: taskManager}, execgraph.Registered{TaskManager: taskManager}))
+		m.lag()
+		m.seekSource()
+	}
+}
+
+// seekSource reads the snapshot that a job without checkpoints was started from. A snapshot that can't be
+// read counts as unavailable, because no fault of the model loses one that a job needs (I34).
+func (m *master) seekSource() {
+	for !m.closed && m.core.NeedsSource() {
+		rec := m.core.Record()
+		s, err := m.open(rec.RestoreFrom)
+		if err == nil {
+			source := m.source(s, rec.RestoreFrom)
+			if err = source.CheckOrigin(rec); err == nil {
+				m.feed(jobcore.SourceRead{Source: source})
+				return
+			}
+		}
+		m.feed(jobcore.SourceRead{Problem: err.Error()})
+		m.sleep(2 * time.Second)
 	}
 }
 
@@ -120,14 +143,6 @@ func (m *master) read() (e jobcore.Loaded, _ error) {
 			return e, err
 		}
 		e.Completed = append(e.Completed, c)
-	}
-	if rec := m.core.Record(); rec.RestoreFrom != "" && len(e.Completed) == 0 && !lenient {
-		s, err := m.open(rec.RestoreFrom)
-		if err != nil {
-			return e, err
-		}
-		e.Source = m.source(s, rec.RestoreFrom)
-		return e, e.Source.CheckOrigin(rec)
 	}
 	return e, nil
 }
