@@ -44,7 +44,7 @@ const policy = `
 	stream, proto/metapb < internal/job, statebackend;
 	# The history of a state's schemas, which workers, checks and readers of snapshots must read alike.
 	codec < statebackend;
-	stream < taskmanager/align;
+	stream < taskmanager/align < taskmanager/barriercore < taskmanager/task;
 	# Watermarks of a subtask's channels and of a source's splits.
 	NONE < stream/watermark < taskmanager/exchange, taskmanager/task, weir, connectors;
 	internal/job < jobmanager/execgraph;

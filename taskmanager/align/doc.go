@@ -7,7 +7,7 @@
 // as part of the snapshot. The subtask still waits for channels whose records must not be overtaken
 // (Options.Overtakes). Upstream of such a subtask, it waits until all its producers have sent the barrier.
 //
-// It is a pure step function. Its callers are the loop of taskmanager/task and the simulator. It never blocks, reads
+// It is a pure step function. Its caller is taskmanager/barriercore. It never blocks, reads
 // no clock (times come with the events) and holds no records.
 //
 // Invariants: I9 (the ids of the barriers that a subtask starts or aborts strictly increase; no record from behind a
