@@ -2,10 +2,14 @@ package task
 
 import (
 	"fmt"
-	
+	"slices"
+
+	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
+
+// This file is the shell of barriercore.Core. checkpoint.go and inflight.go take and store the snapshots.
 
 // event handles an event of channel ch.
 func (t *Task) event(ch int, e stream.Event) error {
@@ -13,19 +17,16 @@ func (t *Task) event(ch int, e stream.Event) error {
 	t.doing(0, "")
 	switch e.Kind {
 	case stream.BarrierEvent:
-		if t.withoutLeader() {
-			return t.cancelOrphan(e.Barrier.ID)
-		}
-		if t.gate.Capturing(ch) && e.Barrier.ID == t.aligner.Capturing() { // delivered before News was called
+		if t.gate.Capturing(ch) && e.Barrier.ID == t.barriers.Aligner().Capturing() { // delivered before News was called
 			t.gate.CloseCapture(ch)
-			return t.align(align.Event{Kind: align.Captured, Channel: ch})
+			return t.stepBarriers(barriercore.Event{Kind: barriercore.Captured, Channel: ch})
 		}
-		return t.align(align.Event{Kind: align.BarrierArrived, Channel: ch, Barrier: e.Barrier})
+		return t.receiveBarrier(barriercore.Event{Kind: barriercore.BarrierArrived, Channel: ch, Barrier: e.Barrier})
 	case stream.CancelBarrierEvent:
-		return t.align(align.Event{Kind: align.BarrierCancelled, Channel: ch, Barrier: e.Barrier})
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.BarrierCancelled, Channel: ch, Barrier: e.Barrier})
 	case stream.EndOfInputEvent:
 		t.endTime(ch)
-		return t.align(align.Event{Kind: align.EndOfInput, Channel: ch})
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.EndOfInput, Channel: ch})
 	case stream.WatermarkEvent, stream.IdleEvent, stream.ResumeEvent:
 		return t.timeEvent(ch, e)
 	}
@@ -33,103 +34,120 @@ func (t *Task) event(ch int, e stream.Event) error {
 	return fmt.Errorf("subtask %v sent an event of kind %d, which this version does not have", from, e.Kind)
 }
 
-// align passes e to the aligner and carries out its effects.
-func (t *Task) align(e align.Event) error {
-	t.effects = t.aligner.Step(t.clock(), e, t.effects[:0])
-	defer t.meterAlignment()
-	var captured []int // channels
-	for _, f := range t.effects {
-		switch f.Kind {
-		case align.Block:
-			t.gate.Block(f.Channel)
-			t.blocked = append(t.blocked, f.Channel)
-		case align.UnblockAll:
-			for _, ch := range t.blocked {
-				t.gate.Unblock(ch)
-			}
-			t.blocked = t.blocked[:0]
-		case align.Start:
-			// A barrier after a stop barrier shows that the stop has failed, even if its abort was lost.
-			if t.held, t.silent, t.started = new(f), 0, f.Barrier.ID; f.Barrier.ClosesPhase {
-				t.awaitLater()
-			}
-			if _, err := t.startHeld(); err != nil {
-				return err
-			}
-		case align.Capture:
-			if t.capture(f.Channel) {
-				captured = append(captured, f.Channel)
-			}
-		case align.CaptureComplete:
-			t.captured(f.Barrier.ID)
-		case align.Abort:
-			t.aborted(f.Barrier.ID, "its barrier was cancelled")
-		case align.AbortStarted:
-			t.dropAcks(f.Barrier.ID, f.Barrier.ID)
-		case align.InputEnded:
-			t.inputEnded()
+// receiveBarrier passes the barrier of a channel to the core. A new leader's first barrier may arrive while the
+// command LeaderFound is still in the mailbox, and the core would cancel it, so it learns of the leader first.
+func (t *Task) receiveBarrier(e barriercore.Event) error {
+	if t.leaderFound.Load() {
+		if err := t.stepBarriers(barriercore.Event{Kind: barriercore.LeaderFound}); err != nil {
+			return err
 		}
 	}
+	return t.stepBarriers(e)
+}
+
+// stepBarriers passes e to the core and carries out its effects.
+func (t *Task) stepBarriers(e barriercore.Event) error {
+	switch t.phase {
+	case expiring:
+		e.Phase = barriercore.Expiring
+	case ending:
+		e.Phase = barriercore.Ending
+	case ended:
+		e.Phase = barriercore.Ended
+	}
+	err := t.barriers.Handle(t.clock(), e)
 	t.setAlarm()
-	for _, ch := range captured { // after the loop above, because these steps overwrite t.effects
-		if err := t.align(align.Event{Kind: align.Captured, Channel: ch}); err != nil {
-			return err
+	if a := t.barriers.Aligner(); t.gate != nil { // the ack has the bytes between the first and the last barrier
+		t.gate.Meter(a.Aligning() != 0 || a.Capturing() != 0)
+	}
+	return err
+}
+
+// executeBarrier implements barriercore.Driver.Execute.
+func (t *Task) executeBarrier(f barriercore.Effect) (next barriercore.Event, err error) {
+	switch id := f.Barrier.ID; f.Kind {
+	case barriercore.Block:
+		t.gate.Block(f.Channel)
+		t.blocked = append(t.blocked, f.Channel)
+	case barriercore.UnblockAll:
+		for _, ch := range t.blocked {
+			t.gate.Unblock(ch)
 		}
-	}
-	return nil
-}
-
-// meterAlignment makes the gate count the bytes that it delivers between the first and the last barrier of a
-// checkpoint.
-func (t *Task) meterAlignment() {
-	if t.gate != nil {
-		t.gate.Meter(t.aligner.Aligning() != 0 || t.aligner.Capturing() != 0)
-	}
-}
-
-// processed returns the number of bytes processed since the first barrier of the checkpoint that is being aligned or
-// captured.
-func (t *Task) processed() uint64 {
-	if t.gate == nil {
-		return 0
-	}
-	return t.gate.Meter(true)
-}
-
-// stopped reports whether the subtask has passed a stop barrier, after which it emits nothing.
-func (t *Task) stopped() bool { return t.silent != 0 }
-
-// resumeBarriers handles the barriers that have waited for the end-of-input hooks.
-func (t *Task) resumeBarriers() error {
-	if t.held != nil {
-		if _, err := t.startHeld(); err != nil {
-			return err
+		t.blocked = t.blocked[:0]
+	case barriercore.InputEnded:
+		t.inputEnded()
+	case barriercore.Hold:
+		if f.Barrier.ClosesPhase {
+			t.awaitLater()
 		}
-	}
-	delayed := t.delayed
-	t.delayed = nil
-	for _, c := range delayed {
-		if err := t.command(c); err != nil {
-			return err
+	case barriercore.AskReady:
+		next.Kind = barriercore.ReadyKnown
+		next.Ready, err = t.mayStart(f.Barrier)
+	case barriercore.Start:
+		return t.checkpoint(f)
+	case barriercore.Capture:
+		if t.capture(f.Channel) {
+			next = barriercore.Event{Kind: barriercore.Captured, Channel: f.Channel}
 		}
+	case barriercore.StoreCapture:
+		next = t.storeCapture(t.snapshots[id])
+	case barriercore.Abandon:
+		t.waiting = waitingBarrier{}
+		if t.gate != nil {
+			t.gate.DropCapture()
+		}
+	case barriercore.Ack:
+		t.o.Reporter.Ack(t.snapshots[id].ack)
+		delete(t.snapshots, id)
+	case barriercore.Discard:
+		if keyed := t.snapshots[id].keyed; keyed != nil { // the coordinator will not learn of its files
+			t.backend.Failed(keyed)
+		}
+		delete(t.snapshots, id)
+	case barriercore.Cancel:
+		t.broadcast(stream.Event{Kind: stream.CancelBarrierEvent, Barrier: f.Barrier})
+	case barriercore.Decline:
+		t.decline(id, f.Err)
 	}
-	return nil
+	return next, err
 }
 
-// draining reports whether a barrier that closes a phase waits for results: those of asynchronous operators, of timers
-// that are due, and of the end of the input. Nothing may be taken from the inputs meanwhile, because it comes after that barrier.
-func (t *Task) draining() bool { return t.held != nil && t.held.Barrier.ClosesPhase }
-
-// overdue reports whether a barrier would overtake, but is still missing on strict channels.
-func (t *Task) overdue() bool { return t.aligner.Overdue() }
-
-// lastStarted returns the last checkpoint whose barrier was complete.
-func (t *Task) lastStarted() stream.CheckpointID { return t.started }
+// mayStart reports whether the timers and asynchronous calls are done that the held barrier b waits for. b is the
+// barrier of a stop, or it closes a phase.
+func (t *Task) mayStart(b stream.Barrier) (bool, error) {
+	if b.Kind == stream.StopBarrier && t.phase == running { // the stop publishes the results of all timers that are due
+		return t.finishTimers()
+	}
+	return !t.timersLeft() && !slices.ContainsFunc(t.asyncs, operator.Asynchronous.Pending), nil
+}
 
 // retryHeld starts the checkpoint of a held barrier, if there is one and it may start now.
 func (t *Task) retryHeld() (started bool, err error) {
-	if t.held == nil {
+	if !t.barriers.Holding() {
 		return false, nil
 	}
-	return t.startHeld()
+	err = t.stepBarriers(barriercore.Event{Kind: barriercore.Retry})
+	return !t.barriers.Holding(), err
 }
+
+// resumeBarriers handles the barriers that have waited for the end-of-input hooks.
+func (t *Task) resumeBarriers() error {
+	t.doing(0, "")
+	return t.stepBarriers(barriercore.Event{Kind: barriercore.Retry})
+}
+
+// stopped reports whether the subtask has passed a stop barrier, after which it emits nothing.
+func (t *Task) stopped() bool { return t.barriers.Stopped() }
+
+// draining reports whether a barrier that closes a phase waits for results: those of asynchronous operators, of timers
+// that are due, and of the end of the input. Nothing may be taken from the inputs meanwhile, because it comes after that barrier.
+func (t *Task) draining() bool { return t.barriers.Draining() }
+
+// aligning reports whether a barrier has arrived on some channels, and its checkpoint waits for the others.
+func (t *Task) aligning() bool { return t.barriers.Aligner().Incomplete() }
+
+// overdue reports whether a barrier would overtake, but is still missing on strict channels.
+func (t *Task) overdue() bool { return t.barriers.Aligner().Overdue() }
+
+// lastStarted returns the last checkpoint whose barrier was complete.
+func (t *Task) lastStarted() stream.CheckpointID { return t.barriers.LastComplete() }

@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
@@ -157,10 +157,6 @@ func (t *Task) command(c Command) error {
 	t.doing(0, "")
 	switch c.Kind {
 	case Inject:
-		if t.phase == ending {
-			t.delayed = append(t.delayed, c)
-			return nil
-		}
 		if t.gate != nil {
 			return fmt.Errorf("barrier %v was injected, but this subtask has inputs, which bring its barriers", c.Barrier.ID)
 		}
@@ -169,14 +165,16 @@ func (t *Task) command(c Command) error {
 			return err
 		}
 		c.Barrier.Age += t.o.Now().Sub(c.posted)
-		return t.align(align.Event{Kind: align.BarrierInjected, Channel: align.Local, Barrier: c.Barrier})
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.BarrierInjected, Barrier: c.Barrier})
 	case Abort:
-		return t.cancelBarriers(cmp.Or(c.First, c.ID), c.ID, c.Reason)
+		first := cmp.Or(c.First, c.ID)
+		t.rt.Log.Debug("checkpoint aborted", "checkpoint", c.ID, "first", first, "reason", c.Reason)
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.Aborted, First: first, ID: c.ID})
 	case LeaderLost:
-		return t.leaderLost()
+		t.endTimeAlignment()
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.LeaderLost})
 	case LeaderFound:
-		t.leaderless = false
-		return nil
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.LeaderFound})
 	case Completed:
 		return t.completed(c)
 	case finished:

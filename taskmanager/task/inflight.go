@@ -13,7 +13,7 @@ import (
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
 
@@ -23,33 +23,25 @@ type waitingBarrier struct {
 	due time.Duration       // when it may overtake, as in clock
 }
 
-// clock returns the time for the aligner.
+// clock returns the time for the core of barriers.
 func (t *Task) clock() time.Duration { return t.o.Now().Sub(t.begun) }
 
-// checkOvertaking passes announced barriers to the aligner, and lets barriers overtake that have waited for their
+// checkOvertaking passes announced barriers to the core, and lets barriers overtake that have waited for their
 // alignment timeout.
 func (t *Task) checkOvertaking() error {
 	// In phase ending no barrier is handled, and no record is in flight because every input has ended.
 	if t.gate != nil && t.phase != ending {
 		for _, n := range t.gate.News() {
-			if t.withoutLeader() {
-				if err := t.cancelOrphan(n.Barrier.ID); err != nil {
-					return err
-				}
-				continue
+			e := barriercore.Event{Kind: barriercore.BarrierSeen, Channel: n.Channel, Barrier: n.Barrier}
+			if t.gate.Capturing(n.Channel) && t.capture(n.Channel) {
+				e = barriercore.Event{Kind: barriercore.Captured, Channel: n.Channel}
 			}
-			e := align.Event{Kind: align.BarrierSeen, Channel: n.Channel, Barrier: n.Barrier}
-			if t.gate.Capturing(n.Channel) {
-				if t.capture(n.Channel) {
-					e = align.Event{Kind: align.Captured, Channel: n.Channel}
-				}
-			}
-			if err := t.align(e); err != nil {
+			if err := t.receiveBarrier(e); err != nil {
 				return err
 			}
 		}
-		if due, ok := t.aligner.Due(); ok && t.clock() >= due {
-			if err := t.align(align.Event{Kind: align.TimeUp}); err != nil {
+		if due, ok := t.barriers.Aligner().Due(); ok && t.clock() >= due {
+			if err := t.stepBarriers(barriercore.Event{Kind: barriercore.TimeUp}); err != nil {
 				return err
 			}
 		}
@@ -61,10 +53,9 @@ func (t *Task) checkOvertaking() error {
 		t.waiting = waitingBarrier{}
 	}
 	t.setAlarm()
-	if s := t.capturing; s != nil && t.gate.CaptureBytes() > t.gate.CaptureLimit() {
-		reason := fmt.Errorf("%d bytes are in flight and a barrier is still missing", t.gate.CaptureBytes())
-		t.decline(s.id, reason)
-		return t.align(align.Event{Kind: align.BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: s.id}})
+	if id := t.barriers.Aligner().Capturing(); id != 0 && t.gate.CaptureBytes() > t.gate.CaptureLimit() {
+		t.decline(id, fmt.Errorf("%d bytes are in flight and a barrier is still missing", t.gate.CaptureBytes()))
+		return t.stepBarriers(barriercore.Event{Kind: barriercore.Aborted, First: id, ID: id})
 	}
 	return nil
 }
@@ -82,7 +73,7 @@ type overdraft struct {
 // mayOverdraw reports whether the subtask may read strict channels although its outputs are full.
 // Under back pressure room comes rarely, and most broadcast records need none.
 func (t *Task) mayOverdraw() bool {
-	if !t.aligner.Overdue() || t.phase != running || t.isSource() {
+	if !t.overdue() || t.phase != running || t.isSource() {
 		return false
 	}
 	var emitted uint64
@@ -101,7 +92,7 @@ func (t *Task) mayOverdraw() bool {
 
 // setAlarm sets the timer that raises Attention when the next barrier may overtake.
 func (t *Task) setAlarm() {
-	due, ok := t.aligner.Due()
+	due, ok := t.barriers.Aligner().Due()
 	ok = ok && t.phase != ending // the alarm would ring again and again; endStep raises Attention
 	if t.waiting.id != 0 && (!ok || t.waiting.due < due) {
 		due, ok = t.waiting.due, true
@@ -125,7 +116,7 @@ func (t *Task) watchBarrier(b stream.Barrier) {
 	}
 }
 
-// beginCapture captures the rest of the batch that is being processed. The channels follow with the aligner's Capture
+// beginCapture captures the rest of the batch that is being processed. The channels follow with the core's Capture
 // effects.
 func (t *Task) beginCapture(id stream.CheckpointID) {
 	var it exchange.Item
@@ -140,38 +131,26 @@ func (t *Task) beginCapture(id stream.CheckpointID) {
 func (t *Task) capture(ch int) (ended bool) {
 	begin := t.o.Now()
 	ended = t.gate.Capture(ch)
-	if s := t.capturing; s != nil {
-		m := s.ack.Timings
-		m.SyncNs += int64(t.o.Now().Sub(begin))
-		m.LongestStallNs = max(m.LongestStallNs, m.SyncNs)
-	}
+	m := t.snapshots[t.barriers.Aligner().Capturing()].ack.Timings
+	m.SyncNs += int64(t.o.Now().Sub(begin))
+	m.LongestStallNs = max(m.LongestStallNs, m.SyncNs)
 	return ended
 }
 
-// captured is called when the capture for checkpoint id is complete. It starts a goroutine that stores the records.
-func (t *Task) captured(id stream.CheckpointID) {
-	s := t.capturing
-	t.capturing = nil
-	if s == nil || s.id != id || s.aborted { // declined at its start or later
-		t.gate.DropCapture()
-		if s != nil {
-			s.open--
-			t.ackIfWhole(s)
-		}
-		return
-	}
+// storeCapture ends the capture for s, and starts a goroutine that stores the records. It returns an event if there are
+// none.
+func (t *Task) storeCapture(s *snapshot) barriercore.Event {
 	s.ack.Timings.ProcessedBytes = t.processed()
 	all := t.gate.EndCapture()
 	if len(all) == 0 {
-		s.open--
-		t.ackIfWhole(s)
-		return
+		return s.written(nil)
 	}
 	f := t.newChannelFile(s, all)
 	t.async.Go(func() {
 		err := f.write(t.rt.Context)
 		t.Post(Command{Kind: stored, snapshot: s, file: f, Err: err})
 	})
+	return barriercore.Event{}
 }
 
 // channelFile stores the records in flight of one subtask and checkpoint.
@@ -234,20 +213,18 @@ func (f *channelFile) write(ctx context.Context) error {
 // channelsStored handles the end of channelFile.write: with an error it declines the checkpoint.
 func (t *Task) channelsStored(c Command) error {
 	s := c.snapshot
-	s.open--
-	switch {
-	case c.Err == nil:
-		s.ack.Operators[0].Subtasks[0].ChannelStates = c.file.states
-		s.ack.ChannelBytes = c.file.bytes
-		s.ack.NewBytes += s.ack.ChannelBytes
-	case s.aborted: // the restored objects that write reads may have been deleted by now
-	case isDamaged(c.Err): // restored records were wrong, so the present state is wrong too
-		return &restoreError{fmt.Errorf("restore records in flight: %w", c.Err)}
-	default:
-		t.giveUp(s, fmt.Errorf("store records in flight: %w", c.Err))
+	if c.Err != nil {
+		// Restored records were wrong, so the present state is wrong too. After an abort the error proves nothing,
+		// because the restored objects that write reads may have been deleted by now.
+		if isDamaged(c.Err) && !t.barriers.Failed(s.id) {
+			return &restoreError{fmt.Errorf("restore records in flight: %w", c.Err)}
+		}
+		return t.stepBarriers(s.written(fmt.Errorf("store records in flight: %w", c.Err)))
 	}
-	t.ackIfWhole(s)
-	return nil
+	s.ack.Operators[0].Subtasks[0].ChannelStates = c.file.states
+	s.ack.ChannelBytes = c.file.bytes
+	s.ack.NewBytes += s.ack.ChannelBytes
+	return t.stepBarriers(s.written(nil))
 }
 
 // restoreChannels gives the gate the records that were in flight when the restored checkpoint was taken.

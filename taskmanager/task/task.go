@@ -21,6 +21,7 @@ import (
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/stream/watermark"
 	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
@@ -81,26 +82,18 @@ type Task struct {
 	measured    uint64              // records that were added to it
 	fullBatches bool                // the head is a reader whose batches do not follow the throughput
 
-	aligner    *align.Aligner
-	alarm      *time.Timer         // raises Attention when a barrier may overtake
-	waiting    waitingBarrier      // the last barrier sent, if it waits in an output
-	overdraft  overdraft           // see mayOverdraw
-	effects    []align.Effect      // scratch
-	blocked    []int               // channels
-	delayed    []Command           // barriers that came in phase ending
-	started    stream.CheckpointID // the last checkpoint whose barrier was complete
-	held       *align.Effect       // a complete barrier whose checkpoint can't start yet; see mayStart
-	silent     stream.CheckpointID // of a stop barrier: sources emit nothing after it; 0: none
-	leaderless bool                // no command has come since the leader was lost
-	orphaned   stream.CheckpointID // highest checkpoint that was cancelled because there was no leader
-	endAt      int                 // in phase ending: the operator whose end-of-input hooks run
-	endHook    int                 // the next of its hooks
+	barriers  barriercore.Driver // see barriers.go
+	alarm     *time.Timer        // raises Attention when a barrier may overtake
+	waiting   waitingBarrier     // the last barrier sent, if it waits in an output
+	overdraft overdraft          // see mayOverdraw
+	blocked   []int              // channels
+	endAt     int                // in phase ending: the operator whose end-of-input hooks run
+	endHook   int                // the next of its hooks
 
-	snapshots []*snapshot // not acked yet, in order
-	copying   *snapshot   // its frozen entries are being copied out; nil: none
-	toWrite   []*snapshot // copied, in order
-	writing   *snapshot   // its Finish is running; nil: none
-	capturing *snapshot   // its records in flight are being captured; nil: none
+	snapshots map[stream.CheckpointID]*snapshot // neither acked nor discarded yet
+	copying   *snapshot                         // its frozen entries are being copied out; nil: none
+	toWrite   []*snapshot                       // copied, in order
+	writing   *snapshot                         // its Finish is running; nil: none
 	timer     *time.Timer
 	lastTurn  time.Duration // duration of the last turn, including its sleep
 	yielded   time.Time     // when background work last gave up the core
@@ -313,7 +306,8 @@ func (t *Task) begin() error {
 		o.Channels, o.Overtakes = t.gate.Channels(), t.gate.Overtakes()
 		o.AwaitProducers = t.gate.StrictDownstream()
 	}
-	t.aligner = align.New(o)
+	t.barriers = barriercore.Driver{Core: barriercore.New(o, t.o.Stopped), Execute: t.executeBarrier}
+	t.snapshots = map[stream.CheckpointID]*snapshot{}
 	if err := t.restore(); err != nil {
 		return err
 	}
@@ -332,9 +326,6 @@ func (t *Task) begin() error {
 		return nil
 	}
 	t.phase.to(running)
-	if t.o.Stopped {
-		t.silent = t.o.RestoredCheckpoint
-	}
 	t.status(weirpb.SubtaskStatus_STATE_RUNNING, nil)
 	t.alarm = time.AfterFunc(time.Hour, t.attend)
 	if t.gate != nil {
