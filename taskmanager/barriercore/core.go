@@ -65,10 +65,13 @@ func (c *Core) Stopped() bool { return c.stop != 0 }
 // Holding reports whether a complete barrier waits for its Start.
 func (c *Core) Holding() bool { return c.held != nil }
 
-// Draining reports whether the held barrier closes a phase. The shell must take nothing from its inputs
-// then, because that comes after the barrier. Other held barriers are followed by records only if their
-// checkpoint has failed.
-func (c *Core) Draining() bool { return c.held != nil && c.held.Barrier.ClosesPhase }
+// Draining reports whether the shell must take nothing from its inputs, not even a barrier while its
+// outputs are full. While the end-of-input hooks run, a barrier of a channel waits there for the reason for
+// which an injected one is delayed. And what follows a held barrier that closes a phase must not get into its
+// snapshot. Other held barriers are followed by records only if their checkpoint has failed.
+func (c *Core) Draining(phase Phase) bool {
+	return phase == Ending || c.held != nil && c.held.Barrier.ClosesPhase
+}
 
 // LastComplete returns the last checkpoint whose barrier was complete in this attempt, or 0.
 func (c *Core) LastComplete() stream.CheckpointID { return c.complete }

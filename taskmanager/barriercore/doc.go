@@ -8,7 +8,7 @@
 //	delayed ──▶ aligning ──▶ held ──▶ writing ──▶ acked
 //	   └───────────┴──────────┴──────────┴──────▶ cancelled or declined
 //
-//	delayed   the barrier has come while the end-of-input hooks run
+//	delayed   the barrier was injected while the end-of-input hooks run
 //	aligning  the barrier is missing on some channels (package align)
 //	held      the barrier is complete, and waits for results that belong before it
 //	writing   the barrier is forwarded; the state, and the records that it has overtaken, are being stored
@@ -19,7 +19,8 @@
 // # Rules
 //
 //   - Without a leader, every barrier that arrives is cancelled (Core.receive).
-//   - A barrier that comes while the end-of-input hooks run is delayed (Core.receive).
+//   - While the end-of-input hooks run, an injected barrier is delayed (Core.receive), and those of
+//     channels are not taken (Core.Draining).
 //   - The barrier of a stop, of the end of a phase, or of the job's end is held for timers and
 //     asynchronous calls (Core.tryStart).
 //   - After a stop barrier the subtask emits nothing, until the stop fails (Core.Stopped).

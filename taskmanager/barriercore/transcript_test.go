@@ -59,7 +59,7 @@ func TestTranscripts(t *testing.T) {
 				for _, f := range c.Step(time.Duration(seconds)*time.Second, eventOf(l, phase), nil) {
 					fmt.Fprintln(&out, "  >", describe(f))
 				}
-				if now := queries(&c); now != before {
+				if now := queries(&c, phase); now != before {
 					fmt.Fprintln(&out, " ", now)
 					before = now
 				}
@@ -115,10 +115,10 @@ func describe(f Effect) string {
 	return text
 }
 
-func queries(c *Core) string {
+func queries(c *Core, phase Phase) string {
 	var yes []string
 	for name, is := range map[string]bool{
-		"aligning": c.Aligner().Incomplete(), "holding": c.Holding(), "draining": c.Draining(), "stopped": c.Stopped(),
+		"aligning": c.Aligner().Incomplete(), "holding": c.Holding(), "draining": c.Draining(phase), "stopped": c.Stopped(),
 	} {
 		if is {
 			yes = append(yes, name)

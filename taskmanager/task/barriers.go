@@ -45,16 +45,22 @@ func (t *Task) receiveBarrier(e barriercore.Event) error {
 	return t.stepBarriers(e)
 }
 
-// stepBarriers passes e to the core and carries out its effects.
-func (t *Task) stepBarriers(e barriercore.Event) error {
+// barrierPhase returns the phase of the attempt in the terms of the core.
+func (t *Task) barrierPhase() barriercore.Phase {
 	switch t.phase {
 	case expiring:
-		e.Phase = barriercore.Expiring
+		return barriercore.Expiring
 	case ending:
-		e.Phase = barriercore.Ending
+		return barriercore.Ending
 	case ended:
-		e.Phase = barriercore.Ended
+		return barriercore.Ended
 	}
+	return barriercore.Running
+}
+
+// stepBarriers passes e to the core and carries out its effects.
+func (t *Task) stepBarriers(e barriercore.Event) error {
+	e.Phase = t.barrierPhase()
 	err := t.barriers.Handle(t.clock(), e)
 	t.setAlarm()
 	if a := t.barriers.Aligner(); t.gate != nil { // the ack has the bytes between the first and the last barrier
@@ -139,9 +145,9 @@ func (t *Task) resumeBarriers() error {
 // stopped reports whether the subtask has passed a stop barrier, after which it emits nothing.
 func (t *Task) stopped() bool { return t.barriers.Stopped() }
 
-// draining reports whether a barrier that closes a phase waits for results: those of asynchronous operators, of timers
-// that are due, and of the end of the input. Nothing may be taken from the inputs meanwhile, because it comes after that barrier.
-func (t *Task) draining() bool { return t.barriers.Draining() }
+// draining reports whether nothing may be taken from the inputs, because results must be emitted first: those that a
+// barrier which closes a phase waits for, or those of the end-of-input hooks.
+func (t *Task) draining() bool { return t.barriers.Draining(t.barrierPhase()) }
 
 // aligning reports whether a barrier has arrived on some channels, and its checkpoint waits for the others.
 func (t *Task) aligning() bool { return t.barriers.Aligner().Incomplete() }
