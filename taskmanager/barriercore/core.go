@@ -212,8 +212,8 @@ func (c *Core) tryStart(phase Phase) {
 	}
 	b := c.held.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
-	case (terminal || b.ClosesPhase) && (phase == Expiring || phase == Ending):
-		// The barrier waits for the last timers and for the hooks.
+	case phase == Expiring || phase == Ending:
+		// The end of the input has made all timers due, and the hooks follow them without a pause.
 	case terminal && phase == Running: // the job would finish without the rest of this subtask's input
 		c.cancel(b.ID, errEarlyTerminal)
 	case b.Kind == stream.StopBarrier && phase == Running, b.ClosesPhase && !terminal:
