@@ -24,6 +24,7 @@ func (l *leader) confirm(f execgraph.Confirm) {
 			asked[e] = true
 			l.command(e.TaskManager, "continue under this leader", func(k *taskManager) {
 				if k.worker != nil && k.worker.paused <= k.w.now {
+					k.worker.leaderFound()
 					k.send("knows the leader", func(l *leader) { l.send(e) })
 				}
 			})

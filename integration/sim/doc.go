@@ -1,6 +1,6 @@
 // Command sim is a deterministic simulator of Weir's control plane (make sim SEEDS=N). It runs the
 // pure cores (jobmanager/jobcore with the state machines of a job, jobmanager/taskmanagers and
-// taskmanager/align) against a model of their environment, in one seeded event loop.
+// taskmanager/barriercore) against a model of their environment, in one seeded event loop.
 //
 // There are three simulations. This package simulates the life of one job, package lineages what
 // happens between jobs, and package sources the protocol between enumerators, readers and the
@@ -17,7 +17,8 @@
 // unaligned checkpoints. State is stored as run lists in a model object store, which detects a run
 // that is deleted too early. Savepoints, rescales, stops, cancels and the second job's start from a
 // checkpoint happen at random times. Most drains and rescales fetch the state first (preload.go). Half of
-// the jobs keep standby copies (copies.go). Some sources read in phases (phase.go).
+// the jobs keep standby copies (copies.go). Some sources read in phases (phase.go). In a third of the
+// runs, results wait for timers or asynchronous calls, and the end of the input takes several steps (end.go).
 //
 // Four seeds of five run in the safety mode, whose timeouts are milliseconds (timing.go). Such a
 // run has two phases. The first injects faults (faults.go): hosts, workers, subtasks and leaders
@@ -47,5 +48,5 @@
 // delayed or duplicated at any time.
 //
 // Read world.go (the loop) and faults.go, then leader.go, dispatcher.go, graph.go, adopt.go,
-// taskmanager.go, subtask.go, upload.go, unaligned.go, store.go and check.go.
+// taskmanager.go, subtask.go, end.go, upload.go, unaligned.go, store.go and check.go.
 package main

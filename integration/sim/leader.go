@@ -20,7 +20,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
 
 // leader models a leading JobManager: its dispatcher and the job's JobMaster, which executes the
@@ -309,18 +309,14 @@ func (l *leader) carryOut(effect coordinator.Effect) {
 		l.checkStop(e.Barrier)
 		for _, x := range e.Roots {
 			l.sendTo(x, "barrier", func(t *subtask) {
-				t.align(align.Event{Kind: align.BarrierInjected, Channel: align.Local, Barrier: e.Barrier})
+				t.step(barriercore.Event{Kind: barriercore.BarrierInjected, Barrier: e.Barrier})
 			})
 		}
 	case coordinator.Abort:
 		for _, x := range e.To {
-			for id := e.First; id <= e.Last; id++ {
-				l.sendTo(x, "abort", func(t *subtask) {
-					t.align(align.Event{
-						Kind: align.BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: id},
-					})
-				})
-			}
+			l.sendTo(x, "abort", func(t *subtask) {
+				t.step(barriercore.Event{Kind: barriercore.Aborted, First: e.First, ID: e.Last})
+			})
 		}
 	case coordinator.WriteMetadata:
 		l.writeMetadata(e)
@@ -474,6 +470,7 @@ func (l *leader) sendTo(x job.Execution, what string, do func(*subtask)) {
 		if k.worker == nil || k.worker.paused > l.w.now {
 			return
 		}
+		k.worker.leaderFound()
 		for _, t := range k.worker.subtasks {
 			if t.execution == x && !t.gone && t.running {
 				do(t)

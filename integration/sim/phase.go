@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/stream"
 )
@@ -54,6 +56,12 @@ func (s *subtask) notified(n coordinator.NotifyCompleted) {
 				s.w.fail("I58", "%v begins its next phase before %v has committed checkpoint %d", s, o, n.ID)
 				return
 			}
+		}
+	}
+	for o := range s.w.subtasks {
+		own := func(r row) bool { return r.source == sourceOf(s.execution.Subtask) }
+		if o.execution.Incarnation == s.execution.Incarnation && slices.ContainsFunc(o.due, own) {
+			s.w.fail("I58", "%v begins its next phase while a result of its records waits in %v", s, o)
 		}
 	}
 	for _, channel := range s.outputs {

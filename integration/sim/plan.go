@@ -25,7 +25,7 @@ func plan(regions int) *metapb.Plan {
 	for region := range regions {
 		add := func(uid, state string, kind metapb.StateKind, op *metapb.Operator) {
 			op.Uid, op.Name = uidIn(region, uid), uid
-			op.States = []*metapb.State{{Name: "who", Kind: metapb.StateKind_STATE_KIND_UNION_LIST}, {Name: state, Kind: kind}}
+			op.States = append(op.States, &metapb.State{Name: "who", Kind: metapb.StateKind_STATE_KIND_UNION_LIST}, &metapb.State{Name: state, Kind: kind})
 			p.Operators = append(p.Operators, op)
 		}
 		add("source", "position", metapb.StateKind_STATE_KIND_SPLIT_LIST, &metapb.Operator{
@@ -33,7 +33,7 @@ func plan(regions int) *metapb.Plan {
 		})
 		add("count", "n", metapb.StateKind_STATE_KIND_VALUE, &metapb.Operator{
 			Kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, Inputs: previous(metapb.Distribution_DISTRIBUTION_HASH),
-			KeySchema: []byte("key"),
+			KeySchema: []byte("key"), States: []*metapb.State{{Name: "due", Kind: metapb.StateKind_STATE_KIND_SPLIT_LIST}},
 		})
 		add("sink", "prepared", metapb.StateKind_STATE_KIND_SPLIT_LIST, &metapb.Operator{
 			Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Parallelism: sinks,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +13,7 @@ import (
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
 
 type edge struct{ from, to job.SubtaskID }
@@ -58,19 +59,19 @@ type subtask struct {
 	gone           bool
 	running        bool
 	end            execgraph.ExecutionState // the terminal state that it has reported, if any
-	ended          bool                     // end of input has been passed on
 	drained        bool                     // the source has been told to end
-	silent         stream.CheckpointID      // id of the stop barrier that has paused the source, or 0
-	aligner        *align.Aligner
+	barriers       barriercore.Driver
+	input          barriercore.Phase // how far it has got with the end of its input
+	hookSteps      int               // results that its end-of-input hook has emitted
 	inputs         []*channel
 	blocked        []bool
 	outputs        []*channel
 	started        stream.CheckpointID
-	uploaded       time.Duration // when the last upload ends
-	pendingUploads []upload      // runs that are not uploaded yet, oldest first
-	unacked        []*pendingAck
-	capture        *capture // the current unaligned checkpoint's capture, or nil
-	restored       []row    // restored in-flight rows, which are processed first
+	uploaded       time.Duration                             // when the last upload ends
+	pendingUploads []upload                                  // runs that are not uploaded yet, oldest first
+	acks           map[stream.CheckpointID]coordinator.Acked // of the snapshots that are being written
+	capture        *capture                                  // the current unaligned checkpoint's capture, or nil
+	restored       []row                                     // restored in-flight rows, which are processed first
 	skips          []*metapb.Skip
 	careful        bool
 	failure        execgraph.Status // only the fields that describe a failure
@@ -81,6 +82,7 @@ type subtask struct {
 	processed  uint64
 	counts     map[int]int // in the count vertex: the keyed state
 	dirty      map[int]bool
+	due        []row // in the count vertex: results that wait for a timer or an asynchronous call
 	runs       []*metapb.Run
 	stillReads []string // objects that are still read although no run lists them
 	made       int
@@ -119,6 +121,8 @@ func (s *subtask) restore(from restore.Subtask) {
 				switch v := s.w.store.blobs[string(e)].(type) {
 				case int:
 					s.position = v
+				case []row:
+					s.due = append(s.due, v...)
 				case []txn:
 					s.prepared = slices.Clone(v)
 				}
@@ -174,10 +178,11 @@ func (s *subtask) tick() {
 		return
 	}
 	pause := s.w.between(0, 2)
-	if s.ended {
+	ended := s.input == barriercore.Ended
+	if ended {
 		pause = s.w.between(2, 10)
 	}
-	if s.ended && s.w.liveness != nil {
+	if ended && s.w.liveness != nil {
 		pause *= 10
 	}
 	if s.slow() {
@@ -187,7 +192,7 @@ func (s *subtask) tick() {
 	if !s.running {
 		return
 	}
-	if s.ended && s.w.chance(0.02) {
+	if ended && s.w.chance(0.02) {
 		s.report(coordinator.InputEnded{Execution: s.execution}) // as an agent repeats it for a new leader
 	}
 	if s.phase.finished && s.w.chance(0.02) {
@@ -202,11 +207,25 @@ func (s *subtask) tick() {
 	}
 	if roleOf(s.execution.Subtask) == sourceVertex {
 		s.produce()
+	} else {
+		s.consume()
+	}
+	if s.barriers.Holding() {
+		s.step(barriercore.Event{Kind: barriercore.Retry})
+	}
+}
+
+// consume emits results that are due, and takes some records and events from the channels.
+func (s *subtask) consume() {
+	if s.input != barriercore.Ending {
+		s.peekBarriers()
+	}
+	if s.emitDue(); s.input == barriercore.Expiring || s.input == barriercore.Ending {
+		s.takeUnderPressure()
 		return
 	}
-	s.peekBarriers()
 	for range s.w.rng.IntN(8) {
-		if s.gone {
+		if s.gone || s.barriers.Draining(s.input) || s.input == barriercore.Expiring {
 			return
 		}
 		if len(s.restored) > 0 {
@@ -254,12 +273,16 @@ func (s *subtask) wake() {
 }
 
 func (s *subtask) produce() {
-	if s.silent != 0 {
+	if s.barriers.Stopped() || s.input == barriercore.Ended {
 		return
 	}
 	for range s.w.rng.IntN(4) {
 		if s.position == s.w.records || s.drained || s.awaitsPhase() {
 			break
+		}
+		if !s.w.inputGrows() && s.w.records-s.position <= s.w.hookRecords() {
+			s.input = barriercore.Ending
+			s.hookSteps++
 		}
 		source := sourceOf(s.execution.Subtask)
 		r := row{source: source, seq: s.position, key: keyOf(source, s.position)}
@@ -281,10 +304,8 @@ func (s *subtask) produce() {
 		}
 		s.send(to, message{record: r})
 	}
-	if (s.position == s.w.records && !s.w.inputGrows() || s.drained) && !s.ended {
-		s.ended = true
-		s.broadcast(stream.Event{Kind: stream.EndOfInputEvent})
-		s.report(coordinator.InputEnded{Execution: s.execution})
+	if s.position == s.w.records && !s.w.inputGrows() || s.drained {
+		s.finishInput()
 	}
 }
 
@@ -298,11 +319,11 @@ func (s *subtask) take(ch int) {
 			return
 		}
 		m.event.Barrier.Age += s.w.now - m.since
-		s.align(align.Event{Kind: align.BarrierArrived, Channel: ch, Barrier: m.event.Barrier})
+		s.step(barriercore.Event{Kind: barriercore.BarrierArrived, Channel: ch, Barrier: m.event.Barrier})
 	case stream.CancelBarrierEvent:
-		s.align(align.Event{Kind: align.BarrierCancelled, Channel: ch, Barrier: m.event.Barrier})
+		s.step(barriercore.Event{Kind: barriercore.BarrierCancelled, Channel: ch, Barrier: m.event.Barrier})
 	case stream.EndOfInputEvent:
-		s.align(align.Event{Kind: align.EndOfInput, Channel: ch})
+		s.step(barriercore.Event{Kind: barriercore.EndOfInput, Channel: ch})
 	default:
 		s.process(m.record)
 	}
@@ -328,6 +349,15 @@ func (s *subtask) process(r row) {
 	s.counts[r.key]++
 	s.dirty[r.key] = true
 	r.count = s.counts[r.key]
+	if s.w.defers() {
+		s.due = append(s.due, r)
+		return
+	}
+	s.emit(r)
+}
+
+// emit sends a result of the count to the next sink.
+func (s *subtask) emit(r row) {
 	s.rotation++
 	s.send(s.rotation%len(s.outputs), message{record: r})
 }
@@ -351,98 +381,105 @@ func (s *subtask) broadcast(e stream.Event) {
 	}
 }
 
-func (s *subtask) align(e align.Event) {
-	var captured []int
-	for _, effect := range s.aligner.Step(s.w.now, e, nil) {
-		if s.gone {
-			return // the worker crashed during an earlier effect
-		}
-		switch effect.Kind {
-		case align.Block:
-			s.blocked[effect.Channel] = s.w.Mutant != NoAlignment
-		case align.UnblockAll:
-			clear(s.blocked)
-			s.wake()
-		case align.Start:
-			s.start(effect.Barrier)
-		case align.Capture:
-			if s.captureChannel(effect.Channel) {
-				captured = append(captured, effect.Channel)
-			}
-		case align.CaptureComplete:
-			s.finishCapture()
-		case align.AbortStarted:
-			s.capture = nil
-			if s.w.Mutant == RollBack {
-				s.prepared = slices.DeleteFunc(s.prepared, func(t txn) bool { return t.id == effect.Barrier.ID })
-			}
-			s.resume(effect.Barrier.ID)
-		case align.Abort:
-			s.resume(effect.Barrier.ID)
-			s.broadcast(stream.Event{Kind: stream.CancelBarrierEvent, Barrier: stream.Barrier{ID: effect.Barrier.ID}})
-			s.report(coordinator.Declined{
-				ID: effect.Barrier.ID, Execution: s.execution, Reason: "its barrier was cancelled",
-			})
-		case align.InputEnded:
-			s.ended = true
-			s.broadcast(stream.Event{Kind: stream.EndOfInputEvent})
-			s.report(coordinator.InputEnded{Execution: s.execution})
-		}
-	}
-	for _, ch := range captured {
-		s.align(align.Event{Kind: align.Captured, Channel: ch})
+// step passes e to the core of barriers, and executes its effects.
+func (s *subtask) step(e barriercore.Event) {
+	if e.Phase = s.input; !s.gone {
+		_ = s.barriers.Handle(s.w.now, e) // it fails only if the subtask is gone
 	}
 }
 
-// resume lets a source continue reading after the stop with this id has been aborted.
-func (s *subtask) resume(id stream.CheckpointID) {
-	if s.silent == id {
-		s.silent = 0
+var errCrashed = errors.New("the worker has crashed")
+
+// execute implements barriercore.Driver.Execute.
+func (s *subtask) execute(f barriercore.Effect) (next barriercore.Event, err error) {
+	switch id := f.Barrier.ID; f.Kind {
+	case barriercore.Block:
+		if s.worker.leaderless {
+			s.w.fail("I11", "%v blocks a channel for a checkpoint that no leader will complete or abort", s)
+		}
+		s.blocked[f.Channel] = s.w.Mutant != NoAlignment
+	case barriercore.UnblockAll:
+		clear(s.blocked)
+		s.wake()
+	case barriercore.InputEnded:
+		s.input = barriercore.Expiring
+	case barriercore.AskReady:
+		next = barriercore.Event{Kind: barriercore.ReadyKnown, Ready: len(s.due) == 0}
+	case barriercore.Start:
+		next = s.start(f.Barrier)
+	case barriercore.Capture:
+		if s.captureChannel(f.Channel) {
+			next = barriercore.Event{Kind: barriercore.Captured, Channel: f.Channel}
+		}
+	case barriercore.StoreCapture:
+		s.storeCapture()
+	case barriercore.Abandon:
+		s.capture = nil
+		if s.w.Mutant == RollBack {
+			s.prepared = slices.DeleteFunc(s.prepared, func(t txn) bool { return t.id == id })
+		}
+	case barriercore.Ack:
+		s.report(s.acks[id])
+		if s.w.chance(0.05) {
+			s.report(s.acks[id]) // duplicate the ack
+		}
+		delete(s.acks, id)
+	case barriercore.Discard:
+		delete(s.acks, id)
+	case barriercore.Cancel:
+		s.broadcast(stream.Event{Kind: stream.CancelBarrierEvent, Barrier: f.Barrier})
+	case barriercore.Decline:
+		s.report(coordinator.Declined{ID: id, Execution: s.execution, Reason: f.Err.Error()})
 	}
+	if s.gone {
+		err = errCrashed
+	}
+	return next, err
 }
 
 // start forwards the barrier, takes the snapshot synchronously, and uploads it in the background.
-func (s *subtask) start(b stream.Barrier) {
+func (s *subtask) start(b stream.Barrier) (next barriercore.Event) {
 	if b.ID <= s.started {
 		s.w.fail("I9", "%v starts checkpoint %d after %d", s, b.ID, s.started)
 	}
 	s.started = b.ID
-	s.silent = 0 // a later barrier means that the stop has failed
-	if b.Kind == stream.StopBarrier && roleOf(s.execution.Subtask) == sourceVertex {
-		s.silent = b.ID
-	}
 	if s.crashPoint() {
-		return
+		return next
 	}
 	s.broadcast(stream.Event{Kind: stream.BarrierEvent, Barrier: b})
 	if s.crashPoint() {
-		return
+		return next
 	}
-	p := &pendingAck{id: b.ID, open: 1}
-	s.unacked = append(s.unacked, p)
-	if s.aligner.Capturing() == b.ID {
-		p.open++
-		s.beginCapture(b.ID, p)
+	if s.barriers.Aligner().Capturing() == b.ID {
+		s.beginCapture(b.ID)
 	}
 	if s.w.chance(s.w.flaky * 0.1) {
-		s.decline(p, "disk full")
-		return
+		return written(b.ID, errors.New("disk full"))
 	}
-	p.ack = s.cut(b.ID)
+	s.acks[b.ID] = s.cut(b.ID)
 	// An ack is sent when every run in it is durable, so uploads end in order.
 	s.uploaded = max(s.uploaded, s.w.now+s.w.between(0, 12))
 	s.w.after(s.uploaded-s.w.now, fmt.Sprintf("%v uploads for %d", s, b.ID), func() {
-		s.access(func(ok bool) { s.upload(p, ok) })
+		s.access(func(ok bool) {
+			if err := s.upload(b.ID, ok); s.w.Mutant != AckEarly {
+				s.step(written(b.ID, err))
+			}
+		})
 	})
 	if s.w.Mutant == AckEarly {
-		s.partDone(p)
+		return written(b.ID, nil)
 	}
+	return next
+}
+
+func written(id stream.CheckpointID, err error) barriercore.Event {
+	return barriercore.Event{Kind: barriercore.Written, ID: id, Err: err}
 }
 
 // cut takes the snapshot for checkpoint id and returns its ack. New runs are queued for upload.
 func (s *subtask) cut(id stream.CheckpointID) coordinator.Acked {
 	x := s.execution
-	snapshot := &metapb.SubtaskSnapshot{Index: uint32(x.Subtask.Index), Ended: s.ended, Watermark: restore.NoWatermark}
+	snapshot := &metapb.SubtaskSnapshot{Index: uint32(x.Subtask.Index), Ended: s.input == barriercore.Ended, Watermark: restore.NoWatermark}
 	state := func(name string, kind metapb.StateKind, v any) {
 		snapshot.OperatorStates = append(snapshot.OperatorStates,
 			&metapb.OperatorState{Name: name, Kind: kind, Entries: [][]byte{s.w.store.blob(v)}})
@@ -451,8 +488,9 @@ func (s *subtask) cut(id stream.CheckpointID) coordinator.Acked {
 	ack := coordinator.Acked{ID: id, Execution: x}
 	switch roleOf(x.Subtask) {
 	case sourceVertex:
-		state("position", metapb.StateKind_STATE_KIND_SPLIT_LIST, s.position)
+		state("position", metapb.StateKind_STATE_KIND_SPLIT_LIST, s.position-s.hookSteps)
 	case countVertex:
+		state("due", metapb.StateKind_STATE_KIND_SPLIT_LIST, slices.Clone(s.due))
 		ack.StillReads = s.stillReads
 		s.stillReads = nil
 		s.cutCounts(id)

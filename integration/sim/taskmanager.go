@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
@@ -12,6 +13,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
 
 // taskManager models a host with its agent, which starts and stops the job's worker.
@@ -47,6 +49,8 @@ type worker struct {
 	phase    workerPhase
 	slots    int
 	subtasks []*subtask // the last attempt of each
+
+	leaderless bool // it has got no command since the leader was lost
 
 	preloading *preloading // nil = none
 	copyRound  *copyRound  // nil = none
@@ -155,11 +159,25 @@ func (k *taskManager) leaderless() {
 	k.seek()
 }
 
-// leaderLost makes the subtasks decline the checkpoints that they have not acked.
+// leaderLost tells the worker that its leader is lost.
 func (k *taskManager) leaderLost() {
-	if k.worker != nil {
-		for _, s := range k.worker.subtasks {
-			s.leaderLost()
+	if p := k.worker; p != nil {
+		p.leaderless = true
+		for _, s := range p.subtasks {
+			s.step(barriercore.Event{Kind: barriercore.LeaderLost})
+			if !s.gone && slices.Contains(s.blocked, true) {
+				k.w.fail("I11", "%v has lost its leader, and keeps a channel blocked", s)
+			}
+		}
+	}
+}
+
+// leaderFound is called before the worker executes a command, which shows that there is a leader.
+func (p *worker) leaderFound() {
+	if p.leaderless {
+		p.leaderless = false
+		for _, s := range p.subtasks {
+			s.step(barriercore.Event{Kind: barriercore.LeaderFound})
 		}
 	}
 }
@@ -322,6 +340,7 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 	if p == nil || p.phase != ready || w.store.over() {
 		return
 	}
+	p.leaderFound()
 	p.preloading = nil
 	p.respondToCopies(preload.Loaded{Failure: "subtasks were deployed"})
 	if roleOf(x.Subtask) == countVertex && slices.Contains(p.copies, x.Subtask.Index) {
@@ -330,10 +349,7 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 	restored := stream.CheckpointID(d.from.GetCheckpointId())
 	s := &subtask{
 		w: w, host: k, worker: p, execution: x, graph: d.graph, started: restored, skips: d.skips, careful: d.careful,
-		locations: d.locations,
-	}
-	if stream.BarrierKind(d.from.GetKind()) == stream.StopBarrier {
-		s.silent = restored
+		locations: d.locations, acks: map[stream.CheckpointID]coordinator.Acked{},
 	}
 	p.subtasks = slices.DeleteFunc(p.subtasks, func(old *subtask) bool {
 		if old.execution.Subtask != x.Subtask {
@@ -347,9 +363,10 @@ func (k *taskManager) deploy(x job.Execution, d deployment) {
 	p.subtasks = append(p.subtasks, s)
 	k.checkSlots()
 	s.connect(d.channels)
-	s.aligner = align.New(align.Options{
+	s.barriers.Execute = s.execute
+	s.barriers.Core = barriercore.New(align.Options{
 		Channels: len(s.inputs), Restored: restored, Overtakes: slices.Repeat([]bool{true}, len(s.inputs)),
-	})
+	}, stream.BarrierKind(d.from.GetKind()) == stream.StopBarrier)
 	if s.openLinks(); s.gone {
 		return
 	}

@@ -2,46 +2,23 @@ package main
 
 import (
 	"fmt"
-	"slices"
 
-	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
 
 // capture collects a subtask's in-flight rows for one unaligned checkpoint.
 type capture struct {
 	id       stream.CheckpointID
-	ack      *pendingAck
 	open     []bool
 	rows     [][]row // by channel
 	restored []row
 }
 
-// pendingAck is an ack that is still waiting for uploads or captures.
-type pendingAck struct {
-	id       stream.CheckpointID
-	ack      coordinator.Acked
-	open     int
-	declined bool
-}
-
-// partDone records that one more part of p is durable, and sends the ack after the last one.
-func (s *subtask) partDone(p *pendingAck) {
-	if p.open--; p.open > 0 || p.declined {
-		return
-	}
-	s.unacked = slices.DeleteFunc(s.unacked, func(q *pendingAck) bool { return q == p })
-	s.report(p.ack)
-	if s.w.chance(0.05) {
-		s.report(p.ack) // duplicate the ack
-	}
-}
-
-// peekBarriers tells the aligner about barriers that are queued behind records, and about an
+// peekBarriers tells the core about barriers that are queued behind records, and about an
 // expired alignment timeout.
 func (s *subtask) peekBarriers() {
 	for ch, in := range s.inputs {
@@ -53,22 +30,22 @@ func (s *subtask) peekBarriers() {
 			}
 			m.seen = true
 			if s.capture != nil && s.capture.open[ch] && s.captureChannel(ch) {
-				s.align(align.Event{Kind: align.Captured, Channel: ch})
+				s.step(barriercore.Event{Kind: barriercore.Captured, Channel: ch})
 				break // captureChannel has changed in.items
 			}
 			b.Age += s.w.now - m.since
-			s.align(align.Event{Kind: align.BarrierSeen, Channel: ch, Barrier: b})
+			s.step(barriercore.Event{Kind: barriercore.BarrierSeen, Channel: ch, Barrier: b})
 			break
 		}
 	}
-	if due, ok := s.aligner.Due(); ok && s.w.now >= due {
-		s.align(align.Event{Kind: align.TimeUp})
+	if due, ok := s.barriers.Aligner().Due(); ok && s.w.now >= due {
+		s.step(barriercore.Event{Kind: barriercore.TimeUp})
 	}
 }
 
-func (s *subtask) beginCapture(id stream.CheckpointID, p *pendingAck) {
+func (s *subtask) beginCapture(id stream.CheckpointID) {
 	s.capture = &capture{
-		id: id, ack: p, open: make([]bool, len(s.inputs)), rows: make([][]row, len(s.inputs)),
+		id: id, open: make([]bool, len(s.inputs)), rows: make([][]row, len(s.inputs)),
 		restored: append([]row(nil), s.restored...),
 	}
 	for _, in := range s.inputs {
@@ -114,20 +91,17 @@ func (s *subtask) endsCapture(ch int, m message) bool {
 		return false
 	}
 	s.capture.open[ch] = false
-	s.align(align.Event{Kind: align.Captured, Channel: ch})
+	s.step(barriercore.Event{Kind: barriercore.Captured, Channel: ch})
 	return true
 }
 
-// finishCapture stores the captured rows and adds them to the ack.
-func (s *subtask) finishCapture() {
+// storeCapture stores the captured rows and adds them to the ack.
+func (s *subtask) storeCapture() {
 	k := s.capture
 	s.capture = nil
-	if k.ack.declined {
-		return
-	}
 	x := s.execution
 	from := s.graph.VertexUID(x.Subtask.Vertex - 1)
-	snapshot := k.ack.ack.Operators[0].Subtasks[0]
+	snapshot := s.acks[k.id].Operators[0].Subtasks[0]
 	add := func(rows []row) {
 		if len(rows) == 0 || s.w.Mutant == NoCapture {
 			return
@@ -149,9 +123,7 @@ func (s *subtask) finishCapture() {
 		add(rows)
 	}
 	s.w.after(s.w.between(0, 6), fmt.Sprintf("%v stored what is in flight to %d", s, k.id), func() {
-		if !s.gone {
-			s.partDone(k.ack)
-		}
+		s.step(written(k.id, nil))
 	})
 }
 

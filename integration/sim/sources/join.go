@@ -3,12 +3,14 @@ package sources
 import (
 	"slices"
 
+	"github.com/weirstream/weir/taskmanager/barriercore"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
 
 // join keeps the table. It also stands for the sink, which commits what the join has processed.
 type join struct {
 	*subtask
+	calls     []byte // records that wait for an asynchronous call, which a snapshot stores like those in flight
 	processed []byte
 	stale     []byte
 }
@@ -21,7 +23,18 @@ func newJoin(s *subtask, from *snapshot) (head, sourcecore.Core) {
 	return j, sourcecore.NewTable(s.w.leader.graph.Plan, joinOperator, from.reloading)
 }
 
-func (j *join) step() { j.handle(sourcecore.Event{Kind: sourcecore.Turn}) }
+func (j *join) step() {
+	if len(j.calls) > 0 && j.w.rng.IntN(4) == 0 {
+		j.process(j.calls[0])
+		j.calls = j.calls[1:]
+	}
+	j.handle(sourcecore.Event{Kind: sourcecore.Turn})
+	if j.input == barriercore.Expiring && len(j.calls) == 0 {
+		j.end()
+	}
+}
+
+func (j *join) receive(record byte) { j.calls = append(j.calls, record) }
 
 func (j *join) process(record byte) {
 	j.processed = append(j.processed, record)
@@ -43,6 +56,7 @@ func (j *join) execute(sourcecore.Effect) sourcecore.Event {
 }
 
 func (j *join) addTo(to *snapshot) {
+	to.inFlight = append(to.inFlight, j.calls...)
 	to.processed = append(to.processed, j.processed...)
 	to.stale = append(to.stale, j.stale...)
 	to.reloading = to.reloading || !j.driver.Core.Status().Loaded

@@ -8,7 +8,7 @@ import (
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/stream"
-	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 )
 
 // leader is the shell of the coordinator. Its stores never fail: the simulation of a job covers that.
@@ -42,6 +42,9 @@ func (l *leader) start(w *world) {
 
 // takeOver replaces the coordinator, which adopts the running subtasks.
 func (l *leader) takeOver() {
+	for _, s := range l.w.subtasks {
+		s.stepBarriers(barriercore.Event{Kind: barriercore.LeaderLost})
+	}
 	l.epoch++
 	l.coordinator = coordinator.New(l.config, coordinator.Identity{Epoch: l.epoch})
 	e := coordinator.TookOver{Reserved: l.reserved, Incarnation: l.incarnation}
@@ -51,6 +54,7 @@ func (l *leader) takeOver() {
 	l.step(e)
 	if l.graph != nil {
 		l.step(coordinator.Adopted{Graph: l.graph, Executions: l.executions})
+		l.command(l.executions, func(*subtask) {})
 	}
 }
 
@@ -95,8 +99,8 @@ func (l *leader) step(e coordinator.Event) {
 		case coordinator.Trigger:
 			l.trigger(f)
 		case coordinator.Abort:
-			cancel := align.Event{Kind: align.BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: f.Last}}
-			l.command(f.To, func(s *subtask) { s.align(cancel) })
+			abort := barriercore.Event{Kind: barriercore.Aborted, First: f.First, ID: f.Last}
+			l.command(f.To, func(s *subtask) { s.stepBarriers(abort) })
 		case coordinator.WriteMetadata:
 			l.newest.Metadata = f.Metadata
 			results = append(results, coordinator.MetadataWritten{ID: f.ID, Outcome: coordinator.OK})
@@ -123,15 +127,17 @@ func (l *leader) trigger(f coordinator.Trigger) {
 	}
 	l.snapshots[f.Barrier.ID] = new(snapshot)
 	l.command(f.Roots, func(s *subtask) {
-		s.align(align.Event{Kind: align.BarrierInjected, Channel: align.Local, Barrier: f.Barrier})
+		s.stepBarriers(barriercore.Event{Kind: barriercore.BarrierInjected, Barrier: f.Barrier})
 	})
 }
 
-// command sends a command to each of the executions. It has no effect after a restart.
+// command sends a command to each of the executions, which shows them that there is a leader. It has no
+// effect after a restart.
 func (l *leader) command(to []job.Execution, do func(*subtask)) {
 	for _, x := range to {
 		l.w.send(func() {
 			if i := slices.Index(l.executions, x); i >= 0 {
+				l.w.subtasks[i].stepBarriers(barriercore.Event{Kind: barriercore.LeaderFound})
 				do(l.w.subtasks[i])
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
+	"github.com/weirstream/weir/taskmanager/barriercore"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
 
@@ -42,13 +43,12 @@ type subtask struct {
 	parallelism     int
 	slowness        int
 	inputs, outputs []*channel
-	aligner         *align.Aligner
+	barriers        barriercore.Driver
 	driver          sourcecore.Driver
 	head            head
 
-	started    stream.CheckpointID
 	committed  stream.CheckpointID
-	ended      bool
+	input      barriercore.Phase
 	reportedAt time.Duration
 }
 
@@ -74,10 +74,11 @@ func (w *world) deploy(from *snapshot) {
 		w.subtasks = append(w.subtasks, s)
 	}
 	for _, s := range w.subtasks {
-		s.aligner = align.New(align.Options{
+		s.barriers.Execute = s.executeBarrier
+		s.barriers.Core = barriercore.New(align.Options{
 			Channels: len(s.inputs), Restored: l.newestID, AwaitProducers: true,
 			Overtakes: slices.Repeat([]bool{s.operator == joinOperator}, len(s.inputs)),
-		})
+		}, false)
 		s.driver.Execute = s.execute
 		switch s.operator {
 		case tableEnumerator, streamEnumerator:
@@ -123,7 +124,7 @@ func (s *subtask) reportStatus() {
 		e.HeldFor = append(e.HeldFor, int(index))
 	}
 	s.report(e)
-	if s.ended {
+	if s.input == barriercore.Ended {
 		s.report(coordinator.InputEnded{Execution: s.execution})
 	}
 }
@@ -132,16 +133,19 @@ func (s *subtask) turn() {
 	if s.w.Took-s.reportedAt >= time.Second {
 		s.reportStatus()
 	}
-	if !s.ended {
+	if s.input != barriercore.Ended {
 		s.head.step()
+	}
+	if s.barriers.Holding() {
+		s.stepBarriers(barriercore.Event{Kind: barriercore.Retry})
 	}
 	for _, ch := range s.w.rng.Perm(len(s.inputs)) {
 		c := s.inputs[ch]
 		if i := slices.IndexFunc(c.items, item.isBarrier); i > 0 && !c.items[i].seen && c.items[i].event.Barrier.Unaligned {
 			c.items[i].seen = true
-			s.align(align.Event{Kind: align.BarrierSeen, Channel: ch, Barrier: c.items[i].event.Barrier})
+			s.stepBarriers(barriercore.Event{Kind: barriercore.BarrierSeen, Channel: ch, Barrier: c.items[i].event.Barrier})
 		}
-		if !c.blocked && len(c.items) > 0 && s.w.rng.IntN(2) == 0 {
+		if !c.blocked && !s.barriers.Draining(s.input) && len(c.items) > 0 && s.w.rng.IntN(2) == 0 {
 			s.take(ch)
 		}
 	}
@@ -153,15 +157,15 @@ func (s *subtask) take(ch int) {
 	c.items = c.items[1:]
 	switch {
 	case it.isBarrier():
-		s.align(align.Event{Kind: align.BarrierArrived, Channel: ch, Barrier: it.event.Barrier})
+		s.stepBarriers(barriercore.Event{Kind: barriercore.BarrierArrived, Channel: ch, Barrier: it.event.Barrier})
 	case it.event.Kind == stream.CancelBarrierEvent:
-		s.align(align.Event{Kind: align.BarrierCancelled, Channel: ch, Barrier: it.event.Barrier})
+		s.stepBarriers(barriercore.Event{Kind: barriercore.BarrierCancelled, Channel: ch, Barrier: it.event.Barrier})
 	case it.event.Kind == stream.EndOfInputEvent:
-		s.align(align.Event{Kind: align.EndOfInput, Channel: ch})
+		s.stepBarriers(barriercore.Event{Kind: barriercore.EndOfInput, Channel: ch})
 	case it.message != nil:
 		s.handle(sourcecore.Event{Kind: sourcecore.Received, Message: it.message})
 	default:
-		s.head.(*join).process(it.record)
+		s.head.(*join).receive(it.record)
 	}
 }
 
@@ -174,46 +178,53 @@ func (s *subtask) broadcast(it item) {
 }
 
 func (s *subtask) end() {
-	s.ended = true
+	s.input = barriercore.Ended
 	s.broadcast(item{event: stream.Event{Kind: stream.EndOfInputEvent}})
 	s.reportStatus()
 }
 
-func (s *subtask) align(e align.Event) {
-	var captured []int
-	for _, f := range s.aligner.Step(s.w.Took, e, nil) {
-		switch f.Kind {
-		case align.Block:
-			s.inputs[f.Channel].blocked = true
-		case align.UnblockAll:
-			for _, c := range s.inputs {
-				c.blocked = false
-			}
-		case align.Start:
-			s.started = f.Barrier.ID
-			s.broadcast(item{event: stream.Event{Kind: stream.BarrierEvent, Barrier: f.Barrier}})
-			s.head.addTo(s.w.leader.snapshots[s.started])
-			s.report(coordinator.Acked{ID: s.started, Execution: s.execution}) // it arrives after the captures
-		case align.Capture:
-			s.capture(s.inputs[f.Channel])
-			captured = append(captured, f.Channel)
-		case align.Abort:
-			s.broadcast(item{event: stream.Event{Kind: stream.CancelBarrierEvent, Barrier: f.Barrier}})
-			s.report(coordinator.Declined{ID: f.Barrier.ID, Execution: s.execution})
-		case align.InputEnded:
-			if s.operator == joinOperator {
-				s.end()
-			}
+func (s *subtask) stepBarriers(e barriercore.Event) {
+	e.Phase = s.input
+	_ = s.barriers.Handle(s.w.Took, e) // executeBarrier never fails
+}
+
+// executeBarrier implements barriercore.Driver.Execute. Snapshots are durable immediately.
+func (s *subtask) executeBarrier(f barriercore.Effect) (next barriercore.Event, _ error) {
+	j, isJoin := s.head.(*join)
+	switch id := f.Barrier.ID; f.Kind {
+	case barriercore.Block:
+		s.inputs[f.Channel].blocked = true
+	case barriercore.UnblockAll:
+		for _, c := range s.inputs {
+			c.blocked = false
 		}
+	case barriercore.InputEnded:
+		if isJoin {
+			s.input = barriercore.Expiring
+		}
+	case barriercore.AskReady:
+		next = barriercore.Event{Kind: barriercore.ReadyKnown, Ready: !isJoin || len(j.calls) == 0}
+	case barriercore.Start:
+		s.broadcast(item{event: stream.Event{Kind: stream.BarrierEvent, Barrier: f.Barrier}})
+		s.head.addTo(s.w.leader.snapshots[id])
+		next = barriercore.Event{Kind: barriercore.Written, ID: id}
+	case barriercore.Capture:
+		s.capture(s.inputs[f.Channel], s.w.leader.snapshots[id])
+		next = barriercore.Event{Kind: barriercore.Captured, Channel: f.Channel}
+	case barriercore.StoreCapture:
+		next = barriercore.Event{Kind: barriercore.Written, ID: id}
+	case barriercore.Ack:
+		s.report(coordinator.Acked{ID: id, Execution: s.execution})
+	case barriercore.Cancel:
+		s.broadcast(item{event: stream.Event{Kind: stream.CancelBarrierEvent, Barrier: f.Barrier}})
+	case barriercore.Decline:
+		s.report(coordinator.Declined{ID: id, Execution: s.execution})
 	}
-	for _, ch := range captured {
-		s.align(align.Event{Kind: align.Captured, Channel: ch})
-	}
+	return next, nil
 }
 
 // capture stores the records that a barrier overtakes. With AwaitProducers, the barrier is in the queue.
-func (s *subtask) capture(c *channel) {
-	to := s.w.leader.snapshots[s.started]
+func (s *subtask) capture(c *channel, to *snapshot) {
 	barrier := slices.IndexFunc(c.items, item.isBarrier)
 	for _, it := range c.items[:barrier] {
 		if it.event.Kind == 0 {
@@ -237,7 +248,7 @@ func (s *subtask) completed(n coordinator.NotifyCompleted) {
 		n.ClosesPhase = true
 		e.Released = s.driver.Core.Status().HeldFor
 	}
-	if n.ClosesPhase && !s.ended {
+	if n.ClosesPhase && s.input != barriercore.Ended {
 		s.handle(e)
 	}
 }
