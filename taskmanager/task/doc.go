@@ -21,7 +21,10 @@
 //
 // # A checkpoint
 //
-//  1. The barrier is complete (align). It is forwarded on all outputs.
+// Package barriercore decides when a checkpoint starts, and whether it is acked. barriers.go passes events to that core,
+// and carries out its effects.
+//
+//  1. The barrier is complete, and the results that it waits for are emitted (mayStart). It is forwarded on all outputs.
 //  2. Operators prepare and snapshot their state, and the backend freezes the keyed state.
 //  3. Records are processed again, while the frozen entries are copied out in slices.
 //  4. Snapshot.Finish writes the run in a goroutine of its own.
@@ -32,8 +35,7 @@
 // read while they are processed, and the next checkpoint copies the rest. Channels on which it can't
 // overtake are read first from then on, also while the outputs are full (mayOverdraw).
 //
-// An abort rolls nothing back. Without a leader, every barrier that arrives is cancelled. When a checkpoint has
-// completed, operators commit; after the terminal one the attempt is FINISHED.
+// When a checkpoint has completed, operators commit; after the terminal one the attempt is FINISHED.
 //
 // # Event time
 //
@@ -77,7 +79,7 @@
 // freeze), I9 (see align), I24 (only completed checkpoints are committed).
 //
 // Read program.go first, then linker.go, task.go, phase.go, loop.go (records of a gate), source.go
-// (records of a source), checkpoint.go.
+// (records of a source), barriers.go, checkpoint.go.
 //
 // This package is not for import.
 package task
