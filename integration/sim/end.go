@@ -38,7 +38,7 @@ func (s *subtask) emitDue() {
 	case s.input == barriercore.Expiring && len(s.due) <= hookResults:
 		s.input = barriercore.Ending
 	case len(s.due) > 0:
-		n := min(s.w.rng.IntN(5), len(s.due))
+		n := min(s.w.rng.IntN(8), len(s.due)) // as many as it takes records, or a barrier would time out
 		for _, r := range s.due[:n] {
 			s.emit(r)
 		}
