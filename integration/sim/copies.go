@@ -192,6 +192,17 @@ func (l *leader) checkCopiesStay(name string, slots []int) {
 	l.copies.sent[name] = slots
 }
 
+// useCopies ends checkCopiesStay for the copies at which f deploys the count. It would otherwise take a later
+// restart on the same TaskManager for a move to them.
+func (l *leader) useCopies(f jobcore.Deploy) {
+	for _, x := range f.Executions {
+		if x.Subtask.Vertex == countVertex {
+			used := func(slot int) bool { return slot == x.Subtask.Index }
+			l.copies.sent[x.TaskManager] = slices.DeleteFunc(slices.Clone(l.copies.sent[x.TaskManager]), used)
+		}
+	}
+}
+
 // checkCopies checks that each copy that the leader takes for complete has had its files.
 func (l *leader) checkCopies() {
 	for i, c := range l.core.Preloads.Copies() {
@@ -221,7 +232,8 @@ func (v *liveness) checkCovered() {
 		if place, _ := l.graph.CopyPlace(i); place == "" || w.store.everDamaged(w.store.newest()) {
 			continue
 		}
-		if c.Checkpoint == 0 || !c.LacksSince.IsZero() && w.clock().Sub(c.LacksSince) > time.Minute {
+		justMoved := w.now-l.deployedAt < 2*w.copiesPause // a late rescale has placed the copy again
+		if c.Checkpoint == 0 && !justMoved || !c.LacksSince.IsZero() && w.clock().Sub(c.LacksSince) > time.Minute {
 			w.fail("I63", "the copy of slot %d is not current: %+v", i, c)
 		}
 		w.CurrentCopies++

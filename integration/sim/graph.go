@@ -85,6 +85,7 @@ func (l *leader) deploy(f jobcore.Deploy) {
 		w.TerminalRestores++
 	}
 	l.checkDeployment(f)
+	l.useCopies(f)
 	if l.deployedAt = w.now; f.Diagnosis.Careful {
 		w.CarefulReplays++
 		l.reportProgress(w.now)
