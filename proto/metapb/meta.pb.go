@@ -362,7 +362,7 @@ func (x OperatorState_Mark) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OperatorState_Mark.Descriptor instead.
 func (OperatorState_Mark) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Operation_Kind int32
@@ -426,7 +426,7 @@ func (x Operation_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_Kind.Descriptor instead.
 func (Operation_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31, 0}
 }
 
 type Operation_State int32
@@ -478,7 +478,7 @@ func (x Operation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_State.Descriptor instead.
 func (Operation_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29, 1}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31, 1}
 }
 
 type Intent_Kind int32
@@ -533,7 +533,7 @@ func (x Intent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intent_Kind.Descriptor instead.
 func (Intent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37, 0}
 }
 
 // Plan describes the program that a job binary builds, with its operators in declaration order. The
@@ -1699,8 +1699,17 @@ type SubtaskSnapshot struct {
 	Schemas        []*Schema              `protobuf:"bytes,10,rep,name=schemas,proto3" json:"schemas,omitempty"`                         // the schemas that the runs' values may have, by state id and ordinal
 	Owned          []*OwnedFile           `protobuf:"bytes,11,rep,name=owned,proto3" json:"owned,omitempty"`                             // the files that the subtask's state refers to, by name
 	ReleasedBy     []string               `protobuf:"bytes,12,rep,name=released_by,json=releasedBy,proto3" json:"released_by,omitempty"` // of a source: uids of the operators that no longer hold it
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The key groups that are ahead of watermark or ended, in ascending order. A subtask has such
+	// groups after it has taken over those of several subtasks.
+	Progress   []*GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"`
+	SplitTimes *SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"` // of an operator that assigns event time, until its input has ended
+	// Whether the program has an EndOfInput of its own in this operator. Absent in the snapshots of
+	// releases up to 0.4.
+	UserEndHook *bool `protobuf:"varint,15,opt,name=user_end_hook,json=userEndHook,proto3,oneof" json:"user_end_hook,omitempty"`
+	// The number of windows or timers of processing time that were pending when the input ended.
+	Unfired       uint64 `protobuf:"varint,16,opt,name=unfired,proto3" json:"unfired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubtaskSnapshot) Reset() {
@@ -1817,6 +1826,157 @@ func (x *SubtaskSnapshot) GetReleasedBy() []string {
 	return nil
 }
 
+func (x *SubtaskSnapshot) GetProgress() []*GroupProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *SubtaskSnapshot) GetSplitTimes() *SplitTimes {
+	if x != nil {
+		return x.SplitTimes
+	}
+	return nil
+}
+
+func (x *SubtaskSnapshot) GetUserEndHook() bool {
+	if x != nil && x.UserEndHook != nil {
+		return *x.UserEndHook
+	}
+	return false
+}
+
+func (x *SubtaskSnapshot) GetUnfired() uint64 {
+	if x != nil {
+		return x.Unfired
+	}
+	return 0
+}
+
+// GroupProgress says how far a range of key groups has come.
+type GroupProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstGroup    uint32                 `protobuf:"varint,1,opt,name=first_group,json=firstGroup,proto3" json:"first_group,omitempty"` // both ends are included
+	LastGroup     uint32                 `protobuf:"varint,2,opt,name=last_group,json=lastGroup,proto3" json:"last_group,omitempty"`
+	Watermark     int64                  `protobuf:"zigzag64,3,opt,name=watermark,proto3" json:"watermark,omitempty"` // in ms
+	Ended         bool                   `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`           // the end-of-input hook has run for these groups
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupProgress) Reset() {
+	*x = GroupProgress{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupProgress) ProtoMessage() {}
+
+func (x *GroupProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupProgress.ProtoReflect.Descriptor instead.
+func (*GroupProgress) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *GroupProgress) GetFirstGroup() uint32 {
+	if x != nil {
+		return x.FirstGroup
+	}
+	return 0
+}
+
+func (x *GroupProgress) GetLastGroup() uint32 {
+	if x != nil {
+		return x.LastGroup
+	}
+	return 0
+}
+
+func (x *GroupProgress) GetWatermark() int64 {
+	if x != nil {
+		return x.Watermark
+	}
+	return 0
+}
+
+func (x *GroupProgress) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+// SplitTimes has the watermarks that follow from the records which a subtask has read, in ms. The
+// watermark that the subtask has sent may be lower, because it is sent only at intervals.
+type SplitTimes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Low           int64                  `protobuf:"zigzag64,1,opt,name=low,proto3" json:"low,omitempty"`   // of the earliest split that is not idle; the maximum int64 if there is none
+	High          int64                  `protobuf:"zigzag64,2,opt,name=high,proto3" json:"high,omitempty"` // of the latest split, also if that has ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitTimes) Reset() {
+	*x = SplitTimes{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitTimes) ProtoMessage() {}
+
+func (x *SplitTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitTimes.ProtoReflect.Descriptor instead.
+func (*SplitTimes) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SplitTimes) GetLow() int64 {
+	if x != nil {
+		return x.Low
+	}
+	return 0
+}
+
+func (x *SplitTimes) GetHigh() int64 {
+	if x != nil {
+		return x.High
+	}
+	return 0
+}
+
 // OwnedFile is a file that an operator creates and deletes by itself, below taskowned/ in the job's
 // checkpoint folder. The operator may delete it while a snapshot still lists it, if it no longer
 // needs the file.
@@ -1833,7 +1993,7 @@ type OwnedFile struct {
 
 func (x *OwnedFile) Reset() {
 	*x = OwnedFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	mi := &file_proto_metapb_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +2005,7 @@ func (x *OwnedFile) String() string {
 func (*OwnedFile) ProtoMessage() {}
 
 func (x *OwnedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[10]
+	mi := &file_proto_metapb_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +2018,7 @@ func (x *OwnedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedFile.ProtoReflect.Descriptor instead.
 func (*OwnedFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{10}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OwnedFile) GetName() string {
@@ -1917,7 +2077,7 @@ type Schema struct {
 
 func (x *Schema) Reset() {
 	*x = Schema{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	mi := &file_proto_metapb_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2089,7 @@ func (x *Schema) String() string {
 func (*Schema) ProtoMessage() {}
 
 func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[11]
+	mi := &file_proto_metapb_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2102,7 @@ func (x *Schema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schema.ProtoReflect.Descriptor instead.
 func (*Schema) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{11}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Schema) GetStateId() uint32 {
@@ -2021,7 +2181,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[12]
+	mi := &file_proto_metapb_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2193,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[12]
+	mi := &file_proto_metapb_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2206,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{12}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Run) GetId() string {
@@ -2153,7 +2313,7 @@ type RunFile struct {
 
 func (x *RunFile) Reset() {
 	*x = RunFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[13]
+	mi := &file_proto_metapb_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2325,7 @@ func (x *RunFile) String() string {
 func (*RunFile) ProtoMessage() {}
 
 func (x *RunFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[13]
+	mi := &file_proto_metapb_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2338,7 @@ func (x *RunFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunFile.ProtoReflect.Descriptor instead.
 func (*RunFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RunFile) GetName() string {
@@ -2264,7 +2424,7 @@ type OperatorState struct {
 
 func (x *OperatorState) Reset() {
 	*x = OperatorState{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[14]
+	mi := &file_proto_metapb_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2436,7 @@ func (x *OperatorState) String() string {
 func (*OperatorState) ProtoMessage() {}
 
 func (x *OperatorState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[14]
+	mi := &file_proto_metapb_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2449,7 @@ func (x *OperatorState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorState.ProtoReflect.Descriptor instead.
 func (*OperatorState) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{14}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OperatorState) GetName() string {
@@ -2365,7 +2525,7 @@ type ChannelState struct {
 
 func (x *ChannelState) Reset() {
 	*x = ChannelState{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[15]
+	mi := &file_proto_metapb_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2537,7 @@ func (x *ChannelState) String() string {
 func (*ChannelState) ProtoMessage() {}
 
 func (x *ChannelState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[15]
+	mi := &file_proto_metapb_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2550,7 @@ func (x *ChannelState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelState.ProtoReflect.Descriptor instead.
 func (*ChannelState) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{15}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChannelState) GetFromUid() string {
@@ -2484,7 +2644,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[16]
+	mi := &file_proto_metapb_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2656,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[16]
+	mi := &file_proto_metapb_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2669,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{16}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Result) GetName() string {
@@ -2606,7 +2766,7 @@ type JobRecord struct {
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[17]
+	mi := &file_proto_metapb_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2778,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[17]
+	mi := &file_proto_metapb_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2791,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{17}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JobRecord) GetJobId() string {
@@ -2825,7 +2985,7 @@ type SnapshotPoint struct {
 
 func (x *SnapshotPoint) Reset() {
 	*x = SnapshotPoint{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[18]
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +2997,7 @@ func (x *SnapshotPoint) String() string {
 func (*SnapshotPoint) ProtoMessage() {}
 
 func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[18]
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +3010,7 @@ func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPoint.ProtoReflect.Descriptor instead.
 func (*SnapshotPoint) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{18}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SnapshotPoint) GetJobId() string {
@@ -2920,7 +3080,7 @@ type Incarnation struct {
 
 func (x *Incarnation) Reset() {
 	*x = Incarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[19]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3092,7 @@ func (x *Incarnation) String() string {
 func (*Incarnation) ProtoMessage() {}
 
 func (x *Incarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[19]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3105,7 @@ func (x *Incarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incarnation.ProtoReflect.Descriptor instead.
 func (*Incarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{19}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Incarnation) GetNumber() uint64 {
@@ -3069,7 +3229,7 @@ type RegionIncarnation struct {
 
 func (x *RegionIncarnation) Reset() {
 	*x = RegionIncarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3241,7 @@ func (x *RegionIncarnation) String() string {
 func (*RegionIncarnation) ProtoMessage() {}
 
 func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3254,7 @@ func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionIncarnation.ProtoReflect.Descriptor instead.
 func (*RegionIncarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegionIncarnation) GetNumber() uint64 {
@@ -3143,7 +3303,7 @@ type Failures struct {
 
 func (x *Failures) Reset() {
 	*x = Failures{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3315,7 @@ func (x *Failures) String() string {
 func (*Failures) ProtoMessage() {}
 
 func (x *Failures) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3328,7 @@ func (x *Failures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failures.ProtoReflect.Descriptor instead.
 func (*Failures) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Failures) GetFailures() []*FailureRecord {
@@ -3197,7 +3357,7 @@ type FailureRecord struct {
 
 func (x *FailureRecord) Reset() {
 	*x = FailureRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3369,7 @@ func (x *FailureRecord) String() string {
 func (*FailureRecord) ProtoMessage() {}
 
 func (x *FailureRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3382,7 @@ func (x *FailureRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureRecord.ProtoReflect.Descriptor instead.
 func (*FailureRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FailureRecord) GetTimeMs() int64 {
@@ -3291,7 +3451,7 @@ type VertexParallelism struct {
 
 func (x *VertexParallelism) Reset() {
 	*x = VertexParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3303,7 +3463,7 @@ func (x *VertexParallelism) String() string {
 func (*VertexParallelism) ProtoMessage() {}
 
 func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3316,7 +3476,7 @@ func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VertexParallelism.ProtoReflect.Descriptor instead.
 func (*VertexParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *VertexParallelism) GetVertex() uint32 {
@@ -3360,7 +3520,7 @@ type CheckpointPointer struct {
 
 func (x *CheckpointPointer) Reset() {
 	*x = CheckpointPointer{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3532,7 @@ func (x *CheckpointPointer) String() string {
 func (*CheckpointPointer) ProtoMessage() {}
 
 func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3545,7 @@ func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPointer.ProtoReflect.Descriptor instead.
 func (*CheckpointPointer) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckpointPointer) GetCheckpointId() uint64 {
@@ -3511,7 +3671,7 @@ type CheckpointStatistics struct {
 
 func (x *CheckpointStatistics) Reset() {
 	*x = CheckpointStatistics{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +3683,7 @@ func (x *CheckpointStatistics) String() string {
 func (*CheckpointStatistics) ProtoMessage() {}
 
 func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +3696,7 @@ func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointStatistics.ProtoReflect.Descriptor instead.
 func (*CheckpointStatistics) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckpointStatistics) GetCompleted() uint64 {
@@ -3608,7 +3768,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3780,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3793,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Integrity) GetProvedAtMs() int64 {
@@ -3750,7 +3910,7 @@ type DamagedFile struct {
 
 func (x *DamagedFile) Reset() {
 	*x = DamagedFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +3922,7 @@ func (x *DamagedFile) String() string {
 func (*DamagedFile) ProtoMessage() {}
 
 func (x *DamagedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +3935,7 @@ func (x *DamagedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedFile.ProtoReflect.Descriptor instead.
 func (*DamagedFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DamagedFile) GetPath() string {
@@ -3854,7 +4014,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +4026,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +4039,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CheckpointRecord) GetCheckpointId() uint64 {
@@ -4035,13 +4195,14 @@ type Operation struct {
 	Verify         bool                   `protobuf:"varint,80,opt,name=verify,proto3" json:"verify,omitempty"`                                         // for a checkpoint: verify the newest one instead
 	Suspects       *Suspects              `protobuf:"bytes,81,opt,name=suspects,proto3" json:"suspects,omitempty"`                                      // with failure; absent in the entries of earlier releases
 	FetchTimeoutMs int64                  `protobuf:"varint,82,opt,name=fetch_timeout_ms,json=fetchTimeoutMs,proto3" json:"fetch_timeout_ms,omitempty"` // for a rescale: from requested_at_ms; 0 = no fetch, negative = no limit
+	LeaveTimers    bool                   `protobuf:"varint,83,opt,name=leave_timers,json=leaveTimers,proto3" json:"leave_timers,omitempty"`            // for a stop: the next job fires the timers that are due, so it need not wait
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4053,7 +4214,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4066,7 +4227,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Operation) GetTriggerId() string {
@@ -4258,6 +4419,13 @@ func (x *Operation) GetFetchTimeoutMs() int64 {
 	return 0
 }
 
+func (x *Operation) GetLeaveTimers() bool {
+	if x != nil {
+		return x.LeaveTimers
+	}
+	return false
+}
+
 // Suspects names the files of snapshots that a reader could not read, and that may be damaged.
 type Suspects struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4270,7 +4438,7 @@ type Suspects struct {
 
 func (x *Suspects) Reset() {
 	*x = Suspects{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4282,7 +4450,7 @@ func (x *Suspects) String() string {
 func (*Suspects) ProtoMessage() {}
 
 func (x *Suspects) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4295,7 +4463,7 @@ func (x *Suspects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspects.ProtoReflect.Descriptor instead.
 func (*Suspects) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Suspects) GetRuns() []string {
@@ -4324,7 +4492,7 @@ type Verification struct {
 
 func (x *Verification) Reset() {
 	*x = Verification{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4336,7 +4504,7 @@ func (x *Verification) String() string {
 func (*Verification) ProtoMessage() {}
 
 func (x *Verification) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4349,7 +4517,7 @@ func (x *Verification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verification.ProtoReflect.Descriptor instead.
 func (*Verification) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Verification) GetFiles() uint64 {
@@ -4387,7 +4555,7 @@ type FileProblem struct {
 
 func (x *FileProblem) Reset() {
 	*x = FileProblem{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4567,7 @@ func (x *FileProblem) String() string {
 func (*FileProblem) ProtoMessage() {}
 
 func (x *FileProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4580,7 @@ func (x *FileProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileProblem.ProtoReflect.Descriptor instead.
 func (*FileProblem) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FileProblem) GetOperator() string {
@@ -4460,7 +4628,7 @@ type OperatorParallelism struct {
 
 func (x *OperatorParallelism) Reset() {
 	*x = OperatorParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +4640,7 @@ func (x *OperatorParallelism) String() string {
 func (*OperatorParallelism) ProtoMessage() {}
 
 func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +4653,7 @@ func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorParallelism.ProtoReflect.Descriptor instead.
 func (*OperatorParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *OperatorParallelism) GetUid() string {
@@ -4512,7 +4680,7 @@ type UIDMapping struct {
 
 func (x *UIDMapping) Reset() {
 	*x = UIDMapping{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4524,7 +4692,7 @@ func (x *UIDMapping) String() string {
 func (*UIDMapping) ProtoMessage() {}
 
 func (x *UIDMapping) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4537,7 +4705,7 @@ func (x *UIDMapping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UIDMapping.ProtoReflect.Descriptor instead.
 func (*UIDMapping) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UIDMapping) GetFrom() string {
@@ -4569,7 +4737,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4581,7 +4749,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4594,7 +4762,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Intent) GetKind() Intent_Kind {
@@ -4658,7 +4826,7 @@ type JobResult struct {
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +4838,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +4851,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *JobResult) GetState() string {
@@ -4789,7 +4957,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4801,7 +4969,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4814,7 +4982,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClusterRecord) GetIncarnation() string {
@@ -4845,7 +5013,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4857,7 +5025,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4870,7 +5038,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Location) GetName() string {
@@ -4914,7 +5082,7 @@ type Exclusions struct {
 
 func (x *Exclusions) Reset() {
 	*x = Exclusions{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4926,7 +5094,7 @@ func (x *Exclusions) String() string {
 func (*Exclusions) ProtoMessage() {}
 
 func (x *Exclusions) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4939,7 +5107,7 @@ func (x *Exclusions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusions.ProtoReflect.Descriptor instead.
 func (*Exclusions) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Exclusions) GetDrained() []*Exclusion {
@@ -4978,7 +5146,7 @@ type JobBlock struct {
 
 func (x *JobBlock) Reset() {
 	*x = JobBlock{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5158,7 @@ func (x *JobBlock) String() string {
 func (*JobBlock) ProtoMessage() {}
 
 func (x *JobBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5171,7 @@ func (x *JobBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock.ProtoReflect.Descriptor instead.
 func (*JobBlock) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JobBlock) GetJobId() string {
@@ -5055,7 +5223,7 @@ type Exclusion struct {
 
 func (x *Exclusion) Reset() {
 	*x = Exclusion{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5067,7 +5235,7 @@ func (x *Exclusion) String() string {
 func (*Exclusion) ProtoMessage() {}
 
 func (x *Exclusion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5080,7 +5248,7 @@ func (x *Exclusion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusion.ProtoReflect.Descriptor instead.
 func (*Exclusion) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Exclusion) GetName() string {
@@ -5134,7 +5302,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5314,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5327,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Upload) GetId() string {
@@ -5225,7 +5393,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5405,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5418,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LeaderRecord) GetRestAddress() string {
@@ -5299,7 +5467,7 @@ type JobBlock_Location struct {
 
 func (x *JobBlock_Location) Reset() {
 	*x = JobBlock_Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[45]
+	mi := &file_proto_metapb_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5479,7 @@ func (x *JobBlock_Location) String() string {
 func (*JobBlock_Location) ProtoMessage() {}
 
 func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[45]
+	mi := &file_proto_metapb_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5492,7 @@ func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock_Location.ProtoReflect.Descriptor instead.
 func (*JobBlock_Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42, 0}
 }
 
 func (x *JobBlock_Location) GetHost() string {
@@ -5472,7 +5640,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vprojections\x18\x04 \x03(\tR\vprojections\x12\x1e\n" +
 	"\n" +
 	"transforms\x18\x05 \x03(\tR\n" +
-	"transforms\"\xfb\x03\n" +
+	"transforms\"\xc4\x05\n" +
 	"\x0fSubtaskSnapshot\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1f\n" +
 	"\vfirst_group\x18\x02 \x01(\rR\n" +
@@ -5489,7 +5657,24 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	" \x03(\v2\x14.weir.meta.v1.SchemaR\aschemas\x12-\n" +
 	"\x05owned\x18\v \x03(\v2\x17.weir.meta.v1.OwnedFileR\x05owned\x12\x1f\n" +
 	"\vreleased_by\x18\f \x03(\tR\n" +
-	"releasedBy\"|\n" +
+	"releasedBy\x127\n" +
+	"\bprogress\x18\r \x03(\v2\x1b.weir.meta.v1.GroupProgressR\bprogress\x129\n" +
+	"\vsplit_times\x18\x0e \x01(\v2\x18.weir.meta.v1.SplitTimesR\n" +
+	"splitTimes\x12'\n" +
+	"\ruser_end_hook\x18\x0f \x01(\bH\x00R\vuserEndHook\x88\x01\x01\x12\x18\n" +
+	"\aunfired\x18\x10 \x01(\x04R\aunfiredB\x10\n" +
+	"\x0e_user_end_hook\"\x83\x01\n" +
+	"\rGroupProgress\x12\x1f\n" +
+	"\vfirst_group\x18\x01 \x01(\rR\n" +
+	"firstGroup\x12\x1d\n" +
+	"\n" +
+	"last_group\x18\x02 \x01(\rR\tlastGroup\x12\x1c\n" +
+	"\twatermark\x18\x03 \x01(\x12R\twatermark\x12\x14\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\"2\n" +
+	"\n" +
+	"SplitTimes\x12\x10\n" +
+	"\x03low\x18\x01 \x01(\x12R\x03low\x12\x12\n" +
+	"\x04high\x18\x02 \x01(\x12R\x04high\"|\n" +
 	"\tOwnedFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -5715,7 +5900,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\tunaligned\x18\x0e \x01(\bR\tunaligned\x12\x1c\n" +
 	"\tsavepoint\x18\x0f \x01(\tR\tsavepoint\x12A\n" +
 	"\x0esavepoint_type\x18\x10 \x01(\x0e2\x1a.weir.meta.v1.SnapshotTypeR\rsavepointType\x12+\n" +
-	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\xac\t\n" +
+	"\x11savepoint_failure\x18\x11 \x01(\tR\x10savepointFailure\"\xcf\t\n" +
 	"\tOperation\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x120\n" +
@@ -5746,7 +5931,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\vtaken_at_ms\x18> \x01(\x03R\ttakenAtMs\x12\x16\n" +
 	"\x06verify\x18P \x01(\bR\x06verify\x122\n" +
 	"\bsuspects\x18Q \x01(\v2\x16.weir.meta.v1.SuspectsR\bsuspects\x12(\n" +
-	"\x10fetch_timeout_ms\x18R \x01(\x03R\x0efetchTimeoutMs\"\xa1\x01\n" +
+	"\x10fetch_timeout_ms\x18R \x01(\x03R\x0efetchTimeoutMs\x12!\n" +
+	"\fleave_timers\x18S \x01(\bR\vleaveTimers\"\xa1\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fKIND_CHECKPOINT\x10\x01\x12\x12\n" +
@@ -5908,7 +6094,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -5929,42 +6115,44 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*OperatorSnapshot)(nil),     // 16: weir.meta.v1.OperatorSnapshot
 	(*ViewInput)(nil),            // 17: weir.meta.v1.ViewInput
 	(*SubtaskSnapshot)(nil),      // 18: weir.meta.v1.SubtaskSnapshot
-	(*OwnedFile)(nil),            // 19: weir.meta.v1.OwnedFile
-	(*Schema)(nil),               // 20: weir.meta.v1.Schema
-	(*Run)(nil),                  // 21: weir.meta.v1.Run
-	(*RunFile)(nil),              // 22: weir.meta.v1.RunFile
-	(*OperatorState)(nil),        // 23: weir.meta.v1.OperatorState
-	(*ChannelState)(nil),         // 24: weir.meta.v1.ChannelState
-	(*Result)(nil),               // 25: weir.meta.v1.Result
-	(*JobRecord)(nil),            // 26: weir.meta.v1.JobRecord
-	(*SnapshotPoint)(nil),        // 27: weir.meta.v1.SnapshotPoint
-	(*Incarnation)(nil),          // 28: weir.meta.v1.Incarnation
-	(*RegionIncarnation)(nil),    // 29: weir.meta.v1.RegionIncarnation
-	(*Failures)(nil),             // 30: weir.meta.v1.Failures
-	(*FailureRecord)(nil),        // 31: weir.meta.v1.FailureRecord
-	(*VertexParallelism)(nil),    // 32: weir.meta.v1.VertexParallelism
-	(*CheckpointPointer)(nil),    // 33: weir.meta.v1.CheckpointPointer
-	(*CheckpointStatistics)(nil), // 34: weir.meta.v1.CheckpointStatistics
-	(*Integrity)(nil),            // 35: weir.meta.v1.Integrity
-	(*DamagedFile)(nil),          // 36: weir.meta.v1.DamagedFile
-	(*CheckpointRecord)(nil),     // 37: weir.meta.v1.CheckpointRecord
-	(*Operation)(nil),            // 38: weir.meta.v1.Operation
-	(*Suspects)(nil),             // 39: weir.meta.v1.Suspects
-	(*Verification)(nil),         // 40: weir.meta.v1.Verification
-	(*FileProblem)(nil),          // 41: weir.meta.v1.FileProblem
-	(*OperatorParallelism)(nil),  // 42: weir.meta.v1.OperatorParallelism
-	(*UIDMapping)(nil),           // 43: weir.meta.v1.UIDMapping
-	(*Intent)(nil),               // 44: weir.meta.v1.Intent
-	(*JobResult)(nil),            // 45: weir.meta.v1.JobResult
-	(*ClusterRecord)(nil),        // 46: weir.meta.v1.ClusterRecord
-	(*Location)(nil),             // 47: weir.meta.v1.Location
-	(*Exclusions)(nil),           // 48: weir.meta.v1.Exclusions
-	(*JobBlock)(nil),             // 49: weir.meta.v1.JobBlock
-	(*Exclusion)(nil),            // 50: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 51: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 52: weir.meta.v1.LeaderRecord
-	nil,                          // 53: weir.meta.v1.JobResult.CommittedEntry
-	(*JobBlock_Location)(nil),    // 54: weir.meta.v1.JobBlock.Location
+	(*GroupProgress)(nil),        // 19: weir.meta.v1.GroupProgress
+	(*SplitTimes)(nil),           // 20: weir.meta.v1.SplitTimes
+	(*OwnedFile)(nil),            // 21: weir.meta.v1.OwnedFile
+	(*Schema)(nil),               // 22: weir.meta.v1.Schema
+	(*Run)(nil),                  // 23: weir.meta.v1.Run
+	(*RunFile)(nil),              // 24: weir.meta.v1.RunFile
+	(*OperatorState)(nil),        // 25: weir.meta.v1.OperatorState
+	(*ChannelState)(nil),         // 26: weir.meta.v1.ChannelState
+	(*Result)(nil),               // 27: weir.meta.v1.Result
+	(*JobRecord)(nil),            // 28: weir.meta.v1.JobRecord
+	(*SnapshotPoint)(nil),        // 29: weir.meta.v1.SnapshotPoint
+	(*Incarnation)(nil),          // 30: weir.meta.v1.Incarnation
+	(*RegionIncarnation)(nil),    // 31: weir.meta.v1.RegionIncarnation
+	(*Failures)(nil),             // 32: weir.meta.v1.Failures
+	(*FailureRecord)(nil),        // 33: weir.meta.v1.FailureRecord
+	(*VertexParallelism)(nil),    // 34: weir.meta.v1.VertexParallelism
+	(*CheckpointPointer)(nil),    // 35: weir.meta.v1.CheckpointPointer
+	(*CheckpointStatistics)(nil), // 36: weir.meta.v1.CheckpointStatistics
+	(*Integrity)(nil),            // 37: weir.meta.v1.Integrity
+	(*DamagedFile)(nil),          // 38: weir.meta.v1.DamagedFile
+	(*CheckpointRecord)(nil),     // 39: weir.meta.v1.CheckpointRecord
+	(*Operation)(nil),            // 40: weir.meta.v1.Operation
+	(*Suspects)(nil),             // 41: weir.meta.v1.Suspects
+	(*Verification)(nil),         // 42: weir.meta.v1.Verification
+	(*FileProblem)(nil),          // 43: weir.meta.v1.FileProblem
+	(*OperatorParallelism)(nil),  // 44: weir.meta.v1.OperatorParallelism
+	(*UIDMapping)(nil),           // 45: weir.meta.v1.UIDMapping
+	(*Intent)(nil),               // 46: weir.meta.v1.Intent
+	(*JobResult)(nil),            // 47: weir.meta.v1.JobResult
+	(*ClusterRecord)(nil),        // 48: weir.meta.v1.ClusterRecord
+	(*Location)(nil),             // 49: weir.meta.v1.Location
+	(*Exclusions)(nil),           // 50: weir.meta.v1.Exclusions
+	(*JobBlock)(nil),             // 51: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 52: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 53: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 54: weir.meta.v1.LeaderRecord
+	nil,                          // 55: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 56: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	11, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -5981,54 +6169,56 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	3,  // 11: weir.meta.v1.CheckpointMetadata.type:type_name -> weir.meta.v1.SnapshotType
 	18, // 12: weir.meta.v1.OperatorSnapshot.subtasks:type_name -> weir.meta.v1.SubtaskSnapshot
 	17, // 13: weir.meta.v1.OperatorSnapshot.view_inputs:type_name -> weir.meta.v1.ViewInput
-	21, // 14: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
-	23, // 15: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
-	24, // 16: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
-	25, // 17: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
-	20, // 18: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
-	19, // 19: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
-	2,  // 20: weir.meta.v1.Schema.kind:type_name -> weir.meta.v1.StateKind
-	22, // 21: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
-	2,  // 22: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
-	5,  // 23: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
-	1,  // 24: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
-	9,  // 25: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
-	10, // 26: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
-	4,  // 27: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
-	43, // 28: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
-	42, // 29: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	27, // 30: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
-	32, // 31: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
-	15, // 32: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
-	33, // 33: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
-	29, // 34: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
-	31, // 35: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
-	31, // 36: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
-	37, // 37: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
-	37, // 38: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
-	35, // 39: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
-	36, // 40: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
-	36, // 41: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
-	3,  // 42: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
-	6,  // 43: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
-	7,  // 44: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
-	3,  // 45: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
-	42, // 46: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	40, // 47: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
-	39, // 48: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
-	41, // 49: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
-	8,  // 50: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
-	25, // 51: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	53, // 52: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	50, // 53: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	50, // 54: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	49, // 55: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
-	54, // 56: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	23, // 14: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
+	25, // 15: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
+	26, // 16: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
+	27, // 17: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
+	22, // 18: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
+	21, // 19: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
+	19, // 20: weir.meta.v1.SubtaskSnapshot.progress:type_name -> weir.meta.v1.GroupProgress
+	20, // 21: weir.meta.v1.SubtaskSnapshot.split_times:type_name -> weir.meta.v1.SplitTimes
+	2,  // 22: weir.meta.v1.Schema.kind:type_name -> weir.meta.v1.StateKind
+	24, // 23: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
+	2,  // 24: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
+	5,  // 25: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
+	1,  // 26: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
+	9,  // 27: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
+	10, // 28: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
+	4,  // 29: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
+	45, // 30: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
+	44, // 31: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	29, // 32: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
+	34, // 33: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
+	15, // 34: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
+	35, // 35: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
+	31, // 36: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
+	33, // 37: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
+	33, // 38: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
+	39, // 39: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
+	39, // 40: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
+	37, // 41: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
+	38, // 42: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
+	38, // 43: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
+	3,  // 44: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
+	6,  // 45: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
+	7,  // 46: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
+	3,  // 47: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
+	44, // 48: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	42, // 49: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
+	41, // 50: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
+	43, // 51: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
+	8,  // 52: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
+	27, // 53: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
+	55, // 54: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	52, // 55: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	52, // 56: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	51, // 57: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	56, // 58: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -6037,19 +6227,20 @@ func file_proto_metapb_meta_proto_init() {
 		return
 	}
 	file_proto_metapb_meta_proto_msgTypes[2].OneofWrappers = []any{}
-	file_proto_metapb_meta_proto_msgTypes[11].OneofWrappers = []any{}
-	file_proto_metapb_meta_proto_msgTypes[16].OneofWrappers = []any{
+	file_proto_metapb_meta_proto_msgTypes[9].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[13].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[18].OneofWrappers = []any{
 		(*Result_Sum)(nil),
 		(*Result_Text)(nil),
 	}
-	file_proto_metapb_meta_proto_msgTypes[22].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   46,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4951,11 +4951,15 @@ type RestoredOperator struct {
 	ReleasedBy     []string                `protobuf:"bytes,9,rep,name=released_by,json=releasedBy,proto3" json:"released_by,omitempty"` // of all old subtasks; see SubtaskSnapshot
 	Reloads        bool                    `protobuf:"varint,10,opt,name=reloads,proto3" json:"reloads,omitempty"`                       // the operator's table is loaded again; see job.Reload
 	// For a source of several tables and its enumerator; see operator.Runtime.
-	AddedTables    []string     `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
-	ReloadedTables []string     `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
-	Spans          []*EntrySpan `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"` // with Deploy.snapshot: the entries of each of operator_states
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	AddedTables    []string                `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
+	ReloadedTables []string                `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
+	Progress       []*metapb.GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"` // see SubtaskSnapshot
+	// For an operator that assigns event time: low holds for all restored splits of this subtask.
+	SplitTimes    *metapb.SplitTimes `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"`
+	LatestSplit   int64              `protobuf:"zigzag64,15,opt,name=latest_split,json=latestSplit,proto3" json:"latest_split,omitempty"` // with split_times: the highest watermark of the splits of all old subtasks
+	Spans         []*EntrySpan       `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"`                                   // with Deploy.snapshot: the entries of each of operator_states
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoredOperator) Reset() {
@@ -5070,6 +5074,27 @@ func (x *RestoredOperator) GetReloadedTables() []string {
 		return x.ReloadedTables
 	}
 	return nil
+}
+
+func (x *RestoredOperator) GetProgress() []*metapb.GroupProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *RestoredOperator) GetSplitTimes() *metapb.SplitTimes {
+	if x != nil {
+		return x.SplitTimes
+	}
+	return nil
+}
+
+func (x *RestoredOperator) GetLatestSplit() int64 {
+	if x != nil {
+		return x.LatestSplit
+	}
+	return 0
 }
 
 func (x *RestoredOperator) GetSpans() []*EntrySpan {
@@ -5591,8 +5616,11 @@ type TriggerCheckpoint struct {
 	Unaligned          bool                   `protobuf:"varint,5,opt,name=unaligned,proto3" json:"unaligned,omitempty"`                                               // the barrier overtakes records from the start
 	AlignmentTimeoutMs uint32                 `protobuf:"varint,6,opt,name=alignment_timeout_ms,json=alignmentTimeoutMs,proto3" json:"alignment_timeout_ms,omitempty"` // age at which the barrier starts to overtake; 0 = never
 	ClosesPhase        bool                   `protobuf:"varint,7,opt,name=closes_phase,json=closesPhase,proto3" json:"closes_phase,omitempty"`                        // see stream.Barrier
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The checkpoint's barrier must not wait long for timers that are due. This comes in a message of
+	// its own to each worker. It has no subtasks, so the workers of older programs ignore it.
+	DeferTimers   bool `protobuf:"varint,8,opt,name=defer_timers,json=deferTimers,proto3" json:"defer_timers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TriggerCheckpoint) Reset() {
@@ -5670,6 +5698,13 @@ func (x *TriggerCheckpoint) GetAlignmentTimeoutMs() uint32 {
 func (x *TriggerCheckpoint) GetClosesPhase() bool {
 	if x != nil {
 		return x.ClosesPhase
+	}
+	return false
+}
+
+func (x *TriggerCheckpoint) GetDeferTimers() bool {
+	if x != nil {
+		return x.DeferTimers
 	}
 	return false
 }
@@ -7132,6 +7167,7 @@ type Counters struct {
 	HeldFor       []uint32 `protobuf:"varint,40,rep,packed,name=held_for,json=heldFor,proto3" json:"held_for,omitempty"`
 	Loaded        bool     `protobuf:"varint,41,opt,name=loaded,proto3" json:"loaded,omitempty"`
 	PhaseFinished bool     `protobuf:"varint,42,opt,name=phase_finished,json=phaseFinished,proto3" json:"phase_finished,omitempty"`
+	TimersDue     bool     `protobuf:"varint,46,opt,name=timers_due,json=timersDue,proto3" json:"timers_due,omitempty"` // timers up to the watermark have yet to fire
 	// Ids from Replay.on_trial whose operator has processed a later record of the same source subtask.
 	Cleared       []string `protobuf:"bytes,90,rep,name=cleared,proto3" json:"cleared,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7465,6 +7501,13 @@ func (x *Counters) GetLoaded() bool {
 func (x *Counters) GetPhaseFinished() bool {
 	if x != nil {
 		return x.PhaseFinished
+	}
+	return false
+}
+
+func (x *Counters) GetTimersDue() bool {
+	if x != nil {
+		return x.TimersDue
 	}
 	return false
 }
@@ -8453,7 +8496,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x11SubtaskDeployment\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x12?\n" +
 	"\toperators\x18\x02 \x03(\v2!.weir.control.v1.RestoredOperatorR\toperators\x12\x1b\n" +
-	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xaa\x04\n" +
+	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xc1\x05\n" +
 	"\x10RestoredOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x124\n" +
 	"\x05keyed\x18\x02 \x03(\v2\x1e.weir.control.v1.RestoredKeyedR\x05keyed\x12D\n" +
@@ -8468,7 +8511,11 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\areloads\x18\n" +
 	" \x01(\bR\areloads\x12!\n" +
 	"\fadded_tables\x18\v \x03(\tR\vaddedTables\x12'\n" +
-	"\x0freloaded_tables\x18\f \x03(\tR\x0ereloadedTables\x120\n" +
+	"\x0freloaded_tables\x18\f \x03(\tR\x0ereloadedTables\x127\n" +
+	"\bprogress\x18\r \x03(\v2\x1b.weir.meta.v1.GroupProgressR\bprogress\x129\n" +
+	"\vsplit_times\x18\x0e \x01(\v2\x18.weir.meta.v1.SplitTimesR\n" +
+	"splitTimes\x12!\n" +
+	"\flatest_split\x18\x0f \x01(\x12R\vlatestSplit\x120\n" +
 	"\x05spans\x18( \x03(\v2\x1a.weir.control.v1.EntrySpanR\x05spans\"\xca\x01\n" +
 	"\x0fRestoredChannel\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\rR\x05input\x120\n" +
@@ -8530,7 +8577,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\vdisk_failed\x18\x04 \x01(\bR\n" +
 	"diskFailed\x12\x1b\n" +
 	"\tdisk_full\x18\x05 \x01(\bR\bdiskFull\x12!\n" +
-	"\flost_deletes\x18\x06 \x01(\bR\vlostDeletes\"\x9a\x02\n" +
+	"\flost_deletes\x18\x06 \x01(\bR\vlostDeletes\"\xbd\x02\n" +
 	"\x11TriggerCheckpoint\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12 \n" +
@@ -8538,7 +8585,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\bsubtasks\x18\x04 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\bsubtasks\x12\x1c\n" +
 	"\tunaligned\x18\x05 \x01(\bR\tunaligned\x120\n" +
 	"\x14alignment_timeout_ms\x18\x06 \x01(\rR\x12alignmentTimeoutMs\x12!\n" +
-	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\"\xcf\x01\n" +
+	"\fcloses_phase\x18\a \x01(\bR\vclosesPhase\x12!\n" +
+	"\fdefer_timers\x18\b \x01(\bR\vdeferTimers\"\xcf\x01\n" +
 	"\aPreload\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x127\n" +
 	"\n" +
@@ -8658,7 +8706,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\b \x01(\tR\x05stack\"\x9d\f\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\"\xbc\f\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8716,7 +8764,9 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0fqueued_in_bytes\x18' \x01(\x04R\rqueuedInBytes\x12\x19\n" +
 	"\bheld_for\x18( \x03(\rR\aheldFor\x12\x16\n" +
 	"\x06loaded\x18) \x01(\bR\x06loaded\x12%\n" +
-	"\x0ephase_finished\x18* \x01(\bR\rphaseFinished\x12\x18\n" +
+	"\x0ephase_finished\x18* \x01(\bR\rphaseFinished\x12\x1d\n" +
+	"\n" +
+	"timers_due\x18. \x01(\bR\ttimersDue\x12\x18\n" +
 	"\acleared\x18Z \x03(\tR\aclearedB\f\n" +
 	"\n" +
 	"_watermarkB\x13\n" +
@@ -8888,12 +8938,14 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*metapb.OperatorState)(nil),      // 98: weir.meta.v1.OperatorState
 	(*metapb.Result)(nil),             // 99: weir.meta.v1.Result
 	(*metapb.OwnedFile)(nil),          // 100: weir.meta.v1.OwnedFile
-	(*metapb.ChannelState)(nil),       // 101: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 102: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 103: weir.meta.v1.Schema
-	(*metapb.Suspects)(nil),           // 104: weir.meta.v1.Suspects
-	(*metapb.OperatorSnapshot)(nil),   // 105: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 106: weir.meta.v1.OperatorKind
+	(*metapb.GroupProgress)(nil),      // 101: weir.meta.v1.GroupProgress
+	(*metapb.SplitTimes)(nil),         // 102: weir.meta.v1.SplitTimes
+	(*metapb.ChannelState)(nil),       // 103: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 104: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 105: weir.meta.v1.Schema
+	(*metapb.Suspects)(nil),           // 106: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 107: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 108: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8991,61 +9043,63 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	99,  // 92: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
 	55,  // 93: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
 	100, // 94: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	52,  // 95: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	101, // 96: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	102, // 97: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	103, // 98: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	46,  // 99: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 100: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 101: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	91,  // 102: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	59,  // 103: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	104, // 104: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
-	46,  // 105: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	48,  // 106: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	59,  // 107: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	47,  // 108: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 109: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 110: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 111: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 112: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	105, // 113: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	73,  // 114: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	46,  // 115: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	46,  // 116: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 117: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	59,  // 118: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	46,  // 119: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 120: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 121: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 122: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	80,  // 123: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	26,  // 124: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	78,  // 125: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	106, // 126: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	86,  // 127: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	87,  // 128: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	88,  // 129: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	81,  // 130: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	79,  // 131: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	83,  // 132: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	46,  // 133: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	59,  // 134: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	22,  // 135: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 136: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 137: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	37,  // 138: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 139: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	29,  // 140: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 141: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 142: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	39,  // 143: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 144: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	140, // [140:145] is the sub-list for method output_type
-	135, // [135:140] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	101, // 95: weir.control.v1.RestoredOperator.progress:type_name -> weir.meta.v1.GroupProgress
+	102, // 96: weir.control.v1.RestoredOperator.split_times:type_name -> weir.meta.v1.SplitTimes
+	52,  // 97: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	103, // 98: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	104, // 99: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	105, // 100: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	46,  // 101: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 102: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 103: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	91,  // 104: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	59,  // 105: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	106, // 106: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	46,  // 107: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	48,  // 108: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	59,  // 109: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	47,  // 110: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 111: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 112: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 113: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 114: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	107, // 115: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	73,  // 116: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	46,  // 117: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	46,  // 118: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 119: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	59,  // 120: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	46,  // 121: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 122: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 123: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 124: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	80,  // 125: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	26,  // 126: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	78,  // 127: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	108, // 128: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	86,  // 129: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	87,  // 130: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	88,  // 131: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	81,  // 132: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	79,  // 133: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	83,  // 134: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	46,  // 135: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	59,  // 136: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	22,  // 137: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 138: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 139: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	37,  // 140: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 141: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	29,  // 142: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 143: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 144: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	39,  // 145: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 146: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	142, // [142:147] is the sub-list for method output_type
+	137, // [137:142] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
