@@ -15,6 +15,7 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -54,7 +55,7 @@ func TestTimerModel(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runTimerModel(t, seed, paths) })
 		})
 	}
-	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk", "fired while loading", "fired while remote"} {
+	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk", "fired while loading", "fired while remote", "fired by key"} {
 		if paths[path] == 0 && !t.Failed() && paths["seeds"] == 16 {
 			t.Errorf("no seed took the path %q: %v", path, paths)
 		}
@@ -89,12 +90,14 @@ func runTimerModel(t *testing.T, seed uint64, paths map[string]int) {
 			m.finish()
 		case n < 95:
 			m.now += r.Int64N(m.span/8 + 2)
+			m.fireKey(r.IntN(m.keys))
 			m.fire(m.now, r.IntN(1000))
 		default:
 			m.restart()
 		}
 	}
 	m.checkPended()
+	m.checkEach()
 	m.fire(math.MaxInt64, math.MaxInt)
 	m.freeze()
 	for len(m.open) > 0 {
@@ -338,5 +341,47 @@ func (m *timerModel) checkPended() {
 		if s.timers.Pended(at) != ok || at < math.MaxInt64 && s.timers.Pended(at+1) {
 			m.t.Fatalf("key %d: Pended(%d) is %v, and %v for the next ms; it has a timer: %v", k, at, s.timers.Pended(at), s.timers.Pended(at+1), ok)
 		}
+	}
+}
+
+// fireKey fires the due timers of key k before those of other keys, unless some may be on disk.
+func (m *timerModel) fireKey(k int) {
+	s, hash := m.subtaskOf(k), codec.HashBytes(m.encoded[k])
+	if s.store.AwaitTimers(s.timers, m.now) < m.now || s.store.TimersSpilled(s.timers, m.now) {
+		return
+	}
+	var due []int64
+	for id := range m.want {
+		if id.key == k && id.at <= m.now {
+			due = append(due, id.at)
+		}
+	}
+	slices.Sort(due)
+	for _, at := range due {
+		if d, ok := s.store.DueOfKey(s.timers, hash, m.now); !ok || d.At != at || d.Hash != hash {
+			m.t.Fatalf("key %d: DueOfKey returns %v, %v, want the time %d", k, d, ok, at)
+		}
+		delete(m.want, timerID{at, k})
+		m.paths["fired by key"]++
+	}
+	if d, ok := s.store.DueOfKey(s.timers, hash, m.now); ok {
+		m.t.Fatalf("key %d: DueOfKey returns %v, which is not due or does not exist", k, d)
+	}
+}
+
+// checkEach compares Store.EachTimer with the timers that exist. They must be loaded.
+func (m *timerModel) checkEach() {
+	seen := map[timerID]bool{}
+	for _, s := range m.subtasks {
+		s.store.EachTimer(s.timers, func(d table.Timer) {
+			id := timerID{d.At, m.byHash[s.store.Hash()]}
+			if !m.want[id] || seen[id] {
+				m.t.Fatalf("EachTimer visits %v, which does not exist or was visited before", id)
+			}
+			seen[id] = true
+		})
+	}
+	if len(seen) != len(m.want) {
+		m.t.Fatalf("EachTimer visits %d of %d timers", len(seen), len(m.want))
 	}
 }

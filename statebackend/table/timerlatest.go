@@ -38,19 +38,13 @@ func (m *timers) Pended(at int64) bool {
 
 // findLatest reads all timers into m.latest.
 func (m *timers) findLatest() {
-	t, latest := m.t, map[uint64]int64{}
-	for b := range t.dirs {
-		t.segments(b, func(g *segment[due]) {
-			for i := range g.slots {
-				if sl := &g.slots[i]; sl.meta&(flagUsed|flagGone) == flagUsed {
-					hash, at := codec.HashBytes(m.keyOf(g, sl)), *timeIn(&sl.val)
-					if last, ok := latest[hash]; !ok || at > last {
-						latest[hash] = at
-					}
-				}
-			}
-		})
-	}
+	latest := map[uint64]int64{}
+	m.eachInTable(func(at int64, key []byte) {
+		hash := codec.HashBytes(key)
+		if last, ok := latest[hash]; !ok || at > last {
+			latest[hash] = at
+		}
+	})
 	m.latest.inMemory = latest
 	if !m.spill.empty() {
 		byHash := timerSpill{create: m.spill.create, blockSize: m.spill.blockSize}
@@ -63,25 +57,18 @@ func (m *timers) findLatest() {
 
 // sortByHash adds the timers that only the spill has to q, sorted by hash and the latest first.
 func (m *timers) sortByHash(q *timerSpill) error {
-	t, limit := m.t, int(max(m.t.s.Budget()/residentShare/timerBytes, 64))
+	limit := int(max(m.t.s.Budget()/residentShare/timerBytes, 64))
 	var batch timerBatch
-	var key []byte
-	for all := mergeOfClones(m.spill.runs); all.first() != nil; {
-		r, err := all.pop()
-		if err != nil {
-			return err
+	var inverse []byte
+	err := m.eachOnlyInSpill(func(at int64, key []byte) error {
+		inverse = statebackend.AppendTime(inverse[:0], ^at)
+		if batch.add(int64(codec.HashBytes(key)), inverse, false); len(batch.items) == limit {
+			return q.add(&batch)
 		}
-		hash := codec.HashBytes(r.key)
-		own := mixHash(hash, mixTime(r.at))
-		if _, known := t.findTimed(t.segmentFor(own), own, wordOf(r.key), r.key, r.at); known || r.deleted {
-			continue
-		}
-		key = statebackend.AppendTime(key[:0], ^r.at)
-		if batch.add(int64(hash), key, false); len(batch.items) == limit {
-			if err := q.add(&batch); err != nil {
-				return err
-			}
-		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	return q.add(&batch)
 }
