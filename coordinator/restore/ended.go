@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
@@ -80,8 +79,25 @@ func Reopened(m *metapb.CheckpointMetadata, plan *metapb.Plan) map[string]string
 // AtFinalWatermark reports whether event time has ended in a subtask of op, which may be nil.
 func AtFinalWatermark(op *metapb.OperatorSnapshot) bool {
 	return slices.ContainsFunc(op.GetSubtasks(), func(s *metapb.SubtaskSnapshot) bool {
-		return s.Watermark == finalWatermark
+		final := func(p *metapb.GroupProgress) bool { return p.Watermark == finalWatermark }
+		return s.Watermark == finalWatermark || slices.ContainsFunc(s.Progress, final)
 	})
+}
+
+// endedOf tells in how many subtasks of op, which may be nil, the end-of-input hook has run.
+func endedOf(op *metapb.OperatorSnapshot) Ended {
+	switch subtasks := op.GetSubtasks(); {
+	case !slices.ContainsFunc(subtasks, partlyEnded):
+		return EndedNone
+	case slices.ContainsFunc(subtasks, func(s *metapb.SubtaskSnapshot) bool { return !s.Ended }):
+		return EndedMixed
+	}
+	return EndedAll
+}
+
+// partlyEnded reports whether the end-of-input hook has run for s, or for some of its key groups.
+func partlyEnded(s *metapb.SubtaskSnapshot) bool {
+	return s.Ended || slices.ContainsFunc(s.Progress, (*metapb.GroupProgress).GetEnded)
 }
 
 // snapshotOf returns the operator of m with that uid, or nil.
@@ -90,29 +106,6 @@ func snapshotOf(m *metapb.CheckpointMetadata, uid string) *metapb.OperatorSnapsh
 		return m.Operators[i]
 	}
 	return nil
-}
-
-// EndsAgain returns the uids of the operators whose end-of-input hook would see some state a second time: a rescale
-// gives the state of subtasks that had ended in m to subtasks that have not. That state can't be dropped, because
-// it may hold transactions that are not committed yet.
-func EndsAgain(m *metapb.CheckpointMetadata, g *job.Graph) (uids []string) {
-	if m == nil {
-		return nil
-	}
-	endedWithState := func(s *metapb.SubtaskSnapshot) bool { return s.Ended && (len(s.Runs) > 0 || subtaskHasEntries(s)) }
-	for _, v := range g.Vertices {
-		for _, i := range v.Operators {
-			op := g.Plan.Operators[i]
-			old := snapshotOf(m, op.Uid)
-			if old == nil || op.Kind != metapb.OperatorKind_OPERATOR_KIND_TRANSFORM || op.Hidden || op.AutoUid {
-				continue
-			}
-			if len(old.Subtasks) != v.Parallelism && endedOf(old) == EndedMixed && slices.ContainsFunc(old.Subtasks, endedWithState) {
-				uids = append(uids, op.Uid)
-			}
-		}
-	}
-	return uids
 }
 
 // hasEntries reports whether op, which may be nil, has operator state.

@@ -54,6 +54,11 @@ type Operator struct {
 	// Watermark is the minimum watermark, in ms, of the old subtasks whose records this subtask may
 	// get. It is NoWatermark if one of them had none.
 	Watermark int64
+	// Progress has the key groups that are ahead of Watermark, or have ended before the subtask.
+	Progress []*metapb.GroupProgress
+	// SplitTimes and LatestSplit are those of an operator that assigns event time; see takeSplitTimes.
+	SplitTimes  *metapb.SplitTimes
+	LatestSplit int64
 	// ReleasedBy has the uids of the operators that hold the source no longer; see job.Hold. One old
 	// subtask that knew it is enough, because a completed checkpoint has told it.
 	ReleasedBy []string
@@ -81,9 +86,8 @@ type Keyed struct {
 type Ended uint8
 
 // The values of Ended. EndedMixed occurs only in a checkpoint that was taken while the end of input
-// was propagating. Without a rescale, each new subtask gets EndedNone or EndedAll, according to the
-// old subtask with its index. After a rescale, all get EndedMixed, and run their hook when their
-// inputs end.
+// was propagating. A new subtask that continues the input of one old subtask gets EndedNone or
+// EndedAll from that one. The others get EndedMixed, and run their hook when their inputs end.
 const (
 	EndedNone Ended = iota
 	EndedAll
@@ -118,6 +122,7 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 	if o.Foreign {
 		reopened = Reopened(m, g.Plan)
 	}
+	moved := redistributed(m, g)
 	at := 0
 	for v := range g.Vertices {
 		vertex := &g.Vertices[v]
@@ -126,7 +131,8 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 		for _, i := range vertex.Operators {
 			op := g.Plan.Operators[i]
 			if old[op.Uid] != nil {
-				if err := divide(g, i, g.Head(vertex.ID), old, mine, reopened[op.Uid] != "", o); err != nil {
+				in := inputChange{redistributed: moved[i], reopened: reopened[op.Uid] != ""}
+				if err := divide(g, i, g.Head(vertex.ID), old, mine, in, o); err != nil {
 					return nil, err
 				}
 			}
@@ -219,7 +225,7 @@ func stateOf(op *metapb.Operator, name string) *metapb.State {
 // chain, and old has the snapshots by uid.
 func divide(
 	g *job.Graph, index int, head *metapb.Operator, old map[string]*metapb.OperatorSnapshot,
-	subtasks []Subtask, reopened bool, o Options,
+	subtasks []Subtask, in inputChange, o Options,
 ) error {
 	op := g.Plan.Operators[index]
 	snapshot := old[op.Uid]
@@ -229,29 +235,15 @@ func divide(
 	}
 	followAffinities(states, snapshot, head, old[head.Uid])
 	showAssigned(states, g.Plan, op, old)
-	ended, minWatermark := endedOf(snapshot), int64(finalWatermark)
 	var releasedBy []string
 	for _, s := range snapshot.Subtasks {
-		minWatermark = min(minWatermark, s.Watermark)
 		if len(s.ReleasedBy) > len(releasedBy) { // all learn of the releases in the same order
 			releasedBy = s.ReleasedBy
 		}
 	}
-	// Splits and unkeyed records don't follow key groups, so after a rescale any subtask may get
-	// the input with the lowest watermark.
-	reshuffled := len(subtasks) != len(snapshot.Subtasks) && len(snapshot.Subtasks) > 0 && !isKeyed(op)
 	all := make([]*Operator, len(subtasks))
 	for i := range subtasks {
-		r := Operator{
-			UID: op.Uid, States: states[i].States, spans: states[i].spans, Ended: ended, Watermark: NoWatermark,
-			ReleasedBy: releasedBy,
-		}
-		if ended == EndedMixed && len(subtasks) == len(snapshot.Subtasks) {
-			r.Ended = EndedNone
-			if snapshot.Subtasks[i].Ended {
-				r.Ended = EndedAll
-			}
-		}
+		r := Operator{UID: op.Uid, States: states[i].States, spans: states[i].spans, ReleasedBy: releasedBy}
 		switch {
 		case len(subtasks) == len(snapshot.Subtasks):
 			// Don't merge the named results, because each subtask will set its text results again.
@@ -262,24 +254,14 @@ func divide(
 			}
 		}
 		takeKeyed(&r, snapshot, stream.RangeOf(i, len(subtasks)), o)
-		if reshuffled {
-			r.Watermark = minWatermark
-		}
-		if reopened {
-			r.Ended = EndedNone
-		}
-		// Reset an end-of-time watermark if more records may arrive. This also applies to a partly
-		// ended operator: after a rescale, a subtask of an unkeyed operator may take over from one
-		// that had not ended.
-		if r.Watermark == finalWatermark && (reopened || r.Ended == EndedMixed && len(op.KeySchema) == 0) {
-			r.Watermark = NoWatermark
-		}
 		r.Owned = ownedFiles(snapshot, o)
 		all[i] = &r
 	}
 	if err := divideChannels(g, index, snapshot, all, o); err != nil {
 		return err
 	}
+	takeProgress(all, op, snapshot, in)
+	takeSplitTimes(all, snapshot, in)
 	for i, r := range all {
 		subtasks[i].Operators = append(subtasks[i].Operators, *r)
 	}
@@ -310,19 +292,15 @@ func ownedFiles(snapshot *metapb.OperatorSnapshot, o Options) (all []*metapb.Own
 	return all
 }
 
-// takeKeyed finds the old subtasks whose key groups overlap the given range. It adds their sorted
-// runs to r, and sets r.Watermark to the minimum of their watermarks.
+// takeKeyed finds the old subtasks whose key groups overlap the given range, and adds their sorted
+// runs to r.
 func takeKeyed(r *Operator, snapshot *metapb.OperatorSnapshot, groups stream.KeyGroupRange, o Options) {
-	first := true
 	for _, s := range snapshot.Subtasks {
 		shared, ok := groups.Intersect(stream.KeyGroupRange{
 			First: stream.KeyGroup(s.FirstGroup), Last: stream.KeyGroup(s.LastGroup),
 		})
 		if !ok {
 			continue
-		}
-		if first || s.Watermark < r.Watermark {
-			r.Watermark, first = s.Watermark, false
 		}
 		k := Keyed{Range: shared, Schemas: s.Schemas, Folder: o.Folder}
 		for _, run := range s.Runs {
@@ -349,20 +327,4 @@ func withBasePath(run *metapb.Run, o Options) *metapb.Run {
 		Bytes: run.Bytes, FirstAck: run.FirstAck, Attempt: run.Attempt, BasePath: strings.TrimSuffix(o.Folder, "/"),
 		Plain: run.Plain,
 	}
-}
-
-func endedOf(snapshot *metapb.OperatorSnapshot) Ended {
-	n := 0
-	for _, s := range snapshot.GetSubtasks() {
-		if s.Ended {
-			n++
-		}
-	}
-	switch n {
-	case 0:
-		return EndedNone
-	case len(snapshot.Subtasks):
-		return EndedAll
-	}
-	return EndedMixed
 }

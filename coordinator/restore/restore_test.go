@@ -3,6 +3,7 @@ package restore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -154,13 +155,14 @@ func TestResultsEndedWatermark(t *testing.T) {
 		{"....", 2, []Ended{EndedNone, EndedNone}},
 		{"xxxx", 2, []Ended{EndedAll, EndedAll}},
 		{"x...", 2, []Ended{EndedMixed, EndedMixed}},
+		{"xx..", 2, []Ended{EndedAll, EndedMixed}},
 		{"x.x.", 4, []Ended{EndedAll, EndedNone, EndedAll, EndedNone}},
 	} {
 		for i, e := range c.ended {
 			m.Operators[0].Subtasks[i].Ended = e == 'x'
 		}
-		if again := EndsAgain(m, graph(t, plan(), c.to)); (again != nil) != (c.want[0] == EndedMixed) {
-			t.Errorf("%s to %d: the hooks of %q would see state again", c.ended, c.to, again)
+		if again := warningsOf(t, m, plan(), c.to); (again != nil) != slices.Contains(c.want, EndedMixed) {
+			t.Errorf("%s to %d: warnings %q", c.ended, c.to, again)
 		}
 		for i, op := range operators(t, m, plan(), c.to, Options{}) {
 			if op.Ended != c.want[i] {

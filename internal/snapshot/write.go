@@ -119,7 +119,7 @@ func (w *Writer) Planned(op *metapb.Operator, parallelism int) *OperatorWriter {
 // SetWatermark sets the watermark of all subtasks.
 func (o *OperatorWriter) SetWatermark(at int64) {
 	for _, s := range o.op.Subtasks {
-		s.Watermark = at
+		s.Watermark, s.Progress, s.SplitTimes = at, nil, nil
 	}
 }
 

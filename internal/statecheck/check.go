@@ -78,8 +78,12 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		r.hint(hint)
 	}
 	if o.Graph != nil && r.Err() == nil {
-		if _, err := restore.Plan(m, o.Graph, restore.Options{AllowNonRestored: o.AllowNonRestored}); err != nil {
+		subtasks, err := restore.Plan(m, o.Graph, restore.Options{AllowNonRestored: o.AllowNonRestored, Foreign: true})
+		if err != nil {
 			r.Reason = strings.TrimPrefix(err.Error(), restore.ErrIncompatible.Error()+": ")
+		}
+		for _, text := range restore.Warnings(m, o.Graph, subtasks) {
+			r.warn("%s", text)
 		}
 	}
 	r.Restorable = r.Err() == nil

@@ -2,7 +2,6 @@ package jobcore
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -76,9 +75,8 @@ func (c *Core) restoreFrom(f coordinator.RestoreFrom) (problem string) {
 	if c.snapshot = s; err != nil {
 		return err.Error()
 	}
-	for _, uid := range restore.EndsAgain(s.Metadata, c.Graph.Job()) {
-		c.emit(Note{api.Event{Type: api.EventWarning, Text: fmt.Sprintf("%q has another parallelism, and some of its subtasks had ended with state: "+
-			"if its EndOfInput emits state without clearing it, that part is emitted twice", uid)}})
+	for _, text := range restore.Warnings(s.Metadata, c.Graph.Job(), s.Subtasks) {
+		c.emit(Note{api.Event{Type: api.EventWarning, Text: text}})
 	}
 	return ""
 }

@@ -217,6 +217,12 @@ func clearWatermarks(m *metapb.CheckpointMetadata) (cleared bool) {
 			if sub.Watermark != math.MinInt64 && sub.Watermark != math.MaxInt64 {
 				sub.Watermark, cleared = math.MinInt64, true
 			}
+			for _, p := range sub.Progress {
+				if p.Watermark != math.MinInt64 && p.Watermark != math.MaxInt64 {
+					p.Watermark, cleared = math.MinInt64, true
+				}
+			}
+			sub.SplitTimes = nil
 		}
 	}
 	return cleared

@@ -1,0 +1,149 @@
+package restore
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/stream"
+)
+
+func warningsOf(t *testing.T, m *metapb.CheckpointMetadata, p *metapb.Plan, parallelism int) []string {
+	t.Helper()
+	g := graph(t, p, parallelism)
+	subtasks, err := Plan(m, g, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Warnings(m, g, subtasks)
+}
+
+// TestProgressGoesWithKeyGroups rescales several times in a row, while subtasks advance and end. Each
+// key group must keep exactly the watermark and the end that it has had (I64).
+func TestProgressGoesWithKeyGroups(t *testing.T) {
+	type known struct {
+		watermark int64
+		ended     bool
+	}
+	rapid.Check(t, func(rt *rapid.T) {
+		oracle := slices.Repeat([]known{{watermark: NoWatermark}}, stream.KeyGroups)
+		ops := slices.Repeat([]Operator{{Watermark: NoWatermark}}, rapid.IntRange(1, 7).Draw(rt, "parallelism"))
+		for range rapid.IntRange(1, 5).Draw(rt, "rescales") {
+			m := snapshot(len(ops), split)
+			for i, s := range m.Operators[0].Subtasks {
+				s.Watermark = max(ops[i].Watermark, rapid.Int64Range(0, 9).Draw(rt, "watermark"))
+				s.Ended, s.Progress = ops[i].Ended == EndedAll, ops[i].Progress
+				if s.Ended || rapid.IntRange(0, 4).Draw(rt, "ends") == 0 {
+					s.Watermark, s.Ended, s.Progress = finalWatermark, true, nil
+				}
+				for g := s.FirstGroup; g <= s.LastGroup; g++ {
+					oracle[g] = known{max(oracle[g].watermark, s.Watermark), oracle[g].ended || s.Ended}
+				}
+			}
+			ops = operators(t, m, plan(), rapid.IntRange(1, 7).Draw(rt, "parallelism"), Options{})
+			for i, op := range ops {
+				groups := stream.RangeOf(i, len(ops))
+				got := slices.Repeat([]known{{op.Watermark, op.Ended == EndedAll}}, groups.Size())
+				for _, p := range op.Progress {
+					for g := p.FirstGroup; g <= p.LastGroup; g++ {
+						got[int(g)-int(groups.First)] = known{p.Watermark, p.Ended}
+					}
+				}
+				if !slices.Equal(got, oracle[groups.First:int(groups.Last)+1]) {
+					rt.Fatalf("subtask %d of %d has watermark %d, ended %v and %v", i, len(ops), op.Watermark, op.Ended, op.Progress)
+				}
+			}
+		}
+	})
+}
+
+// TestReopenedInputForgetsEndedKeyGroups starts a job with a new source from a subtask of which only
+// some key groups had ended.
+func TestReopenedInputForgetsEndedKeyGroups(t *testing.T) {
+	m := snapshot(1, split)
+	m.Operators[0].Subtasks[0].Progress = []*metapb.GroupProgress{{LastGroup: 9, Watermark: finalWatermark, Ended: true}}
+	if !AtFinalWatermark(m.Operators[0]) {
+		t.Error("event time has not ended for any key group")
+	}
+	if op := operators(t, m, plan(), 1, Options{})[0]; len(op.Progress) != 1 {
+		t.Errorf("a restart has %v", op.Progress)
+	}
+	if op := operators(t, m, plan(), 1, Options{Foreign: true})[0]; len(op.Progress) != 0 || op.Ended != EndedNone {
+		t.Errorf("a job with a new source has %v and %v", op.Ended, op.Progress)
+	}
+}
+
+// TestRescaleOfProducer checks an operator without keys that keeps its parallelism. When its source is
+// rescaled, the subtask that had ended gets the records of another one.
+func TestRescaleOfProducer(t *testing.T) {
+	p := plan()
+	p.Operators[1].Inputs[0].Distribution, p.Operators[1].Parallelism = metapb.Distribution_DISTRIBUTION_FORWARD, 2
+	p.ForwardsEqualParallelism = true
+	m := snapshot(2, split)
+	first := m.Operators[0].Subtasks[0]
+	first.Ended, first.Watermark, first.UserEndHook = true, finalWatermark, new(true)
+	m.Operators = append(m.Operators, &metapb.OperatorSnapshot{
+		Uid: "source", Subtasks: []*metapb.SubtaskSnapshot{{Ended: true}, {Index: 1}},
+	})
+	if op := operators(t, m, p, 2, Options{})[0]; op.Ended != EndedAll || warningsOf(t, m, p, 2) != nil {
+		t.Errorf("without a rescale the first subtask has %v", op.Ended)
+	}
+	if op := operators(t, m, p, 3, Options{})[0]; op.Ended != EndedMixed || op.Watermark != 101 || len(warningsOf(t, m, p, 3)) != 1 {
+		t.Errorf("after a rescale the first subtask has %v and watermark %d", op.Ended, op.Watermark)
+	}
+}
+
+func TestWarnings(t *testing.T) {
+	for name, c := range map[string]struct {
+		version  string
+		ended    bool
+		userHook *bool
+		want     string
+	}{
+		"AtEnd":                        {"0.5.0", true, new(false), ""},
+		"EndOfInput":                   {"0.5.0", true, new(true), "if its EndOfInput emits"},
+		"snapshot of an older release": {"0.5.0", true, nil, "if its EndOfInput emits"},
+		"older program with AtEnd":     {"0.4.0", true, new(false), "if it has AtEnd"},
+		"windows":                      {"0.5.0", false, nil, ""},
+		"older program with windows":   {"0.4.0", false, nil, "built with Weir 0.4"},
+	} {
+		m, p := snapshot(2, split), plan()
+		if p.WeirVersion = c.version; !c.ended {
+			p.Operators[1].States = []*metapb.State{{Name: eventTimersState, Kind: metapb.StateKind_STATE_KIND_TIMER}}
+		}
+		m.Operators[0].Subtasks[0].Ended, m.Operators[0].Subtasks[0].UserEndHook = c.ended, c.userHook
+		if got := strings.Join(warningsOf(t, m, p, 1), "\n"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: warnings %q, want %q", name, got, c.want)
+		}
+		if got := warningsOf(t, m, p, 2); got != nil {
+			t.Errorf("%s: warnings %q without a rescale", name, got)
+		}
+	}
+}
+
+func TestSplitTimes(t *testing.T) {
+	const none = finalWatermark
+	p := plan()
+	p.Operators[1].Inputs[0].Distribution = metapb.Distribution_DISTRIBUTION_FORWARD
+	for name, c := range map[string]struct{ old, want [][2]int64 }{
+		"each keeps its own":      {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 9}, {20, 30}}},
+		"idle splits":             {[][2]int64{{none, 9}, {20, 30}}, [][2]int64{{20, 20}, {20, 30}}},
+		"no splits":               {[][2]int64{{none, NoWatermark}, {none, 30}}, [][2]int64{{30, 30}, {30, 30}}},
+		"a split without records": {[][2]int64{{NoWatermark, 9}, {20, 30}}, [][2]int64{{NoWatermark, NoWatermark}, {NoWatermark, NoWatermark}, {NoWatermark, NoWatermark}}},
+		"more subtasks":           {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 5}, {5, 5}, {5, 5}}},
+		"one subtask":             {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 30}}},
+	} {
+		m := snapshot(len(c.old), split)
+		for i, s := range m.Operators[0].Subtasks {
+			s.SplitTimes = &metapb.SplitTimes{Low: c.old[i][0], High: c.old[i][1]}
+		}
+		for i, op := range operators(t, m, p, len(c.want), Options{}) {
+			if got := [2]int64{op.SplitTimes.Low, op.SplitTimes.High}; got != c.want[i] || op.LatestSplit != 30 {
+				t.Errorf("%s: subtask %d has %v and latest %d, want %v", name, i, got, op.LatestSplit, c.want[i])
+			}
+		}
+	}
+}
