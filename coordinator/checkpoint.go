@@ -100,27 +100,28 @@ type part struct {
 
 // checkpoint is a checkpoint in progress.
 type checkpoint struct {
-	id          stream.CheckpointID
-	kind        stream.BarrierKind
-	state       State
-	triggeredAt time.Time
-	ackedAt     time.Time
-	deadline    time.Time     // when the checkpoint expires, if it is still pending or storing
-	timeSlice   time.Duration // how long a periodic checkpoint waits for it; see attempts.go
-	grace       time.Duration // how long a request does
-	parts       []part        // sorted by subtask
-	missing     int
-	newBytes    uint64
-	unverified  bool   // see Acked.Unverified
-	unrepaired  string // see Acked.Unrepaired
-	passed      string // see Acked.Passed
-	closes      bool   // see closing.go
-	released    []int  // see NotifyCompleted
-	maxTimings  Timings
-	deletes     []stream.CheckpointID      // see CommitPointer.Delete
-	requests    []request                  // the client requests that it satisfies
-	metadata    *metapb.CheckpointMetadata // set when it enters Storing
-	pointer     *metapb.CheckpointPointer  // set when it enters Committing
+	id           stream.CheckpointID
+	kind         stream.BarrierKind
+	state        State
+	triggeredAt  time.Time
+	ackedAt      time.Time
+	deadline     time.Time     // when the checkpoint expires, if it is still pending or storing
+	timeSlice    time.Duration // how long a periodic checkpoint waits for it; see attempts.go
+	grace        time.Duration // how long a request does
+	parts        []part        // sorted by subtask
+	missing      int
+	newBytes     uint64
+	unverified   bool   // see Acked.Unverified
+	unrepaired   string // see Acked.Unrepaired
+	passed       string // see Acked.Passed
+	closes       bool   // see closing.go
+	defersTimers bool   // DeferTimers has been sent
+	released     []int  // see NotifyCompleted
+	maxTimings   Timings
+	deletes      []stream.CheckpointID      // see CommitPointer.Delete
+	requests     []request                  // the client requests that it satisfies
+	metadata     *metapb.CheckpointMetadata // set when it enters Storing
+	pointer      *metapb.CheckpointPointer  // set when it enters Committing
 }
 
 func (p *checkpoint) enter(to State) {

@@ -239,6 +239,7 @@ func (h *harness) events(d *datadriven.TestData) []Event {
 		return []Event{CheckpointRequested{
 			TriggerID: text(d, "t", "t1"), Kind: kinds[text(d, "kind", "savepoint")], Drain: d.HasArg("drain"),
 			Restart: d.HasArg("restart"), Once: d.HasArg("once"), Verify: d.HasArg("verify"), Copied: d.HasArg("copied"),
+			LeaveTimers: d.HasArg("leave-timers"),
 		}}
 	case "unpinned":
 		return []Event{Unpinned{ID: id, TriggerID: text(d, "t", "t1"), Keep: d.HasArg("keep")}}
@@ -399,6 +400,8 @@ func describe(effect Effect) string {
 		return fmt.Sprintf("reserve ids up to %d after %v", e.UpTo, e.After)
 	case Trigger:
 		return fmt.Sprintf("trigger %d %v at %s", e.Barrier.ID, e.Barrier.Kind, subtasks(e.Roots))
+	case DeferTimers:
+		return fmt.Sprintf("defer timers for %d", e.ID)
 	case Abort:
 		return fmt.Sprintf("abort %d..%d at %s: %s", e.First, e.Last, subtasks(e.To), e.Reason)
 	case WriteMetadata:

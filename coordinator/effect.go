@@ -26,6 +26,14 @@ type Trigger struct {
 	Roots   []job.Execution
 }
 
+// DeferTimers tells the subtasks that the barrier of checkpoint ID must not wait long for timers that
+// are due. A subtask can't tell from its channels, because its timers may keep that barrier in an
+// operator before it. If the message is lost, the barrier waits.
+type DeferTimers struct {
+	ID stream.CheckpointID
+	To []job.Execution
+}
+
 // Abort tells the subtasks that checkpoints First to Last (both included) will not
 // complete. It rolls nothing back.
 type Abort struct {
@@ -210,6 +218,7 @@ func (Repair) coordinatorEffect()          {}
 func (Verdict) coordinatorEffect()         {}
 func (ReserveIDs) coordinatorEffect()      {}
 func (Trigger) coordinatorEffect()         {}
+func (DeferTimers) coordinatorEffect()     {}
 func (Abort) coordinatorEffect()           {}
 func (WriteMetadata) coordinatorEffect()   {}
 func (CommitPointer) coordinatorEffect()   {}

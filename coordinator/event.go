@@ -142,6 +142,8 @@ type CheckpointRequested struct {
 	Verify bool
 	// Copied says that a savepoint is made of the checkpoint of a stop; see Repair.
 	Copied bool
+	// LeaveTimers says that the job which continues from a stop fires the timers that are due; see DeferTimers.
+	LeaveTimers bool
 }
 
 // Withdrawn cancels the request with this TriggerID. If its checkpoint has not started or can still

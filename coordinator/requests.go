@@ -26,6 +26,7 @@ type request struct {
 	once    bool // see CheckpointRequested.Once
 	verify  bool // see CheckpointRequested.Verify
 	copied  bool // see CheckpointRequested.Copied
+	leaves  bool // see CheckpointRequested.LeaveTimers
 	retryState
 }
 
@@ -67,9 +68,10 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 		c.last = e.TriggerID
 	}
 	c.requests = append(c.requests, request{
-		e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied, retryState{retryAt: c.pausedUntil[e.Kind]},
+		e.TriggerID, e.Kind, e.Drain, e.Restart, e.Once, e.Verify, e.Copied, e.LeaveTimers,
+		retryState{retryAt: c.pausedUntil[e.Kind]},
 	})
-	return effects
+	return c.deferTimers(effects)
 }
 
 // paused reports whether new checkpoints are suspended. This is the case while a

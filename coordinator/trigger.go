@@ -128,11 +128,29 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	if c.sourceInDoubt() || slices.ContainsFunc(requests, func(r request) bool { return r.copied && r.stops() }) {
 		effects = append(effects, Repair{To: p.executions()})
 	}
-	return append(effects,
+	effects = append(effects,
 		Report{CheckpointTriggeredInfo{p.id, kind, now, len(p.parts)}},
 		Trigger{
 			Barrier: c.barrier(p), Roots: roots,
 		})
+	return c.deferTimers(effects)
+}
+
+// deferTimers defers timers for the checkpoints in progress that a savepoint or an upgrade waits for.
+// Periodic checkpoints alone must not do that: each would let a slow job take in more records than its
+// timers can keep up with, so its state would grow without limit.
+func (c *Coordinator) deferTimers(effects []Effect) []Effect {
+	hurries := func(r request) bool { return r.kind == stream.SavepointBarrier || r.stops() && r.leaves }
+	publishes := func(r request) bool { return r.stops() && !r.leaves }
+	for _, p := range c.open {
+		awaited := slices.ContainsFunc(p.requests, hurries) || slices.ContainsFunc(c.requests, hurries)
+		needsTimers := p.closes || p.kind == stream.TerminalBarrier || slices.ContainsFunc(p.requests, publishes)
+		if p.state == Pending && !p.defersTimers && awaited && !needsTimers {
+			p.defersTimers = true
+			effects = append(effects, DeferTimers{p.id, p.executions()})
+		}
+	}
+	return effects
 }
 
 // barrier returns the barrier of a checkpoint. The barrier is always aligned for a savepoint, which

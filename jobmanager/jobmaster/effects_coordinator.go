@@ -31,6 +31,8 @@ func (m *Master) applyCoordEffect(f coordinator.Effect) {
 			o, _ := outcomeOf(m.o.Jobs.ReserveCheckpointIDs(ctx, m.id, f.UpTo))
 			return send(coordinator.IDsReserved{UpTo: f.UpTo, Outcome: o})
 		})
+	case coordinator.DeferTimers:
+		m.deferTimers(f)
 	case coordinator.Trigger:
 		m.trigger(f)
 	case coordinator.Abort:
@@ -167,6 +169,15 @@ func (m *Master) trigger(f coordinator.Trigger) {
 			CheckpointId: uint64(f.Barrier.ID), Kind: uint32(f.Barrier.Kind), Incarnation: uint64(k.incarnation),
 			Subtasks: subtasks[k], Unaligned: f.Barrier.Unaligned, ClosesPhase: f.Barrier.ClosesPhase,
 			AlignmentTimeoutMs: uint32(f.Barrier.AlignmentTimeout / time.Millisecond),
+		}}})
+	}
+}
+
+func (m *Master) deferTimers(f coordinator.DeferTimers) {
+	order, _ := m.destinations(f.To)
+	for _, k := range order {
+		m.toSubtasks(k.taskManager, &weirpb.ToSubtasks{Command: &weirpb.ToSubtasks_Trigger{Trigger: &weirpb.TriggerCheckpoint{
+			CheckpointId: uint64(f.ID), Incarnation: uint64(k.incarnation), DeferTimers: true,
 		}}})
 	}
 }

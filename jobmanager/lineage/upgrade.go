@@ -374,7 +374,7 @@ func (s step) stop() Action {
 	case stop == nil:
 		o := &metapb.Operation{
 			Kind: metapb.Operation_KIND_STOP, TriggerId: s.trigger("1"),
-			Type: metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT,
+			Type: metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT, LeaveTimers: s.keepsAllState(),
 		}
 		return Action{Kind: Operate, Job: s.u.OldJob, Operation: o}
 	case stop.State == metapb.Operation_STATE_FAILED && s.u.ClientStops: // the client will retry
@@ -663,6 +663,16 @@ func (s step) timedOut() bool         { return s.u.TimeoutMs > 0 && s.elapsed() 
 
 // trigger returns the trigger id of an operation that the upgrade requests.
 func (s step) trigger(name string) string { return api.UpgradeTrigger(s.u.NewJob) + name }
+
+// keepsAllState reports whether the new job restores every timer of the old one. Otherwise only the old
+// job can publish the results of those that are due.
+func (s step) keepsAllState() bool {
+	rec := s.u.Record
+	if s.New != nil { // a standby
+		rec = s.New.Record
+	}
+	return !s.u.WithoutState && !rec.GetAllowNonRestored()
+}
 
 // stopOperation returns the operation with which this upgrade stops the old job, or nil. A client
 // of release 0.1 may have made several attempts to stop the job. Only the last of them can have

@@ -188,7 +188,7 @@ func (s *step) begin(o *operation) {
 	case metapb.Operation_KIND_SAVEPOINT, metapb.Operation_KIND_CANCEL:
 		w.Kind, w.Last = stream.SavepointBarrier, o.meta.Kind == metapb.Operation_KIND_CANCEL
 	case metapb.Operation_KIND_STOP:
-		w.Kind, w.Drain = stream.StopBarrier, o.meta.Drain
+		w.Kind, w.Drain, w.LeaveTimers = stream.StopBarrier, o.meta.Drain, o.meta.LeaveTimers
 		w.Copied = o.meta.Type != metapb.SnapshotType_SNAPSHOT_TYPE_CHECKPOINT
 	case metapb.Operation_KIND_RESCALE:
 		o.enter(Preparing)

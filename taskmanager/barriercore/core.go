@@ -29,6 +29,10 @@ type Core struct {
 
 	leaderless bool // no command has come since the leader was lost
 
+	// The checkpoint for which timers are deferred, or 0, and from when on.
+	deferredFor  stream.CheckpointID
+	deferredFrom time.Duration
+
 	now     time.Duration  // of the present step
 	effects []Effect       // of the present step
 	aligned []align.Effect // scratch
@@ -73,6 +77,12 @@ func (c *Core) Draining(phase Phase) bool {
 	return phase == Ending || c.held != nil && c.held.Barrier.ClosesPhase
 }
 
+// DefersTimers reports whether the shell must take records although timers are due, in order to reach
+// a barrier that can't overtake those records. One watermark can make hours of timers due.
+func (c *Core) DefersTimers(now time.Duration) bool {
+	return c.deferredFor > c.complete && now >= c.deferredFrom && c.held == nil && c.stop == 0
+}
+
 // LastComplete returns the last checkpoint whose barrier was complete in this attempt, or 0.
 func (c *Core) LastComplete() stream.CheckpointID { return c.complete }
 
@@ -97,6 +107,10 @@ func (c *Core) Step(now time.Duration, e Event, dst []Effect) []Effect {
 		c.loseLeader()
 	case LeaderFound:
 		c.leaderless = false
+	case DeferTimers:
+		if e.ID > c.deferredFor {
+			c.deferredFor, c.deferredFrom = e.ID, now+TimerPatience
+		}
 	case Retry:
 		c.tryStart(e.Phase)
 		c.resume(e.Phase)
@@ -212,6 +226,8 @@ func (c *Core) tryStart(phase Phase) {
 	}
 	b := c.held.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
+	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
+		c.startHeld() // the job that continues from this stop fires the remaining timers
 	case phase == Expiring || phase == Ending:
 		// The end of the input has made all timers due, and the hooks follow them without a pause.
 	case terminal && phase == Running: // the job would finish without the rest of this subtask's input
@@ -288,7 +304,7 @@ func (c *Core) settle(s *snapshot) {
 // loseLeader aborts the checkpoints that the subtask has not acked, because no leader completes them any
 // more. A stop that it has acked may have completed, so the subtask stays stopped.
 func (c *Core) loseLeader() {
-	c.leaderless = true
+	c.leaderless, c.deferredFor = true, 0
 	for _, s := range slices.Clone(c.writing) {
 		c.fail(s.id, s.id)
 	}
@@ -307,6 +323,9 @@ func (c *Core) loseLeader() {
 // barriers up to last from now on, so earlier ones that are delayed end too.
 func (c *Core) abort(first, last stream.CheckpointID) {
 	c.delayed = slices.DeleteFunc(c.delayed, func(d delayed) bool { return d.Barrier.ID <= last })
+	if first <= c.deferredFor && c.deferredFor <= last {
+		c.deferredFor = 0
+	}
 	c.fail(first, last) // the aligner knows only the last checkpoint that it has started
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
