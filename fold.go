@@ -10,15 +10,28 @@ import (
 // between.
 type keyWalker[K comparable, B any] interface {
 	WalkAtEnd(cursor *operator.KeyCursor[K], out *Collector[B]) (done bool, err error)
+	walkOf() *walk
 }
 
 // walk is a position in the keys of a state. Each step handles one bundle of key groups.
-type walk struct{ bundle int }
+type walk struct {
+	bundle int
+	skips  func(hash uint64) bool // of keys that are left out; may be nil
+}
 
 // everyKey calls f for each key of the next bundle that has a value.
 func everyKey[V any](w *walk, v *Value[V], f func(table.Key, V) error) (done bool, err error) {
 	if w.bundle < v.Bundles() {
-		err = v.Each(w.bundle, f)
+		visit := f
+		if w.skips != nil {
+			visit = func(k table.Key, x V) error {
+				if w.skips(k.Hash) {
+					return nil
+				}
+				return f(k, x)
+			}
+		}
+		err = v.Each(w.bundle, visit)
 		w.bundle++
 	}
 	return w.bundle == v.Bundles(), err
@@ -54,6 +67,8 @@ func (r *reducer[K, T]) WalkAtEnd(_ *operator.KeyCursor[K], out *Collector[T]) (
 		return nil
 	})
 }
+
+func (r *reducer[K, T]) walkOf() *walk { return &r.walk }
 
 // folder runs Keyed.Fold in a subtask.
 type folder[K comparable, T, A, U any] struct {
@@ -92,3 +107,5 @@ func (f *folder[K, T, A, U]) WalkAtEnd(cursor *operator.KeyCursor[K], out *Colle
 		return nil
 	})
 }
+
+func (f *folder[K, T, A, U]) walkOf() *walk { return &f.walk }

@@ -150,7 +150,7 @@ func linkKeyed[K comparable, T, B any](l *task.Linker, setup *Setup, keys codec.
 		onTimer(l, r.cursor, r.chained, hook, r.out)
 	}
 	if w, ok := r.p.(keyWalker[K, B]); ok {
-		l.Lifecycle(endOfInputStep(func() (bool, error) { return w.WalkAtEnd(r.cursor, r.out) }))
+		w.walkOf().skips = l.AtEnd(func() (bool, error) { return w.WalkAtEnd(r.cursor, r.out) })
 	}
 	linkTable(l, r.p, r.cursor, r.out)
 	lifecycle(l, r.p, r.out)
@@ -173,12 +173,6 @@ type endOfInput func() error
 
 // EndOfInput implements operator.Ender.
 func (f endOfInput) EndOfInput() error { return f() }
-
-// endOfInputStep adapts a function to operator.StepEnder.
-type endOfInputStep func() (done bool, err error)
-
-// EndOfInputStep implements operator.StepEnder.
-func (f endOfInputStep) EndOfInputStep() (bool, error) { return f() }
 
 // keyedProcessor runs a Processor in a subtask.
 type keyedProcessor[K comparable, T, B any] struct {

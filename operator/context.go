@@ -116,12 +116,19 @@ func (c *Ctx[K]) DeleteTimerMillis(at int64) {
 // Key returns the key of the current record or timer.
 func (c *Ctx[K]) Key() K { return c.key }
 
-// ProcessingTime returns the wall clock, which is read at most once for each batch.
-func (c *Ctx[K]) ProcessingTime() time.Time { return c.rt.Turn }
+// ProcessingTime returns the wall clock, which is read at most once for each batch. In a timer that
+// the end of the input fires early, it returns the time of that timer.
+func (c *Ctx[K]) ProcessingTime() time.Time {
+	if c.domain == ProcessingTime && c.fired > c.rt.Turn.UnixMilli() {
+		return time.UnixMilli(c.fired)
+	}
+	return c.rt.Turn
+}
 
 // ProcessingTimerAt sets a timer: OnTimer is called for the current key when the wall clock
 // has reached at, rounded up to ms. A key has at most one timer for each time. Timers that
-// are pending when all inputs have ended do not fire; use EndOfInput for that case.
+// are pending when all inputs have ended are dropped with a warning, unless the job has the
+// setting execution.end-of-input.processing-time-timers=fire.
 func (c *Ctx[K]) ProcessingTimerAt(at time.Time) {
 	if c.timers == nil {
 		c.rt.Fail(c.noTimer())
@@ -207,7 +214,7 @@ func NewKeyCursor[K any](s *Setup, c codec.Key[K], timed bool) *KeyCursor[K] {
 			cur.ctx.events = nil
 		}
 	}
-	s.cursor = cur
+	s.cursor, s.untilCheck = cur, &cur.left
 	return cur
 }
 
@@ -215,7 +222,8 @@ func NewKeyCursor[K any](s *Setup, c codec.Key[K], timed bool) *KeyCursor[K] {
 func (c *KeyCursor[K]) Ctx() *Ctx[K] { return &c.ctx }
 
 // Set makes k the current key. hash is the hash of its encoding. If the key does not belong
-// to this subtask, Set fails the attempt and returns false.
+// to this subtask, Set fails the attempt and returns false. It also returns false if the
+// function of Setup.WatchKeys does.
 func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 	c.ctx.key, c.hash = k, hash
 	if c.left--; c.left < 0 || invariants.Enabled || !c.store.Owns(hash) {
@@ -254,6 +262,10 @@ func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 		c.ctx.rt.Fail(fmt.Errorf("operator %q: record of key %v belongs to key group %d, this subtask owns %v: %w",
 			uid, userdata.Of(k), stream.GroupOf(hash), c.store.Range(), ErrKey))
 		return false
+	}
+	if watch := c.ctx.setup.watchKeys; watch != nil {
+		c.left = 0
+		return watch(hash)
 	}
 	return true
 }

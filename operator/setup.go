@@ -69,6 +69,8 @@ type Setup struct {
 	timeless     bool         // see Timeless
 	owned        *Owned
 	cursor       interface{ describe() string } // of a keyed operator, once it is linked
+	untilCheck   *int                           // KeyCursor.left of cursor
+	watchKeys    func(hash uint64) bool
 	err          error
 
 	queryReaders map[string]func(*Answer) // by the name of a queryable state; see query.go
@@ -256,6 +258,14 @@ func (s *Setup) TimersEnd() { s.timersEnd = true }
 // IgnoreTimers makes the methods of Ctx that set and delete timers do nothing, or work again.
 // Windows and joins call it around a user's function, because the timers of the key are theirs.
 func (s *Setup) IgnoreTimers(ignore bool) { s.ignoreTimers = ignore }
+
+// WatchKeys makes the operator's KeyCursor call f with the hash of each record's key, until it is
+// called with nil. If f returns false, the record is not processed. It is used by the runtime.
+func (s *Setup) WatchKeys(f func(hash uint64) bool) {
+	if s.watchKeys = f; f != nil && s.untilCheck != nil {
+		*s.untilCheck = 0
+	}
+}
 
 // Timeless declares that the operator's input has no event time. Setting an event-time
 // timer is then an error, because it would not fire before the end of the input. Call it

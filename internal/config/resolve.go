@@ -276,6 +276,7 @@ type JobConfig struct {
 	StandbyCopies     bool
 	Parallelism       int
 	WatermarkInterval time.Duration
+	FireAtEnd         bool // see TimersAtEnd
 	DebloatTarget     time.Duration
 }
 
@@ -300,7 +301,7 @@ func (e *Effective) Job() JobConfig {
 	return JobConfig{
 		Checkpoints: e.checkpoints(), Restart: policy, SkipsPerHour: e.Get(SkipsPerHour), Autoscaling: e.autoscaling(),
 		Backend: e.Get(Backend), Parallelism: e.Get(Parallelism), WatermarkInterval: e.Get(WatermarkInterval),
-		DebloatTarget: e.Get(DebloatTarget), StandbyCopies: e.Get(StandbyCopies) > 0,
+		DebloatTarget: e.Get(DebloatTarget), StandbyCopies: e.Get(StandbyCopies) > 0, FireAtEnd: e.Get(TimersAtEnd) == "fire",
 	}
 }
 

@@ -2,6 +2,7 @@ package windowing
 
 import (
 	"encoding/binary"
+	"math"
 
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/window"
@@ -93,6 +94,22 @@ func (x *index) remove(from, to int) {
 	b := x.list.Resize(n, s)
 	copy(b[from*s:], b[to*s:])
 	x.list.Resize(n-(to-from), s)
+}
+
+// awaitingClock returns the number of windows whose trigger waits for the wall clock. If the windows
+// are spans of processing time, until is the end of the last one.
+func (x *index) awaitingClock(spans bool) (windows int, until int64) {
+	until = math.MinInt64
+	for i := range x.len() {
+		e := x.get(i)
+		if e.Process != window.NoTimer {
+			windows++
+		}
+		if spans {
+			until = max(until, e.End)
+		}
+	}
+	return windows, until
 }
 
 // lower returns the index of the first entry whose field is at least at. The entries must

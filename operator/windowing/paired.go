@@ -76,6 +76,14 @@ type TwoWindows[K comparable, L, R, U any] struct {
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (o *TwoWindows[K, L, R, U]) HasEventTimeSessions() bool { return o.w.HasEventTimeSessions() }
 
+// IgnoresDueTimers is called by task.Linker.Lifecycle.
+func (o *TwoWindows[K, L, R, U]) IgnoresDueTimers() bool { return o.w.IgnoresDueTimers() }
+
+// AwaitingClock is called by task.Linker.Lifecycle.
+func (o *TwoWindows[K, L, R, U]) AwaitingClock() (windows int, until int64) {
+	return o.w.AwaitingClock()
+}
+
 // NewTwoWindows returns the operator for p, which must have passed Check for Either[L, R].
 // side gets late records; if it is nil, they are dropped.
 func NewTwoWindows[K comparable, L, R, U any](s *operator.Setup, p Plan, f PairFunction[K, L, R, U], side func(window.Either[L, R])) *TwoWindows[K, L, R, U] {

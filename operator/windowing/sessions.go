@@ -3,6 +3,7 @@ package windowing
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/weirstream/weir/codec"
@@ -172,3 +173,9 @@ func sessionOf[T any](at int64, a window.Assigner, gap int64, of func(T) time.Du
 
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (o *Sessions[K, T, A, U]) HasEventTimeSessions() bool { return true }
+
+// IgnoresDueTimers is called by task.Linker.Lifecycle.
+func (o *Sessions[K, T, A, U]) IgnoresDueTimers() bool { return true }
+
+// AwaitingClock is called by task.Linker.Lifecycle.
+func (o *Sessions[K, T, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }

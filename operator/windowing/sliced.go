@@ -139,6 +139,13 @@ func (o *SlicedPartials[K, A, U]) Process(c *operator.Ctx[K], p Partial[K, A], o
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (g *sliced[K, A, U]) HasEventTimeSessions() bool { return false }
 
+// IgnoresDueTimers is called by task.Linker.Lifecycle. With lateness, a late record emits an update,
+// which the timer of its window would repeat.
+func (g *sliced[K, A, U]) IgnoresDueTimers() bool { return g.lateness == 0 }
+
+// AwaitingClock is called by task.Linker.Lifecycle.
+func (g *sliced[K, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }
+
 // move makes the slice that contains at the current one.
 func (g *sliced[K, A, U]) move(at int64) {
 	g.slice = g.grid.Slice(at)
@@ -153,8 +160,8 @@ func (g *sliced[K, A, U]) closed() bool { return g.last-1+g.lateness <= g.rt.Wat
 // changed. fresh means that the slice is new for the key.
 func (g *sliced[K, A, U]) added(c *operator.Ctx[K], fresh bool, out *operator.Collector[U]) {
 	at := g.rt.Watermark
-	// After a rescale the watermark may be lower than the key's was. A window that is kept for its
-	// lateness may then have fired, and needs a timer again.
+	// A snapshot whose source was moved back has a lower watermark than the key had. A window that is
+	// kept for its lateness may then have fired, and needs a timer again.
 	if fresh || g.lateness > 0 && g.rt.Restored {
 		next := g.first
 		if next-1 <= at { // this window has fired; take the next one

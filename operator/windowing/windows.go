@@ -61,6 +61,15 @@ func NewWindows[K comparable, T, U any](s *operator.Setup, p Plan, contents Cont
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (o *Windows[K, T, U]) HasEventTimeSessions() bool { return o.plan.Merging() && !o.processing }
 
+// IgnoresDueTimers is called by task.Linker.Lifecycle. A late record needs the timers of its key only
+// if it can fire a window.
+func (o *Windows[K, T, U]) IgnoresDueTimers() bool { return o.plan.Lateness == 0 && o.trigger.Lazy() }
+
+// AwaitingClock is called by task.Linker.Lifecycle.
+func (o *Windows[K, T, U]) AwaitingClock() (windows int, until int64) {
+	return o.index.awaitingClock(o.processing && o.kind != window.Whole)
+}
+
 // Process adds a record to its windows.
 func (o *Windows[K, T, U]) Process(c *operator.Ctx[K], v T, out *operator.Collector[U]) error {
 	at := o.rt.Time
@@ -389,6 +398,7 @@ func (o *Windows[K, T, U]) askTrigger(c *operator.Ctx[K], i int, e *Entry, at in
 	var r window.Result
 	if processing {
 		o.ctx.Process, e.Process = window.NoTimer, window.NoTimer
+		o.ctx.Now = max(o.ctx.Now, at) // the end of the input may fire the timer early
 	} else {
 		o.ctx.Event, e.Event = window.NoTimer, window.NoTimer
 	}

@@ -109,10 +109,6 @@ func (a *Aligner) Aligning() stream.CheckpointID {
 	return 0
 }
 
-// Incomplete reports whether a barrier has reached some channels, and its checkpoint waits for the others. Unlike
-// Aligning, it also covers mode AtLeastOnce, in which no channel waits.
-func (a *Aligner) Incomplete() bool { return a.phase == aligning || len(a.counts) > 0 }
-
 // Capturing returns the checkpoint whose in-flight records are being captured, or 0.
 func (a *Aligner) Capturing() stream.CheckpointID {
 	if a.phase == capturing {

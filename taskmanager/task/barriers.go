@@ -149,9 +149,6 @@ func (t *Task) stopped() bool { return t.barriers.Stopped() }
 // barrier which closes a phase waits for, or those of the end-of-input hooks.
 func (t *Task) draining() bool { return t.barriers.Draining(t.barrierPhase()) }
 
-// aligning reports whether a barrier has arrived on some channels, and its checkpoint waits for the others.
-func (t *Task) aligning() bool { return t.barriers.Aligner().Incomplete() }
-
 // overdue reports whether a barrier would overtake, but is still missing on strict channels.
 func (t *Task) overdue() bool { return t.barriers.Aligner().Overdue() }
 

@@ -45,6 +45,8 @@ const (
 	Fail
 	// EndCareful ends a careful replay.
 	EndCareful
+	// DeferTimers: the barrier of checkpoint ID is on its way, and must not wait long for timers that are due.
+	DeferTimers
 
 	// finished: writing the keyed state of a snapshot has ended, perhaps with Err.
 	finished
@@ -79,6 +81,8 @@ func (k CommandKind) String() string {
 		return "fail"
 	case EndCareful:
 		return "end-careful"
+	case DeferTimers:
+		return "defer-timers"
 	case finished:
 		return "finished"
 	case stored:
@@ -91,7 +95,7 @@ func (k CommandKind) String() string {
 type Command struct {
 	Kind     CommandKind
 	Barrier  stream.Barrier      // of Inject
-	ID       stream.CheckpointID // of Abort, Completed
+	ID       stream.CheckpointID // of Abort, Completed, DeferTimers
 	First    stream.CheckpointID // of Abort; 0 = ID
 	Terminal bool                // of Completed
 	// ClosesPhase, Released and Oldest are of Completed; see coordinator.NotifyCompleted.
@@ -203,6 +207,8 @@ func (t *Task) command(c Command) error {
 	case EndCareful:
 		t.endCareful()
 		return nil
+	case DeferTimers:
+		return t.deferTimers(c.ID)
 	case Cancel:
 		return nil // Post has cancelled the context
 	}

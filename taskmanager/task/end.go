@@ -2,21 +2,110 @@ package task
 
 import (
 	"fmt"
-	
+
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
+	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/stream/watermark"
 )
+
+// endOfInput is the state of a subtask in the phases expiring and ending.
+type endOfInput struct {
+	operator int // in phase ending: the one whose end-of-input hooks run
+	hook     int // the next of its hooks
+
+	windows WindowTimers // the head, if it has windows
+	unfired uint64       // windows or timers of processing time that are dropped
+}
 
 // inputEnded is called when every input has ended.
 func (t *Task) inputEnded() {
 	if t.vertex.Inputs != nil && t.isSource() {
 		return // the input is the enumerator; the reader still has splits
 	}
-	if t.phase.to(expiring); !t.timersLeft() {
+	if t.phase.to(expiring); !t.timersLeft() && !t.hasClockTimers() {
 		t.phase.to(ending)
 	}
+}
+
+// hasClockTimers reports whether the head may have processing-time timers.
+func (t *Task) hasClockTimers() bool {
+	return t.timers != nil && (t.timers.Len() > 0 || !t.timersLoaded())
+}
+
+// expire does a step of phase expiring, in which the event-time timers have fired unless they are
+// still being loaded. It fires or counts the processing-time timers.
+func (t *Task) expire() (progress bool, err error) {
+	switch {
+	case t.timersLeft():
+		return false, nil
+	case t.stopped() || !t.timersLoaded() && t.hasClockTimers():
+		return t.stepEvents()
+	case !t.hasClockTimers():
+	case !t.o.FireAtEnd || t.chain[0].ended:
+		t.countUnfired()
+	default:
+		if done, err := t.fireEarly(); !done {
+			return true, err
+		}
+	}
+	t.phase.to(ending)
+	return true, nil
+}
+
+// countUnfired counts what the pending processing-time timers would have emitted. They stay in the
+// state, because a job may continue from the savepoint of a drain.
+func (t *Task) countUnfired() {
+	counted := map[uint64]bool{} // a key may have more or fewer timers than windows
+	t.backend.Store().EachTimer(t.timers, func(d table.Timer) {
+		if t.end.windows == nil {
+			t.end.unfired++
+		} else if !counted[d.Hash] {
+			counted[d.Hash] = true
+			windows, _ := t.end.windows.AwaitingClock()
+			t.end.unfired += uint64(windows)
+		}
+	})
+}
+
+// fireEarly fires a slice of the processing-time timers without waiting for their times, and reports
+// whether none is left. As with event time, a callback may set timers only up to the latest one that
+// its key had, because an operator whose timer always sets the next one would never end.
+func (t *Task) fireEarly() (done bool, err error) {
+	t.timers.Pended(watermark.Max) // the first call notes the latest timer of each key
+	for range timerSlice {
+		if done, err := t.finishTimers(); !done { // a callback may have set event-time timers
+			return false, err
+		}
+		d, ok := t.timers.Due(watermark.Max)
+		if !ok {
+			return true, nil
+		}
+		if !t.timers.Pended(d.At) && !t.windowNeeds(d.At) {
+			t.rt.Operator = 0
+			t.chain[0].setup.Counter(operator.DroppedTimers).Add(1)
+			continue
+		}
+		t.doing(0, inTimer)
+		t.rt.Operator, t.rt.Time = 0, operator.NoTime
+		if err := t.fireTimer(d, operator.ProcessingTime); err != nil || t.rt.Attention.Load() {
+			return false, err
+		}
+	}
+	_, err = t.stepEvents() // a barrier may come between two slices
+	return false, err
+}
+
+// windowNeeds reports whether a timer of the current key is within a window of processing time. Such a
+// key has a timer only for its next window.
+func (t *Task) windowNeeds(at int64) bool {
+	if t.end.windows == nil {
+		return false
+	}
+	_, until := t.end.windows.AwaitingClock()
+	return at <= until
 }
 
 func (t *Task) isSource() bool {
@@ -26,15 +115,15 @@ func (t *Task) isSource() bool {
 // endStep runs the next end-of-input hooks, head first. After the last one it sends EndOfInput to all outputs. There
 // is no progress while an asynchronous operator waits for results.
 func (t *Task) endStep() (progress bool, err error) {
-	for ; t.endAt < len(t.chain); t.endAt, t.endHook = t.endAt+1, 0 {
-		in := t.chain[t.endAt]
+	for ; t.end.operator < len(t.chain); t.end.operator, t.end.hook = t.end.operator+1, 0 {
+		in := t.chain[t.end.operator]
 		if in.async != nil && in.async.Pending() {
 			return false, nil
 		}
 		t.rt.Operator, t.rt.Time = in.number, operator.NoTime
 		t.doing(in.number, inEnd)
-		for ; !in.ended && t.endHook < len(in.end); t.endHook++ {
-			done, err := in.end[t.endHook]()
+		for ; !in.ended && t.end.hook < len(in.end); t.end.hook++ {
+			done, err := in.end[t.end.hook]()
 			if err != nil {
 				return false, fmt.Errorf("at the end of the input: %w", err)
 			}
@@ -42,7 +131,7 @@ func (t *Task) endStep() (progress bool, err error) {
 				return true, nil
 			}
 			if t.rt.Attention.Load() {
-				t.endHook++
+				t.end.hook++
 				return true, nil
 			}
 		}

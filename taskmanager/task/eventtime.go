@@ -30,7 +30,8 @@ const pausesInInterval = 20
 //  3. After the last timer the watermark is forwarded to chained operators and to consumers in other subtasks
 //     (sendTime). A TimeKeeper in the chain does not forward it, but sends its own watermarks.
 //
-// After a restore every operator has the watermark of the snapshot, and sends it again.
+// After a restore every operator has the watermark of the snapshot, and sends it again. duetimers.go has
+// the exceptions from the order of step 2.
 type eventTime struct {
 	inputs  *watermark.Merger // channels of the gate; nil without a gate
 	untimed []int             // see ignoreUntimed; inputs treats them as idle
@@ -42,6 +43,9 @@ type eventTime struct {
 	ended   bool              // all inputs have ended
 	idle    bool              // the head has sent IdleEvent
 	lag     int64             // by which the head stays behind its channels, in ms; see Linker.Lifecycle
+
+	groups groupProgress // see keygroups.go
+	due    dueTimers
 
 	// See idleness.go.
 	channels  []channelTime
@@ -80,7 +84,8 @@ func (t *Task) resumeTime() {
 		if in.keeper != nil {
 			in.keeper.Resume(in.reached)
 			in.keeping.tick.Holder = -1
-			in.keeping.tick.Latest, in.keeping.report.Low = watermark.Min, watermark.Min
+			in.keeping.tick.Latest = watermark.Min
+			in.keeping.resume(in.restored)
 			e.keepers = append(e.keepers, in)
 		}
 		if t.o.Program.Operators[in.index].Combines {
@@ -100,6 +105,9 @@ func (t *Task) resumeTime() {
 		t.rt.Watermark = t.chain[0].reached
 		if t.chain[0].keeper != nil {
 			t.rt.Watermark = watermark.Min
+		}
+		if t.backend != nil {
+			e.groups = t.chain[0].restored.Progress
 		}
 		e.inputs = watermark.New(t.gate.Channels(), t.rt.Watermark)
 		t.rt.Ending = t.rt.Watermark == watermark.Max
@@ -312,7 +320,7 @@ func (t *Task) fireEventTimers() (done bool, err error) {
 			break
 		}
 		t.rt.Operator = 0
-		if err := t.onTimer(d, operator.EventTimeDomain); err != nil {
+		if err := t.fireTimer(d, operator.EventTimeDomain); err != nil {
 			return false, err
 		}
 		if t.rt.Attention.Load() {
@@ -334,7 +342,7 @@ func (t *Task) passWatermark() error {
 	if err := t.flushOperators(0); err != nil {
 		return err
 	}
-	e.passed = at
+	e.passed, e.groups = at, e.groups.aheadOf(at, false)
 	head := t.chain[0]
 	for _, l := range head.listen {
 		t.doing(0, inWatermark)
@@ -388,7 +396,7 @@ func (t *Task) finishTimers() (done bool, err error) {
 	if d, ok := e.timers.Due(t.rt.Watermark); ok {
 		t.rt.Operator, t.atKey = 0, true
 		t.doing(0, inTimer)
-		err = t.onTimer(d, operator.EventTimeDomain)
+		err = t.fireTimer(d, operator.EventTimeDomain)
 	}
 	return false, err
 }

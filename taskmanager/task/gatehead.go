@@ -2,7 +2,7 @@ package task
 
 import (
 	"time"
-	
+
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )
@@ -112,7 +112,13 @@ func (h *gateHead) step() (bool, time.Duration, error) {
 	default:
 		h.item = openBatch{Item: it}
 	}
-	b := h.current()
+	progress, err := h.run(h.current())
+	return progress, 0, err
+}
+
+// run passes records of b to the operator, until Attention is raised.
+func (h *gateHead) run(b *openBatch) (progress bool, err error) {
+	t := h.t
 	t.rt.Operator = 0
 	c := t.consumers[b.Input]
 	t.time.activeAt = t.rt.Turn
@@ -120,17 +126,22 @@ func (h *gateHead) step() (bool, time.Duration, error) {
 		defer t.countIdleLoss(cause, t.meter.count(lateCounter))
 	}
 	var next int
+	watched := t.watchKeys()
 	if t.careful != nil {
 		next = t.careful.runOne(c, b)
 	} else {
 		t.doing(0, notCareful)
 		next = c.Run(b.Batch, b.at)
 	}
+	if watched {
+		next, err = t.unwatchKeys(next)
+	}
+	progress = next > b.at || t.time.due.outcome != afterOthers
 	t.meter.own.in += uint64(next - b.at)
 	b.at = next
 	if next == c.Len(b.Batch) {
 		t.gate.Release(b.Item)
 		*b = openBatch{}
 	}
-	return true, 0, nil
+	return progress, err
 }

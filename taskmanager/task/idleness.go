@@ -126,11 +126,13 @@ func (t *Task) suspendCombining(in *instance) {
 	}
 }
 
-// reportWatermark sends the subtask's watermark to the producer of ch, if that combines records.
-// The channel must be active, so that the watermark can advance only as far as the producer's.
+// reportWatermark sends the highest watermark of the subtask's key groups to the producer of ch, if
+// that combines records. The channel must be active, so that the watermark can advance only as far as
+// the producer's.
 func (t *Task) reportWatermark(ch int) {
 	if t.o.Program.Operators[t.edgeOf(ch).FromOperator].Combines {
-		at := binary.LittleEndian.AppendUint64(nil, uint64(t.time.inputs.At()))
+		highest := max(t.time.inputs.At(), t.time.groups.highest())
+		at := binary.LittleEndian.AppendUint64(nil, uint64(highest))
 		t.gate.Send(ch, exchange.Hint{Want: t.time.channels[ch].idles, Data: string(at)})
 	}
 }

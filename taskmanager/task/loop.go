@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -70,7 +71,7 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 	}
 	var timerWait, headWait time.Duration
 	progress, t.atKey = busy, true
-	if t.time.due(t.rt.Turn) || t.outrunsWatermark() {
+	if t.time.tickIsDue(t.rt.Turn) || t.outrunsWatermark() {
 		if err := t.tick(); err != nil {
 			return false, 0, err
 		}
@@ -79,10 +80,8 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 		t.advanceWatermark()
 	}
 	if t.phase != ended && t.mustAdvanceTime() { // timers fire before the next record
-		if progress, err = t.advanceTime(); err == nil {
-			err = t.failed()
-		}
-		return progress || busy, t.flushDue(), err
+		progress, wait, err = t.stepTime()
+		return progress || busy, earlier(wait, t.flushDue()), err
 	}
 	if t.draining() && t.phase != expiring && t.phase != ending {
 		return busy, t.flushDue(), t.failed()
@@ -104,10 +103,11 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 		}
 		progress = progress || stepped
 	case expiring:
-		if !t.timersLeft() {
-			t.phase.to(ending)
+		var stepped bool
+		if stepped, err = t.expire(); err != nil {
+			return false, 0, err
 		}
-		progress = progress || t.phase == ending
+		progress = progress || stepped
 	case ending:
 		var stepped bool
 		if stepped, err = t.endStep(); err != nil {
@@ -127,6 +127,16 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 		wait = earlier(wait, exchange.Pause(t.outputs[i], t.rt.Turn))
 	}
 	return false, earlier(earlier(timerWait, headWait), wait), err
+}
+
+// stepTime does the work of a turn while event-time timers may be due.
+func (t *Task) stepTime() (progress bool, wait time.Duration, err error) {
+	if t.timersDue() && t.barriers.DefersTimers(t.clock()) {
+		progress, wait, err = t.stepToBarrier()
+	} else {
+		progress, err = t.advanceTime()
+	}
+	return progress, wait, cmp.Or(err, t.failed())
 }
 
 // beginTurn sets the times that operators and state use until the next turn.
@@ -231,7 +241,8 @@ func (t *Task) sleep(wait time.Duration) {
 
 // fire fires due processing-time timers, a slice of them. wait is the time until the next timer; 0: there is none.
 func (t *Task) fire() (fired bool, wait time.Duration, err error) {
-	if t.timers == nil || t.stopped() {
+	// A subtask that had ended has dropped its timers, and consumers that have ended take no records.
+	if t.timers == nil || t.stopped() || t.chain[0].restored.Ended && !t.fed {
 		return false, 0, nil
 	}
 	now := t.rt.Turn.UnixMilli()
@@ -245,7 +256,7 @@ func (t *Task) fire() (fired bool, wait time.Duration, err error) {
 		}
 		fired = true
 		t.rt.Operator, t.rt.Time = 0, operator.NoTime
-		if err := t.onTimer(d, operator.ProcessingTime); err != nil {
+		if err := t.fireTimer(d, operator.ProcessingTime); err != nil {
 			return true, 0, err
 		}
 		if t.rt.Attention.Load() {

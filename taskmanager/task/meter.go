@@ -50,6 +50,7 @@ type reading struct {
 	alignment  time.Duration // of the last checkpoint
 	cleared    []string      // see trial.go
 	status     sourcecore.Status
+	timersDue  bool
 }
 
 // activity is what the loop does.
@@ -87,7 +88,8 @@ func publishes[M comparable](t *Task, all *[]declared[M]) func(M) {
 // due calls publish every publishEvery, and reports what Options.ReportAt asks for. It is called at the start of each turn.
 func (m *meter) due(t *Task) {
 	m.reportAt(t)
-	if t.rt.Turn.Sub(m.published) >= publishEvery {
+	// One slice of slow timers can take many seconds, so their beginning is published immediately.
+	if t.rt.Turn.Sub(m.published) >= publishEvery || !m.own.timersDue && t.timersDue() {
 		m.to(busy, t.rt.Turn)
 		m.publish(t)
 	}
@@ -133,7 +135,7 @@ func (m *meter) publish(t *Task) {
 		s := t.backend.Store()
 		r.state, r.cold = s.Memory(), s.ColdTraffic()
 	}
-	r.time = t.publicTime()
+	r.time, r.timersDue = t.publicTime(), t.timersDue()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.shared = *r
@@ -223,7 +225,7 @@ func (t *Task) Counters() *weirpb.Counters {
 		BytesOut: r.outputs.Bytes, BuffersOut: r.outputs.Batches, QueuedOut: uint32(r.outputs.Queued), ChannelsOut: uint32(r.outputs.Channels),
 		ChannelsFull: uint32(r.outputs.Full), CreditBytes: r.outputs.Credit, StartDelayNs: uint64(r.delay), AlignmentNs: uint64(r.alignment),
 		QueuedInBytes: uint64(r.gate.Memory), IdleLosses: r.idleLosses, Cleared: r.cleared,
-		HeldFor: r.status.HeldFor, Loaded: r.status.Loaded, PhaseFinished: r.status.Finished,
+		HeldFor: r.status.HeldFor, Loaded: r.status.Loaded, PhaseFinished: r.status.Finished, TimersDue: r.timersDue,
 	}
 	if r.time.at > watermark.Min {
 		c.Watermark, c.HeldBy, c.TimeIdle, c.TimeGroup = proto.Int64(r.time.at), r.time.heldBy, r.time.idle, r.time.group

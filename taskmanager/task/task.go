@@ -65,6 +65,7 @@ type Task struct {
 	timers     table.Timers // nil if there is no timer callback
 	onTimer    func(table.Timer, operator.TimeDomain) error
 	time       eventTime
+	end        endOfInput
 	affinities *affinities // nil if no operator has an Affinity
 	activity   string      // why code of the program runs, or ran when the attempt was interrupted; see doing
 	careful    *careful    // nil unless the subtask replays carefully
@@ -87,8 +88,6 @@ type Task struct {
 	waiting   waitingBarrier     // the last barrier sent, if it waits in an output
 	overdraft overdraft          // see mayOverdraw
 	blocked   []int              // channels
-	endAt     int                // in phase ending: the operator whose end-of-input hooks run
-	endHook   int                // the next of its hooks
 
 	snapshots map[stream.CheckpointID]*snapshot // neither acked nor discarded yet
 	copying   *snapshot                         // its frozen entries are being copied out; nil: none

@@ -196,7 +196,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		OnCopy: d.OnCopy, Drill: d.Drill, Predecessors: d.Predecessors,
 		Reload:   job.ReloadedSources(settingsOf(d.Config)["execution.state-recovery.reload"]),
 		KeepRows: settingsOf(d.Config)["execution.state-recovery.keep-rows"],
-		Resolve:  resolve, WatermarkInterval: w.watermarks,
+		Resolve:  resolve, WatermarkInterval: w.watermarks, FireAtEnd: w.fireAtEnd,
 		Replay: d.Replay, NotesDir: w.dataDir, LocalDirs: w.localDirs(), Turns: w.turns, HangAfter: w.hangAfter,
 	})
 }

@@ -73,6 +73,7 @@ type Worker struct {
 	memory      memory
 	within      time.Duration // see operator.Runtime.CheckpointWithin
 	watermarks  time.Duration // time between watermarks
+	fireAtEnd   bool          // see task.Options
 	debloat     time.Duration // see exchange.FabricOptions.DebloatTarget
 	hangAfter   time.Duration // see task.Options.HangAfter
 	turns       *task.Turns
@@ -228,6 +229,7 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 		return err
 	}
 	w.watermarks, w.hangAfter = c.WatermarkInterval, c.Checkpoints.Timeout/2
+	w.fireAtEnd = c.FireAtEnd
 	w.debloat = cmp.Or(c.DebloatTarget, -1) // the setting 0 means no limit
 	w.within = checkpointWithin(c)
 	if err := os.MkdirAll(w.cacheDir, 0o700); err != nil {
@@ -415,8 +417,11 @@ func (w *Worker) postSubtasks(incarnation uint64, subtasks []*weirpb.SubtaskRef,
 	}
 }
 
-// trigger injects a barrier into subtasks without inputs.
+// trigger injects a barrier into subtasks without inputs, or announces it to all.
 func (w *Worker) trigger(c *weirpb.TriggerCheckpoint) {
+	if c.DeferTimers {
+		w.postIncarnation(c.Incarnation, task.Command{Kind: task.DeferTimers, ID: stream.CheckpointID(c.CheckpointId)})
+	}
 	w.postSubtasks(c.Incarnation, c.Subtasks, task.Command{Kind: task.Inject, Barrier: stream.Barrier{
 		ID: stream.CheckpointID(c.CheckpointId), Kind: stream.BarrierKind(c.Kind), ClosesPhase: c.ClosesPhase,
 		Unaligned: c.Unaligned, AlignmentTimeout: time.Duration(c.AlignmentTimeoutMs) * time.Millisecond,

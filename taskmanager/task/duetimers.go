@@ -1,0 +1,137 @@
+package task
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/barriercore"
+)
+
+// Timers that are due fire before the next record. In three situations records come first:
+//
+//   - The barrier of a savepoint waits behind them. One watermark can make hours of timers due, and
+//     that barrier can't overtake the records.
+//   - After a restore, the timers are still being loaded.
+//   - After a rescale, a key group is ahead of the subtask (keygroups.go), and the old subtask had not
+//     fired all of the group's timers. They fire when the subtask's watermark reaches them.
+//
+// For a record that is on time, that is the same as if the watermark had come a little later. But an
+// operator may conclude from a late record that a timer has fired, and emit an update which that
+// timer would then repeat. So the due timers of a late record's key fire first (I65).
+
+// refillPause is how long timers wait for further records while they are deferred. Producers need a
+// moment to fill a channel again, and a slow timer for each empty channel would keep it small.
+const refillPause = 50 * time.Millisecond
+
+// dueTimers is the state of a subtask whose records may come before timers that are due.
+type dueTimers struct {
+	ignored bool // see WindowTimers.IgnoresDueTimers
+
+	// Of the batch that is being processed; see watchKeys.
+	own     int64 // the subtask's watermark
+	outcome recordOutcome
+	first   table.Timer // with afterTimer
+	warned  bool
+}
+
+// recordOutcome says what happens to the last record that the operator has got.
+type recordOutcome uint8
+
+const (
+	processed   recordOutcome = iota
+	afterTimer                // it is processed again after dueTimers.first
+	afterOthers               // it is processed again when more timers have been loaded, or have fired
+)
+
+// deferTimers handles the command DeferTimers.
+func (t *Task) deferTimers(id stream.CheckpointID) error {
+	if t.time.timers == nil {
+		return nil
+	}
+	err := t.stepBarriers(barriercore.Event{Kind: barriercore.DeferTimers, ID: id})
+	time.AfterFunc(barriercore.TimerPatience, t.attend) // a slice of slow timers takes longer
+	return err
+}
+
+// timersDue reports whether a watermark waits for timers that are due.
+func (t *Task) timersDue() bool {
+	if t.time.timers == nil || t.rt.Watermark <= t.time.passed || t.phase == initializing || t.phase.over() {
+		return false
+	}
+	next, ok := t.time.timers.Next()
+	return ok && next <= t.rt.Watermark
+}
+
+// stepToBarrier takes the next records or event from the gate although timers are due. If the barrier
+// is delayed elsewhere, one timer fires instead.
+func (t *Task) stepToBarrier() (progress bool, wait time.Duration, err error) {
+	if progress, _, err = t.head.step(); progress || err != nil {
+		return progress, 0, err
+	}
+	if wait = refillPause - t.rt.Turn.Sub(t.time.activeAt); wait > 0 && t.time.due.outcome == processed {
+		return false, wait, nil
+	}
+	t.rt.Attention.Store(true) // it ends the slice after one timer
+	progress, err = t.advanceTime()
+	return progress, 0, err
+}
+
+// watchKeys prepares for a batch. It reports whether the batch needs selectKey, and then unwatchKeys.
+func (t *Task) watchKeys() bool {
+	e := &t.time
+	e.due.outcome = processed
+	if len(e.groups) == 0 && (t.rt.Watermark == e.passed || e.timers == nil || e.due.ignored) {
+		return false
+	}
+	e.due.own = t.rt.Watermark
+	t.chain[0].setup.WatchKeys(t.selectKey)
+	return true
+}
+
+// selectKey gives the operator the watermark of a record's key. It reports whether the record may be
+// processed now; if not, the batch is interrupted.
+func (t *Task) selectKey(hash uint64) bool {
+	e, due := &t.time, &t.time.due
+	at := e.groups.watermark(hash, due.own)
+	t.rt.Watermark = at
+	if t.rt.Time > at || t.rt.Time == operator.NoTime || at == e.passed || e.timers == nil || due.ignored {
+		return true
+	}
+	store := t.backend.Store()
+	spilled := store.TimersSpilled(e.timers, at)
+	if t.awaitTimers(at) < at || spilled && store.TimersSpilled(e.timers, due.own) {
+		due.outcome = afterOthers
+	} else if first, ok := store.DueOfKey(e.timers, hash, at); ok {
+		due.outcome, due.first = afterTimer, first
+	} else {
+		// The spill has no index of keys, and its timers can't fire before those of the other key groups.
+		if spilled && !due.warned {
+			due.warned = true
+			t.rt.Warn(t.UID(), fmt.Sprintf("after a rescale, %q gets late records before it has fired all timers that are due, because these are on disk: "+
+				"an update for such a record may precede the result that it updates, and be repeated by it", t.UID()))
+		}
+		return true
+	}
+	t.rt.Attention.Store(true)
+	return false
+}
+
+// unwatchKeys undoes watchKeys. next is the index of the first record that the operator has not got.
+// It returns the index at which the batch continues.
+func (t *Task) unwatchKeys(next int) (int, error) {
+	due := &t.time.due
+	t.chain[0].setup.WatchKeys(nil)
+	t.rt.Watermark = due.own
+	switch due.outcome {
+	case processed:
+		return next, nil
+	case afterOthers:
+		return next - 1, nil
+	}
+	t.doing(0, inTimer)
+	t.rt.Operator = 0
+	return next - 1, t.fireTimer(due.first, operator.EventTimeDomain)
+}
