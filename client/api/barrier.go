@@ -24,4 +24,6 @@ type Barrier struct {
 	// barrier. QueuedMS is how long they take at its present rate. Zero values are unknown.
 	QueuedRecords uint64 `json:"queued-records,omitempty"`
 	QueuedMS      int64  `json:"queued-ms,omitempty"`
+	// TimersDue is set while the subtask fires windows or timers that its watermark has made due.
+	TimersDue bool `json:"timers-due,omitempty"`
 }

@@ -53,7 +53,7 @@ const (
 	EventUpgrade             = "UPGRADE"   // an upgrade of the job has entered a phase
 	EventPoison              = "POISON"    // a careful replay has begun or ended, or a record was named
 	EventSkip                = "SKIP"      // a record is skipped
-	EventWarning             = "WARNING"   // an operator has called Runtime.Warn
+	EventWarning             = "WARNING"   // of the JobManager, or of an operator that has called Runtime.Warn
 	EventNotice              = "NOTICE"    // see Job.Notices
 	EventEnded               = "ENDED"
 )

@@ -79,7 +79,7 @@ type Job struct {
 	Copies *Copies `json:"standby-copies,omitempty"`
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`
-	// Warnings are the last 5 warnings of operators that this JobManager has received, newest first.
+	// Warnings are the last 5 warnings that this JobManager has issued or received from operators, newest first.
 	// The job's events have all.
 	Warnings []Event `json:"warnings,omitempty"`
 	// Notices are facts about the job that are not faults, such as which of its functions are probed.

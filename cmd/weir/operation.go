@@ -139,6 +139,7 @@ func (c *cli) runJobOperation(ctx context.Context, f operationFlags, ref string,
 		return err
 	}
 	id, began := j.ID, time.Now()
+	news := jobReporter{say: c.say, warnings: slices.Concat(j.Notices, j.Warnings)}
 	out, result, err := c.runOperation(ctx, cl, operation{
 		verb: v.name, typed: v.typed, flags: f, job: j, finalState: v.finalState, withdraw: v.withdraw,
 		resume: append([]string{v.command, id}, v.args...),
@@ -155,6 +156,7 @@ func (c *cli) runJobOperation(ctx context.Context, f operationFlags, ref string,
 			return err
 		}
 		out.State = j.State
+		news.reportWarnings(j)
 	}
 	c.say(v.summary(j, out, elapsed(began)))
 	return c.printOutput(out, out.Location)

@@ -66,12 +66,15 @@ func (q queues) longest(subtasks []job.SubtaskID) (longest *api.Barrier) {
 		x, _ := q.g.Execution(id)
 		b := &api.Barrier{UID: job.OwnerOf(uid), Subtask: id.Index, Host: x.Host, TaskManager: x.TaskManager}
 		if s, ok := q.recent.Subtask(id, x.Attempt); ok {
+			b.TimersDue = s.Counters.TimersDue
 			b.QueuedRecords = uint64(perBuffer * float64(s.Counters.QueuedIn))
 			if rate := s.Rate((*weirpb.Counters).GetRecordsIn); rate > 0 {
 				b.QueuedMS = int64(1000 * float64(b.QueuedRecords) / rate)
 			}
 		}
-		if longest == nil || cmp.Or(trueFirst(stuck(longest), stuck(b)), cmp.Compare(b.QueuedMS, longest.QueuedMS)) > 0 {
+		if longest == nil || cmp.Or(
+			trueFirst(longest.TimersDue, b.TimersDue), trueFirst(stuck(longest), stuck(b)), cmp.Compare(b.QueuedMS, longest.QueuedMS),
+		) > 0 {
 			longest = b
 		}
 	}

@@ -30,6 +30,9 @@ func (w *WaitingOperation) View(now time.Time) *api.OperationWait {
 		ID: o.TriggerId, Kind: w.Kind, DurationMS: now.UnixMilli() - o.RequestedAtMs, Barrier: cmp.Or(w.Current, w.Last, w.Ahead),
 	}
 	v.Text = fmt.Sprintf("The %s has been waiting for %v.", w.Kind, wholeSeconds(v.DurationMS)) + w.attemptText(now) + w.barrierText()
+	if o.Kind == metapb.Operation_KIND_STOP && !o.LeaveTimers && w.Current != nil && w.Current.TimersDue {
+		v.Text += " A stop waits for all of them, because it publishes their results; a savepoint does not."
+	}
 	switch {
 	case o.Kind == metapb.Operation_KIND_SAVEPOINT, o.Kind == metapb.Operation_KIND_CANCEL:
 		v.Advice = []api.Hint{api.Hint(advice.Withdraw("savepoint", string(w.Job), o.TriggerId))}
@@ -61,7 +64,7 @@ func (w *WaitingOperation) barrierText() string {
 	case w.Progress.Subtasks > 0:
 		return " Its barrier has passed all subtasks, and the checkpoint is being stored."
 	case w.Operation.Drain:
-		return " Its barrier starts when all records in flight are processed."
+		return " Its barrier starts when all records in flight are processed, and all timers have fired."
 	}
 	return " Its barrier has not started."
 }
@@ -69,6 +72,9 @@ func (w *WaitingOperation) barrierText() string {
 // barrierPlace ends a sentence with the place of a barrier, and what is before it.
 func barrierPlace(b *api.Barrier) string {
 	text := fmt.Sprintf("%s[%d] on host %s (for %v)", b.UID, b.Subtask, b.Host, wholeSeconds(b.DurationMS))
+	if b.TimersDue { // its queue says nothing about their number
+		return text + ", which is firing windows or timers that are due."
+	}
 	if b.QueuedRecords > 0 {
 		text += fmt.Sprintf(", with a queue of about %d records", b.QueuedRecords)
 	}

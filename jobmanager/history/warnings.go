@@ -17,7 +17,7 @@ const (
 	knownWarnings = 1000
 )
 
-// warnings holds the recent warnings of a job's operators.
+// warnings holds the recent warnings of a job.
 type warnings struct {
 	limit   stats.WarningLimit
 	recent  []api.Event // newest last
@@ -40,8 +40,14 @@ func (h *History) Warned(now time.Time, w *weirpb.Warning) (e api.Event, ok bool
 		return e, true
 	}
 	e.Text = text()
-	all.recent = append(all.recent[max(0, len(all.recent)+1-knownWarnings):], e)
+	h.AddWarning(e)
 	return e, true
+}
+
+// AddWarning adds a warning to those in the view of the job.
+func (h *History) AddWarning(e api.Event) {
+	all := &h.warnings
+	all.recent = append(all.recent[max(0, len(all.recent)+1-knownWarnings):], e)
 }
 
 // newest returns the warnings for the view of a job, newest first.

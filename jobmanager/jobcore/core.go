@@ -88,6 +88,8 @@ type Core struct {
 	afterSkips []Event           // they wait for these writes
 
 	hosts hostHealth
+
+	warnedOfUnfired []string // uids
 }
 
 // New returns the Core of a job with the HA metadata s. The Core keeps s current, except for its
@@ -308,6 +310,7 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 		case coordinator.Report:
 			c.diagnoseCheckpoint(f.Info)
 			c.observeCheckpoint(f.Info)
+			c.warnOfUnfired(f.Info)
 		}
 	}
 	if wasAtRisk && !c.stateAtRisk() {

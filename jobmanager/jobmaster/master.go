@@ -350,7 +350,7 @@ func (m *Master) apply(f jobcore.Effect) {
 	case jobcore.RescaleBegins:
 		m.history.RescaleBegins(api.RescaleAsked, f.Graph, m.loop.Now())
 	case jobcore.Note:
-		m.logEvent(f.Event)
+		m.note(f.Event)
 	case jobcore.NeedsChanged:
 		m.o.Leader.NeedsChanged()
 	case jobcore.AwaitCollection:

@@ -84,3 +84,13 @@ func (m *Master) logEvent(e api.Event) {
 	m.recoveries.Add(&e)
 	m.o.Leader.Note(m.id, e)
 }
+
+// note logs an event of the job's core. A warning also appears in the view of the job, where the
+// command that has caused it finds it.
+func (m *Master) note(e api.Event) {
+	if e.Type == api.EventWarning {
+		e.Time = m.loop.Now().UTC()
+		m.history.AddWarning(e)
+	}
+	m.logEvent(e)
+}
