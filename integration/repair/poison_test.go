@@ -203,7 +203,9 @@ func (b *bank) failInTimer(place string, failed bool) {
 	b.sound = append(b.sound, faulty(9000, ""))
 	b.start(flags...)
 	b.awaitBooked()
-	b.endDay()
+	nextWeek := payment{ID: 9001, Account: "ann", At: morning.AddDate(0, 0, 7)}.String() // ends the day
+	b.write("in/next.jsonl", []string{nextWeek})
+	b.sound = append(b.sound, nextWeek)
 	if isFailed := func(j *api.Job) bool { return j.State == api.StateFailed }; failed {
 		b.AwaitJob(b.id, "has failed", isFailed)
 		b.Shell(advicetest.Command(b.t, b.Must("describe", b.id).Stdout, advice.StartAgain(b.id))).Await()
@@ -212,33 +214,9 @@ func (b *bank) failInTimer(place string, failed bool) {
 			b.t.Fatal(err)
 		}
 		b.id = slices.MaxFunc(jobs, func(x, y *api.Job) int { return x.SubmittedAt.Compare(y.SubmittedAt) }).ID
-		b.endDayUntil("has failed again", isFailed)
+		b.AwaitJob(b.id, "has failed again", isFailed)
 	}
-	b.endDayUntil("names a timer", func(j *api.Job) bool { return j.Poison != nil })
 	b.awaitPoison()
-}
-
-// endDay delivers a payment of the next week.
-func (b *bank) endDay() {
-	id := 9000 + len(b.sound)
-	line := payment{ID: id, Account: "ann", At: morning.AddDate(0, 0, 7)}.String()
-	b.write(fmt.Sprintf("in/next-%d.jsonl", id), []string{line})
-	b.sound = append(b.sound, line)
-}
-
-// endDayUntil is AwaitJob for a restored job that must fire its timers. The restored checkpoint can
-// have a payment without its watermark, so a job that keeps running gets another payment.
-func (b *bank) endDayUntil(description string, holds func(*api.Job) bool) {
-	b.t.Helper()
-	const patience = 10 // checkpoints
-	next := b.Describe(b.id).Checkpoints.Completed + patience
-	b.AwaitJob(b.id, description, func(j *api.Job) bool {
-		if j.Checkpoints.Completed >= next {
-			next = j.Checkpoints.Completed + patience
-			b.endDay()
-		}
-		return holds(j)
-	})
 }
 
 // TestAutomaticSkip checks that a job skips undecodable records and panics up to the limit, and
