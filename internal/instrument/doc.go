@@ -5,7 +5,10 @@
 // Each attempt of a subtask has one connection to the command's unix socket. It sends an Event as
 // JSON, and waits for the Reply. The package starts no goroutine.
 //
-// Read protocol.go, then subtask.go and recorder.go.
+// A sink that is chained to windows also lists which window each result is of. It learns the keys as
+// the subtask's operator.Tracer, which also lets the command slow the subtask down.
+//
+// Read protocol.go, then subtask.go, recorder.go and firings.go.
 //
 // This package is not for import.
 package instrument

@@ -24,6 +24,7 @@ const (
 	Checkpoint   Point = "checkpoint" // the operators have prepared a checkpoint, which is not acked yet
 	BeforeCommit Point = "before-commit"
 	AfterCommit  Point = "after-commit" // the commit is not reported yet
+	Key          Point = "key"          // a record or a timer is next; see Reply.Keys
 )
 
 // Event reports that a subtask has reached a Point.
@@ -41,7 +42,8 @@ type Attempt struct {
 	JobID                     string
 	WorkerPID, TaskManagerPID int
 	Subtask, Parallelism      int
-	Source                    *Source // nil if the subtask has no reader
+	Source                    *Source  // nil if the subtask has no reader
+	Sinks                     []string // uids of the sinks that recorders replace
 }
 
 // Source is what a source and its reader declare about themselves.
@@ -56,4 +58,8 @@ type Reply struct {
 	Error   string `json:",omitempty"` // if set, the attempt fails with it
 	Records int    `json:",omitempty"` // to Poll: the largest batch; 0 means to ask again later
 	Output  string `json:",omitempty"` // to Linked: the folder for recorders
+	// Windows, in the reply to Linked, has the uids of the sinks whose recorders list their Firings.
+	Windows []string `json:",omitempty"`
+	// Keys makes a subtask with such a sink report the point Key, until a reply lacks it.
+	Keys bool `json:",omitempty"`
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -25,6 +26,7 @@ type Recorder struct {
 	file     *os.File // nil if there was no record since the last checkpoint
 	buffer   *bufio.Writer
 	printer  printer
+	firings  firings
 }
 
 // preparedFile must be committed when the checkpoint or a later one completes.
@@ -35,6 +37,7 @@ type preparedFile struct {
 
 // NewRecorder returns the writer that replaces that of the sink uid.
 func (s *Subtask) NewRecorder(uid string, setup *operator.Setup) *Recorder {
+	s.sinks = append(s.sinks, uid)
 	return &Recorder{subtask: s, uid: uid, prepared: setup.SplitList[preparedFile]("pending")}
 }
 
@@ -51,7 +54,11 @@ func (r *Recorder) Record(pointer any) error {
 		}
 		r.file, r.buffer = f, bufio.NewWriterSize(f, 64<<10)
 	}
-	_, err := r.buffer.Write(r.printer.line(reflect.ValueOf(pointer).Elem()))
+	line := r.printer.line(reflect.ValueOf(pointer).Elem())
+	if slices.Contains(r.subtask.windows, r.uid) {
+		r.firings.note(&r.subtask.tracer, line)
+	}
+	_, err := r.buffer.Write(line)
 	return err
 }
 
@@ -61,7 +68,7 @@ func (r *Recorder) Prepare(id stream.CheckpointID) error {
 		return nil
 	}
 	r.prepared.Append(preparedFile{r.file.Name(), uint64(id)})
-	return errors.Join(r.buffer.Flush(), r.Close())
+	return errors.Join(r.firings.write(r.file.Name()+FiringsSuffix), r.buffer.Flush(), r.Close())
 }
 
 // Commit implements operator.Committer.

@@ -19,7 +19,11 @@ type Subtask struct {
 
 	read    int64
 	source  *Source
+	sinks   []string
 	output  string
+	windows []string // see Reply.Windows
+	keys    bool     // see Reply.Keys
+	tracer  tracer
 	encoder *json.Encoder
 	decoder *json.Decoder
 }
@@ -49,9 +53,14 @@ func (s *Subtask) Linked(rt *operator.Runtime) error {
 	s.decoder = json.NewDecoder(conn)
 	reply, err := s.call(Event{Point: Linked, Attempt: &Attempt{
 		JobID: rt.JobID, WorkerPID: os.Getpid(), TaskManagerPID: os.Getppid(),
-		Subtask: rt.Subtask, Parallelism: rt.Parallelism, Source: s.source,
+		Subtask: rt.Subtask, Parallelism: rt.Parallelism, Source: s.source, Sinks: s.sinks,
 	}})
-	s.output = reply.Output
+	s.output, s.windows = reply.Output, reply.Windows
+	// A careful replay has a tracer of its own. Its firings are not listed.
+	if len(s.windows) > 0 && rt.Tracer == nil {
+		s.tracer = tracer{subtask: s, rt: rt}
+		rt.Tracer = &s.tracer
+	}
 	return err
 }
 
@@ -93,6 +102,7 @@ func (s *Subtask) call(e Event) (reply Reply, err error) {
 	if err := s.decoder.Decode(&reply); err != nil {
 		return reply, fmt.Errorf("wait for the failover test: %w", err)
 	}
+	s.keys = reply.Keys
 	if reply.Error != "" {
 		return reply, errors.New(reply.Error)
 	}
