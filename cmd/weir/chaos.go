@@ -31,7 +31,8 @@ func (c *cli) chaosCommand() *cobra.Command {
 		Short: "Test your own job with failovers on this machine",
 		Long: `Start etcd, two JobManagers and three TaskManagers on this machine. Run the job undisturbed, and then while
 processes are killed and frozen, and the job is rescaled and started from a savepoint. Compare what the sinks
-have committed, and the final keyed state. A job with state.standby-copies=1 also loses hosts and their copies.
+have committed, and the final keyed state, and check that no window is published twice. A job with
+state.standby-copies=1 also loses hosts and their copies.
 
 Sinks are replaced by a recorder, and checkpoints go to a temporary folder. The input must end, and reading must
 not change it. The program's own calls to other systems are real. With --real the sources and sinks are real,
@@ -153,7 +154,7 @@ func (c *cli) printFault(f chaos.Fault) {
 func (c *cli) printChaosReport(r chaos.Report) {
 	if r.Verdict != chaos.Failed && len(r.Faults) > 0 {
 		for _, o := range r.Outputs {
-			fmt.Fprint(c.stdout, printableLines(outputLines(o)))
+			fmt.Fprint(c.stdout, printableLines(outputLines(o)+windowLines(o)))
 		}
 	}
 	if r.Copies != nil && r.Copies.LostSlots > 0 {
@@ -188,6 +189,22 @@ func outputLines(o *chaos.Output) string {
 	}
 	for _, e := range d.Examples {
 		fmt.Fprintf(&b, "  %s  %s\n", e.Kind, exampleText(e))
+	}
+	return b.String()
+}
+
+// windowLines says whether a sink has published each window once. It is empty if that was not checked.
+func windowLines(o *chaos.Output) string {
+	switch {
+	case o.Windows == 0:
+		return ""
+	case o.Republished == nil:
+		return fmt.Sprintf("%v: no window was published twice\n", o)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%v: %s published twice\n", o, plural(int(o.Republished.Surplus), "window"))
+	for _, e := range o.Republished.Examples {
+		fmt.Fprintf(&b, "  key %s: %s and %s\n", e.Key, e.Want, e.Value)
 	}
 	return b.String()
 }

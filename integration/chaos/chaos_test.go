@@ -127,6 +127,21 @@ func TestPlantedMistakes(t *testing.T) {
 	}
 }
 
+// TestLateRecords has windows whose results differ from run to run. Its rescales have late records in
+// flight, which must not reopen a window.
+func TestLateRecords(t *testing.T) {
+	job := harness.Binary(t, "./integration/chaos/jobs/late")
+	t.Parallel()
+	const differs = `sink "counts": not compared`
+	t.Run("once", func(t *testing.T) {
+		newUser(t).run("weir chaos -p 2 "+job, 0, differs, "rescaled to 2 with slow subtasks and records in flight",
+			`sink "counts": no window was published twice`, "\nequal after 23 faults")
+	})
+	t.Run("updates", func(t *testing.T) { // the plan does not show this lateness
+		newUser(t).run("weir chaos -p 2 "+job+" --process --lateness 20s", 0, differs, "\nequal after 19 faults")
+	})
+}
+
 func TestCommitThatIsNotIdempotent(t *testing.T) {
 	u := newUser(t)
 	const line = `weir chaos --real 4s --check 'test $(cat "$OUT"/* | wc -l) = 2000' "$JOB" --out "$OUT"`
@@ -222,7 +237,11 @@ func TestExamples(t *testing.T) {
 		binary := harness.Binary(t, "./examples/"+name)
 		for seed := 1; seed <= *exampleSeeds; seed++ {
 			t.Run(fmt.Sprint(name, "-", seed), func(t *testing.T) {
-				newUser(t).run(fmt.Sprintf("weir chaos --seed %d %s %s", seed, binary, args), 0, "\nequal after 19 faults")
+				verdict := "\nequal after 19 faults"
+				if name == "topn" { // its windows get a run of their own
+					verdict = "\nequal after 23 faults"
+				}
+				newUser(t).run(fmt.Sprintf("weir chaos --seed %d %s %s", seed, binary, args), 0, verdict)
 			})
 		}
 	}

@@ -54,8 +54,9 @@ type test struct {
 
 	cluster   *localcluster.Cluster
 	runs      int
-	input     map[string]int64 // the records of each source in the first run
-	reference results          // of the first run
+	overrides map[string]string // settings of the current run
+	input     map[string]int64  // the records of each source in the first run
+	reference results           // of the first run
 }
 
 // Run runs a test. The report has no verdict if the test could not be completed, or the program was

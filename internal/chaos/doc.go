@@ -10,6 +10,10 @@
 // pauses or the parallelism alone have caused it. Rescales have a run of their own, so that outputs
 // which depend on the parallelism are still compared after all other faults.
 //
+// Late records make the results of windows differ from run to run, but no run may publish a window
+// twice (windows.go). A job with windows gets one more run for that rule, in which it is rescaled while
+// its subtasks are at different watermarks and have records in flight (lag.go).
+//
 // A job with standby copies gets one more run, in which hosts and copies are lost (copies.go).
 //
 // One goroutine drives the runs, and one serves each subtask's connection. They share a monitor,

@@ -31,6 +31,9 @@ func (r *run) inject(s step, giveUp func() bool) (err error) {
 			return err
 		}
 	}
+	if s.action == rescaleLagging {
+		return r.injectLagging(s)
+	}
 	b := breakpoint{at: s.at}
 	if r.Real > 0 && (s.at == instrument.BeforeCommit || s.at == instrument.AfterCommit) {
 		b.sinksUntil = time.Now().Add(sinkPatience)
@@ -55,6 +58,11 @@ func (r *run) inject(s step, giveUp func() bool) (err error) {
 		r.monitor.allow(portion, breakpoint{})
 		err = r.awaitRecovery(s, heal)
 	}
+	return r.noteFault(s, h, err)
+}
+
+// noteFault reports the fault of a step, whose recovery has ended with err.
+func (r *run) noteFault(s step, h hit, err error) error {
 	f := s.fault()
 	if err != nil && !errors.Is(err, errFinished) {
 		if r.ctx.Err() == nil {

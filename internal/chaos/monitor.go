@@ -14,6 +14,8 @@ import (
 // monitor responds to the events of the subtasks in one run.
 type monitor struct {
 	output string
+	// windows has the uids of the sinks whose firings are listed.
+	windows []string
 	// admit blocks until an attempt may open its operators, and reports whether it may.
 	admit func(*instrument.Attempt) bool
 	// terminal is called around each commit of a checkpoint that stops or finishes a job.
@@ -24,6 +26,7 @@ type monitor struct {
 	pacer      pacer
 	ledger     ledger
 	breakpoint breakpoint
+	lag        lag
 	prepared   stream.CheckpointID // the highest of any subtask
 	committed  stream.CheckpointID
 	// quietSince is the value of prepared when a source last read, or was last allowed to.
@@ -85,6 +88,9 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 				return
 			}
 		}
+		if e.Point == instrument.Key && m.slows(a) {
+			time.Sleep(slowCall)
+		}
 		e = instrument.Event{}
 		if out.Encode(reply) != nil || in.Decode(&e) != nil {
 			return
@@ -108,7 +114,7 @@ func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply i
 	}
 	switch e.Point {
 	case instrument.Linked:
-		reply.Output = m.output
+		reply.Output, reply.Windows = m.output, m.windowsOf(a.Attempt)
 		if a.Source != nil {
 			m.pacer.add(now, r)
 		}
@@ -122,6 +128,7 @@ func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply i
 			m.resumed = now
 		}
 	}
+	reply.Keys = m.lag.watches(a)
 	b := m.breakpoint
 	if b.at == e.Point && !e.Terminal && (w.written > 0 || w.read > 0 && now.After(b.sinksUntil)) {
 		held = make(chan instrument.Reply, 1)

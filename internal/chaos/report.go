@@ -55,6 +55,12 @@ type Output struct {
 	// DependsOnParallelism is set if the output was not compared after the rescales.
 	DependsOnParallelism bool        `json:"depends-on-parallelism,omitempty"`
 	Difference           *Difference `json:"difference,omitempty"`
+	// Windows is the number of windows that a sink has published in the first undisturbed run. It is 0
+	// unless the test checks that each is published once, which it does also if Compared is false.
+	Windows int64 `json:"windows,omitempty"`
+	// Republished has the windows that a run with faults has published again, as surplus. The Want of
+	// an example is another result of that window.
+	Republished *Difference `json:"republished,omitempty"`
 }
 
 // String names the output.

@@ -61,7 +61,9 @@ func (t *test) execute(ctx context.Context, title string, parallelism int, o ord
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	r := &run{test: t, ctx: ctx, results: results(filepath.Join(t.dir, "run-"+strconv.Itoa(t.runs)))}
-	r.monitor = &monitor{output: r.results.sinks(), terminal: r.terminal, hits: make(chan hit, 1), pacer: newPacer(o)}
+	r.monitor = &monitor{
+		output: r.results.sinks(), windows: windowSinks(t.plan), terminal: r.terminal, hits: make(chan hit, 1), pacer: newPacer(o),
+	}
 	r.monitor.admit = func(a *instrument.Attempt) bool {
 		err := t.admit(ctx, a)
 		if err != nil {
@@ -85,6 +87,7 @@ func (r *run) drive(parallelism int, pace script) error {
 	s := r.submission
 	s.Settings = maps.Clone(s.Settings)
 	s.Settings[config.Parallelism.Key] = strconv.Itoa(parallelism)
+	maps.Copy(s.Settings, r.overrides)
 	submitted, err := r.cluster.Client.Submit(r.ctx, s)
 	if err != nil {
 		return cmp.Or(r.cluster.Err(), err)

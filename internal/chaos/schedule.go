@@ -20,6 +20,7 @@ const (
 	hitEtcd
 	stopAndStart
 	rescale
+	rescaleLagging // see lag.go
 	// The following actions wait until the job is covered by standby copies.
 	loseHost
 	hitCopyWorker
@@ -36,7 +37,8 @@ type step struct {
 	action      action
 	at          instrument.Point
 	injury      localcluster.Injury // of an action that hits a process
-	parallelism int                 // of rescale
+	parallelism int                 // of a rescale
+	parity      int                 // of the subtasks that lag in rescaleLagging
 }
 
 // fault describes the step for the report.
@@ -53,6 +55,7 @@ func (s step) fault() Fault {
 		hitEtcd:        "etcd " + injury,
 		stopAndStart:   "stopped and started from a savepoint",
 		rescale:        fmt.Sprintf("rescaled to %d", s.parallelism),
+		rescaleLagging: fmt.Sprintf("rescaled to %d", s.parallelism),
 		loseHost:       "host lost",
 		hitCopyWorker:  "copy's worker " + injury,
 		loseCopyHost:   "copy's host lost",
@@ -63,6 +66,7 @@ func (s step) fault() Fault {
 		instrument.Checkpoint:   "during a checkpoint",
 		instrument.BeforeCommit: "between a checkpoint and its commit",
 		instrument.AfterCommit:  "right after a commit",
+		instrument.Key:          "with slow subtasks and records in flight",
 	}
 	return Fault{Name: names[s.action], When: moments[s.at]}
 }
@@ -108,6 +112,21 @@ func rescales(rng *rand.Rand, from, to int) []step {
 		{action: hitWorker, injury: localcluster.Killed, at: instrument.Checkpoint},
 		{action: rescale, at: instrument.Poll, parallelism: from},
 	})
+}
+
+// laggingRescales returns steps that change the parallelism and change it back, first while the even
+// subtasks lag and then the odd ones. So the keys of each subtask are once ahead of their neighbours.
+func laggingRescales(rng *rand.Rand, from, to int) (steps []step) {
+	for parity := range 2 {
+		for _, p := range []int{to, from} {
+			steps = append(steps, step{action: rescaleLagging, at: instrument.Key, parallelism: p, parity: parity})
+		}
+	}
+	// Most of a step's input is for the lag, because only late records in flight can reopen a window.
+	for i, s := range spread(rng, steps) {
+		steps[i].share, steps[i].lead = s.share/5, s.share/2
+	}
+	return steps
 }
 
 // losses returns the steps for a job with standby copies. The one that uses them comes first, in case

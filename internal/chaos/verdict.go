@@ -32,6 +32,9 @@ func (t *test) runRecorded(ctx context.Context) error {
 		if err := t.try(ctx, "with rescales", rescales(t.rng, t.parallelism, t.rescaled), t.rescaled); err != nil {
 			return err
 		}
+		if err := t.tryLagging(ctx); err != nil {
+			return err
+		}
 	}
 	if !t.comparesAnything() {
 		return exit.New(exit.CodeInconclusive, "NOTHING_COMPARED",
@@ -60,6 +63,9 @@ func (t *test) runUndisturbed(ctx context.Context) error {
 	if t.report.Outputs, err = t.reference.outputs(ctx, t.plan); err != nil {
 		return err
 	}
+	if err := t.countWindows(ctx, t.reference); err != nil {
+		return err
+	}
 	_, err = t.control(ctx, "undisturbed, at a slower pace", t.parallelism, descending, slowPace, t.report.Outputs)
 	return err
 }
@@ -72,6 +78,9 @@ func (t *test) control(ctx context.Context, title string, parallelism int, o ord
 	}
 	r, err := t.execute(ctx, title, parallelism, o, pace)
 	if err != nil {
+		return nil, err
+	}
+	if err := t.countWindows(ctx, r.results); err != nil {
 		return nil, err
 	}
 	same, others, err := t.compare(ctx, r, outputs)
@@ -128,7 +137,16 @@ func (t *test) try(ctx context.Context, title string, steps []step, parallelism 
 			return noFault(fmt.Sprintf("the input of run %d ended before the first one", t.runs),
 				"give the job more input; a reader of your own must not return more records than its batch has room for")
 		}
-		if err := t.judge(ctx, r, parallelism); err != nil {
+		if err := t.judgeWindows(ctx, r.results); err != nil {
+			return err
+		}
+		// Watermarks in flight are not part of a checkpoint, so a lag changes which records are late.
+		if steps[0].action == rescaleLagging {
+			err = t.discard(r)
+		} else {
+			err = t.judge(ctx, r, parallelism)
+		}
+		if err != nil {
 			return err
 		}
 		steps = steps[r.faults:]
