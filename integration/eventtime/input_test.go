@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -171,6 +172,12 @@ type topic struct {
 	mu         sync.Mutex
 	partitions [][]rec
 	notify     []func()
+	closed     atomic.Bool // no record follows; only fixed partitions end then
+}
+
+func (o *topic) close() {
+	o.closed.Store(true)
+	o.add()
 }
 
 func (o *topic) add(records ...rec) {
@@ -265,6 +272,7 @@ func (r *topicReader) AddSplits(splits [][]byte) error {
 }
 
 func (r *topicReader) Poll(b *stream.Batch[rec]) (operator.Polled, error) {
+	closed := r.closed.Load()
 	for i, s := range r.splits {
 		if rest := r.view()[s[0]][s[1]:]; len(rest) > 0 {
 			b.Values = append(b.Values, rest[:min(len(rest), cap(b.Values), 3)]...)
@@ -275,7 +283,8 @@ func (r *topicReader) Poll(b *stream.Batch[rec]) (operator.Polled, error) {
 	if r.noMore && len(r.splits) > 0 {
 		return operator.Polled{Status: operator.PollWait}, nil
 	}
-	if !r.enumerated && len(r.splits) == 0 {
+	if !r.enumerated && (closed || len(r.splits) == 0) {
+		r.splits = nil
 		return operator.Polled{Status: operator.PollEnd}, nil
 	}
 	return operator.Polled{Status: operator.PollIdle}, nil

@@ -28,7 +28,7 @@ func TestBarrierWaitsForLastCalls(t *testing.T) { testSeed(t, 8064) }
 // operator whose output stays full until that barrier has passed.
 func TestBarrierBehindCalls(t *testing.T) { testSeed(t, 7621) }
 
-// TestRule runs a random job for each seed. The seeds cycle through four kinds of input.
+// TestRule runs a random job for each seed. The seeds cycle through five kinds of input.
 func TestRule(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -47,6 +47,8 @@ func testSeed(t *testing.T, seed uint64) {
 			testPunctual(t, r, 300*time.Millisecond, steadily, newInput(t, r, watchedFiles, false))
 		case 2:
 			testPunctual(t, r, burstIdleness, inBursts, burstInputs(t, r)...)
+		case 3:
+			testRestores(t, r)
 		default:
 			testPunctual(t, r, oneOf(r, 0, time.Hour), steadily, randomInputs(t, r, 1+r.IntN(2), false)...)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/minicluster"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -31,6 +32,9 @@ type run struct {
 	cluster *minicluster.Cluster
 	id      job.ID
 	faults  int
+
+	plan     *metapb.Plan
+	settings map[string]string
 
 	mu         sync.Mutex
 	outputs    map[string]output // by the uid of the sink
@@ -107,16 +111,17 @@ func start(t *testing.T, parallelism int, build func(*weir.Env, weir.Sink[rec]),
 	for s := range slices.Chunk(settings, 2) {
 		with[s[0]] = s[1]
 	}
+	x.plan, x.settings = plan, with
 	x.id, err = x.cluster.Submit(t.Context(), plan, with)
 	check(t, err)
 	return x
 }
 
-// startRandom is start with random settings.
+// startRandom is start with random settings, unless they are given.
 func startRandom(t *testing.T, r *rand.Rand, build func(*weir.Env, weir.Sink[rec]), settings ...string) *run {
-	return start(t, 1+r.IntN(3), build, append(settings, "state.backend.type", oneOf(r, "heap", "heap", "pebble"),
+	return start(t, 1+r.IntN(3), build, append([]string{"state.backend.type", oneOf(r, "heap", "heap", "pebble"),
 		"execution.checkpointing.aligned-checkpoint-timeout", oneOf(r, "0 s", "1 s"),
-		"pipeline.auto-watermark-interval", oneOf(r, "1 ms", "200 ms"))...)
+		"pipeline.auto-watermark-interval", oneOf(r, "1 ms", "200 ms")}, settings...)...)
 }
 
 func (x *run) view() *api.Job {
