@@ -3,6 +3,7 @@ package eventtime
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -250,8 +251,8 @@ func testRestores(t *testing.T, r *rand.Rand) {
 	x := startRandom(t, r, func(env *weir.Env, sink weir.Sink[rec]) {
 		a := s.inputs[0].read(env, "a", weir.Idleness(0))
 		b := s.inputs[1].read(env, "b", weir.Idleness(0)).Map("", func(v rec) rec { v.Seq += seqs; return v })
-		a.To("a-read", sink)
-		b.To("b-read", sink)
+		a.Process("a-attempt", newAttemptMarker).To("a-read", sink)
+		b.Process("b-attempt", newAttemptMarker).To("b-read", sink)
 		for i, o := range subjects {
 			results, late := o.declare(fmt.Sprint("op", i), a, b)
 			results.To(fmt.Sprint(i), sink)
@@ -358,26 +359,55 @@ func (s *scene) end(i int) {
 
 // watermark returns the event time that the delivered records lead to.
 func (s *scene) watermark() int64 {
-	at := int64(math.MaxInt64)
-	for i, in := range s.inputs {
-		if s.ended[i] {
-			continue
-		}
-		if len(s.delivered[i]) == 0 {
-			return math.MinInt32
-		}
-		// Files that are read to their end hold nothing back, so they count as one split.
-		latest := slices.Repeat([]int64{math.MinInt32}, len(in.topic.view()))
-		if in.kind == watchedFiles {
-			latest = latest[:1]
-		}
-		for _, v := range s.delivered[i] {
-			split := min(v.Split, len(latest)-1)
-			latest[split] = max(latest[split], v.At)
-		}
-		at = min(at, slices.Min(latest)-in.bound-1)
+	return min(s.watermarkOf(0, s.delivered[0]), s.watermarkOf(1, s.delivered[1]))
+}
+
+// watermarkOf returns the event time that some records of an input lead to.
+func (s *scene) watermarkOf(i int, some []rec) int64 {
+	if s.ended[i] {
+		return math.MaxInt64
 	}
-	return at
+	// Files that are read to their end hold nothing back, so they count as one split.
+	in := s.inputs[i]
+	latest := slices.Repeat([]int64{math.MinInt32}, len(in.topic.view()))
+	if in.kind == watchedFiles {
+		latest = latest[:1]
+	}
+	for _, v := range some {
+		split := min(v.Split, len(latest)-1)
+		latest[split] = max(latest[split], v.At)
+	}
+	return slices.Min(latest) - in.bound - 1
+}
+
+// attemptMarker sets the ID of each record to a number for the attempt that has read it.
+type attemptMarker struct{ id uint32 }
+
+func newAttemptMarker(s *weir.Setup) attemptMarker {
+	return attemptMarker{crc32.ChecksumIEEE(fmt.Append(nil, s.Runtime().JobID, s.Runtime().Incarnation))}
+}
+
+func (m attemptMarker) Process(v rec, out *weir.Collector[rec]) error {
+	v.ID = m.id
+	out.Emit(v)
+	return nil
+}
+
+// watermarkOfAttempts returns the event time of a job that remembers the watermark of each source, but
+// not those of its splits: only records that one attempt has read advance it together.
+func (x *run) watermarkOfAttempts(s *scene) int64 {
+	var of [2]int64
+	for i, uid := range []string{"a-read", "b-read"} {
+		byAttempt := map[uint32][]rec{}
+		for _, v := range x.output(uid) {
+			byAttempt[v.ID] = append(byAttempt[v.ID], v)
+		}
+		of[i] = s.watermarkOf(i, nil)
+		for _, some := range byAttempt {
+			of[i] = max(of[i], s.watermarkOf(i, some))
+		}
+	}
+	return min(of[0], of[1])
 }
 
 // arrivals returns the delivered records by Seq. A record is punctual if it is within the bound of all
@@ -426,16 +456,18 @@ func (x *run) awaitDue(s *scene, subjects []subject) {
 	x.mu.Lock()
 	clear(x.outputs) // they may be of a checkpoint that has failed
 	x.mu.Unlock()
-	for i := 0; ; i++ {
+	var missing error
+	for range 30 {
 		<-time.After(time.Second)
-		err := x.judge(s, subjects, s.watermark())
-		if err == nil {
+		if missing = x.judge(s, subjects, s.watermark()); missing == nil {
 			return
 		}
-		if i == 120 {
-			x.t.Errorf("after two minutes without input, at the watermark %d: %v", s.watermark(), err)
-			return
-		}
+	}
+	at := x.watermarkOfAttempts(s)
+	if err := x.judge(s, subjects, at); err != nil {
+		x.t.Errorf("on quiet input, at the watermark %d: %v", at, err)
+	} else {
+		x.t.Errorf("a restore has forgotten how far a split was, so the watermark is %d and not %d: %v", at, s.watermark(), missing)
 	}
 }
 
