@@ -40,14 +40,14 @@ func TestRule(t *testing.T) {
 
 func testSeed(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
-		switch r := rand.New(rand.NewPCG(seed, 0)); seed % 5 {
-		case 0:
+		switch r := rand.New(rand.NewPCG(seed, 0)); seed % 10 {
+		case 0, 5:
 			testDisorder(t, r)
-		case 1: // a single source that is idle as a whole leaves nothing behind
+		case 1, 6: // a single source that is idle as a whole leaves nothing behind
 			testPunctual(t, r, 300*time.Millisecond, steadily, newInput(t, r, watchedFiles, false))
-		case 2:
+		case 2, 7:
 			testPunctual(t, r, burstIdleness, inBursts, burstInputs(t, r)...)
-		case 3:
+		case 3: // its many restores take as long as four other seeds
 			testRestores(t, r)
 		default:
 			testPunctual(t, r, oneOf(r, 0, time.Hour), steadily, randomInputs(t, r, 1+r.IntN(2), false)...)
