@@ -28,7 +28,7 @@ func TestBarrierWaitsForLastCalls(t *testing.T) { testSeed(t, 8064) }
 // operator whose output stays full until that barrier has passed.
 func TestBarrierBehindCalls(t *testing.T) { testSeed(t, 7621) }
 
-// TestRule runs a random job for each seed. The seeds cycle through four kinds of input.
+// TestRule runs a random job for each seed. The seeds cycle through five kinds of input.
 func TestRule(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -40,13 +40,15 @@ func TestRule(t *testing.T) {
 
 func testSeed(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
-		switch r := rand.New(rand.NewPCG(seed, 0)); seed % 5 {
-		case 0:
+		switch r := rand.New(rand.NewPCG(seed, 0)); seed % 10 {
+		case 0, 5:
 			testDisorder(t, r)
-		case 1: // a single source that is idle as a whole leaves nothing behind
+		case 1, 6: // a single source that is idle as a whole leaves nothing behind
 			testPunctual(t, r, 300*time.Millisecond, steadily, newInput(t, r, watchedFiles, false))
-		case 2:
+		case 2, 7:
 			testPunctual(t, r, burstIdleness, inBursts, burstInputs(t, r)...)
+		case 3: // its many restores take as long as four other seeds
+			testRestores(t, r)
 		default:
 			testPunctual(t, r, oneOf(r, 0, time.Hour), steadily, randomInputs(t, r, 1+r.IntN(2), false)...)
 		}
