@@ -128,6 +128,19 @@ func (k *timeKeeper[T]) Resume(at int64) {
 	k.farthest = farthestTime(k.rt.Turn, k.maxAhead)
 }
 
+// SplitTime returns the watermark of a split as of the last Tick, for a snapshot.
+func (k *timeKeeper[T]) SplitTime(id int32) int64 {
+	k.grow(id)
+	return k.splits[id].at
+}
+
+// ResumeSplit sets the watermark that a split has in the restored snapshot.
+func (k *timeKeeper[T]) ResumeSplit(id int32, at int64) {
+	k.grow(id)
+	s := &k.splits[id]
+	s.at, s.active = max(s.at, at), true // Tick resets an active split that has ended
+}
+
 // farthestTime returns the latest time that may advance event time.
 func farthestTime(now time.Time, maxAhead time.Duration) int64 {
 	if maxAhead == 0 {

@@ -60,7 +60,7 @@ type Runtime struct {
 	// Careful is set while the job replays its input record by record, to find the one that makes
 	// it fail.
 	Careful bool
-	// Tracer is nil unless Careful is set.
+	// Tracer is nil unless Careful is set, or weir chaos runs the job.
 	Tracer Tracer
 
 	// Turn is the wall clock as read at the beginning of the loop's turn, at most one batch

@@ -261,7 +261,7 @@ func divide(
 		return err
 	}
 	takeProgress(all, op, snapshot, in)
-	takeSplitTimes(all, snapshot, in)
+	takeSplitTimes(all, snapshot, old[head.Uid], subtasks, in)
 	for i, r := range all {
 		subtasks[i].Operators = append(subtasks[i].Operators, *r)
 	}

@@ -138,34 +138,3 @@ func lowestWatermark(progress []*metapb.GroupProgress) int64 {
 	}
 	return lowest
 }
-
-// takeSplitTimes sets SplitTimes and LatestSplit of the new subtasks rs, if their operator assigns
-// event time. A subtask that keeps its splits keeps their times. For the others only the watermark
-// of the whole source holds: that of its earliest split or, if all are idle, of its latest one.
-func takeSplitTimes(rs []*Operator, snapshot *metapb.OperatorSnapshot, in inputChange) {
-	low, high, known := finalWatermark, NoWatermark, false
-	for _, s := range snapshot.Subtasks {
-		if t := s.SplitTimes; t != nil {
-			low, high, known = min(low, t.Low), max(high, t.High), true
-		}
-	}
-	if !known {
-		return
-	}
-	source := min(low, high)
-	for i, r := range rs {
-		r.SplitTimes, r.LatestSplit = &metapb.SplitTimes{Low: source, High: source}, high
-		if len(rs) == 1 {
-			r.SplitTimes.High = high
-		}
-		if in.redistributed {
-			continue
-		}
-		if own := snapshot.Subtasks[i].SplitTimes; own != nil {
-			r.SplitTimes.High = max(source, own.High)
-			if own.Low < finalWatermark {
-				r.SplitTimes.Low = own.Low
-			}
-		}
-	}
-}

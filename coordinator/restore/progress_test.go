@@ -128,20 +128,29 @@ func TestSplitTimes(t *testing.T) {
 	const none = finalWatermark
 	p := plan()
 	p.Operators[1].Inputs[0].Distribution = metapb.Distribution_DISTRIBUTION_FORWARD
-	for name, c := range map[string]struct{ old, want [][2]int64 }{
-		"each keeps its own":      {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 9}, {20, 30}}},
-		"idle splits":             {[][2]int64{{none, 9}, {20, 30}}, [][2]int64{{20, 20}, {20, 30}}},
-		"no splits":               {[][2]int64{{none, NoWatermark}, {none, 30}}, [][2]int64{{30, 30}, {30, 30}}},
-		"a split without records": {[][2]int64{{NoWatermark, 9}, {20, 30}}, [][2]int64{{NoWatermark, NoWatermark}, {NoWatermark, NoWatermark}, {NoWatermark, NoWatermark}}},
-		"more subtasks":           {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 5}, {5, 5}, {5, 5}}},
-		"one subtask":             {[][2]int64{{5, 9}, {20, 30}}, [][2]int64{{5, 30}}},
+	p.Operators[0].States = []*metapb.State{{Name: splitsState, Kind: split}}
+	// A subtask is written as its low, its high, and the times of its splits.
+	for name, c := range map[string]struct{ old, want [][]int64 }{
+		"each keeps its own":       {[][]int64{{5, 9, 9, 5}, {20, 30, 20}}, [][]int64{{5, 9, 9, 5}, {20, 30, 20}}},
+		"no splits":                {[][]int64{{none, NoWatermark}, {none, 30}}, [][]int64{{30, 30}, {30, 30}}},
+		"more subtasks":            {[][]int64{{5, 9, 9, 5}, {20, 30, 20}}, [][]int64{{5, 5, 9}, {5, 5, 5}, {5, 5, 20}}},
+		"one subtask":              {[][]int64{{5, 9, 9, 5}, {20, 30, 20}}, [][]int64{{5, 30, 9, 5, 20}}},
+		"splits that are not told": {[][]int64{{5, 9}, {20, 30}}, [][]int64{{5, 5}, {5, 5}, {5, 5}}},
 	} {
 		m := snapshot(len(c.old), split)
+		source := &metapb.OperatorSnapshot{Uid: "source"}
 		for i, s := range m.Operators[0].Subtasks {
-			s.SplitTimes = &metapb.SplitTimes{Low: c.old[i][0], High: c.old[i][1]}
+			s.SplitTimes = &metapb.SplitTimes{Low: c.old[i][0], High: c.old[i][1], Splits: c.old[i][2:]}
+			splits := &metapb.OperatorState{Name: splitsState, Kind: split}
+			for n := range s.SplitTimes.Splits {
+				splits.Entries = append(splits.Entries, []byte{byte(i), byte(n)})
+			}
+			source.Subtasks = append(source.Subtasks, &metapb.SubtaskSnapshot{Index: uint32(i), OperatorStates: []*metapb.OperatorState{splits}})
 		}
+		m.Operators = append(m.Operators, source)
 		for i, op := range operators(t, m, p, len(c.want), Options{}) {
-			if got := [2]int64{op.SplitTimes.Low, op.SplitTimes.High}; got != c.want[i] || op.LatestSplit != 30 {
+			got := append([]int64{op.SplitTimes.Low, op.SplitTimes.High}, op.SplitTimes.Splits...)
+			if !slices.Equal(got, c.want[i]) || op.LatestSplit != 30 {
 				t.Errorf("%s: subtask %d has %v and latest %d, want %v", name, i, got, op.LatestSplit, c.want[i])
 			}
 		}

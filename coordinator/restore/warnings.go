@@ -9,8 +9,8 @@ import (
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
-// progressVersion is the first version whose programs restore Operator.Progress.
-const progressVersion = "0.5"
+// firstWithProgress is the first release whose programs restore Operator.Progress.
+const firstWithProgress = "0.5"
 
 // eventTimersState is the state in which windows, joins and users' operators keep event-time timers.
 const eventTimersState = "weir.event-timers"
@@ -28,7 +28,7 @@ func Warnings(m *metapb.CheckpointMetadata, g *job.Graph, subtasks []Subtask) (w
 		}
 	}
 	version := weirpb.MinorOf(g.Plan.WeirVersion)
-	outdated := version != 0 && version < weirpb.MinorOf(progressVersion)
+	outdated := version != 0 && version < weirpb.MinorOf(firstWithProgress)
 	for _, op := range g.Plan.Operators {
 		repeats := func(s *metapb.SubtaskSnapshot) bool { return repeatsEndHook(op, s, outdated) }
 		if endsAgain[op.Uid] && slices.ContainsFunc(snapshotOf(m, op.Uid).Subtasks, repeats) {

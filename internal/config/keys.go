@@ -92,7 +92,7 @@ var (
 			"Programs built with Weir 0.1 always use the default.")
 	TimersAtEnd = enumKey("execution.end-of-input.processing-time-timers", []string{"drop", "fire"}, nil, Job,
 		"What the end of the input, or a drain, does with open windows and pending timers of processing time: "+
-			"drop them with a warning, or fire them at once. Programs built with Weir 0.4 or earlier always drop them, without a warning.")
+			"drop them with a warning, or fire them immediately. Programs built with Weir 0.4 or earlier always drop them, without a warning.")
 
 	// Buffer debloating.
 

@@ -1926,9 +1926,12 @@ func (x *GroupProgress) GetEnded() bool {
 // SplitTimes has the watermarks that follow from the records which a subtask has read, in ms. The
 // watermark that the subtask has sent may be lower, because it is sent only at intervals.
 type SplitTimes struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Low           int64                  `protobuf:"zigzag64,1,opt,name=low,proto3" json:"low,omitempty"`   // of the earliest split that is not idle; the maximum int64 if there is none
-	High          int64                  `protobuf:"zigzag64,2,opt,name=high,proto3" json:"high,omitempty"` // of the latest split, also if that has ended
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Low   int64                  `protobuf:"zigzag64,1,opt,name=low,proto3" json:"low,omitempty"`   // of the earliest split, also if that is idle; the maximum int64 if there is none
+	High  int64                  `protobuf:"zigzag64,2,opt,name=high,proto3" json:"high,omitempty"` // of the latest split, also if that has ended
+	// One for each entry of the state weir.splits of the source that the operator is chained to. Empty
+	// if the source's reader does not tell its splits apart.
+	Splits        []int64 `protobuf:"zigzag64,3,rep,packed,name=splits,proto3" json:"splits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1975,6 +1978,13 @@ func (x *SplitTimes) GetHigh() int64 {
 		return x.High
 	}
 	return 0
+}
+
+func (x *SplitTimes) GetSplits() []int64 {
+	if x != nil {
+		return x.Splits
+	}
+	return nil
 }
 
 // OwnedFile is a file that an operator creates and deletes by itself, below taskowned/ in the job's
@@ -5670,11 +5680,12 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"last_group\x18\x02 \x01(\rR\tlastGroup\x12\x1c\n" +
 	"\twatermark\x18\x03 \x01(\x12R\twatermark\x12\x14\n" +
-	"\x05ended\x18\x04 \x01(\bR\x05ended\"2\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\"J\n" +
 	"\n" +
 	"SplitTimes\x12\x10\n" +
 	"\x03low\x18\x01 \x01(\x12R\x03low\x12\x12\n" +
-	"\x04high\x18\x02 \x01(\x12R\x04high\"|\n" +
+	"\x04high\x18\x02 \x01(\x12R\x04high\x12\x16\n" +
+	"\x06splits\x18\x03 \x03(\x12R\x06splits\"|\n" +
 	"\tOwnedFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +

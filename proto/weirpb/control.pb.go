@@ -4953,13 +4953,12 @@ type RestoredOperator struct {
 	// For a source of several tables and its enumerator; see operator.Runtime.
 	AddedTables    []string                `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
 	ReloadedTables []string                `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
-	Progress       []*metapb.GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"` // see SubtaskSnapshot
-	// For an operator that assigns event time: low holds for all restored splits of this subtask.
-	SplitTimes    *metapb.SplitTimes `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"`
-	LatestSplit   int64              `protobuf:"zigzag64,15,opt,name=latest_split,json=latestSplit,proto3" json:"latest_split,omitempty"` // with split_times: the highest watermark of the splits of all old subtasks
-	Spans         []*EntrySpan       `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"`                                   // with Deploy.snapshot: the entries of each of operator_states
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Progress       []*metapb.GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"`                             // see SubtaskSnapshot
+	SplitTimes     *metapb.SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"`       // for the restored splits of this subtask
+	LatestSplit    int64                   `protobuf:"zigzag64,15,opt,name=latest_split,json=latestSplit,proto3" json:"latest_split,omitempty"` // with split_times: the highest watermark of the splits of all old subtasks
+	Spans          []*EntrySpan            `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"`                                   // with Deploy.snapshot: the entries of each of operator_states
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RestoredOperator) Reset() {

@@ -99,19 +99,19 @@ func (h *readerHead) splitIDs(n int) []int32 {
 	return ids
 }
 
-// identifyRestored finds the IDs of the restored splits. The reader may have sorted them.
-func (h *readerHead) identifyRestored() error {
+// restoredIDs returns the IDs of the restored splits. The reader may have sorted them.
+func (h *readerHead) restoredIDs() (restored []int32, err error) {
 	now, err := h.r.Snapshot(nil)
 	if err != nil {
-		return fmt.Errorf("position of the reader: %w", err)
+		return nil, fmt.Errorf("position of the reader: %w", err)
 	}
-	ids, a := h.splitIDs(len(now)), h.t.affinities
+	ids := h.splitIDs(len(now))
 	for _, split := range h.splits.Get() {
 		id := int32(noAffinity)
 		if i := slices.IndexFunc(now, func(b []byte) bool { return bytes.Equal(b, split) }); i >= 0 {
 			id = ids[i]
 		}
-		a.restored = append(a.restored, id)
+		restored = append(restored, id)
 	}
-	return nil
+	return restored, nil
 }

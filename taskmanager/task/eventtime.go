@@ -82,10 +82,9 @@ func (t *Task) resumeTime() {
 			r.ResumeWatermark(in.reached)
 		}
 		if in.keeper != nil {
-			in.keeper.Resume(in.reached)
+			in.keeper.Resume(resumeAt(in))
 			in.keeping.tick.Holder = -1
-			in.keeping.tick.Latest = watermark.Min
-			in.keeping.resume(in.restored)
+			in.keeping.tick.Latest, in.keeping.report.Low = watermark.Min, watermark.Min
 			e.keepers = append(e.keepers, in)
 		}
 		if t.o.Program.Operators[in.index].Combines {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/operator"
-	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/stream/watermark"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
@@ -22,40 +21,6 @@ type keeping struct {
 	idle      bool             // the last event that it has sent was IdleEvent
 	idleSince int64            // Report.IdleSince of that event
 	resumes   uint64           // number of this subtask's own ResumeEvents
-
-	// A keeper learns the times of its splits from their records, so after a restore it knows none. On
-	// quiet input it would then never send the watermark that was due at the checkpoint. These are lower
-	// bounds for its reports, from the snapshot (I66).
-	low, high int64
-	latest    int64 // high of all readers
-}
-
-// resume sets the bounds from the restored state of the keeper.
-func (k *keeping) resume(r *weirpb.RestoredOperator) {
-	k.low, k.high, k.latest = watermark.Min, watermark.Min, watermark.Min
-	if s := r.SplitTimes; s != nil {
-		k.low, k.high, k.latest = s.Low, s.High, r.LatestSplit
-	}
-	k.report = watermark.Report{Low: k.low, High: k.high}
-}
-
-// raise applies the restored bounds to the report of keeper number i.
-func (t *Task) raise(k *keeping, i int) {
-	k.report.Low, k.report.High = max(k.report.Low, k.low), max(k.report.High, k.high)
-	if t.reader == nil {
-		return
-	}
-	// Only the enumerator may go by the splits of other readers, because it knows when all are idle.
-	if _, assigning := t.reader.SourceTime(i); assigning {
-		k.report.High = max(k.report.High, k.latest)
-	}
-}
-
-// splitsAdded is called when the reader gets splits, for which the restored bound does not hold.
-func (e *eventTime) splitsAdded() {
-	for _, in := range e.keepers {
-		in.keeping.low = watermark.Min
-	}
 }
 
 // tickIsDue reports whether tick must be called.
@@ -135,7 +100,7 @@ func (t *Task) askKeepers() sourcecore.Event {
 		} else if len(e.splits) == 0 {
 			k.report.Low = watermark.Max
 		}
-		t.raise(k, i)
+		k.report.High = max(k.report.High, t.restoredHigh(in, i))
 		e.reports = append(e.reports, k.report)
 		if at := t.rt.Turn.Add(k.tick.Wait); k.tick.Wait > 0 && (e.wake.IsZero() || at.Before(e.wake)) {
 			e.wake = at

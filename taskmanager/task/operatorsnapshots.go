@@ -9,16 +9,11 @@ import (
 func (t *Task) operatorSnapshots() []*metapb.OperatorSnapshot {
 	all := make([]*metapb.OperatorSnapshot, 0, len(t.chain))
 	owned := stream.RangeOf(t.o.Subtask.Index, t.vertex.Parallelism)
-	if t.phase == running && !t.isHeld() && !t.fed {
-		t.askKeepers() // for the records since the last tick
-	}
+	times := t.splitTimes()
 	for _, in := range t.chain {
 		s := &metapb.SubtaskSnapshot{
 			Index: uint32(t.o.Subtask.Index), FirstGroup: uint32(owned.First), LastGroup: uint32(owned.Last),
-			Ended: in.ended, Watermark: t.watermarkOf(in), UserEndHook: new(in.userEnd),
-		}
-		if k := &in.keeping; in.keeper != nil && !in.ended {
-			s.SplitTimes = &metapb.SplitTimes{Low: k.report.Low, High: k.report.High}
+			Ended: in.ended, Watermark: t.watermarkOf(in), UserEndHook: new(in.userEnd), SplitTimes: times[in],
 		}
 		if in.number == 0 {
 			s.Progress = t.time.groups.aheadOf(s.Watermark, in.ended)

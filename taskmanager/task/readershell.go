@@ -37,7 +37,6 @@ func (h *readerHead) execute(f sourcecore.Effect) (answer sourcecore.Event, err 
 	case sourcecore.SendReport:
 		t.gate.Send(0, hintOf(f.Report))
 	case sourcecore.AddSplits:
-		t.time.splitsAdded()
 		if err := h.addSplits(f.Splits); err != nil {
 			return answer, fmt.Errorf("take %d splits: %w", len(f.Splits), unreadable(err))
 		}

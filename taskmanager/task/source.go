@@ -90,7 +90,7 @@ func (h *readerHead) link(l *Linker) error {
 	return nil
 }
 
-func (h *readerHead) open() error {
+func (h *readerHead) open() (err error) {
 	if h.t.returnsSplits() && len(h.t.vertex.Inputs) > 0 {
 		h.splits.Set(nil)
 	}
@@ -98,9 +98,9 @@ func (h *readerHead) open() error {
 		return fmt.Errorf("start reader: %w", unreadable(err))
 	}
 	if h.t.affinities != nil && len(h.splits.Get()) > 0 {
-		return h.identifyRestored()
+		h.t.affinities.restored, err = h.restoredIDs()
 	}
-	return nil
+	return err
 }
 
 // notify is called from any goroutine.

@@ -367,6 +367,9 @@ func (t *Task) open() error {
 	if err := t.failed(); err != nil || t.o.RestoredCheckpoint == 0 {
 		return err
 	}
+	if err := t.resumeSplits(); err != nil {
+		return err
+	}
 	defer func() { t.rt.AcceptLoss = false }()
 	return t.commit(t.o.RestoredCheckpoint, t.o.Terminal)
 }
