@@ -24,6 +24,7 @@ type Barrier struct {
 	// barrier. QueuedMS is how long they take at its present rate. Zero values are unknown.
 	QueuedRecords uint64 `json:"queued-records,omitempty"`
 	QueuedMS      int64  `json:"queued-ms,omitempty"`
-	// TimersDue is set while the subtask fires windows or timers that its watermark has made due.
-	TimersDue bool `json:"timers-due,omitempty"`
+	// TimersOf is the uid of the operator whose due windows or timers the barrier waits for, if any. That
+	// is UID, or a later operator that takes no records meanwhile.
+	TimersOf string `json:"timers-of,omitempty"`
 }

@@ -1,6 +1,7 @@
 package eventtime
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -222,7 +223,7 @@ func (s topicSource) NewEnumerator(*operator.SourceContext) (operator.Enumerator
 func (s topicSource) NewReader(c *operator.SourceContext) (operator.Reader[rec], error) {
 	r := &topicReader{topicSource: s, c: c}
 	for p := c.Subtask; !s.enumerated && !c.Restored && p < len(s.view()); p += c.Parallelism {
-		r.splits = append(r.splits, []byte{byte(p), 0})
+		r.splits = append(r.splits, []byte{byte(p), 0, 0})
 	}
 	return r, nil
 }
@@ -246,7 +247,7 @@ func (e *topicEnumerator) Next(_, _, _ int) ([][]byte, bool, error) {
 		return nil, e.ends, nil
 	}
 	e.next++
-	return [][]byte{{e.next - 1, 0}}, false, nil
+	return [][]byte{{e.next - 1, 0, 0}}, false, nil
 }
 
 func (e *topicEnumerator) Unassigned() bool                    { return int(e.next) < len(e.view()) }
@@ -261,6 +262,8 @@ type topicReader struct {
 	noMore bool     // the enumerator has ended
 }
 
+func offsetOf(split []byte) int { return int(binary.BigEndian.Uint16(split[1:])) }
+
 func (r *topicReader) Start(splits [][]byte, notify func()) error {
 	r.watch(notify)
 	return r.AddSplits(splits)
@@ -274,9 +277,9 @@ func (r *topicReader) AddSplits(splits [][]byte) error {
 func (r *topicReader) Poll(b *stream.Batch[rec]) (operator.Polled, error) {
 	closed := r.closed.Load()
 	for i, s := range r.splits {
-		if rest := r.view()[s[0]][s[1]:]; len(rest) > 0 {
+		if rest := r.view()[s[0]][offsetOf(s):]; len(rest) > 0 {
 			b.Values = append(b.Values, rest[:min(len(rest), cap(b.Values), 3)]...)
-			r.splits[i] = []byte{s[0], s[1] + byte(len(b.Values))}
+			r.splits[i] = binary.BigEndian.AppendUint16(s[:1:1], uint16(offsetOf(s)+len(b.Values)))
 			return operator.Polled{Status: operator.PollMore, Split: int32(i)}, nil
 		}
 	}
@@ -293,7 +296,7 @@ func (r *topicReader) Poll(b *stream.Batch[rec]) (operator.Polled, error) {
 func (r *topicReader) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
 	for i, s := range r.splits {
 		a := operator.ActiveSplit{ID: int32(i)}
-		if int(s[1]) == len(r.view()[s[0]]) {
+		if offsetOf(s) == len(r.view()[s[0]]) {
 			a.Waiting, a.EmptyAt = true, r.c.Turn
 		}
 		dst = append(dst, a)

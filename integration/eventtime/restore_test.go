@@ -3,7 +3,6 @@ package eventtime
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/window"
 )
 
@@ -251,8 +251,8 @@ func testRestores(t *testing.T, r *rand.Rand) {
 	x := startRandom(t, r, func(env *weir.Env, sink weir.Sink[rec]) {
 		a := s.inputs[0].read(env, "a", weir.Idleness(0))
 		b := s.inputs[1].read(env, "b", weir.Idleness(0)).Map("", func(v rec) rec { v.Seq += seqs; return v })
-		a.Process("a-attempt", newAttemptMarker).To("a-read", sink)
-		b.Process("b-attempt", newAttemptMarker).To("b-read", sink)
+		a.To("a-read", sink)
+		b.To("b-read", sink)
 		for i, o := range subjects {
 			results, late := o.declare(fmt.Sprint("op", i), a, b)
 			results.To(fmt.Sprint(i), sink)
@@ -380,36 +380,6 @@ func (s *scene) watermarkOf(i int, some []rec) int64 {
 	return slices.Min(latest) - in.bound - 1
 }
 
-// attemptMarker sets the ID of each record to a number for the attempt that has read it.
-type attemptMarker struct{ id uint32 }
-
-func newAttemptMarker(s *weir.Setup) attemptMarker {
-	return attemptMarker{crc32.ChecksumIEEE(fmt.Append(nil, s.Runtime().JobID, s.Runtime().Incarnation))}
-}
-
-func (m attemptMarker) Process(v rec, out *weir.Collector[rec]) error {
-	v.ID = m.id
-	out.Emit(v)
-	return nil
-}
-
-// watermarkOfAttempts returns the event time of a job that remembers the watermark of each source, but
-// not those of its splits: only records that one attempt has read advance it together.
-func (x *run) watermarkOfAttempts(s *scene) int64 {
-	var of [2]int64
-	for i, uid := range []string{"a-read", "b-read"} {
-		byAttempt := map[uint32][]rec{}
-		for _, v := range x.output(uid) {
-			byAttempt[v.ID] = append(byAttempt[v.ID], v)
-		}
-		of[i] = s.watermarkOf(i, nil)
-		for _, some := range byAttempt {
-			of[i] = max(of[i], s.watermarkOf(i, some))
-		}
-	}
-	return min(of[0], of[1])
-}
-
 // arrivals returns the delivered records by Seq. A record is punctual if it is within the bound of all
 // that may have been read before it: those of its split if the splits are fixed, else those of its input.
 func (s *scene) arrivals() map[int]arrival {
@@ -463,12 +433,7 @@ func (x *run) awaitDue(s *scene, subjects []subject) {
 			return
 		}
 	}
-	at := x.watermarkOfAttempts(s)
-	if err := x.judge(s, subjects, at); err != nil {
-		x.t.Errorf("on quiet input, at the watermark %d: %v", at, err)
-	} else {
-		x.t.Errorf("a restore has forgotten how far a split was, so the watermark is %d and not %d: %v", at, s.watermark(), missing)
-	}
+	x.t.Errorf("on quiet input, at the watermark %d: %v", s.watermark(), missing)
 }
 
 // awaitRead returns when a completed checkpoint has all input, because a drain does not read the rest.
@@ -492,7 +457,7 @@ func (x *run) disturb(r *rand.Rand, mayStop bool) {
 		for was := parallelism; parallelism == was; {
 			parallelism = oneOf(r, 1, 2, 2, 3, 3, 4, 4, 5)
 		}
-		switch kind := r.IntN(9); {
+		switch kind := r.IntN(12); {
 		case kind == 0:
 			x.t.Log("kill:", x.cluster.KillWorker(r.IntN(3)))
 		case kind == 1:
@@ -503,6 +468,11 @@ func (x *run) disturb(r *rand.Rand, mayStop bool) {
 			if x.t.Log("stop and start:", parallelism, stop != nil); stop != nil {
 				x.startFrom(stop.Location, parallelism)
 			}
+		case kind == 3 || kind == 4: // the barrier of a savepoint lets records pass timers that are due
+			done := x.complete(jobs.Savepoint(ctx, x.id, api.SavepointRequest{TargetDirectory: x.t.TempDir()}))
+			x.t.Log("savepoint:", done != nil)
+		case kind == 5 && mayStop:
+			x.t.Log("upgrade:", parallelism, x.upgrade(parallelism))
 		default:
 			done := x.complete(jobs.Rescale(ctx, x.id, api.RescaleRequest{Parallelism: parallelism}))
 			x.t.Log("rescale:", parallelism, done != nil)
@@ -537,4 +507,20 @@ func (x *run) startFrom(savepoint string, parallelism int) {
 	var err error
 	x.id, _, err = x.cluster.SubmitFrom(x.t.Context(), x.plan, x.settings, api.Restore{Path: savepoint})
 	check(x.t, err)
+}
+
+// upgrade replaces the job by one with another parallelism, and reports whether that has succeeded.
+func (x *run) upgrade(parallelism int) bool {
+	jobs, settings := x.cluster.JobManager().API(), map[string]string{"parallelism.default": fmt.Sprint(parallelism)}
+	u, err := jobs.Upgrade(x.t.Context(), x.id, api.UpgradeRequest{Settings: settings})
+	if err != nil { // the job is restarting
+		return false
+	}
+	x.await("the upgrade has ended", func() bool {
+		u, err = jobs.UpgradeStatus(x.t.Context(), u.ID)
+		check(x.t, err)
+		return u.Ended()
+	})
+	x.id = job.ID(u.Job)
+	return u.Phase == api.UpgradeCompleted
 }

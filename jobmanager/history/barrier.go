@@ -37,6 +37,7 @@ func (h *History) Barrier(now time.Time, id stream.CheckpointID, parts []coordin
 			}
 		}
 		b := queues{g, recent}.longest(missing[v.ID])
+		b.TimersOf = queues{g, recent}.firing(v.ID, missing)
 		b.Checkpoint, b.DurationMS = uint64(id), now.Sub(cmp.Or(since, now)).Milliseconds()
 		return b
 	}
@@ -66,19 +67,40 @@ func (q queues) longest(subtasks []job.SubtaskID) (longest *api.Barrier) {
 		x, _ := q.g.Execution(id)
 		b := &api.Barrier{UID: job.OwnerOf(uid), Subtask: id.Index, Host: x.Host, TaskManager: x.TaskManager}
 		if s, ok := q.recent.Subtask(id, x.Attempt); ok {
-			b.TimersDue = s.Counters.TimersDue
 			b.QueuedRecords = uint64(perBuffer * float64(s.Counters.QueuedIn))
 			if rate := s.Rate((*weirpb.Counters).GetRecordsIn); rate > 0 {
 				b.QueuedMS = int64(1000 * float64(b.QueuedRecords) / rate)
 			}
 		}
-		if longest == nil || cmp.Or(
-			trueFirst(longest.TimersDue, b.TimersDue), trueFirst(stuck(longest), stuck(b)), cmp.Compare(b.QueuedMS, longest.QueuedMS),
-		) > 0 {
+		if longest == nil || cmp.Or(trueFirst(stuck(longest), stuck(b)), cmp.Compare(b.QueuedMS, longest.QueuedMS)) > 0 {
 			longest = b
 		}
 	}
 	return longest
+}
+
+// firing returns the uid of the operator whose due timers keep the barrier at vertex v, or "". Such an
+// operator takes no records, so it also stops the vertices before it. missing has the subtasks without an ack.
+func (q queues) firing(v job.VertexID, missing map[job.VertexID][]job.SubtaskID) string {
+	g, blocked := q.g.Job(), false
+	for _, id := range missing[v] {
+		x, _ := q.g.Execution(id)
+		s, ok := q.recent.Subtask(id, x.Attempt)
+		if ok && s.Counters.TimersDue {
+			return g.VertexUID(v)
+		}
+		blocked = blocked || ok && s.Counters.ChannelsFull > 0
+	}
+	delete(missing, v) // several paths may lead to v
+	if !blocked {
+		return ""
+	}
+	for _, e := range g.Vertices[v].Outputs {
+		if uid := q.firing(g.Edges[e].To, missing); uid != "" {
+			return uid
+		}
+	}
+	return ""
 }
 
 // stuck reports whether b's subtask has records queued, and takes none.

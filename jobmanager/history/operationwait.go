@@ -30,7 +30,7 @@ func (w *WaitingOperation) View(now time.Time) *api.OperationWait {
 		ID: o.TriggerId, Kind: w.Kind, DurationMS: now.UnixMilli() - o.RequestedAtMs, Barrier: cmp.Or(w.Current, w.Last, w.Ahead),
 	}
 	v.Text = fmt.Sprintf("The %s has been waiting for %v.", w.Kind, wholeSeconds(v.DurationMS)) + w.attemptText(now) + w.barrierText()
-	if o.Kind == metapb.Operation_KIND_STOP && !o.LeaveTimers && w.Current != nil && w.Current.TimersDue {
+	if o.Kind == metapb.Operation_KIND_STOP && !o.LeaveTimers && w.Current != nil && w.Current.TimersOf != "" {
 		v.Text += " A stop waits for all of them, because it publishes their results; a savepoint does not."
 	}
 	switch {
@@ -72,8 +72,8 @@ func (w *WaitingOperation) barrierText() string {
 // barrierPlace ends a sentence with the place of a barrier, and what is before it.
 func barrierPlace(b *api.Barrier) string {
 	text := fmt.Sprintf("%s[%d] on host %s (for %v)", b.UID, b.Subtask, b.Host, wholeSeconds(b.DurationMS))
-	if b.TimersDue { // its queue says nothing about their number
-		return text + ", which is firing windows or timers that are due."
+	if b.TimersOf != "" { // the queue says nothing about their number
+		return text + fmt.Sprintf(", and waits for the windows or timers of %q that are due.", b.TimersOf)
 	}
 	if b.QueuedRecords > 0 {
 		text += fmt.Sprintf(", with a queue of about %d records", b.QueuedRecords)

@@ -23,6 +23,7 @@ export interface Barrier {
   "queued-records"?: number;
   subtask: number;
   "taskmanager-id": string;
+  "timers-of"?: string;
   uid: string;
 }
 

@@ -1,0 +1,99 @@
+package eventtime
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/window"
+)
+
+// dueResults is the number of results that one watermark makes due in startBehindTimers. They take
+// minutes.
+const dueResults = 6000
+
+// startBehindTimers starts a job whose windows are firing, while further records wait for them. The
+// results are of this many keys. It returns the number of records in the input.
+func startBehindTimers(t *testing.T, keys int, shuffled, ends bool) (x *run, records int) {
+	in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 2)}}
+	x = start(t, 2, func(env *weir.Env, sink weir.Sink[rec]) {
+		// Behind a shuffle, the barrier is not in the channels of the windows until these take records.
+		s := in.read(env, "in", weir.Idleness(0)).Rebalance().Map("", func(v rec) rec { return v })
+		results := count("window", byKey(s).Window(window.Tumbling(time.Second)).Lateness(time.Hour))
+		if shuffled {
+			results = results.Rebalance()
+		}
+		results.Map("slow", func(v rec) rec { <-time.After(50 * time.Millisecond); return v }).To("out", sink)
+	})
+	x.await("the job has a checkpoint", func() bool { return x.view().LastCheckpoint != nil })
+	var backlog []rec
+	for i := range dueResults {
+		backlog = append(backlog, rec{Key: i % keys, At: int64(i / keys * 1000)})
+	}
+	in.topic.add(append(backlog, rec{At: 1000 * dueResults})...)
+	<-time.After(5 * time.Second)
+	in.topic.add(rec{At: 1000 * dueResults, Split: 1}) // the second partition has held event time back
+	x.await("windows are firing", func() bool { return len(x.output("out")) > 0 })
+	for i := range dueResults {
+		backlog[i].At = 1000 * dueResults
+	}
+	if in.topic.add(backlog...); ends {
+		in.topic.close()
+	}
+	<-time.After(5 * time.Second)
+	return x, 2*dueResults + 2
+}
+
+// TestSavepointBehindTimers takes a savepoint and upgrades a job while minutes of timers are due.
+func TestSavepointBehindTimers(t *testing.T) {
+	for _, keys := range []int{10, dueResults} {
+		for _, shuffled := range []bool{false, true} {
+			for _, ends := range []bool{false, true} {
+				t.Run(fmt.Sprint(keys, " keys, shuffled ", shuffled, ", ends ", ends), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { testSavepointBehindTimers(t, keys, shuffled, ends) })
+				})
+			}
+		}
+	}
+}
+
+func testSavepointBehindTimers(t *testing.T, keys int, shuffled, ends bool) {
+	x, records := startBehindTimers(t, keys, shuffled, ends)
+	before := len(x.output("out"))
+	if x.complete(x.cluster.JobManager().API().Savepoint(t.Context(), x.id, api.SavepointRequest{TargetDirectory: t.TempDir()})) == nil {
+		t.Fatal("the savepoint has failed")
+	}
+	if !x.upgrade(3) {
+		t.Fatal("the upgrade has failed")
+	}
+	if fired := len(x.output("out")) - before; fired > dueResults/6 {
+		t.Errorf("the savepoint and the upgrade have waited for %d of %d timers", fired, dueResults)
+	}
+	x.await("the due results are published", func() bool { return len(x.output("out")) >= dueResults })
+	if !ends {
+		x.drain()
+	}
+	x.await("the job has finished", func() bool { return x.view().State == api.StateFinished })
+	if out := x.output("out"); len(out) != dueResults+keys || int(sum(out)) != records {
+		t.Errorf("%d results with %d records, want %d with %d", len(out), sum(out), dueResults+keys, records)
+	}
+}
+
+// TestStopWaitsForTimers checks that a stop publishes all that is due, and says what it waits for.
+func TestStopWaitsForTimers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x, _ := startBehindTimers(t, 10, false, false)
+		trigger, err := x.cluster.JobManager().API().Stop(t.Context(), x.id, api.StopRequest{TargetDirectory: t.TempDir()})
+		x.await("the stop waits", func() bool { return len(x.view().OperationWaits) > 0 })
+		if text := x.view().OperationWaits[0].Text; !strings.Contains(text, `timers of "window"`) || !strings.Contains(text, "A stop waits for all of them") {
+			t.Errorf("the stop says: %s", text)
+		}
+		if x.complete(trigger, err) == nil || len(x.output("out")) != dueResults {
+			t.Errorf("the stop has published %d of %d results", len(x.output("out")), dueResults)
+		}
+	})
+}
