@@ -2,6 +2,7 @@ package eventtime
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -94,6 +95,49 @@ func TestStopWaitsForTimers(t *testing.T) {
 		}
 		if x.complete(trigger, err) == nil || len(x.output("out")) != dueResults {
 			t.Errorf("the stop has published %d of %d results", len(x.output("out")), dueResults)
+		}
+	})
+}
+
+// TestLateRecordsWaitForTimersOnDisk restores a job whose due timers exceed its memory, with late records
+// in flight, and takes a savepoint. An update must not come before the result of its window, whose timer
+// would repeat it (I65).
+func TestLateRecordsWaitForTimersOnDisk(t *testing.T) {
+	const sampled, perSample = 100, 2000 // only the first key of each perSample is slow, and has an output
+	synctest.Test(t, func(t *testing.T) {
+		in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 1)}}
+		x := startWithMemory(t, 16<<20, 2, func(env *weir.Env, sink weir.Sink[rec]) {
+			s := in.read(env, "in").FlatMap("", func(v rec, out *weir.Collector[rec]) error {
+				for i := range int(v.ID) {
+					out.Emit(rec{Key: v.Key*perSample + i})
+				}
+				return nil
+			})
+			count("window", byKey(s).Window(window.Tumbling(time.Second)).Lateness(time.Hour).LateTo(lateLeft)).
+				Filter("", func(v rec) bool { return v.Key%perSample == 0 }).
+				Map("slow", func(v rec) rec { <-time.After(time.Second); return v }).To("out", sink)
+		}, "state.backend.type", "pebble")
+		deliver := func(keys uint32) {
+			for key := range sampled {
+				in.topic.add(rec{Key: key, ID: keys})
+			}
+		}
+		deliver(perSample)
+		<-time.After(10 * time.Second)
+		in.topic.add(rec{At: 5000})
+		x.await("windows are firing", func() bool { return len(x.output("out")) > 0 })
+		deliver(1)
+		jobs := x.cluster.JobManager().API()
+		x.complete(jobs.Rescale(t.Context(), x.id, api.RescaleRequest{Parallelism: 1}))
+		x.complete(jobs.Savepoint(t.Context(), x.id, api.SavepointRequest{TargetDirectory: t.TempDir()}))
+		x.await("the late records are counted", func() bool { return len(x.output("out")) >= 2*sampled })
+		x.drain()
+		var want []rec
+		for key := range sampled {
+			want = append(want, rec{Key: key * perSample, At: 999, ID: 1}, rec{Key: key * perSample, At: 999, ID: 2})
+		}
+		if got := x.output("out"); !slices.Equal(got, sorted(want)) {
+			t.Errorf("results %v, want one with 1 record and one with 2 for each key", got)
 		}
 	})
 }

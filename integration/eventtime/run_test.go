@@ -91,12 +91,17 @@ func (x *run) watermark(uid string) int64 {
 
 // start runs a job on two TaskManagers. settings are pairs of key and value.
 func start(t *testing.T, parallelism int, build func(*weir.Env, weir.Sink[rec]), settings ...string) *run {
+	return startWithMemory(t, 0, parallelism, build, settings...)
+}
+
+// startWithMemory is start with that many bytes for each TaskManager.
+func startWithMemory(t *testing.T, memory int64, parallelism int, build func(*weir.Env, weir.Sink[rec]), settings ...string) *run {
 	x := &run{t: t, outputs: map[string]output{}, watermarks: map[string]int64{}}
 	plan, program, err := weir.ProgramFor(nil, func(string) string { return "" },
 		func(env *weir.Env) error { build(env, x); return nil })
 	check(t, err)
 	x.cluster, err = minicluster.Start(minicluster.Options{
-		TaskManagers: 2, Slots: 2, Dir: t.TempDir(), NewProgram: program,
+		TaskManagers: 2, Slots: 2, Dir: t.TempDir(), NewProgram: program, Memory: memory,
 		OnRestart: func(r minicluster.Restart) { t.Log("restart:", r.Cause) },
 	})
 	check(t, err)

@@ -101,14 +101,14 @@ func (t *Task) selectKey(hash uint64) bool {
 		return true
 	}
 	store := t.backend.Store()
-	spilled := store.TimersSpilled(e.timers, at)
-	if t.awaitTimers(at) < at || spilled && store.TimersSpilled(e.timers, due.own) {
+	firing := due.own > e.passed // only then do the spilled timers up to the subtask's watermark fire by themselves
+	if t.awaitTimers(at) < at || firing && store.TimersSpilled(e.timers, due.own) {
 		due.outcome = afterOthers
 	} else if first, ok := store.DueOfKey(e.timers, hash, at); ok {
 		due.outcome, due.first = afterTimer, first
 	} else {
 		// The spill has no index of keys, and its timers can't fire before those of the other key groups.
-		if spilled && !due.warned {
+		if !due.warned && store.TimersSpilled(e.timers, at) {
 			due.warned = true
 			t.rt.Warn(t.UID(), fmt.Sprintf("after a rescale, %q gets late records before it has fired all timers that are due, because these are on disk: "+
 				"an update for such a record may precede the result that it updates, and be repeated by it", t.UID()))
