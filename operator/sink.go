@@ -41,7 +41,8 @@ type Closer interface{ Close() error }
 
 // Ender is implemented by operators and writers that must do or emit something when all
 // inputs have ended. EndOfInput is called before the last checkpoint of the job. It is
-// called once, even if the job is restored afterwards.
+// called once, even if the job is restored afterwards. Only a rescale while the input ends may
+// give the state of a subtask that has ended to one that has not; the job then has a warning.
 type Ender interface{ EndOfInput() error }
 
 // StepEnder is an Ender for operators that have much to emit. EndOfInputStep is called

@@ -128,7 +128,8 @@ func (a Assigner) Offset(by time.Duration) Assigner {
 }
 
 // ProcessingTime makes the windows use the wall clock instead of event time. Then no record
-// is late, and windows that are still open at the end of the input have no result.
+// is late. Windows that are still open at the end of the input are dropped with a warning, unless
+// the job has the setting execution.end-of-input.processing-time-timers=fire.
 func (a Assigner) ProcessingTime() Assigner {
 	if a.err == nil && a.kind == Whole {
 		a.err = fmt.Errorf("window.%s has no time", a.name)

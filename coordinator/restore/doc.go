@@ -11,9 +11,11 @@
 // Named results, which are like Flink's accumulators, stay with their subtask. After a rescale,
 // subtask 0 gets the merged results of all old subtasks.
 //
-// A snapshot records whether an operator has seen the end of its input. In a new job, such an
-// operator may get records again, for example from a new source. It is then restored as if its
-// input had not ended (ended.go).
+// A snapshot records the watermark of each subtask, and whether it has seen the end of its input. Both
+// go with the key groups (progress.go), as the times of splits go with the splits (splittimes.go).
+// warnings.go names what may be emitted twice all the same. In a new job, an operator that has ended
+// may get records again, for example from a new source. It is then restored as if its input had not
+// ended (ended.go).
 //
 // The entries in a sorted run identify their state by a numeric state id. This package allocates
 // one id for each pair of operator uid and state name, and never reuses an id (I43).
@@ -23,8 +25,9 @@
 // worker checks the schemas, because it has the codecs. The package maintains these invariants:
 //   - I14: state files of another job are referred to by their absolute base path.
 //   - I16: each key group is restored by exactly one subtask.
-//   - I19: the restored watermark is the minimum of the old ones.
+//   - I19: the restored watermark of a subtask is the minimum of the old ones.
 //   - I21: the plan for a subtask names only the state that this subtask needs.
+//   - I64, I66: each key group and each split keeps its own watermark.
 //
 // Read plan.go, then redistribute.go and stateid.go. delivery.go decides how the state reaches the
 // workers.

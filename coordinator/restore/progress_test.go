@@ -1,10 +1,13 @@
 package restore
 
 import (
+	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/weirstream/weir/proto/metapb"
@@ -154,5 +157,24 @@ func TestSplitTimes(t *testing.T) {
 				t.Errorf("%s: subtask %d has %v and latest %d, want %v", name, i, got, op.LatestSplit, c.want[i])
 			}
 		}
+	}
+}
+
+// goldenProgress is a SubtaskSnapshot with the watermark 5. Its key groups 2 to 9 have ended at 25.
+const goldenProgress = "18ff0140056a0808021009183220017208080a103c1a020a3c7801800103"
+
+func TestProgressGolden(t *testing.T) {
+	b, err := hex.DecodeString(goldenProgress)
+	got := new(metapb.SubtaskSnapshot)
+	if err := errors.Join(err, proto.Unmarshal(b, got)); err != nil {
+		t.Fatal(err)
+	}
+	want := &metapb.SubtaskSnapshot{
+		LastGroup: 255, Watermark: 5, UserEndHook: new(true), Unfired: 3,
+		Progress:   []*metapb.GroupProgress{{FirstGroup: 2, LastGroup: 9, Watermark: 25, Ended: true}},
+		SplitTimes: &metapb.SplitTimes{Low: 5, High: 30, Splits: []int64{5, 30}},
+	}
+	if !proto.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

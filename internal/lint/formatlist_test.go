@@ -72,6 +72,11 @@ var storedFormats = []storedFormat{
 		written: "for an operator with timers, with `pebble` and in savepoints; earlier releases ignore it",
 		test:    "statebackend/run.TestTimerIndexGolden", literal: `"0107050304a902050800"`,
 	}}},
+	{name: "the watermarks of key groups and splits in `_metadata`", versions: []formatVersion{{
+		commit:  "7040e720",
+		written: "always; earlier releases ignore them",
+		test:    "coordinator/restore.TestProgressGolden", literal: "goldenProgress = ",
+	}}},
 	{name: "packs of small runs", versions: []formatVersion{{
 		commit: "d5bc8ac0",
 		test:   "savepoint.TestGolden", file: "testdata/v2/job/shared/64a7a5f88507-e1.n1-w7-1.pack",
