@@ -36,3 +36,20 @@ func TestLocalModeCountsLateRecords(t *testing.T) {
 		}
 	}
 }
+
+// TestLocalModeCountsOpenWindows: a local run tells how many windows of processing time the end of its
+// input has dropped.
+func TestLocalModeCountsOpenWindows(t *testing.T) {
+	feed := weirtest.NewFeed(t, hit{"a", 1, 0}, hit{"b", 1, 0}, hit{"c", 1, 0})
+	feed.End()
+	build := func(env *weir.Env) error {
+		env.From("hits", feed).KeyBy(func(h hit) string { return h.User }).Window(window.Session(time.Hour).ProcessingTime()).
+			Reduce("visits", func(h, _ hit) hit { return h }).To("out", discard[hit]{})
+		return nil
+	}
+	var stdout, stderr strings.Builder
+	code := weir.RunMain(t.Context(), build, []weir.Option{weir.Parallelism(2)}, nil, func(string) string { return "" }, &stdout, &stderr)
+	if want := `warning: "visits" has dropped 3 open windows of processing time`; code != 0 || strings.Count(stderr.String(), want) != 1 {
+		t.Errorf("exit code %d, stderr %q", code, stderr.String())
+	}
+}

@@ -144,6 +144,7 @@ func (d *Dispatcher) masterOptions() jobmaster.Options {
 		Probes:          &m.probes,
 		StoreSettings:   config.StoreSettings(m.cfg.Settings),
 		RegionFailed:    m.cfg.RegionFailed,
+		Warned:          m.cfg.Warned,
 		ReadFailed:      d.shareSuspects,
 		CopySnapshot: func(ctx context.Context, from, to string, t metapb.SnapshotType, see func(done, all uint64)) (uint64, error) {
 			return m.copySnapshot(ctx, from, to, t, see)

@@ -86,6 +86,8 @@ type Config struct {
 	Blocklist taskmanagers.PlacementConfig
 	// RegionFailed, if set, is called for each failure of a region, on the JobMaster's goroutine.
 	RegionFailed func(job.ID, execgraph.RegionFailed)
+	// Warned, if set, is called like RegionFailed for each warning about a running job that is not an operator's.
+	Warned func(text string)
 }
 
 func (c *Config) ensureDefaults() error {

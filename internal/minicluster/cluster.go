@@ -39,8 +39,8 @@ type Options struct {
 	// OnRestart, if set, is called for each failure after which the job restarts. The goroutine of
 	// the JobMaster calls it, so it must not block.
 	OnRestart func(Restart)
-	// OnWarning, if set, is called by Run with each warning about the submission of the job, and at
-	// its end about dropped records.
+	// OnWarning, if set, is called with each warning of the JobManager about a running job, as OnRestart
+	// is. Run also calls it with those about the submission of the job, and at its end about dropped records.
 	OnWarning func(string)
 	// NewProgram creates the only program that this cluster can run.
 	NewProgram func() (*task.Program, error)
@@ -114,7 +114,7 @@ func (c *Cluster) startJobManager() (err error) {
 	rpc := newPipe()
 	c.manager, err = jobmanager.New(jobmanager.Config{
 		HA: o.HA, Storage: filepath.Join(o.Dir, "ha"), Settings: o.Settings, RPC: rpc,
-		Log: o.Log.With("part", "jobmanager"),
+		Log: o.Log.With("part", "jobmanager"), Warned: o.OnWarning,
 		RegionFailed: func(id job.ID, f execgraph.RegionFailed) {
 			if o.OnRestart != nil && !f.GivenUp {
 				cause := strings.TrimSuffix(f.Failure.Cause+"; "+f.Failure.Note, "; ")

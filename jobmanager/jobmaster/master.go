@@ -112,6 +112,8 @@ type Options struct {
 	WriteManifest func(ctx context.Context, folder objstore.Store, m *metapb.Manifest) error
 	// RegionFailed, if set, is called on the job's loop for each failure.
 	RegionFailed func(job.ID, execgraph.RegionFailed)
+	// Warned, if set, is called on the job's loop for each warning of the job's core.
+	Warned func(text string)
 	// ReadFailed, if set, is called on the job's loop with files that other jobs may list too.
 	ReadFailed func(*metapb.Suspects)
 

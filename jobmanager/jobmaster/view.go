@@ -91,6 +91,9 @@ func (m *Master) note(e api.Event) {
 	if e.Type == api.EventWarning {
 		e.Time = m.loop.Now().UTC()
 		m.history.AddWarning(e)
+		if m.o.Warned != nil {
+			m.o.Warned(e.Text)
+		}
 	}
 	m.logEvent(e)
 }
