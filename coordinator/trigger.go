@@ -136,14 +136,16 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	return c.deferTimers(effects)
 }
 
-// deferTimers defers timers for the checkpoints in progress that a savepoint or an upgrade waits for.
-// Periodic checkpoints alone must not do that: each would let a slow job take in more records than its
-// timers can keep up with, so its state would grow without limit.
+// deferTimers defers timers for the checkpoints in progress that somebody waits for: a request, or the
+// upgrade that ends with the job's first checkpoint. Other periodic checkpoints must not do that: each
+// would let a slow job take in more records than its timers can keep up with, so its state would grow
+// without limit.
 func (c *Coordinator) deferTimers(effects []Effect) []Effect {
-	hurries := func(r request) bool { return r.kind == stream.SavepointBarrier || r.stops() && r.leaves }
-	publishes := func(r request) bool { return r.stops() && !r.leaves }
+	publishes := func(r request) bool { return r.kind == stream.StopBarrier && !r.leaves }
+	hurries := func(r request) bool { return !publishes(r) }
+	first := c.source != SourceNone && len(c.completed) == 0
 	for _, p := range c.open {
-		awaited := slices.ContainsFunc(p.requests, hurries) || slices.ContainsFunc(c.requests, hurries)
+		awaited := first || slices.ContainsFunc(p.requests, hurries) || slices.ContainsFunc(c.requests, hurries)
 		needsTimers := p.closes || p.kind == stream.TerminalBarrier || slices.ContainsFunc(p.requests, publishes)
 		if p.state == Pending && !p.defersTimers && awaited && !needsTimers {
 			p.defersTimers = true

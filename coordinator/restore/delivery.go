@@ -177,7 +177,7 @@ func (s Subtask) Copies() []*weirpb.RestoredOperator {
 			Uid: o.UID, OperatorStates: o.States, Ended: o.Ended == EndedAll, Watermark: o.Watermark,
 			Results: o.Results, Owned: o.Owned, ReleasedBy: o.ReleasedBy, Reloads: o.Reloads,
 			AddedTables: o.AddedTables, ReloadedTables: o.ReloadedTables,
-			Progress: o.Progress, SplitTimes: o.SplitTimes, LatestSplit: o.LatestSplit,
+			Progress: o.Progress, SplitTimes: o.SplitTimes, LatestWatermark: o.LatestWatermark,
 		}
 		for _, k := range o.Keyed {
 			r.Keyed = append(r.Keyed, &weirpb.RestoredKeyed{

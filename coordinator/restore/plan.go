@@ -56,9 +56,10 @@ type Operator struct {
 	Watermark int64
 	// Progress has the key groups that are ahead of Watermark, or have ended before the subtask.
 	Progress []*metapb.GroupProgress
-	// SplitTimes and LatestSplit are those of an operator that assigns event time; see takeSplitTimes.
-	SplitTimes  *metapb.SplitTimes
-	LatestSplit int64
+	// SplitTimes is set for an operator that assigns event time; see takeSplitTimes.
+	SplitTimes *metapb.SplitTimes
+	// LatestWatermark is nil if the operator has had no event time; see latestWatermarks.
+	LatestWatermark *int64
 	// ReleasedBy has the uids of the operators that hold the source no longer; see job.Hold. One old
 	// subtask that knew it is enough, because a completed checkpoint has told it.
 	ReleasedBy []string
@@ -122,7 +123,7 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 	if o.Foreign {
 		reopened = Reopened(m, g.Plan)
 	}
-	moved := redistributed(m, g)
+	moved, latest := redistributed(m, g), latestWatermarks(m, g)
 	at := 0
 	for v := range g.Vertices {
 		vertex := &g.Vertices[v]
@@ -131,7 +132,7 @@ func Plan(m *metapb.CheckpointMetadata, g *job.Graph, o Options) ([]Subtask, err
 		for _, i := range vertex.Operators {
 			op := g.Plan.Operators[i]
 			if old[op.Uid] != nil {
-				in := inputChange{redistributed: moved[i], reopened: reopened[op.Uid] != ""}
+				in := restoredInput{redistributed: moved[i], reopened: reopened[op.Uid] != "", latest: latest[i]}
 				if err := divide(g, i, g.Head(vertex.ID), old, mine, in, o); err != nil {
 					return nil, err
 				}
@@ -225,7 +226,7 @@ func stateOf(op *metapb.Operator, name string) *metapb.State {
 // chain, and old has the snapshots by uid.
 func divide(
 	g *job.Graph, index int, head *metapb.Operator, old map[string]*metapb.OperatorSnapshot,
-	subtasks []Subtask, in inputChange, o Options,
+	subtasks []Subtask, in restoredInput, o Options,
 ) error {
 	op := g.Plan.Operators[index]
 	snapshot := old[op.Uid]

@@ -11,13 +11,14 @@ import (
 // This file divides what the old subtasks knew besides their state: how far event time had come, and
 // whether their input had ended (I64).
 
-// inputChange says how the input of an operator's subtasks differs from that in the snapshot.
-type inputChange struct {
-	redistributed bool // a subtask may get records that another one would have got
-	reopened      bool // see Reopened
+// restoredInput describes the input of an operator's subtasks, as compared with that in the snapshot.
+type restoredInput struct {
+	redistributed bool  // a subtask may get records that another one would have got
+	reopened      bool  // see Reopened
+	latest        int64 // see latestWatermarks
 }
 
-// redistributed returns inputChange.redistributed for each operator of g's plan. An operator without
+// redistributed returns restoredInput.redistributed for each operator of g's plan. An operator without
 // keys is affected by a rescale of the operators before it too, even if it keeps its parallelism.
 func redistributed(m *metapb.CheckpointMetadata, g *job.Graph) []bool {
 	ops := g.Plan.Operators
@@ -44,9 +45,36 @@ func redistributed(m *metapb.CheckpointMetadata, g *job.Graph) []bool {
 	return moved
 }
 
-// takeProgress sets Watermark, Ended and Progress of the new subtasks rs of op. Their channels must
-// be assigned.
-func takeProgress(rs []*Operator, op *metapb.Operator, snapshot *metapb.OperatorSnapshot, in inputChange) {
+// latestWatermarks returns for each operator of g's plan the highest watermark that has been on its way
+// there, or NoWatermark. At the end of its input an operator advances to the highest watermark of all
+// inputs, which decides how often a periodic timer fires. A producer that had ended, or that was merged
+// with a slower one, does not send that watermark again.
+func latestWatermarks(m *metapb.CheckpointMetadata, g *job.Graph) []int64 {
+	ops := g.Plan.Operators
+	latest := slices.Repeat([]int64{NoWatermark}, len(ops))
+	for i, op := range ops {
+		assignsTime := len(op.KeySchema) == 0 && op.GetEventTime()
+		for _, s := range snapshotOf(m, op.Uid).GetSubtasks() {
+			if s.Watermark < finalWatermark {
+				latest[i] = max(latest[i], s.Watermark)
+			}
+			if t := s.SplitTimes; t != nil && t.Latest < finalWatermark {
+				latest[i], assignsTime = max(latest[i], t.Latest), true
+			}
+		}
+		for n, in := range op.Inputs {
+			ofTable := func(e job.Edge) bool { return e.ToOperator == i && e.Input == n && g.IsTable(e) }
+			if !assignsTime && !slices.ContainsFunc(g.Edges, ofTable) {
+				latest[i] = max(latest[i], latest[in.From])
+			}
+		}
+	}
+	return latest
+}
+
+// takeProgress sets Watermark, LatestWatermark, Ended and Progress of the new subtasks rs of op. Their
+// channels must be assigned.
+func takeProgress(rs []*Operator, op *metapb.Operator, snapshot *metapb.OperatorSnapshot, in restoredInput) {
 	ended, lowest := endedOf(snapshot), finalWatermark
 	for _, s := range snapshot.Subtasks {
 		lowest = min(lowest, s.Watermark)
@@ -56,6 +84,9 @@ func takeProgress(rs []*Operator, op *metapb.Operator, snapshot *metapb.Operator
 	sharesState := slices.ContainsFunc(snapshot.Subtasks, func(s *metapb.SubtaskSnapshot) bool { return !s.Ended && subtaskHasEntries(s) })
 	for i, r := range rs {
 		r.Watermark, r.Ended = lowest, ended // a record without a key may come from any old subtask
+		if in.latest > NoWatermark {
+			r.LatestWatermark = &in.latest
+		}
 		if len(snapshot.Subtasks) == 0 {
 			r.Watermark = NoWatermark
 			continue

@@ -153,15 +153,15 @@ func TestSplitTimes(t *testing.T) {
 		m.Operators = append(m.Operators, source)
 		for i, op := range operators(t, m, p, len(c.want), Options{}) {
 			got := append([]int64{op.SplitTimes.Low, op.SplitTimes.High}, op.SplitTimes.Splits...)
-			if !slices.Equal(got, c.want[i]) || op.LatestSplit != 30 {
-				t.Errorf("%s: subtask %d has %v and latest %d, want %v", name, i, got, op.LatestSplit, c.want[i])
+			if !slices.Equal(got, c.want[i]) {
+				t.Errorf("%s: subtask %d has %v, want %v", name, i, got, c.want[i])
 			}
 		}
 	}
 }
 
 // goldenProgress is a SubtaskSnapshot with the watermark 5. Its key groups 2 to 9 have ended at 25.
-const goldenProgress = "18ff0140056a0808021009183220017208080a103c1a020a3c7801800103"
+const goldenProgress = "18ff0140056a080802100918322001720a080a103c1a020a3c20507801800103"
 
 func TestProgressGolden(t *testing.T) {
 	b, err := hex.DecodeString(goldenProgress)
@@ -172,7 +172,7 @@ func TestProgressGolden(t *testing.T) {
 	want := &metapb.SubtaskSnapshot{
 		LastGroup: 255, Watermark: 5, UserEndHook: new(true), Unfired: 3,
 		Progress:   []*metapb.GroupProgress{{FirstGroup: 2, LastGroup: 9, Watermark: 25, Ended: true}},
-		SplitTimes: &metapb.SplitTimes{Low: 5, High: 30, Splits: []int64{5, 30}},
+		SplitTimes: &metapb.SplitTimes{Low: 5, High: 30, Splits: []int64{5, 30}, Latest: 40},
 	}
 	if !proto.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

@@ -2,16 +2,16 @@ package restore
 
 import "github.com/weirstream/weir/proto/metapb"
 
-// takeSplitTimes sets SplitTimes and LatestSplit of the new subtasks rs, if their operator assigns
+// takeSplitTimes sets SplitTimes of the new subtasks rs, if their operator assigns
 // event time (I66). ofHead is the snapshot of the first operator of its chain, or nil, and subtasks has
 // the state that this operator has got.
 //
 // The time of a split goes with the split. Where it is not known, the watermark of the whole source
 // holds: that of its earliest split or, if there are no splits at present, of the latest that has ended.
-func takeSplitTimes(rs []*Operator, snapshot, ofHead *metapb.OperatorSnapshot, subtasks []Subtask, in inputChange) {
+func takeSplitTimes(rs []*Operator, snapshot, ofHead *metapb.OperatorSnapshot, subtasks []Subtask, in restoredInput) {
 	low, high, known := finalWatermark, NoWatermark, false
 	for _, s := range snapshot.Subtasks {
-		if t := s.SplitTimes; t != nil {
+		if t := s.SplitTimes; t != nil && !s.Ended {
 			low, high, known = min(low, t.Low), max(high, t.High), true
 		}
 	}
@@ -40,7 +40,7 @@ func takeSplitTimes(rs []*Operator, snapshot, ofHead *metapb.OperatorSnapshot, s
 				t.Splits = append(t.Splits, at)
 			}
 		}
-		r.SplitTimes, r.LatestSplit = t, high
+		r.SplitTimes = t
 	}
 }
 

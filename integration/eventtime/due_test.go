@@ -141,3 +141,117 @@ func TestLateRecordsWaitForTimersOnDisk(t *testing.T) {
 		}
 	})
 }
+
+// TestSavepointKeepsWindowsClosed takes a savepoint while late records wait behind the timers of their
+// windows. Each result must have the one record that it has without the savepoint.
+func TestSavepointKeepsWindowsClosed(t *testing.T) {
+	const keys = 300
+	for name, c := range map[string]struct {
+		assigner window.Assigner
+		results  int
+	}{
+		"sessions": {window.Session(time.Second), keys},
+		"sliding":  {window.Sliding(time.Hour, 30*time.Minute), keys},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 1)}}
+				x := start(t, 1, func(env *weir.Env, sink weir.Sink[rec]) {
+					count("window", byKey(in.read(env, "in")).Window(c.assigner).LateTo(lateLeft)).
+						Map("slow", func(v rec) rec { <-time.After(100 * time.Millisecond); return v }).To("out", sink)
+				}, "taskmanager.network.memory.buffer-debloat.target", "0 s")
+				deliver := func(at int64) {
+					for key := range keys {
+						in.topic.add(rec{Key: key, At: at})
+					}
+					<-time.After(time.Second)
+				}
+				deliver(0)
+				deliver(31 * 60_000)
+				deliver(1)
+				x.complete(x.cluster.JobManager().API().Savepoint(t.Context(), x.id, api.SavepointRequest{TargetDirectory: t.TempDir()}))
+				x.await("the windows have fired", func() bool { return len(x.output("out")) >= c.results })
+				if out := x.output("out"); len(out) != c.results || int(sum(out)) != c.results {
+					t.Errorf("%d results with %d records, want %d of each", len(out), sum(out), c.results)
+				}
+			})
+		})
+	}
+}
+
+// beat emits a record for each key and second of event time.
+type beat struct{}
+
+func (beat) Process(c *weir.Ctx[int], v rec, _ *weir.Collector[rec]) error {
+	if <-time.After(millis(int64(v.ID))); v.Seq == 1 {
+		c.TimerAtMillis(1000)
+	}
+	return nil
+}
+
+func (beat) OnTimer(c *weir.Ctx[int], out *weir.Collector[rec]) error {
+	out.Emit(rec{Key: c.Key(), At: c.Millis()})
+	c.TimerAtMillis(c.Millis() + 1000)
+	return nil
+}
+
+// TestLastWatermarkSurvivesRescales rescales twice after the source with the highest watermark has ended.
+// A periodic timer must fire up to that watermark all the same, and once beyond it.
+func TestLastWatermarkSurvivesRescales(t *testing.T) {
+	for _, between := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 2)}}
+			in.topic.add(rec{Seq: 1}, rec{At: 100_500, Split: 1})
+			in.topic.add(slices.Repeat([]rec{{ID: 1000}}, 60)...)
+			in.topic.close()
+			x := start(t, 2, func(env *weir.Env, sink weir.Sink[rec]) {
+				s := in.read(env, "in")
+				if between { // it ends before the operator behind it
+					s = s.Rebalance().Map("", func(v rec) rec { return v })
+				}
+				byKey(s).Process("beat", func(*weir.Setup) beat { return beat{} }).To("out", sink)
+			}, "taskmanager.network.memory.buffer-debloat.target", "0 s")
+			for _, parallelism := range []int{1, 3} {
+				<-time.After(5 * time.Second)
+				if x.complete(x.cluster.JobManager().API().Rescale(t.Context(), x.id, api.RescaleRequest{Parallelism: parallelism})) == nil {
+					t.Fatal("the rescale has failed")
+				}
+			}
+			x.await("the job has finished", func() bool { return x.view().State == api.StateFinished })
+			if n := len(x.output("out")); n != 101 {
+				t.Errorf("%d beats, want 101", n)
+			}
+		})
+	}
+}
+
+// TestUpgradeBehindTimersWithoutOvertaking upgrades and rescales a job whose checkpoints are all aligned,
+// while its processing-time or event-time timers are due.
+func TestUpgradeBehindTimersWithoutOvertaking(t *testing.T) {
+	for name, assigner := range map[string]window.Assigner{
+		"event time": window.Tumbling(10 * time.Second), "processing time": window.Tumbling(10 * time.Second).ProcessingTime(),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 1)}}
+				x := start(t, 1, func(env *weir.Env, sink weir.Sink[rec]) {
+					count("window", byKey(in.read(env, "in")).Window(assigner).LateTo(lateLeft)).
+						Map("slow", func(v rec) rec { <-time.After(100 * time.Millisecond); return v }).To("out", sink)
+				}, "execution.checkpointing.unaligned.enabled", "false")
+				x.await("the job has a checkpoint", func() bool { return x.view().LastCheckpoint != nil })
+				for _, at := range []int64{0, 20_000, 20_000} {
+					for key := range dueResults {
+						in.topic.add(rec{Key: key, At: at})
+					}
+					<-time.After(7 * time.Second)
+				}
+				if !x.upgrade(2) || x.complete(x.cluster.JobManager().API().Rescale(t.Context(), x.id, api.RescaleRequest{Parallelism: 1})) == nil {
+					t.Fatal("the upgrade or the rescale has failed")
+				}
+				if fired := len(x.output("out")); fired > dueResults/6 {
+					t.Errorf("the upgrade and the rescale have waited for %d of %d timers", fired, dueResults)
+				}
+			})
+		})
+	}
+}

@@ -87,7 +87,7 @@ func NewIntervalCalling[K comparable, L, R, U any](s *operator.Setup, b Bounds, 
 
 // IgnoresDueTimers is called by task.Linker.Lifecycle. A late record is dropped, and one at the
 // watermark meets no left record whose timer is due.
-func (o *Interval[K, L, R, U]) IgnoresDueTimers() bool { return true }
+func (o *Interval[K, L, R, U]) IgnoresDueTimers(int64) bool { return true }
 
 // ProcessLeft joins a left record with the stored right ones.
 func (o *Interval[K, L, R, U]) ProcessLeft(c *operator.Ctx[K], v L, out *operator.Collector[U]) error {

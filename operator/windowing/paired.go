@@ -77,7 +77,7 @@ type TwoWindows[K comparable, L, R, U any] struct {
 func (o *TwoWindows[K, L, R, U]) HasEventTimeSessions() bool { return o.w.HasEventTimeSessions() }
 
 // IgnoresDueTimers is called by task.Linker.Lifecycle.
-func (o *TwoWindows[K, L, R, U]) IgnoresDueTimers() bool { return o.w.IgnoresDueTimers() }
+func (o *TwoWindows[K, L, R, U]) IgnoresDueTimers(at int64) bool { return o.w.IgnoresDueTimers(at) }
 
 // AwaitingClock is called by task.Linker.Lifecycle.
 func (o *TwoWindows[K, L, R, U]) AwaitingClock() (windows int, until int64) {

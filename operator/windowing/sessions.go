@@ -174,8 +174,8 @@ func sessionOf[T any](at int64, a window.Assigner, gap int64, of func(T) time.Du
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (o *Sessions[K, T, A, U]) HasEventTimeSessions() bool { return true }
 
-// IgnoresDueTimers is called by task.Linker.Lifecycle.
-func (o *Sessions[K, T, A, U]) IgnoresDueTimers() bool { return true }
+// IgnoresDueTimers is called by task.Linker.Lifecycle. A late record would extend a session that is due.
+func (o *Sessions[K, T, A, U]) IgnoresDueTimers(int64) bool { return false }
 
 // AwaitingClock is called by task.Linker.Lifecycle.
 func (o *Sessions[K, T, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }

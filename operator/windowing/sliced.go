@@ -139,9 +139,12 @@ func (o *SlicedPartials[K, A, U]) Process(c *operator.Ctx[K], p Partial[K, A], o
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (g *sliced[K, A, U]) HasEventTimeSessions() bool { return false }
 
-// IgnoresDueTimers is called by task.Linker.Lifecycle. With lateness, a late record emits an update,
-// which the timer of its window would repeat.
-func (g *sliced[K, A, U]) IgnoresDueTimers() bool { return g.lateness == 0 }
+// IgnoresDueTimers is called by task.Linker.Lifecycle. The timers matter if the record is added to
+// a slice of a window that is due.
+func (g *sliced[K, A, U]) IgnoresDueTimers(at int64) bool {
+	g.move(window.Clamp(at))
+	return !g.inside || g.first-1 > g.rt.Watermark || g.closed()
+}
 
 // AwaitingClock is called by task.Linker.Lifecycle.
 func (g *sliced[K, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }

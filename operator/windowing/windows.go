@@ -61,9 +61,11 @@ func NewWindows[K comparable, T, U any](s *operator.Setup, p Plan, contents Cont
 // HasEventTimeSessions is called by task.Linker.Lifecycle.
 func (o *Windows[K, T, U]) HasEventTimeSessions() bool { return o.plan.Merging() && !o.processing }
 
-// IgnoresDueTimers is called by task.Linker.Lifecycle. A late record needs the timers of its key only
-// if it can fire a window.
-func (o *Windows[K, T, U]) IgnoresDueTimers() bool { return o.plan.Lateness == 0 && o.trigger.Lazy() }
+// IgnoresDueTimers is called by task.Linker.Lifecycle. A window that is due takes no record,
+// unless it has a lateness or can merge.
+func (o *Windows[K, T, U]) IgnoresDueTimers(int64) bool {
+	return o.plan.Lateness == 0 && o.trigger.Lazy() && !o.plan.Merging()
+}
 
 // AwaitingClock is called by task.Linker.Lifecycle.
 func (o *Windows[K, T, U]) AwaitingClock() (windows int, until int64) {

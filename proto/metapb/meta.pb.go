@@ -1702,7 +1702,7 @@ type SubtaskSnapshot struct {
 	// The key groups that are ahead of watermark or ended, in ascending order. A subtask has such
 	// groups after it has taken over those of several subtasks.
 	Progress   []*GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"`
-	SplitTimes *SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"` // of an operator that assigns event time, until its input has ended
+	SplitTimes *SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"` // of an operator that assigns event time
 	// Whether the program has an EndOfInput of its own in this operator. Absent in the snapshots of
 	// releases up to 0.4.
 	UserEndHook *bool `protobuf:"varint,15,opt,name=user_end_hook,json=userEndHook,proto3,oneof" json:"user_end_hook,omitempty"`
@@ -1931,7 +1931,9 @@ type SplitTimes struct {
 	High  int64                  `protobuf:"zigzag64,2,opt,name=high,proto3" json:"high,omitempty"` // of the latest split, also if that has ended
 	// One for each entry of the state weir.splits of the source that the operator is chained to. Empty
 	// if the source's reader does not tell its splits apart.
-	Splits        []int64 `protobuf:"zigzag64,3,rep,packed,name=splits,proto3" json:"splits,omitempty"`
+	Splits []int64 `protobuf:"zigzag64,3,rep,packed,name=splits,proto3" json:"splits,omitempty"`
+	// The highest watermark that the subtask knows of, also from other subtasks before a restore.
+	Latest        int64 `protobuf:"zigzag64,4,opt,name=latest,proto3" json:"latest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1985,6 +1987,13 @@ func (x *SplitTimes) GetSplits() []int64 {
 		return x.Splits
 	}
 	return nil
+}
+
+func (x *SplitTimes) GetLatest() int64 {
+	if x != nil {
+		return x.Latest
+	}
+	return 0
 }
 
 // OwnedFile is a file that an operator creates and deletes by itself, below taskowned/ in the job's
@@ -5680,12 +5689,13 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"last_group\x18\x02 \x01(\rR\tlastGroup\x12\x1c\n" +
 	"\twatermark\x18\x03 \x01(\x12R\twatermark\x12\x14\n" +
-	"\x05ended\x18\x04 \x01(\bR\x05ended\"J\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\"b\n" +
 	"\n" +
 	"SplitTimes\x12\x10\n" +
 	"\x03low\x18\x01 \x01(\x12R\x03low\x12\x12\n" +
 	"\x04high\x18\x02 \x01(\x12R\x04high\x12\x16\n" +
-	"\x06splits\x18\x03 \x03(\x12R\x06splits\"|\n" +
+	"\x06splits\x18\x03 \x03(\x12R\x06splits\x12\x16\n" +
+	"\x06latest\x18\x04 \x01(\x12R\x06latest\"|\n" +
 	"\tOwnedFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +

@@ -4953,12 +4953,14 @@ type RestoredOperator struct {
 	// For a source of several tables and its enumerator; see operator.Runtime.
 	AddedTables    []string                `protobuf:"bytes,11,rep,name=added_tables,json=addedTables,proto3" json:"added_tables,omitempty"`
 	ReloadedTables []string                `protobuf:"bytes,12,rep,name=reloaded_tables,json=reloadedTables,proto3" json:"reloaded_tables,omitempty"`
-	Progress       []*metapb.GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"`                             // see SubtaskSnapshot
-	SplitTimes     *metapb.SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"`       // for the restored splits of this subtask
-	LatestSplit    int64                   `protobuf:"zigzag64,15,opt,name=latest_split,json=latestSplit,proto3" json:"latest_split,omitempty"` // with split_times: the highest watermark of the splits of all old subtasks
-	Spans          []*EntrySpan            `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"`                                   // with Deploy.snapshot: the entries of each of operator_states
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Progress       []*metapb.GroupProgress `protobuf:"bytes,13,rep,name=progress,proto3" json:"progress,omitempty"`                       // see SubtaskSnapshot
+	SplitTimes     *metapb.SplitTimes      `protobuf:"bytes,14,opt,name=split_times,json=splitTimes,proto3" json:"split_times,omitempty"` // for the restored splits of this subtask
+	// The highest watermark, short of the final one, of any old subtask that gives this operator its
+	// event time.
+	LatestWatermark *int64       `protobuf:"zigzag64,15,opt,name=latest_watermark,json=latestWatermark,proto3,oneof" json:"latest_watermark,omitempty"`
+	Spans           []*EntrySpan `protobuf:"bytes,40,rep,name=spans,proto3" json:"spans,omitempty"` // with Deploy.snapshot: the entries of each of operator_states
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RestoredOperator) Reset() {
@@ -5089,9 +5091,9 @@ func (x *RestoredOperator) GetSplitTimes() *metapb.SplitTimes {
 	return nil
 }
 
-func (x *RestoredOperator) GetLatestSplit() int64 {
-	if x != nil {
-		return x.LatestSplit
+func (x *RestoredOperator) GetLatestWatermark() int64 {
+	if x != nil && x.LatestWatermark != nil {
+		return *x.LatestWatermark
 	}
 	return 0
 }
@@ -8495,7 +8497,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x11SubtaskDeployment\x125\n" +
 	"\asubtask\x18\x01 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x12?\n" +
 	"\toperators\x18\x02 \x03(\v2!.weir.control.v1.RestoredOperatorR\toperators\x12\x1b\n" +
-	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xc1\x05\n" +
+	"\treport_at\x18\x03 \x03(\x04R\breportAt\"\xe3\x05\n" +
 	"\x10RestoredOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x124\n" +
 	"\x05keyed\x18\x02 \x03(\v2\x1e.weir.control.v1.RestoredKeyedR\x05keyed\x12D\n" +
@@ -8513,9 +8515,10 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x0freloaded_tables\x18\f \x03(\tR\x0ereloadedTables\x127\n" +
 	"\bprogress\x18\r \x03(\v2\x1b.weir.meta.v1.GroupProgressR\bprogress\x129\n" +
 	"\vsplit_times\x18\x0e \x01(\v2\x18.weir.meta.v1.SplitTimesR\n" +
-	"splitTimes\x12!\n" +
-	"\flatest_split\x18\x0f \x01(\x12R\vlatestSplit\x120\n" +
-	"\x05spans\x18( \x03(\v2\x1a.weir.control.v1.EntrySpanR\x05spans\"\xca\x01\n" +
+	"splitTimes\x12.\n" +
+	"\x10latest_watermark\x18\x0f \x01(\x12H\x00R\x0flatestWatermark\x88\x01\x01\x120\n" +
+	"\x05spans\x18( \x03(\v2\x1a.weir.control.v1.EntrySpanR\x05spansB\x13\n" +
+	"\x11_latest_watermark\"\xca\x01\n" +
 	"\x0fRestoredChannel\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\rR\x05input\x120\n" +
 	"\x05state\x18\x02 \x01(\v2\x1a.weir.meta.v1.ChannelStateR\x05state\x12\x1b\n" +
@@ -9176,6 +9179,7 @@ func file_proto_weirpb_control_proto_init() {
 		(*FromSubtasks_Paused)(nil),
 		(*FromSubtasks_PreloadProgress)(nil),
 	}
+	file_proto_weirpb_control_proto_msgTypes[52].OneofWrappers = []any{}
 	file_proto_weirpb_control_proto_msgTypes[68].OneofWrappers = []any{}
 	file_proto_weirpb_control_proto_msgTypes[78].OneofWrappers = []any{}
 	type x struct{}

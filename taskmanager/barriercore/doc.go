@@ -23,7 +23,7 @@
 //     channels are not taken (Core.Draining).
 //   - The barrier of a stop, of the end of a phase, or of the job's end is held for timers and
 //     asynchronous calls (Core.tryStart).
-//   - The barrier of a savepoint, or of the stop of an upgrade, waits for due timers only for a moment
+//   - The barrier of a savepoint, of an upgrade or of a rescale waits for due timers only for a moment
 //     (Core.DefersTimers).
 //   - After a stop barrier the subtask emits nothing, until the stop fails (Core.Stopped).
 //

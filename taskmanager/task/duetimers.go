@@ -12,15 +12,16 @@ import (
 
 // Timers that are due fire before the next record. In three situations records come first:
 //
-//   - The barrier of a savepoint waits behind them. One watermark can make hours of timers due, and
-//     that barrier can't overtake the records.
+//   - The barrier of a savepoint, or of another checkpoint that was asked for, waits behind them.
+//     One watermark can make hours of timers due, and such a barrier may not overtake the records.
 //   - After a restore, the timers are still being loaded.
 //   - After a rescale, a key group is ahead of the subtask (keygroups.go), and the old subtask had not
 //     fired all of the group's timers. They fire when the subtask's watermark reaches them.
 //
 // For a record that is on time, that is the same as if the watermark had come a little later. But an
 // operator may conclude from a late record that a timer has fired, and emit an update which that
-// timer would then repeat. So the due timers of a late record's key fire first (I65).
+// timer would then repeat, or add the record to a window that has closed.
+// So the due timers of a late record's key fire first (I65).
 
 // refillPause is how long timers wait for further records while they are deferred. Producers need a
 // moment to fill a channel again, and a slow timer for each empty channel would keep it small.
@@ -28,7 +29,8 @@ const refillPause = 50 * time.Millisecond
 
 // dueTimers is the state of a subtask whose records may come before timers that are due.
 type dueTimers struct {
-	ignored bool // see WindowTimers.IgnoresDueTimers
+	ignored func(at int64) bool // see WindowTimers.IgnoresDueTimers; may be nil
+	ofClock bool                // the last slice of processing-time timers has left some that are due
 
 	// Of the batch that is being processed; see watchKeys.
 	own     int64 // the subtask's watermark
@@ -65,13 +67,16 @@ func (t *Task) timersDue() bool {
 	return ok && next <= t.rt.Watermark
 }
 
+// firesTimers reports whether timers of either clock keep the subtask from its records.
+func (t *Task) firesTimers() bool { return t.time.due.ofClock && t.phase == running || t.timersDue() }
+
 // stepToBarrier takes the next records or event from the gate although timers are due. If the barrier
 // is delayed elsewhere, one timer fires instead.
 func (t *Task) stepToBarrier() (progress bool, wait time.Duration, err error) {
 	if progress, _, err = t.head.step(); progress || err != nil {
 		return progress, 0, err
 	}
-	if wait = refillPause - t.rt.Turn.Sub(t.time.activeAt); wait > 0 && t.time.due.outcome == processed {
+	if wait = t.refillWait(); wait > 0 && t.time.due.outcome == processed {
 		return false, wait, nil
 	}
 	t.rt.Attention.Store(true) // it ends the slice after one timer
@@ -79,11 +84,14 @@ func (t *Task) stepToBarrier() (progress bool, wait time.Duration, err error) {
 	return progress, 0, err
 }
 
+// refillWait returns how long deferred timers still wait for further records.
+func (t *Task) refillWait() time.Duration { return refillPause - t.rt.Turn.Sub(t.time.activeAt) }
+
 // watchKeys prepares for a batch. It reports whether the batch needs selectKey, and then unwatchKeys.
 func (t *Task) watchKeys() bool {
 	e := &t.time
 	e.due.outcome = processed
-	if len(e.groups) == 0 && (t.rt.Watermark == e.passed || e.timers == nil || e.due.ignored) {
+	if len(e.groups) == 0 && (t.rt.Watermark == e.passed || e.timers == nil) {
 		return false
 	}
 	e.due.own = t.rt.Watermark
@@ -97,7 +105,8 @@ func (t *Task) selectKey(hash uint64) bool {
 	e, due := &t.time, &t.time.due
 	at := e.groups.watermark(hash, due.own)
 	t.rt.Watermark = at
-	if t.rt.Time > at || t.rt.Time == operator.NoTime || at == e.passed || e.timers == nil || due.ignored {
+	onTime := t.rt.Time == operator.NoTime || t.rt.Time-e.lag > at
+	if onTime || at == e.passed || e.timers == nil || due.ignored != nil && due.ignored(t.rt.Time) {
 		return true
 	}
 	store := t.backend.Store()

@@ -90,8 +90,11 @@ func (t *Task) fireEarly() (done bool, err error) {
 		}
 		t.doing(0, inTimer)
 		t.rt.Operator, t.rt.Time = 0, operator.NoTime
-		if err := t.fireTimer(d, operator.ProcessingTime); err != nil || t.rt.Attention.Load() {
+		if err := t.fireTimer(d, operator.ProcessingTime); err != nil {
 			return false, err
+		}
+		if t.rt.Attention.Load() {
+			break
 		}
 	}
 	_, err = t.stepEvents() // a barrier may come between two slices

@@ -42,6 +42,7 @@ type eventTime struct {
 	passed  int64             // last watermark that the head has sent; less than Runtime.Watermark while timers fire
 	ended   bool              // all inputs have ended
 	idle    bool              // the head has sent IdleEvent
+	latest  int64             // the highest watermark of all inputs before the restore
 	lag     int64             // by which the head stays behind its channels, in ms; see Linker.Lifecycle
 
 	groups groupProgress // see keygroups.go
@@ -93,7 +94,10 @@ func (t *Task) resumeTime() {
 			}
 		}
 	}
-	e.awaited = watermark.Min
+	e.awaited, e.latest = watermark.Min, latestOf(t.chain[0])
+	if e.latest > watermark.Min {
+		e.latest -= e.lag
+	}
 	e.every, e.ticked = t.o.WatermarkInterval, t.begun
 	t.rt.Watermark, e.passed, e.merged = watermark.Min, watermark.Min, watermark.Min
 	if t.fed {
@@ -162,7 +166,7 @@ func (t *Task) releaseUntimed() (changed bool) {
 			return false
 		}
 	}
-	latest := e.inputs.Latest()
+	latest := max(e.inputs.Latest(), e.latest)
 	for _, ch := range e.untimed {
 		if t.edgeOf(ch).Distribution == metapb.Distribution_DISTRIBUTION_BROADCAST || e.channels[ch].table {
 			e.inputs.End(ch)
@@ -276,7 +280,7 @@ func (t *Task) advanceWatermark() {
 		if t.rt.Watermark > e.passed {
 			return
 		}
-		if at := e.inputs.Latest(); at > t.rt.Watermark && at < watermark.Max {
+		if at := max(e.inputs.Latest(), e.latest); at > t.rt.Watermark && at < watermark.Max {
 			t.rt.Watermark = at
 			return
 		}

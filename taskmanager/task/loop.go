@@ -245,8 +245,14 @@ func (t *Task) fire() (fired bool, wait time.Duration, err error) {
 	if t.timers == nil || t.stopped() || t.chain[0].restored.Ended && !t.fed {
 		return false, 0, nil
 	}
-	now := t.rt.Turn.UnixMilli()
-	for range timerSlice {
+	now, slice := t.rt.Turn.UnixMilli(), timerSlice
+	if next, ok := t.timers.Next(); ok && next <= now && t.barriers.DefersTimers(t.clock()) {
+		if wait := t.refillWait(); wait > 0 { // as in stepToBarrier
+			return false, wait, nil
+		}
+		slice = 1
+	}
+	for range slice {
 		d, ok := t.timers.Due(now)
 		if !ok {
 			break
@@ -263,7 +269,8 @@ func (t *Task) fire() (fired bool, wait time.Duration, err error) {
 			break
 		}
 	}
-	if next, ok := t.timers.Next(); ok {
+	next, ok := t.timers.Next()
+	if t.time.due.ofClock = fired && ok && next <= now; ok {
 		wait = max(time.UnixMilli(next).Sub(t.rt.Turn), time.Microsecond)
 	}
 	return fired, wait, nil

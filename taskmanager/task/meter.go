@@ -89,7 +89,7 @@ func publishes[M comparable](t *Task, all *[]declared[M]) func(M) {
 func (m *meter) due(t *Task) {
 	m.reportAt(t)
 	// One slice of slow timers can take many seconds, so their beginning is published immediately.
-	if t.rt.Turn.Sub(m.published) >= publishEvery || !m.own.timersDue && t.timersDue() {
+	if t.rt.Turn.Sub(m.published) >= publishEvery || !m.own.timersDue && t.firesTimers() {
 		m.to(busy, t.rt.Turn)
 		m.publish(t)
 	}
@@ -135,7 +135,7 @@ func (m *meter) publish(t *Task) {
 		s := t.backend.Store()
 		r.state, r.cold = s.Memory(), s.ColdTraffic()
 	}
-	r.time, r.timersDue = t.publicTime(), t.timersDue()
+	r.time, r.timersDue = t.publicTime(), t.firesTimers()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.shared = *r

@@ -20,13 +20,15 @@ type splitKeeper interface {
 	ResumeSplit(id int32, at int64)
 }
 
-// splitTimes returns the part of a snapshot for each keeper whose input has not ended. The state of the
-// reader must have been updated for that snapshot.
+// splitTimes returns the part of a snapshot for each keeper. The state of the reader must
+// have been updated for that snapshot.
 func (t *Task) splitTimes() map[*instance]*metapb.SplitTimes {
-	if len(t.time.keepers) == 0 || t.phase == ended || t.fed {
+	if len(t.time.keepers) == 0 || t.fed {
 		return nil
 	}
-	t.askKeepers() // for the records since the last tick
+	if t.phase != ended {
+		t.askKeepers() // for the records since the last tick
+	}
 	var ids []int32
 	if h, ok := t.head.(*readerHead); ok && h.can.ActiveSplits != nil {
 		ids = h.splitIDs(len(h.splits.Get()))
@@ -34,7 +36,7 @@ func (t *Task) splitTimes() map[*instance]*metapb.SplitTimes {
 	all := map[*instance]*metapb.SplitTimes{}
 	for _, in := range t.time.keepers {
 		report := in.keeping.report
-		times := &metapb.SplitTimes{Low: report.Low, High: report.High}
+		times := &metapb.SplitTimes{Low: report.Low, High: report.High, Latest: max(report.High, in.reached, latestOf(in))}
 		all[in] = times
 		k, ok := in.keeper.(splitKeeper)
 		if !ok {
@@ -102,8 +104,16 @@ func (t *Task) restoredHigh(in *instance, i int) int64 {
 	// Only the enumerator may go by the splits of other readers, because it knows when all are idle.
 	if t.reader != nil {
 		if _, assigning := t.reader.SourceTime(i); assigning {
-			return r.LatestSplit
+			return latestOf(in)
 		}
 	}
 	return r.SplitTimes.High
+}
+
+// latestOf returns the highest watermark that had been on its way to in before the restore.
+func latestOf(in *instance) int64 {
+	if at := in.restored.LatestWatermark; at != nil {
+		return *at
+	}
+	return watermark.Min
 }
