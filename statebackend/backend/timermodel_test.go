@@ -55,7 +55,7 @@ func TestTimerModel(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runTimerModel(t, seed, paths) })
 		})
 	}
-	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk", "fired while loading", "fired while remote", "fired by key"} {
+	for _, path := range []string{"fired from disk", "failed cut", "changed while loading", "adopted", "rescaled", "pended on disk", "fired while loading", "fired while remote", "fired by key", "fired by key from disk"} {
 		if paths[path] == 0 && !t.Failed() && paths["seeds"] == 16 {
 			t.Errorf("no seed took the path %q: %v", path, paths)
 		}
@@ -344,12 +344,13 @@ func (m *timerModel) checkPended() {
 	}
 }
 
-// fireKey fires the due timers of key k before those of other keys, unless some may be on disk.
+// fireKey fires the due timers of key k before those of other keys, unless they are not loaded.
 func (m *timerModel) fireKey(k int) {
 	s, hash := m.subtaskOf(k), codec.HashBytes(m.encoded[k])
-	if s.store.AwaitTimers(s.timers, m.now) < m.now || s.store.TimersSpilled(s.timers, m.now) {
+	if s.store.AwaitTimers(s.timers, m.now) < m.now {
 		return
 	}
+	onDisk := s.store.Entries() == 0
 	var due []int64
 	for id := range m.want {
 		if id.key == k && id.at <= m.now {
@@ -363,6 +364,9 @@ func (m *timerModel) fireKey(k int) {
 		}
 		delete(m.want, timerID{at, k})
 		m.paths["fired by key"]++
+		if onDisk {
+			m.paths["fired by key from disk"]++
+		}
 	}
 	if d, ok := s.store.DueOfKey(s.timers, hash, m.now); ok {
 		m.t.Fatalf("key %d: DueOfKey returns %v, which is not due or does not exist", k, d)

@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/weirstream/weir/codec"
@@ -60,7 +61,7 @@ func (m *timers) sortByHash(q *timerSpill) error {
 	limit := int(max(m.t.s.Budget()/residentShare/timerBytes, 64))
 	var batch timerBatch
 	var inverse []byte
-	err := m.eachOnlyInSpill(func(at int64, key []byte) error {
+	err := m.eachOnlyInSpill(math.MaxInt64, func(at int64, key []byte) error {
 		inverse = statebackend.AppendTime(inverse[:0], ^at)
 		if batch.add(int64(codec.HashBytes(key)), inverse, false); len(batch.items) == limit {
 			return q.add(&batch)

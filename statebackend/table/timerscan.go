@@ -1,11 +1,15 @@
 package table
 
-import "github.com/weirstream/weir/codec"
+import (
+	"math"
+
+	"github.com/weirstream/weir/codec"
+)
 
 // This file finds timers in another order than that of their times.
 
-// DueOfKey is Timers.Due for the key with this hash. It searches the due timers of the key's bundle,
-// and sees only those in memory: AwaitTimers and TimersSpilled tell whether there may be others.
+// DueOfKey is Timers.Due for the key with this hash. The timers up to now must be loaded. Timers have no
+// index of keys, so it reads the due ones of the key's bundle, and all due ones of the spill.
 func (s *Store) DueOfKey(of Timers, hash uint64, now int64) (d Timer, ok bool) {
 	m := of.(*timers)
 	var earliest []byte // the key
@@ -23,6 +27,12 @@ func (s *Store) DueOfKey(of Timers, hash uint64, now int64) (d Timer, ok bool) {
 	}
 	h := &m.queues.heaps[s.bundleOf(hash)]
 	h.eachUpTo(heapRoot, now, func(it timerItem) { consider(it.At, m.keyOfItem(h, it)) })
+	m.check(m.eachOnlyInSpill(now, func(at int64, key []byte) error {
+		if (!ok || at < d.At) && codec.HashBytes(key) == hash {
+			earliest, d.At, ok = append(earliest[:0], key...), at, true
+		}
+		return nil
+	}))
 	if !ok {
 		return Timer{}, false
 	}
@@ -51,12 +61,6 @@ func (m *timers) keyOfItem(h *timerHeap, it timerItem) []byte {
 	return appendWord(m.word[:0], it.Key, m.t.s.opt.KeyWidth)
 }
 
-// TimersSpilled reports whether timers up to at may have been moved to the local disk.
-func (s *Store) TimersSpilled(of Timers, at int64) bool {
-	r := of.(*timers).spill.queue.first()
-	return r != nil && r.at <= at
-}
-
 // EachTimer calls f for each timer, in no particular order, with the timer's key as the current one.
 // The timers must be loaded. f may read state, but must not change any.
 func (s *Store) EachTimer(of Timers, f func(Timer)) {
@@ -67,7 +71,7 @@ func (s *Store) EachTimer(of Timers, f func(Timer)) {
 		f(Timer{Hash: s.hash, Word: s.word, Enc: s.enc, At: at})
 	}
 	m.eachInTable(visit)
-	m.check(m.eachOnlyInSpill(func(at int64, key []byte) error {
+	m.check(m.eachOnlyInSpill(math.MaxInt64, func(at int64, key []byte) error {
 		visit(at, key)
 		return nil
 	}))
@@ -86,10 +90,13 @@ func (m *timers) eachInTable(f func(at int64, key []byte)) {
 	}
 }
 
-// eachOnlyInSpill is eachInTable for the other timers. It ends at the first error.
-func (m *timers) eachOnlyInSpill(f func(at int64, key []byte) error) error {
+// eachOnlyInSpill is eachInTable for the other timers up to a time. It ends at the first error.
+func (m *timers) eachOnlyInSpill(upTo int64, f func(at int64, key []byte) error) error {
 	t := m.t
-	for all := mergeOfClones(m.spill.runs); all.first() != nil; {
+	if first := m.spill.queue.first(); first == nil || first.at > upTo {
+		return nil
+	}
+	for all := mergeOfClones(m.spill.runs); all.first() != nil && all.first().at <= upTo; {
 		r, err := all.pop()
 		if err != nil {
 			return err

@@ -1,7 +1,6 @@
 package task
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/weirstream/weir/operator"
@@ -36,16 +35,15 @@ type dueTimers struct {
 	own     int64 // the subtask's watermark
 	outcome recordOutcome
 	first   table.Timer // with afterTimer
-	warned  bool
 }
 
 // recordOutcome says what happens to the last record that the operator has got.
 type recordOutcome uint8
 
 const (
-	processed   recordOutcome = iota
-	afterTimer                // it is processed again after dueTimers.first
-	afterOthers               // it is processed again when more timers have been loaded, or have fired
+	processed    recordOutcome = iota
+	afterTimer                 // it is processed again after dueTimers.first
+	afterLoading               // it is processed again when the timers up to its watermark have been loaded
 )
 
 // deferTimers handles the command DeferTimers.
@@ -76,7 +74,7 @@ func (t *Task) stepToBarrier() (progress bool, wait time.Duration, err error) {
 	if progress, _, err = t.head.step(); progress || err != nil {
 		return progress, 0, err
 	}
-	if wait = t.refillWait(); wait > 0 && t.time.due.outcome == processed {
+	if wait = t.refillWait(); wait > 0 {
 		return false, wait, nil
 	}
 	t.rt.Attention.Store(true) // it ends the slice after one timer
@@ -109,19 +107,11 @@ func (t *Task) selectKey(hash uint64) bool {
 	if onTime || at == e.passed || e.timers == nil || due.ignored != nil && due.ignored(t.rt.Time) {
 		return true
 	}
-	store := t.backend.Store()
-	firing := due.own > e.passed // only then do the spilled timers up to the subtask's watermark fire by themselves
-	if t.awaitTimers(at) < at || firing && store.TimersSpilled(e.timers, due.own) {
-		due.outcome = afterOthers
-	} else if first, ok := store.DueOfKey(e.timers, hash, at); ok {
+	if t.awaitTimers(at) < at {
+		due.outcome = afterLoading
+	} else if first, ok := t.backend.Store().DueOfKey(e.timers, hash, at); ok {
 		due.outcome, due.first = afterTimer, first
 	} else {
-		// The spill has no index of keys, and its timers can't fire before those of the other key groups.
-		if !due.warned && store.TimersSpilled(e.timers, at) {
-			due.warned = true
-			t.rt.Warn(t.UID(), fmt.Sprintf("after a rescale, %q gets late records before it has fired all timers that are due, because these are on disk: "+
-				"an update for such a record may precede the result that it updates, and be repeated by it", t.UID()))
-		}
 		return true
 	}
 	t.rt.Attention.Store(true)
@@ -137,7 +127,7 @@ func (t *Task) unwatchKeys(next int) (int, error) {
 	switch due.outcome {
 	case processed:
 		return next, nil
-	case afterOthers:
+	case afterLoading:
 		return next - 1, nil
 	}
 	t.doing(0, inTimer)

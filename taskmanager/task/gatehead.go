@@ -136,7 +136,7 @@ func (h *gateHead) run(b *openBatch) (progress bool, err error) {
 	if watched {
 		next, err = t.unwatchKeys(next)
 	}
-	progress = next > b.at || t.time.due.outcome != afterOthers
+	progress = next > b.at || t.time.due.outcome != afterLoading
 	t.meter.own.in += uint64(next - b.at)
 	b.at = next
 	if next == c.Len(b.Batch) {
