@@ -73,7 +73,7 @@ var storedFormats = []storedFormat{
 		test:    "statebackend/run.TestTimerIndexGolden", literal: `"0107050304a902050800"`,
 	}}},
 	{name: "the watermarks of key groups and splits in `_metadata`", versions: []formatVersion{{
-		commit:  "7040e720",
+		commit:  "8ef48306",
 		written: "always; earlier releases ignore them",
 		test:    "coordinator/restore.TestProgressGolden", literal: "goldenProgress = ",
 	}}},
