@@ -99,6 +99,20 @@ func TestStopWaitsForTimers(t *testing.T) {
 	})
 }
 
+// TestUpgradeThatDropsStateWaitsForTimers checks that the old job publishes what is due if the new one
+// may not restore its timers.
+func TestUpgradeThatDropsStateWaitsForTimers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x, _ := startBehindTimers(t, 10, false, false)
+		_, err := x.cluster.JobManager().API().Upgrade(t.Context(), x.id, api.UpgradeRequest{Restore: api.Restore{AllowNonRestored: true}})
+		check(t, err)
+		x.await("the old job has stopped", func() bool { return x.view().State == api.StateFinished })
+		if n := len(x.output("out")); n != dueResults {
+			t.Errorf("the old job has published %d of %d results", n, dueResults)
+		}
+	})
+}
+
 // TestLateRecordsWaitForTimersOnDisk restores a job whose due timers exceed its memory, with late records
 // in flight, and takes a savepoint. An update must not come before the result of its window, whose timer
 // would repeat it (I65).
