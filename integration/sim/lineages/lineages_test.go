@@ -54,6 +54,7 @@ func TestRareSeeds(t *testing.T) {
 		3232:  "the replica's last job has no checkpoint, and a later one has run",
 		4328:  "a lineage returns to a cluster whose job history it has left",
 		5057:  "another cluster deletes the last checkpoint that needs a pinned one",
+		5624:  "a job without a checkpoint has followed the last one with results, and the other site has run on",
 		8960:  "the other site has returned to an old branch, whose state has not arrived",
 		14880: "a recovered job leaves the job history while it is started again",
 	} {
