@@ -171,10 +171,13 @@ func (c Cluster) replaced(r Recovery) string {
 	if newest.WroteAhead && newest.BeganAtMs > all.parting(all.ancestry(r.Point), nil).GetBeganAtMs() {
 		return l.JobId // it has results, although it has no checkpoint
 	}
+	if newest.CheckpointId > 0 {
+		return ""
+	}
 	// A job without a checkpoint has the state of its origin, which the replica may cover although the
 	// other site has never heard of the results of the job before it.
 	for _, p := range slices.Backward(l.Published) {
-		if newest.CheckpointId > 0 || p.Elsewhere || p.CheckpointId == 0 {
+		if p.Elsewhere || p.CheckpointId == 0 {
 			continue
 		}
 		before := &metapb.Lineage{JobId: p.JobId, Jobs: l.Jobs, Published: l.Published}
