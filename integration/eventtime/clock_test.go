@@ -51,7 +51,7 @@ func TestProcessingTimeAtEnd(t *testing.T) {
 			for _, drained := range []bool{false, true} {
 				t.Run(fmt.Sprint(name, ", ", setting, ", drained ", drained), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
-						results, warnings := endWithClockTimers(t, c.declare, keys, setting, drained)
+						results, warnings := endWithProcessingTimers(t, c.declare, keys, setting, drained)
 						want := "[]"
 						if setting == "drop" && c.warning != "" {
 							want = fmt.Sprintf(`["op" has dropped %s of processing time at the end of its input; a job with the setting `+
@@ -70,8 +70,8 @@ func TestProcessingTimeAtEnd(t *testing.T) {
 	}
 }
 
-// endWithClockTimers gives each key two records, restarts the job, and ends it.
-func endWithClockTimers(t *testing.T, declare func(records) records, keys int, setting string, drained bool) (results int, warnings []string) {
+// endWithProcessingTimers gives each key two records, restarts the job, and ends it.
+func endWithProcessingTimers(t *testing.T, declare func(records) records, keys int, setting string, drained bool) (results int, warnings []string) {
 	in := &input{kind: fixedPartitions, topic: topic{partitions: make([][]rec, 1)}}
 	for i := range 2 * keys {
 		in.topic.add(rec{Key: i % keys})

@@ -96,9 +96,9 @@ func (x *index) remove(from, to int) {
 	x.list.Resize(n-(to-from), s)
 }
 
-// awaitingClock returns the number of windows whose trigger waits for the wall clock. If the windows
+// processingTimeWindows returns the number of windows whose trigger waits for the wall clock. If the windows
 // are spans of processing time, until is the end of the last one.
-func (x *index) awaitingClock(spans bool) (windows int, until int64) {
+func (x *index) processingTimeWindows(spans bool) (windows int, until int64) {
 	until = math.MinInt64
 	for i := range x.len() {
 		e := x.get(i)

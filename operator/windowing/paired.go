@@ -79,9 +79,9 @@ func (o *TwoWindows[K, L, R, U]) HasEventTimeSessions() bool { return o.w.HasEve
 // IgnoresDueTimers is called by task.Linker.Lifecycle.
 func (o *TwoWindows[K, L, R, U]) IgnoresDueTimers(at int64) bool { return o.w.IgnoresDueTimers(at) }
 
-// AwaitingClock is called by task.Linker.Lifecycle.
-func (o *TwoWindows[K, L, R, U]) AwaitingClock() (windows int, until int64) {
-	return o.w.AwaitingClock()
+// ProcessingTimeWindows is called by task.Linker.Lifecycle.
+func (o *TwoWindows[K, L, R, U]) ProcessingTimeWindows() (windows int, until int64) {
+	return o.w.ProcessingTimeWindows()
 }
 
 // NewTwoWindows returns the operator for p, which must have passed Check for Either[L, R].

@@ -177,5 +177,7 @@ func (o *Sessions[K, T, A, U]) HasEventTimeSessions() bool { return true }
 // IgnoresDueTimers is called by task.Linker.Lifecycle. A late record would extend a session that is due.
 func (o *Sessions[K, T, A, U]) IgnoresDueTimers(int64) bool { return false }
 
-// AwaitingClock is called by task.Linker.Lifecycle.
-func (o *Sessions[K, T, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }
+// ProcessingTimeWindows is called by task.Linker.Lifecycle.
+func (o *Sessions[K, T, A, U]) ProcessingTimeWindows() (windows int, until int64) {
+	return 0, math.MinInt64
+}

@@ -146,8 +146,8 @@ func (g *sliced[K, A, U]) IgnoresDueTimers(at int64) bool {
 	return !g.inside || g.first-1 > g.rt.Watermark || g.closed()
 }
 
-// AwaitingClock is called by task.Linker.Lifecycle.
-func (g *sliced[K, A, U]) AwaitingClock() (windows int, until int64) { return 0, math.MinInt64 }
+// ProcessingTimeWindows is called by task.Linker.Lifecycle.
+func (g *sliced[K, A, U]) ProcessingTimeWindows() (windows int, until int64) { return 0, math.MinInt64 }
 
 // move makes the slice that contains at the current one.
 func (g *sliced[K, A, U]) move(at int64) {

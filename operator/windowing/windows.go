@@ -67,9 +67,9 @@ func (o *Windows[K, T, U]) IgnoresDueTimers(int64) bool {
 	return o.plan.Lateness == 0 && o.trigger.Lazy() && !o.plan.Merging()
 }
 
-// AwaitingClock is called by task.Linker.Lifecycle.
-func (o *Windows[K, T, U]) AwaitingClock() (windows int, until int64) {
-	return o.index.awaitingClock(o.processing && o.kind != window.Whole)
+// ProcessingTimeWindows is called by task.Linker.Lifecycle.
+func (o *Windows[K, T, U]) ProcessingTimeWindows() (windows int, until int64) {
+	return o.index.processingTimeWindows(o.processing && o.kind != window.Whole)
 }
 
 // Process adds a record to its windows.

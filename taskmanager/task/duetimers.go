@@ -28,8 +28,8 @@ const refillPause = 50 * time.Millisecond
 
 // dueTimers is the state of a subtask whose records may come before timers that are due.
 type dueTimers struct {
-	ignored func(at int64) bool // see WindowTimers.IgnoresDueTimers; may be nil
-	ofClock bool                // the last slice of processing-time timers has left some that are due
+	ignored    func(at int64) bool // see WindowTimers.IgnoresDueTimers; may be nil
+	processing bool                // the last slice of processing-time timers has left some that are due
 
 	// Of the batch that is being processed; see watchKeys.
 	own     int64 // the subtask's watermark
@@ -65,8 +65,10 @@ func (t *Task) timersDue() bool {
 	return ok && next <= t.rt.Watermark
 }
 
-// firesTimers reports whether timers of either clock keep the subtask from its records.
-func (t *Task) firesTimers() bool { return t.time.due.ofClock && t.phase == running || t.timersDue() }
+// firesTimers reports whether event-time or processing-time timers keep the subtask from its records.
+func (t *Task) firesTimers() bool {
+	return t.time.due.processing && t.phase == running || t.timersDue()
+}
 
 // stepToBarrier takes the next records or event from the gate although timers are due. If the barrier
 // is delayed elsewhere, one timer fires instead.

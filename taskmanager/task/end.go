@@ -25,13 +25,13 @@ func (t *Task) inputEnded() {
 	if t.vertex.Inputs != nil && t.isSource() {
 		return // the input is the enumerator; the reader still has splits
 	}
-	if t.phase.to(expiring); !t.timersLeft() && !t.hasClockTimers() {
+	if t.phase.to(expiring); !t.timersLeft() && !t.hasProcessingTimers() {
 		t.phase.to(ending)
 	}
 }
 
-// hasClockTimers reports whether the head may have processing-time timers.
-func (t *Task) hasClockTimers() bool {
+// hasProcessingTimers reports whether the head may have processing-time timers.
+func (t *Task) hasProcessingTimers() bool {
 	return t.timers != nil && (t.timers.Len() > 0 || !t.timersLoaded())
 }
 
@@ -41,9 +41,9 @@ func (t *Task) expire() (progress bool, err error) {
 	switch {
 	case t.timersLeft():
 		return false, nil
-	case t.stopped() || !t.timersLoaded() && t.hasClockTimers():
+	case t.stopped() || !t.timersLoaded() && t.hasProcessingTimers():
 		return t.stepEvents()
-	case !t.hasClockTimers():
+	case !t.hasProcessingTimers():
 	case !t.o.FireAtEnd || t.chain[0].ended:
 		t.countUnfired()
 	default:
@@ -64,7 +64,7 @@ func (t *Task) countUnfired() {
 			t.end.unfired++
 		} else if !counted[d.Hash] {
 			counted[d.Hash] = true
-			windows, _ := t.end.windows.AwaitingClock()
+			windows, _ := t.end.windows.ProcessingTimeWindows()
 			t.end.unfired += uint64(windows)
 		}
 	})
@@ -107,7 +107,7 @@ func (t *Task) windowNeeds(at int64) bool {
 	if t.end.windows == nil {
 		return false
 	}
-	_, until := t.end.windows.AwaitingClock()
+	_, until := t.end.windows.ProcessingTimeWindows()
 	return at <= until
 }
 

@@ -270,7 +270,7 @@ func (t *Task) fire() (fired bool, wait time.Duration, err error) {
 		}
 	}
 	next, ok := t.timers.Next()
-	if t.time.due.ofClock = fired && ok && next <= now; ok {
+	if t.time.due.processing = fired && ok && next <= now; ok {
 		wait = max(time.UnixMilli(next).Sub(t.rt.Turn), time.Microsecond)
 	}
 	return fired, wait, nil
