@@ -102,7 +102,7 @@ func partlyEnded(s *metapb.SubtaskSnapshot) bool {
 
 // snapshotOf returns the operator of m with that uid, or nil.
 func snapshotOf(m *metapb.CheckpointMetadata, uid string) *metapb.OperatorSnapshot {
-	if i := slices.IndexFunc(m.Operators, func(op *metapb.OperatorSnapshot) bool { return op.Uid == uid }); i >= 0 {
+	if i := slices.IndexFunc(m.GetOperators(), func(op *metapb.OperatorSnapshot) bool { return op.Uid == uid }); i >= 0 {
 		return m.Operators[i]
 	}
 	return nil

@@ -16,6 +16,7 @@ type Hint struct {
 	Purpose string
 	// Command is a line for a shell. Words in capitals, such as PROGRAM, are for the user to fill in.
 	// A Command that begins with "-" has flags to add to the command that was just typed.
+	// If no command helps, Command is empty, and Purpose says what to change.
 	Command string
 }
 
@@ -34,8 +35,8 @@ func (h Hint) String() string {
 		loss := strings.ReplaceAll(singleSpaced(h.Loss), beforePurpose, ", ")
 		text = strings.TrimSuffix(loss+beforePurpose+text, beforePurpose)
 	}
-	if text == "" {
-		return h.Command
+	if text == "" || h.Command == "" {
+		return text + h.Command
 	}
 	return text + beforeCommand + h.Command
 }

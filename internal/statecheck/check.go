@@ -75,7 +75,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 	}
 	if problem, hint := CheckMapping(plan, o.MapUIDs); problem != "" {
 		r.Reason = problem
-		r.hint(hint)
+		r.hint(sentence(hint))
 	}
 	if o.Graph != nil && r.Err() == nil {
 		subtasks, err := restore.Plan(m, o.Graph, restore.Options{AllowNonRestored: o.AllowNonRestored, Foreign: true})
@@ -132,8 +132,8 @@ type checker struct {
 	hinted bool // a hint is known that is better than those of adviseDrop
 }
 
-func (c *checker) hint(lines ...string) {
-	c.hinted, c.r.hints = true, appendNew(c.r.hints, lines...)
+func (c *checker) hint(hints ...advice.Hint) {
+	c.hinted, c.r.hints = true, appendNew(c.r.hints, hints...)
 }
 
 // inProgram returns the report for an operator of the program.
@@ -150,7 +150,7 @@ func (c *checker) inProgram() Operator {
 		switch {
 		case op.Detail != "":
 			if op.Verdict = Incompatible; op.Detail == nowhere {
-				c.hint(advice.DropInFlight(job.OwnerOf(op.UID)).String())
+				c.hint(advice.DropInFlight(job.OwnerOf(op.UID)))
 			}
 		case nowhere != "":
 			op.Verdict, op.Detail = Dropped, nowhere
@@ -197,10 +197,10 @@ func (c *checker) inProgram() Operator {
 // adviseDrop adds the hints that start an incompatible operator without the state that it can't use.
 func (c *checker) adviseDrop(op Operator) {
 	if op.Detail != "" {
-		c.hint("undo the change", renameHint(c.now))
+		c.hint(sentence("undo the change"), renameHint(c.now))
 		return
 	}
-	c.hint("undo the change, or convert a changed type with codec.Up")
+	c.hint(sentence("undo the change, or convert a changed type with codec.Up"))
 	for _, s := range op.States {
 		switch {
 		case s.Verdict != Incompatible:
@@ -209,17 +209,17 @@ func (c *checker) adviseDrop(op Operator) {
 			c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE || c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
 			c.hint(renameHint(c.now))
 		default:
-			c.hint(advice.RenameState(op.UID, s.Name).String())
+			c.hint(advice.RenameState(op.UID, s.Name))
 		}
 	}
 }
 
 // renameHint returns the hint that starts op without its state.
-func renameHint(op *metapb.Operator) string {
+func renameHint(op *metapb.Operator) advice.Hint {
 	if op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE || op.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
-		return advice.RenameSource(job.OwnerOf(op.Uid)).String()
+		return advice.RenameSource(job.OwnerOf(op.Uid))
 	}
-	return advice.RenameOperator(job.OwnerOf(op.Uid)).String()
+	return advice.RenameOperator(job.OwnerOf(op.Uid))
 }
 
 // notInProgram returns the report for an operator that the program does not have.

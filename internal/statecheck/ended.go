@@ -33,7 +33,7 @@ func (r *Report) checkEnded(
 			cause := "its input had ended in the snapshot"
 			if drained {
 				cause = "the snapshot was taken by a drain"
-				r.hint("a snapshot from before the drain does not have this problem")
+				r.hint(sentence("a snapshot from before the drain does not have this problem"))
 			}
 			r.refuse(op.Uid,
 				fmt.Sprintf("%s, so its event time has ended, and every record from source %q would be late; "+

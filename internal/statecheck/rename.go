@@ -34,13 +34,14 @@ func (c *checker) checkRenames(what string, stored, program codec.Schema) (probl
 			"to swap two names, rename the fields to other names in one upgrade, and swap them in the next",
 			c.now.Uid, what, f.Path, f.Stored)
 	}
-	var reasons, hints []string
+	var reasons []string
+	var hints []advice.Hint
 	for _, f := range renames.Reversed {
 		if !c.plan.ReversesRenames {
 			reasons = append(reasons, fmt.Sprintf("field %s was renamed to %s, and the program was built with a version "+
 				"of Weir that can't reverse that, so it would lose the values", f.Path, f.Stored))
-			hints = append(hints, fmt.Sprintf("give field %s the tag `weir:\"was=%s\"`", f.Path, f.Stored),
-				"or build the program with the current version of the module github.com/weirstream/weir")
+			hints = append(hints, sentence(fmt.Sprintf("give field %s the tag `weir:\"was=%s\"`", f.Path, f.Stored)),
+				sentence("or build the program with the current version of the module github.com/weirstream/weir"))
 		}
 	}
 	for _, f := range renames.Doubtful {
@@ -55,17 +56,18 @@ func (c *checker) checkRenames(what string, stored, program codec.Schema) (probl
 			continue
 		}
 		reasons = append(reasons, why)
-		hints = append(hints, "go back one version at a time, with the program before the last rename first",
-			"or, if the program is newer, "+confirm)
+		hints = append(hints, sentence("go back one version at a time, with the program before the last rename first"),
+			sentence("or, if the program is newer, "+confirm))
 	}
 	if problem = strings.Join(reasons, "; "); problem == "" {
 		return ""
 	}
 	if c.o.AllowNonRestored {
 		c.r.warn("operator %q, %s: %s; -n accepts that", c.now.Uid, what, problem)
+		c.r.drop("the values of renamed fields in the %s of operator %q", what, c.now.Uid)
 		return ""
 	}
-	c.hint(append(hints, advice.AcceptValues().String())...)
+	c.hint(append(hints, advice.AcceptValues())...)
 	return problem
 }
 
@@ -82,6 +84,7 @@ func (c *checker) checkRecords(from string, stored, program codec.Schema) string
 	if lost := codec.Dropped(stored, program); len(lost) > 0 {
 		c.r.warn("operator %q, %s: they lose what they have in %s, because the program's type has no such field; "+
 			"a savepoint has no such records", c.now.Uid, what, strings.Join(lost, ", "))
+		c.r.drop("%s of the %s to operator %q", fieldsPhrase(lost), what, c.now.Uid)
 	}
 	return c.checkRenames(what, stored, program)
 }

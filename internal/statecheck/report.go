@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 )
 
@@ -49,15 +50,29 @@ type Report struct {
 	// OwnHints, unless it is nil, replaces the hints of the report. An import has other remedies.
 	OwnHints []string `json:"-"`
 
-	mappings []string // hints for unmapped operators
-	hints    []string // for the other problems
+	mappings []advice.Hint // for unmapped operators
+	hints    []advice.Hint // for the other problems
+	drops    []string      // the part of Drops that Operators does not show
 }
 
 func (r *Report) warn(format string, args ...any) {
 	r.Warnings = appendNew(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (r *Report) hint(line string) { r.hints = appendNew(r.hints, line) }
+func (r *Report) hint(h advice.Hint) { r.hints = appendNew(r.hints, h) }
+
+// drop notes stored values that the program loses or may read wrongly. The text is a noun phrase.
+func (r *Report) drop(format string, args ...any) {
+	r.drops = appendNew(r.drops, fmt.Sprintf(format, args...))
+}
+
+// fieldsPhrase returns "the field A" or "the fields A, B".
+func fieldsPhrase(paths []string) string {
+	if len(paths) == 1 {
+		return "the field " + paths[0]
+	}
+	return "the fields " + strings.Join(paths, ", ")
+}
 
 // refuse marks an operator of the program as incompatible. If it already is, the earlier reason
 // stays.
@@ -157,15 +172,15 @@ func (r *Report) Lost() (lines []string) {
 }
 
 // Hints returns the flags and changes that solve the problems of the report, one line each.
-func (r *Report) Hints() (hints []string) {
+func (r *Report) Hints() []string {
 	if r.OwnHints != nil {
 		return r.OwnHints
 	}
-	hints = slices.Clone(r.mappings)
-	if drop := DropHint(r.Operators); drop != "" {
-		hints = append(hints, drop)
-	}
-	return append(hints, r.hints...)
+	return advice.Lines(r.advice()...)
+}
+
+func (r *Report) advice() []advice.Hint {
+	return slices.Concat(r.mappings, DropHints(r.Operators), r.hints)
 }
 
 // reasonsOf returns the reasons of op that prevent the start.

@@ -196,15 +196,16 @@ func (c *checker) checkOrder(old *storedState, s *State, program codec.Schema) {
 				why)
 		case c.o.AllowNonRestored:
 			c.r.warn("operator %q, state %q: %s; -n accepts that values may differ there", c.now.Uid, s.Name, why)
+			c.r.drop("the exact values of %s in the state %q of operator %q", what, s.Name, c.now.Uid)
 		default:
 			s.Verdict, s.Detail = Incompatible, why
-			c.hint(hint, advice.AcceptValues().String())
+			c.hint(sentence(hint), advice.AcceptValues())
 		}
 	}
 }
 
 // appendNew appends the values that all does not contain yet.
-func appendNew(all []string, values ...string) []string {
+func appendNew[T comparable](all []T, values ...T) []T {
 	for _, v := range values {
 		if !slices.Contains(all, v) {
 			all = append(all, v)

@@ -32,7 +32,7 @@ type Orphan struct {
 //
 // A target is certain if every way to keep as many orphans as possible gives it that orphan. The
 // other hints have a word that the user must fill in, so that copying hints can't swap state.
-func Suggest(within string, orphans []Orphan) (hints []string, certain map[string]string) {
+func Suggest(within string, orphans []Orphan) (hints []advice.Hint, certain map[string]string) {
 	certain = certainTargets(orphans)
 	taken := map[string]bool{}
 	for _, target := range certain {
@@ -42,7 +42,7 @@ func Suggest(within string, orphans []Orphan) (hints []string, certain map[strin
 	rivals := map[string][]Orphan{}
 	for _, o := range orphans {
 		if target, ok := certain[o.Name]; ok {
-			hints = append(hints, advice.MapState(within, o.Name, target, o.Lost...).String())
+			hints = append(hints, advice.MapState(within, o.Name, target, o.Lost...))
 			continue
 		}
 		fits := slices.DeleteFunc(slices.Clone(o.Fits), func(target string) bool { return taken[target] })
@@ -53,16 +53,16 @@ func Suggest(within string, orphans []Orphan) (hints []string, certain map[strin
 			contested = appendNew(contested, fits[0])
 		} else if len(fits) > 1 {
 			choices := fmt.Sprintf("%q (%s) fits %s", o.Name, o.About, quoted(fits, " and "))
-			hints = append(hints, advice.ChooseMapping(within, o.Name, undecidedTarget, choices, o.Lost...).String())
+			hints = append(hints, advice.ChooseMapping(within, o.Name, undecidedTarget, choices, o.Lost...))
 		}
 	}
 	for _, target := range contested {
 		var lost []string
 		for _, o := range rivals[target] {
-			hints, lost = append(hints, fmt.Sprintf("%q (%s) fits %q", o.Name, o.About, target)), appendNew(lost, o.Lost...)
+			hints, lost = append(hints, sentence(fmt.Sprintf("%q (%s) fits %q", o.Name, o.About, target))), appendNew(lost, o.Lost...)
 		}
 		choices := fmt.Sprintf("each of these %d fits %q", len(rivals[target]), target)
-		hints = append(hints, advice.ChooseMapping(within, undecidedOrphan, target, choices, lost...).String())
+		hints = append(hints, advice.ChooseMapping(within, undecidedOrphan, target, choices, lost...))
 	}
 	return hints, certain
 }
@@ -230,8 +230,8 @@ func (c *checker) fits(lost *[]string) bool {
 	return true
 }
 
-// DropHint returns the hint that drops what is unmapped in the rows of a report, or "".
-func DropHint(rows []Operator) string {
+// DropHints returns the hint that drops what is unmapped in the rows of a report, if anything is.
+func DropHints(rows []Operator) []advice.Hint {
 	var lost []string
 	for _, op := range rows {
 		if op.Absent && op.Verdict == Unmapped {
@@ -246,9 +246,9 @@ func DropHint(rows []Operator) string {
 	}
 	const most = 4 // the table has all of them
 	if len(lost) == 0 {
-		return ""
+		return nil
 	} else if len(lost) > most {
 		lost = append(lost[:most-1], fmt.Sprintf("and %d more that are unmapped", len(lost)-most+1))
 	}
-	return advice.DropState(strings.Join(lost, ", ")).String()
+	return []advice.Hint{advice.DropState(strings.Join(lost, ", "))}
 }

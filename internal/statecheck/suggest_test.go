@@ -55,8 +55,8 @@ func TestOnlyCertainHintsAreComplete(t *testing.T) {
 		_, want := commonPairs(orphans, nil)
 		hints, certain := statecheck.Suggest("", orphans)
 		complete, commands := map[string]string{}, 0
-		for _, line := range hints {
-			if h, ok := advice.Parse(line); ok {
+		for _, h := range hints {
+			if h.Command != "" {
 				commands++
 				if old, target, _ := strings.Cut(strings.TrimPrefix(h.Command, "--map-uid "), "="); old != "OLD" && target != "NEW" {
 					complete[old] = target

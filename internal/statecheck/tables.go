@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -43,7 +42,7 @@ func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, st
 	if len(c.causes) == 0 {
 		return
 	}
-	remedy := adviseReload(m, plan, c.needed)
+	remedy := AdviseReload(m, plan, c.needed).String()
 	for uid, cause := range c.causes {
 		r.refuse(uid, cause+"; "+remedy)
 	}
@@ -117,13 +116,4 @@ func (c *tableCheck) loads(origin int) bool {
 	source := c.plan.Operators[job.SourceOf(c.plan, origin)].Uid
 	loaded := slices.Concat(restore.TablesToLoad(c.m, c.plan, source, c.reload))
 	return c.stored[source] == nil || slices.Contains(loaded, c.plan.Operators[origin].PickedTable)
-}
-
-// adviseReload says how to start from m with a new load of these sources and Picks.
-func adviseReload(m *metapb.CheckpointMetadata, plan *metapb.Plan, uids []string) string {
-	uids = job.ReloadedWith(plan, uids...)
-	if _, err := restore.ReloadFrom(m, plan, uids); err != nil {
-		return advice.NoReload(err)
-	}
-	return advice.AddReload(uids...).String()
 }

@@ -167,7 +167,7 @@ func ViewWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string
 		if len(needed) == 0 {
 			continue
 		}
-		remedy := adviseReload(m, plan, append(needed, reloaded...))
+		remedy := AdviseReload(m, plan, append(needed, reloaded...)).String()
 		remedies = appendNew(remedies, remedy)
 		views[remedy] = append(views[remedy], fmt.Sprintf("%q", op.Uid))
 	}

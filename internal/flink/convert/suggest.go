@@ -92,7 +92,7 @@ func (im *importer) suggestOperators(orphans []*conversion, free []*metapb.Opera
 		}
 		return nil
 	}
-	t.hint(hints...)
+	t.hint(advice.Lines(hints...)...)
 	if ambiguous {
 		t.hint(advice.ShowOperator(im.c.Folder).String())
 	}
@@ -141,7 +141,7 @@ func (c *conversion) suggestStates() error {
 		found = append(found, statecheck.Orphan{Name: from.Name, About: s.describe(from), Fits: fits.best()})
 	}
 	hints, _ := statecheck.Suggest(c.to.Uid, found)
-	c.im.table.hint(hints...)
+	c.im.table.hint(advice.Lines(hints...)...)
 	return nil
 }
 

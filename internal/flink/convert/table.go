@@ -219,9 +219,7 @@ func (t *table) result() *Result {
 	slices.SortFunc(r.Operators, func(a, b statecheck.Operator) int {
 		return cmp.Or(cmp.Compare(a.UID, b.UID), cmp.Compare(a.Verdict, b.Verdict))
 	})
-	if drop := statecheck.DropHint(r.Operators); drop != "" {
-		t.hint(drop)
-	}
+	t.hint(advice.Lines(statecheck.DropHints(r.Operators)...)...)
 	if r.Restorable = r.Err() == nil; r.Restorable && t.refused {
 		panic("weir: BUG: a refusal is missing from the table") // entries were skipped because of it
 	}
