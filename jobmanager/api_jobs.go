@@ -43,7 +43,7 @@ func (a API) Submit(ctx context.Context, s *api.Submission) (api.Submitted, erro
 	case err != nil:
 		return api.Submitted{}, err
 	}
-	submitted, err := a.m.submit(ctx, sub, lineage.Request{})
+	submitted, err := a.m.run(ctx, sub)
 	submitted.StartedFrom = "" // reported only by StartAgain
 	return submitted, apiError(err)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/statecheck"
@@ -60,31 +59,40 @@ func (a API) startAgain(ctx context.Context, id job.ID, r api.StartRequest) (api
 	if r.Restore, err = a.chooseRestore(ctx, last, r); err != nil {
 		return api.Submitted{}, a.withWayOut(ctx, err, last, r.Restore)
 	}
-	request.From(last, r.Restore.Path)
 	p, err := a.prepareContinuation(ctx, last.Record, r, nil)
 	if err != nil {
 		return api.Submitted{}, err
 	}
 	defer p.release()
-	submitted, err := a.m.submit(ctx, p.Submission, request)
+	submitted, err := a.m.submit(ctx, p.Submission, p.factsOfStart(last, r, request))
 	if err != nil && !request.Chosen && !request.Replaces {
 		return api.Submitted{}, a.withWayOut(ctx, err, last, r.Restore)
 	}
-	if err != nil || submitted.Existing {
-		return submitted, err
+	return submitted, err
+}
+
+// factsOfStart returns what r says about the job that continues the job last. request is the result of
+// requestOf, and r.Restore that of chooseRestore. If last has not ended, the facts are those of a forecast.
+func (p continuation) factsOfStart(last *ha.JobState, r api.StartRequest, request lineage.Request) lineage.Facts {
+	f := lineage.Facts{
+		Kind: lineage.ByStart, After: request.After, Chosen: request.Chosen, WithoutState: r.WithoutState,
+		Installs: r.Settings[config.InstallName.Key] != "", MovedFolders: p.movedFolders,
 	}
-	warnings := p.dropped
 	if request.Replaces {
-		warnings = append(p.notes, warnings...)
+		f.Inherited = p.inherited
 	}
-	if request.Replaces && !request.Chosen {
-		warnings = append(warnings, a.diverted(ctx, last.Record, p.Plan, submitted.JobID)...)
+	runs := last.Result == nil
+	if r.WithoutState || runs && !request.Chosen {
+		f.Replaces, f.Stops = last, runs
 	}
-	if d := a.m.leader(); d != nil {
-		d.logWarnings(job.ID(submitted.JobID), warnings)
+	if runs && request.Replaces { // only an upgrade replaces the program of a running job
+		f.Kind = lineage.ByUpgrade
 	}
-	submitted.Warnings = append(submitted.Warnings, warnings...)
-	return submitted, nil
+	if !runs {
+		request.From(last, r.Restore.Path)
+		f.Request = &request
+	}
+	return f
 }
 
 func requestOf(id job.ID, r api.StartRequest) lineage.Request {
@@ -107,8 +115,8 @@ func (a API) CheckStart(ctx context.Context, id job.ID, r api.StartRequest) (api
 	return c, apiError(err)
 }
 
-// checkStart performs the checks of startAgain without starting a job. The job to be continued may
-// still be running, in which case its newest checkpoint is checked.
+// checkStart decides the start of startAgain, and starts no job. The job to be continued may still be
+// running, in which case its newest checkpoint is checked.
 func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c api.StartCheck, _ error) {
 	d := a.m.leader()
 	if d == nil {
@@ -131,37 +139,26 @@ func (a API) checkStart(ctx context.Context, id job.ID, r api.StartRequest) (c a
 		return c, err
 	}
 	defer p.release()
-	rec, g, err := a.m.submissions.Prepare(ctx, p.Submission)
+	s, err := a.m.newStart(ctx, p.Submission, p.factsOfStart(last, r, request))
 	if err != nil {
 		return c, err
 	}
-	// Refuse the program if some TaskManagers are too old for it. Otherwise an upgrade would stop
-	// the running job, and the new job might never get slots.
-	if older := d.oldTaskManagersWarning(p.Plan); older != "" {
-		return c, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", older, advice.TaskManagers().String())
+	defer s.release()
+	s.DryRun = true
+	if last.Result == nil && !request.Chosen {
+		s.depth = listFiles
 	}
-	s := newStart(rec, g, string(id))
-	s.WithoutState = r.WithoutState
-	switch {
-	case last.Result == nil && r.WithoutState:
-		s.Stops = true
-	case last.Result == nil && !request.Chosen: // the check asks about an upgrade
-		s.Replaces = last
-		s.Stops = true
-	case last.Result != nil && !request.Replaces: // clients of release 0.1 check a program during its upgrade
-		request.Record = rec
-		request.From(last, r.Restore.Path)
-		s.Request = &request
+	if request.Replaces && lineage.HandedOver(last) { // clients of release 0.1 check a program during its upgrade
+		s.Request = nil
 	}
-	c, err = d.check(ctx, s, r.Restore)
-	c.Params = history.ParamNames(p.Plan)
-	if request.Chosen {
-		c.Notices = s.Unchecked()
+	v, err := d.decide(ctx, s)
+	if c, err = viewOfCheck(s, v, err); err != nil {
+		return c, err
 	}
 	if c.Possible && c.From != "" {
 		d.post(func(d *Dispatcher) { d.prefetchBinary(id, p.BinarySHA256) })
 	}
-	return c, err
+	return c, nil
 }
 
 // stateToCheck returns the state of the job that r continues. If the check needs the job's newest
@@ -176,33 +173,24 @@ func (d *Dispatcher) stateToCheck(ctx context.Context, r lineage.Request) (_ *ha
 	return s.JobState, func() {}, err
 }
 
-// check decides s, and returns the verdict as the REST API shows it.
-func (d *Dispatcher) check(ctx context.Context, s *start, from api.Restore) (api.StartCheck, error) {
-	if s.Request != nil {
-		// The call waits until the lineage has the end of its job. The verdict has any refusal.
-		_, _ = d.admit(ctx, *s.Request)
-	}
-	err := d.gather(ctx, s, from)
-	defer s.release()
-	if err != nil {
-		return api.StartCheck{}, err
-	}
-	c := cmp.Or(s.report, &statecheck.Report{Operators: []statecheck.Operator{}}).View()
-	c.From = s.Record.RestoreFrom
-	v, err := d.decide(ctx, s)
+// viewOfCheck returns the result of decide as the response to a check. A refusal becomes a problem.
+func viewOfCheck(s *start, v lineage.Verdict, err error) (api.StartCheck, error) {
+	c := cmp.Or(s.Snapshot.Report, &statecheck.Report{Operators: []statecheck.Operator{}}).View()
+	c.From = cmp.Or(s.Record.RestoreFrom, s.from.Path)
+	c.Params = history.ParamNames(s.Plan)
 	refusal, refused := errors.AsType[*api.Error](err)
 	switch {
 	case v.Existing != "":
 		c.Warnings = append(c.Warnings, fmt.Sprintf("job %s continues job %s already, so no job would be started", v.Existing, s.After))
 	case err == nil:
-		c.Warnings = append([]string{}, v.AllWarnings()...)
-	case err == s.Snapshot.Incompatible: // the report has the problems
-	case !refused || err == s.Snapshot.Damage:
+		c.Warnings = append([]string{}, v.Warnings()...)
+		c.Notices = v.Notices()
+	case !refused, err == s.unread, err == s.Snapshot.Damage: // the snapshot can't be read
 		return api.StartCheck{}, err
-	default:
-		c.Possible = false
-		c.Problems = append(c.Problems, refusal.Code+": "+refusal.Error())
-		c.Hints = append(c.Hints, refusal.Hints...)
+	case refusal.Code == lineage.VersionMismatch: // clients of release 0.1 expect an error before they stop the job
+		return api.StartCheck{}, err
+	case refusal.Code != lineage.Incompatible: // otherwise the report has the problems
+		lineage.AddRefusal(&c, refusal)
 	}
 	return c, nil
 }
@@ -210,9 +198,8 @@ func (d *Dispatcher) check(ctx context.Context, s *start, from api.Restore) (api
 // continuation is the submission of a job that continues another job.
 type continuation struct {
 	Submission
-	notes   []string // messages for the user about what the new program inherits
-	dropped []string // messages about settings that are not inherited
-	release func()   // allows the binary to be deleted again
+	inherited, movedFolders []string // see lineage.Facts
+	release                 func()   // allows the binary to be deleted again
 }
 
 // prepareContinuation builds the submission of a job that continues an old job. The parameter
@@ -251,8 +238,8 @@ func (a API) prepareContinuation(
 		p.release()
 		return p, err
 	}
-	p.Rescaled, p.notes = lineage.Inherit(before, oldPlan, p.Plan, r.Settings[config.Parallelism.Key])
-	p.notes = append(p.notes, lineage.ChangedParams(oldPlan, p.Plan, params)...)
+	p.Rescaled, p.inherited = lineage.Inherit(before, oldPlan, p.Plan, r.Settings[config.Parallelism.Key])
+	p.inherited = append(p.inherited, lineage.ChangedParams(oldPlan, p.Plan, params)...)
 	p.Settings = submission.SettingsForRestart(before, r.Upload != "")
 	// A request that sets job.install.revision describes the job's settings completely, so the old
 	// job's settings are not inherited, except for the parallelism.
@@ -264,7 +251,7 @@ func (a API) prepareContinuation(
 	}
 	if d := a.m.leader(); d != nil {
 		var own map[string]string
-		if own, p.dropped, err = d.ownFolders(ctx, before); err != nil {
+		if own, p.movedFolders, err = d.ownFolders(ctx, before); err != nil {
 			p.release()
 			return p, err
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/weirstream/weir/internal/identity"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -162,9 +161,8 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 	})
 }
 
-// planUpgrade sets u.Record to the metadata of the new job, and u.Notes to messages that tell the
-// user what the new job inherits from the old one. The new binary is protected from removal until
-// release is called.
+// planUpgrade sets u.Record to the metadata of the new job, and u.Notes to what is known about its start
+// already. The new binary is protected from removal until release is called.
 func (a API) planUpgrade(
 	ctx context.Context, d *Dispatcher, u *metapb.Upgrade, r api.UpgradeRequest, old *ha.JobState, before *metapb.Plan,
 ) (release func(), err error) {
@@ -188,15 +186,14 @@ func (a API) planUpgrade(
 			p.release()
 		}
 	}()
-	rec, g, err := a.m.submissions.Prepare(ctx, p.Submission)
+	s, err := a.m.newStart(ctx, p.Submission, lineage.Facts{
+		Kind: lineage.ByUpgrade, After: u.OldJob, Replaces: old, WithoutState: u.WithoutState,
+		Installs: r.Settings[config.InstallName.Key] != "", Inherited: p.inherited, MovedFolders: p.movedFolders,
+	})
 	if err != nil {
 		return nil, err
 	}
-	// Refuse the program if some TaskManagers are too old for it. Otherwise the upgrade would stop
-	// the running job, and the new job might never get slots.
-	if older := d.oldTaskManagersWarning(p.Plan); older != "" {
-		return nil, api.NewError(api.ErrIncompatible, "VERSION_MISMATCH", older, advice.TaskManagers().String())
-	}
+	rec := s.Record
 	rec.AllowNonRestored = r.Restore.AllowNonRestored
 	if problem, hint := statecheck.CheckMapping(p.Plan, r.Restore.MapUIDs); problem != "" {
 		return nil, api.NewError(api.ErrInvalid, "USAGE", problem, hint)
@@ -204,58 +201,47 @@ func (a API) planUpgrade(
 	for _, from := range slices.Sorted(maps.Keys(r.Restore.MapUIDs)) {
 		rec.UidMap = append(rec.UidMap, &metapb.UIDMapping{From: from, To: r.Restore.MapUIDs[from]})
 	}
-	// A blue/green upgrade needs free slots for the new job next to the old one. Requests that set
-	// Mode are exempt from this check: they come from deployment tools, which add slots on demand.
-	if u.BlueGreen && r.Mode == "" && !u.ClientStops && old.Result == nil {
-		free, err := askLeader(ctx, d, func(d *Dispatcher, respond func(int, error)) { respond(d.pool.Free(), nil) })
-		if err != nil {
+	// The upgrade of an ended job has no CHECK phase, so the results that it would drop are looked for now.
+	// Its state is compared at the switch, after which a refusal starts the old program again.
+	if s.depth = skipSnapshot; old.Result != nil {
+		s.depth = readMetadata
+	}
+	v, err := d.decide(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	if old.Result == nil {
+		if err := d.checkMeans(ctx, u, r, old, s.graph); err != nil {
 			return nil, err
 		}
+	}
+	u.Record, u.Notes = rec, v.EarlyNotes()
+	return p.release, a.m.submissions.StorePlan(p.Submission, rec)
+}
+
+// checkMeans refuses an upgrade that can't replace the running job old in the way that it asks for. g is
+// the graph of the new job.
+func (d *Dispatcher) checkMeans(ctx context.Context, u *metapb.Upgrade, r api.UpgradeRequest, old *ha.JobState, g *job.Graph) error {
+	// A blue/green upgrade needs free slots for the new job next to the old one. Requests that set
+	// Mode are exempt from this check: they come from deployment tools, which add slots on demand.
+	if u.BlueGreen && r.Mode == "" && !u.ClientStops {
+		free, err := askLeader(ctx, d, func(d *Dispatcher, respond func(int, error)) { respond(d.pool.Free(), nil) })
+		if err != nil {
+			return err
+		}
 		if free < g.Slots() {
-			return nil, api.NewError(api.ErrConflict, "NO_SLOTS",
-				fmt.Sprintf("job %q runs on with its old program: "+
-					"the new one needs %d slots beside it, and the cluster has %d free", old.Record.Name, g.Slots(),
-					free),
+			return api.NewError(api.ErrConflict, "NO_SLOTS",
+				fmt.Sprintf("job %q runs on with its old program: the new one needs %d slots beside it, and the cluster has %d free",
+					old.Record.Name, g.Slots(), free),
 				"start another TaskManager, or upgrade without --blue-green")
 		}
 	}
-	if settings, _ := submission.SettingsOfRecord(old.Record); u.Savepoint && old.Result == nil &&
-		settings.SavepointDir == "" {
-		return nil, api.NewError(api.ErrInvalid, "NO_SAVEPOINT_DIR",
+	if settings, _ := submission.SettingsOfRecord(old.Record); u.Savepoint && settings.SavepointDir == "" {
+		return api.NewError(api.ErrInvalid, "NO_SAVEPOINT_DIR",
 			fmt.Sprintf("the mode savepoint needs %s, which job %s does not have", config.SavepointDir.Key, u.OldJob),
 			advice.UpgradeWithoutSavepoint().String())
 	}
-	if name := r.Settings[config.InstallName.Key]; name != "" && old.Result != nil {
-		warnings, err := d.checkNotRunning(ctx, p.Plan, rec.Name, name, false)
-		if err != nil {
-			return nil, err
-		}
-		for _, w := range warnings {
-			p.notes = append(p.notes, "warning: "+w)
-		}
-	}
-	for _, w := range a.diverted(ctx, old.Record, p.Plan, u.NewJob) {
-		p.notes = append(p.notes, "warning: "+w)
-	}
-	u.Record, u.Notes = rec, append(p.notes, oldtext.RollbackWarnings(before, p.Plan)...)
-	if err = a.m.submissions.StorePlan(p.Submission, rec); err == nil && old.Result != nil {
-		err = d.checkEnded(ctx, u, g, old)
-	}
-	return p.release, err
-}
-
-// checkEnded refuses an upgrade that would drop results of the job old, which has ended. Such an
-// upgrade has no CHECK phase.
-func (d *Dispatcher) checkEnded(ctx context.Context, u *metapb.Upgrade, g *job.Graph, old *ha.JobState) error {
-	if !u.WithoutState && !u.Record.AllowNonRestored {
-		return nil
-	}
-	s := &start{Facts: lineage.Jobs{Old: old}.Facts(u, u.Record, g.Plan)}
-	if err := d.readLastState(ctx, s); err != nil {
-		return err
-	}
-	_, err := d.decide(ctx, s)
-	return err
+	return nil
 }
 
 // startStandby serves a start request with "follow": true. It begins a blue/green upgrade in which

@@ -1,7 +1,6 @@
 package jobmanager
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/oldtext"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/lineage"
@@ -21,96 +21,146 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// lineage.Cluster.Decide decides whether a job may start, and what that repeats or drops. This file
-// and origin.go gather the facts for it.
+// Each start of a job, and each check of one, takes the same path: decide gathers the facts, and
+// lineage.Cluster.Decide finds what they mean. This file and origin.go gather them.
 
 // start is a start of a job that is being decided.
 type start struct {
 	lineage.Facts
+	from   api.Restore
+	depth  depth
 	graph  *job.Graph
 	source *submission.SnapshotSource // nil if the job starts without state
-	report *statecheck.Report         // how the program uses source
 	seen   []*ha.JobState             // see Dispatcher.publications
-	// release lets the collector delete the snapshot again.
-	release func()
+	unread error                      // why gather has failed, which is no verdict
+	unhold func()                     // see release; may be nil
 }
 
-// newStart returns the start of the job rec, which continues the job after, if that is not empty.
-func newStart(rec *metapb.JobRecord, g *job.Graph, after string) *start {
-	return &start{Facts: lineage.Facts{Record: rec, Plan: g.Plan, After: after}, graph: g, release: func() {}}
-}
-
-// verdict decides s. It runs on the loop.
-func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
-	facts := s.Facts
-	facts.Ended = d.jobTable.endedStates()
-	v, err := d.publications(s.seen).Decide(facts)
-	if v.Record != nil {
-		for _, op := range s.Plan.GetOperators() { // no client sees the plan of an uploaded binary
-			v.Warnings = append(v.Warnings, op.Warnings...)
-		}
-		v.Warnings = append(v.Warnings, scheduleWarnings(v.Record, s.Plan)...)
-		v.Warnings = append(v.Warnings, d.viewWarnings(s)...)
+// release lets the collector delete the snapshot again. Each start must be released, even after an error.
+func (s *start) release() {
+	if s.unhold != nil {
+		s.unhold()
 	}
-	return v, err
 }
 
-// viewWarnings returns statecheck.ViewWarnings, unless s is known to continue with the same program.
-func (d *Dispatcher) viewWarnings(s *start) []string {
-	if s.source == nil {
-		return nil
+// depth says how far gather looks at the snapshot.
+type depth uint8
+
+const (
+	// holdSnapshot protects the snapshot from deletion, looks for its files, and asks the other jobs.
+	holdSnapshot depth = iota
+	// listFiles is for a forecast from a checkpoint of a running job, which the caller has pinned.
+	listFiles
+	// readMetadata is for the switch of an upgrade, which protects the snapshot itself. The output must
+	// not pause for listings or for other jobs.
+	readMetadata
+	// skipSnapshot is for the request of an upgrade whose check will take a fresh checkpoint.
+	skipSnapshot
+)
+
+// newStart validates a submission, and returns its start. known has the facts that follow from the request.
+func (m *JobManager) newStart(ctx context.Context, s Submission, known lineage.Facts) (*start, error) {
+	rec, g, err := m.submissions.Prepare(ctx, s)
+	if err != nil {
+		return nil, err
 	}
-	m := s.source.Metadata
-	writer := d.jobTable.get(job.ID(m.JobId)).accepted()
-	if writer != nil && bytes.Equal(writer.PlanSha256, s.Record.PlanSha256) && bytes.Equal(writer.BinarySha256, s.Record.BinarySha256) {
-		return nil
-	}
-	return statecheck.ViewWarnings(m, s.Plan, submission.Reloaded(s.Record))
+	known.Record, known.Plan = rec, g.Plan
+	return &start{Facts: known, from: s.Restore, graph: g}, nil
 }
 
-// decide is verdict for other goroutines.
+// decide gathers the facts about s, and returns the verdict. It starts nothing.
 func (d *Dispatcher) decide(ctx context.Context, s *start) (lineage.Verdict, error) {
+	if s.Request != nil {
+		if a, err := d.admit(ctx, s); err != nil || a.Existing != "" {
+			return lineage.Verdict{Admission: a}, err
+		}
+	}
+	if s.unread = d.gather(ctx, s); s.unread != nil {
+		return lineage.Verdict{}, s.unread
+	}
 	return askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Verdict, error)) { respond(d.verdict(s)) })
 }
 
-// gather collects all facts for a start that a user asks for. The caller must call s.release, even
-// after an error.
-func (d *Dispatcher) gather(ctx context.Context, s *start, from api.Restore) error {
-	if err := d.holdOrigin(ctx, s, from); err != nil {
-		return err
+// admit checks the lineage before the snapshot is read. If another job has already continued from the
+// snapshot, the snapshot may have been deleted, and reading it would give a misleading error.
+func (d *Dispatcher) admit(ctx context.Context, s *start) (lineage.Admission, error) {
+	r := *s.Request
+	r.Record = s.Record
+	return askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Admission, error)) {
+		var a lineage.Admission
+		d.changeLineage(func() (_ change, err error) {
+			a, err = d.lineages.table.Admit(r, d.jobTable.endedStates())
+			return change{}, err
+		}, func(err error) { respond(a, err) })
+	})
+}
+
+// gather collects the facts that need I/O.
+func (d *Dispatcher) gather(ctx context.Context, s *start) (err error) {
+	switch s.depth {
+	case skipSnapshot:
+		return nil
+	case holdSnapshot:
+		err = d.holdOrigin(ctx, s)
+	default:
+		err = d.compare(ctx, s)
 	}
-	if s.WithoutState {
-		old, err := d.status(ctx, job.ID(s.After))
-		if err != nil {
-			return err
-		}
-		s.Replaces = old.JobState
+	switch {
+	case err != nil:
+		return err
+	case s.source != nil && s.depth == listFiles:
+		s.Snapshot.Damage = s.source.CheckFiles(ctx, s.Record)
+	case s.source == nil && s.Replaces != nil && (s.WithoutState || s.Record.AllowNonRestored):
 		if err := d.readLastState(ctx, s); err != nil {
 			return err
 		}
 	}
-	if s.source != nil || s.After != "" {
+	if s.depth == holdSnapshot && (s.source != nil || s.After != "") {
 		s.seen = append(s.seen, d.activeStates(ctx)...)
+	}
+	if s.Kind == lineage.ByRun && s.Installs {
+		s.LeftState = d.installedBeside(ctx, s.Record)
 	}
 	return nil
 }
 
+// verdict adds the facts that the dispatcher has in memory, and decides s. It runs on the loop.
+func (d *Dispatcher) verdict(s *start) (lineage.Verdict, error) {
+	facts := s.Facts
+	facts.Ended = d.jobTable.endedStates()
+	facts.Encryption = d.manager.cfg.Settings[config.S3Encryption.Key]
+	facts.TaskManagers = map[string]string{}
+	for _, tm := range d.taskManagers() {
+		facts.TaskManagers[tm.ID()] = tm.Hello.Version
+	}
+	for _, m := range d.jobTable.masters() {
+		select {
+		case <-m.HasResult():
+		default:
+			other := lineage.RunningJob{Record: m.Accepted(), Plan: m.Plan(), SavepointDir: m.Settings().SavepointDir}
+			facts.Running = append(facts.Running, other)
+		}
+	}
+	if old := d.jobTable.get(job.ID(s.After)).accepted(); old != nil && (s.Kind == lineage.ByUpgrade || s.Kind == lineage.BySwitch) {
+		facts.Republishing = oldtext.RepublishingSinks(d.planOf(old), s.Plan)
+	}
+	return d.publications(s.seen).Decide(facts)
+}
+
 // compare reads the snapshot that the job starts from, if any, stores it in s.Record as the job's
 // origin, and compares it with the program.
-func (d *Dispatcher) compare(ctx context.Context, s *start, from api.Restore) (err error) {
+func (d *Dispatcher) compare(ctx context.Context, s *start) error {
 	compare := d.manager.submissions.Compare
 	if s.Stops { // the checkpoint of the stop has no records in flight
 		compare = d.manager.submissions.CompareAligned
 	}
-	s.source, s.report, err = compare(ctx, from, s.Record, s.graph)
-	if err != nil || s.source == nil {
+	source, report, err := compare(ctx, s.from, s.Record, s.graph)
+	if err != nil || source == nil {
 		return err
 	}
-	s.setSnapshot(s.source)
-	s.Snapshot.Conversions = s.report.View().Warnings
-	if err := s.report.Err(); err != nil {
-		s.Snapshot.Incompatible = api.NewError(api.ErrIncompatible, "SNAPSHOT_INCOMPATIBLE", err.Error(), s.report.Hints()...)
-	}
+	s.source = source
+	s.setSnapshot(source)
+	s.Snapshot.Report = report
 	return nil
 }
 
@@ -172,13 +222,6 @@ func (d *Dispatcher) logWarnings(id job.ID, warnings []string) {
 	for _, text := range warnings {
 		d.events.Append(id, api.Event{Time: time.Now().UTC(), Type: api.EventWarning, Text: text})
 	}
-}
-
-// warningsOf returns the warnings that are persisted in a job's entry, which may be nil.
-func warningsOf(rec *metapb.JobRecord) []string {
-	v := lineage.Verdict{Warnings: rec.GetWarnings()}
-	v.Record = rec
-	return v.AllWarnings()
 }
 
 // logLostWarnings adds the warnings of a job's start to its events, if the leader that has accepted the

@@ -16,6 +16,7 @@ import (
 	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
+	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/operations"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -196,7 +197,7 @@ func (d *Dispatcher) run() {
 			d.jobTable.set(s.ID, &jobEntry{phase: jobEnded, state: s})
 		default: // the job is running, or its clean-up is incomplete
 			d.startOrRetry(s)
-			if w := warningsOf(s.Record); len(w) > 0 && s.Result == nil {
+			if w := lineage.WarningsOf(s.Record); len(w) > 0 && s.Result == nil {
 				go d.logLostWarnings(s.ID, w) // the end of the term must not wait for a stalled storage
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"
@@ -46,14 +45,18 @@ func (d *Dispatcher) forgetOld() {
 	})
 	oldest := time.Now().Add(-d.manager.cfg.RetainFor).UnixMilli()
 	users := retention.Cluster{Entries: slices.Collect(maps.Values(d.collector.entries))}
-	record := func(id string) *metapb.JobRecord { return d.jobTable.get(job.ID(id)).accepted() }
+	records := map[string]*metapb.JobRecord{}
+	for id, e := range d.jobTable.byID {
+		records[string(id)] = e.accepted()
+	}
+	waysBack := d.lineages.table.WaysBack(records)
 	for i, e := range all {
 		s := e.state
 		if i < d.manager.cfg.RetainJobs && s.Result.EndedAtMs >= oldest || d.lineages.table.Held(s) {
 			continue
 		}
 		id := s.Record.JobId
-		needed := d.lineages.queue.Keeps(id) || lineage.KeepsForReload(d.lineages.table.Of(id), id, record)
+		needed := d.lineages.queue.Keeps(id) || waysBack[id]
 		if j, _ := withFolder(s); needed || j.JobState != nil && !users.Settled(j) {
 			e.expired = true
 			continue

@@ -142,7 +142,7 @@ func (d *Dispatcher) applyChange(c change, err error) error {
 		d.log.Info("job accepted", "job", string(id), "name", c.Job.Name)
 		d.scheduleGuard(guardDelay)
 		d.events.Append(id, api.Event{Time: time.Now().UTC(), Type: api.EventAccepted, Text: c.Job.Name})
-		d.logWarnings(id, warningsOf(c.Job))
+		d.logWarnings(id, lineage.WarningsOf(c.Job))
 		if err = d.startMaster(s); err != nil {
 			err = fmt.Errorf("%w: %w", errNotStarted, err)
 		}

@@ -171,11 +171,12 @@ const besideTimeout = 10 * time.Second
 // installedBeside returns a warning if the job rec is installed under a name that a job has had which this
 // cluster does not know, and that job has left state in the same checkpoint folder. That is so after the
 // HA store was lost.
-func (d *Dispatcher) installedBeside(ctx context.Context, rec *metapb.JobRecord, name string) []string {
+func (d *Dispatcher) installedBeside(ctx context.Context, rec *metapb.JobRecord) string {
 	settings, err := submission.SettingsOfRecord(rec)
 	if err != nil {
-		return nil // Prepare has parsed them
+		return "" // Prepare has parsed them
 	}
+	name := settings.Setting(config.InstallName.Key)
 	limited, cancel := context.WithTimeout(ctx, besideTimeout)
 	defer cancel()
 	replica, err := recovery.Scan(limited, settings.CheckpointDir)
@@ -188,10 +189,10 @@ func (d *Dispatcher) installedBeside(ctx context.Context, rec *metapb.JobRecord,
 	}
 	switch {
 	case err != nil && !errors.Is(err, objstore.ErrNotFound):
-		return []string{fmt.Sprintf("it is not known whether an earlier job of this name has left state in %s: %s",
-			settings.CheckpointDir, strings.ReplaceAll(err.Error(), "\n", "; "))}
+		return fmt.Sprintf("it is not known whether an earlier job of this name has left state in %s: %s",
+			settings.CheckpointDir, strings.ReplaceAll(err.Error(), "\n", "; "))
 	case left != nil:
-		return []string{left.Warning(name, rec.JobId)}
+		return left.Warning(name, rec.JobId)
 	}
-	return nil
+	return ""
 }

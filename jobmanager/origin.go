@@ -21,25 +21,25 @@ import (
 // keep it.
 
 // holdOrigin protects the snapshot that a new job starts from, if any, from deletion, and gathers
-// the facts about it. The caller must call s.release, even after an error.
-func (d *Dispatcher) holdOrigin(ctx context.Context, s *start, from api.Restore) error {
+// the facts about it.
+func (d *Dispatcher) holdOrigin(ctx context.Context, s *start) error {
 	rec := s.Record
-	if from.Path != "" {
-		from.Path = d.manager.resolve(from.Path, rec)
-		release, err := d.hold(ctx, job.ID(rec.JobId), from.Path)
+	if s.from.Path != "" {
+		s.from.Path = d.manager.resolve(s.from.Path, rec)
+		release, err := d.hold(ctx, job.ID(rec.JobId), s.from.Path)
 		if err != nil {
 			return err
 		}
-		s.release = release
+		s.unhold = release
 	}
-	err := d.compare(ctx, s, from)
-	if err != nil || s.source == nil || s.Snapshot.Incompatible != nil {
+	err := d.compare(ctx, s)
+	if err != nil || s.source == nil || s.Snapshot.Report.Err() != nil {
 		return err
 	}
 	// Resolve the path again. If a symbolic link was being replaced during the first call of
 	// resolve, the link was not followed, and the wrong path is protected from deletion.
-	if d.manager.resolve(from.Path, rec) != from.Path {
-		return api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED", from.Path+" has changed while it was read", "try again")
+	if d.manager.resolve(s.from.Path, rec) != s.from.Path {
+		return api.NewError(api.ErrUnavailable, "SNAPSHOT_CHANGED", s.from.Path+" has changed while it was read", "try again")
 	}
 	if err := d.findUsers(ctx, s); err != nil {
 		return err

@@ -169,7 +169,7 @@ func TestCheckSubmit(t *testing.T) {
 		s := Submission{ID: secondJob, Restore: api.Restore{Path: w.savepoint(w.dir + "/sp")}}
 		s.Plan = must(w.manager.findJob(t.Context(), testJob))(t).master.Plan()
 		w.stop(string(testJob))
-		checked := repeatsOf(must(w.manager.checkSubmit(t.Context(), s, lineage.Request{}))(t).Warnings)
+		checked := repeatsOf(must(w.manager.submit(t.Context(), s, lineage.Facts{DryRun: true, Request: &lineage.Request{}}))(t).Warnings)
 		if _, err := w.manager.findJob(t.Context(), secondJob); !errors.Is(err, ErrNoJob) {
 			t.Fatalf("the job after the check: %v", err)
 		}

@@ -21,29 +21,10 @@ import (
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
 // This file starts jobs from the manifests of another cluster.
-
-// diverted returns the warning of lineage.Diverted, if any, for the job next, which has the plan and
-// continues the job old.
-func (a API) diverted(ctx context.Context, old *metapb.JobRecord, plan *metapb.Plan, next string) []string {
-	// After an error the start fails too, or has happened under a leader that can't answer any more.
-	w, _ := ask(ctx, a.m, func(d *Dispatcher, respond func(string, error)) {
-		l := d.lineages.table.Of(old.JobId)
-		if l.GetChangedArgs() == "" {
-			respond("", nil)
-			return
-		}
-		respond(lineage.Diverted(l, old, d.planOf(old).GetArgs(), plan.Args, next), nil)
-	})
-	if w == "" {
-		return nil
-	}
-	return []string{w}
-}
 
 // recoverer handles one request with a Recovery.
 type recoverer struct {
@@ -190,18 +171,18 @@ func (v *recoverer) resume(ctx context.Context) (_ lineage.Resumption, err error
 	return lineage.Table{id: v.lineage}.Resume(v.request, v.newest)
 }
 
-// submit submits the job s, or only checks it.
-func (v *recoverer) submit(ctx context.Context, s Submission, notices []string) (api.Submitted, error) {
-	submit := v.m.submit
-	if v.dryRun {
-		submit = v.m.checkSubmit
-	}
-	submitted, err := submit(ctx, s, lineage.Request{Recovery: &v.request, After: v.request.Continues})
+// submit submits the job p, or only checks it.
+func (v *recoverer) submit(ctx context.Context, p continuation, notices []string) (api.Submitted, error) {
+	after := v.request.Continues
+	submitted, err := v.m.submit(ctx, p.Submission, lineage.Facts{
+		Kind: lineage.ByRecovery, DryRun: v.dryRun, After: after, MovedFolders: p.movedFolders,
+		Request: &lineage.Request{Recovery: &v.request, After: after},
+	})
 	if v.dryRun && submitted.Existing { // the recovery would replace that job
-		submitted.Warnings = v.request.Losses
+		submitted.Warnings = v.request.Warnings(p.Plan, v.drill)
 	}
 	if v.dryRun || !submitted.Existing {
-		submitted.Notices = notices
+		submitted.Notices = append(submitted.Notices, notices...)
 	}
 	return submitted, err
 }
@@ -234,7 +215,7 @@ func (v *recoverer) fromCluster(ctx context.Context) (_ api.Submitted, err error
 	}
 	defer p.release()
 	notice := fmt.Sprintf("job %s of this cluster has newer state than the replica, and is continued", old.JobId)
-	return v.submit(ctx, p.Submission, append(p.dropped, notice))
+	return v.submit(ctx, p, []string{notice})
 }
 
 // hadArgs reports whether the lineage's newest job on this cluster has the arguments.
@@ -270,9 +251,7 @@ func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
 		return api.Submitted{}, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	same := slices.Equal(manifest.HidePasswords(s.Plan.Args), v.manifest.Args)
-	if v.drill && same && len(v.manifest.Sinks) > 0 {
-		v.request.Losses = []string{"the drill has production's arguments, so sinks such as webhooks write to production"}
-	}
+	v.request.SameTargets = same && len(v.manifest.Sinks) > 0
 	if !v.drill {
 		checked, err := v.checkTargets(ctx, program, settings.Effective)
 		if err != nil {
@@ -283,9 +262,6 @@ func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
 		v.request.Losses = slices.Concat(v.facts.Warnings, checked.warnings)
 		notices = append(notices, checked.notices...)
 	}
-	if w := unawareProgram(s.Plan, v.drill); w != "" {
-		v.request.Losses = append(v.request.Losses, w)
-	}
 	if v.asked.Args == nil && v.newest != nil && !v.drill && !v.hadArgs(s.Plan.Args) {
 		notices = append(notices, fmt.Sprintf("the job has the arguments in the replica, and not those of job %s of this cluster: %s",
 			v.newest.ID, exit.Quote(v.manifest.Args...)))
@@ -293,23 +269,7 @@ func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
 	if err := v.importSkips(ctx, settings.CheckpointDir); err != nil {
 		return api.Submitted{}, err
 	}
-	return v.submit(ctx, s, notices)
-}
-
-// firstWithCopies is the first version whose connectors know of copies and drills.
-const firstWithCopies = "0.4.0"
-
-// unawareProgram returns a warning if the connectors of a program take a recovery for a restart.
-func unawareProgram(plan *metapb.Plan, drill bool) string {
-	switch built := weirpb.MinorOf(plan.WeirVersion); {
-	case built == 0 || built >= weirpb.MinorOf(firstWithCopies):
-		return ""
-	case drill:
-		return fmt.Sprintf("the program is built with Weir %s, so its sinks finish the snapshot's transactions in production's targets, "+
-			"if they can reach them", plan.WeirVersion)
-	}
-	return fmt.Sprintf("the program is built with Weir %s, so it reads input files again whose path or time the copy has changed, "+
-		"and its sinks do not check their targets", plan.WeirVersion)
+	return v.submit(ctx, continuation{Submission: s}, notices)
 }
 
 // importSkips persists the lineage's skips before its job, so that the job obeys them from its first

@@ -32,7 +32,7 @@ func (d *Dispatcher) runSchedule(id string) {
 	l := d.lineages.table[id]
 	if m := d.jobTable.get(job.ID(l.GetJobId())).master; m != nil && policyOf(m).Interval > 0 {
 		view := lineage.ViewOfSchedule(l, policyOf(m))
-		view.Warning = statecheck.SlotNotice(nil, m.Plan(), "")
+		view.Warning = statecheck.SlotNotice(nil, m.Plan(), "").String()
 		m.ShowSchedule(view)
 	} else if l.GetSchedule() == nil {
 		return
@@ -43,18 +43,6 @@ func (d *Dispatcher) runSchedule(id string) {
 			d.loop.After(startRetry, func(d *Dispatcher) { d.runSchedule(id) })
 		}
 	})
-}
-
-// scheduleWarnings warns of a schedule whose savepoints fall behind the job's replication slots.
-func scheduleWarnings(rec *metapb.JobRecord, plan *metapb.Plan) []string {
-	notice := statecheck.SlotNotice(nil, plan, "")
-	if notice == "" {
-		return nil
-	}
-	if s, err := submission.SettingsOfRecord(rec); err != nil || s.SavepointInterval == 0 {
-		return nil
-	}
-	return []string{"savepoints are scheduled, but " + notice}
 }
 
 func policyOf(m *jobmaster.Master) lineage.Policy {

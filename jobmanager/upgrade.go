@@ -220,11 +220,6 @@ func (g *upgrader) master(ctx context.Context, id string) (*jobmaster.Master, er
 // transaction makes that job the newest of the lineage. If the job is not in the HA store yet, the
 // caller also passes it as accept, and the transaction adds it.
 func (g *upgrader) persist(ctx context.Context, u *metapb.Upgrade, newest, accept *metapb.JobRecord) error {
-	if e := lineage.Discards(u, g.jobs.Old); e != nil {
-		if err := g.d.putRetention(ctx, e); err != nil {
-			return err
-		}
-	}
 	_, err := askLeader(ctx, g.d, func(d *Dispatcher, respond func(done, error)) {
 		d.changeLineage(func() (change, error) {
 			return change{Lineage: lineage.Advanced(d.lineages.table[g.lineage], u, newest), Job: accept}, nil
@@ -254,8 +249,8 @@ func (g *upgrader) persist(ctx context.Context, u *metapb.Upgrade, newest, accep
 	return nil
 }
 
-// prepare returns the start of a copy of rec without its restore options.
-func (g *upgrader) prepare(rec *metapb.JobRecord) (*start, error) {
+// prepare returns the start of a copy of rec, whose restore options are replaced with from.
+func (g *upgrader) prepare(rec *metapb.JobRecord, from api.Restore) (*start, error) {
 	plan, err := g.d.manager.submissions.LoadPlan(rec)
 	if err != nil {
 		return nil, err
@@ -270,26 +265,13 @@ func (g *upgrader) prepare(rec *metapb.JobRecord) (*start, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &start{
-		Facts: g.jobs.Facts(g.u, rec, plan), graph: graph, seen: []*ha.JobState{g.jobs.Old, g.jobs.New}, release: func() {},
-	}, nil
-}
-
-// decide gathers the facts about a start from the given snapshot, and decides it. The caller must
-// call s.release if the old job had ended before the upgrade.
-func (g *upgrader) decide(ctx context.Context, s *start, from api.Restore) (_ lineage.Verdict, err error) {
-	switch {
-	case g.u.OldEnded: // nothing protects the snapshot yet
-		err = g.d.gather(ctx, s, from)
-	case s.WithoutState:
-		err = g.d.readLastState(ctx, s)
-	default: // the upgrade protects the snapshot, and the output must not pause for other jobs or listings
-		err = g.d.compare(ctx, s, from)
+	s := &start{
+		Facts: g.jobs.Facts(g.u, rec, plan), from: from, depth: readMetadata, graph: graph, seen: []*ha.JobState{g.jobs.Old, g.jobs.New},
 	}
-	if err != nil {
-		return lineage.Verdict{}, err
+	if g.u.OldEnded { // nothing protects the snapshot yet
+		s.depth = holdSnapshot
 	}
-	return g.d.decide(ctx, s)
+	return s, nil
 }
 
 // start accepts the job a.Record and persists a.Upgrade in the same transaction.
@@ -304,89 +286,56 @@ func (g *upgrader) start(ctx context.Context, a lineage.Action) error {
 			return err
 		}
 	}
-	s, err := g.prepare(rec)
-	if err != nil {
-		return err
-	}
 	if a.Restore.Path != "" {
 		a.Restore = g.d.manager.orEqualCheckpoint(ctx, g.jobs.Old, a.Restore)
 		a.Restore.Path = g.d.manager.resolve(a.Restore.Path, rec)
 	}
-	v, err := g.decide(ctx, s, a.Restore)
-	defer s.release()
+	s, err := g.prepare(rec, a.Restore)
 	if err != nil {
 		return err
 	}
-	rec = v.Record
-	a.Upgrade.Notes = withWarnings(a.Upgrade.Notes, v.AllWarnings())
-	rec.SubmittedAtMs = time.Now().UnixMilli()
-	if err := g.persist(ctx, a.Upgrade, rec, rec); err != nil {
+	defer s.release()
+	v, err := g.d.decide(ctx, s)
+	if err != nil {
 		return err
 	}
-	if rec.JobId == g.u.NewJob { // the warnings of the earlier phases are about this job too
-		v.Warnings = slices.DeleteFunc(warningsIn(a.Upgrade.Notes), func(w string) bool { return w == rec.RepeatWarning })
-	}
-	g.d.logWarnings(job.ID(rec.JobId), v.Warnings)
-	return nil
-}
-
-// warningPrefix marks the warnings among the notes of an upgrade.
-const warningPrefix = "warning: "
-
-// withWarnings appends the warnings that notes lacks.
-func withWarnings(notes, warnings []string) []string {
-	for _, w := range warnings {
-		if !slices.Contains(notes, warningPrefix+w) {
-			notes = append(notes, warningPrefix+w)
-		}
-	}
-	return notes
-}
-
-func warningsIn(notes []string) (warnings []string) {
-	for _, note := range notes {
-		if w, ok := strings.CutPrefix(note, warningPrefix); ok {
-			warnings = append(warnings, w)
-		}
-	}
-	return warnings
+	a.Upgrade.Notes = lineage.WithNotes(a.Upgrade.Notes, lineage.WarningNotes(v.Warnings()))
+	v.Record.SubmittedAtMs = time.Now().UnixMilli()
+	return g.persist(ctx, a.Upgrade, v.Record, v.Record)
 }
 
 // check decides whether the new program could start from the old job's newest snapshot, because to
-// refuse now spares the job a rollback. It returns informational messages for the user.
+// refuse now spares the job a rollback. It returns notes for the user.
 func (g *upgrader) check(ctx context.Context, next *metapb.JobRecord, aligned bool) (notes []string, _ error) {
 	g.d.post(func(d *Dispatcher) { d.prefetchBinary(job.ID(g.u.OldJob), next.BinarySha256) })
-	s, err := g.prepare(next)
+	var from api.Restore
+	if !g.u.WithoutState {
+		last, unpin, err := g.d.pinLatestState(ctx, job.ID(g.u.OldJob))
+		if err != nil {
+			return nil, err
+		}
+		defer unpin()
+		if from, err = lineage.LastState(last); err != nil || from.Path == "" {
+			return nil, err
+		}
+		from = lineage.Adapted(g.d.manager.orEqualCheckpoint(ctx, last, from), next)
+	}
+	s, err := g.prepare(next, from)
 	if err != nil {
 		return nil, err
 	}
-	s.Stops = aligned
-	if s.WithoutState {
-		_, err := g.decide(ctx, s, api.Restore{})
-		return nil, err
-	}
-	last, unpin, err := g.d.pinLatestState(ctx, job.ID(g.u.OldJob))
-	if err != nil {
-		return nil, err
-	}
-	defer unpin()
-	from, err := lineage.LastState(last)
-	if err != nil || from.Path == "" {
-		return nil, err
-	}
-	from = g.d.manager.orEqualCheckpoint(ctx, last, from)
-	if err := g.d.compare(ctx, s, lineage.Adapted(from, next)); err != nil {
-		return nil, err
-	}
-	s.Snapshot.Damage = s.source.CheckFiles(ctx, next)
-	if _, err := g.d.decide(ctx, s); err != nil {
-		return nil, err
+	s.Stops, s.depth = aligned, listFiles
+	v, err := g.d.decide(ctx, s)
+	if err != nil || s.source == nil {
+		return v.EarlyNotes(), err
 	}
 	const mib = 1 << 20
-	found := s.report.View()
-	return append(withWarnings(nil, found.Warnings),
-		fmt.Sprintf("checked: the new program can continue from job %q, with %.1f MiB of state, %.1f MiB dropped",
-			last.Record.Name, float64(found.Bytes)/mib, float64(found.Dropped)/mib)), nil
+	checked := fmt.Sprintf("checked: the new program can continue from job %q, with %.1f MiB of state",
+		g.jobs.Old.Record.Name, float64(s.Snapshot.Report.Bytes)/mib)
+	if len(s.Snapshot.Report.Drops()) > 0 {
+		checked += ", but drops stored values"
+	}
+	return append(v.EarlyNotes(), checked), nil
 }
 
 // preload makes the standby job of a blue/green upgrade load the old job's newest checkpoint. It
@@ -448,7 +397,7 @@ func (g *upgrader) fetch(ctx context.Context, a lineage.Action) error {
 	if err != nil {
 		return err
 	}
-	next, err := g.prepare(a.Record)
+	next, err := g.prepare(a.Record, api.Restore{})
 	if err != nil {
 		return err
 	}
@@ -499,20 +448,18 @@ func (g *upgrader) promote(ctx context.Context, from api.Restore) error {
 	if err != nil {
 		return err
 	}
-	s, err := g.prepare(standby.Accepted())
+	s, err := g.prepare(standby.Accepted(), lineage.Adapted(from, standby.Accepted()))
 	if err != nil {
 		return err
 	}
-	v, err := g.decide(ctx, s, lineage.Adapted(from, standby.Accepted()))
+	defer s.release()
+	v, err := g.d.decide(ctx, s)
 	if err != nil {
 		return err
 	}
-	if err := standby.Promote(ctx, from.Path); err != nil {
+	if err := standby.Promote(ctx, from.Path, v.Record); err != nil {
 		return err
 	}
-	// The notes are persisted with the next phase.
-	g.u = proto.CloneOf(g.u)
-	g.u.Notes = withWarnings(g.u.Notes, v.AllWarnings())
-	g.d.logWarnings(standby.ID(), warningsIn(g.u.Notes))
+	g.d.logWarnings(standby.ID(), v.Warnings())
 	return nil
 }

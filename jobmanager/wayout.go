@@ -25,13 +25,13 @@ func (a API) withWayOut(ctx context.Context, err error, last *ha.JobState, from 
 		return err
 	}
 	id := last.Record.JobId
-	hints := slices.Clone(e.Hints)
+	hints := hintsOf(e)
 	switch j, ok := withFolder(last); {
 	case e.Code == lineage.Replaced && from.Path != "":
-		hints = append(hints, advice.StartFromSnapshot(id, advice.HasEnded, from.Path).String())
+		hints = append(hints, advice.StartFromSnapshot(id, advice.HasEnded, from.Path))
 	case ok && last.Result.Held && (e.Code == "SNAPSHOT_NOT_FOUND" || e.Code == "SNAPSHOT_DAMAGED"):
 		hints = append(hints, advice.RecoverLineage("if the copy has lagged, continue from its newest intact snapshot",
-			objstore.Parent(j.Folder), id, "--start").String())
+			objstore.Parent(j.Folder), id, "--start"))
 	}
 	// After an error no hint matches, and the user's next command fails too.
 	newest, _ := ask(ctx, a.m, func(d *Dispatcher, respond func(string, error)) {
@@ -43,26 +43,37 @@ func (a API) withWayOut(ctx context.Context, err error, last *ha.JobState, from 
 		r := api.StartRequest{Restore: api.Restore{Path: path}}
 		hints = a.checkHint(ctx, hints, advice.StartFromSnapshot(id, advice.HasEnded, path), id, r)
 	}
-	with := api.NewError(api.MarkOf(e), e.Code, "", hints...)
+	with := api.NewError(api.MarkOf(e), e.Code, "", advice.Lines(hints...)...)
 	with.Errors = e.Errors
 	with.Cause = e.Cause
 	return with
 }
 
-// checkHint looks in lines for the command of start, which sends the request r for the job id. If r
-// would be refused, the line is removed, or replaced with the reason.
-func (a API) checkHint(ctx context.Context, lines []string, start advice.Hint, id string, r api.StartRequest) (checked []string) {
-	for _, line := range lines {
-		h, _ := advice.Parse(line)
+// hintsOf returns the hints of e as data, those without a command too.
+func hintsOf(e *api.Error) (hints []advice.Hint) {
+	for _, line := range e.Hints {
+		h := advice.Hint{Purpose: line}
+		if i := slices.IndexFunc(e.Advice, func(a api.Hint) bool { return advice.Hint(a).String() == line }); i >= 0 {
+			h = advice.Hint(e.Advice[i])
+		}
+		hints = append(hints, h)
+	}
+	return hints
+}
+
+// checkHint looks in hints for the command of start, which sends the request r for the job id. If r
+// would be refused, the hint is removed, or replaced with the reason.
+func (a API) checkHint(ctx context.Context, hints []advice.Hint, start advice.Hint, id string, r api.StartRequest) (checked []advice.Hint) {
+	for _, h := range hints {
 		if h.Command != start.Command {
-			checked = append(checked, line)
+			checked = append(checked, h)
 			continue
 		}
 		if c, err := a.checkStart(ctx, job.ID(id), r); err == nil && c.Possible {
-			checked = append(checked, line)
+			checked = append(checked, h)
 		} else if len(c.Problems) > 0 {
-			checked = append(checked, fmt.Sprintf("a start of job %s from %s would be refused too: %s",
-				id, cmp.Or(c.From, "scratch"), c.Problems[0]))
+			checked = append(checked, advice.Hint{Purpose: fmt.Sprintf("a start of job %s from %s would be refused too: %s",
+				id, cmp.Or(c.From, "scratch"), c.Problems[0])})
 		}
 	}
 	return checked

@@ -46,6 +46,8 @@ type Job struct {
 
 	// StartedFrom is the snapshot that the job was started from, if any.
 	StartedFrom *StartedFrom `json:"started-from,omitempty"`
+	// KeptState is set if the job's start has dropped stored values, or was an upgrade with a reload.
+	KeptState *KeptState `json:"kept-state,omitempty"`
 
 	// Needs lists the folders outside the job's execution.checkpointing.dir that it can't be restored
 	// without.
@@ -114,6 +116,18 @@ type StartedFrom struct {
 	// then delete the snapshot. If the job has claimed it, the cluster deletes it, unless other
 	// jobs need it.
 	Released bool `json:"released"`
+}
+
+// KeptState is a snapshot with the state from before a start or upgrade. It stays until you delete it.
+type KeptState struct {
+	Path string `json:"path"`
+	// Dropped says what the snapshot has and the new job lacks, one phrase each. It may be empty after an
+	// upgrade with a reload.
+	Dropped []string `json:"dropped"`
+	// Text says why the snapshot is kept, and what limits the way back.
+	Text string `json:"text"`
+	// Advice has the commands that go back to the snapshot, and the one that deletes it.
+	Advice []Hint `json:"advice"`
 }
 
 // States of a job, named as in Flink.

@@ -163,8 +163,10 @@ type Submitted struct {
 	Existing bool `json:"existing,omitempty"`
 	// RepeatedJobs has the ids of the newest jobs whose results the job publishes again.
 	RepeatedJobs []string `json:"repeated-jobs,omitempty"`
-	// Notices tell the user what a recovery has changed, such as the job's folders.
+	// Notices are facts about the start that are not faults, such as the folders that a recovery has changed.
 	Notices []string `json:"notices,omitempty"`
+	// KeptState is set if the job has dropped stored values.
+	KeptState *KeptState `json:"kept-state,omitempty"`
 }
 
 // Restore describes the snapshot that a new job starts from.

@@ -63,6 +63,8 @@ type Upgrade struct {
 	Job   string   `json:"job"`
 	Notes []string `json:"notes"`           // the steps and changes so far, one line each
 	Error *Error   `json:"error,omitempty"` // set in UpgradeRollback and UpgradeFailed
+	// KeptState is set in UpgradeCompleted if the new job has dropped stored values, or loads tables again.
+	KeptState *KeptState `json:"kept-state,omitempty"`
 }
 
 // Phases of an upgrade.

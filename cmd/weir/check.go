@@ -17,6 +17,8 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/jobbinary"
 	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/jobmanager/lineage"
+	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 )
@@ -102,10 +104,9 @@ func (c *cli) check(ctx context.Context, f runFlags, target string, args []strin
 	return c.compare(m, plan, request, typed)
 }
 
-// graphFor builds the job graph of plan. typed holds the settings from the command line. If neither
-// typed nor the program sets a parallelism, graphFor uses the highest parallelism in the snapshot
-// m.
-func graphFor(m *metapb.CheckpointMetadata, plan *metapb.Plan, typed map[string]string) (*job.Graph, error) {
+// settingsFor resolves the settings of a job with this plan. typed holds those from the command line. If
+// neither typed nor the program sets a parallelism, the job gets the highest one in the snapshot m.
+func settingsFor(m *metapb.CheckpointMetadata, plan *metapb.Plan, typed map[string]string) (*config.Effective, error) {
 	widest := uint32(1)
 	for _, op := range m.Operators {
 		widest = max(widest, op.Parallelism)
@@ -120,45 +121,40 @@ func graphFor(m *metapb.CheckpointMetadata, plan *metapb.Plan, typed map[string]
 	if err != nil {
 		return nil, settingError(err)
 	}
-	g, err := job.NewGraph(plan, e.Get(config.Parallelism))
-	if err != nil {
-		return nil, failure(exitFailed, "BAD_PLAN", fmt.Sprintf("the program's plan is not valid: %v", err))
-	}
-	return g, nil
+	return e, nil
 }
 
-// compare prints how the program with the given plan would use the state in the snapshot m. It
-// returns an error if the program can't start from the snapshot.
+// compare prints how the program with the given plan would use the state in the snapshot m, and what
+// the rules of a start find without a cluster. It returns an error if the start would be refused.
 func (c *cli) compare(m *metapb.CheckpointMetadata, plan *metapb.Plan, request api.Restore, typed map[string]string) error {
 	if err := restore.MapUIDs(m, uidMappings(request)); err != nil {
 		return restoreError(err)
 	}
-	g, err := graphFor(m, plan, typed)
+	settings, err := settingsFor(m, plan, typed)
 	if err != nil {
 		return err
 	}
-	report := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: request.AllowNonRestored, Graph: g, Reload: typed[config.Reload.Key]})
-	if report.Restorable {
-		report.Warnings = append(report.Warnings, slotWarnings(m, plan, typed[config.Reload.Key])...)
-		report.Warnings = append(report.Warnings, statecheck.ViewWarnings(m, plan, typed[config.Reload.Key])...)
+	g, err := job.NewGraph(plan, settings.Get(config.Parallelism))
+	if err != nil {
+		return failure(exitFailed, "BAD_PLAN", fmt.Sprintf("the program's plan is not valid: %v", err))
 	}
-	return c.printCheck(report.View(), report,
+	rec := &metapb.JobRecord{
+		Name: config.JobName(plan, typed), Config: settings.JobSettings(), AllowNonRestored: request.AllowNonRestored,
+		UidMap: uidMappings(request),
+	}
+	(&submission.SnapshotSource{Path: request.Path, Metadata: m}).SetAsOrigin(rec)
+	report := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: rec.AllowNonRestored, Graph: g, Reload: submission.Reloaded(rec)})
+	v, err := lineage.DecideOffline(rec, plan, lineage.Snapshot{Path: request.Path, Metadata: m, Report: report})
+	check := report.View()
+	if refusal, ok := errors.AsType[*api.Error](err); ok && report.Restorable {
+		lineage.AddRefusal(&check, refusal)
+		report.Restorable, report.Reason = false, check.Problems[0]
+	} else if err == nil {
+		check.Warnings = v.Warnings()
+		report.Warnings = append([]string{}, check.Warnings...)
+	}
+	return c.printCheck(check, report,
 		fmt.Sprintf("%s can be started from checkpoint %d of job %q", plan.Name, report.Checkpoint, report.JobName))
-}
-
-// slotWarnings returns what the check can't find out about replication slots, without server and cluster.
-func slotWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) []string {
-	sources := statecheck.SlotSources(m, plan, reload)
-	if len(sources) == 0 {
-		return nil
-	}
-	warnings := []string{statecheck.SlotNotice(m, plan, reload)}
-	for _, op := range plan.Operators {
-		if slices.Contains(sources, op.Uid) {
-			warnings = append(warnings, "if a new job has the replication slot of the snapshot's job, "+statecheck.SlotTaken(op))
-		}
-	}
-	return warnings
 }
 
 // printCheck prints the result of a compatibility check as a table. If -o selects a structured

@@ -33,18 +33,18 @@ func (r *waitReporter) report(w *api.OperationWait) {
 	for _, h := range w.Advice {
 		if !slices.Contains(r.hinted, h) {
 			r.hinted = append(r.hinted, h)
-			r.c.say("  " + r.c.completeHint(advice.Hint(h).String()))
+			r.c.say("  " + r.c.completeHint(advice.Hint(h)).String())
 		}
 	}
 }
 
 // completeHint puts the command that the user has typed, which the cluster does not know, into the hint
 // to upgrade from a checkpoint. It returns other hints unchanged.
-func (c *cli) completeHint(line string) string {
-	if h, ok := advice.Parse(line); ok && strings.HasPrefix(h.Command, advice.FromCheckpointFlag) {
-		return h.AddedTo(c.args).String()
+func (c *cli) completeHint(h advice.Hint) advice.Hint {
+	if strings.HasPrefix(h.Command, advice.FromCheckpointFlag) {
+		return h.AddedTo(c.args)
 	}
-	return line
+	return h
 }
 
 // reportWait prints what the upgrade waits for in its old job or its standby, if anything.

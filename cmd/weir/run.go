@@ -18,6 +18,7 @@ import (
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
@@ -250,6 +251,9 @@ func (c *cli) followAccepted(ctx context.Context, cl *client.Client, f runFlags,
 	if f.detached {
 		c.say(advice.AwaitEnd(id).String())
 		c.say(advice.Describe(id).For("show it").String())
+	}
+	c.sayKept(submitted.KeptState)
+	if f.detached {
 		if c.output == "json" || c.output == "jsonl" {
 			return writeJSON(c.stdout, submitted, "")
 		}
@@ -273,6 +277,16 @@ func (c *cli) sayAccepted(name string, submitted api.Submitted) {
 	}
 	for _, w := range submitted.Warnings {
 		c.warn(w)
+	}
+	for _, n := range submitted.Notices {
+		c.say("notice: " + printable(n))
+	}
+}
+
+// sayKept prints what a job has dropped, and how to go back or to delete the old state. k may be nil.
+func (c *cli) sayKept(k *api.KeptState) {
+	for _, line := range lineage.KeptLines(k) {
+		c.say(line)
 	}
 }
 

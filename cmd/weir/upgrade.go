@@ -18,6 +18,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/jobmanager/lineage"
 )
 
 // upgradeFlags holds the flags that are specific to `weir upgrade`.
@@ -42,6 +43,10 @@ record is lost or duplicated.
 
 If the new program fails before its first checkpoint, or completes none within --timeout, the old
 program is restarted from the same state, and the exit code is 7.
+
+If the new program drops a stored field, state or operator, the old state is kept as a snapshot of yours,
+and the last lines say how to go back and how to delete it. To refuse such an upgrade, add
+-D execution.state-recovery.refuse-drop=true.
 
 The cluster performs the upgrade, and completes it or rolls it back even if this command is interrupted.
 Run the same command again to follow it. Without -- and args, the program gets the arguments of the old
@@ -192,8 +197,10 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 		return nil, err
 	}
 	if e := status.Error; e != nil {
-		for i, line := range e.Hints {
-			e.Hints[i] = u.c.completeHint(line)
+		for _, h := range e.Advice {
+			if i := slices.Index(e.Hints, advice.Hint(h).String()); i >= 0 {
+				e.Hints[i] = u.c.completeHint(advice.Hint(h)).String()
+			}
 		}
 	}
 	switch e := status.Error; {
@@ -209,10 +216,12 @@ func (u *upgrade) replace(ctx context.Context, j *api.Job) (*api.Upgrade, error)
 		return nil, err
 	}
 	if j.State == api.StateFailed {
+		u.c.sayKept(status.KeptState)
 		return nil, jobError(j)
 	}
 	u.c.say(fmt.Sprintf("upgraded: job %q has the program %s, and is %s", j.Name, u.name, stateLine(j)))
 	u.sayNotDone(ctx, j, !doneBefore)
+	u.c.sayKept(status.KeptState)
 	return status, u.printJob(j)
 }
 
@@ -260,8 +269,11 @@ func (c *cli) params(names []string) map[string]string {
 func (u *upgrade) follow(ctx context.Context, status *api.Upgrade) (*api.Upgrade, error) {
 	waits, askedAt := waitReporter{c: u.c}, time.Now()
 	for printed, warned := 0, ""; ; {
+		last := lineage.KeptLines(status.KeptState) // the command ends with these
 		for ; printed < len(status.Notes); printed++ {
-			u.c.say(status.Notes[printed])
+			if note := status.Notes[printed]; !slices.Contains(last, note) {
+				u.c.say(note)
+			}
 		}
 		if status.Ended() {
 			return status, nil

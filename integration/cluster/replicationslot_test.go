@@ -104,7 +104,7 @@ func TestUpgradeWithReload(t *testing.T) {
 		next := upgrade.LastLine()
 		c.change()
 		c.AwaitCheckpoints(next, 3)
-		back := c.Follow(upgrade.Stderr, advice.UndoUpgrade(id, next, advicetest.Any))
+		back := c.Follow(upgrade.Stderr, advice.UndoStart(id, next, advicetest.Any))
 		for _, printed := range []string{upgrade.Stderr, back.Stderr} {
 			if !strings.Contains(printed, "its rows remain in the sinks") {
 				t.Errorf("%s: no warning of the new program's rows:\n%s", flag, printed)
@@ -147,10 +147,10 @@ func TestSlotWarnings(t *testing.T) {
 	saved := c.Must("stop", first).LastLine()
 	checked := c.onSlot("first", "check", "-s", saved).Stderr
 	for _, printed := range []string{run.Stderr, described, checked, c.Must("start", first, "--check", "-s", saved).Stderr} {
-		advicetest.Command(t, printed, advice.ReloadOnNewSlot("customers"))
+		advicetest.Command(t, printed, reloadOnNewSlot)
 	}
 
-	advised := strings.Fields(advicetest.Command(t, checked, advice.ReloadOnNewSlot("customers")))
+	advised := strings.Fields(advicetest.Command(t, checked, reloadOnNewSlot))
 	if again := c.onSlot("other", append([]string{"check", "-s", saved}, advised...)...).Stderr; strings.Contains(again, "needs a reload") {
 		t.Errorf("the check ignores the advised setting:\n%s", again)
 	}
@@ -159,7 +159,7 @@ func TestSlotWarnings(t *testing.T) {
 	second := c.onSlot("first_copy", "run", "-d", "-s", saved).LastLine()
 	c.copies()
 	c.Must("cancel", second)
-	advicetest.Command(t, c.Must("recover", checkpoints, second).Stderr, advice.ReloadOnNewSlot("customers"))
+	advicetest.Command(t, c.Must("recover", checkpoints, second).Stderr, reloadOnNewSlot)
 
 	run = c.onSlot("first", "run", "-d", "-s", saved) // the second job has not advanced this slot
 	advicetest.Command(t, run.Stderr, advice.CopySlot(advicetest.Any))
@@ -176,7 +176,7 @@ func TestSlotWarnings(t *testing.T) {
 		return err == nil
 	})
 	c.exec("TRUNCATE copies")
-	reload := strings.Fields(advicetest.Command(t, behind, advice.ReloadOnNewSlot("customers")))
+	reload := strings.Fields(advicetest.Command(t, behind, reloadOnNewSlot))
 	c.Must(append([]string{"start", "-d", first}, reload...)...)
 	c.copies()
 }
@@ -241,3 +241,6 @@ func TestSkipChange(t *testing.T) {
 	c.exec("UPDATE customers SET country = 'IT'")
 	c.await("copies", "(2,IT)(9,IT)")
 }
+
+var reloadOnNewSlot = advice.AddReload("customers").For(
+	"for that, give the source a new slot name, or drop the slot if no job needs it, and start with")

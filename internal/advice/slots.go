@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// These hints are for jobs that read a replication slot of PostgreSQL, or that load a table again.
+// These hints are for jobs that read a replication slot of PostgreSQL.
 
 // StaleRow says what the skip of a table's change leaves behind.
 const StaleRow = "its row stays stale until its next change or a reload"
@@ -26,22 +26,4 @@ func CopySlot(slot string) Hint {
 		Purpose: "to keep both jobs, copy the slot before it advances, and give the new job's source the name " + name,
 		Command: fmt.Sprintf("SELECT pg_copy_logical_replication_slot('%s', '%s');", slot, name),
 	}
-}
-
-// ReloadOnNewSlot lets a job start from a snapshot that is behind the slots of these sources.
-func ReloadOnNewSlot(sources ...string) Hint {
-	return AddReload(sources...).For("for that, give the source a new slot name, or drop the slot if no job needs it, and start with")
-}
-
-// UndoUpgrade cancels the job next, and starts the program of the job old from the snapshot at which
-// an upgrade has replaced it. flags are further flags of weir start.
-func UndoUpgrade(old, next, snapshot string, flags ...string) Hint {
-	h := StartFromSnapshot(old, HasEnded, snapshot, flags...).For("to go back to the old program")
-	h.Command = ByCancel.before(next) + h.Command
-	return h
-}
-
-// DeleteKept deletes the snapshot that an upgrade has kept for UndoUpgrade.
-func DeleteKept(snapshot string) Hint {
-	return Hint{Purpose: "when the table is loaded, delete that state", Command: weir("snapshot", "delete", snapshot)}
 }

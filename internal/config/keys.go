@@ -125,6 +125,9 @@ var (
 	KeepRows = stringKey("execution.state-recovery.keep-rows", "", Job,
 		"The id that a source's failure has printed for a migration which may have changed rows without a trace in the log. "+
 			"The job then continues after that migration, and no other, without a reload. It applies to one start.")
+	RefuseDrop = enumKey("execution.state-recovery.refuse-drop", []string{"false", "true"}, nil, Job,
+		"Whether a start or upgrade is refused if it would drop a stored field, state or operator. "+
+			"Otherwise it goes on, and the old state is kept as a snapshot of yours. It applies to one start.")
 	OnCopy = enumKey("execution.state-recovery.on-copy", []string{"false", "true"}, nil, Job,
 		"Whether the job's input and output may be copies of those that its first snapshot was taken with. "+
 			"It applies to one start, and weir recover implies it.")
@@ -396,5 +399,5 @@ const (
 // ForOneStart reports whether a setting is about the snapshot that a job starts from, so that the jobs
 // which continue that job do not inherit it.
 func ForOneStart(key string) bool {
-	return key == AcceptLoss.Key || key == Reload.Key || key == KeepRows.Key || key == OnCopy.Key
+	return key == AcceptLoss.Key || key == Reload.Key || key == KeepRows.Key || key == OnCopy.Key || key == RefuseDrop.Key
 }

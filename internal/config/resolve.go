@@ -18,6 +18,8 @@ const (
 	// OriginSubmission is the origin of job settings that were submitted with the job: by -D, by
 	// -p, or in a REST request.
 	OriginSubmission = "submission"
+	// OriginProgram is the origin of job settings that the program enforces.
+	OriginProgram = "program"
 
 	originEnvironment = "environment"
 )
@@ -230,7 +232,7 @@ func ResolveJob(plan *metapb.Plan, typed map[string]string, cluster *Effective) 
 // jobLayers returns the layers of a job's own settings, highest precedence first.
 func jobLayers(plan *metapb.Plan, typed map[string]string) []Layer {
 	return []Layer{
-		planLayer("program", plan.GetConfig()),
+		planLayer(OriginProgram, plan.GetConfig()),
 		{Origin: OriginSubmission, Values: typed},
 		planLayer("program's default", plan.GetDefaults()),
 	}

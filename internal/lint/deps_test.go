@@ -156,7 +156,7 @@ const policy = `
 
 	# JobManager.
 	# The history of a job comes from events of the leader and from the HA metadata.
-	client/api, coordinator/ha, jobmanager/execgraph, proto/weirpb, internal/loop, statebackend/objstore < jobmanager/history;
+	client/api, coordinator/ha, jobmanager/execgraph, jobmanager/lineage, proto/weirpb, internal/loop, statebackend/objstore < jobmanager/history;
 	client/api, coordinator, internal/job, internal/config < jobmanager/submission;
 	# Operations, such as savepoints, use checkpoints.
 	coordinator < jobmanager/operations < jobmanager, jobmanager/jobmaster;

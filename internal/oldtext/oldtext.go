@@ -6,7 +6,6 @@
 package oldtext
 
 import (
-	"fmt"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -114,17 +113,16 @@ func RepeatedJobs(warnings []string) (ids []string) {
 	return ids
 }
 
-// RollbackWarnings returns a warning for each sink that would publish results twice if the upgrade
+// RepublishingSinks returns the uids of the sinks that would publish results twice if an upgrade
 // were rolled back. This affects the file sink of release 0.1, which publishes an unfinished file
 // again in every job that restores the file. Such a sink is recognized by the field NoSwitch, which
 // only plans from release 0.1 set.
-func RollbackWarnings(before, next *metapb.Plan) (notes []string) {
+func RepublishingSinks(before, next *metapb.Plan) (uids []string) {
 	growing := func(op *metapb.Operator) bool { return strings.Contains(op.NoSwitch, "file.RollInterval") }
-	for _, op := range next.Operators {
-		if growing(op) && slices.ContainsFunc(before.Operators, growing) {
-			notes = append(notes, fmt.Sprintf("warning: if this upgrade is rolled back, "+
-				"sink %q publishes its unfinished files twice; build the program with Weir 0.2 or later", op.Uid))
+	for _, op := range next.GetOperators() {
+		if growing(op) && slices.ContainsFunc(before.GetOperators(), growing) {
+			uids = append(uids, op.Uid)
 		}
 	}
-	return notes
+	return uids
 }

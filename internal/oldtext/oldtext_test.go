@@ -85,15 +85,15 @@ func TestDisk(t *testing.T) {
 	}
 }
 
-// TestRollbackWarnings checks that the warning about files published twice appears only if both
+// TestRepublishingSinks checks that the warning about files published twice appears only if both
 // programs were built with release 0.1.
-func TestRollbackWarnings(t *testing.T) {
+func TestRepublishingSinks(t *testing.T) {
 	today := &metapb.Plan{Operators: []*metapb.Operator{{Uid: "out"}}}
 	released := &metapb.Plan{Operators: []*metapb.Operator{{
 		Uid: "out", NoSwitch: "with file.RollInterval it holds results back beyond its last checkpoint",
 	}}}
-	if len(RollbackWarnings(released, released)) != 1 ||
-		len(RollbackWarnings(released, today))+len(RollbackWarnings(today, today)) > 0 {
-		t.Errorf("%q, %q", RollbackWarnings(released, released), RollbackWarnings(released, today))
+	if len(RepublishingSinks(released, released)) != 1 ||
+		len(RepublishingSinks(released, today))+len(RepublishingSinks(today, today)) > 0 {
+		t.Errorf("%q, %q", RepublishingSinks(released, released), RepublishingSinks(released, today))
 	}
 }

@@ -371,8 +371,8 @@ func (l *Lineage) use(c candidate, program string) {
 	l.TakenAt, l.Program, l.by = time.UnixMilli(c.meta.TriggeredAtMs).UTC(), program, c.by
 	l.PassedOver = slices.DeleteFunc(l.PassedOver, func(p PassedOver) bool { return p.Snapshot == c.path })
 	l.until = max(l.until, newest.GetEndedAtMs())
-	if notice := statecheck.SlotNotice(c.meta, nil, ""); notice != "" {
-		l.Notes = append(l.Notes, notice)
+	if notice := statecheck.SlotNotice(c.meta, nil, ""); notice.Text != "" {
+		l.Notes = append(l.Notes, notice.String())
 	}
 	switch {
 	case m == nil && errors.Is(c.by.problem, objstore.ErrNotFound):

@@ -32,5 +32,11 @@ func (f Finding) String() string {
 	return strings.Join(append([]string{f.Text}, advice.Lines(f.Hints...)...), "; ")
 }
 
+// After returns the finding with the beginning of a sentence in front of its text.
+func (f Finding) After(beginning string) Finding {
+	f.Text = beginning + f.Text
+	return f
+}
+
 // sentence returns a hint that has no command.
 func sentence(text string) advice.Hint { return advice.Hint{Purpose: text} }

@@ -61,19 +61,6 @@ func (r *Report) warn(format string, args ...any) {
 
 func (r *Report) hint(h advice.Hint) { r.hints = appendNew(r.hints, h) }
 
-// drop notes stored values that the program loses or may read wrongly. The text is a noun phrase.
-func (r *Report) drop(format string, args ...any) {
-	r.drops = appendNew(r.drops, fmt.Sprintf(format, args...))
-}
-
-// fieldsPhrase returns "the field A" or "the fields A, B".
-func fieldsPhrase(paths []string) string {
-	if len(paths) == 1 {
-		return "the field " + paths[0]
-	}
-	return "the fields " + strings.Join(paths, ", ")
-}
-
 // refuse marks an operator of the program as incompatible. If it already is, the earlier reason
 // stays.
 func (r *Report) refuse(uid, why string) {
@@ -134,41 +121,13 @@ func Refusal(reasons []string) error {
 	return fmt.Errorf("%w: %s; and %d more", ErrIncompatible, reasons[0], len(reasons)-1)
 }
 
-// Lost lists the state that is dropped if the program starts from the snapshot with
-// AllowNonRestored, one line each.
-func (r *Report) Lost() (lines []string) {
-	for i := range r.Operators {
-		op := &r.Operators[i]
-		if op.Absent && op.Verdict == Dropped {
-			if op.Bytes == 0 {
-				continue // the operator has at most named results
-			}
-			lines = append(lines, fmt.Sprintf("the state of %s, %d bytes, is dropped: the program has no such operator",
-				nameOf(op), op.Bytes))
-			continue
-		}
-		if op.Detail != "" && severity[op.Verdict] < severity[Incompatible] {
-			lines = append(lines, fmt.Sprintf("records in flight to %s are dropped: %s", nameOf(op), op.Detail))
-		}
-		for _, s := range op.States {
-			if s.Verdict == Dropped && s.Kind != kindResult {
-				lines = append(lines, fmt.Sprintf("the %s state %q of %s is dropped: the program does not declare it",
-					s.Kind, s.Name, nameOf(op)))
-			}
-			switch {
-			case len(s.DroppedFields) == 0 || s.Verdict != Migrated:
-			case s.Name == "pending" && slices.Equal(s.DroppedFields, []string{inlineField}):
-				lines = append(lines, fmt.Sprintf("%s has results in the field Inline, which a program of Weir 0.3 can't write; "+
-					"such a program needs the snapshot of a stop", nameOf(op)))
-			default:
-				lines = append(lines,
-					fmt.Sprintf("the %s state %q of %s loses what it has in %s: the program's type has no such field; "+
-						"for a field that was renamed, give the new one the tag `weir:\"was=OLD\"`", s.Kind, s.Name,
-						nameOf(op), strings.Join(s.DroppedFields, ", ")))
-			}
-		}
+// Refused returns the finding that prevents the start, if there is one.
+func (r *Report) Refused() (_ Finding, refused bool) {
+	err := r.Err()
+	if err == nil {
+		return Finding{}, false
 	}
-	return lines
+	return Finding{Severity: Refused, Text: err.Error(), Hints: r.advice()}, true
 }
 
 // Hints returns the flags and changes that solve the problems of the report, one line each.

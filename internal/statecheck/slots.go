@@ -36,33 +36,35 @@ func SlotSources(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string)
 	return uids
 }
 
-// SlotNotice says that a snapshot needs a reload if it is behind the slots of the SlotSources. It
-// returns "" if there are none.
-func SlotNotice(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) string {
+// SlotNotice says that a snapshot needs a reload if it is behind the slots of the SlotSources. The
+// finding has no text if there are none.
+func SlotNotice(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) Finding {
 	sources := SlotSources(m, plan, reload)
 	if len(sources) == 0 {
-		return ""
+		return Finding{}
 	}
-	return "snapshots retain no log of PostgreSQL: once a job has continued past a snapshot, " + BehindSlot(plan, reload, sources)
+	return BehindSlot(m, plan, reload, sources).After("snapshots retain no log of PostgreSQL: once a job has continued past a snapshot, ")
 }
 
-// BehindSlot says that a snapshot is behind the slots of some sources, and how to start from it. plan
-// may be nil. The advised setting includes the value reload, which it replaces.
-func BehindSlot(plan *metapb.Plan, reload string, sources []string) string {
+// BehindSlot says that the snapshot m is behind the slots of some sources, and how to start from it. m
+// and plan are as for AdviseReload. The advised setting includes the value reload, which it replaces.
+func BehindSlot(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string, sources []string) Finding {
+	h := AdviseReload(m, plan, append(job.ReloadedSources(reload), sources...))
 	text := `the snapshot is behind the replication slot of source "` + strings.Join(sources, `" and of "`) + `", and needs a reload`
-	needed := append(job.ReloadedSources(reload), sources...)
-	if plan != nil {
-		needed = job.ReloadedWith(plan, needed...)
-		if _, err := job.ReloadOf(plan, needed); err != nil {
-			return fmt.Sprintf("%s; for that, empty the sinks and start the job without state on a new slot, because %v", text, err)
-		}
+	if h.Command == "" {
+		text += " on a new slot"
+	} else {
+		h = h.For("for that, give the source a new slot name, or drop the slot if no job needs it, and start with")
 	}
-	return fmt.Sprintf("%s; %v", text, advice.ReloadOnNewSlot(needed...))
+	return Finding{Text: text, Hints: []advice.Hint{h}}
 }
 
 // SlotTaken says what a job of another lineage does if its source continues on the slot of the
-// snapshot's job. It ends a sentence that names that job.
-func SlotTaken(source *metapb.Operator) string {
-	return fmt.Sprintf("source %q advances the slot with the new job's first checkpoints, after which the other job can only continue with a reload; %v",
-		source.Uid, advice.CopySlot(source.ReplicationSlot))
+// snapshot's job. Its text ends a sentence that names that job.
+func SlotTaken(source *metapb.Operator) Finding {
+	return Finding{
+		Text: fmt.Sprintf("source %q advances the slot with the new job's first checkpoints, "+
+			"after which the other job can only continue with a reload", source.Uid),
+		Hints: []advice.Hint{advice.CopySlot(source.ReplicationSlot)},
+	}
 }

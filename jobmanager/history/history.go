@@ -13,6 +13,7 @@ import (
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/stats"
 	"github.com/weirstream/weir/jobmanager/execgraph"
+	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/stream"
@@ -83,6 +84,7 @@ func FromMetadata(s *ha.JobState, now time.Time) *api.Job {
 			Released: r.SourceReleased,
 		}
 	}
+	j.KeptState = lineage.KeptBy(s)
 	if s.Result == nil || len(s.Pointers) > 0 {
 		j.Needs = Needs(r)
 	}

@@ -58,6 +58,9 @@ type Promote struct {
 	Path    string
 	Source  *submission.SnapshotSource
 	Err     error
+	// Decided is the job's entry in the verdict on this start. The job takes the restore mode, the kept
+	// state and the warnings from it.
+	Decided *metapb.JobRecord
 }
 
 // PreloadStandby makes the workers of a standby load the keyed state of Source, a checkpoint of the old

@@ -198,6 +198,8 @@ func (c *Core) promote(e Promote) {
 	default:
 		rec := proto.CloneOf(c.record)
 		e.Source.SetAsOrigin(rec)
+		rec.RestoreMode, rec.KeptState = e.Decided.RestoreMode, e.Decided.KeptState
+		rec.RepeatWarning, rec.Warnings = e.Decided.RepeatWarning, e.Decided.Warnings
 		c.record = rec
 		c.write(rec, func(err error) { c.promoted(e, rec, err) })
 	}

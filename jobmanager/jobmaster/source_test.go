@@ -33,7 +33,7 @@ func TestRestartNeedsSource(t *testing.T) {
 				j := standbyOf(old, program, withFiles("execution.checkpointing.interval", "1 h"))
 				path := old.handOver()
 				j.setDropCommands(true) // the results stay exact if no subtask runs before the restart
-				w.check(j.Promote(w.t.Context(), path))
+				w.check(j.Promote(w.t.Context(), path, j.Accepted()))
 				w.until("the deployment", func() bool { return j.metadata().Incarnation != nil })
 				at := filepath.Join(path, metapb.MetadataFile)
 				w.check(errors.Join(os.Rename(at, at+"-away"), c.put(at)))

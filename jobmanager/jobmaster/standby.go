@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/jobmanager/jobcore"
+	"github.com/weirstream/weir/proto/metapb"
 )
 
 // The new job of a blue/green upgrade starts as a standby: it has slots and workers, but no
@@ -39,17 +40,17 @@ func (m *Master) Preload(ctx context.Context, path string) (warm bool, err error
 	return m.plan.Preloads, nil
 }
 
-// Promote turns the standby into a regular job that starts from the checkpoint at path, with the
-// restore mode in the job's entry. It returns once the promotion is persisted, and the subtasks are
+// Promote turns the standby into a regular job that starts from the checkpoint at path, as decided
+// says (see jobcore.Promote). It returns once the promotion is persisted, and the subtasks are
 // deployed immediately. Promote is idempotent for the same path, even across leaders. The error
 // wraps jobcore.ErrNoStandby if the job was promoted with another path, and operations.ErrEnded if it ended
 // as a standby.
 //
 // Promote does not change what the method Accepted returns, which is the job's entry without
 // restore_from.
-func (m *Master) Promote(ctx context.Context, path string) error {
+func (m *Master) Promote(ctx context.Context, path string, decided *metapb.JobRecord) error {
 	source, readErr := m.readSnapshot(ctx, path)
 	return m.request(ctx, ErrStopped, func(n uint64) jobcore.Event {
-		return jobcore.Promote{Request: n, Path: path, Source: source, Err: readErr}
+		return jobcore.Promote{Request: n, Path: path, Source: source, Err: readErr, Decided: decided}
 	})
 }

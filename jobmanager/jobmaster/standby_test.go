@@ -169,7 +169,7 @@ func TestSwitch(t *testing.T) {
 						program.opened.Load()-opened, s)
 				}
 
-				w.check(next.Promote(w.t.Context(), path))
+				w.check(next.Promote(w.t.Context(), path, next.Accepted()))
 				if s := next.metadata(); s.Following() || s.Switched() || s.Record.RestoreFrom != path {
 					t.Errorf("after the promotion the HA metadata is %+v", s)
 				}
@@ -236,7 +236,7 @@ func TestStandbyUnderFaults(t *testing.T) {
 		path := old.handOver()
 		next.killWorker("t0")
 		synctest.Wait()
-		w.check(next.Promote(ctx, path))
+		w.check(next.Promote(ctx, path, next.Accepted()))
 		program.exact(w)
 		if n := w.logged(adopted); n != 1 {
 			t.Errorf("%d subtasks have used their preloaded state, want the one whose worker was not lost", n)
@@ -257,15 +257,15 @@ func TestPromotion(t *testing.T) {
 			path := old.handOver()
 			if persisted {
 				next.setDropCommands(true)
-				w.check(next.Promote(ctx, path))
+				w.check(next.Promote(ctx, path, next.Accepted()))
 				synctest.Wait()
 				next.setDropCommands(false)
 			}
 			next.newLeader()
 			second := make(chan error)
-			go func() { second <- next.Promote(ctx, path) }()
-			w.check(errors.Join(next.Promote(ctx, path), <-second))
-			if err := next.Promote(ctx, earlier.Path); !errors.Is(err, jobcore.ErrNoStandby) {
+			go func() { second <- next.Promote(ctx, path, next.Accepted()) }()
+			w.check(errors.Join(next.Promote(ctx, path, next.Accepted()), <-second))
+			if err := next.Promote(ctx, earlier.Path, next.Accepted()); !errors.Is(err, jobcore.ErrNoStandby) {
 				t.Errorf("promote with another checkpoint: %v", err)
 			}
 			if _, err := next.Preload(ctx, path); !errors.Is(err, jobcore.ErrNoStandby) {
@@ -287,7 +287,7 @@ func TestReleasedProgramIsCold(t *testing.T) {
 		if warm, err := next.Preload(w.t.Context(), old.nextCheckpoint().Path); warm || err != nil {
 			t.Fatalf("preload: warm is %v, error %v", warm, err)
 		}
-		w.check(next.Promote(w.t.Context(), old.handOver()))
+		w.check(next.Promote(w.t.Context(), old.handOver(), next.Accepted()))
 		program.exact(w)
 		if w.logged("preloaded") > 0 {
 			t.Error("its workers have preloaded state")
@@ -305,7 +305,7 @@ func TestCancelStandby(t *testing.T) {
 		c := old.nextCheckpoint()
 		next.preload(c)
 		w.check(next.Cancel(w.t.Context(), false))
-		if err := next.Promote(w.t.Context(), c.Path); !errors.Is(err, operations.ErrEnded) &&
+		if err := next.Promote(w.t.Context(), c.Path, next.Accepted()); !errors.Is(err, operations.ErrEnded) &&
 			!errors.Is(err, jobmaster.ErrStopped) {
 			t.Errorf("promote after a cancel: %v", err)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,6 +19,10 @@ import (
 
 // Facts holds the facts about a job that is about to start.
 type Facts struct {
+	Kind StartKind
+	// DryRun is set for a check, which starts no job. It gets the findings of the real start, without
+	// the hints that name the new job.
+	DryRun bool
 	// Record is the job's entry. It names the snapshot that the job starts from, if any.
 	Record *metapb.JobRecord
 	Plan   *metapb.Plan
@@ -35,6 +40,37 @@ type Facts struct {
 	Replaces     *ha.JobState
 	Stops        bool
 	WithoutState bool
+	// Chosen is set if the user has named the snapshot, or has asked for a start without state.
+	Chosen bool
+	// Installs is set if the request itself names an install name, which the job might also inherit.
+	Installs bool
+	// Inherited says which rescales and parameters another program takes over from the job After, and
+	// MovedFolders which of that job's folders it does not, because the storage folder has moved.
+	Inherited, MovedFolders []string
+
+	Surroundings
+}
+
+// Surroundings holds the facts about the cluster around a start.
+type Surroundings struct {
+	// TaskManagers maps the id of each registered TaskManager to its version.
+	TaskManagers map[string]string
+	// Encryption is the cluster's setting config.S3Encryption.
+	Encryption string
+	// Running has the jobs that have not ended.
+	Running []RunningJob
+	// LeftState is the warning about state that an unknown job of that name has left in the checkpoint
+	// folder, or "".
+	LeftState string
+	// Republishing has the uids of the sinks that publish files twice if an upgrade is rolled back.
+	Republishing []string
+}
+
+// RunningJob is a job that has not ended.
+type RunningJob struct {
+	Record       *metapb.JobRecord
+	Plan         *metapb.Plan
+	SavepointDir string
 }
 
 // Snapshot holds the facts about a snapshot. The zero value stands for no snapshot.
@@ -42,9 +78,8 @@ type Snapshot struct {
 	Path     string
 	Metadata *metapb.CheckpointMetadata // with the uids of the new job
 
-	Incompatible error    // why the program can't restore the state
-	Conversions  []string // warnings about state that the program converts or drops
-	Damage       error    // a file that is missing, or has the wrong size
+	Report *statecheck.Report // how the program uses the state; nil if it does not start from it
+	Damage error              // a file that is missing, or has the wrong size
 
 	// Fates has what the sinks' targets show of the results that the job does not restore.
 	Fates map[statecheck.Output]Fate
@@ -63,145 +98,154 @@ type Snapshot struct {
 	Shared bool
 }
 
-// Verdict allows a start. Unless Existing is set, Record is the entry to persist, whose
-// RepeatWarning says which results the job repeats. Lineage is set if the start has a Request.
+// Verdict allows a start. Unless Existing is set, Record is the entry to persist, which has the warnings
+// among the findings. Lineage is set if the start has a Request.
 type Verdict struct {
 	Admission
-	// Warnings has all other warnings. They belong into the response and into the job's events.
-	Warnings []string
+	Findings []statecheck.Finding
 }
 
-// AllWarnings returns the RepeatWarning, if there is one, and the other warnings.
-func (v Verdict) AllWarnings() []string {
-	if w := v.Record.GetRepeatWarning(); w != "" {
-		return append([]string{w}, v.Warnings...)
+// Warnings returns the warnings among the findings, one line each.
+func (v Verdict) Warnings() []string { return WarningsOf(v.Record) }
+
+// Notices returns the notices among the findings, one line each.
+func (v Verdict) Notices() []string { return lines(v.Findings, statecheck.Notice) }
+
+// WarningsOf returns the warnings of the start of the job rec, which may be nil.
+func WarningsOf(rec *metapb.JobRecord) []string {
+	if w := rec.GetRepeatWarning(); w != "" {
+		return append([]string{w}, rec.Warnings...)
 	}
-	return v.Warnings
+	return rec.GetWarnings()
 }
 
-// Decide decides whether a job may start, and what the start repeats or drops (I33, I57). It serves
-// every way to start a job, every check of a start, and the hints that advise one.
+// lines renders the findings of one severity.
+func lines(findings []statecheck.Finding, s statecheck.Severity) (all []string) {
+	for _, f := range findings {
+		if f.Severity == s && !slices.Contains(all, f.String()) {
+			all = append(all, f.String())
+		}
+	}
+	return all
+}
+
+// Decide decides whether a job may start, and what the start repeats or drops (I33, I57, I67). It serves
+// every way to start a job, every check of a start, and the hints that advise one. It admits the job to
+// its lineage, and applies the rules in their order until one refuses.
 func (c Cluster) Decide(s Facts) (Verdict, error) {
 	d := decision{Cluster: c, Facts: s, continued: c.Lineages.Of(s.After)}
 	d.Record = proto.CloneOf(s.Record)
-	a, err := d.admit()
-	if err != nil || a.Existing != "" {
-		return Verdict{Admission: a}, err
+	if err := d.admit(); err != nil || d.admission.Existing != "" {
+		return Verdict{Admission: d.admission}, err
 	}
-	if s.Snapshot.Incompatible != nil {
-		return Verdict{}, s.Snapshot.Incompatible
-	}
-	d.warnings = append(d.warnings, s.Snapshot.Conversions...)
-	for _, check := range []func() error{d.checkWaiting, d.checkLostDeletes, d.checkOwnership} {
-		if err := check(); err != nil {
+	d.markCopy()
+	for _, r := range rules {
+		if err := d.apply(r); err != nil {
 			return Verdict{}, err
 		}
 	}
 	if s.Snapshot.Damage != nil {
 		return Verdict{}, s.Snapshot.Damage
 	}
-	d.markCopy()
-	d.announceCopyLosses()
-	d.announceRepeats()
-	d.announceSlots(a.Lineage)
-	return Verdict{Admission: a, Warnings: d.warnings}, nil
+	d.Record.Warnings = slices.DeleteFunc(lines(d.findings, statecheck.Warning), func(w string) bool { return w == d.Record.RepeatWarning })
+	return Verdict{Admission: d.admission, Findings: d.findings}, nil
 }
 
-// decision holds the state of one call of Decide. Its Record is a copy, which the steps modify.
+// DecideOffline applies the rules that need no cluster to a new job.
+func DecideOffline(rec *metapb.JobRecord, plan *metapb.Plan, from Snapshot) (Verdict, error) {
+	unknown := Cluster{
+		State: func(string) *ha.JobState { return nil },
+		Plan:  func(*metapb.JobRecord) *metapb.Plan { return nil },
+	}
+	return unknown.Decide(Facts{Kind: Offline, DryRun: true, Record: rec, Plan: plan, Snapshot: from, Request: &Request{}})
+}
+
+// AddRefusal adds a refusal of Decide to the response to a check.
+func AddRefusal(c *api.StartCheck, refusal *api.Error) {
+	c.Possible = false
+	c.Problems = append(c.Problems, refusal.Code+": "+refusal.Error())
+	c.Hints = append(c.Hints, refusal.Hints...)
+}
+
+// decision holds the state of one call of Decide. Its Record is a copy, which the rules modify.
 type decision struct {
 	Cluster
 	Facts
 	continued *metapb.Lineage // without the new job; may be nil
-	warnings  []string
+	admission Admission
+	findings  []statecheck.Finding
 }
 
+// apply applies one rule, and lowers its findings to the severity that the rule has for this kind of
+// start. It returns the first refusal among them.
+func (d *decision) apply(r rule) error {
+	limit := r.severity(d.Kind)
+	if limit == statecheck.Ignored {
+		return nil
+	}
+	earlier := len(d.findings)
+	r.find(d)
+	for i := earlier; i < len(d.findings); i++ {
+		f := &d.findings[i]
+		f.Code = r.code
+		if f.Severity == statecheck.Refused && limit == statecheck.Refused {
+			return api.NewError(cmp.Or(r.mark, api.ErrConflict), f.Code, f.Text, advice.Lines(f.Hints...)...)
+		}
+		if f.Severity == statecheck.Refused {
+			f.Hints = nil // they are ways past a refusal
+		}
+		f.Severity = min(f.Severity, limit)
+	}
+	return nil
+}
+
+// report adds a warning.
+func (d *decision) report(f statecheck.Finding) {
+	f.Severity = statecheck.Warning
+	d.findings = append(d.findings, f)
+}
+
+// warn adds a warning without hints.
 func (d *decision) warn(format string, args ...any) {
-	d.warnings = append(d.warnings, fmt.Sprintf(format, args...))
+	d.report(statecheck.Finding{Text: fmt.Sprintf(format, args...)})
+}
+
+// warnOfEach adds a warning for each text.
+func (d *decision) warnOfEach(texts []string) {
+	for _, text := range texts {
+		d.report(statecheck.Finding{Text: text})
+	}
+}
+
+// refuse adds a refusal.
+func (d *decision) refuse(text string, hints ...advice.Hint) {
+	d.findings = append(d.findings, statecheck.Finding{Severity: statecheck.Refused, Text: text, Hints: hints})
 }
 
 func (d *decision) acceptsLoss() bool { return setting(d.Record, config.AcceptLoss) == "true" }
 
 // admit finds the job's lineage.
-func (d *decision) admit() (Admission, error) {
+func (d *decision) admit() (err error) {
 	if d.Request == nil {
-		return Admission{Record: d.Record}, nil
+		d.admission.Record = d.Record
+		return nil
 	}
 	r := *d.Request
 	r.Record = d.Record
 	r.Recovery = d.withRetired(r.Recovery)
-	a, err := d.Lineages.Admit(r, d.Ended)
-	if err != nil || a.Existing != "" {
-		return a, err
+	d.admission, err = d.Lineages.Admit(r, d.Ended)
+	if err != nil || d.admission.Existing != "" {
+		return err
 	}
-	d.Record = a.Record
-	if a.Warning != "" {
-		d.warnings = append(d.warnings, a.Warning)
-	}
+	d.Record = d.admission.Record
 	if r.Recovery == nil {
 		d.continued = cmp.Or(d.continued, d.Lineages.Named(setting(r.Record, config.InstallName)))
-		return a, nil
+		return nil
 	}
 	// Only the admitted lineage has the jobs that the replica shows.
-	id := a.Lineage.Id
-	d.continued = proto.CloneOf(a.Lineage)
+	d.continued = proto.CloneOf(d.admission.Lineage)
 	d.continued.JobId = d.replaced(*d.Request.Recovery)
 	d.Lineages = maps.Clone(d.Lineages)
-	d.Lineages[id] = d.continued
-	d.warnings = append(d.warnings, r.Recovery.Losses...)
-	return a, nil
-}
-
-// checkOwnership checks that the restore mode takes the snapshot from nobody who needs it (I34, I56).
-func (d *decision) checkOwnership() error {
-	const claim, noClaim = metapb.RestoreMode_RESTORE_MODE_CLAIM, metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
-	s := d.Snapshot
-	rec := d.Record
-	if rec.RestoreMode == claim && s.Shared {
-		rec.RestoreMode = noClaim
-		d.warn("%s is not claimed, because another cluster may need it", s.Path)
-	}
-	if s.Owner != "" && rec.RestoreMode != noClaim {
-		return InUseError(fmt.Sprintf("%s is a checkpoint of job %s, which has not ended and will delete it", s.Path, s.Owner),
-			advice.StartWithoutClaim().String())
-	}
-	for _, other := range s.Readers {
-		switch {
-		case other.JobId == rec.JobId, other.JobId == d.After: // the job After ends before the start
-		case rec.RestoreMode == claim && !other.SourceReleased:
-			return InUseError(fmt.Sprintf("job %s was started from %s and still needs it: it can't be claimed", other.JobId, s.Path),
-				advice.Describe(other.JobId).For("wait for its first checkpoints").String())
-		case !job.IsDrill(rec.Name) && !job.IsDrill(other.Name):
-			d.warn("job %s was started from the same snapshot and has not ended: both jobs publish results", other.JobId)
-		}
-	}
-	if s.NotPinned != nil {
-		return InUseError(fmt.Sprintf("%s can't be started from, job %s continues and deletes its checkpoints: %v",
-			s.Path, s.Owner, s.NotPinned), advice.Describe(s.Owner).For("to find its newest one").String())
-	}
-	switch {
-	case d.Request == nil: // the user has not chosen the mode of an upgrade
-	case rec.RestoreMode == claim:
-		d.warn("%s belongs to the new job, which begins to delete it after its first checkpoint", s.Path)
-	case rec.RestoreMode == metapb.RestoreMode_RESTORE_MODE_LEGACY:
-		d.warn("keep %s as long as the new job lives, because with restore mode LEGACY its checkpoints refer to it", s.Path)
-	}
+	d.Lineages[d.continued.Id] = d.continued
 	return nil
-}
-
-// InUseError refuses to claim or delete a snapshot.
-func InUseError(why string, hints ...string) *api.Error {
-	return api.NewError(api.ErrConflict, "SNAPSHOT_IN_USE", why, hints...)
-}
-
-// announceRepeats notes in the job's entry which published results the job repeats.
-func (d *decision) announceRepeats() {
-	if d.Replaces != nil && d.Replaces.Result == nil && !d.WithoutState {
-		return // the job will start from a later snapshot than that of the forecast
-	}
-	rec := d.Record
-	rec.RepeatWarning, rec.RepeatedJobs = d.Repeats(rec, d.Facts.Plan, d.continued)
-	if rec.RepeatWarning != "" && rec.RestoreFrom != "" && setting(rec, config.Reload) != "" {
-		d.warn("the new load does not delete rows that were published after the snapshot, " +
-			"so empty the copies of the table and load it once more if such rows were deleted since")
-	}
 }

@@ -25,7 +25,7 @@ func (p *past) decide(t *testing.T, name, after string, from *metapb.SnapshotPoi
 	state := func(id string) *ha.JobState { return p.jobs[id] }
 	p.table["L"] = cmp.Or(WithEnds(p.table["L"], state, p.planOf), p.table["L"])
 	v, err := Cluster{p.table, p.retired, state, p.planOf}.Decide(Facts{
-		Record: &metapb.JobRecord{JobId: "new", Name: name, RestorePoint: from}, Plan: p.plan, Request: &r, After: after, Snapshot: s,
+		Kind: ByStart, Record: &metapb.JobRecord{JobId: "new", Name: name, RestorePoint: from}, Plan: p.plan, Request: &r, After: after, Snapshot: s,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -66,12 +66,12 @@ func TestDecideAcrossSites(t *testing.T) {
 		}
 		short := strings.NewReplacer("1970-01-01 00:", "", " UTC", "", `sinks "a", "b" publish again what `, "")
 		v := p.decide(t, jobName, c.after, c.from, Snapshot{})
-		if got := short.Replace(strings.Join(v.AllWarnings(), "\n")); got != c.want {
+		if got := short.Replace(strings.Join(v.Warnings(), "\n")); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, c.want)
 		}
 		p.run("L", "C", c.from, 40, 50, api.StateFinished)
 		v = p.decide(t, "orders", "C", point("C", 50), Snapshot{})
-		if len(v.AllWarnings()) > 0 || v.Record.OnCopy {
+		if len(v.Warnings()) > 0 || v.Record.OnCopy {
 			t.Errorf("%s, after a stop: %+v", name, v)
 		}
 	}
@@ -106,12 +106,12 @@ func TestDecideAfterDrill(t *testing.T) {
 	p := newPast(false)
 	p.run("L", "A", nil, 1, 10, api.StateFinished)
 	p.run("M", "D", point("A", 10), 20, 30, api.StateCanceled).Record.Name = drill
-	if got := p.decide(t, "orders", "A", point("A", 10), Snapshot{}).AllWarnings(); len(got) > 0 {
+	if got := p.decide(t, "orders", "A", point("A", 10), Snapshot{}).Warnings(); len(got) > 0 {
 		t.Errorf("beside the drill: %q", got)
 	}
 	from := point("D", 30)
 	from.JobName = drill
-	if got := p.decide(t, "orders", "A", from, Snapshot{}).AllWarnings(); len(got) != 1 || !strings.Contains(got[0], "has dropped") {
+	if got := p.decide(t, "orders", "A", from, Snapshot{}).Warnings(); len(got) != 1 || !strings.Contains(got[0], "has dropped") {
 		t.Errorf("from the drill's state: %q", got)
 	}
 }
@@ -121,7 +121,7 @@ func TestDecideAbsentFiles(t *testing.T) {
 		p := newPast(false)
 		p.run("L", "A", nil, 1, 10, api.StateCanceled).Result.Committed = map[string]uint64{"a": committed}
 		v := p.decide(t, "orders", "A", point("A", 10), Snapshot{Moved: true, Absent: map[string]string{"a": "taskowned/x"}})
-		if len(v.Warnings) != want || !v.Record.OnCopy {
+		if len(v.Record.Warnings) != want || !v.Record.OnCopy {
 			t.Errorf("committed up to %d: %+v", committed, v)
 		}
 	}
@@ -140,19 +140,5 @@ func TestRefusedRollback(t *testing.T) {
 	}
 	if u.Code != NotStarted || strings.Count(u.Failure, "the cause") != 1 || !slices.Equal(u.Hints, cause.Hints) {
 		t.Errorf("the upgrade ends as %v", u)
-	}
-}
-
-func TestUnchecked(t *testing.T) {
-	s := Facts{
-		Record: &metapb.JobRecord{RestoreFrom: "/savepoint", Config: []*metapb.Setting{{Key: config.Reload.Key, Value: "rates"}}},
-		Plan:   &metapb.Plan{Operators: []*metapb.Operator{{Uid: "orders"}, {Uid: "rates", Reloads: true}, {Uid: "customers", Reloads: true}}},
-	}
-	if got := s.Unchecked(); len(got) != 1 || !strings.Contains(got[0], `"customers"`) {
-		t.Errorf("from a snapshot: %q", got)
-	}
-	s.Record.RestoreFrom = ""
-	if got := s.Unchecked(); len(got) > 0 {
-		t.Errorf("without state: %q", got)
 	}
 }

@@ -69,7 +69,7 @@ type Admission struct {
 	Existing string            // id of a job that already satisfies the request
 	Lineage  *metapb.Lineage   // to be persisted together with Record
 	Record   *metapb.JobRecord // the new job's entry
-	Warning  string
+	Beside   string            // id of a job that continues the same job, and runs beside the new one
 }
 
 // Admit decides whether a job is accepted, and into which lineage (I33). The map ended holds the
@@ -101,10 +101,7 @@ func (t Table) Admit(r Request, ended map[job.ID]*ha.JobState) (Admission, error
 			"try again in a moment")
 	case busy && r.Chosen:
 		rec := withoutName(r.Record)
-		return Admission{
-			Lineage: newLineage(rec), Record: rec,
-			Warning: fmt.Sprintf("job %s continues job %s, and runs beside the new one", l.JobId, r.After),
-		}, nil
+		return Admission{Lineage: newLineage(rec), Record: rec, Beside: l.JobId}, nil
 	case u != nil:
 		return Admission{}, upgradeRunsError(l)
 	case busy && !r.Replaces:

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
@@ -50,29 +49,29 @@ func (b *branch) descendsFrom(owner *branch, at *metapb.SnapshotPoint) bool {
 	return false
 }
 
-// Unchecked returns notices for the sources that may refuse the snapshot although Decide accepts it.
-// A replication slot or a compacted topic keeps the changes of a table only for a while.
-func (s Facts) Unchecked() (notices []string) {
-	if s.Record.RestoreFrom == "" {
-		return nil
+// announceUnchecked names the sources that may refuse a snapshot of the user's choice, although Decide
+// accepts it. A replication slot or a compacted topic keeps the changes of a table only for a while.
+func (d *decision) announceUnchecked() {
+	if d.Record.RestoreFrom == "" || d.Kind == ByStart && !d.Chosen {
+		return
 	}
-	reload := setting(s.Record, config.Reload)
-	if notice := statecheck.SlotNotice(s.Snapshot.Metadata, s.Plan, reload); notice != "" {
-		notices = append(notices, notice)
+	plan := d.Facts.Plan
+	reload := setting(d.Record, config.Reload)
+	if behind := statecheck.SlotNotice(d.Snapshot.Metadata, plan, reload); behind.Text != "" {
+		d.report(behind)
 	}
 	reloaded := job.ReloadedSources(reload)
-	for _, op := range s.Plan.Operators {
+	for _, op := range plan.Operators {
 		if op.Reloads && !statecheck.ReadsSlot(op) && !slices.Contains(reloaded, op.Uid) {
-			notices = append(notices, fmt.Sprintf("source %q fails unless its server still has all changes since the snapshot, which is not checked", op.Uid))
+			d.warn("source %q fails unless its server still has all changes since the snapshot, which is not checked", op.Uid)
 		}
 	}
-	return notices
 }
 
 // checkLostDeletes refuses to continue a source that may have lost deletes, unless the user accepts that.
-func (d *decision) checkLostDeletes() error {
+func (d *decision) checkLostDeletes() {
 	if d.Record.RestorePoint == nil {
-		return nil
+		return
 	}
 	plan := d.Facts.Plan
 	foundBy := d.LostDeletes(d.Record.RestorePoint)
@@ -88,19 +87,12 @@ func (d *decision) checkLostDeletes() error {
 		if id := foundBy[op.Uid]; id != "" && !slices.Contains(reloaded, op.Uid) {
 			losses = append(losses, fmt.Sprintf("job %s has found that source %q may have lost deletes, "+
 				"so deleted rows may remain in the state and the sinks", id, op.Uid))
-			needed = append(needed, job.ReloadedWith(plan, op.Uid)...)
+			needed = append(needed, op.Uid)
 		}
 	}
 	if len(losses) == 0 || d.acceptsLoss() {
-		d.warnings = append(d.warnings, losses...)
-		return nil
+		d.warnOfEach(losses)
+		return
 	}
-	slices.Sort(needed)
-	needed = slices.Compact(needed)
-	reload := advice.AddReload(needed...).String()
-	if _, err := job.ReloadOf(plan, needed); err != nil {
-		reload = advice.NoReload(err)
-	}
-	return api.NewError(api.ErrConflict, DeletesLost, strings.Join(losses, "; "),
-		reload, advice.KeepDeletedRows().String())
+	d.refuse(strings.Join(losses, "; "), statecheck.AdviseReload(d.Snapshot.Metadata, plan, needed), advice.KeepDeletedRows())
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // Recovery asks for a job that continues a lineage from a replica. The lineage keeps its id, which is
@@ -38,6 +40,8 @@ type Recovery struct {
 	// and may lead to other targets.
 	Args    []string
 	Changed bool
+	// SameTargets is set if the job has sinks, and the arguments in the replica.
+	SameTargets bool
 	// Losses has the warnings about results that the replica or the sinks' targets lack.
 	Losses []string
 }
@@ -72,19 +76,60 @@ func argsDigest(l *metapb.Lineage, args []string) string {
 	return DerivedID(l.RecoveredJob, fmt.Sprintf("%q", args))
 }
 
-// Diverted returns a warning if a recovery has changed the arguments of l, which may be nil, to before, and
-// the job next continues the job old with others. Such a recovery may have been a drill with other targets.
-func Diverted(l *metapb.Lineage, old *metapb.JobRecord, before, after []string, next string) string {
-	if l.GetChangedArgs() == "" || l.ChangedArgs != argsDigest(l, before) || slices.Equal(before, after) {
-		return ""
+// announceDiverted warns if a recovery has changed the arguments of the lineage, and the job continues its
+// newest state with others again. Such a recovery may have been a drill with other targets.
+func (d *decision) announceDiverted() {
+	l := d.Lineages.Of(d.After)
+	if l.GetChangedArgs() == "" || d.Chosen {
+		return
 	}
-	text := fmt.Sprintf("a recovery has started job %s with other arguments than the first site's, and they change again: "+
-		"the results since then may have gone elsewhere, and are not published again", l.RecoveredJob)
-	own := setting(old, config.CheckpointDir)
-	if _, below := ha.Below(own, l.RecoveredFrom); below || ha.SameLocation(l.RecoveredFrom, own) {
-		return text // another recovery would choose a checkpoint of the drill
+	old := d.State(d.After)
+	if old == nil || old.Record == nil {
+		return
 	}
-	return fmt.Sprintf("%s; %v", text, advice.RecoverAfterDrill(next, advice.ByCancel, l.RecoveredFrom, l.Id))
+	before := d.Cluster.Plan(old.Record).GetArgs()
+	if l.ChangedArgs != argsDigest(l, before) || slices.Equal(before, d.Facts.Plan.Args) {
+		return
+	}
+	f := statecheck.Finding{Text: fmt.Sprintf("a recovery has started job %s with other arguments than the first site's, and they change again: "+
+		"the results since then may have gone elsewhere, and are not published again", l.RecoveredJob)}
+	own := setting(old.Record, config.CheckpointDir)
+	_, below := ha.Below(own, l.RecoveredFrom)
+	// If the replica has the job's own checkpoints, another recovery would choose one of the drill.
+	if !d.DryRun && !below && !ha.SameLocation(l.RecoveredFrom, own) {
+		f.Hints = append(f.Hints, advice.RecoverAfterDrill(d.Record.JobId, advice.ByCancel, l.RecoveredFrom, l.Id))
+	}
+	d.report(f)
+}
+
+// announceRecoveryLosses warns of what a job from a replica may lose, repeat or write to production.
+func (d *decision) announceRecoveryLosses() {
+	if d.Request != nil && d.Request.Recovery != nil {
+		d.warnOfEach(d.Request.Recovery.Warnings(d.Facts.Plan, job.IsDrill(d.Record.Name)))
+	}
+}
+
+// firstWithCopies is the first version whose connectors know of copies and drills.
+const firstWithCopies = "0.4.0"
+
+// Warnings returns Losses, and what else goes wrong if the program with this plan starts from the replica.
+func (r *Recovery) Warnings(plan *metapb.Plan, drill bool) []string {
+	if r.Continues != "" {
+		return nil
+	}
+	warnings := slices.Clone(r.Losses)
+	if drill && r.SameTargets {
+		warnings = append(warnings, "the drill has production's arguments, so sinks such as webhooks write to production")
+	}
+	switch built := weirpb.MinorOf(plan.GetWeirVersion()); {
+	case built == 0 || built >= weirpb.MinorOf(firstWithCopies):
+		return warnings
+	case drill:
+		return append(warnings, fmt.Sprintf("the program is built with Weir %s, so its sinks finish the snapshot's transactions "+
+			"in production's targets, if they can reach them", plan.WeirVersion))
+	}
+	return append(warnings, fmt.Sprintf("the program is built with Weir %s, so it reads input files again whose path or time "+
+		"the copy has changed, and its sinks do not check their targets", plan.WeirVersion))
 }
 
 // Resumption says how a recovery continues its lineage. The zero value starts a job from the replica.

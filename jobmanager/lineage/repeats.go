@@ -39,6 +39,23 @@ type Cluster struct {
 	Plan func(*metapb.JobRecord) *metapb.Plan
 }
 
+// announceRepeats notes in the job's entry which published results the job repeats.
+func (d *decision) announceRepeats() {
+	if d.Replaces != nil && d.Replaces.Result == nil && !d.WithoutState {
+		return // the job will start from a later snapshot than that of the forecast
+	}
+	rec := d.Record
+	rec.RepeatWarning, rec.RepeatedJobs = d.Repeats(rec, d.Facts.Plan, d.continued)
+	if rec.RepeatWarning == "" {
+		return
+	}
+	d.warn("%s", rec.RepeatWarning)
+	if rec.RestoreFrom != "" && reloads(rec) {
+		d.warn("the new load does not delete rows that were published after the snapshot, " +
+			"so empty the copies of the table and load it once more if such rows were deleted since")
+	}
+}
+
 // Repeats returns a warning about the published results that the job rec, with the given plan, will
 // repeat or drop, or "" (I57). l is the lineage that the job continues, or nil. jobs has the ids
 // of the newest jobs whose results it repeats.

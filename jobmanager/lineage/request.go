@@ -218,7 +218,7 @@ func View(l *metapb.Lineage, u *metapb.Upgrade) *api.Upgrade {
 	v := &api.Upgrade{
 		ID: u.TriggerId, Phase: strings.TrimPrefix(u.Phase.String(), "PHASE_"),
 		RequestedAt: time.UnixMilli(u.RequestedAtMs).UTC(), BlueGreen: u.BlueGreen, OldJob: u.OldJob, NewJob: u.NewJob,
-		Job: l.JobId, Notes: append([]string{}, u.Notes...),
+		Job: l.JobId, Notes: append([]string{}, u.Notes...), KeptState: viewOfKept(u.KeptState, l.JobId),
 	}
 	if u.Failure != "" {
 		v.Error = &api.Error{

@@ -13,9 +13,9 @@ import (
 // A replication slot of PostgreSQL has one position, which follows the oldest retained checkpoint of
 // the job that reads it. Only the source can ask the server, so these steps warn and refuse nothing.
 
-// announceSlots warns of what the job's replication slots mean for snapshots and for other jobs. joined
-// is the lineage that admits the job, or nil in an upgrade.
-func (d *decision) announceSlots(joined *metapb.Lineage) {
+// announceSlots warns of what the job's replication slots mean for snapshots and for other jobs.
+func (d *decision) announceSlots() {
+	joined := d.admission.Lineage // nil in an upgrade
 	from := originOf(d.Record)
 	reload := setting(d.Record, config.Reload)
 	plan := d.Facts.Plan
@@ -40,8 +40,8 @@ func (d *decision) announceSlots(joined *metapb.Lineage) {
 		}
 	}
 	if len(behind) > 0 && d.Replaces == nil { // an upgrade starts from the newest state
-		d.warn("job %s has retained only later checkpoints, so unless it was still loading or the server was idle, %s",
-			passedBy, statecheck.BehindSlot(plan, reload, behind))
+		d.report(statecheck.BehindSlot(d.Snapshot.Metadata, plan, reload, behind).After(
+			"job " + passedBy + " has retained only later checkpoints, so unless it was still loading or the server was idle, "))
 	}
 	if joined != nil {
 		d.announceOtherLoad(f, own)
@@ -67,9 +67,9 @@ func (d *decision) announceTaken(source *metapb.Operator, own *branch) {
 	}
 	switch same, known := d.sameSlot(source, own); {
 	case same:
-		d.warn("the new job has the replication slot of %s: %s", other, statecheck.SlotTaken(source))
+		d.report(statecheck.SlotTaken(source).After("the new job has the replication slot of " + other + ": "))
 	case !known:
-		d.warn("if the new job has the replication slot of %s, %s", other, statecheck.SlotTaken(source))
+		d.report(statecheck.SlotTaken(source).After("if the new job has the replication slot of " + other + ", "))
 	}
 }
 
@@ -90,7 +90,8 @@ func (d *decision) announceNoWayBack(old *branch, continuing []string) {
 		}
 	}
 	if len(behind) > 0 {
-		d.warn("not every slot waits for the load, so if you go back to the old program, %s", statecheck.BehindSlot(d.Facts.Plan, "", behind))
+		d.report(statecheck.BehindSlot(nil, d.Facts.Plan, "", behind).After(
+			"not every slot waits for the load, so if you go back to the old program, "))
 	}
 }
 

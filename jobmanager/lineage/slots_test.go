@@ -54,7 +54,7 @@ func TestAnnounceSlots(t *testing.T) {
 		}
 		c := Cluster{Lineages: Table{"old": l}, State: func(string) *ha.JobState { return old }, Plan: (*metapb.JobRecord).GetPlan}
 		v, err := c.Decide(facts)
-		if got := strings.Join(v.Warnings, "\n"); err != nil || (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+		if got := strings.Join(v.Warnings(), "\n"); err != nil || (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
 			t.Errorf("%s: warnings %q and error %v, want %q", name, got, err, tc.want)
 		}
 	}

@@ -42,7 +42,13 @@ type Jobs struct {
 // Facts returns what the upgrade u knows about the start of the job rec, which is its new job or the
 // job of its rollback. The caller adds the facts about the snapshot.
 func (j Jobs) Facts(u *metapb.Upgrade, rec *metapb.JobRecord, plan *metapb.Plan) Facts {
-	s := Facts{Record: rec, Plan: plan, After: u.OldJob, WithoutState: u.WithoutState && rec.JobId == u.NewJob}
+	s := Facts{Kind: BySwitch, Record: rec, Plan: plan, After: u.OldJob, WithoutState: u.WithoutState && rec.JobId == u.NewJob}
+	switch {
+	case rec.JobId != u.NewJob:
+		s.Kind = ByRollback
+	case u.Phase <= metapb.Upgrade_PHASE_CHECK:
+		s.Kind = ByUpgrade
+	}
 	if s.WithoutState || !u.OldEnded {
 		s.Replaces = j.Old
 	}
@@ -152,9 +158,9 @@ func (c *Upgrader) Step(now time.Time, u *metapb.Upgrade, jobs Jobs, result Resu
 	if !decided {
 		a = s.next()
 	}
-	if a.Upgrade.GetPhase() == metapb.Upgrade_PHASE_COMPLETED {
-		newest := cmp.Or(a.Record.GetJobId(), u.NewJob)
-		a.Upgrade.Notes = append(a.Upgrade.Notes, s.wayBack(newest)...)
+	if done := a.Upgrade; done.GetPhase() == metapb.Upgrade_PHASE_COMPLETED && jobs.New != nil {
+		done.KeptState = jobs.New.Record.KeptState
+		done.Notes = append(done.Notes, KeptLines(viewOfKept(done.KeptState, cmp.Or(a.Record.GetJobId(), u.NewJob)))...)
 	}
 	c.previous, c.began = a, now
 	return a
@@ -284,10 +290,9 @@ func (s step) check() Action {
 		a := s.enter(metapb.Upgrade_PHASE_STANDBY,
 			append(slices.Clone(notes), fmt.Sprintf("started: job %s is the standby of the old job", s.u.NewJob))...)
 		a.Kind, a.Record, a.Upgrade.Record = Start, proto.CloneOf(s.u.Record), nil
-		a.Record.Follows, a.Record.Standby, a.Record.RestoreMode = s.u.OldJob, true,
-			metapb.RestoreMode_RESTORE_MODE_CLAIM
+		a.Record.Follows, a.Record.Standby, a.Record.RestoreMode = s.u.OldJob, true, claim
 		if reloads(a.Record) {
-			a.Record.RestoreMode = metapb.RestoreMode_RESTORE_MODE_NO_CLAIM
+			a.Record.RestoreMode = noClaim
 		}
 		return a
 	}
@@ -411,7 +416,7 @@ func (s step) stop() Action {
 		}
 		return a
 	case s.New.Record.RestoreFrom != "":
-		a := s.enter(metapb.Upgrade_PHASE_START, notes...)
+		a := s.enter(metapb.Upgrade_PHASE_START, append(notes, WarningNotes(WarningsOf(s.New.Record))...)...)
 		a.Record = s.New.Record
 		return a
 	}
@@ -527,7 +532,8 @@ func (s step) restart(end Action, ended *ha.JobState, from api.Restore) Action {
 
 // handedOver returns the snapshot from which the successor of the job s starts. If that is a
 // checkpoint that was kept only for an upgrade, the successor restores it in CLAIM mode and so
-// takes ownership of its files. The user's savepoints and retained checkpoints are never claimed.
+// takes ownership of its files, unless it drops values (kept.go). The user's savepoints and retained
+// checkpoints are never claimed.
 func handedOver(s *ha.JobState) (api.Restore, error) {
 	from, err := LastState(s)
 	if n := len(s.Pointers); n > 0 && from.Path != "" && (s.Result.GetRetain() || HandedOver(s)) {
@@ -536,20 +542,6 @@ func handedOver(s *ha.JobState) (api.Restore, error) {
 		from.Path, from.Mode = s.Pointers[n-1].Path, api.RestoreClaim
 	}
 	return from, err
-}
-
-// Discards handles an upgrade u that has completed with a new job that started without state. No
-// job needs the old job's final checkpoint then, so Discards returns a retention entry that causes
-// the checkpoint to be deleted. For any other upgrade it returns nil.
-//
-// The caller must persist the entry before the completed upgrade. Until the upgrade is persisted as
-// completed, its Hold protects the checkpoint.
-func Discards(u *metapb.Upgrade, old *ha.JobState) *metapb.Retention {
-	n := len(old.Pointers)
-	if u.Phase != metapb.Upgrade_PHASE_COMPLETED || !u.WithoutState || u.OldEnded || n == 0 {
-		return nil
-	}
-	return &metapb.Retention{JobId: u.NewJob, Claim: metapb.Retention_CLAIM_RELEASED, Snapshot: old.Pointers[n-1].Path}
 }
 
 // Adapted returns a copy of the restore options from, extended by the AllowNonRestored flag and the
@@ -571,11 +563,29 @@ func Adapted(from api.Restore, rec *metapb.JobRecord) api.Restore {
 // enter returns the action that persists the next phase.
 func (s step) enter(p metapb.Upgrade_Phase, notes ...string) Action {
 	u := proto.CloneOf(s.u)
-	u.Phase, u.PhaseSinceMs, u.Notes = p, s.now.UnixMilli(), append(u.Notes, notes...)
+	u.Phase, u.PhaseSinceMs, u.Notes = p, s.now.UnixMilli(), WithNotes(u.Notes, notes)
 	if p >= metapb.Upgrade_PHASE_ROLLBACK {
 		u.Record = nil
 	}
 	return Action{Kind: Persist, Upgrade: u}
+}
+
+// WithNotes appends the notes that an upgrade lacks. Its phases decide the same start, and so repeat findings.
+func WithNotes(notes, more []string) []string {
+	for _, note := range more {
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
+		}
+	}
+	return notes
+}
+
+// WarningNotes returns warnings as the notes of an upgrade.
+func WarningNotes(warnings []string) (notes []string) {
+	for _, w := range warnings {
+		notes = append(notes, "warning: "+w)
+	}
+	return notes
 }
 
 // enterRollback returns the action that persists the ROLLBACK phase and its cause.

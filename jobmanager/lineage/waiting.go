@@ -50,46 +50,44 @@ func StopPublishes(plan *metapb.Plan) bool {
 }
 
 // checkWaiting refuses to drop results that are not published, and warns if their fate is unknown.
-func (d *decision) checkWaiting() (err error) {
+func (d *decision) checkWaiting() {
 	switch {
 	case d.Snapshot.Metadata == nil:
-		return nil
+		return
 	case d.Replaces == nil:
-		err = d.checkDropped()
+		d.checkDropped()
 	case !d.WithoutState && !d.Record.AllowNonRestored, d.Stops && StopPublishes(d.Cluster.Plan(d.Replaces.Record)):
-		return nil
+		return
 	default:
-		err = d.checkReplaced()
+		d.checkReplaced()
 	}
-	d.warnings = append(d.warnings, statecheck.DroppedUnmarked(d.Snapshot.Metadata, d.restoring())...)
-	return err
+	d.warnOfEach(statecheck.DroppedUnmarked(d.Snapshot.Metadata, d.restoring()))
 }
 
 // checkDropped is checkWaiting for a snapshot of any job. If that job runs, or is not known here, it
 // may publish the results itself, so there are only warnings.
-func (d *decision) checkDropped() error {
+func (d *decision) checkDropped() {
 	m := d.Snapshot.Metadata
 	dropped := d.Dropped()
 	if len(dropped) == 0 {
-		return nil
+		return
 	}
 	owner := d.State(m.JobId)
 	if owner != nil && owner.Result != nil {
-		if d.publishedAtEnd(owner) && !stoppedAt(owner, m.CheckpointId) {
-			return nil
+		if !d.publishedAtEnd(owner) || stoppedAt(owner, m.CheckpointId) {
+			d.giveUp(owner, dropped)
 		}
-		return d.giveUp(owner, dropped)
+		return
 	}
 	for _, uid := range sinksWith(dropped, func(o statecheck.Output) bool {
 		return o.Checkpoint == 0 || owner == nil && d.Snapshot.Fates[o] != Published
 	}) {
 		d.warnOfLoss(m.JobId, uid)
 	}
-	return nil
 }
 
 // checkReplaced is checkWaiting for the last snapshot of the job that the new job replaces.
-func (d *decision) checkReplaced() error {
+func (d *decision) checkReplaced() {
 	m := d.Snapshot.Metadata
 	dropped := d.Dropped()
 	// The replaced job may have been started from the snapshot. The snapshot's own job may then have
@@ -103,7 +101,7 @@ func (d *decision) checkReplaced() error {
 			dropped = slices.DeleteFunc(dropped, func(o statecheck.Output) bool { return slices.Contains(before, o) })
 		}
 	}
-	return d.giveUp(d.Replaces, dropped)
+	d.giveUp(d.Replaces, dropped)
 }
 
 // publishedAtEnd reports whether a job has asked its sinks to publish all results when it ended.
@@ -152,13 +150,14 @@ func sinksWith(all []statecheck.Output, match func(statecheck.Output) bool) (uid
 }
 
 // giveUp refuses to drop results that the job old has not published, unless the user accepts that.
-func (d *decision) giveUp(old *ha.JobState, dropped []statecheck.Output) error {
+func (d *decision) giveUp(old *ha.JobState, dropped []statecheck.Output) {
 	id := string(old.ID)
 	lost := sinksWith(dropped, func(o statecheck.Output) bool { return d.fateIn(old, o) == Unpublished })
 	for _, uid := range lost {
 		what := fmt.Sprintf("job %s has results that sink %q has not published yet", id, uid)
 		if !d.acceptsLoss() {
-			return d.waitingError(old, what)
+			d.refuseWaiting(old, what)
+			return
 		}
 		d.warn("%s, and they are given up", what)
 	}
@@ -167,11 +166,10 @@ func (d *decision) giveUp(old *ha.JobState, dropped []statecheck.Output) error {
 			d.warnOfLoss(id, uid)
 		}
 	}
-	return nil
 }
 
-// waitingError returns the refusal with the ways out for results that the job old has not published.
-func (d *decision) waitingError(old *ha.JobState, what string) error {
+// refuseWaiting refuses the start, with the ways out for results that the job old has not published.
+func (d *decision) refuseWaiting(old *ha.JobState, what string) {
 	what += ", and the new job would not restore them"
 	if d.publishedAtEnd(old) {
 		what += "; the sink has kept them at a stop, so correct its program: when Runtime.Stopping is set, " +
@@ -185,7 +183,7 @@ func (d *decision) waitingError(old *ha.JobState, what string) error {
 		hints = append(hints, advice.UpgradeFromLastState(id,
 			"upgrade to a program that keeps the sink and its uid, so that the next upgrade publishes them"))
 	}
-	return api.NewError(api.ErrConflict, ResultsWaiting, what, advice.Lines(append(hints, advice.DropWaitingResults())...)...)
+	d.refuse(what, append(hints, advice.DropWaitingResults())...)
 }
 
 // warnOfLoss warns of results of which only the sink's target knows the fate. The warning has no

@@ -24,6 +24,8 @@ func (p *Plan) collectScheduled(c Cluster, s *metapb.Schedule, store Store, root
 		case e.State == metapb.ScheduledSavepoint_STATE_PENDING:
 		case c.claimOn(store, e.Path) != metapb.Retention_CLAIM_NONE: // it now belongs to that job
 			p.Unlist = append(p.Unlist, e.Path)
+		case c.keptForUser(store, e.Path):
+			p.Unlist = append(p.Unlist, e.Path)
 		case e.State == metapb.ScheduledSavepoint_STATE_KEPT:
 			kept = append(kept, e)
 		case e.State == metapb.ScheduledSavepoint_STATE_EXPIRED, e.State == metapb.ScheduledSavepoint_STATE_FAILED:
@@ -33,6 +35,12 @@ func (p *Plan) collectScheduled(c Cluster, s *metapb.Schedule, store Store, root
 	if keep := max(1, int(s.Keep)); len(kept) > keep {
 		p.expire(kept, keep, store)
 	}
+}
+
+// keptForUser reports whether a job has dropped values of the snapshot at path. Only the user may delete
+// the snapshot then (I67).
+func (c Cluster) keptForUser(store Store, path string) bool {
+	return slices.ContainsFunc(c.Jobs, func(j Job) bool { return sameSnapshot(store, j.Record.GetKeptState().GetPath(), path) })
 }
 
 // expire plans the expiry of those savepoints that have at least keep newer ones. Only savepoints

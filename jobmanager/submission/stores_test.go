@@ -33,15 +33,3 @@ func TestCheckStores(t *testing.T) {
 		}
 	}
 }
-
-func TestEncryptionWarning(t *testing.T) {
-	for _, kind := range []string{"", "none", "sse-kms"} {
-		for _, version := range []string{"0.1.0-dev", "0.2.0"} {
-			k := &Submissions{Settings: map[string]string{"s3.sse.type": kind}}
-			warning := k.EncryptionWarning(&metapb.Plan{WeirVersion: version})
-			if (warning != "") != (kind == "sse-kms" && version == "0.1.0-dev") {
-				t.Errorf("s3.sse.type=%s, a program of %s: %q", kind, version, warning)
-			}
-		}
-	}
-}

@@ -763,6 +763,7 @@ type Upgrade struct {
 	Hints          []string               `protobuf:"bytes,21,rep,name=hints,proto3" json:"hints,omitempty"`
 	By             string                 `protobuf:"bytes,22,opt,name=by,proto3" json:"by,omitempty"`                                                  // name of the token with which it was requested
 	FetchTimeoutMs int64                  `protobuf:"varint,23,opt,name=fetch_timeout_ms,json=fetchTimeoutMs,proto3" json:"fetch_timeout_ms,omitempty"` // as in Operation
+	KeptState      *KeptState             `protobuf:"bytes,24,opt,name=kept_state,json=keptState,proto3" json:"kept_state,omitempty"`                   // that of the new job, once the upgrade has completed
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -958,6 +959,13 @@ func (x *Upgrade) GetFetchTimeoutMs() int64 {
 	return 0
 }
 
+func (x *Upgrade) GetKeptState() *KeptState {
+	if x != nil {
+		return x.KeptState
+	}
+	return nil
+}
+
 // Retention is stored at retention/{job}. It holds what the cluster must remember about a job that
 // was started from a snapshot, and outlives the job history for as long as it names any files.
 type Retention struct {
@@ -1125,7 +1133,7 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\x04held\x18\v \x01(\bR\x04held\x12!\n" +
 	"\flost_deletes\x18\f \x03(\tR\vlostDeletes\x12\x15\n" +
 	"\x06run_id\x18\r \x01(\tR\x05runId\x12\x1c\n" +
-	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xf4\a\n" +
+	"\telsewhere\x18\x0e \x01(\bR\telsewhere\"\xac\b\n" +
 	"\aUpgrade\x12\x1d\n" +
 	"\n" +
 	"trigger_id\x18\x01 \x01(\tR\ttriggerId\x12\x16\n" +
@@ -1154,7 +1162,9 @@ const file_proto_metapb_lineage_proto_rawDesc = "" +
 	"\ffailure_kind\x18\x14 \x01(\tR\vfailureKind\x12\x14\n" +
 	"\x05hints\x18\x15 \x03(\tR\x05hints\x12\x0e\n" +
 	"\x02by\x18\x16 \x01(\tR\x02by\x12(\n" +
-	"\x10fetch_timeout_ms\x18\x17 \x01(\x03R\x0efetchTimeoutMs\"\x9e\x01\n" +
+	"\x10fetch_timeout_ms\x18\x17 \x01(\x03R\x0efetchTimeoutMs\x126\n" +
+	"\n" +
+	"kept_state\x18\x18 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptState\"\x9e\x01\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vPHASE_CHECK\x10\x01\x12\x11\n" +
@@ -1212,6 +1222,7 @@ var file_proto_metapb_lineage_proto_goTypes = []any{
 	(*Retention)(nil),             // 9: weir.meta.v1.Retention
 	(*SnapshotPoint)(nil),         // 10: weir.meta.v1.SnapshotPoint
 	(*JobRecord)(nil),             // 11: weir.meta.v1.JobRecord
+	(*KeptState)(nil),             // 12: weir.meta.v1.KeptState
 }
 var file_proto_metapb_lineage_proto_depIdxs = []int32{
 	8,  // 0: weir.meta.v1.Lineage.upgrades:type_name -> weir.meta.v1.Upgrade
@@ -1223,12 +1234,13 @@ var file_proto_metapb_lineage_proto_depIdxs = []int32{
 	1,  // 6: weir.meta.v1.Upgrade.phase:type_name -> weir.meta.v1.Upgrade.Phase
 	11, // 7: weir.meta.v1.Upgrade.record:type_name -> weir.meta.v1.JobRecord
 	2,  // 8: weir.meta.v1.Upgrade.may_cancel:type_name -> weir.meta.v1.Upgrade.Cancel
-	3,  // 9: weir.meta.v1.Retention.claim:type_name -> weir.meta.v1.Retention.Claim
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	12, // 9: weir.meta.v1.Upgrade.kept_state:type_name -> weir.meta.v1.KeptState
+	3,  // 10: weir.meta.v1.Retention.claim:type_name -> weir.meta.v1.Retention.Claim
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_lineage_proto_init() }

@@ -426,7 +426,7 @@ func (x Operation_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_Kind.Descriptor instead.
 func (Operation_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32, 0}
 }
 
 type Operation_State int32
@@ -478,7 +478,7 @@ func (x Operation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Operation_State.Descriptor instead.
 func (Operation_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31, 1}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32, 1}
 }
 
 type Intent_Kind int32
@@ -533,7 +533,7 @@ func (x Intent_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intent_Kind.Descriptor instead.
 func (Intent_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38, 0}
 }
 
 // Plan describes the program that a job binary builds, with its operators in declaration order. The
@@ -2776,9 +2776,10 @@ type JobRecord struct {
 	RepeatWarning string   `protobuf:"bytes,41,opt,name=repeat_warning,json=repeatWarning,proto3" json:"repeat_warning,omitempty"`
 	RepeatedJobs  []string `protobuf:"bytes,160,rep,name=repeated_jobs,json=repeatedJobs,proto3" json:"repeated_jobs,omitempty"` // of a submitted job: the ids that repeat_warning names
 	// The snapshot at restore_from was taken at another site; see operator.Runtime.OnCopy.
-	OnCopy        bool     `protobuf:"varint,170,opt,name=on_copy,json=onCopy,proto3" json:"on_copy,omitempty"`
-	Predecessors  []string `protobuf:"bytes,171,rep,name=predecessors,proto3" json:"predecessors,omitempty"` // see operator.Runtime.Predecessors
-	Warnings      []string `protobuf:"bytes,172,rep,name=warnings,proto3" json:"warnings,omitempty"`         // of a submitted job: those of its start besides repeat_warning
+	OnCopy        bool       `protobuf:"varint,170,opt,name=on_copy,json=onCopy,proto3" json:"on_copy,omitempty"`
+	Predecessors  []string   `protobuf:"bytes,171,rep,name=predecessors,proto3" json:"predecessors,omitempty"`            // see operator.Runtime.Predecessors
+	Warnings      []string   `protobuf:"bytes,172,rep,name=warnings,proto3" json:"warnings,omitempty"`                    // those of the job's start besides repeat_warning
+	KeptState     *KeptState `protobuf:"bytes,173,opt,name=kept_state,json=keptState,proto3" json:"kept_state,omitempty"` // absent if the start has dropped nothing and kept nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2988,6 +2989,91 @@ func (x *JobRecord) GetWarnings() []string {
 	return nil
 }
 
+func (x *JobRecord) GetKeptState() *KeptState {
+	if x != nil {
+		return x.KeptState
+	}
+	return nil
+}
+
+// KeptState is the snapshot with the state from before a start that has dropped stored values, or from
+// before an upgrade with a reload. It belongs to the user.
+type KeptState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Dropped       []string               `protobuf:"bytes,2,rep,name=dropped,proto3" json:"dropped,omitempty"`          // what the new job lacks, as noun phrases
+	JobId         string                 `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"` // the job whose program restores all of it; empty if the cluster knows none
+	Flags         []string               `protobuf:"bytes,4,rep,name=flags,proto3" json:"flags,omitempty"`              // of weir start, with which that job does so
+	Reloads       bool                   `protobuf:"varint,5,opt,name=reloads,proto3" json:"reloads,omitempty"`         // the new job of an upgrade loads tables again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptState) Reset() {
+	*x = KeptState{}
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptState) ProtoMessage() {}
+
+func (x *KeptState) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptState.ProtoReflect.Descriptor instead.
+func (*KeptState) Descriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *KeptState) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *KeptState) GetDropped() []string {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+func (x *KeptState) GetJobId() string {
+	if x != nil {
+		return x.JobId
+	}
+	return ""
+}
+
+func (x *KeptState) GetFlags() []string {
+	if x != nil {
+		return x.Flags
+	}
+	return nil
+}
+
+func (x *KeptState) GetReloads() bool {
+	if x != nil {
+		return x.Reloads
+	}
+	return false
+}
+
 // SnapshotPoint is the place of a snapshot in the history of a job. The fields are those of its
 // CheckpointMetadata.
 type SnapshotPoint struct {
@@ -3004,7 +3090,7 @@ type SnapshotPoint struct {
 
 func (x *SnapshotPoint) Reset() {
 	*x = SnapshotPoint{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3102,7 @@ func (x *SnapshotPoint) String() string {
 func (*SnapshotPoint) ProtoMessage() {}
 
 func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[20]
+	mi := &file_proto_metapb_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3115,7 @@ func (x *SnapshotPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPoint.ProtoReflect.Descriptor instead.
 func (*SnapshotPoint) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{20}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SnapshotPoint) GetJobId() string {
@@ -3099,7 +3185,7 @@ type Incarnation struct {
 
 func (x *Incarnation) Reset() {
 	*x = Incarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3197,7 @@ func (x *Incarnation) String() string {
 func (*Incarnation) ProtoMessage() {}
 
 func (x *Incarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[21]
+	mi := &file_proto_metapb_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3210,7 @@ func (x *Incarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incarnation.ProtoReflect.Descriptor instead.
 func (*Incarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{21}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Incarnation) GetNumber() uint64 {
@@ -3248,7 +3334,7 @@ type RegionIncarnation struct {
 
 func (x *RegionIncarnation) Reset() {
 	*x = RegionIncarnation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3346,7 @@ func (x *RegionIncarnation) String() string {
 func (*RegionIncarnation) ProtoMessage() {}
 
 func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[22]
+	mi := &file_proto_metapb_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3359,7 @@ func (x *RegionIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionIncarnation.ProtoReflect.Descriptor instead.
 func (*RegionIncarnation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{22}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RegionIncarnation) GetNumber() uint64 {
@@ -3322,7 +3408,7 @@ type Failures struct {
 
 func (x *Failures) Reset() {
 	*x = Failures{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3420,7 @@ func (x *Failures) String() string {
 func (*Failures) ProtoMessage() {}
 
 func (x *Failures) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[23]
+	mi := &file_proto_metapb_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3433,7 @@ func (x *Failures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failures.ProtoReflect.Descriptor instead.
 func (*Failures) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{23}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Failures) GetFailures() []*FailureRecord {
@@ -3376,7 +3462,7 @@ type FailureRecord struct {
 
 func (x *FailureRecord) Reset() {
 	*x = FailureRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +3474,7 @@ func (x *FailureRecord) String() string {
 func (*FailureRecord) ProtoMessage() {}
 
 func (x *FailureRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[24]
+	mi := &file_proto_metapb_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3401,7 +3487,7 @@ func (x *FailureRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureRecord.ProtoReflect.Descriptor instead.
 func (*FailureRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{24}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FailureRecord) GetTimeMs() int64 {
@@ -3470,7 +3556,7 @@ type VertexParallelism struct {
 
 func (x *VertexParallelism) Reset() {
 	*x = VertexParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3568,7 @@ func (x *VertexParallelism) String() string {
 func (*VertexParallelism) ProtoMessage() {}
 
 func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[25]
+	mi := &file_proto_metapb_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3581,7 @@ func (x *VertexParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VertexParallelism.ProtoReflect.Descriptor instead.
 func (*VertexParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{25}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *VertexParallelism) GetVertex() uint32 {
@@ -3539,7 +3625,7 @@ type CheckpointPointer struct {
 
 func (x *CheckpointPointer) Reset() {
 	*x = CheckpointPointer{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3637,7 @@ func (x *CheckpointPointer) String() string {
 func (*CheckpointPointer) ProtoMessage() {}
 
 func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[26]
+	mi := &file_proto_metapb_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3564,7 +3650,7 @@ func (x *CheckpointPointer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPointer.ProtoReflect.Descriptor instead.
 func (*CheckpointPointer) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{26}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckpointPointer) GetCheckpointId() uint64 {
@@ -3690,7 +3776,7 @@ type CheckpointStatistics struct {
 
 func (x *CheckpointStatistics) Reset() {
 	*x = CheckpointStatistics{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3788,7 @@ func (x *CheckpointStatistics) String() string {
 func (*CheckpointStatistics) ProtoMessage() {}
 
 func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[27]
+	mi := &file_proto_metapb_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3801,7 @@ func (x *CheckpointStatistics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointStatistics.ProtoReflect.Descriptor instead.
 func (*CheckpointStatistics) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{27}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckpointStatistics) GetCompleted() uint64 {
@@ -3787,7 +3873,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3799,7 +3885,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[28]
+	mi := &file_proto_metapb_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3812,7 +3898,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{28}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Integrity) GetProvedAtMs() int64 {
@@ -3929,7 +4015,7 @@ type DamagedFile struct {
 
 func (x *DamagedFile) Reset() {
 	*x = DamagedFile{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4027,7 @@ func (x *DamagedFile) String() string {
 func (*DamagedFile) ProtoMessage() {}
 
 func (x *DamagedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[29]
+	mi := &file_proto_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4040,7 @@ func (x *DamagedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedFile.ProtoReflect.Descriptor instead.
 func (*DamagedFile) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DamagedFile) GetPath() string {
@@ -4033,7 +4119,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4045,7 +4131,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[30]
+	mi := &file_proto_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4058,7 +4144,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointRecord) GetCheckpointId() uint64 {
@@ -4221,7 +4307,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4319,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[31]
+	mi := &file_proto_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4332,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Operation) GetTriggerId() string {
@@ -4457,7 +4543,7 @@ type Suspects struct {
 
 func (x *Suspects) Reset() {
 	*x = Suspects{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4555,7 @@ func (x *Suspects) String() string {
 func (*Suspects) ProtoMessage() {}
 
 func (x *Suspects) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[32]
+	mi := &file_proto_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4568,7 @@ func (x *Suspects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspects.ProtoReflect.Descriptor instead.
 func (*Suspects) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Suspects) GetRuns() []string {
@@ -4511,7 +4597,7 @@ type Verification struct {
 
 func (x *Verification) Reset() {
 	*x = Verification{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4609,7 @@ func (x *Verification) String() string {
 func (*Verification) ProtoMessage() {}
 
 func (x *Verification) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[33]
+	mi := &file_proto_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4622,7 @@ func (x *Verification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verification.ProtoReflect.Descriptor instead.
 func (*Verification) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Verification) GetFiles() uint64 {
@@ -4574,7 +4660,7 @@ type FileProblem struct {
 
 func (x *FileProblem) Reset() {
 	*x = FileProblem{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4586,7 +4672,7 @@ func (x *FileProblem) String() string {
 func (*FileProblem) ProtoMessage() {}
 
 func (x *FileProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[34]
+	mi := &file_proto_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4599,7 +4685,7 @@ func (x *FileProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileProblem.ProtoReflect.Descriptor instead.
 func (*FileProblem) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FileProblem) GetOperator() string {
@@ -4647,7 +4733,7 @@ type OperatorParallelism struct {
 
 func (x *OperatorParallelism) Reset() {
 	*x = OperatorParallelism{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4745,7 @@ func (x *OperatorParallelism) String() string {
 func (*OperatorParallelism) ProtoMessage() {}
 
 func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[35]
+	mi := &file_proto_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4758,7 @@ func (x *OperatorParallelism) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorParallelism.ProtoReflect.Descriptor instead.
 func (*OperatorParallelism) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OperatorParallelism) GetUid() string {
@@ -4699,7 +4785,7 @@ type UIDMapping struct {
 
 func (x *UIDMapping) Reset() {
 	*x = UIDMapping{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +4797,7 @@ func (x *UIDMapping) String() string {
 func (*UIDMapping) ProtoMessage() {}
 
 func (x *UIDMapping) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[36]
+	mi := &file_proto_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +4810,7 @@ func (x *UIDMapping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UIDMapping.ProtoReflect.Descriptor instead.
 func (*UIDMapping) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UIDMapping) GetFrom() string {
@@ -4756,7 +4842,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +4854,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[37]
+	mi := &file_proto_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +4867,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Intent) GetKind() Intent_Kind {
@@ -4845,7 +4931,7 @@ type JobResult struct {
 
 func (x *JobResult) Reset() {
 	*x = JobResult{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4857,7 +4943,7 @@ func (x *JobResult) String() string {
 func (*JobResult) ProtoMessage() {}
 
 func (x *JobResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[38]
+	mi := &file_proto_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4870,7 +4956,7 @@ func (x *JobResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
 func (*JobResult) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *JobResult) GetState() string {
@@ -4976,7 +5062,7 @@ type ClusterRecord struct {
 
 func (x *ClusterRecord) Reset() {
 	*x = ClusterRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5074,7 @@ func (x *ClusterRecord) String() string {
 func (*ClusterRecord) ProtoMessage() {}
 
 func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[39]
+	mi := &file_proto_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5087,7 @@ func (x *ClusterRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecord.ProtoReflect.Descriptor instead.
 func (*ClusterRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClusterRecord) GetIncarnation() string {
@@ -5032,7 +5118,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5130,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[40]
+	mi := &file_proto_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5143,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Location) GetName() string {
@@ -5101,7 +5187,7 @@ type Exclusions struct {
 
 func (x *Exclusions) Reset() {
 	*x = Exclusions{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5199,7 @@ func (x *Exclusions) String() string {
 func (*Exclusions) ProtoMessage() {}
 
 func (x *Exclusions) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[41]
+	mi := &file_proto_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5212,7 @@ func (x *Exclusions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusions.ProtoReflect.Descriptor instead.
 func (*Exclusions) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Exclusions) GetDrained() []*Exclusion {
@@ -5165,7 +5251,7 @@ type JobBlock struct {
 
 func (x *JobBlock) Reset() {
 	*x = JobBlock{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5177,7 +5263,7 @@ func (x *JobBlock) String() string {
 func (*JobBlock) ProtoMessage() {}
 
 func (x *JobBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[42]
+	mi := &file_proto_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5190,7 +5276,7 @@ func (x *JobBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock.ProtoReflect.Descriptor instead.
 func (*JobBlock) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *JobBlock) GetJobId() string {
@@ -5242,7 +5328,7 @@ type Exclusion struct {
 
 func (x *Exclusion) Reset() {
 	*x = Exclusion{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5340,7 @@ func (x *Exclusion) String() string {
 func (*Exclusion) ProtoMessage() {}
 
 func (x *Exclusion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[43]
+	mi := &file_proto_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5353,7 @@ func (x *Exclusion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exclusion.ProtoReflect.Descriptor instead.
 func (*Exclusion) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Exclusion) GetName() string {
@@ -5321,7 +5407,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[44]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5419,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[44]
+	mi := &file_proto_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5432,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{44}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Upload) GetId() string {
@@ -5412,7 +5498,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[45]
+	mi := &file_proto_metapb_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5510,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[45]
+	mi := &file_proto_metapb_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5523,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{45}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LeaderRecord) GetRestAddress() string {
@@ -5486,7 +5572,7 @@ type JobBlock_Location struct {
 
 func (x *JobBlock_Location) Reset() {
 	*x = JobBlock_Location{}
-	mi := &file_proto_metapb_meta_proto_msgTypes[47]
+	mi := &file_proto_metapb_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5584,7 @@ func (x *JobBlock_Location) String() string {
 func (*JobBlock_Location) ProtoMessage() {}
 
 func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_metapb_meta_proto_msgTypes[47]
+	mi := &file_proto_metapb_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5597,7 @@ func (x *JobBlock_Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobBlock_Location.ProtoReflect.Descriptor instead.
 func (*JobBlock_Location) Descriptor() ([]byte, []int) {
-	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{42, 0}
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{43, 0}
 }
 
 func (x *JobBlock_Location) GetHost() string {
@@ -5770,7 +5856,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x03sum\x18\x02 \x01(\x04H\x00R\x03sum\x12\x14\n" +
 	"\x04text\x18\x03 \x01(\tH\x00R\x04textB\a\n" +
-	"\x05value\"\xd8\a\n" +
+	"\x05value\"\x91\b\n" +
 	"\tJobRecord\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -5799,7 +5885,15 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\rrepeated_jobs\x18\xa0\x01 \x03(\tR\frepeatedJobs\x12\x18\n" +
 	"\aon_copy\x18\xaa\x01 \x01(\bR\x06onCopy\x12#\n" +
 	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessors\x12\x1b\n" +
-	"\bwarnings\x18\xac\x01 \x03(\tR\bwarningsJ\x04\b\b\x10\t\"\xe1\x01\n" +
+	"\bwarnings\x18\xac\x01 \x03(\tR\bwarnings\x127\n" +
+	"\n" +
+	"kept_state\x18\xad\x01 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptStateJ\x04\b\b\x10\t\"\x80\x01\n" +
+	"\tKeptState\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\adropped\x18\x02 \x03(\tR\adropped\x12\x15\n" +
+	"\x06job_id\x18\x03 \x01(\tR\x05jobId\x12\x14\n" +
+	"\x05flags\x18\x04 \x03(\tR\x05flags\x12\x18\n" +
+	"\areloads\x18\x05 \x01(\bR\areloads\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +
@@ -6115,7 +6209,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
 	(Distribution)(0),            // 1: weir.meta.v1.Distribution
@@ -6146,34 +6240,35 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(*ChannelState)(nil),         // 26: weir.meta.v1.ChannelState
 	(*Result)(nil),               // 27: weir.meta.v1.Result
 	(*JobRecord)(nil),            // 28: weir.meta.v1.JobRecord
-	(*SnapshotPoint)(nil),        // 29: weir.meta.v1.SnapshotPoint
-	(*Incarnation)(nil),          // 30: weir.meta.v1.Incarnation
-	(*RegionIncarnation)(nil),    // 31: weir.meta.v1.RegionIncarnation
-	(*Failures)(nil),             // 32: weir.meta.v1.Failures
-	(*FailureRecord)(nil),        // 33: weir.meta.v1.FailureRecord
-	(*VertexParallelism)(nil),    // 34: weir.meta.v1.VertexParallelism
-	(*CheckpointPointer)(nil),    // 35: weir.meta.v1.CheckpointPointer
-	(*CheckpointStatistics)(nil), // 36: weir.meta.v1.CheckpointStatistics
-	(*Integrity)(nil),            // 37: weir.meta.v1.Integrity
-	(*DamagedFile)(nil),          // 38: weir.meta.v1.DamagedFile
-	(*CheckpointRecord)(nil),     // 39: weir.meta.v1.CheckpointRecord
-	(*Operation)(nil),            // 40: weir.meta.v1.Operation
-	(*Suspects)(nil),             // 41: weir.meta.v1.Suspects
-	(*Verification)(nil),         // 42: weir.meta.v1.Verification
-	(*FileProblem)(nil),          // 43: weir.meta.v1.FileProblem
-	(*OperatorParallelism)(nil),  // 44: weir.meta.v1.OperatorParallelism
-	(*UIDMapping)(nil),           // 45: weir.meta.v1.UIDMapping
-	(*Intent)(nil),               // 46: weir.meta.v1.Intent
-	(*JobResult)(nil),            // 47: weir.meta.v1.JobResult
-	(*ClusterRecord)(nil),        // 48: weir.meta.v1.ClusterRecord
-	(*Location)(nil),             // 49: weir.meta.v1.Location
-	(*Exclusions)(nil),           // 50: weir.meta.v1.Exclusions
-	(*JobBlock)(nil),             // 51: weir.meta.v1.JobBlock
-	(*Exclusion)(nil),            // 52: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 53: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 54: weir.meta.v1.LeaderRecord
-	nil,                          // 55: weir.meta.v1.JobResult.CommittedEntry
-	(*JobBlock_Location)(nil),    // 56: weir.meta.v1.JobBlock.Location
+	(*KeptState)(nil),            // 29: weir.meta.v1.KeptState
+	(*SnapshotPoint)(nil),        // 30: weir.meta.v1.SnapshotPoint
+	(*Incarnation)(nil),          // 31: weir.meta.v1.Incarnation
+	(*RegionIncarnation)(nil),    // 32: weir.meta.v1.RegionIncarnation
+	(*Failures)(nil),             // 33: weir.meta.v1.Failures
+	(*FailureRecord)(nil),        // 34: weir.meta.v1.FailureRecord
+	(*VertexParallelism)(nil),    // 35: weir.meta.v1.VertexParallelism
+	(*CheckpointPointer)(nil),    // 36: weir.meta.v1.CheckpointPointer
+	(*CheckpointStatistics)(nil), // 37: weir.meta.v1.CheckpointStatistics
+	(*Integrity)(nil),            // 38: weir.meta.v1.Integrity
+	(*DamagedFile)(nil),          // 39: weir.meta.v1.DamagedFile
+	(*CheckpointRecord)(nil),     // 40: weir.meta.v1.CheckpointRecord
+	(*Operation)(nil),            // 41: weir.meta.v1.Operation
+	(*Suspects)(nil),             // 42: weir.meta.v1.Suspects
+	(*Verification)(nil),         // 43: weir.meta.v1.Verification
+	(*FileProblem)(nil),          // 44: weir.meta.v1.FileProblem
+	(*OperatorParallelism)(nil),  // 45: weir.meta.v1.OperatorParallelism
+	(*UIDMapping)(nil),           // 46: weir.meta.v1.UIDMapping
+	(*Intent)(nil),               // 47: weir.meta.v1.Intent
+	(*JobResult)(nil),            // 48: weir.meta.v1.JobResult
+	(*ClusterRecord)(nil),        // 49: weir.meta.v1.ClusterRecord
+	(*Location)(nil),             // 50: weir.meta.v1.Location
+	(*Exclusions)(nil),           // 51: weir.meta.v1.Exclusions
+	(*JobBlock)(nil),             // 52: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 53: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 54: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 55: weir.meta.v1.LeaderRecord
+	nil,                          // 56: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 57: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
 	11, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
@@ -6206,40 +6301,41 @@ var file_proto_metapb_meta_proto_depIdxs = []int32{
 	9,  // 27: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
 	10, // 28: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
 	4,  // 29: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
-	45, // 30: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
-	44, // 31: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	29, // 32: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
-	34, // 33: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
-	15, // 34: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
-	35, // 35: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
-	31, // 36: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
-	33, // 37: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
-	33, // 38: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
-	39, // 39: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
-	39, // 40: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
-	37, // 41: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
-	38, // 42: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
-	38, // 43: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
-	3,  // 44: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
-	6,  // 45: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
-	7,  // 46: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
-	3,  // 47: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
-	44, // 48: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	42, // 49: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
-	41, // 50: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
-	43, // 51: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
-	8,  // 52: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
-	27, // 53: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	55, // 54: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	52, // 55: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	52, // 56: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	51, // 57: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
-	56, // 58: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	46, // 30: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
+	45, // 31: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	30, // 32: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
+	29, // 33: weir.meta.v1.JobRecord.kept_state:type_name -> weir.meta.v1.KeptState
+	35, // 34: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
+	15, // 35: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
+	36, // 36: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
+	32, // 37: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
+	34, // 38: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
+	34, // 39: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
+	40, // 40: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
+	40, // 41: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
+	38, // 42: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
+	39, // 43: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
+	39, // 44: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
+	3,  // 45: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
+	6,  // 46: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
+	7,  // 47: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
+	3,  // 48: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
+	45, // 49: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	43, // 50: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
+	42, // 51: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
+	44, // 52: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
+	8,  // 53: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
+	27, // 54: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
+	56, // 55: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	53, // 56: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	53, // 57: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	52, // 58: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	57, // 59: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -6254,14 +6350,14 @@ func file_proto_metapb_meta_proto_init() {
 		(*Result_Sum)(nil),
 		(*Result_Text)(nil),
 	}
-	file_proto_metapb_meta_proto_msgTypes[24].OneofWrappers = []any{}
+	file_proto_metapb_meta_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   48,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

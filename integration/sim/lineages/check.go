@@ -37,6 +37,7 @@ type facts struct {
 	output                *output // nil for a standby
 	origin                *snapshot
 	claims, owes          bool // origin may (claims) or must (owes) be deleted after the first checkpoint
+	drops                 bool // origin has values that the job lacks
 	checkpointed          bool
 	published             bool
 	lostDeletes           bool          // its result has that finding
@@ -105,7 +106,11 @@ func (w *world) started(rec *metapb.JobRecord, in intent) {
 				return o.Kind == metapb.Operation_KIND_STOP && o.Location == f.origin.path
 			})
 		f.output.position, f.claims = f.origin.position, rec.RestoreMode == claim
-		f.owes = (f.claims || handOver) && rec.RestoreFrom != link
+		f.drops = !w.release && w.drops(f.origin, f.program)
+		f.owes = (f.claims || handOver && !f.drops) && rec.RestoreFrom != link
+		if f.claims && f.drops {
+			w.fail("I67", "%s claims %s, and drops values of it", f.id, f.origin.path)
+		}
 		f.origin.offered = f.origin.offered || f.claims && !in.upgrade
 		if f.claims && f.origin.savepoint && !f.origin.offered {
 			w.fail("I34", "%s claims the savepoint %s, and nobody has asked for that", f.id, f.origin.path)
@@ -142,6 +147,10 @@ func (w *world) checkpointed(rec *metapb.JobRecord, p *metapb.CheckpointPointer)
 	f.cuts = append(f.cuts, w.snapshots[p.Path].cut)
 	if f.checkpointed, w.changed = true, true; f.claims && f.origin != nil {
 		f.origin.released = true
+	}
+	if f.drops {
+		f.origin.kept = true
+		w.Counts["checkpoints-after-drops"]++
 	}
 }
 
@@ -208,18 +217,17 @@ func (w *world) checkLineage(before, l *metapb.Lineage) {
 		// No program may continue from that state, which checkLosses has confirmed.
 	case len(live) == 0 && !u.OldEnded && !ends(old) && !(ends(next) && next.checkpointed):
 		w.fail("I36", "upgrade %s ends as %v, and no program runs: %s", u.TriggerId, u.Phase, u.Failure)
-	case u.Phase == metapb.Upgrade_PHASE_COMPLETED && u.WithoutState && !u.OldEnded:
-		if p := w.jobs[old.id].Pointers; len(p) > 0 && w.snapshots[p[len(p)-1].Path] != nil {
-			s := w.snapshots[p[len(p)-1].Path]
-			s.released, s.due = true, true
-		}
 	}
 }
 
 // checkReleased checks that s may be deleted, when its deletion begins (I34).
 func (w *world) checkReleased(s *snapshot) {
-	if !s.released && !w.disposed[s.path] && !w.hasExpired(s) {
+	switch {
+	case s.released, w.disposed[s.path]:
+	case !w.hasExpired(s):
 		w.fail("I34", "%s is deleted, and neither has a user asked for that nor has a claim taken effect", s.path)
+	case s.kept:
+		w.fail("I67", "%s expires, although a job has dropped values of it", s.path)
 	}
 }
 

@@ -40,6 +40,7 @@
 //   - I57: a job that repeats or drops published results is accepted with a warning, and no other
 //     (published.go). The same holds for refusals and warnings about waiting results and lost
 //     deletes (losses.go).
+//   - I67: a job that drops stored values leaves their snapshot to the user (rules.go).
 //
 // The same seed always gives the same trace. The mutants for this simulation are patches to the
 // cores, in tools/mutants.

@@ -252,7 +252,15 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 	if err != nil || a.Existing != "" {
 		return err
 	}
-	s := newStart(lineage.Facts{Record: rec, Request: &r, After: r.After, WithoutState: r.Chosen && from.Path == ""})
+	s := newStart(lineage.Facts{
+		Record: rec, Request: &r, After: r.After, Chosen: r.Chosen, WithoutState: r.Chosen && from.Path == "",
+		Installs: r.After == "" && nameOf(rec) != "",
+	})
+	if r.Recovery != nil {
+		s.Kind = lineage.ByRecovery
+	} else if r.After != "" {
+		s.Kind = lineage.ByStart
+	}
 	err = l.holdOrigin(s, from)
 	defer s.release()
 	if err != nil {
@@ -278,7 +286,7 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 			return nil
 		}
 		v, err := l.decide(s)
-		in.warnings = v.Warnings
+		in.warnings = lossWarnings(v)
 		*c = change{lineage.Change{Lineage: v.Lineage, Job: v.Record}, in}
 		return err
 	})
@@ -332,12 +340,20 @@ func (l *leader) forgetOld() {
 			strings.Compare(a.Record.JobId, b.Record.JobId))
 	})
 	users := retention.Cluster{Entries: values(l.known)}
+	records := map[string]*metapb.JobRecord{}
+	for id, s := range l.ended {
+		records[string(id)] = s.Record
+	}
+	for id, m := range l.masters {
+		records[id] = m.core.Record()
+	}
+	waysBack := l.table.WaysBack(records)
 	for i, s := range all {
 		id := s.Record.JobId
 		if l.dead || i < l.history && s.Result.EndedAtMs >= l.expired || l.table.Held(s) {
 			continue
 		}
-		if l.release || !l.queue.Keeps(id) && users.Settled(withFolder(s)) {
+		if l.release || !l.queue.Keeps(id) && !waysBack[id] && users.Settled(withFolder(s)) {
 			delete(l.ended, s.ID)
 			l.forgetting[id] = s
 			l.run(func() { l.forget(id) })

@@ -9,7 +9,7 @@ import (
 
 var seeds = flag.Uint64("seeds", 600, "number of seeds that TestSeeds runs")
 
-// TestSeeds runs many seeds, each of which must keep the invariants I33 to I36, I56 and I57.
+// TestSeeds runs many seeds, each of which must keep the invariants I33 to I36, I56, I57 and I67.
 func TestSeeds(t *testing.T) {
 	sum := Play(0, *seeds, 1)
 	t.Log(sum)
@@ -27,9 +27,14 @@ func TestSeeds(t *testing.T) {
 		"newest-in-replica", "repeated-recoveries", "recoveries-again", "recovery-drills", "repeats-across-sites",
 		"silent-moves", "silent-ways-back",
 	}
-	for _, name := range []string{"silent-moves-after-losses", "outputs-behind", "recoveries-from-older", "older-refused"} {
+	for _, name := range []string{"silent-moves-after-losses", "checkpoints-after-drops", "outputs-behind", "recoveries-from-older", "older-refused"} {
 		if n := sum.Counts[name]; n < sum.Seeds/100 {
 			t.Errorf("%s happened only %d times in %d seeds", name, n, sum.Seeds)
+		}
+	}
+	for _, code := range lineage.Rules() {
+		if sum.Counts["rule-"+code] == 0 {
+			t.Errorf("the rule %s has found nothing in %d seeds", code, sum.Seeds)
 		}
 	}
 	if n := sum.Counts["recoveries"]; n < sum.Seeds/200 {

@@ -50,11 +50,13 @@ func (s *snapshot) sinkMetadata() *metapb.CheckpointMetadata {
 }
 
 // chooseLoss lets the user accept losses for the job rec: now and then, and always at the end of a run.
+// It also chooses the settings of rules.go.
 func (w *world) chooseLoss(rec *metapb.JobRecord) {
 	rec.Config = without(rec.Config, config.AcceptLoss.Key)
 	if w.losses && (!w.faulty || w.chance(0.4)) {
 		rec.Config = append(rec.Config, &metapb.Setting{Key: config.AcceptLoss.Key, Value: "true"})
 	}
+	w.chooseRules(rec)
 }
 
 // loseDeletes makes the source of a job fail permanently, because it has lost deletes.
@@ -74,13 +76,13 @@ func (l *leader) checkLosses(s *start, v lineage.Verdict, err error) {
 	check := func(code, phrase string, certain, possible bool) {
 		e, refused := errors.AsType[*api.Error](err)
 		refused = refused && e.Code == code
-		warned := slices.ContainsFunc(v.Warnings, func(w string) bool { return strings.Contains(w, phrase) })
+		warned := slices.ContainsFunc(lossWarnings(v), func(w string) bool { return strings.Contains(w, phrase) })
 		accepts := settingOf(s.Record, config.AcceptLoss) == "true"
 		switch {
 		case (refused || warned) && !possible, refused && accepts:
-			l.fail("I57", "%s is wrongly told of %s: %v %q", id, code, err, v.Warnings)
+			l.fail("I57", "%s is wrongly told of %s: %v %q", id, code, err, lossWarnings(v))
 		case certain && v.Record != nil && !(accepts && warned):
-			l.fail("I57", "%s starts despite %s, and is told %q", id, code, v.Warnings)
+			l.fail("I57", "%s starts despite %s, and is told %q", id, code, lossWarnings(v))
 		case refused:
 			l.Counts[code]++
 		}
@@ -106,7 +108,7 @@ func (l *leader) dropsResults(s *start) (certain, possible bool) {
 
 // missesDeletes reports whether the job starts from a state that has led to lost deletes.
 func (l *leader) missesDeletes(s *start) (certain, possible bool) {
-	if s.read == nil || s.WithoutState {
+	if s.Snapshot.Report == nil { // the job does not start from the snapshot
 		return false, false
 	}
 	from := s.read.cut

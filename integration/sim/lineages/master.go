@@ -394,9 +394,9 @@ func (m *master) pin(checkpoint uint64, by string) error {
 	})
 }
 
-func (m *master) promote(at string) error {
+func (m *master) promote(at string, decided *metapb.JobRecord) error {
 	s, err := m.open(at)
-	e := jobcore.Promote{Path: at, Err: err}
+	e := jobcore.Promote{Path: at, Err: err, Decided: decided}
 	if err == nil {
 		e.Source = m.source(s, at)
 	}

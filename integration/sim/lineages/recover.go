@@ -73,6 +73,7 @@ func (l *leader) startRecovered(id string, r recoverRequest, at string, m *metap
 		request.Elsewhere = facts.Published
 		request.Losses = facts.Warnings
 		rec.Config = m.Job.Config
+		request.Args, request.Changed = l.describe(rec).Args, l.allRules
 	}
 	_, _ = l.awaitEnded(l.table[request.Lineage].GetJobId()) // wait for the clean-up of the newest job
 	x := l.table[request.Lineage]

@@ -1,7 +1,6 @@
 package lineages
 
 import (
-	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,8 +17,11 @@ import (
 func (l *leader) submitAsReleased(rec *metapb.JobRecord, from api.Restore, in intent) error {
 	s := newStart(lineage.Facts{Record: rec})
 	err := l.compare(s, from)
-	if err != nil || s.Snapshot.Incompatible != nil {
-		return cmp.Or(err, s.Snapshot.Incompatible)
+	if err == nil && s.Snapshot.Report != nil {
+		err = s.Snapshot.Report.Err()
+	}
+	if err != nil {
+		return err
 	}
 	return l.changeLineage(false, func(c *change) error {
 		*c = change{lineage.Change{Job: s.Record}, in}

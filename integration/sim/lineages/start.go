@@ -32,7 +32,7 @@ func newStart(f lineage.Facts) *start {
 
 // decide returns the verdict on s, which the oracle has checked.
 func (l *leader) decide(s *start) (lineage.Verdict, error) {
-	c := lineage.Cluster{Lineages: l.table, Retired: l.retired, Plan: planOf}
+	c := lineage.Cluster{Lineages: l.table, Retired: l.retired, Plan: l.describe}
 	c.State = func(id string) *ha.JobState {
 		m := l.masters[id]
 		if m == nil {
@@ -44,8 +44,10 @@ func (l *leader) decide(s *start) (lineage.Verdict, error) {
 		return &ha.JobState{ID: job.ID(id), Record: m.core.Record()}
 	}
 	s.Ended = l.ended
+	l.addSurroundings(s)
 	v, err := c.Decide(s.Facts)
 	l.checkLosses(s, v, err)
+	l.checkRules(s, v, err)
 	return v, err
 }
 
@@ -66,13 +68,11 @@ func (l *leader) compare(s *start, from api.Restore) error {
 	if err != nil {
 		return err
 	}
-	s.setSnapshot(found, from.Path)
+	l.setSnapshot(s, found, from.Path)
 	rec := s.Record
-	if (found.by.program == incompatible) != (string(rec.BinarySha256) == incompatible) {
-		s.Snapshot.Incompatible = api.NewError(api.ErrIncompatible, "SNAPSHOT_INCOMPATIBLE", "the program does not take the state")
-	}
 	rec.RestoreFrom = from.Path
 	rec.AllowNonRestored = string(rec.BinarySha256) == bare
+	s.Snapshot.Report = l.compareState(found, rec)
 	if !l.release {
 		l.source(found, from.Path).SetAsOrigin(rec)
 	}
@@ -85,13 +85,17 @@ func (l *leader) readLastState(s *start) {
 	from, _ := lineage.LastState(s.Replaces) // an error means that the job left no state
 	from = l.orEqualCheckpoint(s.Replaces, from)
 	if found, err := l.open(from.Path); err == nil {
-		s.setSnapshot(found, from.Path)
+		l.setSnapshot(s, found, from.Path)
 	}
 }
 
-func (s *start) setSnapshot(found *snapshot, at string) {
+func (l *leader) setSnapshot(s *start, found *snapshot, at string) {
 	s.read = found
-	s.Snapshot = lineage.Snapshot{Path: at, Metadata: found.sinkMetadata()}
+	m := found.sinkMetadata()
+	if l.allRules {
+		m.Operators = append(m.Operators, &metapb.OperatorSnapshot{Uid: "source"}, &metapb.OperatorSnapshot{Uid: "view"})
+	}
+	s.Snapshot = lineage.Snapshot{Path: at, Metadata: m}
 }
 
 // holdOrigin is like compare, but protects the snapshot until s.release, and finds its other users.
@@ -101,7 +105,7 @@ func (l *leader) holdOrigin(s *start, from api.Restore) error {
 	}
 	from.Path = l.resolve(from.Path)
 	s.release = l.hold(s.Record.JobId, from.Path)
-	if err := l.compare(s, from); err != nil || s.Snapshot.Incompatible != nil {
+	if err := l.compare(s, from); err != nil || s.Snapshot.Report.Err() != nil {
 		return err
 	}
 	if l.resolve(from.Path) != from.Path {

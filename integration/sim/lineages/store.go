@@ -60,6 +60,7 @@ type snapshot struct {
 
 	// For the oracle.
 	offered  bool // a user has started a job that claims it
+	kept     bool // a job has dropped values of it
 	released bool // it may be deleted
 	due      bool // it must be deleted
 	blocked  bool // a job has come to need its folder in the middle of a disposal, which has then failed

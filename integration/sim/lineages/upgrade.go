@@ -71,6 +71,9 @@ func (l *leader) beginUpgrade(id string, r upgradeRequest) error {
 		l.setDir(u.Record, r.outside)
 	}
 	l.chooseLoss(u.Record)
+	if err := l.decideRequest(u, old, r.mode != ""); err != nil {
+		return err
+	}
 	l.sleep(l.upTo(300 * time.Millisecond)) // the time that the program takes to build its plan
 	return l.changeLineage(false, func(c *change) error {
 		begins, err := decide()
@@ -79,6 +82,18 @@ func (l *leader) beginUpgrade(id string, r upgradeRequest) error {
 		}
 		return err
 	})
+}
+
+// decideRequest decides the start of the new job of u as far as that is possible before the upgrade begins.
+func (l *leader) decideRequest(u *metapb.Upgrade, old *ha.JobState, installs bool) error {
+	s := newStart(lineage.Jobs{Old: old}.Facts(u, u.Record, nil))
+	s.Installs = installs
+	s.Record.AllowNonRestored = string(s.Record.BinarySha256) == bare
+	if old.Result != nil && (s.WithoutState || s.Record.AllowNonRestored) {
+		l.readLastState(s)
+	}
+	_, err := l.decide(s)
+	return err
 }
 
 // upgrader executes the actions of the real lineage.Upgrader.
@@ -156,10 +171,11 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 		}
 		return m.operate(a.Operation)
 	case lineage.Promote:
-		if _, err := g.decideFrom(g.prepare(m.core.Record()), a.Restore); err != nil {
+		v, err := g.decideFrom(g.prepare(m.core.Record()), a.Restore)
+		if err != nil {
 			return err
 		}
-		return m.promote(a.Restore.Path)
+		return m.promote(a.Restore.Path, v.Record)
 	case lineage.Preload:
 		if a.Checkpoint {
 			return g.preload(m, a.Deadline)
@@ -174,9 +190,6 @@ func (g *upgrader) do(a lineage.Action) (err error) {
 }
 
 func (g *upgrader) persist(u *metapb.Upgrade, newest, accept *metapb.JobRecord) error {
-	if e := lineage.Discards(u, g.observed.Old); e != nil {
-		g.putRetention(e)
-	}
 	err := g.changeLineage(false, func(c *change) error {
 		c.Lineage, c.Job, c.intent = lineage.Advanced(g.table[g.lineage], u, newest), accept, g.intentOf(u, accept)
 		c.intent.since = g.since

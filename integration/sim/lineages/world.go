@@ -35,6 +35,7 @@ type settings struct {
 	timeout     time.Duration
 	savepoints  lineage.Policy // of all jobs
 	losses      bool           // see losses.go
+	allRules    bool           // see rules.go
 }
 
 // simulation is the state of one run, which its clusters share.
@@ -136,6 +137,7 @@ func play(seed uint64, tracing bool, scenario func(*world)) (r Result) {
 		w.losses = true
 		w.savepoints = lineage.Policy{Interval: pick(w, 0, 2*time.Second, 6*time.Second), Keep: pick(w, 1, 2)}
 	}
+	w.allRules = seed%allRulesEvery == allRulesEvery-1
 	w.log("settings: %+v", w.settings)
 	defer func() {
 		if p := recover(); p != nil {

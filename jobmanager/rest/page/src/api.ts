@@ -494,6 +494,7 @@ export interface Job {
   id: string;
   incarnation: number;
   integrity?: Integrity;
+  "kept-state"?: KeptState;
   "last-completed-checkpoint": Checkpoint | null;
   "last-failure": Failure | null;
   name: string;
@@ -549,6 +550,13 @@ export interface JobSummary {
   "submitted-at": string;
   subtasks: number;
   "waiting-for-slots"?: SlotsWanted;
+}
+
+export interface KeptState {
+  advice: Hint[];
+  dropped: string[];
+  path: string;
+  text: string;
 }
 
 export interface KeyEntry {
@@ -1054,6 +1062,7 @@ export interface StopRequest {
 export interface Submitted {
   existing?: boolean;
   jobid: string;
+  "kept-state"?: KeptState;
   notices?: string[];
   "repeated-jobs"?: string[];
   "started-from"?: string;
@@ -1113,6 +1122,7 @@ export interface Upgrade {
   "blue-green": boolean;
   error?: Error;
   job: string;
+  "kept-state"?: KeptState;
   "new-job": string;
   notes: string[];
   "old-job": string;

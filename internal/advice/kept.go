@@ -1,0 +1,36 @@
+package advice
+
+// These hints are for a start that drops stored values, and for the snapshot that keeps them.
+
+// UndoStart cancels the job next, and starts the program of the job old from the snapshot that the start of
+// next has kept. flags are further flags of weir start. The start is checked first, so that a snapshot
+// which has been deleted leaves next running.
+func UndoStart(old, next, snapshot string, flags ...string) Hint {
+	h := StartFromSnapshot(old, HasEnded, snapshot, flags...).For("to go back to the old program")
+	check := weir(append([]string{"start", old, "-s", snapshot}, flags...)...) + " --check"
+	h.Command = check + " && " + ByCancel.before(next) + h.Command
+	return h
+}
+
+// UndoStartWithProgram is UndoStart if the cluster does not have the program that has taken the snapshot.
+func UndoStartWithProgram(next, snapshot string) Hint {
+	check := weir("check", "-s", snapshot, "PROGRAM", "--", "ARGS")
+	return Hint{
+		Loss:    "this gives up any later state, and publishes again the results since the snapshot",
+		Purpose: "to go back, with the program that has taken the snapshot",
+		Command: check + " && " + ByCancel.before(next) + weir("run", "-d", "-s", snapshot, "PROGRAM", "--", "ARGS"),
+	}
+}
+
+// DeleteKept deletes the snapshot that a start has kept for UndoStart.
+func DeleteKept(snapshot string) Hint {
+	return Hint{Purpose: "when you no longer need that state, delete it", Command: weir("snapshot", "delete", snapshot)}
+}
+
+// AllowDrop lets a job drop stored values although its program or the cluster refuses that.
+func AllowDrop() Hint {
+	return Hint{
+		Loss:    "this drops those values, and keeps them in a snapshot",
+		Purpose: "to start all the same", Command: "-D execution.state-recovery.refuse-drop=false",
+	}
+}

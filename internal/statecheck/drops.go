@@ -1,0 +1,101 @@
+package statecheck
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file says which stored values a program does not restore.
+
+// loss is stored data that a program does not restore.
+type loss struct {
+	what    string // a noun phrase
+	warning string
+	sized   string // the warning with the size of the data, if that is known
+}
+
+// Lost returns a warning for each operator, state and field that is dropped if the program starts from
+// the snapshot.
+func (r *Report) Lost() (warnings []string) {
+	for _, l := range r.losses() {
+		warnings = append(warnings, cmp.Or(l.sized, l.warning))
+	}
+	return warnings
+}
+
+// LostWithoutSizes is like Lost, but its warnings are the same for each checkpoint of a job.
+func (r *Report) LostWithoutSizes() (warnings []string) {
+	for _, l := range r.losses() {
+		warnings = append(warnings, l.warning)
+	}
+	return warnings
+}
+
+// Drops names all stored values that the program drops or may read wrongly, as noun phrases.
+func (r *Report) Drops() (all []string) {
+	for _, l := range r.losses() {
+		all = append(all, l.what)
+	}
+	return append(all, r.drops...)
+}
+
+// DropsFields reports whether the program lacks a field of a stored type.
+func (r *Report) DropsFields() bool {
+	return slices.ContainsFunc(r.Operators, func(op Operator) bool {
+		return slices.ContainsFunc(op.States, func(s State) bool { return len(s.DroppedFields) > 0 })
+	})
+}
+
+// drop notes stored values that Operators does not show as dropped. The caller has warned of them.
+func (r *Report) drop(format string, args ...any) {
+	r.drops = appendNew(r.drops, fmt.Sprintf(format, args...))
+}
+
+func (r *Report) losses() (all []loss) {
+	for i := range r.Operators {
+		op := &r.Operators[i]
+		if op.Absent && op.Verdict == Dropped {
+			if op.Bytes > 0 { // otherwise the operator has at most named results
+				what := "the state of " + nameOf(op)
+				const why = " is dropped: the program has no such operator"
+				all = append(all, loss{what: what, warning: what + why, sized: fmt.Sprintf("%s, %d bytes,%s", what, op.Bytes, why)})
+			}
+			continue
+		}
+		if op.Detail != "" && severity[op.Verdict] < severity[Incompatible] {
+			what := "records in flight to " + nameOf(op)
+			all = append(all, loss{what: what, warning: what + " are dropped: " + op.Detail})
+		}
+		for _, s := range op.States {
+			all = append(all, lossesOf(op, s)...)
+		}
+	}
+	return all
+}
+
+// lossesOf returns what is lost of a state of an operator that the program has.
+func lossesOf(op *Operator, s State) []loss {
+	state := fmt.Sprintf("the %s state %q of %s", s.Kind, s.Name, nameOf(op))
+	fields := fieldsPhrase(s.DroppedFields) + " of " + state
+	switch {
+	case s.Verdict == Dropped && s.Kind != kindResult:
+		return []loss{{what: state, warning: state + " is dropped: the program does not declare it"}}
+	case len(s.DroppedFields) == 0 || s.Verdict != Migrated:
+		return nil
+	case s.Name == "pending" && slices.Equal(s.DroppedFields, []string{inlineField}):
+		return []loss{{what: fields, warning: nameOf(op) + " has results in the field Inline, which a program of Weir 0.3 can't write; " +
+			"such a program needs the snapshot of a stop"}}
+	}
+	return []loss{{what: fields, warning: fmt.Sprintf("%s loses what it has in %s: the program's type has no such field; "+
+		"for a field that was renamed, give the new one the tag `weir:\"was=OLD\"`", state, strings.Join(s.DroppedFields, ", "))}}
+}
+
+// fieldsPhrase returns "the field A" or "the fields A, B".
+func fieldsPhrase(paths []string) string {
+	if len(paths) == 1 {
+		return "the field " + paths[0]
+	}
+	return "the fields " + strings.Join(paths, ", ")
+}

@@ -1,0 +1,188 @@
+package lineage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// A start that drops stored values must not destroy the only snapshot that has them (I67). The job does
+// not claim that snapshot, so it belongs to the user, and the job whose program can restore it stays in
+// the HA store. A renamed field looks like one that was removed on purpose, so the start is refused only
+// if the user asks for that.
+
+// StateDropped is the error code of a start that config.RefuseDrop refuses.
+const StateDropped = "STATE_DROPPED"
+
+// drops names the stored values that the job does not restore.
+func (d *decision) drops() []string {
+	if r := d.Snapshot.Report; r != nil {
+		return r.Drops()
+	}
+	if !d.WithoutState || d.Replaces == nil {
+		return nil
+	}
+	// An error means that the job has left no state. A job that runs has state, whatever it has stored so far.
+	if left, _ := LastState(d.Replaces); left.Path == "" && d.Replaces.Result != nil {
+		return nil
+	}
+	return []string{"all state of job " + d.After}
+}
+
+// checkDrops warns of the stored values that the job drops, or refuses that if the user has asked for it.
+func (d *decision) checkDrops() {
+	switch r := d.Snapshot.Report; {
+	case r == nil:
+	case d.Kind == ByUpgrade || d.Kind == BySwitch: // both look at a checkpoint, and the user gets one warning
+		d.warnOfEach(r.LostWithoutSizes())
+	default:
+		d.warnOfEach(r.Lost())
+	}
+	dropped := d.drops()
+	i := slices.IndexFunc(d.Record.Config, func(kv *metapb.Setting) bool { return kv.Key == config.RefuseDrop.Key && kv.Value == "true" })
+	if len(dropped) == 0 || i < 0 {
+		return
+	}
+	var hints []advice.Hint
+	if r := d.Snapshot.Report; r != nil && r.DropsFields() {
+		hints = append(hints, advice.Hint{Purpose: "if a field was renamed, give the new one the tag `weir:\"was=OLD\"`"})
+	}
+	d.refuse(fmt.Sprintf("the job would drop %s, and %s is set", strings.Join(dropped, ", and "), config.RefuseDrop.Key),
+		append(hints, allowDrop(d.Record.Config[i].Origin))...)
+}
+
+// allowDrop returns the way past config.RefuseDrop, which has the given origin. A flag overrides neither
+// another flag nor the program.
+func allowDrop(origin string) advice.Hint {
+	h := advice.AllowDrop()
+	switch origin {
+	case config.OriginSubmission:
+		return advice.Hint{Loss: h.Loss, Purpose: h.Purpose + ", repeat the command without that setting"}
+	case config.OriginProgram:
+		return advice.Hint{Loss: h.Loss, Purpose: h.Purpose + ", remove that setting from the program"}
+	}
+	return h
+}
+
+// keepState leaves the snapshot to the user if the job drops some of its values, or if an upgrade loads
+// tables again. It notes the way back in the job's entry.
+func (d *decision) keepState() {
+	s := d.Snapshot
+	rec := d.Record
+	kept := &metapb.KeptState{Path: s.Path, Dropped: d.drops(), Reloads: d.Kind == BySwitch && reloads(rec) && !d.WithoutState}
+	if s.Path == "" || len(kept.Dropped) == 0 && !kept.Reloads {
+		return
+	}
+	if s.Owner != "" && (s.Owner != d.After || rec.RestoreMode != noClaim) {
+		return // the owner runs on with the values, and deletes its own checkpoints
+	}
+	if rec.RestoreMode == claim {
+		rec.RestoreMode = noClaim
+		if d.Request != nil { // the user has not chosen the mode of an upgrade
+			d.warn("%s is not claimed, because it has values that the new job drops", s.Path)
+		}
+	}
+	kept.JobId, kept.Flags = d.restorer()
+	rec.KeptState = kept
+}
+
+// restorer returns the job whose program restores all of the snapshot, and the flags with which it does so.
+// id is "" if the cluster has no such job that can be started again.
+func (d *decision) restorer() (id string, flags []string) {
+	old := d.State(d.After)
+	if old != nil && !old.Checkpointed() && old.Record.GetRestoreFrom() == d.Snapshot.Path && len(old.Record.GetKeptState().GetDropped()) == 0 {
+		return d.After, restoreFlags(old.Record)
+	}
+	id = d.Snapshot.Metadata.GetJobId()
+	if writer := d.State(id); writer != nil && (id == d.After || writer.Result != nil) {
+		return id, nil
+	}
+	return "", nil
+}
+
+// restoreFlags returns the flags of weir start that restore a snapshot as the job rec has done.
+func restoreFlags(rec *metapb.JobRecord) (flags []string) {
+	if rec.AllowNonRestored {
+		flags = append(flags, "-n")
+	}
+	for _, m := range rec.UidMap {
+		flags = append(flags, "--map-uid", m.From+"="+m.To)
+	}
+	if reloads(rec) {
+		flags = append(flags, "-D", config.Reload.Key+"="+setting(rec, config.Reload))
+	}
+	return flags
+}
+
+// WaysBack returns the ids of the jobs that must stay in the HA store, because a way back starts them.
+// That holds while the job that has kept the state is among records, or its lineage lists its upgrade.
+func (t Table) WaysBack(records map[string]*metapb.JobRecord) map[string]bool {
+	ids := map[string]bool{}
+	for _, rec := range records {
+		ids[rec.GetKeptState().GetJobId()] = true
+	}
+	for _, l := range t {
+		for _, u := range l.Upgrades {
+			ids[u.GetKeptState().GetJobId()] = true
+			// Release 0.4 has noted a reload only in the entry of the new job.
+			if u.KeptState == nil && u.Phase == metapb.Upgrade_PHASE_COMPLETED && reloads(records[u.NewJob]) {
+				ids[u.OldJob], ids[u.NewJob] = true, true
+			}
+		}
+	}
+	return ids
+}
+
+// KeptBy returns what the start of a job has kept, as the REST API shows it, or nil. A job that has ended
+// without a checkpoint has dropped nothing, because its successor starts from the same snapshot.
+func KeptBy(s *ha.JobState) *api.KeptState {
+	if s.Result != nil && !s.Checkpointed() {
+		return nil
+	}
+	return viewOfKept(s.Record.KeptState, s.Record.JobId)
+}
+
+// viewOfKept returns k, which may be nil, as the REST API shows it. next is the job that a way back cancels.
+func viewOfKept(k *metapb.KeptState, next string) *api.KeptState {
+	if k == nil {
+		return nil
+	}
+	v := &api.KeptState{Path: k.Path, Dropped: append([]string{}, k.Dropped...)}
+	v.Text = "the old state stays in " + k.Path + " until you delete it"
+	if k.Reloads {
+		v.Text += ", because the load may still fail; go back only before the new job's events say that the table is loaded again, " +
+			"or while the old program has a slot of its own; " + rowsRemain
+	}
+	hints := []advice.Hint{advice.UndoStartWithProgram(next, k.Path)}
+	if k.JobId != "" {
+		hints = []advice.Hint{
+			advice.UndoStart(k.JobId, next, k.Path, k.Flags...),
+			advice.StartFromSnapshot(k.JobId, advice.HasEnded, k.Path, k.Flags...).For("to go back if the new job has failed"),
+		}
+	}
+	for _, h := range append(hints, advice.DeleteKept(k.Path)) {
+		v.Advice = append(v.Advice, api.Hint(h))
+	}
+	return v
+}
+
+// KeptLines returns the lines with which a command ends if its job has kept the state k, which may be nil.
+func KeptLines(k *api.KeptState) (all []string) {
+	if k == nil {
+		return nil
+	}
+	for _, what := range k.Dropped {
+		all = append(all, "dropped: "+what)
+	}
+	all = append(all, "kept: "+k.Text)
+	for _, h := range k.Advice {
+		all = append(all, "  "+advice.Hint(h).String())
+	}
+	return all
+}

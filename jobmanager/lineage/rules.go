@@ -1,0 +1,255 @@
+package lineage
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/proto/weirpb"
+)
+
+// This file lists the rules of a start. A new rule needs a function, an entry in rules, and a row in
+// TestRules. No caller of Decide adds a finding of its own.
+
+// StartKind says how a job comes to start. A check has the kind of the start that it asks about.
+type StartKind uint8
+
+// Kinds of starts.
+const (
+	ByRun      StartKind = iota // a job that continues no other one: weir run, or a first installation
+	ByStart                     // an ended job is started again
+	ByUpgrade                   // an upgrade is requested or checked, so a refusal leaves the old job as it is
+	BySwitch                    // an upgrade starts its new job, so a refusal causes a rollback
+	ByRollback                  // an upgrade starts a program again, so a refusal leaves no job running
+	ByRecovery                  // weir recover
+	Offline                     // weir check, which has no cluster
+)
+
+// rule finds one kind of fact that the user of a start has to know.
+type rule struct {
+	code string
+	find func(*decision)
+	// limits has the highest severity of the rule's findings for some kinds of starts. For the other kinds
+	// a finding keeps the severity that find has given it.
+	limits limits
+	mark   error // the kind of error of a refusal; nil means api.ErrConflict
+	// early is set if the findings name neither the snapshot nor the new job. An upgrade can then report
+	// them before it stops the old job.
+	early bool
+}
+
+type limits map[StartKind]statecheck.Severity
+
+func (r rule) severity(k StartKind) statecheck.Severity {
+	if limit, limited := r.limits[k]; limited {
+		return limit
+	}
+	return statecheck.Refused
+}
+
+// Error codes that the callers of Decide know.
+const (
+	VersionMismatch = "VERSION_MISMATCH"
+	Incompatible    = "SNAPSHOT_INCOMPATIBLE"
+)
+
+const (
+	ignored = statecheck.Ignored
+	notice  = statecheck.Notice
+	warning = statecheck.Warning
+)
+
+// rules has the rules in the order in which they are applied. The first refusal is the one that the user sees.
+var rules = []rule{
+	{code: "RUNS_BESIDE", find: (*decision).announceBeside},
+	{code: "RECOVERY_LOSS", find: (*decision).announceRecoveryLosses},
+	// A job that is started waits for its slots. An upgrade would have stopped a running job for that.
+	{code: VersionMismatch, find: (*decision).checkTaskManagers, mark: api.ErrIncompatible,
+		limits: limits{ByRun: warning, ByStart: warning, BySwitch: warning, ByRollback: warning, ByRecovery: warning}},
+	{code: "JOB_RUNS", find: (*decision).checkNamesakes, early: true,
+		limits: limits{ByStart: warning, BySwitch: warning, ByRollback: warning}},
+	{code: Incompatible, find: (*decision).checkState, mark: api.ErrIncompatible, early: true},
+	{code: StateDropped, find: (*decision).checkDrops, mark: api.ErrIncompatible, early: true, limits: limits{ByRollback: warning}},
+	{code: ResultsWaiting, find: (*decision).checkWaiting},
+	{code: DeletesLost, find: (*decision).checkLostDeletes},
+	{code: "STATE_KEPT", find: (*decision).keepState}, // it may change the restore mode, which the next rule checks
+	{code: snapshotInUse, find: (*decision).checkOwnership},
+	{code: "COPY_LOSS", find: (*decision).announceCopyLosses},
+	{code: "RESULTS_REPEATED", find: (*decision).announceRepeats},
+	{code: "SLOT_SHARED", find: (*decision).announceSlots},
+	// The other kinds of starts continue from the newest state, or SLOT_SHARED says more.
+	{code: "CHANGES_UNCHECKED", find: (*decision).announceUnchecked,
+		limits: limits{ByRun: ignored, ByStart: notice, ByUpgrade: ignored, BySwitch: ignored, ByRollback: ignored, ByRecovery: ignored}},
+	{code: "VIEWS_UNCHECKED", find: (*decision).announceViews},
+	{code: "SCHEDULE_BEHIND", find: (*decision).announceSchedule},
+	{code: "PROGRAM_WARNING", find: (*decision).announceProgram, early: true},
+	{code: "ENCRYPTION_IGNORED", find: (*decision).announceEncryption, early: true},
+	{code: "ARGUMENTS_DIVERTED", find: (*decision).announceDiverted},
+	{code: "NAME_HAS_STATE", find: (*decision).announceLeftState},
+	{code: "SETTINGS_INHERITED", find: (*decision).announceInherited, early: true, limits: limits{ByUpgrade: notice}},
+	{code: "FOLDER_MOVED", find: (*decision).announceMovedFolders, early: true, limits: limits{ByRecovery: notice}},
+	{code: "ROLLBACK_REPEATS", find: (*decision).announceRepublishing, early: true},
+}
+
+// Rules returns the codes of all rules.
+func Rules() (codes []string) {
+	for _, r := range rules {
+		codes = append(codes, r.code)
+	}
+	return codes
+}
+
+// EarlyNotes returns the findings that an upgrade reports before it stops the old job, as its notes.
+func (v Verdict) EarlyNotes() []string {
+	early := slices.DeleteFunc(slices.Clone(v.Findings), func(f statecheck.Finding) bool {
+		return !slices.ContainsFunc(rules, func(r rule) bool { return r.code == f.Code && r.early })
+	})
+	return append(lines(early, notice), WarningNotes(lines(early, warning))...)
+}
+
+// announceBeside warns if the job does not join the lineage that it continues, because a job of that runs.
+func (d *decision) announceBeside() {
+	if id := d.admission.Beside; id != "" {
+		d.warn("job %s continues job %s, and runs beside the new one", id, d.After)
+	}
+}
+
+// checkTaskManagers finds the TaskManagers that are too old to run the program.
+func (d *decision) checkTaskManagers() {
+	const most = 5 // TaskManagers to list by name
+	built := d.Facts.Plan.GetWeirVersion()
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(d.TaskManagers)), func(id string) bool {
+		return weirpb.Serves(d.TaskManagers[id], built) == nil
+	})
+	if len(names) == 0 {
+		return
+	}
+	if len(names) > most {
+		names = append(names[:most], fmt.Sprintf("and %d more", len(names)-most))
+	}
+	d.refuse(fmt.Sprintf("the program is built with weir %s, and gets no slots on older TaskManagers; upgrade these first: %s",
+		built, strings.Join(names, ", ")), advice.TaskManagers())
+}
+
+// checkNamesakes compares an installed job with the running jobs that are not installed. One with the same
+// program and arguments publishes the same results. That refuses an installation, unless it replaces a job
+// that runs already.
+func (d *decision) checkNamesakes() {
+	name := setting(d.Record, config.InstallName)
+	if name == "" {
+		return
+	}
+	plan := d.Facts.Plan
+	adds := d.Installs && (d.After == "" || d.Request == nil && d.Replaces != nil && d.Replaces.Result != nil)
+	for _, other := range d.Running {
+		id, otherName := other.Record.JobId, other.Record.Name
+		same := other.Plan.Name == plan.Name || otherName == d.Record.Name
+		if id == d.After || id == d.Record.JobId || d.Lineages.Of(id).GetInstallName() != "" || !same && otherName != name {
+			continue
+		}
+		sameParams := slices.EqualFunc(other.Plan.Params, plan.Params, func(a, b *metapb.Setting) bool { return proto.Equal(a, b) })
+		if !same || !sameParams || !slices.Equal(other.Plan.Args, plan.Args) {
+			d.warn("job %s is called %q too and is not installed: it continues to run beside the new one", id, otherName)
+			continue
+		}
+		text := fmt.Sprintf("job %s runs %q with the same arguments and is not installed as %q, so results would be published twice",
+			id, otherName, name)
+		replace := advice.UpgradeFromLastState(id, "to replace its program without installing it")
+		switch {
+		case !adds:
+			d.warn("%s", text)
+		case d.Kind == ByRun: // only a first installation can start from a snapshot of the user's choice
+			d.refuse(text, replace, advice.InstallInPlace(id, other.SavepointDir))
+		default:
+			d.refuse(text, replace)
+		}
+	}
+}
+
+// checkState refuses a program that can't restore the snapshot, and warns of what it converts.
+func (d *decision) checkState() {
+	r := d.Snapshot.Report
+	if r == nil {
+		return
+	}
+	if f, refused := r.Refused(); refused {
+		d.refuse(f.Text, f.Hints...)
+	}
+	d.warnOfEach(r.Warnings)
+}
+
+// announceViews warns that no check compares the functions of views, unless the job is known to have
+// the program that has taken the snapshot.
+func (d *decision) announceViews() {
+	m := d.Snapshot.Metadata
+	if d.Snapshot.Report == nil || m == nil {
+		return
+	}
+	if writer := d.State(m.JobId); writer != nil && sameProgram(writer.Record, d.Record) {
+		return
+	}
+	d.warnOfEach(statecheck.ViewWarnings(m, d.Facts.Plan, setting(d.Record, config.Reload)))
+}
+
+// sameProgram reports whether two jobs have the same binary and plan. a may be nil.
+func sameProgram(a, b *metapb.JobRecord) bool {
+	return a != nil && slices.Equal(a.PlanSha256, b.PlanSha256) && slices.Equal(a.BinarySha256, b.BinarySha256)
+}
+
+// announceSchedule warns of a schedule whose savepoints fall behind the job's replication slots.
+func (d *decision) announceSchedule() {
+	behind := statecheck.SlotNotice(nil, d.Facts.Plan, "")
+	if behind.Text == "" {
+		return
+	}
+	if c, err := config.OfSettings(d.Record.Config); err == nil && c.Checkpoints.SavepointInterval > 0 {
+		d.report(behind.After("savepoints are scheduled, but "))
+	}
+}
+
+// announceProgram repeats the warnings in the plan, because no client sees the plan of an uploaded binary.
+func (d *decision) announceProgram() {
+	for _, op := range d.Facts.Plan.GetOperators() {
+		d.warnOfEach(op.Warnings)
+	}
+}
+
+// firstWithEncryption is the first version of Weir whose programs apply config.S3Encryption.
+const firstWithEncryption = "0.2.0"
+
+// announceEncryption warns of a program that ignores the cluster's encryption of S3 objects.
+func (d *decision) announceEncryption() {
+	built := d.Facts.Plan.GetWeirVersion()
+	if cmp.Or(d.Encryption, "none") != "none" && weirpb.MinorOf(built) < weirpb.MinorOf(firstWithEncryption) {
+		d.warn("the program was built with Weir %s and ignores %s, so its objects get the bucket's "+
+			"default encryption: build it with Weir %s or later", built, config.S3Encryption.Key, firstWithEncryption)
+	}
+}
+
+// announceLeftState warns of a first installation whose name had state before the HA store was lost.
+func (d *decision) announceLeftState() {
+	if d.LeftState != "" {
+		d.warn("%s", d.LeftState)
+	}
+}
+
+func (d *decision) announceInherited() { d.warnOfEach(d.Inherited) }
+
+func (d *decision) announceMovedFolders() { d.warnOfEach(d.MovedFolders) }
+
+// announceRepublishing warns of the file sinks of release 0.1, which publish an unfinished file in each
+// job that restores it.
+func (d *decision) announceRepublishing() {
+	for _, uid := range d.Republishing {
+		d.warn("if this upgrade is rolled back, sink %q publishes its unfinished files twice; build the program with Weir 0.2 or later", uid)
+	}
+}

@@ -1,0 +1,255 @@
+package lineage
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// scene is a start of the job "new" from checkpoint 5 of the job "old", about which there is nothing to say.
+type scene struct {
+	Facts
+	lineage *metapb.Lineage
+	jobs    map[string]*ha.JobState
+}
+
+const snapshotPath = "/checkpoints/old/chk-5"
+
+func scenePlan() *metapb.Plan {
+	return &metapb.Plan{Name: "orders", WeirVersion: "0.4.0", Operators: []*metapb.Operator{
+		{Uid: "in", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE},
+		{Uid: "out", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true},
+	}}
+}
+
+func newScene(kind StartKind) *scene {
+	old := &ha.JobState{
+		ID: "old", Record: &metapb.JobRecord{JobId: "old", Name: "orders", Plan: scenePlan()},
+		Pointers: []*metapb.CheckpointPointer{{CheckpointId: 5, Path: snapshotPath}},
+		Result:   &metapb.JobResult{State: api.StateCanceled, Cleaned: true},
+	}
+	s := &scene{
+		lineage: &metapb.Lineage{Id: "old", JobId: "old", Jobs: []string{"old"}, State: api.StateCanceled},
+		jobs:    map[string]*ha.JobState{"old": old},
+	}
+	point := &metapb.SnapshotPoint{JobId: "old", CheckpointId: 5}
+	s.Kind, s.Plan = kind, scenePlan()
+	s.Record = &metapb.JobRecord{JobId: "new", Name: "orders", RestoreFrom: snapshotPath, RestorePoint: point, RestoreMode: noClaim}
+	s.Snapshot = Snapshot{Path: snapshotPath, Metadata: &metapb.CheckpointMetadata{JobId: "old", CheckpointId: 5}, Report: &statecheck.Report{}}
+	switch kind {
+	case ByRun, Offline:
+		s.Request = &Request{}
+	case ByStart:
+		s.After, s.Request = "old", &Request{After: "old"}
+	case ByRecovery:
+		s.Request = &Request{Recovery: &Recovery{Lineage: "old", Again: true, Point: point}}
+	case ByUpgrade:
+		old.Result, s.lineage.State = nil, ""
+		fallthrough
+	default:
+		s.After, s.Replaces = "old", old
+		s.lineage.Upgrades = []*metapb.Upgrade{{Phase: metapb.Upgrade_PHASE_STOP, OldJob: "old", NewJob: "new"}}
+	}
+	return s
+}
+
+func (s *scene) set(key config.Key[string], value string) {
+	s.Record.Config = append(s.Record.Config, &metapb.Setting{Key: key.Key, Value: value})
+}
+
+// store puts an operator with state into the snapshot, and compares the program with it.
+func (s *scene) store(uid string, state *metapb.OperatorState) {
+	m := s.Snapshot.Metadata
+	m.Operators = append(m.Operators, &metapb.OperatorSnapshot{
+		Uid: uid, Subtasks: []*metapb.SubtaskSnapshot{{OperatorStates: []*metapb.OperatorState{state}}},
+	})
+	s.Snapshot.Report = statecheck.Check(m, s.Plan, statecheck.Options{AllowNonRestored: s.Record.AllowNonRestored})
+}
+
+func (s *scene) dropOperator() {
+	s.Record.AllowNonRestored = true
+	s.store("totals", &metapb.OperatorState{Name: "n", Entries: [][]byte{{1}}})
+}
+
+func (s *scene) readSlot() {
+	for _, plan := range []*metapb.Plan{s.Plan, s.jobs["old"].Record.Plan} {
+		plan.Operators[0].ReplicationSlot, plan.Operators[0].Reloads = "slot", true
+	}
+	s.Snapshot.Metadata.Operators = append(s.Snapshot.Metadata.Operators, &metapb.OperatorSnapshot{Uid: "in"})
+}
+
+func (s *scene) choose() {
+	if s.Kind == ByStart {
+		s.Chosen, s.Request.Chosen = true, true
+	}
+}
+
+// besideNamesake installs the job while the same program runs without an install name.
+func (s *scene) besideNamesake() {
+	s.set(config.InstallName, "orders")
+	s.lineage.InstallName = map[bool]string{true: "orders"}[s.Kind != ByRun]
+	s.Installs = true
+	s.Running = []RunningJob{{Record: &metapb.JobRecord{JobId: "other", Name: "orders"}, Plan: scenePlan()}}
+}
+
+func (s *scene) decide() (Verdict, error) {
+	if s.Kind == Offline {
+		return DecideOffline(s.Record, s.Plan, Snapshot{Path: s.Snapshot.Path, Metadata: s.Snapshot.Metadata, Report: s.Snapshot.Report})
+	}
+	s.Ended = map[job.ID]*ha.JobState{"old": s.jobs["old"]}
+	c := Cluster{Lineages: Table{"old": s.lineage}, Plan: (*metapb.JobRecord).GetPlan, State: func(id string) *ha.JobState { return s.jobs[id] }}
+	return c.Decide(s.Facts)
+}
+
+// TestRules has each finding against each kind of start. A check must find the same as its start.
+func TestRules(t *testing.T) {
+	kinds := []StartKind{ByRun, ByStart, ByUpgrade, BySwitch, ByRollback, ByRecovery, Offline}
+	// want has a letter for each of the kinds: R refuses, W warns, N gives a notice, and - says nothing.
+	rows := []struct {
+		code, want string
+		provoke    func(*scene)
+	}{
+		{"RUNS_BESIDE", "- W - - - - -", func(s *scene) { s.lineage.State = ""; s.choose() }},
+		{"RECOVERY_LOSS", "- - - - - W -", func(s *scene) { s.Plan.WeirVersion = "0.3.0" }},
+		{VersionMismatch, "W W R W W W -", func(s *scene) { s.TaskManagers = map[string]string{"old": "0.3.0", "new": "0.4.0"} }},
+		{"JOB_RUNS", "R W W W W R -", (*scene).besideNamesake},
+		{"JOB_RUNS", "R W R W W R -", func(s *scene) { s.besideNamesake(); s.jobs["old"].Result = &metapb.JobResult{} }},
+		{"JOB_RUNS", "W W W W W W -", func(s *scene) { s.besideNamesake(); s.Plan.Args = []string{"other"} }},
+		{Incompatible, "R R R R R R R", func(s *scene) { s.store("totals", &metapb.OperatorState{Name: "n", Entries: [][]byte{{1}}}) }},
+		{Incompatible, "W W W W W W W", func(s *scene) { s.Snapshot.Report.Warnings = []string{"a value is converted"} }},
+		{StateDropped, "W W W W W W W", (*scene).dropOperator},
+		{StateDropped, "R R R R W R R", func(s *scene) { s.dropOperator(); s.set(config.RefuseDrop, "true") }},
+		{StateDropped, "- - - - - - -", func(s *scene) { s.set(config.RefuseDrop, "true") }},
+		{ResultsWaiting, "R R R R R R W", func(s *scene) {
+			s.Record.AllowNonRestored = true
+			s.store("roll", &metapb.OperatorState{Mark: metapb.OperatorState_MARK_RESULTS, Entries: [][]byte{{1}}, PublishedBy: []uint64{0}})
+		}},
+		{DeletesLost, "R R R R R R -", func(s *scene) {
+			s.lineage.Published = []*metapb.Publication{{JobId: "old", CheckpointId: 5, LostDeletes: []string{"in"}}}
+		}},
+		{"STATE_KEPT", "W W - - - W W", func(s *scene) { s.dropOperator(); s.Record.RestoreMode = claim }},
+		{snapshotInUse, "R R R R R R -", func(s *scene) { s.Snapshot.Owner, s.Snapshot.NotPinned = "old", errors.New("it is subsumed") }},
+		{"COPY_LOSS", "W W W W W W W", func(s *scene) { s.Record.RestorePoint.JobName = job.DrillPrefix + "orders" }},
+		{"RESULTS_REPEATED", "W W - W W W -", func(s *scene) { s.jobs["old"].Pointers[0].CheckpointId = 6 }},
+		{"SLOT_SHARED", "W - - - - - W", (*scene).readSlot},
+		{"CHANGES_UNCHECKED", "- N - - - - W", func(s *scene) { s.readSlot(); s.choose() }},
+		{"CHANGES_UNCHECKED", "- - - - - - W", func(s *scene) { s.Plan.Operators[0].Reloads = true }},
+		{"CHANGES_UNCHECKED", "- - - - - - -", func(s *scene) { s.Plan.Operators[0].Reloads = true; s.choose(); s.set(config.Reload, "in") }},
+		{"VIEWS_UNCHECKED", "W W W W W W W", func(s *scene) { s.addView(); s.Record.BinarySha256 = []byte("another") }},
+		{"VIEWS_UNCHECKED", "- - - - - - W", (*scene).addView},
+		{"SCHEDULE_BEHIND", "W W W W W W W", func(s *scene) {
+			s.readSlot()
+			s.Record.Config = []*metapb.Setting{{Key: config.SavepointInterval.Key, Value: "1 h"}}
+		}},
+		{"PROGRAM_WARNING", "W W W W W W W", func(s *scene) { s.Plan.Operators[0].Warnings = []string{"it is slow"} }},
+		{"ENCRYPTION_IGNORED", "W W W W W W -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "sse-kms", "0.1.0-dev" }},
+		{"ENCRYPTION_IGNORED", "- - - - - - -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "sse-kms", "0.2.0" }},
+		{"ENCRYPTION_IGNORED", "- - - - - - -", func(s *scene) { s.Encryption, s.Plan.WeirVersion = "none", "0.1.0-dev" }},
+		{"ARGUMENTS_DIVERTED", "- W W W W - -", func(s *scene) {
+			s.lineage.ChangedArgs, s.Plan.Args = argsDigest(s.lineage, nil), []string{"production"}
+		}},
+		{"NAME_HAS_STATE", "W W W W W W -", func(s *scene) { s.LeftState = "an unknown job has left state" }},
+		{"SETTINGS_INHERITED", "W W N W W W -", func(s *scene) { s.Inherited = []string{"the rescale is kept"} }},
+		{"FOLDER_MOVED", "W W W W W N -", func(s *scene) { s.MovedFolders = []string{"the folder is not inherited"} }},
+		{"ROLLBACK_REPEATS", "W W W W W W -", func(s *scene) { s.Republishing = []string{"out"} }},
+	}
+	untested := Rules()
+	for _, row := range rows {
+		untested = slices.DeleteFunc(untested, func(code string) bool { return code == row.code })
+		var started, checked []string
+		for _, kind := range kinds {
+			s := newScene(kind)
+			row.provoke(s)
+			started = append(started, letterOf(t, s, row.code))
+			s.DryRun = true
+			checked = append(checked, letterOf(t, s, row.code))
+		}
+		if got := strings.Join(started, " "); got != row.want || !slices.Equal(checked, started) {
+			t.Errorf("%s: starts get %s, checks %v, want %s", row.code, got, checked, row.want)
+		}
+	}
+	if len(untested) > 0 {
+		t.Errorf("the rules %v have no row", untested)
+	}
+	for _, kind := range kinds {
+		if v, err := newScene(kind).decide(); err != nil || len(v.Findings) > 0 || v.Record.KeptState != nil {
+			t.Errorf("kind %d, without a cause: %+v, %v", kind, v, err)
+		}
+	}
+}
+
+func (s *scene) addView() {
+	s.Plan.Operators[0].Reloads = true
+	s.Plan.Operators = append(s.Plan.Operators, &metapb.Operator{Uid: "sums", View: job.ViewGroup, Inputs: []*metapb.Input{{}}})
+	s.Snapshot.Metadata.Operators = append(s.Snapshot.Metadata.Operators, &metapb.OperatorSnapshot{Uid: "sums"})
+}
+
+// letterOf decides s, and returns the highest severity of the findings with this code. It also checks that
+// the job's entry has each warning.
+func letterOf(t *testing.T, s *scene, code string) string {
+	before := proto.CloneOf(s.Record)
+	v, err := s.decide()
+	if !proto.Equal(before, s.Record) {
+		t.Errorf("%s: Decide has changed its argument", code)
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == code {
+		return "R"
+	} else if err != nil {
+		return "(" + err.Error() + ")"
+	}
+	highest := statecheck.Ignored
+	for _, f := range v.Findings {
+		if f.Code == code {
+			highest = max(highest, f.Severity)
+		}
+		if f.Severity == statecheck.Warning && !slices.Contains(WarningsOf(v.Record), f.String()) {
+			t.Errorf("%s: the entry lacks the warning %q", code, f)
+		}
+	}
+	return string("-NWR"[highest])
+}
+
+// TestKeptState checks that each kind of start leaves a snapshot to the user if it drops values, and which
+// job the way back starts (I67).
+func TestKeptState(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*scene)
+		job    string
+		flags  []string
+	}{
+		"the job that has taken it": {change: func(*scene) {}, job: "old"},
+		"an unknown job":            {change: func(s *scene) { s.Snapshot.Metadata.JobId = "elsewhere" }},
+		"a job that has started from it": {job: "old", flags: []string{"--map-uid", "a=b"}, change: func(s *scene) {
+			s.Snapshot.Metadata.JobId = "elsewhere"
+			old := s.jobs["old"]
+			old.Pointers, old.Record.RestoreFrom, old.Record.UidMap = nil, snapshotPath, []*metapb.UIDMapping{{From: "a", To: "b"}}
+		}},
+		"a job that has dropped values of it": {change: func(s *scene) {
+			s.Snapshot.Metadata.JobId = "elsewhere"
+			old := s.jobs["old"]
+			old.Pointers, old.Record.RestoreFrom, old.Record.KeptState = nil, snapshotPath, &metapb.KeptState{Dropped: []string{"a field"}}
+		}},
+	} {
+		for _, kind := range []StartKind{ByStart, BySwitch} {
+			s := newScene(kind)
+			s.Record.RestoreMode = claim
+			s.dropOperator()
+			c.change(s)
+			v, err := s.decide()
+			want := &metapb.KeptState{Path: snapshotPath, Dropped: []string{`the state of operator "totals"`}, JobId: c.job, Flags: c.flags}
+			if err != nil || v.Record.RestoreMode != noClaim || !proto.Equal(v.Record.KeptState, want) {
+				t.Errorf("%s, kind %d: %v, %v", name, kind, v.Record, err)
+			}
+		}
+	}
+}
