@@ -52,7 +52,7 @@ func (a API) withWayOut(ctx context.Context, err error, last *ha.JobState, from 
 // hintsOf returns the hints of e as data, those without a command too.
 func hintsOf(e *api.Error) (hints []advice.Hint) {
 	for _, line := range e.Hints {
-		h := advice.Hint{Purpose: line}
+		h := advice.Remedy(line)
 		if i := slices.IndexFunc(e.Advice, func(a api.Hint) bool { return advice.Hint(a).String() == line }); i >= 0 {
 			h = advice.Hint(e.Advice[i])
 		}
@@ -72,8 +72,8 @@ func (a API) checkHint(ctx context.Context, hints []advice.Hint, start advice.Hi
 		if c, err := a.checkStart(ctx, job.ID(id), r); err == nil && c.Possible {
 			checked = append(checked, h)
 		} else if len(c.Problems) > 0 {
-			checked = append(checked, advice.Hint{Purpose: fmt.Sprintf("a start of job %s from %s would be refused too: %s",
-				id, cmp.Or(c.From, "scratch"), c.Problems[0])})
+			checked = append(checked, advice.Remedy(fmt.Sprintf("a start of job %s from %s would be refused too: %s",
+				id, cmp.Or(c.From, "scratch"), c.Problems[0])))
 		}
 	}
 	return checked

@@ -127,7 +127,7 @@ var (
 			"The job then continues after that migration, and no other, without a reload. It applies to one start.")
 	RefuseDrop = enumKey("execution.state-recovery.refuse-drop", []string{"false", "true"}, nil, Job,
 		"Whether a start or upgrade is refused if it would drop a stored field, state or operator. "+
-			"Otherwise it goes on, and the old state is kept as a snapshot of yours. It applies to one start.")
+			"Otherwise it continues, and the old state is kept as a snapshot of yours. It applies to one start.")
 	OnCopy = enumKey("execution.state-recovery.on-copy", []string{"false", "true"}, nil, Job,
 		"Whether the job's input and output may be copies of those that its first snapshot was taken with. "+
 			"It applies to one start, and weir recover implies it.")

@@ -39,6 +39,7 @@ func TestAdvice(t *testing.T) {
 			}
 		}
 	}
+	delete(untried, "Remedy") // it has no command
 	for _, f := range r.files {
 		switch {
 		case f.test:

@@ -39,4 +39,4 @@ func (f Finding) After(beginning string) Finding {
 }
 
 // sentence returns a hint that has no command.
-func sentence(text string) advice.Hint { return advice.Hint{Purpose: text} }
+func sentence(text string) advice.Hint { return advice.Remedy(text) }

@@ -3,7 +3,9 @@
 // publishes results.
 //
 //	decide.go     whether a job may start, and what it repeats or drops; read this first
-//	waiting.go, lostdeletes.go, oncopy.go, slots.go  steps of that decision
+//	rules.go      the rules of that decision, and their severity for each kind of start
+//	waiting.go, lostdeletes.go, ownership.go, oncopy.go, slots.go  the longer rules
+//	kept.go       the snapshot that a start keeps if it drops values
 //	queue.go      the order in which changes are decided and persisted
 //	lineage.go    whether a job may join a lineage, and which state an ended job left behind
 //	published.go  what the jobs of a lineage have published
@@ -11,7 +13,7 @@
 //	request.go    whether an upgrade may begin, or is a retry of an earlier one
 //	upgrade.go    the steps of an upgrade, which replaces the newest job or rolls back
 //	fromcheckpoint.go  the upgrade of a job that is too slow to be stopped
-//	reload.go     what an upgrade keeps if the new job loads a table again
+//	reload.go     the way back from an upgrade that loads a table again
 //	failing.go    whether a job keeps failing, so that a rollback to it is futile
 //	rounds.go     when a blue/green upgrade switches to the new job
 //	changes.go    which rescales and parameters the new program inherits
@@ -30,6 +32,8 @@
 //
 // Invariant I57: a job that repeats or drops published results is accepted with a warning. A job
 // that continues where the results end gets none.
+//
+// Invariant I67: a job that drops stored values leaves their snapshot to the user.
 //
 // This package is not for import.
 package lineage

@@ -51,7 +51,7 @@ func (d *decision) checkDrops() {
 	}
 	var hints []advice.Hint
 	if r := d.Snapshot.Report; r != nil && r.DropsFields() {
-		hints = append(hints, advice.Hint{Purpose: "if a field was renamed, give the new one the tag `weir:\"was=OLD\"`"})
+		hints = append(hints, advice.Remedy("if a field was renamed, give the new one the tag `weir:\"was=OLD\"`"))
 	}
 	d.refuse(fmt.Sprintf("the job would drop %s, and %s is set", strings.Join(dropped, ", and "), config.RefuseDrop.Key),
 		append(hints, allowDrop(d.Record.Config[i].Origin))...)
@@ -63,9 +63,9 @@ func allowDrop(origin string) advice.Hint {
 	h := advice.AllowDrop()
 	switch origin {
 	case config.OriginSubmission:
-		return advice.Hint{Loss: h.Loss, Purpose: h.Purpose + ", repeat the command without that setting"}
+		h.Purpose, h.Command = h.Purpose+", repeat the command without that setting", ""
 	case config.OriginProgram:
-		return advice.Hint{Loss: h.Loss, Purpose: h.Purpose + ", remove that setting from the program"}
+		h.Purpose, h.Command = h.Purpose+", remove that setting from the program", ""
 	}
 	return h
 }

@@ -1,0 +1,173 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/exit"
+)
+
+const refuseDrop = "-Dexecution.state-recovery.refuse-drop=true"
+
+// accounts is a cluster that runs the program jobs/accounts.
+type accounts struct {
+	*harness.Cluster
+	t            *testing.T
+	program, out string
+}
+
+func newAccounts(t *testing.T, settings ...string) *accounts {
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Settings: settings})
+	return &accounts{c, t, harness.Binary(t, "./integration/cluster/jobs/accounts"), filepath.Join(c.Dir, "out")}
+}
+
+// with returns a command that ends with the program and its arguments.
+func (a *accounts) with(command []string, args ...string) []string {
+	return slices.Concat(command, []string{a.program, "--", "--out", a.out}, args)
+}
+
+// newest returns the published line with the most payments.
+func (a *accounts) newest() (payments, cents int) {
+	for _, line := range harness.Published(a.t, a.out) {
+		var p, c int
+		if _, err := fmt.Sscan(line, &p, &c); err != nil {
+			a.t.Fatal(err)
+		}
+		if p > payments {
+			payments, cents = p, c
+		}
+	}
+	return payments, cents
+}
+
+// hasAllCents waits until the job id has passed all earlier results, and reports whether its balance has
+// each payment.
+func (a *accounts) hasAllCents(id string) bool {
+	a.t.Helper()
+	a.AwaitCheckpoints(id, 1)
+	before, _ := a.newest()
+	var payments, cents int
+	a.AwaitJob(id, "has published further results", func(*api.Job) bool {
+		payments, cents = a.newest()
+		return payments > before
+	})
+	return cents == 100*payments
+}
+
+// run submits the program, and waits for its first results.
+func (a *accounts) run(flags ...string) string {
+	id := a.Must(a.with(append([]string{"run", "-d"}, flags...))...).LastLine()
+	a.hasAllCents(id)
+	return id
+}
+
+// awaitReleased waits until the job id no longer needs the snapshot that it has started from.
+func (a *accounts) awaitReleased(id string) *api.Job {
+	return a.AwaitJob(id, "has its own files", func(j *api.Job) bool { return j.StartedFrom.Released })
+}
+
+// checkEnding checks that a command has ended with what it has dropped and kept, and has said that once.
+func (a *accounts) checkEnding(r harness.Result, dropped string) {
+	a.t.Helper()
+	_, last, found := strings.Cut(r.Stderr, "\ndropped: "+dropped)
+	for _, line := range slices.Collect(strings.Lines(last))[1:] {
+		found = found && (strings.HasPrefix(line, "kept: ") || strings.HasPrefix(line, "  "))
+	}
+	if !found || strings.Count(r.Stderr, "kept: ") != 1 || strings.Count(r.Stderr, " is dropped")+strings.Count(r.Stderr, " loses what") > 1 {
+		a.t.Errorf("want the last lines to say that %s is dropped, after at most one warning:\n%s", dropped, r.Stderr)
+	}
+}
+
+// TestUpgradeKeepsDroppedState drops values in each kind of upgrade, and goes back as printed (I67).
+func TestUpgradeKeepsDroppedState(t *testing.T) {
+	t.Parallel()
+	const field = `the field Cents of the value state "value" of operator "accounts"`
+	a := newAccounts(t, "jobstore.max-capacity=1")
+	id := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints",
+		"-Dexecution.checkpointing.externalized-checkpoint-retention=DELETE_ON_CANCELLATION")
+	for _, c := range []struct{ flag, arg, dropped string }{
+		{"--timeout=5m", "--renamed", field}, {"--blue-green", "--renamed", field}, {"--from-checkpoint", "--renamed", field},
+		{"--mode=savepoint", "--renamed", field}, {"-n", "--plain", `the state of operator "audit"`},
+		{"--mode=stateless", "--plain", "all state of job "},
+	} {
+		harness.CheckError(t, a.Run(a.with([]string{"upgrade", id, c.flag, refuseDrop}, c.arg)...), 5, "STATE_DROPPED", c.dropped)
+		if running := a.RunningJob(t); running != id {
+			t.Fatalf("%s: job %s runs after the refusal", c.flag, running)
+		}
+		upgrade := a.Must(a.with([]string{"upgrade", id, c.flag}, c.arg)...)
+		a.checkEnding(upgrade, c.dropped)
+		next := upgrade.LastLine()
+		if c.arg == "--renamed" && a.hasAllCents(next) {
+			t.Errorf("%s: the renamed field has kept its value", c.flag)
+		}
+		a.AwaitCheckpoints(next, 5)
+		id = a.Follow(upgrade.Stderr, advice.UndoStart(id, next, advicetest.Any)).LastLine()
+		if !a.hasAllCents(id) {
+			t.Errorf("%s: the way back has lost the balance", c.flag)
+		}
+	}
+
+	// The JSON has the same, a later upgrade drops nothing more, and the way back harms nothing after a deletion.
+	var j *api.Job
+	if err := json.Unmarshal([]byte(a.Must(a.with([]string{"upgrade", id, "-o", "json"}, "--renamed")...).Stdout), &j); err != nil {
+		t.Fatal(err)
+	}
+	k := j.KeptState
+	if k == nil || !slices.Equal(k.Dropped, []string{field}) || len(k.Advice) != 3 || j.Upgrade.KeptState.Path != k.Path {
+		t.Fatalf("the JSON has %+v", k)
+	}
+	a.awaitReleased(j.ID)
+	described := a.Must("describe", j.ID).Stdout
+	a.Follow(described, advice.DeleteKept(k.Path), " delete ", " delete --yes ")
+	if r := a.Shell(k.Advice[0].Command).Await(); r.Code == 0 || a.RunningJob(t) != j.ID {
+		t.Errorf("the way back to a deleted snapshot: %v", r)
+	}
+	if r := a.Must(a.with([]string{"upgrade", j.ID, refuseDrop, "-p", "2"}, "--renamed")...); strings.Contains(r.Stderr, "drop") {
+		t.Errorf("an upgrade that drops nothing: %v", r)
+	}
+}
+
+// TestStartKeepsDroppedState starts a program that drops values from snapshots that the cluster would
+// otherwise delete: a scheduled savepoint, which the job also asks to claim.
+func TestStartKeepsDroppedState(t *testing.T) {
+	t.Parallel()
+	a := newAccounts(t, "jobstore.max-capacity=1", "execution.state-recovery.refuse-drop=true")
+	first := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints", "-Dexecution.checkpointing.savepoint-interval=1s",
+		"-Dexecution.checkpointing.savepoint-retention=4")
+	var scheduled []string
+	harness.Until(t, "a savepoint is scheduled", func() bool {
+		scheduled, _ = filepath.Glob(a.Dir + "/savepoints/*/_metadata") // the pattern is valid
+		return len(scheduled) > 0
+	})
+	path := filepath.Dir(scheduled[0])
+	harness.CheckError(t, a.Run(a.with([]string{"check", "-s", path, refuseDrop}, "--renamed")...), 5, "Cents", "without that setting")
+	run := []string{"run", "-d", "-s", path, "--restore-mode", "claim"}
+	allow := advicetest.Command(t, a.Run(a.with(run, "--renamed")...).Stderr, advice.AllowDrop())
+	r := a.Must(a.with(append(run, strings.Fields(allow)...), "--renamed")...)
+	a.checkEnding(r, "the field Cents")
+	next := r.LastLine()
+	a.awaitReleased(next)
+	seen := map[string]bool{}
+	harness.Until(t, "later savepoints have expired", func() bool {
+		now, _ := filepath.Glob(a.Dir + "/savepoints/*/_metadata")
+		for _, at := range now {
+			seen[at] = true
+		}
+		return len(seen) > len(now)+1
+	})
+	a.Must("cancel", first)
+	back := a.Follow(r.Stderr, advice.UndoStartWithProgram(next, path), "PROGRAM", a.program, "ARGS", exit.Quote("--out", a.out))
+	if !a.hasAllCents(back.LastLine()) {
+		t.Error("the way back has lost the balance")
+	}
+}
