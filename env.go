@@ -72,7 +72,7 @@ func newEnv(args []string, lookup func(string) string) *Env {
 		plan: &metapb.Plan{
 			FormatVersion: job.PlanFormat, Name: programName(), Args: args, WeirVersion: buildflags.Version(),
 			InheritsSocket: true, Preloads: true, ReplaysSchemas: true, ForwardsEqualParallelism: true,
-			ReversesRenames: true, PreloadsFiles: true, KeepsCopies: true, Stores: objstore.Imported(),
+			ReversesRenames: true, PreloadsFiles: true, KeepsCopies: true, DiscardsValues: true, Stores: objstore.Imported(),
 		},
 		params: map[string]string{}, settings: map[string]string{}, defaults: map[string]string{},
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
@@ -14,12 +15,12 @@ import (
 
 // The names of the states. NB: persisted.
 const (
-	rowsState   = "rows"
+	rowsState   = job.RowsState
 	marksState  = "marks"
-	reloadState = "reload"
+	reloadState = job.ReloadState
 )
 
-// reload is the progress of a subtask's latest reload.
+// reload is the progress of a subtask's latest reload. NB: restore.HasDiscardedRows reads Swept.
 type reload struct {
 	Number uint64 // from 1; 0: the table was never loaded again
 	Swept  bool   // the rows of earlier loads are deleted

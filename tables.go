@@ -123,6 +123,9 @@ func WithOldRows[K comparable, V any](uid string, changes *Stream[Change[K, V]],
 
 // rowKeeper runs AsTable or WithOldRows in a subtask. It also passes unchanged rows on, because a
 // reload must bring them to the views that are new or have changed.
+//
+// NB: without addsOld it must use only the keys of its rows, because a reload may discard their
+// values; see job.NeedsStoredRows.
 type rowKeeper[K comparable, V any] struct {
 	*keptRows[K, V]
 	addsOld bool

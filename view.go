@@ -27,7 +27,8 @@ type Table[K comparable, V any] struct {
 }
 
 // AsTable returns the table that changes describe. They may be repeated, and need no Old. It keeps the
-// rows in the same state as WithOldRows, and deletes those that a reload lacks.
+// rows in the same state as WithOldRows, and deletes those that a reload lacks. Unless it is Queryable,
+// an upgrade with a reload may change V in any way.
 // Options: Named, Parallelism, Queryable.
 func AsTable[K comparable, V any](uid string, changes *Stream[Change[K, V]], opts ...Option) *Table[K, V] {
 	k := changes.KeyBy(keyOfChange[K, V])

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -251,7 +252,9 @@ func moversOf[V any](sub *metapb.SubtaskSnapshot, state uint32, values codec.Cod
 	}
 	movers := map[uint64]codec.Mover{}
 	for _, c := range h.Schemas {
-		if movers[uint64(c.Ordinal)], err = values.From(h.Writer(c)); err != nil {
+		if c.Discarded() {
+			movers[uint64(c.Ordinal)] = refuseDiscarded
+		} else if movers[uint64(c.Ordinal)], err = values.From(h.Writer(c)); err != nil {
 			return nil, err
 		}
 	}
@@ -263,6 +266,11 @@ func moversOf[V any](sub *metapb.SubtaskSnapshot, state uint32, values codec.Cod
 	}
 	return movers, nil
 }
+
+// refuseDiscarded is the codec.Mover for a row that a reload has not replaced yet.
+func refuseDiscarded(dst, _ []byte) ([]byte, int, error) { return dst, 0, errDiscarded }
+
+var errDiscarded = errors.New("the row has an earlier type, and a reload has not replaced it yet; read a snapshot from after the reload")
 
 // key decodes the key at the front of e.Key.User.
 func (o *decoder[K, V]) key(e *snapshot.Entry) (k K, rest []byte, err error) {
@@ -321,6 +329,9 @@ func (o *decoder[K, V]) decode(b []byte, move codec.Mover) (v V, n int, err erro
 		v, n, err = o.values.Decode(b)
 	} else if o.buf, n, err = move(o.buf[:0], b); err == nil {
 		v, _, err = o.values.Decode(o.buf)
+	}
+	if errors.Is(err, errDiscarded) {
+		return v, 0, err
 	}
 	if err != nil {
 		return v, 0, fmt.Errorf("value of %d bytes: %w: %w", len(b), ErrDamaged, err)

@@ -19,6 +19,9 @@ import (
 // Programs of version 0.1 reuse the ordinal of an earlier layout and record no successors. The
 // order of their schemas is taken from the ordinals. The JobManager records the current one
 // (MarkCurrent), unless it is of version 0.1, too.
+//
+// A reload may discard the values of all schemas so far (metapb.Schema.Values). These stay listed,
+// because runs name them, but no conversion leads from them to later schemas.
 type History struct {
 	Schemas []*metapb.Schema // by ordinal; empty if the state is not listed
 	Current *metapb.Schema   // of the program that wrote the snapshot
@@ -70,9 +73,9 @@ func HistoryOf(listed []*metapb.Schema, state uint32, program codec.Schema) (His
 		}
 	}
 	// Released programs have listed only their own tags.
-	var longest []codec.Schema
+	longest := h.path(h.Current)
 	for _, s := range h.Schemas {
-		if path := h.path(s); len(path) > len(longest) {
+		if path := h.path(s); len(path) > len(longest) && !s.Discarded() {
 			longest = path
 		}
 	}
@@ -124,8 +127,12 @@ func SameLayout(stored, program codec.Schema) bool {
 
 // Writer returns the schema to read the values of s with, which is one of h.Schemas: a
 // codec.History from s to the current schema. It ends with all former names of the fields, so that
-// a program reverses the same renames in all values.
+// a program reverses the same renames in all values. Discarded values can only be shown as they are
+// stored.
 func (h History) Writer(s *metapb.Schema) codec.Schema {
+	if s.Discarded() {
+		return s.Schema
+	}
 	if s == h.Current {
 		return h.named
 	}
@@ -139,7 +146,7 @@ func (h History) Writer(s *metapb.Schema) codec.Schema {
 // Diverges is codec.Diverges for the values of all schemas.
 func (h History) Diverges(program codec.Schema) (fields, lost []string, err error) {
 	for _, s := range h.Schemas {
-		if s == h.Current {
+		if s == h.Current || s.Discarded() {
 			continue
 		}
 		f, l, err := codec.Diverges(h.Writer(s), program)
@@ -154,7 +161,8 @@ func (h History) Diverges(program codec.Schema) (fields, lost []string, err erro
 }
 
 // Continue returns the schemas that a program with the schema now lists for the state, and the
-// ordinal of its values. now.Ordinal must be unused; it is taken if the layout has changed.
+// ordinal of its values. now.Ordinal must be unused; it is taken if the layout has changed, or if the
+// values so far are discarded.
 func (h History) Continue(now *metapb.Schema) (schemas []*metapb.Schema, ordinal uint32) {
 	for _, s := range h.Schemas {
 		c := proto.CloneOf(s)
@@ -166,10 +174,13 @@ func (h History) Continue(now *metapb.Schema) (schemas []*metapb.Schema, ordinal
 	case h.Current == nil:
 		now.Ordinal = 0
 		schemas = append(schemas, now)
-	case SameLayout(h.Current.Schema, now.Schema):
+	case !h.Current.Discarded() && SameLayout(h.Current.Schema, now.Schema):
 		now.Ordinal = h.Current.Ordinal
 	default:
-		now.Schema, now.Successor = Inherit(h.named, now.Schema), new(now.Ordinal)
+		if !h.Current.Discarded() {
+			now.Schema = Inherit(h.named, now.Schema)
+		}
+		now.Successor = new(now.Ordinal)
 		schemas[slices.Index(h.Schemas, h.Current)].Successor = new(now.Ordinal)
 		schemas = append(schemas, now)
 	}

@@ -34,6 +34,9 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 	}
 	m = proto.CloneOf(m)
 	m.Operators = slices.DeleteFunc(m.Operators, func(op *metapb.OperatorSnapshot) bool { return slices.Contains(reset, op.Uid) })
+	for _, i := range r.Tables {
+		discardUnreadableRows(m, plan, plan.Operators[i])
+	}
 	for _, op := range m.Operators {
 		for _, s := range op.Subtasks {
 			// Changes from before the load would count as rows of the load.

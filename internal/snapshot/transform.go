@@ -159,6 +159,7 @@ func (rw *Rewrite) schemas(kept []*State, old []*metapb.Schema) (fresh []*metapb
 		if m := rw.Maps[id]; m != nil {
 			mapped[id] = true
 			c.Schema, c.Ordinal, c.Successor = m.Schema, 0, nil
+			c.Values = metapb.Schema_VALUES_KEPT
 		} else {
 			was := c.Ordinal
 			if was > 0 {

@@ -315,6 +315,59 @@ func (RestoreMode) EnumDescriptor() ([]byte, []int) {
 	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{4}
 }
 
+// Values says whether the values of the schema count. A reload discards those of a table that its
+// program can't read. They are then read as the zero value, so their keys stay for the sweep.
+type Schema_Values int32
+
+const (
+	Schema_VALUES_KEPT      Schema_Values = 0
+	Schema_VALUES_DISCARDED Schema_Values = 1
+	// They were discarded, and a sweep had ended when a later reload began. So no key has one any
+	// more, although runs may hold them below newer entries.
+	Schema_VALUES_REPLACED Schema_Values = 2
+)
+
+// Enum value maps for Schema_Values.
+var (
+	Schema_Values_name = map[int32]string{
+		0: "VALUES_KEPT",
+		1: "VALUES_DISCARDED",
+		2: "VALUES_REPLACED",
+	}
+	Schema_Values_value = map[string]int32{
+		"VALUES_KEPT":      0,
+		"VALUES_DISCARDED": 1,
+		"VALUES_REPLACED":  2,
+	}
+)
+
+func (x Schema_Values) Enum() *Schema_Values {
+	p := new(Schema_Values)
+	*p = x
+	return p
+}
+
+func (x Schema_Values) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Schema_Values) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_metapb_meta_proto_enumTypes[5].Descriptor()
+}
+
+func (Schema_Values) Type() protoreflect.EnumType {
+	return &file_proto_metapb_meta_proto_enumTypes[5]
+}
+
+func (x Schema_Values) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Schema_Values.Descriptor instead.
+func (Schema_Values) EnumDescriptor() ([]byte, []int) {
+	return file_proto_metapb_meta_proto_rawDescGZIP(), []int{13, 0}
+}
+
 // Mark is what a sink has declared about the entries.
 type OperatorState_Mark int32
 
@@ -349,11 +402,11 @@ func (x OperatorState_Mark) String() string {
 }
 
 func (OperatorState_Mark) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_metapb_meta_proto_enumTypes[5].Descriptor()
+	return file_proto_metapb_meta_proto_enumTypes[6].Descriptor()
 }
 
 func (OperatorState_Mark) Type() protoreflect.EnumType {
-	return &file_proto_metapb_meta_proto_enumTypes[5]
+	return &file_proto_metapb_meta_proto_enumTypes[6]
 }
 
 func (x OperatorState_Mark) Number() protoreflect.EnumNumber {
@@ -413,11 +466,11 @@ func (x Operation_Kind) String() string {
 }
 
 func (Operation_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_metapb_meta_proto_enumTypes[6].Descriptor()
+	return file_proto_metapb_meta_proto_enumTypes[7].Descriptor()
 }
 
 func (Operation_Kind) Type() protoreflect.EnumType {
-	return &file_proto_metapb_meta_proto_enumTypes[6]
+	return &file_proto_metapb_meta_proto_enumTypes[7]
 }
 
 func (x Operation_Kind) Number() protoreflect.EnumNumber {
@@ -465,11 +518,11 @@ func (x Operation_State) String() string {
 }
 
 func (Operation_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_metapb_meta_proto_enumTypes[7].Descriptor()
+	return file_proto_metapb_meta_proto_enumTypes[8].Descriptor()
 }
 
 func (Operation_State) Type() protoreflect.EnumType {
-	return &file_proto_metapb_meta_proto_enumTypes[7]
+	return &file_proto_metapb_meta_proto_enumTypes[8]
 }
 
 func (x Operation_State) Number() protoreflect.EnumNumber {
@@ -520,11 +573,11 @@ func (x Intent_Kind) String() string {
 }
 
 func (Intent_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_metapb_meta_proto_enumTypes[8].Descriptor()
+	return file_proto_metapb_meta_proto_enumTypes[9].Descriptor()
 }
 
 func (Intent_Kind) Type() protoreflect.EnumType {
-	return &file_proto_metapb_meta_proto_enumTypes[8]
+	return &file_proto_metapb_meta_proto_enumTypes[9]
 }
 
 func (x Intent_Kind) Number() protoreflect.EnumNumber {
@@ -580,9 +633,12 @@ type Plan struct {
 	// end a Preload when the next one arrives. An older program moves before it has its state.
 	PreloadsFiles bool `protobuf:"varint,51,opt,name=preloads_files,json=preloadsFiles,proto3" json:"preloads_files,omitempty"`
 	// Whether the program's workers understand Preload.copies. An older program has no standby copies.
-	KeepsCopies   bool `protobuf:"varint,52,opt,name=keeps_copies,json=keepsCopies,proto3" json:"keeps_copies,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepsCopies bool `protobuf:"varint,52,opt,name=keeps_copies,json=keepsCopies,proto3" json:"keeps_copies,omitempty"`
+	// Whether the program understands Schema.values. An older program must be able to convert the
+	// values of all schemas.
+	DiscardsValues bool `protobuf:"varint,53,opt,name=discards_values,json=discardsValues,proto3" json:"discards_values,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Plan) Reset() {
@@ -744,6 +800,13 @@ func (x *Plan) GetPreloadsFiles() bool {
 func (x *Plan) GetKeepsCopies() bool {
 	if x != nil {
 		return x.KeepsCopies
+	}
+	return false
+}
+
+func (x *Plan) GetDiscardsValues() bool {
+	if x != nil {
+		return x.DiscardsValues
 	}
 	return false
 }
@@ -2089,7 +2152,8 @@ type Schema struct {
 	TtlMs           int64                  `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // the state's time to live when the snapshot was written; informational
 	// Ordinal of the state's schema that replaced this one. The current schema has its own ordinal.
 	// Absent if the state has one schema only, or if the order was not recorded.
-	Successor     *uint32 `protobuf:"varint,30,opt,name=successor,proto3,oneof" json:"successor,omitempty"`
+	Successor     *uint32       `protobuf:"varint,30,opt,name=successor,proto3,oneof" json:"successor,omitempty"`
+	Values        Schema_Values `protobuf:"varint,31,opt,name=values,proto3,enum=weir.meta.v1.Schema_Values" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2171,6 +2235,13 @@ func (x *Schema) GetSuccessor() uint32 {
 		return *x.Successor
 	}
 	return 0
+}
+
+func (x *Schema) GetValues() Schema_Values {
+	if x != nil {
+		return x.Values
+	}
+	return Schema_VALUES_KEPT
 }
 
 // Run is one sorted run: a sequence of disjoint files in key order.
@@ -5532,7 +5603,7 @@ var File_proto_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xd3\x05\n" +
+	"\x17proto/metapb/meta.proto\x12\fweir.meta.v1\"\xfc\x05\n" +
 	"\x04Plan\x12%\n" +
 	"\x0eformat_version\x18\x01 \x01(\rR\rformatVersion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x124\n" +
@@ -5554,7 +5625,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x06stores\x18  \x03(\tR\x06stores\x12)\n" +
 	"\x10reverses_renames\x182 \x01(\bR\x0freversesRenames\x12%\n" +
 	"\x0epreloads_files\x183 \x01(\bR\rpreloadsFiles\x12!\n" +
-	"\fkeeps_copies\x184 \x01(\bR\vkeepsCopies\"I\n" +
+	"\fkeeps_copies\x184 \x01(\bR\vkeepsCopies\x12'\n" +
+	"\x0fdiscards_values\x185 \x01(\bR\x0ediscardsValues\"I\n" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
@@ -5701,7 +5773,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\fR\x06digest\x12\x1b\n" +
 	"\tbase_path\x18\x04 \x01(\tR\bbasePath\x12\x12\n" +
-	"\x04file\x18\x05 \x01(\tR\x04file\"\xf5\x01\n" +
+	"\x04file\x18\x05 \x01(\tR\x04file\"\xf0\x02\n" +
 	"\x06Schema\x12\x19\n" +
 	"\bstate_id\x18\x01 \x01(\rR\astateId\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\fR\x06schema\x12)\n" +
@@ -5709,7 +5781,12 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\x04kind\x18\x04 \x01(\x0e2\x17.weir.meta.v1.StateKindR\x04kind\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\rR\aordinal\x12\x15\n" +
 	"\x06ttl_ms\x18\x06 \x01(\x03R\x05ttlMs\x12!\n" +
-	"\tsuccessor\x18\x1e \x01(\rH\x00R\tsuccessor\x88\x01\x01B\f\n" +
+	"\tsuccessor\x18\x1e \x01(\rH\x00R\tsuccessor\x88\x01\x01\x123\n" +
+	"\x06values\x18\x1f \x01(\x0e2\x1b.weir.meta.v1.Schema.ValuesR\x06values\"D\n" +
+	"\x06Values\x12\x0f\n" +
+	"\vVALUES_KEPT\x10\x00\x12\x14\n" +
+	"\x10VALUES_DISCARDED\x10\x01\x12\x13\n" +
+	"\x0fVALUES_REPLACED\x10\x02B\f\n" +
 	"\n" +
 	"_successor\"\xe4\x02\n" +
 	"\x03Run\x12\x0e\n" +
@@ -6114,7 +6191,7 @@ func file_proto_metapb_meta_proto_rawDescGZIP() []byte {
 	return file_proto_metapb_meta_proto_rawDescData
 }
 
-var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_proto_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
 var file_proto_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_proto_metapb_meta_proto_goTypes = []any{
 	(OperatorKind)(0),            // 0: weir.meta.v1.OperatorKind
@@ -6122,124 +6199,126 @@ var file_proto_metapb_meta_proto_goTypes = []any{
 	(StateKind)(0),               // 2: weir.meta.v1.StateKind
 	(SnapshotType)(0),            // 3: weir.meta.v1.SnapshotType
 	(RestoreMode)(0),             // 4: weir.meta.v1.RestoreMode
-	(OperatorState_Mark)(0),      // 5: weir.meta.v1.OperatorState.Mark
-	(Operation_Kind)(0),          // 6: weir.meta.v1.Operation.Kind
-	(Operation_State)(0),         // 7: weir.meta.v1.Operation.State
-	(Intent_Kind)(0),             // 8: weir.meta.v1.Intent.Kind
-	(*Plan)(nil),                 // 9: weir.meta.v1.Plan
-	(*Setting)(nil),              // 10: weir.meta.v1.Setting
-	(*Operator)(nil),             // 11: weir.meta.v1.Operator
-	(*Input)(nil),                // 12: weir.meta.v1.Input
-	(*State)(nil),                // 13: weir.meta.v1.State
-	(*CheckpointMetadata)(nil),   // 14: weir.meta.v1.CheckpointMetadata
-	(*StateID)(nil),              // 15: weir.meta.v1.StateID
-	(*OperatorSnapshot)(nil),     // 16: weir.meta.v1.OperatorSnapshot
-	(*ViewInput)(nil),            // 17: weir.meta.v1.ViewInput
-	(*SubtaskSnapshot)(nil),      // 18: weir.meta.v1.SubtaskSnapshot
-	(*GroupProgress)(nil),        // 19: weir.meta.v1.GroupProgress
-	(*SplitTimes)(nil),           // 20: weir.meta.v1.SplitTimes
-	(*OwnedFile)(nil),            // 21: weir.meta.v1.OwnedFile
-	(*Schema)(nil),               // 22: weir.meta.v1.Schema
-	(*Run)(nil),                  // 23: weir.meta.v1.Run
-	(*RunFile)(nil),              // 24: weir.meta.v1.RunFile
-	(*OperatorState)(nil),        // 25: weir.meta.v1.OperatorState
-	(*ChannelState)(nil),         // 26: weir.meta.v1.ChannelState
-	(*Result)(nil),               // 27: weir.meta.v1.Result
-	(*JobRecord)(nil),            // 28: weir.meta.v1.JobRecord
-	(*SnapshotPoint)(nil),        // 29: weir.meta.v1.SnapshotPoint
-	(*Incarnation)(nil),          // 30: weir.meta.v1.Incarnation
-	(*RegionIncarnation)(nil),    // 31: weir.meta.v1.RegionIncarnation
-	(*Failures)(nil),             // 32: weir.meta.v1.Failures
-	(*FailureRecord)(nil),        // 33: weir.meta.v1.FailureRecord
-	(*VertexParallelism)(nil),    // 34: weir.meta.v1.VertexParallelism
-	(*CheckpointPointer)(nil),    // 35: weir.meta.v1.CheckpointPointer
-	(*CheckpointStatistics)(nil), // 36: weir.meta.v1.CheckpointStatistics
-	(*Integrity)(nil),            // 37: weir.meta.v1.Integrity
-	(*DamagedFile)(nil),          // 38: weir.meta.v1.DamagedFile
-	(*CheckpointRecord)(nil),     // 39: weir.meta.v1.CheckpointRecord
-	(*Operation)(nil),            // 40: weir.meta.v1.Operation
-	(*Suspects)(nil),             // 41: weir.meta.v1.Suspects
-	(*Verification)(nil),         // 42: weir.meta.v1.Verification
-	(*FileProblem)(nil),          // 43: weir.meta.v1.FileProblem
-	(*OperatorParallelism)(nil),  // 44: weir.meta.v1.OperatorParallelism
-	(*UIDMapping)(nil),           // 45: weir.meta.v1.UIDMapping
-	(*Intent)(nil),               // 46: weir.meta.v1.Intent
-	(*JobResult)(nil),            // 47: weir.meta.v1.JobResult
-	(*ClusterRecord)(nil),        // 48: weir.meta.v1.ClusterRecord
-	(*Location)(nil),             // 49: weir.meta.v1.Location
-	(*Exclusions)(nil),           // 50: weir.meta.v1.Exclusions
-	(*JobBlock)(nil),             // 51: weir.meta.v1.JobBlock
-	(*Exclusion)(nil),            // 52: weir.meta.v1.Exclusion
-	(*Upload)(nil),               // 53: weir.meta.v1.Upload
-	(*LeaderRecord)(nil),         // 54: weir.meta.v1.LeaderRecord
-	nil,                          // 55: weir.meta.v1.JobResult.CommittedEntry
-	(*JobBlock_Location)(nil),    // 56: weir.meta.v1.JobBlock.Location
+	(Schema_Values)(0),           // 5: weir.meta.v1.Schema.Values
+	(OperatorState_Mark)(0),      // 6: weir.meta.v1.OperatorState.Mark
+	(Operation_Kind)(0),          // 7: weir.meta.v1.Operation.Kind
+	(Operation_State)(0),         // 8: weir.meta.v1.Operation.State
+	(Intent_Kind)(0),             // 9: weir.meta.v1.Intent.Kind
+	(*Plan)(nil),                 // 10: weir.meta.v1.Plan
+	(*Setting)(nil),              // 11: weir.meta.v1.Setting
+	(*Operator)(nil),             // 12: weir.meta.v1.Operator
+	(*Input)(nil),                // 13: weir.meta.v1.Input
+	(*State)(nil),                // 14: weir.meta.v1.State
+	(*CheckpointMetadata)(nil),   // 15: weir.meta.v1.CheckpointMetadata
+	(*StateID)(nil),              // 16: weir.meta.v1.StateID
+	(*OperatorSnapshot)(nil),     // 17: weir.meta.v1.OperatorSnapshot
+	(*ViewInput)(nil),            // 18: weir.meta.v1.ViewInput
+	(*SubtaskSnapshot)(nil),      // 19: weir.meta.v1.SubtaskSnapshot
+	(*GroupProgress)(nil),        // 20: weir.meta.v1.GroupProgress
+	(*SplitTimes)(nil),           // 21: weir.meta.v1.SplitTimes
+	(*OwnedFile)(nil),            // 22: weir.meta.v1.OwnedFile
+	(*Schema)(nil),               // 23: weir.meta.v1.Schema
+	(*Run)(nil),                  // 24: weir.meta.v1.Run
+	(*RunFile)(nil),              // 25: weir.meta.v1.RunFile
+	(*OperatorState)(nil),        // 26: weir.meta.v1.OperatorState
+	(*ChannelState)(nil),         // 27: weir.meta.v1.ChannelState
+	(*Result)(nil),               // 28: weir.meta.v1.Result
+	(*JobRecord)(nil),            // 29: weir.meta.v1.JobRecord
+	(*SnapshotPoint)(nil),        // 30: weir.meta.v1.SnapshotPoint
+	(*Incarnation)(nil),          // 31: weir.meta.v1.Incarnation
+	(*RegionIncarnation)(nil),    // 32: weir.meta.v1.RegionIncarnation
+	(*Failures)(nil),             // 33: weir.meta.v1.Failures
+	(*FailureRecord)(nil),        // 34: weir.meta.v1.FailureRecord
+	(*VertexParallelism)(nil),    // 35: weir.meta.v1.VertexParallelism
+	(*CheckpointPointer)(nil),    // 36: weir.meta.v1.CheckpointPointer
+	(*CheckpointStatistics)(nil), // 37: weir.meta.v1.CheckpointStatistics
+	(*Integrity)(nil),            // 38: weir.meta.v1.Integrity
+	(*DamagedFile)(nil),          // 39: weir.meta.v1.DamagedFile
+	(*CheckpointRecord)(nil),     // 40: weir.meta.v1.CheckpointRecord
+	(*Operation)(nil),            // 41: weir.meta.v1.Operation
+	(*Suspects)(nil),             // 42: weir.meta.v1.Suspects
+	(*Verification)(nil),         // 43: weir.meta.v1.Verification
+	(*FileProblem)(nil),          // 44: weir.meta.v1.FileProblem
+	(*OperatorParallelism)(nil),  // 45: weir.meta.v1.OperatorParallelism
+	(*UIDMapping)(nil),           // 46: weir.meta.v1.UIDMapping
+	(*Intent)(nil),               // 47: weir.meta.v1.Intent
+	(*JobResult)(nil),            // 48: weir.meta.v1.JobResult
+	(*ClusterRecord)(nil),        // 49: weir.meta.v1.ClusterRecord
+	(*Location)(nil),             // 50: weir.meta.v1.Location
+	(*Exclusions)(nil),           // 51: weir.meta.v1.Exclusions
+	(*JobBlock)(nil),             // 52: weir.meta.v1.JobBlock
+	(*Exclusion)(nil),            // 53: weir.meta.v1.Exclusion
+	(*Upload)(nil),               // 54: weir.meta.v1.Upload
+	(*LeaderRecord)(nil),         // 55: weir.meta.v1.LeaderRecord
+	nil,                          // 56: weir.meta.v1.JobResult.CommittedEntry
+	(*JobBlock_Location)(nil),    // 57: weir.meta.v1.JobBlock.Location
 }
 var file_proto_metapb_meta_proto_depIdxs = []int32{
-	11, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
-	10, // 1: weir.meta.v1.Plan.config:type_name -> weir.meta.v1.Setting
-	10, // 2: weir.meta.v1.Plan.params:type_name -> weir.meta.v1.Setting
-	10, // 3: weir.meta.v1.Plan.defaults:type_name -> weir.meta.v1.Setting
+	12, // 0: weir.meta.v1.Plan.operators:type_name -> weir.meta.v1.Operator
+	11, // 1: weir.meta.v1.Plan.config:type_name -> weir.meta.v1.Setting
+	11, // 2: weir.meta.v1.Plan.params:type_name -> weir.meta.v1.Setting
+	11, // 3: weir.meta.v1.Plan.defaults:type_name -> weir.meta.v1.Setting
 	0,  // 4: weir.meta.v1.Operator.kind:type_name -> weir.meta.v1.OperatorKind
-	12, // 5: weir.meta.v1.Operator.inputs:type_name -> weir.meta.v1.Input
-	13, // 6: weir.meta.v1.Operator.states:type_name -> weir.meta.v1.State
+	13, // 5: weir.meta.v1.Operator.inputs:type_name -> weir.meta.v1.Input
+	14, // 6: weir.meta.v1.Operator.states:type_name -> weir.meta.v1.State
 	1,  // 7: weir.meta.v1.Input.distribution:type_name -> weir.meta.v1.Distribution
 	2,  // 8: weir.meta.v1.State.kind:type_name -> weir.meta.v1.StateKind
-	15, // 9: weir.meta.v1.CheckpointMetadata.state_ids:type_name -> weir.meta.v1.StateID
-	16, // 10: weir.meta.v1.CheckpointMetadata.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	16, // 9: weir.meta.v1.CheckpointMetadata.state_ids:type_name -> weir.meta.v1.StateID
+	17, // 10: weir.meta.v1.CheckpointMetadata.operators:type_name -> weir.meta.v1.OperatorSnapshot
 	3,  // 11: weir.meta.v1.CheckpointMetadata.type:type_name -> weir.meta.v1.SnapshotType
-	18, // 12: weir.meta.v1.OperatorSnapshot.subtasks:type_name -> weir.meta.v1.SubtaskSnapshot
-	17, // 13: weir.meta.v1.OperatorSnapshot.view_inputs:type_name -> weir.meta.v1.ViewInput
-	23, // 14: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
-	25, // 15: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
-	26, // 16: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
-	27, // 17: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
-	22, // 18: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
-	21, // 19: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
-	19, // 20: weir.meta.v1.SubtaskSnapshot.progress:type_name -> weir.meta.v1.GroupProgress
-	20, // 21: weir.meta.v1.SubtaskSnapshot.split_times:type_name -> weir.meta.v1.SplitTimes
+	19, // 12: weir.meta.v1.OperatorSnapshot.subtasks:type_name -> weir.meta.v1.SubtaskSnapshot
+	18, // 13: weir.meta.v1.OperatorSnapshot.view_inputs:type_name -> weir.meta.v1.ViewInput
+	24, // 14: weir.meta.v1.SubtaskSnapshot.runs:type_name -> weir.meta.v1.Run
+	26, // 15: weir.meta.v1.SubtaskSnapshot.operator_states:type_name -> weir.meta.v1.OperatorState
+	27, // 16: weir.meta.v1.SubtaskSnapshot.channel_states:type_name -> weir.meta.v1.ChannelState
+	28, // 17: weir.meta.v1.SubtaskSnapshot.results:type_name -> weir.meta.v1.Result
+	23, // 18: weir.meta.v1.SubtaskSnapshot.schemas:type_name -> weir.meta.v1.Schema
+	22, // 19: weir.meta.v1.SubtaskSnapshot.owned:type_name -> weir.meta.v1.OwnedFile
+	20, // 20: weir.meta.v1.SubtaskSnapshot.progress:type_name -> weir.meta.v1.GroupProgress
+	21, // 21: weir.meta.v1.SubtaskSnapshot.split_times:type_name -> weir.meta.v1.SplitTimes
 	2,  // 22: weir.meta.v1.Schema.kind:type_name -> weir.meta.v1.StateKind
-	24, // 23: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
-	2,  // 24: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
-	5,  // 25: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
-	1,  // 26: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
-	9,  // 27: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
-	10, // 28: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
-	4,  // 29: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
-	45, // 30: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
-	44, // 31: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	29, // 32: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
-	34, // 33: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
-	15, // 34: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
-	35, // 35: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
-	31, // 36: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
-	33, // 37: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
-	33, // 38: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
-	39, // 39: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
-	39, // 40: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
-	37, // 41: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
-	38, // 42: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
-	38, // 43: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
-	3,  // 44: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
-	6,  // 45: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
-	7,  // 46: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
-	3,  // 47: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
-	44, // 48: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
-	42, // 49: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
-	41, // 50: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
-	43, // 51: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
-	8,  // 52: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
-	27, // 53: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
-	55, // 54: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
-	52, // 55: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
-	52, // 56: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
-	51, // 57: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
-	56, // 58: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	5,  // 23: weir.meta.v1.Schema.values:type_name -> weir.meta.v1.Schema.Values
+	25, // 24: weir.meta.v1.Run.files:type_name -> weir.meta.v1.RunFile
+	2,  // 25: weir.meta.v1.OperatorState.kind:type_name -> weir.meta.v1.StateKind
+	6,  // 26: weir.meta.v1.OperatorState.mark:type_name -> weir.meta.v1.OperatorState.Mark
+	1,  // 27: weir.meta.v1.ChannelState.distribution:type_name -> weir.meta.v1.Distribution
+	10, // 28: weir.meta.v1.JobRecord.plan:type_name -> weir.meta.v1.Plan
+	11, // 29: weir.meta.v1.JobRecord.config:type_name -> weir.meta.v1.Setting
+	4,  // 30: weir.meta.v1.JobRecord.restore_mode:type_name -> weir.meta.v1.RestoreMode
+	46, // 31: weir.meta.v1.JobRecord.uid_map:type_name -> weir.meta.v1.UIDMapping
+	45, // 32: weir.meta.v1.JobRecord.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	30, // 33: weir.meta.v1.JobRecord.restore_point:type_name -> weir.meta.v1.SnapshotPoint
+	35, // 34: weir.meta.v1.Incarnation.vertices:type_name -> weir.meta.v1.VertexParallelism
+	16, // 35: weir.meta.v1.Incarnation.state_ids:type_name -> weir.meta.v1.StateID
+	36, // 36: weir.meta.v1.Incarnation.restored:type_name -> weir.meta.v1.CheckpointPointer
+	32, // 37: weir.meta.v1.Incarnation.regions:type_name -> weir.meta.v1.RegionIncarnation
+	34, // 38: weir.meta.v1.Failures.failures:type_name -> weir.meta.v1.FailureRecord
+	34, // 39: weir.meta.v1.FailureRecord.others:type_name -> weir.meta.v1.FailureRecord
+	40, // 40: weir.meta.v1.CheckpointStatistics.history:type_name -> weir.meta.v1.CheckpointRecord
+	40, // 41: weir.meta.v1.CheckpointStatistics.older:type_name -> weir.meta.v1.CheckpointRecord
+	38, // 42: weir.meta.v1.CheckpointStatistics.integrity:type_name -> weir.meta.v1.Integrity
+	39, // 43: weir.meta.v1.Integrity.damaged:type_name -> weir.meta.v1.DamagedFile
+	39, // 44: weir.meta.v1.Integrity.repaired:type_name -> weir.meta.v1.DamagedFile
+	3,  // 45: weir.meta.v1.CheckpointRecord.savepoint_type:type_name -> weir.meta.v1.SnapshotType
+	7,  // 46: weir.meta.v1.Operation.kind:type_name -> weir.meta.v1.Operation.Kind
+	8,  // 47: weir.meta.v1.Operation.state:type_name -> weir.meta.v1.Operation.State
+	3,  // 48: weir.meta.v1.Operation.type:type_name -> weir.meta.v1.SnapshotType
+	45, // 49: weir.meta.v1.Operation.parallelism:type_name -> weir.meta.v1.OperatorParallelism
+	43, // 50: weir.meta.v1.Operation.verified:type_name -> weir.meta.v1.Verification
+	42, // 51: weir.meta.v1.Operation.suspects:type_name -> weir.meta.v1.Suspects
+	44, // 52: weir.meta.v1.Verification.problems:type_name -> weir.meta.v1.FileProblem
+	9,  // 53: weir.meta.v1.Intent.kind:type_name -> weir.meta.v1.Intent.Kind
+	28, // 54: weir.meta.v1.JobResult.results:type_name -> weir.meta.v1.Result
+	56, // 55: weir.meta.v1.JobResult.committed:type_name -> weir.meta.v1.JobResult.CommittedEntry
+	53, // 56: weir.meta.v1.Exclusions.drained:type_name -> weir.meta.v1.Exclusion
+	53, // 57: weir.meta.v1.Exclusions.blocked:type_name -> weir.meta.v1.Exclusion
+	52, // 58: weir.meta.v1.Exclusions.job_blocks:type_name -> weir.meta.v1.JobBlock
+	57, // 59: weir.meta.v1.JobBlock.locations:type_name -> weir.meta.v1.JobBlock.Location
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_proto_metapb_meta_proto_init() }
@@ -6260,7 +6339,7 @@ func file_proto_metapb_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_metapb_meta_proto_rawDesc), len(file_proto_metapb_meta_proto_rawDesc)),
-			NumEnums:      9,
+			NumEnums:      10,
 			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 
@@ -10,9 +11,21 @@ import (
 // Converter appends a payload, converted to the program's schema, to dst.
 type Converter func(dst, payload []byte) ([]byte, error)
 
+// discarded takes the place of the schema of values that are read as the zero value; see
+// metapb.Schema.Values. No schema begins with this byte.
+var discarded = []byte{0}
+
+// replaceWith returns the Converter whose result is always value.
+func replaceWith(value []byte) Converter {
+	return func(dst, _ []byte) ([]byte, error) { return append(dst, value...), nil }
+}
+
 // ConvertValue returns the function that makes Converters for payloads with one value.
 func ConvertValue[T any](c codec.Codec[T]) func(writer []byte) (Converter, error) {
 	return func(writer []byte) (Converter, error) {
+		if bytes.Equal(writer, discarded) {
+			return replaceWith(c.Append(nil, *new(T))), nil
+		}
 		convert, err := c.From(writer)
 		if err != nil || convert == nil {
 			return nil, err

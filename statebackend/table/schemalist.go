@@ -141,6 +141,9 @@ func (t *evolvingState) from(s *metapb.Schema, writer codec.Schema) (Converter, 
 			return nil, fmt.Errorf("%w: the type of its map's keys has changed since the snapshot: %s", statebackend.ErrSchema, why)
 		}
 	}
+	if s.Discarded() {
+		writer = discarded
+	}
 	if bytes.Equal(writer, t.ValueSchema) || t.From == nil {
 		return nil, nil
 	}
