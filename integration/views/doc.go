@@ -5,7 +5,7 @@
 // graph of views on it (graph_test.go). The job runs on a cluster in a synctest bubble, with slow
 // operators, kills, rescales, reloads and upgrades (run_test.go). Its target (target_test.go) must equal a
 // batch computation that uses no code of Weir (batch_test.go): with whole transactions after each of them,
-// and with overtaking barriers in the end.
+// and with overtaking barriers in the end. In types_test.go, upgrades also change the type of a table's rows.
 //
 //	go test ./integration/views -run TestSeeds -timeout 0 -seeds 10000
 //

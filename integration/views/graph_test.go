@@ -24,15 +24,26 @@ func randomQuery(r *rand.Rand, before []query) query {
 
 func uidOf(table int) string { return fmt.Sprint("v", table) }
 
-// declare writes all tables of db and all views to one sink.
-func declare(env *weir.Env, db *database, queries []query, sink weir.Sink[logged]) {
-	log := env.From("log", db)
+// declaration describes a program.
+type declaration struct {
+	Queries []query
+	Storage storage
+}
+
+// declare writes all tables of the database and all views to one sink.
+func (d declaration) declare(env *weir.Env, g *target) {
+	log := env.From("log", g.db)
 	var all []*table
 	for i := range baseTables {
-		all = append(all, weir.AsTable(uidOf(i), log.Pick(picker(i).name(), picker(i))))
+		changes := log.Pick(picker(i).name(), picker(i))
+		if i == 0 && d.Storage.Type != "" {
+			all = append(all, d.Storage.declare(env, g.t, changes))
+		} else {
+			all = append(all, weir.AsTable(uidOf(i), changes))
+		}
 	}
 	parallelism := make([]int, baseTables)
-	for _, q := range queries {
+	for _, q := range d.Queries {
 		all = append(all, q.declare(uidOf(len(all)), all[q.Left], all[q.Right]))
 		if q.Parallelism == 0 && (q.Kind == "filter" || q.Kind == "map") {
 			q.Parallelism = parallelism[q.Left]
@@ -44,7 +55,7 @@ func declare(env *weir.Env, db *database, queries []query, sink weir.Sink[logged
 		write := func(c change) logged { return logged{i, c} }
 		outputs = append(outputs, t.Changes().Map(uidOf(i)+"-write", write, subtasks(parallelism[i])...))
 	}
-	outputs[0].Union(outputs[1:]...).To("target", sink, weir.Parallelism(1))
+	outputs[0].Union(outputs[1:]...).To(d.Storage.uid("target"), g.sink(), weir.Parallelism(1))
 }
 
 func subtasks(n int) []weir.Option {

@@ -36,12 +36,20 @@ type run struct {
 	cluster  *minicluster.Cluster
 	settings map[string]string
 	queries  []query
+	storage  storage
 	id       job.ID
 	planned  sync.Map // the results of program, by argument
 }
 
 // start runs a job on two TaskManagers with that much memory each. settings are pairs of key and value.
 func start(g *target, queries []query, memory int64, settings ...string) *run {
+	x := newRun(g, queries, memory, settings...)
+	check(g.t, x.submit("", ""))
+	return x
+}
+
+// newRun is start without a job.
+func newRun(g *target, queries []query, memory int64, settings ...string) *run {
 	t := g.t
 	x := &run{target: g, queries: queries, settings: map[string]string{
 		"parallelism.default": "2", "execution.checkpointing.interval": interval.String(),
@@ -60,23 +68,21 @@ func start(g *target, queries []query, memory int64, settings ...string) *run {
 		check(t, x.cluster.Close())
 		<-time.After(time.Hour) // slow operators of killed workers end
 	})
-	err = x.submit("", "")
-	check(t, err)
 	return x
 }
 
-// program returns the program whose argument has its queries. Its functions have no state, so the
+// program returns the program whose argument has its declaration. Its functions have no state, so the
 // subtasks share them, which saves a third of the time.
 func (x *run) program(args []string) (*task.Program, error) {
 	if p, ok := x.planned.Load(args[0]); ok {
 		return new(*p.(*task.Program)), nil
 	}
-	var queries []query
-	if err := json.Unmarshal([]byte(args[0]), &queries); err != nil {
+	var d declaration
+	if err := json.Unmarshal([]byte(args[0]), &d); err != nil {
 		return nil, err
 	}
 	_, newProgram, err := weir.ProgramFor(args, func(string) string { return "" }, func(env *weir.Env) error {
-		declare(env, x.db, queries, x.sink())
+		d.declare(env, x.target)
 		return nil
 	})
 	if err != nil {
@@ -88,21 +94,25 @@ func (x *run) program(args []string) (*task.Program, error) {
 }
 
 func (x *run) plan() *metapb.Plan {
-	arg, err := json.Marshal(x.queries)
+	arg, err := json.Marshal(declaration{x.queries, x.storage})
 	check(x.t, err)
 	p, err := x.program([]string{string(arg)})
 	check(x.t, err)
 	return p.Plan
 }
 
-func (x *run) submit(snapshot, reload string) (err error) {
-	x.t.Logf("start %+v with the reload %q", x.queries, reload)
+func (x *run) submit(snapshot, reload string) error {
+	return x.submitFrom(api.Restore{Path: snapshot}, reload)
+}
+
+func (x *run) submitFrom(from api.Restore, reload string) (err error) {
+	x.t.Logf("start %+v %+v with the reload %q", x.queries, x.storage, reload)
 	settings := maps.Clone(x.settings)
 	if reload != "" {
 		settings[reloadKey] = reload
 	}
 	x.expect(x.queries)
-	x.id, _, err = x.cluster.SubmitFrom(x.t.Context(), x.plan(), settings, api.Restore{Path: snapshot})
+	x.id, _, err = x.cluster.SubmitFrom(x.t.Context(), x.plan(), settings, from)
 	return err
 }
 

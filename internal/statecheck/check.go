@@ -45,6 +45,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		stored[op.Uid] = op
 	}
 	known := map[string]bool{}
+	var retyped []unreadable
 	for _, op := range plan.Operators {
 		known[op.Uid] = true
 		if op.AutoUid && len(op.States) > 0 && !op.Hidden {
@@ -55,6 +56,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		if c.old != nil && hasState(c.old) || len(op.States) > 0 {
 			r.Operators = append(r.Operators, c.inProgram())
 		}
+		retyped = append(retyped, c.unreadable...)
 	}
 	for _, op := range m.Operators {
 		if !known[op.Uid] && hasState(op) {
@@ -63,7 +65,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 		}
 	}
 	r.checkEnded(m, plan, stored)
-	r.checkTables(whole, plan, stored, o.Reload, swept)
+	r.checkTables(whole, plan, stored, o.Reload, swept, retyped)
 	slices.SortFunc(r.Operators, func(a, b Operator) int { return cmp.Compare(a.UID, b.UID) })
 	r.suggest(m, plan, stored)
 	for _, op := range r.Operators {
@@ -130,6 +132,9 @@ type checker struct {
 	old  *metapb.OperatorSnapshot
 
 	hinted bool // a hint is known that is better than those of adviseDrop
+
+	unreadable []unreadable // the operator, if it is one
+	obstacle   string       // the result of checkDiscarded
 }
 
 func (c *checker) hint(hints ...advice.Hint) {
@@ -140,10 +145,11 @@ func (c *checker) hint(hints ...advice.Hint) {
 func (c *checker) inProgram() Operator {
 	op := Operator{UID: c.now.Uid, Verdict: New, States: []State{}}
 	storedStates := c.stored()
+	var nowhere, changed string
 	if c.old != nil {
 		op.Verdict, op.Parallelism, op.Bytes = Mapped, int(c.old.Parallelism), bytesOf(c.old)
 		op.Detail = cmp.Or(c.keys(), c.shape(storedStates))
-		nowhere, changed := c.inFlight()
+		nowhere, changed = c.inFlight()
 		if changed != "" || nowhere != "" && !c.o.AllowNonRestored {
 			op.Detail = cmp.Or(changed, nowhere)
 		}
@@ -163,7 +169,7 @@ func (c *checker) inProgram() Operator {
 				c.checkOrder(old, &s, st.ValueSchema)
 			}
 			for _, stored := range old.newest(st.ValueSchema) {
-				if s.Verdict == Incompatible {
+				if s.Verdict == Incompatible || old.discarded {
 					break
 				}
 				if why := c.checkRenames(fmt.Sprintf("state %q", s.Name), stored, st.ValueSchema); why != "" {
@@ -189,7 +195,9 @@ func (c *checker) inProgram() Operator {
 		}
 	}
 	if op.Verdict == Incompatible && !c.hinted {
-		c.adviseDrop(op)
+		if c.noteUnreadable(op, changed != ""); c.unreadable == nil {
+			c.adviseDrop(op)
+		}
 	}
 	return op
 }

@@ -1,6 +1,8 @@
 package statecheck
 
 import (
+	"slices"
+
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
@@ -18,5 +20,28 @@ func AdviseReload(m *metapb.CheckpointMetadata, plan *metapb.Plan, uids []string
 	if _, err := restore.ReloadFrom(m, plan, uids); err != nil {
 		return sentence(advice.NoReload(err))
 	}
+	if _, wayOn := reloadObstacles(m, plan, uids); wayOn != "" {
+		return sentence(wayOn)
+	}
 	return advice.AddReload(uids...)
+}
+
+// replacing adapts a result of AdviseReload to a command that has this reload already, because a command
+// refuses a setting that is given twice.
+func replacing(reload string, h advice.Hint) advice.Hint {
+	if reload == "" || h.Command == "" {
+		return h
+	}
+	return h.For("to load the table again, replace the command's reload with")
+}
+
+// originsToReload returns the uids of the sources and Picks before an operator that a reload of uids leaves out.
+func originsToReload(plan *metapb.Plan, operator int, uids []string) (missing []string) {
+	for _, i := range job.Origins(plan, operator) {
+		uid := plan.Operators[i].Uid
+		if !slices.Contains(uids, uid) && !slices.Contains(uids, plan.Operators[job.SourceOf(plan, i)].Uid) {
+			missing = append(missing, uid)
+		}
+	}
+	return missing
 }

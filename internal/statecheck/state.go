@@ -26,6 +26,7 @@ type storedState struct {
 	id         uint32             // of keyed state
 	lists      [][]*metapb.Schema // of keyed state: the different lists of schemas that subtasks have
 	empty      bool               // operator state without elements
+	discarded  bool               // of keyed state: the reload of this start discards all values
 	noInline   bool               // see hasNoInline
 	ttl        int64              // time to live of its entries in ms; 0: they don't expire
 }
@@ -85,7 +86,7 @@ func (s *storedState) addKeyed(first *metapb.Schema, listed []*metapb.Schema) {
 	s.id, s.namespaces, s.ttl, s.schema = first.StateId, first.NamespaceSchema, first.TtlMs, first.Schema
 	s.lists = append(s.lists, listed)
 	if h, err := statebackend.HistoryOf(listed, s.id, nil); err == nil { // writers reports the error
-		s.schema = h.Current.Schema
+		s.schema, s.discarded = h.Current.Schema, h.Current.Discarded()
 	}
 }
 
@@ -113,11 +114,17 @@ func (c *checker) compare(old *storedState, now *metapb.State) State {
 			return incompatible("the keys of its map: " + why)
 		}
 	}
+	if why := c.checkDiscarded(old); why != "" {
+		return incompatible(why)
+	}
 	writers, err := c.writers(old, now.ValueSchema)
 	if err != nil {
 		return incompatible(err.Error())
 	}
 	var notes []string
+	if old.discarded {
+		s.Verdict, notes = Migrated, []string{discardNote(old, now.ValueSchema)}
+	}
 	for _, writer := range writers {
 		if len(writer) == 0 || bytes.Equal(writer, now.ValueSchema) {
 			continue // there is no schema to compare; the reader of the state checks the bytes
@@ -148,9 +155,11 @@ func (c *checker) writers(old *storedState, program codec.Schema) (all []codec.S
 			return nil, err
 		}
 		for _, s := range slices.Backward(h.Schemas) {
-			if c.plan.ReplaysSchemas {
+			switch {
+			case s.Discarded():
+			case c.plan.ReplaysSchemas:
 				all = append(all, h.Writer(s))
-			} else {
+			default:
 				all = append(all, direct(h, s))
 			}
 		}

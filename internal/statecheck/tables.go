@@ -25,7 +25,10 @@ type tableCheck struct {
 
 // checkTables refuses the operators that a tableCheck finds. One advice has all tables to reload.
 // swept has the uids of the operators that delete the rows which the reload lacks.
-func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, stored map[string]*metapb.OperatorSnapshot, reload string, swept []string) {
+// retyped has the operators that are refused already, and lack a way on.
+func (r *Report) checkTables(
+	m *metapb.CheckpointMetadata, plan *metapb.Plan, stored map[string]*metapb.OperatorSnapshot, reload string, swept []string, retyped []unreadable,
+) {
 	c := tableCheck{r: r, m: m, plan: plan, stored: stored, reload: reload, causes: map[string]string{}, needed: job.ReloadedSources(reload)}
 	for at, op := range plan.Operators {
 		c.checkViews(at)
@@ -39,10 +42,11 @@ func (r *Report) checkTables(m *metapb.CheckpointMetadata, plan *metapb.Plan, st
 			c.needsReload(op.Uid, fmt.Sprintf("it picks table %s, and its consumers have the rows of table %s", op.PickedTable, had[0]), at)
 		}
 	}
+	c.adviseUnreadable(retyped)
 	if len(c.causes) == 0 {
 		return
 	}
-	remedy := AdviseReload(m, plan, c.needed).String()
+	remedy := replacing(reload, AdviseReload(m, plan, c.needed)).String()
 	for uid, cause := range c.causes {
 		r.refuse(uid, cause+"; "+remedy)
 	}

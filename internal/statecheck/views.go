@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -147,33 +148,46 @@ func (c *tableCheck) needsRows(op *metapb.Operator, in *metapb.ViewInput, cause 
 }
 
 // ViewWarnings is for a start from m with another program than the one that has written it. No check can
-// compare functions, so the warnings say for each view what a changed function requires.
+// compare functions, so it returns one warning that names the views and the reload for all of them, or none.
 func ViewWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) (warnings []string) {
 	reloaded := job.ReloadedSources(reload)
-	var remedies []string
-	views := map[string][]string{} // by remedy
+	var views, needed, stuck []string // stuck has the views whose tables can't be loaded again
+	var noReload advice.Hint
 	for at, op := range plan.Operators {
 		stored := slices.ContainsFunc(m.Operators, func(old *metapb.OperatorSnapshot) bool { return old.Uid == op.Uid })
-		if !stored || op.View == "" || op.View == job.ViewTable || op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK || op.Uid != job.OwnerOf(op.Uid) {
+		if !stored || !hasFunction(op) {
 			continue
 		}
-		var needed []string
-		for _, i := range job.Origins(plan, at) {
-			uid := plan.Operators[i].Uid
-			if !slices.Contains(reloaded, uid) && !slices.Contains(reloaded, plan.Operators[job.SourceOf(plan, i)].Uid) {
-				needed = append(needed, uid)
-			}
-		}
-		if len(needed) == 0 {
+		missing := originsToReload(plan, at, reloaded)
+		if len(missing) == 0 {
 			continue
 		}
-		remedy := AdviseReload(m, plan, append(needed, reloaded...)).String()
-		remedies = appendNew(remedies, remedy)
-		views[remedy] = append(views[remedy], fmt.Sprintf("%q", op.Uid))
+		views = append(views, op.Uid)
+		if hint := AdviseReload(m, plan, slices.Concat(reloaded, missing)); hint.Command == "" {
+			stuck, noReload = append(stuck, op.Uid), hint
+		} else {
+			needed = appendNew(needed, missing...)
+		}
 	}
-	for _, remedy := range remedies {
-		warnings = append(warnings, fmt.Sprintf("if a function of view %s has changed, the view keeps the results of the old one; %s",
-			strings.Join(views[remedy], " or "), remedy))
+	if len(views) == 0 {
+		return nil
 	}
-	return warnings
+	clauses := []string{fmt.Sprintf("if a function of view %s has changed, the view keeps the results of the old one", quoted(views, " or "))}
+	switch {
+	case len(needed) == 0:
+		clauses = append(clauses, noReload.String())
+	case len(stuck) > 0:
+		clauses = append(clauses, fmt.Sprintf("for view %s, %v", quoted(stuck, " or "), noReload), "the other views need only a reload")
+	case len(views) > 1 && len(needed) > 1:
+		clauses = append(clauses, "a view needs only the tables that it is made of")
+	}
+	if len(needed) > 0 {
+		clauses = append(clauses, replacing(reload, AdviseReload(m, plan, slices.Concat(reloaded, needed))).String())
+	}
+	return []string{strings.Join(clauses, "; ")}
+}
+
+// hasFunction reports whether op is the last stage of a view that a function of the program computes.
+func hasFunction(op *metapb.Operator) bool {
+	return op.View != "" && op.View != job.ViewTable && op.Kind != metapb.OperatorKind_OPERATOR_KIND_SINK && op.Uid == job.OwnerOf(op.Uid)
 }
