@@ -113,6 +113,10 @@ const (
 			SELECT * FROM d ORDER BY depth DESC LIMIT 1) base
 		WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY place`
 
+	// typesQuery leaves out the composite types and their arrays, because each table has one of both.
+	typesQuery = `SELECT t.oid, format_type(t.oid, NULL) FROM pg_type t LEFT JOIN pg_type e ON e.oid = t.typelem
+		WHERE t.typrelid = 0 AND COALESCE(e.typrelid, 0) = 0`
+
 	labelsQuery = `WITH RECURSIVE t (name, type) AS (SELECT attname, atttypid FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
 			UNION SELECT name, GREATEST(typbasetype, typelem) FROM t JOIN pg_type p ON p.oid = type WHERE typbasetype <> 0 OR typelem <> 0)
 		SELECT name, e.oid, enumlabel FROM t JOIN pg_enum e ON enumtypid = type ORDER BY 2`
@@ -130,8 +134,12 @@ func (s *session) describe(ctx context.Context, publication string, tables []*co
 	if c.publication, err = s.describePublication(ctx, publication); err != nil {
 		return nil, err
 	}
+	types, err := s.describeTypes(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, config := range tables {
-		t := &table{config: config}
+		t := &table{config: config, types: types}
 		if err := s.describeTable(ctx, t, publication); err != nil {
 			return nil, err
 		}
@@ -154,6 +162,15 @@ func (s *session) describeServer(ctx context.Context) (*catalog, error) {
 	}
 	c.end, err = parseLSN(row[3])
 	return c, err
+}
+
+func (s *session) describeTypes(ctx context.Context) (typeNames, error) {
+	rows, err := s.query(ctx, typesQuery)
+	names := typeNames{}
+	for _, row := range rows {
+		names[oidOf(row[0])] = row[1]
+	}
+	return names, err
 }
 
 func (s *session) describePublication(ctx context.Context, name string) (publication, error) {
@@ -179,7 +196,7 @@ func (s *session) describeTable(ctx context.Context, t *table, publication strin
 		return err
 	}
 	*t = table{
-		config: t.config, oid: oidOf(row[0]), quoted: row[1], schema: row[2], kind: row[3], isPartition: row[4] == yes,
+		config: t.config, types: t.types, oid: oidOf(row[0]), quoted: row[1], schema: row[2], kind: row[3], isPartition: row[4] == yes,
 		reachable: row[5] == yes, readable: row[6] == yes, owned: row[7] == yes, secured: row[8] == yes,
 	}
 	if err := s.describeLeaves(ctx, t, publication); err != nil {

@@ -154,8 +154,11 @@ func (r *followed) place(m *message) error {
 	for i, c := range read {
 		at := slices.IndexFunc(m.columns, func(l loggedColumn) bool { return l.name == c.name })
 		switch r.places[i] = at; {
-		case at < 0 || widest(m.columns[at].oid) != widest(c.oid):
-			return fmt.Errorf("lacks column %s or has another type for it, because the column was dropped, renamed or altered", c.name)
+		case at < 0:
+			return fmt.Errorf("lacks column %s, because the column was dropped or renamed", c.name)
+		case widest(m.columns[at].oid) != widest(c.oid):
+			return fmt.Errorf("has column %s as %s, and the job reads it as %s, because the column was altered or replaced",
+				c.name, r.table.types.of(m.columns[at].oid), r.table.types.of(c.oid))
 		case i < len(r.table.key) && !m.columns[at].identity:
 			return fmt.Errorf("lacks the old values of key column %s, because the replica identity was changed", c.name)
 		}

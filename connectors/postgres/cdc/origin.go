@@ -110,6 +110,7 @@ const (
 // NB: persisted, like all subjects.
 const (
 	oidSubject   = "the table's OID"
+	keySubject   = "the primary key"
 	entrySubject = "its entry in the publication"
 )
 
@@ -121,7 +122,7 @@ func (t *table) facts() []fact {
 	}
 	facts := []fact{
 		{fixed, "", oidSubject, fmt.Sprint(t.oid)},
-		{fixed, "", "the primary key", strings.Join(key, ", ")},
+		{fixed, "", keySubject, strings.Join(key, ", ")},
 		{fixed, "", entrySubject, t.entry},
 	}
 	for i, c := range t.read {
@@ -195,7 +196,7 @@ func (t *tableOrigin) compare(now *table, end lsn) (c comparison) {
 			altered = append(altered, f.subject)
 			c.evidence = append(c.evidence, f.subject, value)
 		default:
-			c.broken = fmt.Sprintf("%s changed from %q to %q, so the log does not continue the rows that the job has", f.subject, f.value, value)
+			c.broken = now.types.explain(f, value) + ", so the log does not continue the rows that the job has"
 			return c
 		}
 	}

@@ -32,6 +32,8 @@ type table struct {
 	key    []column // of the primary key; none if that is deferrable
 	read   []column // key, and then those of the row's struct; set by resolve
 	leaves []*leaf  // by OID
+
+	types typeNames // also those that its columns had before
 }
 
 // leaf is what the catalogue says about a relation.
