@@ -146,7 +146,7 @@ func (l *loggedLayout) check() (err error) {
 	l.move, err = m.from(l.schema)
 	if err != nil {
 		return fmt.Errorf("%s can't be read by this program: %w; they stay in the snapshot. "+
-			"Let the previous program write them before you change their type", rows, err)
+			"Let the previous program write them before you change their type, or convert them with codec.Up", rows, err)
 	}
 	dropped := strings.Join(codec.Dropped(l.schema, m.schema), ", ")
 	switch {

@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -171,11 +172,15 @@ func startAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at a
 // newAttempt is like startAttempt, but does not open the writer.
 func newAttempt(t *testing.T, sink operator.Sink[Row], disk *memoryFiles, at attemptID, from ...*metapb.SubtaskSnapshot) (*attempt, error) {
 	a := &attempt{t: t, log: &bytes.Buffer{}, monitor: &sqlMonitor{}}
-	plan := operator.PlanSetup("out", operator.KeyInfo{})
+	var types *codec.Types
+	if w, ok := sink.(*whole); ok {
+		types = w.types
+	}
+	plan := operator.PlanSetupIn("out", operator.KeyInfo{}, types)
 	if _, err := sink.NewWriter(plan); err != nil {
 		return a, err
 	}
-	o := operator.SetupOptions{UID: "out", Declared: plan.Declared(), OwnedStore: disk, Runtime: &operator.Runtime{
+	o := operator.SetupOptions{UID: "out", Types: types, Declared: plan.Declared(), OwnedStore: disk, Runtime: &operator.Runtime{
 		Context: t.Context(), Log: slog.New(slog.NewTextHandler(a.log, nil)), Now: time.Now,
 		JobID: at.job, Incarnation: at.incarnation, Subtask: at.subtask, Parallelism: at.parallelism,
 		Restored: len(from) > 0, Monitor: a.monitor,

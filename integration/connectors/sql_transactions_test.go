@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
 	"github.com/weirstream/weir/internal/connector"
@@ -26,6 +27,7 @@ func (s *server) testTransactions(t *testing.T) {
 	t.Run("spellings", s.testWholeSpellings)
 	t.Run("snapshots", s.testWholeSnapshots)
 	t.Run("upgrades", s.testWholeUpgrades)
+	t.Run("changed type", s.testWholeChangedType)
 	t.Run("drill", s.testWholeDrill)
 }
 
@@ -36,6 +38,7 @@ type whole struct {
 	server *server
 	login  string
 	adjust func(*operator.Runtime)
+	types  *codec.Types // those that the program has registered
 
 	disk        memoryFiles
 	sink        operator.Sink[sqltable.Row]
@@ -358,6 +361,23 @@ func (s *server) testWholeUpgrades(t *testing.T) {
 	sqlErrorHas(t, fmt.Errorf("%q", w.monitor.warnings), "column later of w.a has no field")
 	s.exec(t, "UPDATE w.a SET later = 1")
 	sqlErrorHas(t, w.start("4", w.barrier(true), wider, a), "column later of w.a would lose")
+}
+
+// testWholeChangedType: rows of an earlier type in an unfinished batch are written if the program converts them.
+func (s *server) testWholeChangedType(t *testing.T) {
+	type text struct{ V string }
+	w := s.newWhole(t, "CREATE TABLE w.a (k INT PRIMARY KEY, v INT)")
+	numbers, texts := cells("a"), sqltable.Into[int, text]("w.a", "k")
+	w.ok(w.start("1", nil, numbers))
+	w.ok(w.apply(numbers.Write(upserted(1, 1))))
+	from := w.barrier(false, numbers.Write(deleted(1)), numbers.Write(upserted(2, 2)))
+	s.exec(t, "ALTER TABLE w.a ALTER v TYPE text")
+	sqlErrorHas(t, w.start("2", from, texts), "they stay in the snapshot", "codec.Up")
+	w.types = &codec.Types{}
+	w.ok(w.types.Add(codec.Struct[text]("text", 1, codec.Up(0, func(c cell) text { return text{fmt.Sprint("n", c.V)} }))))
+	w.ok(w.start("2", from, texts))
+	w.ok(w.apply())
+	w.has("w.a", "(2,n2)")
 }
 
 func (s *server) testWholeDrill(t *testing.T) {
