@@ -37,7 +37,7 @@ func (w *world) checkAnnounced(rec *metapb.JobRecord, in intent) {
 	news := false         // one of the jobs in possible has not been announced before
 	var possible []string // the jobs that have published, or may publish, a result that the state does not cover
 	for _, other := range values(w.facts) {
-		if other == f || other.output == nil {
+		if other == f || other.output == nil && !other.held { // the upgrade of a held standby may start a job at the first site
 			continue
 		}
 		// The job stands in for the replaced one, whatever its state is. Elsewhere it repeats only
