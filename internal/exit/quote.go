@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 )
 
 // Quote joins words with spaces, and quotes them for a shell where necessary: a path with a space stays one
@@ -18,7 +19,7 @@ func Quote(words ...string) string {
 
 func quote(word string) string {
 	switch {
-	case strings.ContainsFunc(word, unicode.IsControl): // a line break would end the command, so use $'…'
+	case strings.ContainsFunc(word, unprintable): // a line break would end the command, so use $'…'
 		var b strings.Builder
 		for _, c := range []byte(word) {
 			switch {
@@ -32,10 +33,18 @@ func quote(word string) string {
 			}
 		}
 		return "$'" + b.String() + "'"
-	case word == "" || word[0] == '~' || word[0] == '=' || strings.ContainsFunc(word, special):
+	case word == "" || word[0] == '=' || hasHome(word) || strings.ContainsFunc(word, special):
 		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
 	return word
+}
+
+// unprintable reports whether a message or a terminal would not show r as it is.
+func unprintable(r rune) bool { return r == utf8.RuneError || !unicode.IsGraphic(r) }
+
+// hasHome reports whether a shell may replace a tilde in word. Bash does that in any word that looks like an assignment.
+func hasHome(word string) bool {
+	return word[0] == '~' || strings.Contains(word, "=~") || strings.Contains(word, ":~")
 }
 
 // special reports whether a shell may interpret r.

@@ -19,7 +19,7 @@ func TestQuote(t *testing.T) {
 		"/backup/weir/savepoint-0123ab-4f2a", "s3://bucket/a=b", "/save points/x", "it's", `"both" 'kinds'`,
 		"$HOME `id` $(id)", "a;b|c&d>e<f", "*?[a]{b,c}",
 		"~/x", "=ls", "", "#no comment", "!!", `back\slash`, "line\nbreak", "tab\there 'and' \\", "Zürich 東京",
-		"(a)", "\x01\x7f",
+		"(a)", "a=~", "a=b:~/c", "zero\u200bwidth", "\xff", "\x01\x7f",
 	}
 	out, err := exec.Command("bash", "-c", `printf '%s\0' `+Quote(words...)).Output()
 	if err != nil {
