@@ -1,8 +1,11 @@
 package main
 
 import (
+	"errors"
 	"slices"
 	"strings"
+
+	"github.com/spf13/pflag"
 )
 
 // flagAliases maps alternative spellings of flags to Weir's spelling. Many come from Flink, which
@@ -71,17 +74,16 @@ func verbOf(args []string) string {
 }
 
 // normalizeFlags rewrites the flag aliases in a command line to Weir's spelling. Arguments after --
-// belong to the job program and are left unchanged.
+// belong to the job program, and are left unchanged, like the values of flags.
 func normalizeFlags(args []string) []string {
 	out := slices.Clone(args)
-	verb := verbOf(args)
-	optional := optionalValue[verb]
+	optional := optionalValue[verbOf(args)]
 	for i, a := range out {
+		if !strings.HasPrefix(a, "-") || i > 0 && strings.HasPrefix(out[i-1], "-") && awaitsValue(out[:i]) {
+			continue
+		}
 		if a == "--" {
 			break
-		}
-		if i > 0 && slices.Contains([]string{"-a", "--arguments"}, out[i-1]) && slices.Contains(programVerbs, verb) {
-			continue // the value of -a belongs to the job program
 		}
 		name, value, has := strings.Cut(a, "=")
 		// Flink's Python flags, such as -pyfs and --pyModule, all map to one flag.
@@ -100,4 +102,11 @@ func normalizeFlags(args []string) []string {
 		}
 	}
 	return out
+}
+
+// awaitsValue reports whether the beginning of a command line ends with a flag that needs a value.
+func awaitsValue(args []string) bool {
+	_, err := parseOnly(args, true)
+	_, awaits := errors.AsType[*pflag.ValueRequiredError](err)
+	return awaits
 }
