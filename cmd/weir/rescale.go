@@ -97,17 +97,26 @@ func withSeparator(flag string) string {
 	return flag + " "
 }
 
+// rescaleWords returns the last words of a command that gives operators a parallelism.
+func rescaleWords(operators map[string]int) (words []string) {
+	for _, uid := range slices.Sorted(maps.Keys(operators)) {
+		words = append(words, fmt.Sprintf("%s=%d", uid, operators[uid]))
+	}
+	if slices.ContainsFunc(words, func(w string) bool { return w[0] == '-' }) {
+		return slices.Insert(words, 0, "--")
+	}
+	return words
+}
+
 func (c *cli) rescale(ctx context.Context, f operationFlags, ref string, r api.RescaleRequest, noFetch bool) error {
 	var args []string
 	if r.Parallelism > 0 {
 		args = append(args, "-p", strconv.Itoa(r.Parallelism))
 	}
-	for _, uid := range slices.Sorted(maps.Keys(r.Operators)) {
-		args = append(args, fmt.Sprintf("%s=%d", uid, r.Operators[uid]))
-	}
 	if r.Fewer {
 		args = append(args, "--fewer")
 	}
+	args = append(args, rescaleWords(r.Operators)...)
 	return c.runJobOperation(ctx, f, ref, jobOperation{
 		name: "rescale", command: "rescale", args: args, changesState: true, byID: client.RescaleOperation,
 		start: func(ctx context.Context, cl *client.Client, job, trigger string) (client.Operation, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/submission"
@@ -173,6 +174,7 @@ func (f *restoreFlags) applyState(r *api.Restore) error {
 		if !ok || before == "" || after == "" {
 			return usage(fmt.Sprintf("--map-uid %s is not of the form old=new", pair))
 		}
+		before, after = advice.MappedName(before), advice.MappedName(after)
 		if other := r.MapUIDs[before]; other != "" && other != after {
 			return usage(fmt.Sprintf("--map-uid gives the state of %q to both %q and %q", before, other, after))
 		}

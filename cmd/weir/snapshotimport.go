@@ -120,8 +120,8 @@ func (f *importFlags) parse() (r api.Restore, err error) {
 	o.AllowNonRestored, o.MapUIDs, o.MapStates = r.AllowNonRestored, r.MapUIDs, map[string]string{}
 	for _, pair := range f.states {
 		at := strings.LastIndexByte(pair, '=')
-		old, name := pair[:max(at, 0)], pair[at+1:]
-		if name == "" || !strings.Contains(strings.Trim(old, ":"), ":") {
+		old, name := advice.MappedName(pair[:max(at, 0)]), advice.MappedName(pair[at+1:])
+		if name == "" || len(old) < len("u:s") || !strings.Contains(old[1:len(old)-1], ":") {
 			return r, usage(fmt.Sprintf("--map-state %s is not of the form uid:old=new", pair))
 		}
 		if other := o.MapStates[old]; other != "" && other != name {

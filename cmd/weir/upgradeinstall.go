@@ -211,8 +211,8 @@ func (u *upgrade) sayNotDone(ctx context.Context, j *api.Job, started bool) {
 				exit.Quote(typed), u.wayToSnapshot(ctx, j)))
 		}
 	}
-	if uids := u.request.Settings[config.Reload.Key]; uids != "" && !started {
-		u.c.say("notice: no table is loaded again, because this command has started no job; " + advice.RestartWithReload(j.ID, endingOf(j), uids).String())
+	if uids := advice.SplitUIDs(u.request.Settings[config.Reload.Key]); uids != nil && !started {
+		u.c.say("notice: no table is loaded again, because this command has started no job; " + advice.RestartWithReload(j.ID, endingOf(j), uids...).String())
 	}
 	if u.request.Mode == api.ModeStateless && (!started || j.StartedFrom != nil) {
 		u.c.say("notice: the state is not dropped, because --mode stateless applies only to a change of the program, " +
@@ -247,7 +247,7 @@ func (u *upgrade) wayToSnapshot(ctx context.Context, j *api.Job) string {
 		flags = append(flags, "-n")
 	}
 	for _, old := range slices.Sorted(maps.Keys(from.MapUIDs)) {
-		flags = append(flags, "--map-uid", old+"="+from.MapUIDs[old])
+		flags = append(flags, "--map-uid", advice.Mapping(old, from.MapUIDs[old]))
 	}
 	return advice.StartFromSnapshot(j.ID, endingOf(j), from.Path, flags...).String()
 }

@@ -10,7 +10,7 @@ import (
 func GoBack(job, checkpoint string) Hint {
 	return Hint{
 		Loss: "this publishes those results again", Purpose: "to go back",
-		Command: weir("start", job, "-s", checkpoint, "-d"),
+		Command: weirOn("start", job, "-s", checkpoint, "-d"),
 	}
 }
 
@@ -28,13 +28,13 @@ func ReturnToWhole(job string, id uint64, checkpoint string) Hint {
 func FullCheckpoint(job string) Hint {
 	return Hint{
 		Loss:    "this fails the job if its state is on disk and damaged there too",
-		Purpose: "to write all state again", Command: weir("checkpoint", job, "--full"),
+		Purpose: "to write all state again", Command: weirOn("checkpoint", job, "--full"),
 	}
 }
 
 // CreateCheckpointFolder creates the deleted checkpoint folder of a running job.
 func CreateCheckpointFolder(folder string) Hint {
-	return Hint{Purpose: "if it was deleted, as the user that runs Weir", Command: exit.Quote("mkdir", "-p", folder)}
+	return Hint{Purpose: "if it was deleted, as the user that runs Weir", Command: exit.Quote("mkdir", "-p", pathOperand(folder))}
 }
 
 // NameSavepointFolder repeats a command that writes a savepoint, with a folder for it. args are the
@@ -50,5 +50,5 @@ func SetSavepointFolder() Hint {
 
 // RescaleAsAdvised applies the advice of the autoscaler. Each change has the form uid=N.
 func RescaleAsAdvised(job string, changes ...string) Hint {
-	return Hint{Command: weir(append([]string{"rescale", job}, changes...)...)}
+	return Hint{Command: weirOnAll("rescale", append([]string{job}, changes...))}
 }

@@ -11,7 +11,7 @@ import (
 func PublishFlinkFiles(files ...[2]string) Hint {
 	var moves []string
 	for _, f := range files {
-		moves = append(moves, "mv -n "+exit.Quote(f[0], f[1]))
+		moves = append(moves, "mv -n "+exit.Quote(pathOperand(f[0]), pathOperand(f[1])))
 	}
 	return Hint{
 		Purpose: "publish the hidden files and import again, after which Flink can no longer restore this savepoint",

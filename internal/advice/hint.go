@@ -38,7 +38,7 @@ func (h Hint) String() string {
 	if text == "" || h.Command == "" {
 		return text + h.Command
 	}
-	return text + beforeCommand + h.Command
+	return withMaskNote(text, h.Command) + beforeCommand + h.Command
 }
 
 // AddedTo turns a hint that consists of flags into a whole command. typed are the arguments of the
@@ -81,3 +81,26 @@ func isCommand(line string) bool {
 
 // weir returns the command line of weir with these arguments, quoted for a shell.
 func weir(args ...string) string { return "weir " + exit.Quote(args...) }
+
+// weirOn returns the command line "weir verb name flags", for the name of a job, an operator or the like.
+func weirOn(verb, name string, flags ...string) string {
+	return weirOnAll(verb, []string{name}, flags...)
+}
+
+// weirOnAll is weirOn for several names. If one would be taken for a flag, they come last, after "--".
+func weirOnAll(verb string, names []string, flags ...string) string {
+	if slices.ContainsFunc(names, looksLikeFlag) {
+		return weir(slices.Concat(strings.Fields(verb), flags, []string{"--"}, names)...)
+	}
+	return weir(slices.Concat(strings.Fields(verb), names, flags)...)
+}
+
+// pathOperand returns a path in a form that is not taken for a flag.
+func pathOperand(path string) string {
+	if looksLikeFlag(path) {
+		return "./" + path
+	}
+	return path
+}
+
+func looksLikeFlag(word string) bool { return strings.HasPrefix(word, "-") }

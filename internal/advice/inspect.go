@@ -9,13 +9,13 @@ func (h Hint) For(purpose string) Hint {
 }
 
 // Describe shows a job.
-func Describe(job string) Hint { return Hint{Command: weir("describe", job)} }
+func Describe(job string) Hint { return Hint{Command: weirOn("describe", job)} }
 
 // Logs shows the log of a job or process.
-func Logs(of string) Hint { return Hint{Command: weir("logs", of)} }
+func Logs(of string) Hint { return Hint{Command: weirOn("logs", of)} }
 
 // Events shows what has happened to a job.
-func Events(job string) Hint { return Hint{Command: weir("events", job)} }
+func Events(job string) Hint { return Hint{Command: weirOn("events", job)} }
 
 // List shows the jobs that have not ended.
 func List() Hint { return Hint{Command: weir("list")} }
@@ -27,13 +27,15 @@ func ListAll() Hint { return Hint{Command: weir("list", "-a")} }
 func TaskManagers() Hint { return Hint{Command: weir("cluster", "taskmanagers")} }
 
 // DescribeSnapshot shows the operators and states of a snapshot.
-func DescribeSnapshot(path string) Hint { return Hint{Command: weir("snapshot", "describe", path)} }
+func DescribeSnapshot(path string) Hint {
+	return Hint{Command: weir("snapshot", "describe", pathOperand(path))}
+}
 
 // Help shows the help of a verb, such as "snapshot", "edit".
 func Help(verb ...string) Hint { return Hint{Command: weir(append(verb, "--help")...)} }
 
 // Top shows the load of each subtask of a job.
-func Top(job string) Hint { return Hint{Command: weir("top", job)} }
+func Top(job string) Hint { return Hint{Command: weirOn("top", job)} }
 
 // Profile shows where a job spends its CPU time.
-func Profile(job string) Hint { return Hint{Command: weir("profile", job)} }
+func Profile(job string) Hint { return Hint{Command: weirOn("profile", job)} }

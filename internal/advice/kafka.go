@@ -4,7 +4,7 @@ package advice
 
 // startOnKafkaCopy returns the command that starts a failed job on a copy again.
 func startOnKafkaCopy(job string, flags ...string) string {
-	return weir(append([]string{"start", job, "-D", "execution.state-recovery.on-copy=true"}, flags...)...)
+	return weirOn("start", job, append([]string{"-D", "execution.state-recovery.on-copy=true"}, flags...)...)
 }
 
 // AcceptKafkaCopy starts a job whose source or sink has refused the brokers of a recovery.

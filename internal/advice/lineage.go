@@ -1,6 +1,6 @@
 package advice
 
-import "github.com/weirstream/weir/internal/exit"
+import "slices"
 
 // These hints continue, replace and uninstall the jobs of a lineage, and delete their snapshots.
 
@@ -24,9 +24,9 @@ const (
 func (e Ending) before(job string) string {
 	switch e {
 	case ByStop:
-		return weir("stop", job) + " && "
+		return weirOn("stop", job) + " && "
 	case ByCancel:
-		return weir("cancel", job) + " && "
+		return weirOn("cancel", job) + " && "
 	}
 	return ""
 }
@@ -34,18 +34,18 @@ func (e Ending) before(job string) string {
 // thenStart returns the command that ends the job and starts it with these flags. The start is checked
 // first, so that a refusal leaves the job running.
 func (e Ending) thenStart(job string, flags ...string) string {
-	start := weir(append([]string{"start", job}, flags...)...)
+	start := func(last string) string { return weirOn("start", job, append(slices.Clip(flags), last)...) }
 	if e == HasEnded {
-		return start + " -d"
+		return start("-d")
 	}
-	return start + " --check && " + e.before(job) + start + " -d"
+	return start("--check") + " && " + e.before(job) + start("-d")
 }
 
 // StopFirst ends a job without a loss. savepointDir is the job's folder for savepoints, or "".
 func StopFirst(job, savepointDir string) Hint {
-	h := Hint{Purpose: "stop it first", Command: weir("stop", job)}
+	h := Hint{Purpose: "stop it first", Command: weirOn("stop", job)}
 	if savepointDir == "" {
-		h.Command += " --savepointPath DIR"
+		h.Command = weirOn("stop", job, "--savepointPath", "DIR")
 	}
 	return h
 }
@@ -76,7 +76,7 @@ func StartWithoutState(job string, e Ending) Hint {
 
 // CancelUnintended cancels a job that has been started although it repeats results.
 func CancelUnintended(job string) Hint {
-	return Hint{Purpose: "if that is not meant", Command: weir("cancel", job)}
+	return Hint{Purpose: "if that is not meant", Command: weirOn("cancel", job)}
 }
 
 // UpgradeFromLastState gives the newest job of a lineage another program, whether it runs, keeps
@@ -137,7 +137,7 @@ func Uninstall(name, job string, e Ending) Hint {
 	return Hint{
 		Loss:    "this gives up the state of job " + job + ", which no installation continues then",
 		Purpose: "to free the name",
-		Command: e.before(job) + weir("uninstall", name),
+		Command: e.before(job) + weirOn("uninstall", name),
 	}
 }
 
@@ -158,6 +158,6 @@ func DeleteUnchecked(snapshot string) Hint {
 	return Hint{
 		Loss:    "this destroys the state of any job that still needs the snapshot",
 		Purpose: "if you know that none does",
-		Command: "weir snapshot delete --offline " + exit.Quote(snapshot) + " --yes",
+		Command: weir("snapshot", "delete", "--offline", pathOperand(snapshot), "--yes"),
 	}
 }

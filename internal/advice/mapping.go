@@ -14,10 +14,10 @@ import (
 // operator, old and target are states of that operator instead. lost are the fields that target
 // lacks.
 func MapState(within, old, target string, lost ...string) Hint {
-	h := Hint{Purpose: fmt.Sprintf("keep the state of %q", old), Command: "--map-uid " + exit.Quote(old+"="+target)}
+	h := Hint{Purpose: fmt.Sprintf("keep the state of %q", old), Command: "--map-uid " + exit.Quote(Mapping(old, target))}
 	if within != "" {
 		h.Purpose = fmt.Sprintf("keep the state %q of %q", old, within)
-		h.Command = "--map-state " + exit.Quote(within+":"+old+"="+target)
+		h.Command = "--map-state " + exit.Quote(Mapping(within+":"+old, target))
 	}
 	if len(lost) > 0 {
 		h.Loss = "this loses the values of " + strings.Join(lost, ", ")
@@ -79,7 +79,7 @@ func AcceptValues() Hint {
 
 // ShowOperator shows the entries of an operator in a snapshot, whose uid or id is to be filled in.
 func ShowOperator(snapshot string) Hint {
-	return Hint{Purpose: "to see all entries of one", Command: weir("snapshot", "state", snapshot, "OLD")}
+	return Hint{Purpose: "to see all entries of one", Command: weir("snapshot", "state", pathOperand(snapshot), "OLD")}
 }
 
 // RunWritten starts a program from a savepoint that a command has written. program is empty if it

@@ -23,7 +23,7 @@ func YARNStop(cluster string) Hint {
 
 // YARNCertificates creates the certificates that a cluster on YARN needs.
 func YARNCertificates(dir string) Hint {
-	return Hint{Purpose: "name their folder with --tls, or make them", Command: weir("cert", dir)}
+	return Hint{Purpose: "name their folder with --tls, or make them", Command: weir("cert", pathOperand(dir))}
 }
 
 // YARNToken creates a token for the certificates of a JobManager.
@@ -53,6 +53,6 @@ func ForgetWeirJob(namespace, name, annotation string) Hint {
 func CancelWeirJob(job string) Hint {
 	return Hint{
 		"this leaves only the last checkpoint, and no state if checkpoints are not retained",
-		"to end it without a savepoint", weir("cancel", job),
+		"to end it without a savepoint", weirOn("cancel", job),
 	}
 }

@@ -2,11 +2,11 @@ package advice
 
 // SkipRecord drops the source record that a job fails at.
 func SkipRecord(job, record string) Hint {
-	return Hint{Loss: "this drops the record", Purpose: "skip it", Command: weir("skip", job, "--id", record)}
+	return Hint{Loss: "this drops the record", Purpose: "skip it", Command: weirOn("skip", job, "--id", record)}
 }
 
 // ListSkips shows the records that a job has skipped.
-func ListSkips(job string) Hint { return Hint{Command: weir("skip", job, "--list")} }
+func ListSkips(job string) Hint { return Hint{Command: weirOn("skip", job, "--list")} }
 
 // ReplaceFailing gives a job that keeps failing, or has failed, a corrected or a rebuilt program.
 func ReplaceFailing(job string) Hint {
@@ -16,10 +16,10 @@ func ReplaceFailing(job string) Hint {
 // DeleteKey continues a job from its newest snapshot without a key whose timer or window fails. The
 // job is cancelled first unless it has ended.
 func DeleteKey(job, snapshot, operator, key string, ended bool) Hint {
-	command := weir("snapshot", "edit", snapshot, "TO", "--operator", operator, "--key", key, "--delete") + " && " +
-		weir("start", job, "-d", "-s", "TO")
+	command := weir("snapshot", "edit", pathOperand(snapshot), "TO", "--operator", operator, "--key", key, "--delete") + " && " +
+		weirOn("start", job, "-d", "-s", "TO")
 	if !ended {
-		command = weir("cancel", job) + " && " + command
+		command = weirOn("cancel", job) + " && " + command
 	}
 	return Hint{
 		Loss:    "this loses all state, timers and windows of the key in operator " + operator,
@@ -29,5 +29,5 @@ func DeleteKey(job, snapshot, operator, key string, ended bool) Hint {
 
 // FollowJob waits for a job after the command that has watched it was interrupted.
 func FollowJob(job string) Hint {
-	return Hint{Purpose: "follow it", Command: weir("wait", job, "--for=finished")}
+	return Hint{Purpose: "follow it", Command: weirOn("wait", job, "--for=finished")}
 }

@@ -15,7 +15,7 @@ const (
 
 // ReleaseHeld starts a job that a cluster on a copied storage folder holds.
 func ReleaseHeld(job string) Hint {
-	return Hint{Loss: repeatsOriginal, Purpose: "if no other cluster runs the job or has continued it, release it", Command: weir("start", job, "-d")}
+	return Hint{Loss: repeatsOriginal, Purpose: "if no other cluster runs the job or has continued it, release it", Command: weirOn("start", job, "-d")}
 }
 
 // ReleaseAllHeld starts all jobs that a cluster on a copied storage folder holds.
@@ -32,15 +32,15 @@ func ListReplica(args ...string) Hint {
 func RecoverLineage(purpose, replica, lineage string, flags ...string) Hint {
 	return Hint{
 		Loss: repeatsFirstSite, Purpose: purpose,
-		Command: weir(slices.Concat([]string{"recover"}, flags, []string{replica, lineage})...),
+		Command: weir(slices.Concat([]string{"recover"}, flags, []string{pathOperand(replica), lineage})...),
 	}
 }
 
 // RecoverWithPasswords starts a lineage whose arguments are stored with *** in place of passwords.
 func RecoverWithPasswords(replica, lineage string, args []string, flags ...string) Hint {
 	return Hint{
-		Loss: repeatsFirstSite, Purpose: "give the passwords in place of ***",
-		Command: weir(slices.Concat([]string{"recover"}, flags, []string{replica, lineage, "--"}, args)...),
+		Loss: repeatsFirstSite, Purpose: "give the passwords " + inPlaceOfMask,
+		Command: weir(slices.Concat([]string{"recover"}, flags, []string{pathOperand(replica), lineage, "--"}, args)...),
 	}
 }
 
@@ -57,7 +57,7 @@ func RecoverAfterDrill(job string, e Ending, replica, lineage string) Hint {
 func RecoverFrom(purpose, replica, lineage string, words ...string) Hint {
 	return Hint{
 		Loss: "this command repeats the results since its snapshot", Purpose: purpose,
-		Command: weir(append([]string{"recover", "--start", "--again", replica, lineage}, words...)...),
+		Command: weir(append([]string{"recover", "--start", "--again", pathOperand(replica), lineage}, words...)...),
 	}
 }
 
@@ -67,20 +67,21 @@ func RecoverAgain(purpose, job string, e Ending, replica, lineage string, words 
 	return Hint{
 		Loss:    "this command gives up the state of job " + job + ", and repeats the results since its snapshot",
 		Purpose: purpose,
-		Command: recoverInPlace(job, e, append([]string{replica, lineage}, words...)...),
+		Command: recoverInPlace(job, e, replica, lineage, words...),
 	}
 }
 
 // recoverInPlace returns the commands that replace a job with a recovery. A job that runs is ended only
 // after a dry run has succeeded. The start does not depend on the cancel, which is refused if the job has
 // failed in the meantime.
-func recoverInPlace(job string, e Ending, words ...string) string {
+func recoverInPlace(job string, e Ending, replica, lineage string, words ...string) string {
+	words = append([]string{pathOperand(replica), lineage}, words...)
 	start := weir(append([]string{"recover", "--start", "--again"}, words...)...)
 	if e == HasEnded {
 		return start
 	}
 	check := weir(append([]string{"recover", "--dry-run", "--again"}, words...)...)
-	return check + " && { " + weir("cancel", job) + "; " + start + "; }"
+	return check + " && { " + weirOn("cancel", job) + "; " + start + "; }"
 }
 
 // RecoverInsteadOfInstalled replaces a job that was installed under name without the state that a
@@ -89,7 +90,7 @@ func RecoverInsteadOfInstalled(name, job, folder, lineage string) Hint {
 	return Hint{
 		Loss:    "this gives up the state of job " + job + ", and publishes again the results since that snapshot",
 		Purpose: "to continue from it",
-		Command: Uninstall(name, job, ByCancel).Command + " && " + weir("recover", "--start", folder, lineage),
+		Command: Uninstall(name, job, ByCancel).Command + " && " + weir("recover", "--start", pathOperand(folder), lineage),
 	}
 }
 
@@ -112,5 +113,5 @@ func ChooseRecoveryFolder(purpose, key, folder string) Hint {
 
 // AwaitRecovered waits until a recovered job no longer needs the replica.
 func AwaitRecovered(job string) Hint {
-	return Hint{Purpose: "follow it", Command: weir("wait", job, "--for=checkpoint")}
+	return Hint{Purpose: "follow it", Command: weirOn("wait", job, "--for=checkpoint")}
 }

@@ -1,6 +1,10 @@
 package advice
 
-import "github.com/weirstream/weir/internal/exit"
+import (
+	"strings"
+
+	"github.com/weirstream/weir/internal/exit"
+)
 
 // These hints set up a cluster, its certificates and its tokens.
 
@@ -21,7 +25,7 @@ func AllowInsecure(flag string) Hint {
 
 // DropOldAuthority ends the replacement of the CA in dir.
 func DropOldAuthority(dir string) Hint {
-	return Hint{Purpose: "copy the folders to all hosts, and then", Command: weir("cert", dir, "--drop-old-authority")}
+	return Hint{Purpose: "copy the folders to all hosts, and then", Command: weir("cert", pathOperand(dir), "--drop-old-authority")}
 }
 
 // MakeToken makes a token. The folder is left to the user, because the reader has not authenticated.
@@ -47,7 +51,7 @@ func UseToken(path string) Hint {
 func AcceptOlderMetadata(guard, aside string) Hint {
 	return Hint{
 		Loss:    "this loses all later changes: newer jobs are forgotten, and older ones run again and repeat their results",
-		Purpose: "to accept that", Command: "mv " + exit.Quote(guard, aside),
+		Purpose: "to accept that", Command: "mv " + exit.Quote(pathOperand(guard), pathOperand(aside)),
 	}
 }
 
@@ -56,22 +60,22 @@ func AcceptOlderMetadata(guard, aside string) Hint {
 func BeginNewCluster(guard string) Hint {
 	return Hint{
 		Loss:    "this loses all jobs of the cluster",
-		Purpose: "to begin a new one", Command: "rm " + exit.Quote(guard),
+		Purpose: "to begin a new one", Command: "rm " + exit.Quote(pathOperand(guard)),
 	}
 }
 
 // AwaitDrain waits for a drain that a command has stopped waiting for.
 func AwaitDrain(taskManager string) Hint {
-	return Hint{Purpose: "follow it", Command: weir("cluster", "drain", taskManager)}
+	return Hint{Purpose: "follow it", Command: weirOn("cluster drain", taskManager)}
 }
 
 // UndoDrain gives a TaskManager subtasks again.
 func UndoDrain(taskManager string) Hint {
-	return Hint{Purpose: "undo it", Command: weir("cluster", "drain", taskManager, "--undo")}
+	return Hint{Purpose: "undo it", Command: weirOn("cluster drain", taskManager, "--undo")}
 }
 
 // AwaitEnd follows a job that was started with -d.
-func AwaitEnd(job string) Hint { return Hint{Purpose: "follow it", Command: weir("wait", job)} }
+func AwaitEnd(job string) Hint { return Hint{Purpose: "follow it", Command: weirOn("wait", job)} }
 
 // ListSettings shows all settings.
 func ListSettings() Hint { return Hint{Command: weir("config", "list")} }
@@ -83,21 +87,25 @@ func PassToProgram(ours, theirs []string) Hint {
 
 // AwaitOperation watches an operation that the weir command with these arguments has started.
 func AwaitOperation(args []string, trigger string) Hint {
-	return Hint{Purpose: "follow it", Command: weir(args...) + " " + exit.Quote("--trigger-id", trigger)}
+	return Hint{Purpose: "follow it", Command: exit.Quote("--trigger-id", trigger)}.AddedTo(args)
 }
 
 // Withdraw gives up an operation that has not completed. command is "stop" for a stop, and otherwise
 // "savepoint".
 func Withdraw(command, job, trigger string) Hint {
-	return Hint{Purpose: "withdraw it", Command: weir(command, job, "--withdraw", "--trigger-id", trigger)}
+	return Hint{Purpose: "withdraw it", Command: weirOn(command, job, "--withdraw", "--trigger-id", trigger)}
 }
 
 // OtherPort lets a daemon listen on another address.
 func OtherPort(flag, address string) Hint {
-	return Hint{Purpose: "take another", Command: flag + " " + address}
+	return Hint{Purpose: "take another", Command: exit.Quote(flag, address)}
 }
 
 // PlanAlone runs a program so that it only writes its plan.
 func PlanAlone(program ...string) Hint {
+	// A shell looks for a bare name in PATH, and a command that begins with a dash is one of flags.
+	if len(program) == 1 && (!strings.Contains(program[0], "/") || looksLikeFlag(program[0])) {
+		program = []string{"./" + program[0]}
+	}
 	return Hint{Purpose: "correct the program, and test it alone", Command: exit.Quote(program...) + " --plan"}
 }

@@ -8,13 +8,13 @@ import (
 // StartFromChanged continues a job from a savepoint that an edit or an import has made of its
 // snapshot.
 func StartFromChanged(job, savepoint string) Hint {
-	return Hint{Purpose: "when the job has ended, continue with", Command: weir("start", job, "-s", savepoint)}
+	return Hint{Purpose: "when the job has ended, continue with", Command: weirOn("start", job, "-s", savepoint)}
 }
 
 // ImportTables makes a savepoint of an export. lost describes the key groups that the export lacks,
 // or is empty.
 func ImportTables(dir, lost string) Hint {
-	h := Hint{Purpose: "make a savepoint of the export", Command: weir("snapshot", "import", dir, "TO")}
+	h := Hint{Purpose: "make a savepoint of the export", Command: weir("snapshot", "import", pathOperand(dir), "TO")}
 	if lost != "" {
 		h.Loss = "this loses the keys of " + lost + ", unless you add their rows"
 	}
@@ -31,7 +31,7 @@ func SkipDamaged(lost string) Hint {
 func ShowKeyGroups(uid, groups string) Hint {
 	return Hint{
 		Purpose: "to see these keys in an older snapshot that is intact",
-		Command: weir("snapshot", "state", "OLDER", uid, "--key-groups", groups),
+		Command: weirOn("snapshot state OLDER", uid, "--key-groups", groups),
 	}
 }
 
@@ -47,7 +47,7 @@ func MoveIntoLog(uid, split string, offset int64) Hint {
 
 // VerifySnapshot shows which files of a snapshot are damaged, and how to save the rest.
 func VerifySnapshot(path string) Hint {
-	return Hint{Purpose: "to see what can be saved", Command: weir("snapshot", "verify", path)}
+	return Hint{Purpose: "to see what can be saved", Command: weir("snapshot", "verify", pathOperand(path))}
 }
 
 // ExportWhole writes the keys of a damaged snapshot that can be read as tables.
@@ -55,6 +55,6 @@ func ExportWhole(path string) Hint {
 	return Hint{
 		Loss:    "this loses the keys whose state is damaged, and names their key groups",
 		Purpose: "without a backup or an older snapshot that is intact",
-		Command: weir("snapshot", "export", path, "TO", "--skip-damaged"),
+		Command: weir("snapshot", "export", pathOperand(path), "TO", "--skip-damaged"),
 	}
 }

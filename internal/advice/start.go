@@ -3,7 +3,9 @@ package advice
 import "strconv"
 
 // StartAgain continues an ended job from its newest state.
-func StartAgain(job string) Hint { return Hint{Purpose: "start it again", Command: weir("start", job)} }
+func StartAgain(job string) Hint {
+	return Hint{Purpose: "start it again", Command: weirOn("start", job)}
+}
 
 // RunFrom starts a program from a snapshot.
 func RunFrom(snapshot string) Hint {
@@ -17,5 +19,5 @@ func StartTaskManager() Hint {
 
 // MoreSubtasks raises the parallelism of the operator that limits a job.
 func MoreSubtasks(job, uid string, parallelism int) Hint {
-	return Hint{Command: weir("rescale", job, uid+"="+strconv.Itoa(parallelism))}
+	return Hint{Command: weirOnAll("rescale", []string{job, uid + "=" + strconv.Itoa(parallelism)})}
 }

@@ -2,7 +2,6 @@ package advice
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/weirstream/weir/internal/exit"
 )
@@ -41,30 +40,30 @@ var ErrOtherProgram = errors.New("the program does not fit the job's state")
 var ErrLostDeletes = errors.New("may have lost deletes")
 
 func reload(sources []string) string {
-	return "execution.state-recovery.reload=" + strings.Join(sources, ",")
+	return "execution.state-recovery.reload=" + JoinUIDs(sources...)
 }
 
 // ReloadTable starts a failed job with a new load of the tables of these sources.
 func ReloadTable(job string, sources ...string) Hint {
-	return Hint{Purpose: "to load the table again", Command: weir("start", job, "-D", reload(sources), "-d")}
+	return Hint{Purpose: "to load the table again", Command: weirOn("start", job, "-D", reload(sources), "-d")}
 }
 
 // ReloadIncompleteTable is ReloadTable for a source that may no longer have all rows.
 func ReloadIncompleteTable(job string, sources ...string) Hint {
 	return Hint{
 		Loss: "this deletes the rows that the source lacks", Purpose: "to load the table all the same",
-		Command: weir("start", job, "-D", reload(sources), "-D", acceptLoss, "-d"),
+		Command: weirOn("start", job, "-D", reload(sources), "-D", acceptLoss, "-d"),
 	}
 }
 
 // KeepRows starts a failed job without a new load, although rows may have changed without a trace in the log.
 // reloaded has the uids of a reload that the job has not stored in a checkpoint yet.
 func KeepRows(job string, found Migration, reloaded ...string) Hint {
-	words := []string{"start", job, "-D", "execution.state-recovery.keep-rows=" + string(found)}
+	words := []string{"-D", "execution.state-recovery.keep-rows=" + string(found)}
 	if len(reloaded) > 0 {
 		words = append(words, "-D", reload(reloaded))
 	}
-	return Hint{Loss: "this keeps the job's rows even if they differ from the table's", Purpose: "to continue without a new load", Command: weir(append(words, "-d")...)}
+	return Hint{Loss: "this keeps the job's rows even if they differ from the table's", Purpose: "to continue without a new load", Command: weirOn("start", job, append(words, "-d")...)}
 }
 
 // RestartWithReload ends a job, and starts it with a new load of the tables of these sources.

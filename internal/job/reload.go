@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -23,14 +24,27 @@ type Reload struct {
 }
 
 // ReloadedSources returns the uids in a value of the setting execution.state-recovery.reload.
-func ReloadedSources(setting string) (uids []string) {
-	if setting == "" {
-		return nil
+// advice.JoinUIDs makes such a value.
+func ReloadedSources(setting string) (uids []string) { return advice.SplitUIDs(setting) }
+
+// noSource returns the error for a uid that the plan lacks. If it may be a part of a uid that was not
+// escaped, the error says how to write that one.
+func noSource(plan *metapb.Plan, uid string) error {
+	for _, op := range plan.Operators {
+		escaped := advice.JoinUIDs(op.Uid)
+		if IsOrigin(op) && escaped != op.Uid && slices.Contains(ReloadedSources(op.Uid), uid) {
+			return fmt.Errorf("the program has no source %q; write the uid %q as %s, in single quotes for a shell", uid, op.Uid, escaped)
+		}
 	}
-	for uid := range strings.SplitSeq(setting, ",") {
-		uids = append(uids, strings.TrimSpace(uid))
-	}
-	return uids
+	return fmt.Errorf("the program has no source %q", uid)
+}
+
+// missesEscapedUID reports whether op is a source that would not find its uid in the setting, because its
+// program is built with a release before 0.5, which knows no escapes. A Pick does not read the setting.
+func missesEscapedUID(plan *metapb.Plan, op *metapb.Operator) bool {
+	var minor int
+	_, err := fmt.Sscanf(plan.WeirVersion, "0.%d", &minor)
+	return err == nil && minor < 5 && op.PickedTable == "" && advice.JoinUIDs(op.Uid) != op.Uid
 }
 
 // ReloadOf returns the reload of the sources and Picks with these uids. It returns an error if a row
@@ -43,9 +57,12 @@ func ReloadOf(plan *metapb.Plan, uids []string) (r Reload, err error) {
 		})
 		switch {
 		case i < 0:
-			return r, fmt.Errorf("the program has no source %q", uid)
+			return r, noSource(plan, uid)
 		case !plan.Operators[SourceOf(plan, i)].Reloads:
 			return r, fmt.Errorf("source %q does not begin with a load of its whole table, or it ends", uid)
+		case missesEscapedUID(plan, plan.Operators[i]):
+			return r, fmt.Errorf("the program is built with Weir %s, which can't reload source %q, because its uid has a comma "+
+				"or white space at an end; build it with Weir 0.5 or later", plan.WeirVersion, uid)
 		}
 		from[i], r.Reset = uid, append(r.Reset, i)
 		if plan.Operators[i].PickedTable != "" {

@@ -10,6 +10,8 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/weirstream/weir/internal/advice"
 )
 
 const (
@@ -98,7 +100,7 @@ func upgradeArgs(w *WeirJob) []string {
 		args = append(args, "--define="+key+"="+settings[key])
 	}
 	for _, uid := range slices.Sorted(maps.Keys(s.MapUIDs)) {
-		args = append(args, "--map-uid="+uid+"="+s.MapUIDs[uid])
+		args = append(args, "--map-uid="+advice.Mapping(uid, s.MapUIDs[uid]))
 	}
 	args = append(append(args, "--"), s.Args...)
 	for i, a := range args {
