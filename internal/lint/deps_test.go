@@ -227,8 +227,8 @@ const policy = `
 	internal/exit < internal/advice < internal/advice/advicetest < integration;
 	# Marks keys and values in messages. Every package may import it (see always).
 	NONE < internal/userdata;
-	# Keeps secrets out of messages and positions.
-	NONE < internal/secret < taskmanager, taskmanager/worker, connectors, weir;
+	# Keeps secrets out of messages and positions. It finds them in the quoted words of hints, too.
+	internal/exit < internal/secret < taskmanager, taskmanager/worker, connectors, weir;
 	internal/jobbinary < jobmanager/rest;
 	# Quotes arguments of commands in error messages.
 	internal/exit < coordinator, internal/snapshot/entries, internal/statecheck;

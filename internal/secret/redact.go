@@ -8,15 +8,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/exit"
 )
 
-const (
-	// redacted is shown in place of a secret.
-	redacted = "***"
-	// wordSecret is the length from which a secret is replaced if it is a whole word. A shorter one must
-	// also stand where a credential does: after '=', ':' or '/'.
-	wordSecret = 4
-)
+// wordSecret is the length from which a secret is replaced if it is a whole word. A shorter one must
+// also stand where a credential does: after '=', ':' or '/'.
+const wordSecret = 4
 
 // partsOf returns value, and the parts of it that a message may have on their own: the lines of a
 // key, and the password, path and query of a URL.
@@ -47,6 +46,7 @@ func formsOf(value string) []string {
 	if plain, err := url.PathUnescape(value); err == nil {
 		forms = append(forms, plain)
 	}
+	forms = append(forms, inShell(value)...)
 	for range 2 { // an error that quotes a value may be quoted itself
 		for _, f := range forms {
 			forms = append(forms, inner(strconv.Quote(f)), inner(strconv.QuoteToASCII(f)), inJSON(f, true), inJSON(f, false))
@@ -60,6 +60,12 @@ func formsOf(value string) []string {
 	return forms
 }
 
+// inShell returns value as a part of a word in a hint, in '…' and in $'…'.
+func inShell(value string) []string {
+	escaped := strings.TrimPrefix(exit.Quote("\x00"+value), `$'\000`)
+	return []string{strings.ReplaceAll(value, "'", `'\''`), strings.TrimSuffix(escaped, "'")}
+}
+
 func inner(quoted string) string { return quoted[1 : len(quoted)-1] }
 
 func inJSON(value string, escapeHTML bool) string {
@@ -70,7 +76,7 @@ func inJSON(value string, escapeHTML bool) string {
 	return inner(strings.TrimSuffix(b.String(), "\n"))
 }
 
-// Redact returns text with "***" in place of each secret.
+// Redact returns text with "***" in place of each secret. A command in a hint does not run with that mask.
 func (s *Set) Redact(text string) string {
 	forms := s.forms.Load()
 	if forms == nil {
@@ -103,10 +109,10 @@ func (s *Set) Redact(text string) string {
 		case !h:
 			b.WriteByte(text[i])
 		case i == 0 || !hidden[i-1]:
-			b.WriteString(redacted)
+			b.WriteString(advice.Mask)
 		}
 	}
-	return b.String()
+	return advice.GuardMasks(b.String())
 }
 
 // matchLength returns the length of form at the start of text, or 0 if it is not there. Each byte

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/weirstream/weir/internal/advice"
 )
 
 func TestRedactFindsEachForm(t *testing.T) {
@@ -84,5 +86,38 @@ func TestReplaceIsFrozen(t *testing.T) {
 		if got := s.Replace(text, strings.ToUpper); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
+	}
+}
+
+// TestRedactedHints checks that a hint with a secret neither shows it, nor has a command that runs without it.
+func TestRedactedHints(t *testing.T) {
+	const (
+		note = " (replace *** where it hides a password or a secret):  "
+		edit = "weir snapshot edit LAST TO --operator in --split "
+	)
+	for _, c := range []struct {
+		secret string
+		hint   advice.Hint
+		want   string
+	}{
+		{"made-up-token", advice.ReadFileAgain("in", "/data/made-up-token.csv"), edit + "/data/'***'.csv --offset 0"},
+		{"it's-made-up", advice.ReadFileAgain("in", "/data/it's-made-up.csv"), edit + "'/data/***.csv' --offset 0"},
+		{"it's-mäde-up", advice.ReadFileAgain("in", "/\n'; /it's-mäde-up"), edit + `$'/\012\'; /***' --offset 0`},
+		{"orders", advice.AddReload("orders"), "-D execution.state-recovery.reload='***'"},
+		{"weir", advice.StartAgain("a"), "'***' start a"},
+		{"state", advice.CancelAndDropRefusedRows("a"), "# weir cancel a; weir start a -D execution.'***'-recovery.accept-loss=true"},
+	} {
+		var s Set
+		s.Add("name", c.secret)
+		got := s.Redact("it fails; " + c.hint.String() + "\nnext line")
+		if !strings.HasSuffix(got, note+c.want+"\nnext line") || s.Redact(got) != got {
+			t.Errorf("without %q:\n%s\nwant the command %s", c.secret, got, c.want)
+		}
+	}
+	var s Set
+	s.Add("name", "made-up-token")
+	hint := advice.StartAgain("a").String()
+	if got := s.Redact("made-up-token fails; " + hint); got != "*** fails; "+hint {
+		t.Errorf("a command without a secret is changed: %s", got)
 	}
 }
