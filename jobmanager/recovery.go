@@ -161,7 +161,7 @@ func (v *recoverer) words(snapshot string) (words []string) {
 		words = append(words, "-s", snapshot)
 	}
 	for _, key := range slices.Sorted(maps.Keys(v.asked.Settings)) {
-		words = append(words, "-D", key+"="+v.asked.Settings[key])
+		words = append(words, "-D", shownSetting(key, v.asked.Settings[key]))
 	}
 	if v.asked.Args != nil {
 		words = slices.Concat(words, []string{"--"}, manifest.HidePasswords(v.asked.Args))

@@ -59,7 +59,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	root.SetIn(c.stdin)
 	root.SetOut(c.stdout)
 	root.SetErr(c.stderr)
-	return c.reportError(root.ExecuteContext(ctx))
+	return c.reportError(c.explainMask(root.ExecuteContext(ctx)))
 }
 
 // getenv returns the value of an environment variable, "" if it is not set.

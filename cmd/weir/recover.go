@@ -26,6 +26,7 @@ type recoverFlags struct {
 	settings      map[string]string // of -D and -p
 	start, again  bool
 	drill, dryRun bool
+	literalStars  bool
 	snapshot      string // of -s
 	names         []string
 	args          []string // nil keeps the job's arguments
@@ -83,6 +84,7 @@ those of the one lineage that is named.`,
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the warnings of --start, and start nothing")
 	cmd.Flags().StringVarP(&f.snapshot, "fromSavepoint", "s", "", "use the named lineage's snapshot at `PATH` instead of its newest one")
 	cmd.Flags().BoolVar(&f.drill, "drill", false, "start the lineages as a drill, apart from their lineages and installed names")
+	cmd.Flags().BoolVar(&f.literalStars, "literal-stars", false, "pass *** to the program even where it stands in place of a password")
 	return cmd
 }
 

@@ -75,6 +75,9 @@ func (c *cli) startRecovered(ctx context.Context, root string, all []recovered, 
 func (c *cli) continueLineage(
 	ctx context.Context, cl *client.Client, known []api.Lineage, root string, r *recovered, f recoverFlags,
 ) error {
+	if err := f.checkUnmasked(r.Lineage); err != nil {
+		return err
+	}
 	refusal := r.refusal(root, f)
 	if refusal == nil {
 		refusal = c.startLineage(ctx, cl, root, r, f)

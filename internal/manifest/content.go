@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
@@ -72,15 +73,33 @@ func HidePasswords(args []string) []string {
 	hidden := slices.Clone(args)
 	for i, arg := range args {
 		if i > 0 && secretFlag.MatchString(args[i-1]) && arg != "" {
-			hidden[i] = "***"
+			hidden[i] = advice.Mask
 			continue
 		}
 		if at := userInfo.FindStringSubmatchIndex(arg); at != nil && at[2] >= 0 {
-			arg = arg[:at[3]] + "***@" + arg[at[1]:]
+			arg = arg[:at[3]] + advice.Mask + "@" + arg[at[1]:]
 		} else if at != nil {
-			arg = arg[:at[5]] + "***" + arg[at[6]:]
+			arg = arg[:at[5]] + advice.Mask + arg[at[6]:]
 		}
-		hidden[i] = secretValue.ReplaceAllString(arg, "${1}***")
+		hidden[i] = secretValue.ReplaceAllString(arg, "${1}"+advice.Mask)
 	}
 	return hidden
+}
+
+// maskedValue matches the masks that HidePasswords leaves within an argument.
+var maskedValue = regexp.MustCompile(secretName + `"?\s*[=:]\*{3}$|://[^/:@]*:\*{3}@|^[^:]*:\*{3}@(?:tcp\w?\(|unix\(|/)`)
+
+// Masked returns the arguments that have *** where HidePasswords puts it, with their flags and without
+// their other passwords. Stars elsewhere, as in a glob, are not masks.
+func Masked(args []string) (places []string) {
+	hidden := HidePasswords(args)
+	for i, arg := range args {
+		switch {
+		case i > 0 && secretFlag.MatchString(args[i-1]) && arg == advice.Mask:
+			places = append(places, hidden[i-1]+" "+arg)
+		case maskedValue.MatchString(arg):
+			places = append(places, hidden[i])
+		}
+	}
+	return places
 }

@@ -1,0 +1,20 @@
+package jobmanager
+
+import (
+	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/manifest"
+)
+
+// shownSetting returns key=value for a hint. No valid setting of a job has a password, but a hint may repeat
+// a request before its settings are checked. An invalid setting is refused with its mask, too.
+func shownSetting(key, value string) string {
+	pair := []string{key + "=" + value}
+	layer, err := config.Flags(pair)
+	if err == nil {
+		_, _, err = config.CheckTyped(layer)
+	}
+	if err != nil {
+		return manifest.HidePasswords(pair)[0]
+	}
+	return pair[0]
+}
