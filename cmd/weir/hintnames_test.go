@@ -52,6 +52,13 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.AssumeFlinkStopped(),
 		advice.RunFinishedAgain(),
 		advice.KeepOneBroadcastCopy(),
+		// kept.go
+		advice.UndoStart(n.job(), n.job(), n.path(), "--map-uid", advice.Mapping(n.uid(), n.uid())),
+		advice.UndoStartWithProgram(n.job(), n.path()),
+		advice.DeleteKept(n.path()),
+		advice.AllowDrop(),
+		// views.go
+		advice.RebuildViews(advice.AddReload(n.uid(), n.uid()), n.text()).AddedTo([]string{"start", n.typed()}),
 		// inspect.go
 		advice.Describe(n.job()).For(n.text()),
 		advice.Logs(n.job()),
@@ -150,9 +157,6 @@ func hintsWithNames(n *names) []advice.Hint {
 		// slots.go
 		advice.SkipChange(n.job(), n.any()),
 		advice.CopySlot(n.plain()),
-		advice.ReloadOnNewSlot(n.uid(), n.uid()),
-		advice.UndoUpgrade(n.job(), n.job(), n.path(), "--map-uid", advice.Mapping(n.uid(), n.uid())),
-		advice.DeleteKept(n.location()),
 		// snapshots.go
 		advice.StartFromChanged(n.job(), n.path()),
 		advice.ImportTables(n.path(), n.text()),
@@ -525,7 +529,7 @@ func TestEachHintTakesOddNames(t *testing.T) {
 	for _, path := range files {
 		for _, decl := range parse(path).Decls {
 			fn, ok := decl.(*ast.FuncDecl)
-			if !ok || !fn.Name.IsExported() || fn.Type.Results == nil || fn.Name.Name == "Parse" || called[fn.Name.Name] {
+			if !ok || !fn.Name.IsExported() || fn.Type.Results == nil || fn.Name.Name == "Parse" || fn.Name.Name == "Remedy" || called[fn.Name.Name] {
 				continue
 			}
 			for n := range ast.Preorder(fn.Type.Results) {

@@ -73,7 +73,7 @@ func openFile(
 	move, err := from(codec.Schema(rest[:n]))
 	if err != nil {
 		return nil, nil, operator.Fatal(fmt.Errorf("the results of a batch can't be read by this program: %w; they stay in the snapshot. "+
-			"Let the previous program write them before you change their type", err))
+			"Let the previous program write them before you change their type, or convert them with codec.Up", err))
 	}
 	if move != nil {
 		if fields := codec.Dropped(rest[:n], schema); len(fields) > 0 {

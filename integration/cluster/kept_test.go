@@ -19,25 +19,25 @@ import (
 
 const refuseDrop = "-Dexecution.state-recovery.refuse-drop=true"
 
-// accounts is a cluster that runs the program jobs/accounts.
-type accounts struct {
+// ledger is a cluster that runs the program jobs/accounts.
+type ledger struct {
 	*harness.Cluster
 	t            *testing.T
 	program, out string
 }
 
-func newAccounts(t *testing.T, settings ...string) *accounts {
+func newLedger(t *testing.T, settings ...string) *ledger {
 	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Slots: 2, Settings: settings})
-	return &accounts{c, t, harness.Binary(t, "./integration/cluster/jobs/accounts"), filepath.Join(c.Dir, "out")}
+	return &ledger{c, t, harness.Binary(t, "./integration/cluster/jobs/accounts"), filepath.Join(c.Dir, "out")}
 }
 
 // with returns a command that ends with the program and its arguments.
-func (a *accounts) with(command []string, args ...string) []string {
+func (a *ledger) with(command []string, args ...string) []string {
 	return slices.Concat(command, []string{a.program, "--", "--out", a.out}, args)
 }
 
 // newest returns the published line with the most payments.
-func (a *accounts) newest() (payments, cents int) {
+func (a *ledger) newest() (payments, cents int) {
 	for _, line := range harness.Published(a.t, a.out) {
 		var p, c int
 		if _, err := fmt.Sscan(line, &p, &c); err != nil {
@@ -52,7 +52,7 @@ func (a *accounts) newest() (payments, cents int) {
 
 // hasAllCents waits until the job id has passed all earlier results, and reports whether its balance has
 // each payment.
-func (a *accounts) hasAllCents(id string) bool {
+func (a *ledger) hasAllCents(id string) bool {
 	a.t.Helper()
 	a.AwaitCheckpoints(id, 1)
 	before, _ := a.newest()
@@ -65,19 +65,19 @@ func (a *accounts) hasAllCents(id string) bool {
 }
 
 // run submits the program, and waits for its first results.
-func (a *accounts) run(flags ...string) string {
+func (a *ledger) run(flags ...string) string {
 	id := a.Must(a.with(append([]string{"run", "-d"}, flags...))...).LastLine()
 	a.hasAllCents(id)
 	return id
 }
 
 // awaitReleased waits until the job id no longer needs the snapshot that it has started from.
-func (a *accounts) awaitReleased(id string) *api.Job {
+func (a *ledger) awaitReleased(id string) *api.Job {
 	return a.AwaitJob(id, "has its own files", func(j *api.Job) bool { return j.StartedFrom.Released })
 }
 
 // checkEnding checks that a command has ended with what it has dropped and kept, and has said that once.
-func (a *accounts) checkEnding(r harness.Result, dropped string) {
+func (a *ledger) checkEnding(r harness.Result, dropped string) {
 	a.t.Helper()
 	_, last, found := strings.Cut(r.Stderr, "\ndropped: "+dropped)
 	for _, line := range slices.Collect(strings.Lines(last))[1:] {
@@ -92,7 +92,7 @@ func (a *accounts) checkEnding(r harness.Result, dropped string) {
 func TestUpgradeKeepsDroppedState(t *testing.T) {
 	t.Parallel()
 	const field = `the field Cents of the value state "value" of operator "accounts"`
-	a := newAccounts(t, "jobstore.max-capacity=1")
+	a := newLedger(t, "jobstore.max-capacity=1")
 	id := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints",
 		"-Dexecution.checkpointing.externalized-checkpoint-retention=DELETE_ON_CANCELLATION")
 	for _, c := range []struct{ flag, arg, dropped string }{
@@ -141,7 +141,7 @@ func TestUpgradeKeepsDroppedState(t *testing.T) {
 // otherwise delete: a scheduled savepoint, which the job also asks to claim.
 func TestStartKeepsDroppedState(t *testing.T) {
 	t.Parallel()
-	a := newAccounts(t, "jobstore.max-capacity=1", "execution.state-recovery.refuse-drop=true")
+	a := newLedger(t, "jobstore.max-capacity=1", "execution.state-recovery.refuse-drop=true")
 	first := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints", "-Dexecution.checkpointing.savepoint-interval=1s",
 		"-Dexecution.checkpointing.savepoint-retention=4")
 	var scheduled []string

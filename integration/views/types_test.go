@@ -307,7 +307,7 @@ func TestDiscardedRows(t *testing.T) {
 			t.Errorf("got %+v, and the losses %q", rows, report.Lost())
 		}
 		x.refusesEarlierRelease(before, "t0", "codec.Up")
-		advicetest.Command(t, x.refusal(before, "t1"), advice.AddReload("t0", "t1").For("to load the table again, replace the command's reload with"))
+		advicetest.Command(t, x.refusal(before, "t1"), advice.AddReload("t0", "t1"))
 		x.followReload(before, x.refusal(before, ""), advice.AddReload("t0"))
 
 		during := x.cancel()
@@ -368,12 +368,12 @@ func TestOneWarningForFunctions(t *testing.T) {
 		x.queries = []query{{Kind: "map", Left: 2, N: 3}, {Kind: "join", Left: 0, Right: 1, N: 3}}
 		m := x.open(snapshot).Metadata()
 		for reload, want := range map[string]string{"": `"v3" or "v4"`, "t2": `"v4"`, "t0,t1": `"v3"`, "log": ""} {
-			warnings := statecheck.ViewWarnings(m, x.plan(), reload)
-			if named := regexp.MustCompile(`".*"`).FindString(strings.Join(warnings, "\n")); named != want || len(warnings) > 1 {
-				t.Errorf("with the reload %q: got %q, want one warning for %s", reload, warnings, want)
+			warning := statecheck.ViewWarning(m, x.plan(), reload)
+			if named := regexp.MustCompile(`".*"`).FindString(warning.Text); named != want {
+				t.Errorf("with the reload %q: got %q, want a warning for %s", reload, warning, want)
 			}
 		}
-		x.followReload(snapshot, statecheck.ViewWarnings(m, x.plan(), "")[0], advice.AddReload("t0", "t1", "t2"))
+		x.followReload(snapshot, statecheck.ViewWarning(m, x.plan(), "").String(), advice.AddReload("t0", "t1", "t2"))
 		x.awaitFinal()
 	})
 }

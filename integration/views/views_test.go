@@ -96,10 +96,8 @@ func (x *run) reloadFor(snapshot, uid string) string {
 	s, err := savepoint.Open(x.t.Context(), snapshot)
 	check(x.t, err)
 	defer s.Close()
-	for _, warning := range statecheck.ViewWarnings(s.Metadata(), x.plan(), "") {
-		if strings.Contains(warning, `"`+uid+`"`) {
-			return advisedReload(warning)
-		}
+	if warning := statecheck.ViewWarning(s.Metadata(), x.plan(), ""); strings.Contains(warning.Text, `"`+uid+`"`) {
+		return advisedReload(warning.String())
 	}
 	x.t.Fatalf("no warning names %q", uid)
 	return ""

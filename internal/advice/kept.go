@@ -1,5 +1,7 @@
 package advice
 
+import "slices"
+
 // These hints are for a start that drops stored values, and for the snapshot that keeps them.
 
 // UndoStart cancels the job next, and starts the program of the job old from the snapshot that the start of
@@ -7,7 +9,7 @@ package advice
 // which has been deleted leaves next running.
 func UndoStart(old, next, snapshot string, flags ...string) Hint {
 	h := StartFromSnapshot(old, HasEnded, snapshot, flags...).For("to go back to the old program")
-	check := weir(append([]string{"start", old, "-s", snapshot}, flags...)...) + " --check"
+	check := weirOn("start", old, slices.Concat([]string{"-s", snapshot}, flags, []string{"--check"})...)
 	h.Command = check + " && " + ByCancel.before(next) + h.Command
 	return h
 }
@@ -24,7 +26,7 @@ func UndoStartWithProgram(next, snapshot string) Hint {
 
 // DeleteKept deletes the snapshot that a start has kept for UndoStart.
 func DeleteKept(snapshot string) Hint {
-	return Hint{Purpose: "when you no longer need that state, delete it", Command: weir("snapshot", "delete", snapshot)}
+	return Hint{Purpose: "when you no longer need that state, delete it", Command: weir("snapshot", "delete", pathOperand(snapshot))}
 }
 
 // AllowDrop lets a job drop stored values although its program or the cluster refuses that.

@@ -15,7 +15,7 @@ func RebuildViews(reload Hint, uids ...string) Hint {
 	return Hint{
 		Loss: "this drops the state of " + strings.Join(quoted, ", ") + ", and any records in flight to them",
 		Purpose: "to fill them again, give each a new uid, empty the targets of the sinks among them, " +
-			"and repeat the command, without any reload that it has, with",
+			"and repeat the command with",
 		Command: "-n " + reload.Command,
 	}
 }

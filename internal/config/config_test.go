@@ -456,3 +456,11 @@ func TestGivenResetThreshold(t *testing.T) {
 		}
 	}
 }
+
+// TestRepeatedReload checks that a hint can add its reload to a command that has one.
+func TestRepeatedReload(t *testing.T) {
+	l, err := Flags([]string{Reload.Key + "=a", Reload.Key + "=a,b"})
+	if got := l.Values[Reload.Key]; err != nil || got != "a,a,b" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}

@@ -121,7 +121,8 @@ var (
 			"Each loss becomes an event. It applies to one start: jobs that continue this one do not inherit it.")
 	Reload = stringKey("execution.state-recovery.reload", "", Job,
 		"The uids of sources, separated by commas, that load their tables again instead of continuing from the job's first snapshot. "+
-			"The uid of a Pick stands for one table of a source. Rows that were deleted meanwhile are then deleted. It applies to one start.")
+			"The uid of a Pick stands for one table of a source. Within a uid, a comma is written as \\x2c, and a space at either end as \\x20. "+
+			"Rows that were deleted meanwhile are then deleted. It applies to one start.")
 	KeepRows = stringKey("execution.state-recovery.keep-rows", "", Job,
 		"The id that a source's failure has printed for a migration which may have changed rows without a trace in the log. "+
 			"The job then continues after that migration, and no other, without a reload. It applies to one start.")

@@ -24,8 +24,15 @@ type Reload struct {
 }
 
 // ReloadedSources returns the uids in a value of the setting execution.state-recovery.reload.
-// advice.JoinUIDs makes such a value.
-func ReloadedSources(setting string) (uids []string) { return advice.SplitUIDs(setting) }
+// advice.JoinUIDs makes such a value. A uid may be repeated there, and is returned once.
+func ReloadedSources(setting string) (uids []string) {
+	for _, uid := range advice.SplitUIDs(setting) {
+		if !slices.Contains(uids, uid) {
+			uids = append(uids, uid)
+		}
+	}
+	return uids
+}
 
 // noSource returns the error for a uid that the plan lacks. If it may be a part of a uid that was not
 // escaped, the error says how to write that one.

@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/exit"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -77,7 +78,7 @@ func Check(m *metapb.CheckpointMetadata, plan *metapb.Plan, o Options) *Report {
 	}
 	if problem, hint := CheckMapping(plan, o.MapUIDs); problem != "" {
 		r.Reason = problem
-		r.hint(sentence(hint))
+		r.hint(advice.Remedy(hint))
 	}
 	if o.Graph != nil && r.Err() == nil {
 		subtasks, err := restore.Plan(m, o.Graph, restore.Options{AllowNonRestored: o.AllowNonRestored, Foreign: true})
@@ -108,7 +109,7 @@ func CheckMapping(plan *metapb.Plan, uids map[string]string) (problem, hint stri
 		if !slices.Contains(all, after) {
 			hint := "its operators are " + strings.Join(all, ", ")
 			if near := config.Nearest(after, all); near != "" && after != undecidedTarget {
-				hint = "did you mean --map-uid " + before + "=" + near + "?"
+				hint = "did you mean --map-uid " + exit.Quote(advice.Mapping(before, near)) + "?"
 			}
 			return fmt.Sprintf("--map-uid %s=%s: the program has no operator %q", before, after, after), hint
 		}
@@ -145,6 +146,7 @@ func (c *checker) hint(hints ...advice.Hint) {
 func (c *checker) inProgram() Operator {
 	op := Operator{UID: c.now.Uid, Verdict: New, States: []State{}}
 	storedStates := c.stored()
+	c.noteEmpty(storedStates)
 	var nowhere, changed string
 	if c.old != nil {
 		op.Verdict, op.Parallelism, op.Bytes = Mapped, int(c.old.Parallelism), bytesOf(c.old)
@@ -205,10 +207,10 @@ func (c *checker) inProgram() Operator {
 // adviseDrop adds the hints that start an incompatible operator without the state that it can't use.
 func (c *checker) adviseDrop(op Operator) {
 	if op.Detail != "" {
-		c.hint(sentence("undo the change"), renameHint(c.now))
+		c.hint(advice.Remedy("undo the change"), renameHint(c.now))
 		return
 	}
-	c.hint(sentence("undo the change, or convert a changed type with codec.Up"))
+	c.hint(advice.Remedy("undo the change, or convert a changed type with codec.Up"))
 	for _, s := range op.States {
 		switch {
 		case s.Verdict != Incompatible:

@@ -14,6 +14,7 @@ type loss struct {
 	what    string // a noun phrase
 	warning string
 	sized   string // the warning with the size of the data, if that is known
+	empty   bool   // the snapshot declares the state, and has no values of it
 }
 
 // Lost returns a warning for each operator, state and field that is dropped if the program starts from
@@ -36,7 +37,9 @@ func (r *Report) LostWithoutSizes() (warnings []string) {
 // Drops names all stored values that the program drops or may read wrongly, as noun phrases.
 func (r *Report) Drops() (all []string) {
 	for _, l := range r.losses() {
-		all = append(all, l.what)
+		if !l.empty {
+			all = append(all, l.what)
+		}
 	}
 	return append(all, r.drops...)
 }
@@ -51,6 +54,15 @@ func (r *Report) DropsFields() bool {
 // drop notes stored values that Operators does not show as dropped. The caller has warned of them.
 func (r *Report) drop(format string, args ...any) {
 	r.drops = appendNew(r.drops, fmt.Sprintf(format, args...))
+}
+
+// noteEmpty notes those of the operator's stored states that have no values.
+func (c *checker) noteEmpty(states map[string]*storedState) {
+	for name, s := range states {
+		if s.empty || len(s.lists) > 0 && !hasKeyedState(c.old) {
+			c.r.empty = append(c.r.empty, [2]string{c.old.Uid, name})
+		}
+	}
 }
 
 func (r *Report) losses() (all []loss) {
@@ -69,7 +81,10 @@ func (r *Report) losses() (all []loss) {
 			all = append(all, loss{what: what, warning: what + " are dropped: " + op.Detail})
 		}
 		for _, s := range op.States {
-			all = append(all, lossesOf(op, s)...)
+			for _, l := range lossesOf(op, s) {
+				l.empty = slices.Contains(r.empty, [2]string{op.UID, s.Name})
+				all = append(all, l)
+			}
 		}
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/coordinator/restore"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/proto/metapb"
@@ -33,7 +34,7 @@ func (r *Report) checkEnded(
 			cause := "its input had ended in the snapshot"
 			if drained {
 				cause = "the snapshot was taken by a drain"
-				r.hint(sentence("a snapshot from before the drain does not have this problem"))
+				r.hint(advice.Remedy("a snapshot from before the drain does not have this problem"))
 			}
 			r.refuse(op.Uid,
 				fmt.Sprintf("%s, so its event time has ended, and every record from source %q would be late; "+

@@ -37,6 +37,3 @@ func (f Finding) After(beginning string) Finding {
 	f.Text = beginning + f.Text
 	return f
 }
-
-// sentence returns a hint that has no command.
-func sentence(text string) advice.Hint { return advice.Remedy(text) }

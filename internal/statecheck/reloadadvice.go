@@ -18,21 +18,12 @@ func AdviseReload(m *metapb.CheckpointMetadata, plan *metapb.Plan, uids []string
 	}
 	uids = job.ReloadedWith(plan, uids...)
 	if _, err := restore.ReloadFrom(m, plan, uids); err != nil {
-		return sentence(advice.NoReload(err))
+		return advice.Remedy(advice.NoReload(err))
 	}
 	if _, wayOn := reloadObstacles(m, plan, uids); wayOn != "" {
-		return sentence(wayOn)
+		return advice.Remedy(wayOn)
 	}
 	return advice.AddReload(uids...)
-}
-
-// replacing adapts a result of AdviseReload to a command that has this reload already, because a command
-// refuses a setting that is given twice.
-func replacing(reload string, h advice.Hint) advice.Hint {
-	if reload == "" || h.Command == "" {
-		return h
-	}
-	return h.For("to load the table again, replace the command's reload with")
 }
 
 // originsToReload returns the uids of the sources and Picks before an operator that a reload of uids leaves out.

@@ -40,8 +40,8 @@ func (c *checker) checkRenames(what string, stored, program codec.Schema) (probl
 		if !c.plan.ReversesRenames {
 			reasons = append(reasons, fmt.Sprintf("field %s was renamed to %s, and the program was built with a version "+
 				"of Weir that can't reverse that, so it would lose the values", f.Path, f.Stored))
-			hints = append(hints, sentence(fmt.Sprintf("give field %s the tag `weir:\"was=%s\"`", f.Path, f.Stored)),
-				sentence("or build the program with the current version of the module github.com/weirstream/weir"))
+			hints = append(hints, advice.Remedy(fmt.Sprintf("give field %s the tag `weir:\"was=%s\"`", f.Path, f.Stored)),
+				advice.Remedy("or build the program with the current version of the module github.com/weirstream/weir"))
 		}
 	}
 	for _, f := range renames.Doubtful {
@@ -56,8 +56,8 @@ func (c *checker) checkRenames(what string, stored, program codec.Schema) (probl
 			continue
 		}
 		reasons = append(reasons, why)
-		hints = append(hints, sentence("go back one version at a time, with the program before the last rename first"),
-			sentence("or, if the program is newer, "+confirm))
+		hints = append(hints, advice.Remedy("go back one version at a time, with the program before the last rename first"),
+			advice.Remedy("or, if the program is newer, "+confirm))
 	}
 	if problem = strings.Join(reasons, "; "); problem == "" {
 		return ""

@@ -53,6 +53,7 @@ type Report struct {
 	mappings []advice.Hint // for unmapped operators
 	hints    []advice.Hint // for the other problems
 	drops    []string      // the part of Drops that Operators does not show
+	empty    [][2]string   // uid and name of each stored state without values
 }
 
 func (r *Report) warn(format string, args ...any) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/coordinator/restore"
@@ -77,7 +76,7 @@ func (c *checker) checkDiscarded(old *storedState) string {
 	default:
 		return ""
 	}
-	c.hint(sentence(wayOn))
+	c.hint(advice.Remedy(wayOn))
 	c.obstacle = cause + "; " + wayOn
 	return c.obstacle
 }
@@ -97,7 +96,7 @@ func reloadObstacles(m *metapb.CheckpointMetadata, plan *metapb.Plan, uids []str
 	if all, wayOn = obstacles(m, plan); wayOn == "" { // this spares the copy of m
 		return nil, ""
 	}
-	reloaded, _, err := restore.Reloaded(m, plan, strings.Join(uids, ","))
+	reloaded, _, err := restore.Reloaded(m, plan, advice.JoinUIDs(uids...))
 	if err != nil {
 		return all, wayOn
 	}
@@ -139,7 +138,7 @@ func (c *tableCheck) adviseUnreadable(all []unreadable) {
 	left, wayOn := reloadObstacles(c.m, c.plan, uids)
 	if wayOn == "" {
 		c.needed = uids
-		wayOn = replacing(c.reload, AdviseReload(c.m, c.plan, uids)).String()
+		wayOn = AdviseReload(c.m, c.plan, uids).String()
 	} else {
 		c.adviseRebuild(left, uids)
 	}
@@ -164,9 +163,9 @@ func (c *tableCheck) adviseRebuild(all []unreadable, uids []string) {
 		return
 	}
 	if slices.ContainsFunc(all, func(u unreadable) bool { return u.keys }) {
-		c.r.hint(sentence("undo the change"))
+		c.r.hint(advice.Remedy("undo the change"))
 	} else {
-		c.r.hint(sentence("undo the change, or convert a changed type with codec.Up: " +
+		c.r.hint(advice.Remedy("undo the change, or convert a changed type with codec.Up: " +
 			"register it with env.Use(codec.Struct[T](name, 1, codec.Up(0, f))), or with its next version if it has one"))
 	}
 	rebuilt := rebuiltWith(c.plan, all)

@@ -124,6 +124,7 @@ func (c *checker) compare(old *storedState, now *metapb.State) State {
 	var notes []string
 	if old.discarded {
 		s.Verdict, notes = Migrated, []string{discardNote(old, now.ValueSchema)}
+		c.r.drop("the stored rows of operator %q, which the reload replaces", c.now.Uid)
 	}
 	for _, writer := range writers {
 		if len(writer) == 0 || bytes.Equal(writer, now.ValueSchema) {
@@ -208,7 +209,7 @@ func (c *checker) checkOrder(old *storedState, s *State, program codec.Schema) {
 			c.r.drop("the exact values of %s in the state %q of operator %q", what, s.Name, c.now.Uid)
 		default:
 			s.Verdict, s.Detail = Incompatible, why
-			c.hint(sentence(hint), advice.AcceptValues())
+			c.hint(advice.Remedy(hint), advice.AcceptValues())
 		}
 	}
 }

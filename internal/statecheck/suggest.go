@@ -59,7 +59,7 @@ func Suggest(within string, orphans []Orphan) (hints []advice.Hint, certain map[
 	for _, target := range contested {
 		var lost []string
 		for _, o := range rivals[target] {
-			hints, lost = append(hints, sentence(fmt.Sprintf("%q (%s) fits %q", o.Name, o.About, target))), appendNew(lost, o.Lost...)
+			hints, lost = append(hints, advice.Remedy(fmt.Sprintf("%q (%s) fits %q", o.Name, o.About, target))), appendNew(lost, o.Lost...)
 		}
 		choices := fmt.Sprintf("each of these %d fits %q", len(rivals[target]), target)
 		hints = append(hints, advice.ChooseMapping(within, undecidedOrphan, target, choices, lost...))

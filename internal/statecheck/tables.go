@@ -46,7 +46,7 @@ func (r *Report) checkTables(
 	if len(c.causes) == 0 {
 		return
 	}
-	remedy := replacing(reload, AdviseReload(m, plan, c.needed)).String()
+	remedy := AdviseReload(m, plan, c.needed).String()
 	for uid, cause := range c.causes {
 		r.refuse(uid, cause+"; "+remedy)
 	}

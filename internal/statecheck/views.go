@@ -147,9 +147,10 @@ func (c *tableCheck) needsRows(op *metapb.Operator, in *metapb.ViewInput, cause 
 	}
 }
 
-// ViewWarnings is for a start from m with another program than the one that has written it. No check can
-// compare functions, so it returns one warning that names the views and the reload for all of them, or none.
-func ViewWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) (warnings []string) {
+// ViewWarning is for a start from m with another program than the one that has written it. No check can
+// compare functions, so the finding names the views and one reload for all of them. It has no text if
+// the start reloads them all.
+func ViewWarning(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string) Finding {
 	reloaded := job.ReloadedSources(reload)
 	var views, needed, stuck []string // stuck has the views whose tables can't be loaded again
 	var noReload advice.Hint
@@ -170,7 +171,7 @@ func ViewWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string
 		}
 	}
 	if len(views) == 0 {
-		return nil
+		return Finding{}
 	}
 	clauses := []string{fmt.Sprintf("if a function of view %s has changed, the view keeps the results of the old one", quoted(views, " or "))}
 	switch {
@@ -181,10 +182,11 @@ func ViewWarnings(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string
 	case len(views) > 1 && len(needed) > 1:
 		clauses = append(clauses, "a view needs only the tables that it is made of")
 	}
+	f := Finding{Text: strings.Join(clauses, "; ")}
 	if len(needed) > 0 {
-		clauses = append(clauses, replacing(reload, AdviseReload(m, plan, slices.Concat(reloaded, needed))).String())
+		f.Hints = []advice.Hint{AdviseReload(m, plan, slices.Concat(reloaded, needed))}
 	}
-	return []string{strings.Join(clauses, "; ")}
+	return f
 }
 
 // hasFunction reports whether op is the last stage of a view that a function of the program computes.

@@ -112,7 +112,7 @@ func restoreFlags(rec *metapb.JobRecord) (flags []string) {
 		flags = append(flags, "-n")
 	}
 	for _, m := range rec.UidMap {
-		flags = append(flags, "--map-uid", m.From+"="+m.To)
+		flags = append(flags, "--map-uid", advice.Mapping(m.From, m.To))
 	}
 	if reloads(rec) {
 		flags = append(flags, "-D", config.Reload.Key+"="+setting(rec, config.Reload))

@@ -197,7 +197,9 @@ func (d *decision) announceViews() {
 	if writer := d.State(m.JobId); writer != nil && sameProgram(writer.Record, d.Record) {
 		return
 	}
-	d.warnOfEach(statecheck.ViewWarnings(m, d.Facts.Plan, setting(d.Record, config.Reload)))
+	if f := statecheck.ViewWarning(m, d.Facts.Plan, setting(d.Record, config.Reload)); f.Text != "" {
+		d.report(f)
+	}
 }
 
 // sameProgram reports whether two jobs have the same binary and plan. a may be nil.

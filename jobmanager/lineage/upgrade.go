@@ -594,7 +594,7 @@ func (s step) enterRollback(cause error) Action {
 	e := failed(cause.Error())
 	errors.As(cause, &e)
 	a.Upgrade.Code, a.Upgrade.Failure, a.Upgrade.FailureKind, a.Upgrade.Hints = e.Code, e.Error(), e.Kind, e.Hints
-	if e.Code == Failed && s.New != nil {
+	if e.Code == Failed && s.New != nil && len(e.Hints) == 0 {
 		a.Upgrade.Hints = advice.Lines(advice.Describe(s.u.NewJob))
 	}
 	return a
@@ -636,7 +636,14 @@ const (
 
 func failed(why string) *api.Error { return api.NewError(api.ErrConflict, Failed, why) }
 
-func refused(cause error) error { return failed("the new program was refused: " + cause.Error()) }
+// refused returns the failure of an upgrade whose new job was refused at the switch. It has the hints of cause.
+func refused(cause error) error {
+	var hints []string
+	if e, ok := errors.AsType[*api.Error](cause); ok {
+		hints = e.Hints
+	}
+	return api.NewError(api.ErrConflict, Failed, "the new program was refused: "+cause.Error(), hints...)
+}
 
 func (s step) oldEnded() error {
 	return api.NewError(api.ErrConflict, "JOB_ENDED",

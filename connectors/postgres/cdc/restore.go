@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/exit"
 )
 
 // restore decodes a split, and adapts it to the tables and columns that the program reads now.
@@ -67,7 +68,7 @@ func (e env) adapt(s *split) error {
 func (e env) refuseProgram(tables []string, cause error) error {
 	if e.single {
 		return refuse("%w; to load the table again, give the source a new name for its slot, start or upgrade the job with the setting "+
-			"execution.state-recovery.reload=%s, and drop the old slot when the table is loaded", cause, e.c.UID)
+			"execution.state-recovery.reload=%s, and drop the old slot when the table is loaded", cause, exit.Quote(advice.JoinUIDs(e.c.UID)))
 	}
 	return refuse("%w: %w; %w", advice.ErrOtherProgram, cause, advice.StaleTables(tables))
 }

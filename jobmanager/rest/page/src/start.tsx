@@ -183,7 +183,7 @@ function Check({ id, name }: { id: string; name: string }) {
   const flags = `${from === "nothing" ? " --without-state" : from ? ` -s ${quoted(from)}` : ""}${parallelism && ` -p ${parallelism}`}${drop ? " -n" : ""}${Object.entries(
     moved,
   )
-    .map(([o, n]) => ` --map-uid ${quoted(`${o}=${n}`)}`)
+    .map(([o, n]) => ` --map-uid ${quoted([o, n].map((uid) => String(uid).replaceAll("=", "\\x3d")).join("="))}`)
     .join("")}`;
   return (
     <Card
