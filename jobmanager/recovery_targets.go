@@ -9,12 +9,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/recovery"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
 // At a second site the sinks' targets are replicas too, and may be behind the snapshot. The job starts
 // from the snapshot all the same, because results that were archived look like those that are lost.
+// A target may also have results beyond the snapshot. They stay, because they may have no other copy.
 
 // checkedTargets is what the sinks say about the snapshot of a recovery.
 type checkedTargets struct {
@@ -22,23 +24,35 @@ type checkedTargets struct {
 	warnings, notices []string
 }
 
-// checkTargets asks the sinks of a program whether their targets have the results of the snapshot.
+// checkTargets asks the sinks of a program whether their targets have the results of the snapshot,
+// and what they have beyond it.
 func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, settings []*metapb.Setting) (c checkedTargets, _ error) {
-	ask := func(snapshots []string) ([]*weirpb.TargetCheck, error) {
+	send := func(check *weirpb.CheckTargets) ([]*weirpb.TargetCheck, error) {
 		q := proto.CloneOf(program)
-		q.CheckTargets = &weirpb.CheckTargets{Snapshots: snapshots, Config: settings}
+		q.CheckTargets = check
 		made, err := v.m.runProgram(ctx, q)
 		if err == nil {
 			_, err = planOf(made)
 		}
 		return made.GetTargetChecks(), err
 	}
-	answers, err := ask([]string{v.asked.Restore.Path})
+	ask := func(snapshots []string) ([]*weirpb.TargetCheck, error) {
+		return send(&weirpb.CheckTargets{Snapshots: snapshots, Config: settings})
+	}
+	known, err := v.knownJobs(ctx)
+	if err != nil {
+		return c, err
+	}
+	run, abandoned := recovery.Branches(v.facts.Point.GetJobId(), known)
+	answers, err := send(&weirpb.CheckTargets{Snapshots: []string{v.asked.Restore.Path}, Config: settings, RunId: run, Abandoned: abandoned})
 	if err != nil {
 		return c, err
 	}
 	var behind, clauses []string
 	for _, a := range answers {
+		for _, text := range a.Surplus {
+			c.warnings = append(c.warnings, fmt.Sprintf("the target of sink %q has %s", a.Uid, text))
+		}
 		switch {
 		case a.Problem != "":
 			c.notices = append(c.notices, fmt.Sprintf("the target of sink %q is not checked: %s", a.Uid, a.Problem))
@@ -63,8 +77,22 @@ func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, 
 		older = "the newest snapshot that the sinks agree with is " + agreed
 		c.notices = append(c.notices, v.goBack(agreed).String())
 	}
-	c.warnings = []string{strings.Join(clauses, ", and ") + ", which the job does not publish again; " + older}
+	c.warnings = append(c.warnings, strings.Join(clauses, ", and ")+", which the job does not publish again; "+older)
 	return c, err
+}
+
+// knownJobs returns the entries of the lineage's jobs in the replica, and then those on this cluster.
+// On the way back, only this cluster knows the jobs that it has started after the last replication.
+func (v *recoverer) knownJobs(ctx context.Context) ([]*metapb.Publication, error) {
+	retired, err := askLeader(ctx, v.d, func(d *Dispatcher, respond func(*metapb.Lineage, error)) {
+		respond(d.lineages.retired[v.request.Lineage], nil)
+	})
+	known := slices.Concat(v.facts.Published, v.lineage.GetPublished(), retired.GetPublished())
+	if v.newest != nil { // it has no entry until it is cleaned up
+		r := v.newest.Record
+		known = append(known, &metapb.Publication{JobId: r.JobId, RunId: r.RunId, Origin: r.RestorePoint})
+	}
+	return known, err
 }
 
 // newestAgreed returns the first of the snapshots that is whole, that the sinks in behind agree with,

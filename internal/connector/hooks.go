@@ -19,6 +19,7 @@ type Hooks struct {
 	Listener    operator.WatermarkListener
 	Resumer     operator.WatermarkResumer
 	Checker     TargetChecker
+	Describers  []SurplusDescriber
 	Marker      CommitMarker
 	// End has EndOfInputStep, and EndOfInput as one step, in the order in which they are called.
 	End []func() (done bool, err error)
@@ -65,6 +66,7 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Listener:    find[operator.WatermarkListener](r, "OnWatermark(at int64) error", riskResults),
 		Resumer:     find[operator.WatermarkResumer](r, "ResumeWatermark(at int64)", riskResults),
 		Checker:     findChecker(r),
+		Describers:  findDescribers(r),
 		Marker:      find[CommitMarker](r, "MarkSourceCommit()", riskUnpublished),
 	}
 	h.End = findEnd(r)
@@ -88,6 +90,19 @@ func findChecker(r *resolver) TargetChecker {
 		return nil
 	}
 	return hidden
+}
+
+// findDescribers returns Hooks.Describers. Like findChecker, it bypasses wrappers.
+func findDescribers(r *resolver) (all []SurplusDescriber) {
+	if d, ok := first[SurplusDescriber](r.layers); ok {
+		return []SurplusDescriber{d}
+	}
+	for _, w := range r.builtIn {
+		if d, ok := first[SurplusDescriber](Layers(w)); ok {
+			all = append(all, d)
+		}
+	}
+	return all
 }
 
 // checkers is a TargetChecker that agrees with a snapshot if all of its elements do.

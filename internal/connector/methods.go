@@ -3,6 +3,7 @@ package connector
 import (
 	"reflect"
 
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/stream/watermark"
 )
 
@@ -89,6 +90,22 @@ type TargetChecker interface {
 	// CheckTarget changes nothing. It says in one clause which results of the snapshot the target lacks
 	// and a restore can't publish, or returns "".
 	CheckTarget() (lacks string, err error)
+}
+
+// SurplusDescriber is a built-in TargetChecker that also tells what its target has beyond the snapshot.
+type SurplusDescriber interface {
+	// DescribeSurplus is called after CheckTarget has succeeded, and changes nothing. It returns "", or
+	// a text that continues "the target has", and may end with a hint.
+	DescribeSurplus(Branches) (string, error)
+}
+
+// Branches is what the JobManager knows of the jobs around a snapshot. They are named by their run ids.
+type Branches struct {
+	Job        string              // the job that has taken the snapshot
+	Checkpoint stream.CheckpointID // of the snapshot
+	// Abandoned has the jobs of the lineage that are not on the way to the snapshot, each with the last
+	// job on that way that it descends from.
+	Abandoned map[string]string
 }
 
 // namesakes returns the types of the methods of t that have the name of an optional method. The names

@@ -1267,8 +1267,14 @@ func (x *MakePlan) GetCheckTargets() *CheckTargets {
 type CheckTargets struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Newest first. The check ends with the first snapshot that all sinks agree with.
-	Snapshots     []string          `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	Config        []*metapb.Setting `protobuf:"bytes,2,rep,name=config,proto3" json:"config,omitempty"` // as in StartWorker
+	Snapshots []string          `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	Config    []*metapb.Setting `protobuf:"bytes,2,rep,name=config,proto3" json:"config,omitempty"` // as in StartWorker
+	// The run id of the job that has taken the snapshot, if there is only one. If it is set, the sinks
+	// also tell what their targets have beyond that snapshot.
+	RunId string `protobuf:"bytes,3,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	// The run ids of the lineage's jobs that are not on the way to that snapshot, each with that of the
+	// last job on the way that it descends from.
+	Abandoned     map[string]string `protobuf:"bytes,4,rep,name=abandoned,proto3" json:"abandoned,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1317,6 +1323,20 @@ func (x *CheckTargets) GetConfig() []*metapb.Setting {
 	return nil
 }
 
+func (x *CheckTargets) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *CheckTargets) GetAbandoned() map[string]string {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
+}
+
 // TargetCheck is the answer of one sink for one snapshot.
 type TargetCheck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1324,6 +1344,7 @@ type TargetCheck struct {
 	Uid           string                 `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
 	Lacks         string                 `protobuf:"bytes,3,opt,name=lacks,proto3" json:"lacks,omitempty"`     // what the target lacks; empty if the sink agrees with the snapshot
 	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"` // why the sink can't tell
+	Surplus       []string               `protobuf:"bytes,5,rep,name=surplus,proto3" json:"surplus,omitempty"` // what the target has beyond the snapshot; each text may end with a hint
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1384,6 +1405,13 @@ func (x *TargetCheck) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *TargetCheck) GetSurplus() []string {
+	if x != nil {
+		return x.Surplus
+	}
+	return nil
 }
 
 // ProgramPlan is the plan of a program, or the reason why the program made none. If the Ask itself
@@ -8178,15 +8206,21 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12-\n" +
 	"\x06params\x18\x04 \x03(\v2\x15.weir.meta.v1.SettingR\x06params\x12B\n" +
-	"\rcheck_targets\x18\x05 \x01(\v2\x1d.weir.control.v1.CheckTargetsR\fcheckTargets\"[\n" +
+	"\rcheck_targets\x18\x05 \x01(\v2\x1d.weir.control.v1.CheckTargetsR\fcheckTargets\"\xfc\x01\n" +
 	"\fCheckTargets\x12\x1c\n" +
 	"\tsnapshots\x18\x01 \x03(\tR\tsnapshots\x12-\n" +
-	"\x06config\x18\x02 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\"k\n" +
+	"\x06config\x18\x02 \x03(\v2\x15.weir.meta.v1.SettingR\x06config\x12\x15\n" +
+	"\x06run_id\x18\x03 \x01(\tR\x05runId\x12J\n" +
+	"\tabandoned\x18\x04 \x03(\v2,.weir.control.v1.CheckTargets.AbandonedEntryR\tabandoned\x1a<\n" +
+	"\x0eAbandonedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x85\x01\n" +
 	"\vTargetCheck\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x14\n" +
 	"\x05lacks\x18\x03 \x01(\tR\x05lacks\x12\x18\n" +
-	"\aproblem\x18\x04 \x01(\tR\aproblem\"\xa8\x01\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x18\n" +
+	"\asurplus\x18\x05 \x03(\tR\asurplus\"\xa8\x01\n" +
 	"\vProgramPlan\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x18\n" +
 	"\aproblem\x18\x02 \x03(\tR\aproblem\x12\x12\n" +
@@ -8837,7 +8871,7 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_proto_weirpb_control_proto_goTypes = []any{
 	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
 	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
@@ -8928,26 +8962,27 @@ var file_proto_weirpb_control_proto_goTypes = []any{
 	(*Counter)(nil),                   // 86: weir.control.v1.Counter
 	(*Gauge)(nil),                     // 87: weir.control.v1.Gauge
 	(*Histogram)(nil),                 // 88: weir.control.v1.Histogram
-	nil,                               // 89: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 90: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 91: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 92: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 93: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 94: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 95: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 96: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 97: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 98: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 99: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 100: weir.meta.v1.OwnedFile
-	(*metapb.GroupProgress)(nil),      // 101: weir.meta.v1.GroupProgress
-	(*metapb.SplitTimes)(nil),         // 102: weir.meta.v1.SplitTimes
-	(*metapb.ChannelState)(nil),       // 103: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 104: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 105: weir.meta.v1.Schema
-	(*metapb.Suspects)(nil),           // 106: weir.meta.v1.Suspects
-	(*metapb.OperatorSnapshot)(nil),   // 107: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 108: weir.meta.v1.OperatorKind
+	nil,                               // 89: weir.control.v1.CheckTargets.AbandonedEntry
+	nil,                               // 90: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 91: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 92: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 93: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 94: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 95: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 96: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 97: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 98: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 99: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 100: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 101: weir.meta.v1.OwnedFile
+	(*metapb.GroupProgress)(nil),      // 102: weir.meta.v1.GroupProgress
+	(*metapb.SplitTimes)(nil),         // 103: weir.meta.v1.SplitTimes
+	(*metapb.ChannelState)(nil),       // 104: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 105: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 106: weir.meta.v1.Schema
+	(*metapb.Suspects)(nil),           // 107: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 108: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 109: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
 	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
@@ -8960,148 +8995,149 @@ var file_proto_weirpb_control_proto_depIdxs = []int32{
 	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
 	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
 	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	90,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
-	90,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	91,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	91,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
 	19,  // 12: weir.control.v1.MakePlan.check_targets:type_name -> weir.control.v1.CheckTargets
-	90,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
-	20,  // 14: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
-	23,  // 15: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
-	25,  // 16: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	27,  // 17: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
-	28,  // 18: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	45,  // 19: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	24,  // 20: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
-	28,  // 21: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	58,  // 22: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	76,  // 23: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	75,  // 24: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
-	26,  // 25: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	46,  // 26: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	91,  // 27: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
-	30,  // 28: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
-	32,  // 29: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
-	25,  // 30: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	33,  // 31: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
-	36,  // 32: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
-	43,  // 33: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	34,  // 34: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
-	35,  // 35: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
-	4,   // 36: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
-	31,  // 37: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	90,  // 38: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	90,  // 39: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	92,  // 40: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
-	38,  // 41: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	45,  // 42: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	25,  // 43: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	40,  // 44: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
-	43,  // 45: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	42,  // 46: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
-	25,  // 47: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	41,  // 48: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
-	4,   // 49: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
-	33,  // 50: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	48,  // 51: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	60,  // 52: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	64,  // 53: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	65,  // 54: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	66,  // 55: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	68,  // 56: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	67,  // 57: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	82,  // 58: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	84,  // 59: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	61,  // 60: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
-	50,  // 61: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	71,  // 62: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
-	44,  // 63: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	58,  // 64: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	70,  // 65: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	74,  // 66: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	75,  // 67: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	76,  // 68: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	77,  // 69: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	72,  // 70: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	69,  // 71: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	85,  // 72: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	63,  // 73: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
-	44,  // 74: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	62,  // 75: weir.control.v1.FromSubtasks.preload_progress:type_name -> weir.control.v1.PreloadProgress
-	47,  // 76: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	93,  // 77: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	53,  // 78: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	57,  // 79: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	94,  // 80: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	51,  // 81: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	90,  // 82: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	49,  // 83: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	95,  // 84: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	89,  // 85: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	96,  // 86: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	97,  // 87: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	46,  // 88: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	54,  // 89: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	56,  // 90: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	98,  // 91: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	99,  // 92: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	55,  // 93: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	100, // 94: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	101, // 95: weir.control.v1.RestoredOperator.progress:type_name -> weir.meta.v1.GroupProgress
-	102, // 96: weir.control.v1.RestoredOperator.split_times:type_name -> weir.meta.v1.SplitTimes
-	52,  // 97: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	103, // 98: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	104, // 99: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	105, // 100: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	46,  // 101: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 102: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 103: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	91,  // 104: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	59,  // 105: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	106, // 106: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
-	46,  // 107: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	48,  // 108: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	59,  // 109: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	47,  // 110: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 111: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 112: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 113: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 114: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	107, // 115: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	73,  // 116: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	46,  // 117: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	46,  // 118: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 119: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	59,  // 120: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	46,  // 121: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 122: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 123: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 124: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	80,  // 125: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	26,  // 126: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	78,  // 127: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	108, // 128: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	86,  // 129: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	87,  // 130: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	88,  // 131: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	81,  // 132: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	79,  // 133: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	83,  // 134: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	46,  // 135: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	59,  // 136: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	22,  // 137: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 138: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 139: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	37,  // 140: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 141: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	29,  // 142: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 143: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 144: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	39,  // 145: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 146: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	142, // [142:147] is the sub-list for method output_type
-	137, // [137:142] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	91,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
+	89,  // 14: weir.control.v1.CheckTargets.abandoned:type_name -> weir.control.v1.CheckTargets.AbandonedEntry
+	20,  // 15: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
+	23,  // 16: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
+	25,  // 17: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	27,  // 18: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
+	28,  // 19: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
+	45,  // 20: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	24,  // 21: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
+	28,  // 22: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
+	58,  // 23: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	76,  // 24: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	75,  // 25: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	26,  // 26: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
+	46,  // 27: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	92,  // 28: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	30,  // 29: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
+	32,  // 30: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
+	25,  // 31: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	33,  // 32: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
+	36,  // 33: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
+	43,  // 34: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	34,  // 35: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
+	35,  // 36: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
+	4,   // 37: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
+	31,  // 38: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
+	91,  // 39: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	91,  // 40: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	93,  // 41: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	38,  // 42: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
+	45,  // 43: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	25,  // 44: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	40,  // 45: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
+	43,  // 46: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	42,  // 47: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
+	25,  // 48: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	41,  // 49: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
+	4,   // 50: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
+	33,  // 51: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
+	48,  // 52: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	60,  // 53: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	64,  // 54: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	65,  // 55: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	66,  // 56: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	68,  // 57: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	67,  // 58: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	82,  // 59: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	84,  // 60: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	61,  // 61: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
+	50,  // 62: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
+	71,  // 63: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	44,  // 64: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	58,  // 65: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	70,  // 66: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	74,  // 67: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	75,  // 68: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	76,  // 69: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	77,  // 70: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	72,  // 71: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	69,  // 72: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	85,  // 73: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	63,  // 74: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	44,  // 75: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	62,  // 76: weir.control.v1.FromSubtasks.preload_progress:type_name -> weir.control.v1.PreloadProgress
+	47,  // 77: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	94,  // 78: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	53,  // 79: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	57,  // 80: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	95,  // 81: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	51,  // 82: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	91,  // 83: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	49,  // 84: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	96,  // 85: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	90,  // 86: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	97,  // 87: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	98,  // 88: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	46,  // 89: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	54,  // 90: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	56,  // 91: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	99,  // 92: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	100, // 93: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	55,  // 94: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	101, // 95: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	102, // 96: weir.control.v1.RestoredOperator.progress:type_name -> weir.meta.v1.GroupProgress
+	103, // 97: weir.control.v1.RestoredOperator.split_times:type_name -> weir.meta.v1.SplitTimes
+	52,  // 98: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	104, // 99: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	105, // 100: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	106, // 101: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	46,  // 102: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 103: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	1,   // 104: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	92,  // 105: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	59,  // 106: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	107, // 107: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	46,  // 108: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	48,  // 109: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	59,  // 110: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	47,  // 111: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 112: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 113: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	46,  // 114: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 115: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	108, // 116: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	73,  // 117: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	46,  // 118: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	46,  // 119: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 120: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	59,  // 121: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	46,  // 122: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 123: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	46,  // 124: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 125: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	80,  // 126: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	26,  // 127: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	78,  // 128: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	109, // 129: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	86,  // 130: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	87,  // 131: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	88,  // 132: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	81,  // 133: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	79,  // 134: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	83,  // 135: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	46,  // 136: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	59,  // 137: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	22,  // 138: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	2,   // 139: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	5,   // 140: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	37,  // 141: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	5,   // 142: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	29,  // 143: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	3,   // 144: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	6,   // 145: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	39,  // 146: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	6,   // 147: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	143, // [143:148] is the sub-list for method output_type
+	138, // [138:143] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -9188,7 +9224,7 @@ func file_proto_weirpb_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   88,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

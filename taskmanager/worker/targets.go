@@ -26,6 +26,9 @@ import (
 // targetTimeout limits the check of one snapshot. A recovery waits for it.
 const targetTimeout = 30 * time.Second
 
+// surplusBytes limits a text about a surplus, which has a command with the names of files.
+const surplusBytes = 128 << 10
+
 var errTargetTimeout = fmt.Errorf("the check has not ended within %v", targetTimeout)
 
 // ServeTargetChecks is the program's side of weirpb.EnvCheckTargets. It writes the answers for each
@@ -71,7 +74,7 @@ func CheckTargets(
 	if err != nil {
 		return fmt.Errorf("build the program: %w", err)
 	}
-	check := targetCheck{newProgram: newProgram, options: task.Options{
+	check := targetCheck{newProgram: newProgram, request: q, options: task.Options{
 		JobID:   job.ID(fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())),
 		JobName: config.JobName(p.Plan, settingsOf(q.Config)), Incarnation: 1,
 		OnCopy: true, CheckpointWithin: checkpointWithin(c),
@@ -97,6 +100,7 @@ func CheckTargets(
 // targetCheck is the state of one call of CheckTargets.
 type targetCheck struct {
 	newProgram func() (*task.Program, error)
+	request    *weirpb.CheckTargets
 	options    task.Options // those that all sinks and snapshots have in common
 	sinks      []int        // indexes into the plan of the sinks that are still asked
 }
@@ -126,6 +130,9 @@ func (c *targetCheck) askAll(ctx context.Context, path string) ([]*weirpb.Target
 				answers[i] = &weirpb.TargetCheck{
 					Snapshot: path, Uid: p.Plan.Operators[sink].Uid,
 					Lacks: stats.Shorten(shown(a.Lacks), errorBytes), Problem: stats.Shorten(shown(a.Problem), errorBytes),
+				}
+				for _, text := range a.Surplus {
+					answers[i].Surplus = append(answers[i].Surplus, stats.Shorten(shown(text), surplusBytes))
 				}
 			}
 		})
@@ -159,7 +166,7 @@ func (c *targetCheck) ask(ctx context.Context, p *task.Program, sink int, read f
 	o.ClusterID = s.Meta.ClusterId
 	o.RestoredCheckpoint = stream.CheckpointID(s.Meta.CheckpointId)
 	o.Restored = state.Copies()
-	return task.CheckTarget(ctx, o, sink)
+	return task.CheckTarget(ctx, o, sink, c.request.RunId, c.request.Abandoned)
 }
 
 // awaitAnswer returns the result of ask, or abandons ask when ctx is done.
