@@ -189,7 +189,7 @@ func TestManyOutputFiles(t *testing.T) {
 			check("inventory", flat+16**outputFiles)
 		}
 		return true
-	})
+	}, nil)
 	if err != nil || seen != *outputFiles {
 		t.Errorf("%d files in the inventory: %v", seen, err)
 	}

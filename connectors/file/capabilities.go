@@ -24,5 +24,6 @@ var (
 	_ operator.Ender     = (*files)(nil)
 	_ operator.Closer    = (*files)(nil)
 
-	_ connector.TargetChecker = (*files)(nil)
+	_ connector.TargetChecker    = (*files)(nil)
+	_ connector.SurplusDescriber = (*files)(nil)
 )

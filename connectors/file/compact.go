@@ -235,6 +235,7 @@ type merge struct {
 	batches []batch
 	older   int  // see compactor.older
 	parquet bool // the sink writes Parquet
+	missed  bool // a batch was missing; valid after over is closed
 	stop    context.CancelFunc
 	over    chan struct{}
 	err     error // valid after over is closed
@@ -275,6 +276,7 @@ func (m *merge) write(ctx context.Context, reads []func() ([]byte, error), write
 		if errors.Is(err, operator.ErrNotOwned) && i < m.older {
 			// The batch was removed after its results had been published: the restored checkpoint
 			// is not the newest.
+			m.missed = true
 			rt := m.to.setup.Runtime()
 			outcome := "count as published"
 			if rt.OnCopy {
@@ -329,6 +331,7 @@ func (c *compactor) take() error {
 	<-m.over
 	m.stop()
 	c.w.list.Append(m.to.list.Get()...)
+	c.w.descent.Unsure = c.w.descent.Unsure || m.missed
 	c.drop(m.batches)
 	return m.err
 }

@@ -21,6 +21,7 @@ type inventory struct {
 	location string
 	store    objstore.Stager   // nil for a folder in the file system
 	wanted   func(series) bool // selects the files
+	survey   *survey           // gets the finished files too; may be nil
 	finished finishedFiles
 	hidden   map[fileID][]hiddenFile
 }
@@ -34,8 +35,8 @@ type hiddenFile struct {
 
 // takeInventory lists a folder, which need not exist. The caller must close the inventory. After an
 // error it has the files that were listed until then.
-func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool) (*inventory, error) {
-	v := &inventory{ctx: ctx, location: location, wanted: wanted, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
+func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool, s *survey) (*inventory, error) {
+	v := &inventory{ctx: ctx, location: location, wanted: wanted, survey: s, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
 	var err error
 	if isRemote(location) {
 		err = v.listBucket()
@@ -110,6 +111,9 @@ func (v *inventory) note(name string, size int64) {
 	if target := publishedName(name); target != name {
 		v.noteHidden(hiddenFile{name: name, target: target})
 		return
+	}
+	if name[0] != '.' && v.survey != nil {
+		v.survey.note(name, size)
 	}
 	id, part := identifyFile(name)
 	if name[0] != '.' && v.wanted(id.series) && size >= v.finished.get(id).size {

@@ -18,6 +18,8 @@ func leftoverKind(name string, folder bool) (word string, ok bool) {
 	switch {
 	case folder && name == "_temporary":
 		return "temp", true
+	case folder && name == surplusFolder:
+		return "surplus", true
 	case folder:
 		return "held", name == ".weir-held" // in a copy of a bucket; stores do not list it
 	case name == "_SUCCESS":

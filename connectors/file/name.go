@@ -106,6 +106,11 @@ func (s serial) compare(t serial) int {
 	return cmp.Or(cmp.Compare(s.Incarnation, t.Incarnation), cmp.Compare(s.Subtask, t.Subtask), cmp.Compare(s.Number, t.Number))
 }
 
+// name returns the name of the whole file.
+func (a fileID) name() string {
+	return fmt.Sprintf("%s%d-%d-%d%s", a.Owner, a.Incarnation, a.Subtask, a.Number, a.Suffix)
+}
+
 func (a fileID) compare(b fileID) int {
 	return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Suffix, b.Suffix), a.serial.compare(b.serial))
 }

@@ -32,6 +32,12 @@ func TestObjectStores(t *testing.T) {
 		}
 		file.ThereAndBack(t, 8, [2]string{"s3://original", "s3://replica"})
 	})
+	t.Run("surplus", func(t *testing.T) {
+		if err := stores.Use(map[string]string{"s3.endpoint": s3.Endpoint}); err != nil {
+			t.Fatal(err)
+		}
+		file.SurplusInStore(t, "s3://replica/surplus")
+	})
 	t.Run("read", func(t *testing.T) { readBucket(t, s3) })
 	s3.Start()
 	t.Run("write", func(t *testing.T) { writeStores(t, s3, minio, dfs) })

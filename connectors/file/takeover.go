@@ -56,7 +56,7 @@ func (w *files) inventory(ctx context.Context, old ledger) (*inventory, error) {
 	return takeInventory(ctx, w.ledger.Location, w.folders || old.Subfolders, func(s series) bool {
 		job, ok := strings.CutPrefix(s.Owner, prefix)
 		return owners[s.Owner] || ok && strings.Count(job, "-") == 1 && strings.HasSuffix(job, "-")
-	})
+	}, w.survey)
 }
 
 // audit compares the restored state with the present folder.
@@ -77,18 +77,32 @@ func (w *files) CheckTarget() (lacks string, err error) {
 		return "", err
 	}
 	old := uniteLedgers(w.ledgers.Get())
+	d := uniteDescents(w.descents.Get())
+	d.addFork(old.Tallies, w.list.Get())
+	w.survey = newSurvey(w.setup.UID(), d.Forks, w.folders || old.Subfolders)
 	a, err := w.audit(old)
 	if err != nil {
 		return "", err
 	}
-	lacks = a.lacks()
-	if lacks == "" {
-		lacks, err = w.compact.lacks()
+	for _, s := range a.salvages {
+		w.survey.note(s.target, s.size)
 	}
-	if lacks == "" && err == nil && old.Location == "" {
+	batches, err := w.compact.lacks()
+	if batches != "" || err != nil {
+		d.distrustForks()
+	}
+	lacks = a.lacks()
+	if lacks != "" {
+		d.noteLack()
+	}
+	w.survey.forks = d.Forks
+	switch {
+	case lacks != "":
+		return lacks, nil
+	case batches == "" && err == nil && old.Location == "":
 		return "", errNoLedger
 	}
-	return lacks, err
+	return batches, err
 }
 
 // takeOver makes subtask 0 responsible for the restored files of all subtasks.
@@ -96,17 +110,21 @@ func (w *files) takeOver() error {
 	rt := w.setup.Runtime()
 	old := uniteLedgers(w.ledgers.Get())
 	w.ledger.Subfolders = w.folders || old.Subfolders
+	d := uniteDescents(w.descents.Get())
 	switch {
 	case !rt.Restored || rt.OnCopy && rt.Drill:
 	case rt.OnCopy:
-		if err := w.continueOnCopy(old); err != nil {
+		if err := w.continueOnCopy(old, &d); err != nil {
 			return err
 		}
 	case old.Location == w.ledger.Location:
 		w.ledger.Tallies = old.Tallies
 	default:
 		w.recount(old)
+		d.distrustForks() // the results that were published again may be in the previous folder
 	}
+	w.descent.Forks = d.Forks
+	w.descent.Unsure = d.Unsure && d.Author == w.descent.Author
 	restored := w.list.Get()
 	w.restored = len(restored) > 0
 	left, err := w.at.restore(restored)
@@ -146,7 +164,8 @@ func (w *files) recount(old ledger) {
 
 // continueOnCopy publishes the restored files in the present folder, warns of those that it lacks,
 // and removes the other drafts of the predecessors. It never uses the folder that the snapshot names.
-func (w *files) continueOnCopy(old ledger) error {
+// It adds the recovery to d.
+func (w *files) continueOnCopy(old ledger, d *descent) error {
 	rt := w.setup.Runtime()
 	a, err := w.audit(old)
 	if err != nil {
@@ -160,7 +179,9 @@ func (w *files) continueOnCopy(old ledger) error {
 			return fmt.Errorf("publish output file %s: %w", path.Base(s.target), err)
 		}
 	}
+	d.addFork(old.Tallies, w.list.Get())
 	if lacks := a.lacks(); lacks != "" {
+		d.noteLack()
 		rt.Warn(w.setup.UID(), fmt.Sprintf("the folder %s lacks %s: unless a reader has moved them, their results are lost "+
 			"until you copy them from the other site or start from an older snapshot", a.location, lacks))
 	}
@@ -220,6 +241,7 @@ func (w *files) beginDrill() error {
 	}
 	w.list.Set(nil)
 	w.ledgers.Set(nil)
+	w.descents.Set(nil)
 	w.compact.state.Set(nil)
 	return nil
 }

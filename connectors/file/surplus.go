@@ -1,0 +1,245 @@
+package file
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
+)
+
+const (
+	// surplusFolder is where the advised command moves files. Listings skip it.
+	surplusFolder = ".weir-surplus"
+	// maxPatterns limits the patterns of a warning, which is persisted with the job's events.
+	maxPatterns = 200
+)
+
+// survey is what CheckTarget has seen of the files that may be beyond the snapshot.
+type survey struct {
+	forks      []fork
+	subfolders bool
+	prefixes   []string // of the names that matter
+
+	wholes finishedFiles
+	parts  map[fileID]map[string]int64 // the sizes of the published parts of a file, by their names
+	needed map[fileID]int64            // the lengths that the forks have of growing files
+	paths  map[string]string           // of those files and their parts, by their names
+	kinds  map[series]bool             // of all files that were seen
+}
+
+func newSurvey(uid string, forks []fork, subfolders bool) *survey {
+	s := &survey{
+		forks: forks, subfolders: subfolders, prefixes: []string{strings.TrimSuffix(ownerOf(uid, ""), "-")},
+		wholes: finishedFiles{}, parts: map[fileID]map[string]int64{}, needed: map[fileID]int64{},
+		paths: map[string]string{}, kinds: map[series]bool{},
+	}
+	for _, f := range forks {
+		s.prefixes = append(s.prefixes, f.Series.Owner) // the uid may have changed
+		for _, p := range f.Parts {
+			s.needed[fileID{f.Series, p.Serial}] = p.Size
+		}
+	}
+	return s
+}
+
+// note adds a finished file. file is its path below the sink's folder.
+func (s *survey) note(file string, size int64) {
+	name := path.Base(file)
+	matters := slices.ContainsFunc(s.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	if !matters || name != file && !s.subfolders {
+		return
+	}
+	id, isPart := identifyFile(name)
+	s.kinds[id.series] = true
+	if s.needed[id] > 0 {
+		s.paths[name] = file
+	}
+	if !isPart {
+		s.wholes.set(id, finishedFile{size: size, exists: true})
+		return
+	}
+	if s.parts[id] == nil {
+		s.parts[id] = map[string]int64{}
+	}
+	s.parts[id][name] = size
+}
+
+// surplus has files whose results are published again under other names.
+type surplus struct {
+	files    int64
+	patterns []string         // for a shell; they match the names of those files, and no other
+	tails    map[string]int64 // by path, the lengths beyond which further files have such results
+	partial  bool             // patterns and tails name only some of the files
+}
+
+// find returns the surplus of the folder. The results of sure are in other files, or will be. Those of
+// unsure may be nowhere else.
+func (s *survey) find(uid string, abandoned map[string]string, suffix string) (sure, unsure *surplus) {
+	sure = &surplus{tails: map[string]int64{}}
+	unsure = &surplus{tails: map[string]int64{}}
+	choose := func(doubt bool) *surplus {
+		if doubt {
+			return unsure
+		}
+		return sure
+	}
+	pages := s.wholes.pages()
+	for _, f := range s.forks {
+		s.addBeyond(choose(f.Unsure), f, pages)
+		s.addVersions(choose(f.Unsure), f)
+		for _, job := range slices.Sorted(maps.Keys(abandoned)) {
+			if !strings.HasSuffix(f.Series.Owner, ownerOf("", abandoned[job])) {
+				continue
+			}
+			for _, suffix := range slices.Compact([]string{f.Series.Suffix, suffix}) {
+				s.addBeyond(choose(f.Unsure || f.Lacked), fork{Series: series{ownerOf(uid, job), suffix}}, pages)
+			}
+		}
+	}
+	return sure, unsure
+}
+
+// addBeyond adds the files of f.Series that f does not cover.
+func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
+	// A wildcard is shorter than intervals, but may match a name that only begins like ours.
+	wild := true
+	for kind := range s.kinds {
+		wild = wild && (kind == f.Series || !strings.HasPrefix(kind.Owner, f.Series.Owner))
+	}
+	names := namePatterns{series: f.Series}
+	add := func(at serial, name string) {
+		to.files++
+		switch {
+		case wild && len(f.Covered) == 0:
+			names.all = true
+		case wild && at.Incarnation > f.Incarnation:
+			names.addIncarnation(at.Incarnation)
+		case name != "":
+			names.others = append(names.others, name)
+		default:
+			names.addFile(at)
+		}
+	}
+	for _, id := range pages {
+		for i := 0; i < pageFiles && id.series == f.Series; i++ {
+			if s.wholes.get(id).exists && !f.covers(id.serial) {
+				add(id.serial, "")
+			}
+			id.Number++
+		}
+	}
+	for id, parts := range s.parts {
+		for name := range parts {
+			if id.series == f.Series && !f.covers(id.serial) {
+				add(id.serial, name)
+			}
+		}
+	}
+	to.patterns = append(to.patterns, names.patterns()...)
+}
+
+// addVersions looks at the growing files that f covers. A file and its parts begin alike, so one of
+// them is enough: the shortest that has all that the snapshot has, or the longest if that is not known.
+func (s *survey) addVersions(to *surplus, f fork) {
+	ids := slices.Concat(slices.Collect(maps.Keys(s.parts)), slices.Collect(maps.Keys(s.needed)))
+	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.series != f.Series || !f.covers(id.serial) })
+	slices.SortFunc(ids, fileID.compare)
+	for _, id := range slices.Compact(ids) {
+		sizes := map[string]int64{}
+		maps.Copy(sizes, s.parts[id])
+		if whole := s.wholes.get(id); whole.exists {
+			sizes[id.name()] = whole.size
+		}
+		names := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int {
+			return cmp.Or(cmp.Compare(sizes[a], sizes[b]), strings.Compare(a, b))
+		})
+		needed := s.needed[id]
+		kept := len(names) - 1
+		if needed > 0 {
+			kept = slices.IndexFunc(names, func(name string) bool { return sizes[name] >= needed })
+		}
+		if kept < 0 {
+			continue
+		}
+		if needed > 0 && sizes[names[kept]] > needed {
+			to.tails[s.paths[names[kept]]] = needed
+		}
+		for _, name := range slices.Delete(names, kept, kept+1) {
+			to.files++
+			to.patterns = append(to.patterns, literalPattern(name))
+		}
+	}
+}
+
+// DescribeSurplus implements connector.SurplusDescriber.
+func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
+	if w.survey == nil {
+		return "", nil
+	}
+	sure, unsure := w.survey.find(w.setup.UID(), b.Abandoned, w.names.suffix)
+	sure.shorten()
+	unsure.shorten()
+	var clauses []string
+	if !unsure.empty() {
+		clauses = append(clauses, unsure.describe(w.ledger.Location)+", but some may have no other copy, because the output has lacked "+
+			"results or has changed its folder; compare them before you remove any: "+unsure.list())
+	}
+	switch {
+	case sure.empty():
+	case isRemote(w.ledger.Location):
+		clauses = append(clauses, sure.describe(w.ledger.Location)+"; move them elsewhere, and keep those whose input has not "+
+			"reached the other site: "+sure.list())
+	default:
+		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.survey.subfolders, sure.patterns, sure.tails)
+		clauses = append(clauses, sure.describe(w.ledger.Location)+"; "+hint.String())
+	}
+	return strings.Join(clauses, "; it also has "), nil
+}
+
+func (s *surplus) empty() bool { return s.files == 0 && len(s.tails) == 0 }
+
+// shorten leaves at most maxPatterns patterns and tails.
+func (s *surplus) shorten() {
+	s.partial = len(s.patterns)+len(s.tails) > maxPatterns
+	if !s.partial {
+		return
+	}
+	s.patterns = s.patterns[:min(len(s.patterns), maxPatterns)]
+	for _, file := range slices.Sorted(maps.Keys(s.tails))[maxPatterns-len(s.patterns):] {
+		delete(s.tails, file)
+	}
+}
+
+// describe says how much s is.
+func (s *surplus) describe(location string) string {
+	var amounts []string
+	if s.files > 0 {
+		amounts = append(amounts, quantity(s.files, "file"))
+	}
+	if len(s.tails) > 0 {
+		amounts = append(amounts, "the end of "+quantity(int64(len(s.tails)), "file"))
+	}
+	text := fmt.Sprintf("%s in %s beyond the snapshot, whose results are published again under other names",
+		strings.Join(amounts, " and "), location)
+	if s.partial {
+		text += " (only some are named here; a dry run with --again names the next ones when these are gone)"
+	}
+	return text
+}
+
+// list names the files of s.
+func (s *surplus) list() string {
+	var items []string
+	if len(s.patterns) > 0 {
+		items = append(items, "the names that match '"+strings.Join(s.patterns, "' '")+"'")
+	}
+	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
+		items = append(items, fmt.Sprintf("all but the first %s of %q", quantity(s.tails[file], "byte"), file))
+	}
+	return strings.Join(items, ", and ")
+}

@@ -1,0 +1,75 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirstream/weir/integration/harness"
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/exit"
+)
+
+// TestOutputAhead loses a site that has published more than its replicas have, and takes the way back.
+// Each site has an output of its own. After the printed commands, each number is there once.
+func TestOutputAhead(t *testing.T) {
+	t.Parallel()
+	s := newTwoSites(t, "-D", "execution.checkpointing.num-retained=500")
+	first, second := s.numbers.Output, harness.Folder(t)+"/it's the copy"
+	replicate := func(from, to string) {
+		t.Helper()
+		if r := s.Shell(copyLive + "\ncp -a " + exit.Quote(from+"/.", to)).Await(); r.Code != 0 {
+			t.Fatal(r)
+		}
+	}
+	recoverTo := func(c *harness.Cluster, replica, output, flag string) string {
+		t.Helper()
+		s.Cluster = c
+		s.numbers.Output = output
+		return s.Must(slices.Concat([]string{"recover", flag, replica, "orders"}, s.args())...).Stderr
+	}
+	setAside := func(printed, dir string) {
+		t.Helper()
+		s.follow(printed, advice.SetAsideSurplus(dir, ".weir-surplus", false, []string{advicetest.Any}, nil))
+	}
+	const warning = `warning: the target of sink "out" has `
+
+	replicate(s.a.Storage(), s.replica)
+	for range 3 {
+		s.continues()
+	}
+	replicate(first, second)
+	s.continues()
+	s.Must(s.command("upgrade", "--install", "orders", "--mode", "last-state", "-D", "restart-strategy.type=fixed-delay")...)
+	s.continues()
+	s.a.JobManagers[0].Kill(t)
+	s.a.TaskManagers[0].Kill(t)
+	lost := len(s.published())
+
+	said := recoverTo(s.b, s.replica, second, "--dry-run")
+	setAside(said, second)
+	if said := recoverTo(s.b, s.replica, second, "--start"); strings.Contains(said, warning) {
+		t.Errorf("the files are gone, and the recovery says:\n%s", said)
+	}
+	harness.Until(t, "the second site has passed the first", func() bool { return len(s.published()) > lost })
+	s.Must("stop", "orders", "-p", s.b.Storage()+"/savepoints")
+	replicate(s.b.Storage(), s.back)
+	replicate(second, first)
+
+	s.followPage("When the first site returns")
+	s.a.JobManagers[0].Args = append(s.a.JobManagers[0].Args, "--config", s.config)
+	s.a.Start()
+	dry := recoverTo(s.a, s.back, first, "--dry-run")
+	said = recoverTo(s.a, s.back, first, "--start")
+	doubled := len(slices.DeleteFunc(s.published(), func(times int) bool { return times < 2 }))
+	if doubled == 0 || strings.Count(dry, warning) != 1 || strings.Count(said, warning) != 1 {
+		t.Fatalf("%d numbers are there twice. The dry run says:\n%s\nThe start says:\n%s", doubled, dry, said)
+	}
+	setAside(s.Must("events", s.RunningJob(t)).Stdout, first)
+	setAside(said, first)
+	s.times = nil
+	s.continues()
+}
