@@ -265,6 +265,10 @@ var storedFormats = []storedFormat{
 		commit: "132d5979",
 		test:   "connectors/file.TestSinkStateGolden", literal: "struct{Location string;",
 	}}},
+	{name: "the snapshots from which a file sink was recovered", versions: []formatVersion{{
+		commit: "e6d8b13a",
+		test:   "connectors/file.TestSinkStateGolden", literal: "struct{Author struct{",
+	}}},
 	{name: "tokens of objects staged in S3", versions: []formatVersion{{
 		commit: "b3540634",
 		test:   "statebackend/objstore/s3.TestReleasedTokens", literal: `{"Name":"a","Key":"out/a"`,
