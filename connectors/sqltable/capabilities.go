@@ -21,6 +21,8 @@ var (
 	_ operator.Ender     = (*writer[int])(nil)
 	_ operator.Closer    = (*writer[int])(nil)
 
+	_ connector.SurplusDescriber = (*writer[int])(nil)
+
 	_ connector.CommitMarker  = (*transactionWriter)(nil)
 	_ connector.TargetChecker = (*transactionWriter)(nil)
 )

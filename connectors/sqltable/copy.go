@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )
 
-// This file compares restored state with a database that may be a copy which is behind.
+// This file compares restored state with a database that may be a copy which is behind or ahead.
 
 // gap is a batch that the fence table does not record as written.
 type gap struct {
@@ -88,6 +91,50 @@ func checkTarget(w logHooks, setup *operator.Setup, db Database, config sinkConf
 	return "", nil
 }
 
+// DescribeSurplus implements connector.SurplusDescriber.
+func (w *writer[T]) DescribeSurplus(b connector.Branches) (string, error) {
+	return describeSurplus(b, w.setup, w.sink.database, w.sink.config, w.sink.table)
+}
+
+// describeSurplus names the jobs that have inserted rows after the snapshot. It leaves out those of
+// earlier recoveries: the fence table does not show whether their rows have been deleted since.
+func describeSurplus(b connector.Branches, setup *operator.Setup, db Database, config sinkConfig, table string) (string, error) {
+	if len(config.keys) > 0 { // the rows are replaced
+		return "", nil
+	}
+	rt := setup.Runtime()
+	p, err := open(db, 1, 0, rt, setup.UID())
+	if err != nil {
+		return "", err
+	}
+	defer p.Close()
+	f := newFence(p, config, table)
+	last, err := f.lastOfJobs(rt.Context, setup.UID())
+	if err != nil {
+		return "", err
+	}
+	var writers []string
+	for _, job := range slices.Sorted(maps.Keys(last)) {
+		related := job == b.Job || b.Abandoned[job] == b.Job
+		if !related || last[job] <= int64(b.Checkpoint) {
+			continue
+		}
+		target, _, err := f.read(rt.Context, p, job, setup.UID(), all)
+		if err != nil {
+			return "", fmt.Errorf("read table %s: %w", f.table, err)
+		}
+		if target == f.target {
+			writers = append(writers, fmt.Sprintf("job %s up to checkpoint %d", job, last[job]))
+		}
+	}
+	if len(writers) == 0 {
+		return "", nil
+	}
+	return fmt.Sprintf("rows in table %s beyond the snapshot, which is checkpoint %d: table %s records those of %s; "+
+		"the sink has no sqltable.Upsert, so it inserts them again",
+		table, b.Checkpoint, f.table, strings.Join(writers, ", and of ")), nil
+}
+
 // checkCopy refuses a database that has lost a batch of any subtask. If each subtask checked only
 // its own, the others would write rows that a start from an older snapshot then doubles.
 func (t *target) checkCopy(ctx context.Context, accepted []wal.Batch) error {
@@ -122,17 +169,24 @@ func (t *target) checkCopy(ctx context.Context, accepted []wal.Batch) error {
 // lastOfPredecessors returns the newest checkpoint that the jobs which a recovery replaces have recorded
 // for a sink, or 0.
 func (f *fence) lastOfPredecessors(ctx context.Context, uid string) (last int64, _ error) {
+	jobs, err := f.lastOfJobs(ctx, uid)
+	for _, job := range f.pool.rt.Predecessors {
+		last = max(last, jobs[job])
+	}
+	return last, err
+}
+
+// lastOfJobs returns the newest checkpoint that each job has recorded for a sink.
+func (f *fence) lastOfJobs(ctx context.Context, uid string) (map[string]int64, error) {
 	rows, err := f.pool.texts(ctx, 2, f.statement("SELECT %j, MAX(%c) FROM %t WHERE %o = ? AND %s >= 0 GROUP BY %j"), []any{uid})
 	if err != nil && f.pool.fault(err) != NoTable {
-		return 0, fmt.Errorf("read table %s: %w", f.table, err)
+		return nil, fmt.Errorf("read table %s: %w", f.table, err)
 	}
+	last := map[string]int64{}
 	for _, row := range rows {
-		checkpoint, err := strconv.ParseInt(row[1], 10, 64)
+		last[row[0]], err = strconv.ParseInt(row[1], 10, 64)
 		if err != nil {
-			return 0, fmt.Errorf("read table %s: %w", f.table, err)
-		}
-		if slices.Contains(f.pool.rt.Predecessors, row[0]) {
-			last = max(last, checkpoint)
+			return nil, fmt.Errorf("read table %s: %w", f.table, err)
 		}
 	}
 	return last, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -37,6 +38,16 @@ func checkTarget(t *testing.T, want string, sink operator.Sink[Row], disk *memor
 	}
 }
 
+// checkSurplus checks that the target has what want says beyond a snapshot, or nothing if want is empty.
+func checkSurplus(t *testing.T, want string, sink operator.Sink[Row], b connector.Branches) {
+	t.Helper()
+	a := must(newAttempt(t, sink, &memoryFiles{}, attemptID{"check", 0, 0, 1}))
+	got, err := a.w.(connector.SurplusDescriber).DescribeSurplus(b)
+	if err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("the target has %q, %v; want %q", got, err, want)
+	}
+}
+
 // testCopyBehind recovers on a database that lacks the last commits of one of two subtasks.
 func (s *server) testCopyBehind(t *testing.T) {
 	s.create(t, "lagging", plainColumns)
@@ -55,6 +66,14 @@ func (s *server) testCopyBehind(t *testing.T) {
 		}
 	}
 	checkTarget(t, "", sink, disk, snapshots[3]...)
+	checkSurplus(t, "", sink, connector.Branches{Job: "lagging", Checkpoint: 2})
+	checkSurplus(t, "job lagging up to checkpoint 2", sink, connector.Branches{Job: "lagging", Checkpoint: 1})
+	earlier := connector.Branches{Job: "earlier", Checkpoint: 1}
+	checkSurplus(t, "", sink, earlier)
+	earlier.Abandoned = map[string]string{"lagging": "earlier"}
+	checkSurplus(t, "job lagging up to checkpoint 2", sink, earlier)
+	checkSurplus(t, "", sqltable.Sink[Row](s.Database(servers.SQLLogin), "lagging", sqltable.Upsert("id")), earlier)
+	checkSurplus(t, "", sqltable.Sink[Row](s.Database(servers.SQLLogin), "renamed_lagging"), earlier)
 	s.exec(t, "DELETE FROM lagging WHERE id = 21", "UPDATE weir_fence SET checkpoint = 1 WHERE job = 'lagging' AND subtask = 1")
 	checkTarget(t, "table lagging after checkpoint 1", sink, disk, snapshots[3]...)
 	checkTarget(t, "", sink, disk, snapshots[2]...)
