@@ -129,7 +129,7 @@ type Reader[T any] interface {
 	// Snapshot appends the unfinished splits with their positions to dst.
 	Snapshot(dst [][]byte) ([][]byte, error)
 	// Position describes the current position, for the report of a failure ("file a.txt,
-	// byte 17").
+	// byte 17", or "before the first record").
 	Position() string
 	Close() error
 }

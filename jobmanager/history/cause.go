@@ -12,7 +12,7 @@ import (
 // These patterns match the parts that task.Failure adds around the cause of a subtask's failure:
 // the operator, key and source position before it, and the location of a panic after it.
 var (
-	contextPattern  = regexp.MustCompile(`^(operator "[^"]*", subtask \d+ of \d+|enumerator of "[^"]*")(, at key .*? \(key group \d+\))?(, source at .*?)?: `)
+	contextPattern  = regexp.MustCompile(`^(operator "[^"]*", subtask \d+ of \d+|enumerator of "[^"]*")(, at key .*? \(key group \d+\))?(, source .*?)?: `)
 	locationPattern = regexp.MustCompile(`, at \S+\.go:\d+ \(.*\)$`)
 )
 

@@ -204,6 +204,8 @@ func TestCauses(t *testing.T) {
 				"\nstrconv.Atoi\n\tstrconv/atoi.go:7\ngithub.com/acme/orders/enrich.Process\n\t/home/u/orders/enrich.go:88\nmain.main\n\tmain.go:7",
 			"panic: index out of range [7] with length 7", "enrich.Process (orders/enrich.go:88)",
 		},
+		{`operator "in", subtask 0 of 1, source before the first record: EOF`, "EOF", ""},
+		{`operator "in", subtask 0 of 1, source at before the first record: EOF`, "EOF", ""}, // of an earlier release
 		{`worker ended: signal: killed`, "worker ended: signal: killed", ""},
 		{`worker ended: signal: killed; its last words: hello | world`, "worker ended: signal: killed", ""},
 		{

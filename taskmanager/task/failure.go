@@ -45,9 +45,18 @@ func (f *Failure) Error() string {
 		fmt.Fprintf(&b, ", at key %s (key group %s", userdata.Of(key), group)
 	}
 	if f.Position != "" {
-		b.WriteString(", source at " + f.Position)
+		b.WriteString(", source " + withPreposition(f.Position))
 	}
 	return b.String() + ": " + userdata.Text(f.Err)
+}
+
+// withPreposition puts "at" before a reader's position, unless that begins with a preposition.
+func withPreposition(position string) string {
+	switch word, _, _ := strings.Cut(position, " "); word {
+	case "after", "at", "before", "behind", "between", "from", "in", "up":
+		return position
+	}
+	return "at " + position
 }
 
 // Unwrap returns the cause.
