@@ -15,6 +15,7 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
 )
 
 func (c *cli) describeCommand() *cobra.Command {
@@ -171,14 +172,17 @@ func lateRecords(j *api.Job) (lines []string) {
 	return lines
 }
 
+// failureText formats a failure as one line.
+func failureText(f *api.Failure) string { return firstLine(job.FailureLine(f.Task, f.Cause)) }
+
 // failureRows returns table rows for a failure and for the failures that it caused.
 func failureRows(f *api.Failure) [][]string {
 	if f == nil {
 		return nil
 	}
-	rows := [][]string{{"last failure", formatTime(f.Time) + " UTC  " + failureLine(f)}}
+	rows := [][]string{{"last failure", formatTime(f.Time) + " UTC  " + failureText(f)}}
 	for f = f.Next; f != nil; f = f.Next {
-		rows = append(rows, []string{"  followed by", failureLine(f)})
+		rows = append(rows, []string{"  followed by", failureText(f)})
 	}
 	return rows
 }

@@ -69,6 +69,15 @@ func TestDescribeConsequences(t *testing.T) {
 	}
 }
 
+// TestDescribeLostTaskManager checks that the line of a failure names its TaskManager once.
+func TestDescribeLostTaskManager(t *testing.T) {
+	m := newFakeCluster()
+	m.jobs[0].LastFailure = &api.Failure{Task: "all subtasks on tm-7", Cause: "TaskManager tm-7 was lost: EOF", TaskManager: "tm-7"}
+	if out := weirCommand(t, m, nil, "describe", "orders").String(); strings.Count(out, "tm-7") != 1 {
+		t.Error(out)
+	}
+}
+
 // TestDescribeWholeCause checks that a multi-line failure cause is shown in full only for a FAILED
 // job.
 func TestDescribeWholeCause(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -144,6 +145,10 @@ func TestPage(t *testing.T) {
 		d.open(t, "/jobs/"+again+"/recoveries")
 		c.TaskManagers[1].Kill(t)
 		d.awaitShown(t, expectation{"section.card", 1, []string{"was lost", "deployed"}})
+		d.checkNamedOnce(t)
+		d.click(t, ".tabs a", "Failures")
+		d.awaitShown(t, expectation{"section.card", 1, []string{"was lost", "the log at that time"}})
+		d.checkNamedOnce(t)
 		c.AwaitJob(again, "runs again", harness.IsRunning)
 		d.checkNoProblems(t)
 	})
@@ -386,4 +391,14 @@ func (d *browser) enter(t *testing.T, selector, text string) {
 	evaluate[chromedp.Void](t, d, `async ([selector, value]) => {
 		Object.assign(document.querySelector(selector), {value}).dispatchEvent(new Event("input"))
 	}`, []string{selector, text})
+}
+
+// checkNamedOnce checks that no note of the page names the place of a failure twice.
+func (d *browser) checkNamedOnce(t testing.TB) {
+	t.Helper()
+	notes := d.texts(t, "section.card p.note")
+	named := regexp.MustCompile(`on \S+ on `)
+	if !strings.Contains(strings.Join(notes, " "), " on ") || slices.ContainsFunc(notes, named.MatchString) {
+		t.Errorf("want the TaskManager once in %q", notes)
+	}
 }

@@ -518,16 +518,13 @@ func (h *History) Fail(f execgraph.RegionFailed, g *job.Graph) api.Event {
 	return e
 }
 
-// allOn is the prefix of api.Failure.Task for the loss of a whole worker or TaskManager.
-const allOn = "all subtasks on "
-
 func failure(f execgraph.Failure, g *job.Graph) api.Failure {
 	task := ""
 	switch {
 	case f.Subtask != nil:
 		task = g.SubtaskName(*f.Subtask)
 	case f.TaskManager != "":
-		task = allOn + f.TaskManager
+		task = job.AllOn + f.TaskManager
 	}
 	return api.Failure{
 		Time: f.Time.UTC(), Task: task, Cause: Cause(f, false), TaskManager: f.TaskManager, Host: f.Host, Operator: f.UID,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/stats"
 )
 
@@ -157,7 +158,7 @@ func (r *Recoveries) handleFailure(e *api.Event) {
 // causeOf returns the kind of a failure.
 func causeOf(f *api.Failure) stats.Cause {
 	switch {
-	case strings.HasPrefix(f.Task, allOn):
+	case strings.HasPrefix(f.Task, job.AllOn):
 		return stats.ProcessLost
 	case f.Task != "":
 		return stats.SubtaskFailed

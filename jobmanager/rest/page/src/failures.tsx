@@ -5,6 +5,13 @@ import { useLive } from "./live";
 import { to } from "./route";
 import { Card, Command, Loaded } from "./ui";
 
+/** placeOf names the task of a failure and its TaskManager. The task of a lost worker has that name already. */
+export function placeOf(f: Failure): string {
+  const on = f["taskmanager-id"] ? `on ${f["taskmanager-id"]}` : "";
+  const task = f.task ?? "";
+  return task.endsWith(on) ? task : `${task} ${on}`.trim();
+}
+
 /** Numbers and addresses differ from one failure to the next though the cause is the same. */
 function kind(cause: string): string {
   return (cause.split("\n")[0] ?? "").replace(/0x[0-9a-f]+|\d+/g, "#");
@@ -65,9 +72,7 @@ function Group({ id, all }: { id: string; all: Failure[] }) {
         <b>{first}</b>
       </p>
       <p class="note">
-        {[...new Set(all.map((f) => f.task).filter(Boolean))].join(", ")}{" "}
-        {newest["taskmanager-id"] && `on ${[...new Set(all.map((f) => f["taskmanager-id"]))].join(", ")}`} ·{" "}
-        <a href={to(["jobs", id, "logs"], { since: before })}>the log at that time</a>
+        {[...new Set(all.map(placeOf).filter(Boolean))].join(", ")} · <a href={to(["jobs", id, "logs"], { since: before })}>the log at that time</a>
       </p>
       <Consequences of={newest} />
       {rest.length > 0 && (

@@ -1,6 +1,6 @@
 /** The recoveries of a job, one for each failure. */
 import type { Recoveries, Recovery } from "./api";
-import { Consequences } from "./failures";
+import { Consequences, placeOf } from "./failures";
 import { clock, count, span } from "./format";
 import { useLive } from "./live";
 import { to } from "./route";
@@ -61,8 +61,7 @@ function One({ of }: { of: Recovery }) {
       </p>
       <p class="note">
         {clock(of["failed-at"])}
-        {of.failure.task && ` · ${of.failure.task}`}
-        {of.failure["taskmanager-id"] && ` on ${of.failure["taskmanager-id"]}`} · {of.subtasks} of {of.of} subtasks restarted
+        {placeOf(of.failure) && ` · ${placeOf(of.failure)}`} · {of.subtasks} of {of.of} subtasks restarted
         {of.checkpoint ? ` from checkpoint ${of.checkpoint}` : " without state"}
         {of.replayed !== null && of.replayed !== undefined && ` · ${count(of.replayed)} records read again`}
         {output !== undefined && ` · ${span(output)} without results`}
