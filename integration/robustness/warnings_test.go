@@ -22,6 +22,7 @@ const (
 	saysRepeats    = `sink "out" publishes again`
 	saysUnended    = "to its end" // the job may have published results that this cluster can't know of
 	saysLacks      = " lacks "
+	saysBeyond     = " beyond the snapshot, "
 	saysAwaits     = "the source and its event time wait"
 	saysCopiedOver = "were written again with the same contents"
 	saysDiverted   = "may have gone elsewhere"
@@ -167,6 +168,9 @@ func (u *user) checkWarnings(s *step, started bool) {
 		u.allow(u.job.ID, saysRepeats)
 	} else if repeats != "" {
 		u.T.Fatalf("no result is repeated or dropped, but the command says:\n%s", repeats)
+	}
+	if o.goesBack { // the files with the repeated results stay, so later recoveries name them too
+		u.allow(u.lineage.ID, saysBeyond)
 	}
 	if o.mayLack && saying(printed, saysLacks) != "" {
 		u.allow(u.job.ID, saysLacks)
