@@ -172,17 +172,17 @@ func lateRecords(j *api.Job) (lines []string) {
 	return lines
 }
 
-// failureText formats a failure as one line.
-func failureText(f *api.Failure) string { return firstLine(job.FailureLine(f.Task, f.Cause)) }
+// failureLine formats a failure as one line.
+func failureLine(f *api.Failure) string { return firstLine(job.FailureLine(f.Task, f.Cause)) }
 
 // failureRows returns table rows for a failure and for the failures that it caused.
 func failureRows(f *api.Failure) [][]string {
 	if f == nil {
 		return nil
 	}
-	rows := [][]string{{"last failure", formatTime(f.Time) + " UTC  " + failureText(f)}}
+	rows := [][]string{{"last failure", formatTime(f.Time) + " UTC  " + failureLine(f)}}
 	for f = f.Next; f != nil; f = f.Next {
-		rows = append(rows, []string{"  followed by", failureText(f)})
+		rows = append(rows, []string{"  followed by", failureLine(f)})
 	}
 	return rows
 }

@@ -170,6 +170,9 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.RunFrom(n.path()),
 		advice.StartTaskManager(),
 		advice.MoreSubtasks(n.job(), n.uid(), 2),
+		// surplus.go
+		advice.SetAsideSurplus(n.location(), ".aside", false, []string{n.any(), n.any()}, nil),
+		advice.SetAsideSurplus(n.location(), ".aside", true, []string{n.any()}, nil),
 		// tables.go
 		advice.ReloadTable(n.job(), n.uid(), n.uid()),
 		advice.ReloadIncompleteTable(n.job(), n.uid()),
@@ -308,7 +311,7 @@ func TestOddNamesInHints(t *testing.T) {
 const hintShell = `exec 3>&1
 show() { printf '%s\0' $# "$@" >&3; }
 weir() { show weir "$@"; echo printed; }
-for c in mv rm mkdir kubectl go; do eval "$c() { show $c \"\$@\"; }"; done
+for c in mv rm mkdir cd find kubectl go; do eval "$c() { show $c \"\$@\"; }"; done
 follow() { show hint; eval "$1" >/dev/null || show fails; [ -z "$WEIR_TOKEN_FILE" ] || show file "$WEIR_TOKEN_FILE"; WEIR_TOKEN_FILE=; }
 `
 

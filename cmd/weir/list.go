@@ -96,14 +96,6 @@ func (c *cli) printJobs(jobs []*api.Job, include func(*api.Job) bool) error {
 	return nil
 }
 
-// failureLine formats a failure as one line: the task, if known, and the first line of the cause.
-func failureLine(f *api.Failure) string {
-	if f.Task == "" {
-		return firstLine(f.Cause)
-	}
-	return fmt.Sprintf("%s: %s", f.Task, firstLine(f.Cause))
-}
-
 // listInstalled implements `weir list --installed`. It prints the lineages (chains of jobs that
 // continue each other) that `weir upgrade --install` has given a name.
 func (c *cli) listInstalled(ctx context.Context, cl *client.Client) error {

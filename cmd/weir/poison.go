@@ -196,7 +196,11 @@ func poisonHints(j *api.Job) []string {
 	}
 	what := crashLine(p) + ", but " + untracedLine(p)
 	if p.Source != nil {
-		what = fmt.Sprintf("poison record at %s; %s", positionLine(p.Source), crashLine(p))
+		where := "at "
+		if p.Source.InFlightTo != "" {
+			where = "in flight "
+		}
+		what = fmt.Sprintf("poison record %s%s; %s", where, positionLine(p.Source), crashLine(p))
 	}
 	return append([]string{what, advice.Describe(j.ID).For("show it").String()}, waysOut(p)...)
 }

@@ -93,7 +93,7 @@ func (n *jobReporter) report(j *api.Job, now time.Time) {
 	if f := j.LastFailure; f != nil && f.Time.After(n.failureTime) {
 		n.failureTime = f.Time
 		if !f.Fatal { // a fatal failure is printed later, through jobError
-			n.say("failure: " + failureText(f))
+			n.say("failure: " + failureLine(f))
 		}
 	}
 	n.reportPoison(j)
@@ -233,7 +233,7 @@ func jobError(j *api.Job) error {
 			hints = []string{advice.Describe(j.ID).String()}
 		}
 		return failure(exitJob, "JOB_FAILED",
-			fmt.Sprintf("job %q is FAILED: %s", j.Name, failureText(j.LastFailure)), hints...)
+			fmt.Sprintf("job %q is FAILED: %s", j.Name, failureLine(j.LastFailure)), hints...)
 	}
 	return failure(exitJob, "JOB_"+j.State, fmt.Sprintf("job %q is %s", j.Name, j.State), advice.Describe(j.ID).String())
 }

@@ -151,8 +151,10 @@ func (c Cluster) Decide(s Facts) (Verdict, error) {
 	return Verdict{Admission: d.admission, Findings: d.findings}, nil
 }
 
-// DecideOffline applies the rules that need no cluster to a new job.
+// DecideOffline applies the rules that need no cluster to a new job, which has no id yet.
 func DecideOffline(rec *metapb.JobRecord, plan *metapb.Plan, from Snapshot) (Verdict, error) {
+	rec = proto.CloneOf(rec)
+	rec.JobId = "new" // it is also the id of the job's lineage, which must differ from the snapshot's
 	unknown := Cluster{
 		State: func(string) *ha.JobState { return nil },
 		Plan:  func(*metapb.JobRecord) *metapb.Plan { return nil },

@@ -47,8 +47,10 @@ func newScene(kind StartKind) *scene {
 	s.Record = &metapb.JobRecord{JobId: "new", Name: "orders", RestoreFrom: snapshotPath, RestorePoint: point, RestoreMode: noClaim}
 	s.Snapshot = Snapshot{Path: snapshotPath, Metadata: &metapb.CheckpointMetadata{JobId: "old", CheckpointId: 5}, Report: &statecheck.Report{}}
 	switch kind {
-	case ByRun, Offline:
+	case ByRun:
 		s.Request = &Request{}
+	case Offline:
+		s.Record.JobId = ""
 	case ByStart:
 		s.After, s.Request = "old", &Request{After: "old"}
 	case ByRecovery:

@@ -653,8 +653,7 @@ func (s step) oldEnded() error {
 
 func (s step) newEnded(when string) error {
 	if f := lastFailure(s.New); f != nil {
-		cause, _, _ := strings.Cut(f.Cause, "\n")
-		return failed(fmt.Sprintf("the new program has failed: %s: %s", f.Task, cause))
+		return failed("the new program has failed: " + job.FailureLine(f.Task, f.Cause))
 	}
 	if cause, _, _ := strings.Cut(s.New.Result.GetFailure(), "\n"); cause != "" {
 		return failed("the new program has failed: " + cause)
