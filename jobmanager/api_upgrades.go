@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -202,7 +203,6 @@ func (a API) planUpgrade(
 		rec.UidMap = append(rec.UidMap, &metapb.UIDMapping{From: from, To: r.Restore.MapUIDs[from]})
 	}
 	// The upgrade of an ended job has no CHECK phase, so the results that it would drop are looked for now.
-	// Its state is compared at the switch, after which a refusal starts the old program again.
 	if s.depth = skipSnapshot; old.Result != nil {
 		s.depth = readMetadata
 	}
@@ -214,9 +214,25 @@ func (a API) planUpgrade(
 		if err := d.checkMeans(ctx, u, r, old, s.graph); err != nil {
 			return nil, err
 		}
+	} else if !s.Installs && !lineage.HandedOver(old) {
+		if err := d.checkEndedState(ctx, u, rec, old); err != nil {
+			return nil, err
+		}
 	}
 	u.Record, u.Notes = rec, v.EarlyNotes()
 	return p.release, a.m.submissions.StorePlan(p.Submission, rec)
+}
+
+// checkEndedState refuses the upgrade u if the job rec can't continue from the state of the ended job old,
+// which then stays ended. A deployment tool wants a job to run, so its upgrade is refused only at the
+// switch, which starts the old program again. The switch also retries a snapshot that can't be read now.
+func (d *Dispatcher) checkEndedState(ctx context.Context, u *metapb.Upgrade, rec *metapb.JobRecord, old *ha.JobState) error {
+	g := &upgrader{d: d, u: u, jobs: lineage.Jobs{Old: old}}
+	_, err := g.check(ctx, rec, false)
+	if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == lineage.Incompatible || e.Code == lineage.StateDropped) {
+		return err
+	}
+	return nil
 }
 
 // checkMeans refuses an upgrade that can't replace the running job old in the way that it asks for. g is
