@@ -82,24 +82,30 @@ func (a API) Job(ctx context.Context, id job.ID) (*api.Job, error) {
 	return jobs[0], nil
 }
 
-// addUpgrades sets the Upgrade field of each job that took part in its lineage's last upgrade.
+// addUpgrades sets the Upgrade field of each job that took part in its lineage's last upgrade,
+// and lets the way back of any upgrade cancel the lineage's newest job.
 // Other requests share the *api.Job values, so it replaces the affected elements of jobs with
 // copies instead of modifying them.
 func (a API) addUpgrades(ctx context.Context, jobs []*api.Job) error {
 	lineages, err := ask(ctx, a.m, func(d *Dispatcher, respond func(map[string]*metapb.Lineage, error)) {
 		byJob := map[string]*metapb.Lineage{} // a lineage is never modified
 		for _, l := range d.lineages.table {
-			if u := lineage.Last(l); u != nil {
+			for _, u := range l.Upgrades {
 				byJob[u.OldJob], byJob[u.NewJob], byJob[lineage.RestartID(u)] = l, l, l
 			}
 		}
 		respond(byJob, nil)
 	})
 	for i, j := range jobs {
-		if l := lineages[j.ID]; l != nil {
-			jobs[i] = new(*j)
-			jobs[i].Upgrade = lineage.View(l, lineage.Last(l))
-			jobs[i].OperationWaits = lineage.ExplainWaits(time.Now(), lineage.Last(l), j.OperationWaits)
+		l := lineages[j.ID]
+		if l == nil {
+			continue
+		}
+		jobs[i] = new(*j)
+		jobs[i].KeptState = cmp.Or(lineage.KeptByUpgrade(l, j.ID), j.KeptState)
+		if u := lineage.Last(l); j.ID == u.OldJob || j.ID == u.NewJob || j.ID == lineage.RestartID(u) {
+			jobs[i].Upgrade = lineage.View(l, u)
+			jobs[i].OperationWaits = lineage.ExplainWaits(time.Now(), u, j.OperationWaits)
 		}
 	}
 	return err

@@ -186,6 +186,10 @@ func (c *cli) printCheck(check api.StartCheck, view any, verdict string) error {
 	if lost := (&statecheck.Report{Operators: check.Operators}).Lost(); check.Dropped == 0 && len(lost) > 0 {
 		dropped = "but not all of it: see the warnings"
 	}
+	if check.From == "" && len(check.Operators) == 0 { // there is no snapshot whose size could be told
+		c.say(verdict)
+		return nil
+	}
 	c.say(fmt.Sprintf("%s: %s of state are restored, %s", verdict, config.FormatSize(check.Bytes), dropped))
 	return nil
 }

@@ -54,6 +54,7 @@ func hintsWithNames(n *names) []advice.Hint {
 		advice.KeepOneBroadcastCopy(),
 		// kept.go
 		advice.UndoStart(n.job(), n.job(), n.path(), "--map-uid", advice.Mapping(n.uid(), n.uid())),
+		advice.BeginUndo(n.job(), n.job(), n.path(), advice.ReloadFlag([]string{n.uid(), n.uid()})...),
 		advice.UndoStartWithProgram(n.job(), n.path()),
 		advice.DeleteKept(n.path()),
 		advice.AllowDrop(),
@@ -157,6 +158,7 @@ func hintsWithNames(n *names) []advice.Hint {
 		// slots.go
 		advice.SkipChange(n.job(), n.any()),
 		advice.CopySlot(n.plain()),
+		advice.DropSlots(n.plain(), n.plain()),
 		// snapshots.go
 		advice.StartFromChanged(n.job(), n.path()),
 		advice.ImportTables(n.path(), n.text()),

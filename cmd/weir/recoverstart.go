@@ -146,7 +146,7 @@ func (c *cli) sayRecovered(ctx context.Context, cl *client.Client, r *recovered,
 		if f.snapshot != "" && (j.StartedFrom == nil || j.StartedFrom.Path != r.Snapshot) {
 			c.say("notice: -s has no effect while that job runs")
 		}
-		if f.args != nil {
+		if f.args != nil && len(s.Notices) == 0 { // the cluster says more if the arguments differ
 			c.say("notice: that job keeps the arguments that it was started with")
 		}
 	default:

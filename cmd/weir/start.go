@@ -117,6 +117,9 @@ func (c *cli) start(ctx context.Context, f runFlags, ref string, withoutState, c
 		if found.From != "" {
 			possible = fmt.Sprintf("%s can be started from %s", j.Name, found.From)
 		}
+		if !api.Terminal(j.State) {
+			c.say("notice: job " + j.ID + " has not ended, and must end before this start")
+		}
 		for _, notice := range found.Notices {
 			c.say("notice: " + printable(notice))
 		}

@@ -171,3 +171,49 @@ func TestStartKeepsDroppedState(t *testing.T) {
 		t.Error("the way back has lost the balance")
 	}
 }
+
+// TestWayBackInOddOrders goes back after a further upgrade, and then once more. One job runs throughout.
+func TestWayBackInOddOrders(t *testing.T) {
+	t.Parallel()
+	a := newLedger(t)
+	id := a.run()
+	upgrade := a.Must(a.with([]string{"upgrade", id}, "--renamed")...)
+	next := upgrade.LastLine()
+	later := a.Must(a.with([]string{"upgrade", next, "-p", "2"}, "--renamed")...).LastLine()
+	advicetest.Command(t, a.Must("describe", next).Stdout, advice.UndoStart(id, later, advicetest.Any))
+
+	outdated := advicetest.Command(t, upgrade.Stderr, advice.UndoStart(id, next, advicetest.Any))
+	if r := a.Shell(outdated).Await(); r.Code == 0 || !strings.Contains(r.Stderr, later+" has not ended") || a.RunningJob(t) != later {
+		t.Errorf("the way back that cancels a replaced job: %v", r)
+	}
+	ifFailed := advice.StartFromSnapshot(id, advice.HasEnded, advicetest.Any).For("to go back if the new job has failed")
+	refused := a.Shell(advicetest.Command(t, upgrade.Stderr, ifFailed)).Await()
+	harness.CheckError(t, refused, 4, "RUNS_BESIDE", later)
+	current := advicetest.Command(t, refused.Stderr, advice.UndoStart(id, later, advicetest.Any))
+	back := a.Shell(current).Await()
+	if back.Code != 0 || strings.Contains(back.Stderr, "beside") || strings.Contains(back.Stderr, "both jobs") || !a.hasAllCents(back.LastLine()) {
+		t.Errorf("the way back: %v", back)
+	}
+	if again := a.Shell(current).Await(); again.Code == 0 || a.RunningJob(t) != back.LastLine() {
+		t.Errorf("the way back, typed twice: %v", again)
+	}
+}
+
+// TestRefusedUpgradeOfEndedJob checks that a refusal starts no job, so that its hint can be followed.
+func TestRefusedUpgradeOfEndedJob(t *testing.T) {
+	t.Parallel()
+	a := newLedger(t)
+	id := a.run()
+	a.Must("cancel", id)
+	upgrade := []string{"upgrade", id, "--mode=last-state"}
+	harness.CheckError(t, a.Run(a.with(append(upgrade, refuseDrop), "--renamed")...), 5, "STATE_DROPPED", "Cents")
+	refused := a.Run(a.with(upgrade, "--plain")...)
+	harness.CheckError(t, refused, 5, "SNAPSHOT_INCOMPATIBLE", `"audit"`)
+	if jobs := a.List(); len(jobs) != 1 {
+		t.Fatalf("the refusals have started a job: %v", jobs)
+	}
+	drop := advicetest.Command(t, refused.Stderr, advice.DropState(`the state of "audit"`))
+	if next := a.Must(a.with(append(upgrade, drop), "--plain")...); !a.hasAllCents(next.LastLine()) {
+		t.Error("the upgrade has lost the balance")
+	}
+}

@@ -134,6 +134,29 @@ func TestUpgradeWithReload(t *testing.T) {
 	c.copies()
 }
 
+// TestDropBehindSlot goes back from an upgrade that has dropped state, after the slot has advanced.
+func TestDropBehindSlot(t *testing.T) {
+	t.Parallel()
+	c := newTableCopy(t)
+	id := c.Must(slices.Concat([]string{"run", "-d"}, c.args, []string{"--slot", "first", "--ticks"})...).LastLine()
+	c.copies()
+	upgrade := c.onSlot("first", "upgrade", id, "-n")
+	next := upgrade.LastLine()
+	for range 3 {
+		c.exec(fmt.Sprintf("UPDATE customers SET country = 'DE' WHERE id = %d", c.changes))
+		c.AwaitCheckpoints(next, 3)
+	}
+	reload := advice.ReloadFlag([]string{"customers"})
+	c.Follow(upgrade.Stderr, advice.BeginUndo(id, next, advicetest.Any, reload...))
+	drop := advicetest.Command(t, upgrade.Stderr, advice.DropSlots("first"))
+	harness.Until(t, "the slot is dropped", func() bool {
+		_, err := c.db.Exec(drop)
+		return err == nil
+	})
+	c.Follow(upgrade.Stderr, advice.StartFromSnapshot(id, advice.HasEnded, advicetest.Any, reload...).For("and then start it"))
+	c.copies()
+}
+
 // TestSlotWarnings follows the hints for a second job on a slot, and for a snapshot behind the slot.
 func TestSlotWarnings(t *testing.T) {
 	t.Parallel()

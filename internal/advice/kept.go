@@ -9,9 +9,14 @@ import "slices"
 // which has been deleted leaves next running.
 func UndoStart(old, next, snapshot string, flags ...string) Hint {
 	h := StartFromSnapshot(old, HasEnded, snapshot, flags...).For("to go back to the old program")
-	check := weirOn("start", old, slices.Concat([]string{"-s", snapshot}, flags, []string{"--check"})...)
-	h.Command = check + " && " + ByCancel.before(next) + h.Command
+	h.Command = BeginUndo(old, next, snapshot, flags...).Command + " && " + h.Command
 	return h
+}
+
+// BeginUndo is UndoStart without the start, for a way back that needs DropSlots before that.
+func BeginUndo(old, next, snapshot string, flags ...string) Hint {
+	check := weirOn("start", old, slices.Concat([]string{"-s", snapshot}, flags, []string{"--check"})...)
+	return Hint{Purpose: "to go back to the old program, first end the new one", Command: check + " && " + weirOn("cancel", next)}
 }
 
 // UndoStartWithProgram is UndoStart if the cluster does not have the program that has taken the snapshot.

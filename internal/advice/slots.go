@@ -3,6 +3,7 @@ package advice
 import (
 	"cmp"
 	"fmt"
+	"strings"
 )
 
 // These hints are for jobs that read a replication slot of PostgreSQL.
@@ -25,5 +26,13 @@ func CopySlot(slot string) Hint {
 	return Hint{
 		Purpose: "to keep both jobs, copy the slot before it advances, and give the new job's source the name " + name,
 		Command: fmt.Sprintf("SELECT pg_copy_logical_replication_slot('%s', '%s');", slot, name),
+	}
+}
+
+// DropSlots is the step between BeginUndo and the start. The command is a statement for the database.
+func DropSlots(slots ...string) Hint {
+	return Hint{
+		Purpose: "then drop the slot in PostgreSQL",
+		Command: "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('" + strings.Join(slots, "', '") + "');",
 	}
 }

@@ -73,8 +73,11 @@ func RestartWithReload(job string, e Ending, sources ...string) Hint {
 
 // AddReload makes a refused start load the tables of these sources again.
 func AddReload(sources ...string) Hint {
-	return Hint{Purpose: "to load the table again, repeat the command with", Command: exit.Quote("-D", reload(sources))}
+	return Hint{Purpose: "to load the table again, repeat the command with", Command: exit.Quote(ReloadFlag(sources)...)}
 }
+
+// ReloadFlag returns the arguments of weir that load the tables of these sources again.
+func ReloadFlag(sources []string) []string { return []string{"-D", reload(sources)} }
 
 // NoReload takes the place of AddReload or ReloadTable for a program that can't reload its table.
 func NoReload(cause error) string {

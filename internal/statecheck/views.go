@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -173,12 +174,12 @@ func ViewWarning(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string)
 	if len(views) == 0 {
 		return Finding{}
 	}
-	clauses := []string{fmt.Sprintf("if a function of view %s has changed, the view keeps the results of the old one", quoted(views, " or "))}
+	clauses := []string{fmt.Sprintf("if a function of view %s has changed, the view keeps the results of the old one", anyOf(views))}
 	switch {
 	case len(needed) == 0:
 		clauses = append(clauses, noReload.String())
 	case len(stuck) > 0:
-		clauses = append(clauses, fmt.Sprintf("for view %s, %v", quoted(stuck, " or "), noReload), "the other views need only a reload")
+		clauses = append(clauses, fmt.Sprintf("for view %s, %v", anyOf(stuck), noReload), "the other views need only a reload")
 	case len(views) > 1 && len(needed) > 1:
 		clauses = append(clauses, "a view needs only the tables that it is made of")
 	}
@@ -192,4 +193,13 @@ func ViewWarning(m *metapb.CheckpointMetadata, plan *metapb.Plan, reload string)
 // hasFunction reports whether op is the last stage of a view that a function of the program computes.
 func hasFunction(op *metapb.Operator) bool {
 	return op.View != "" && op.View != job.ViewTable && op.Kind != metapb.OperatorKind_OPERATOR_KIND_SINK && op.Uid == job.OwnerOf(op.Uid)
+}
+
+// anyOf returns names, which must not be empty, as `"a", "b" or "c"`.
+func anyOf(names []string) string {
+	last := len(names) - 1
+	if last < 2 {
+		return quoted(names, " or ")
+	}
+	return quoted(names[:last], ", ") + " or " + strconv.Quote(names[last])
 }

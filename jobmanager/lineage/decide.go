@@ -228,6 +228,9 @@ func (d *decision) acceptsLoss() bool { return setting(d.Record, config.AcceptLo
 
 // admit finds the job's lineage.
 func (d *decision) admit() (err error) {
+	if d.DryRun && d.undone() != nil { // the way back begins with this check, and then cancels the running job
+		d.Request = nil
+	}
 	if d.Request == nil {
 		d.admission.Record = d.Record
 		return nil

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -89,7 +92,57 @@ func (d *decision) keepState() {
 		}
 	}
 	kept.JobId, kept.Flags = d.restorer()
+	if !kept.Reloads { // otherwise the slots wait for the load, or SLOT_SHARED has warned
+		d.passSlots(kept)
+	}
 	rec.KeptState = kept
+}
+
+// passSlots adapts the way back k to the replication slots that the job advances past the snapshot.
+func (d *decision) passSlots(k *metapb.KeptState) {
+	m := d.Snapshot.Metadata
+	var old *metapb.Plan
+	if s := d.State(k.JobId); s != nil {
+		old = d.Cluster.Plan(s.Record)
+	}
+	var sources, slots []string
+	for _, uid := range statecheck.SlotSources(m, old, "") {
+		slot := ""
+		if i := slices.IndexFunc(old.GetOperators(), func(op *metapb.Operator) bool { return op.Uid == uid }); i >= 0 {
+			slot = old.Operators[i].ReplicationSlot
+		}
+		advances := func(op *metapb.Operator) bool {
+			return statecheck.ReadsSlot(op) && (op.ReplicationSlot == slot || op.ReplicationSlot == "" || slot == "")
+		}
+		if slices.ContainsFunc(d.Facts.Plan.GetOperators(), advances) {
+			sources = append(sources, uid)
+			slots = append(slots, cmp.Or(slot, "SLOT"))
+		}
+	}
+	if len(sources) == 0 {
+		return
+	}
+	k.Slots = slots
+	if h := statecheck.AdviseReload(m, old, sources); old == nil || h.Command == "" {
+		k.Obstacle = h.String()
+		return
+	}
+	k.Flags = append(k.Flags, advice.ReloadFlag(job.ReloadedWith(old, sources...))...)
+}
+
+// undone returns the state that an upgrade has kept, if the start goes back to it while another job of the
+// lineage runs. Otherwise it returns nil. Releases up to 0.4 have kept no such snapshot.
+func (d *decision) undone() *metapb.KeptState {
+	if d.Kind != ByStart || d.continued.GetState() != "" {
+		return nil
+	}
+	for _, u := range d.continued.GetUpgrades() {
+		k := u.KeptState
+		if len(k.GetDropped()) > 0 && !k.Reloads && !u.OldEnded && k.JobId == d.After && k.Path == d.Snapshot.Path {
+			return k
+		}
+	}
+	return nil
 }
 
 // restorer returns the job whose program restores all of the snapshot, and the flags with which it does so.
@@ -148,6 +201,17 @@ func KeptBy(s *ha.JobState) *api.KeptState {
 	return viewOfKept(s.Record.KeptState, s.Record.JobId)
 }
 
+// KeptByUpgrade is KeptBy for the new job of an upgrade of l. Its way back cancels the newest job of l,
+// which may be a later one. It returns nil if l knows no such upgrade that has kept state.
+func KeptByUpgrade(l *metapb.Lineage, newJob string) *api.KeptState {
+	for _, u := range l.GetUpgrades() {
+		if u.NewJob == newJob {
+			return viewOfKept(u.KeptState, l.JobId)
+		}
+	}
+	return nil
+}
+
 // viewOfKept returns k, which may be nil, as the REST API shows it. next is the job that a way back cancels.
 func viewOfKept(k *metapb.KeptState, next string) *api.KeptState {
 	if k == nil {
@@ -159,17 +223,31 @@ func viewOfKept(k *metapb.KeptState, next string) *api.KeptState {
 		v.Text += ", because the load may still fail; go back only before the new job's events say that the table is loaded again, " +
 			"or while the old program has a slot of its own; " + rowsRemain
 	}
-	hints := []advice.Hint{advice.UndoStartWithProgram(next, k.Path)}
-	if k.JobId != "" {
-		hints = []advice.Hint{
-			advice.UndoStart(k.JobId, next, k.Path, k.Flags...),
-			advice.StartFromSnapshot(k.JobId, advice.HasEnded, k.Path, k.Flags...).For("to go back if the new job has failed"),
-		}
+	if len(k.Slots) > 0 {
+		v.Text += "; the new job advances the replication slot, so the old program needs a reload on a new slot"
 	}
-	for _, h := range append(hints, advice.DeleteKept(k.Path)) {
+	if k.Obstacle != "" {
+		v.Text += "; " + k.Obstacle
+	}
+	for _, h := range append(wayBack(k, next), advice.DeleteKept(k.Path)) {
 		v.Advice = append(v.Advice, api.Hint(h))
 	}
 	return v
+}
+
+// wayBack returns the hints that replace the job next with the old program and the state k.
+func wayBack(k *metapb.KeptState, next string) []advice.Hint {
+	switch {
+	case k.Obstacle != "":
+		return nil
+	case k.JobId == "":
+		return []advice.Hint{advice.UndoStartWithProgram(next, k.Path)}
+	}
+	start := advice.StartFromSnapshot(k.JobId, advice.HasEnded, k.Path, k.Flags...)
+	if len(k.Slots) > 0 {
+		return []advice.Hint{advice.BeginUndo(k.JobId, next, k.Path, k.Flags...), advice.DropSlots(k.Slots...), start.For("and then start it")}
+	}
+	return []advice.Hint{advice.UndoStart(k.JobId, next, k.Path, k.Flags...), start.For("to go back if the new job has failed")}
 }
 
 // KeptLines returns the lines with which a command ends if its job has kept the state k, which may be nil.

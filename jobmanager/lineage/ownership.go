@@ -38,6 +38,7 @@ func (d *decision) checkOwnership() {
 	for _, other := range s.Readers {
 		switch {
 		case other.JobId == rec.JobId, other.JobId == d.After: // the job After ends before the start
+		case other.JobId == d.continued.GetJobId() && d.undone() != nil: // so does the job that a way back cancels
 		case rec.RestoreMode == claim && !other.SourceReleased:
 			d.refuse(fmt.Sprintf("job %s was started from %s and still needs it: it can't be claimed", other.JobId, s.Path),
 				advice.Describe(other.JobId).For("wait for its first checkpoints"))

@@ -70,7 +70,7 @@ const (
 
 // rules has the rules in the order in which they are applied. The first refusal is the one that the user sees.
 var rules = []rule{
-	{code: "RUNS_BESIDE", find: (*decision).announceBeside},
+	{code: "RUNS_BESIDE", find: (*decision).checkBeside},
 	{code: "RECOVERY_LOSS", find: (*decision).announceRecoveryLosses},
 	// A job that is started waits for its slots. An upgrade would have stopped a running job for that.
 	{code: VersionMismatch, find: (*decision).checkTaskManagers, mark: api.ErrIncompatible,
@@ -116,9 +116,24 @@ func (v Verdict) EarlyNotes() []string {
 	return append(lines(early, notice), WarningNotes(lines(early, warning))...)
 }
 
-// announceBeside warns if the job does not join the lineage that it continues, because a job of that runs.
-func (d *decision) announceBeside() {
-	if id := d.admission.Beside; id != "" {
+// checkBeside warns if the job does not join the lineage that it continues, because a job of that runs. It
+// refuses a way back that was typed twice, or that names a job which a later one has replaced. The check
+// of a way back comes before its cancel, so it gets only a notice.
+func (d *decision) checkBeside() {
+	id := d.admission.Beside
+	switch kept := d.undone(); {
+	case kept != nil && d.DryRun:
+		text := fmt.Sprintf("job %s has not ended, and must end before this start", d.continued.GetJobId())
+		d.findings = append(d.findings, statecheck.Finding{Severity: notice, Text: text})
+	case id == "":
+	case kept != nil:
+		hints := wayBack(kept, id)
+		if len(kept.Slots) == 0 && len(hints) > 0 {
+			hints = hints[:1] // the other one is the command that is refused
+		}
+		d.refuse(fmt.Sprintf("job %s continues job %s and has not ended, so results would be published twice", id, d.After),
+			append([]advice.Hint{advice.Describe(id).For("to see which program it runs")}, hints...)...)
+	default:
 		d.warn("job %s continues job %s, and runs beside the new one", id, d.After)
 	}
 }

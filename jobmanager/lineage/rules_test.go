@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/statecheck"
@@ -190,6 +191,34 @@ func TestRules(t *testing.T) {
 	}
 }
 
+// TestWayBackRunsOnce refuses the start of a way back while a job of the lineage runs, and names that job.
+// Its check passes, because the printed command cancels that job next.
+func TestWayBackRunsOnce(t *testing.T) {
+	for _, dryRun := range []bool{false, true} {
+		s := newScene(ByStart)
+		s.choose()
+		s.DryRun = dryRun
+		s.lineage.State, s.lineage.JobId, s.lineage.Jobs = "", "later", []string{"old", "next", "later"}
+		kept := &metapb.KeptState{Path: snapshotPath, Dropped: []string{"a field"}, JobId: "old"}
+		s.lineage.Upgrades = []*metapb.Upgrade{{Phase: metapb.Upgrade_PHASE_COMPLETED, OldJob: "old", NewJob: "next", KeptState: kept}}
+		if got, want := letterOf(t, s, "RUNS_BESIDE"), map[bool]string{false: "R", true: "N"}[dryRun]; got != want {
+			t.Errorf("dry run %v: got %s, want %s", dryRun, got, want)
+		}
+		_, err := s.decide()
+		current := advice.UndoStart("old", "later", snapshotPath)
+		if e, refused := errors.AsType[*api.Error](err); refused && !slices.Contains(e.Hints, current.String()) {
+			t.Errorf("the refusal has the hints %q", e.Hints)
+		}
+		if v := KeptByUpgrade(s.lineage, "next"); advice.Hint(v.Advice[0]) != current {
+			t.Errorf("the way back is %v", v.Advice)
+		}
+		s.lineage.State = api.StateFinished
+		if got := letterOf(t, s, "RUNS_BESIDE"); got != "-" {
+			t.Errorf("after the end of the newest job: %s", got)
+		}
+	}
+}
+
 func (s *scene) addView() {
 	s.Plan.Operators[0].Reloads = true
 	s.Plan.Operators = append(s.Plan.Operators, &metapb.Operator{Uid: "sums", View: job.ViewGroup, Inputs: []*metapb.Input{{}}})
@@ -254,4 +283,52 @@ func TestKeptState(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestKeptStateBehindSlot checks that no way back cancels the new job for a start that the slot makes fail.
+func TestKeptStateBehindSlot(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*scene)
+		want   string // the verbs of the hints
+	}{
+		"the same slot":      {func(*scene) {}, "check+cancel drop reload delete"},
+		"another slot":       {func(s *scene) { s.Plan.Operators[0].ReplicationSlot = "other" }, "check+cancel+start start delete"},
+		"no reload":          {func(s *scene) { s.jobs["old"].Record.Plan.Operators[0].Reloads = false }, "delete"},
+		"an unknown program": {func(s *scene) { s.Snapshot.Metadata.JobId = "elsewhere" }, "delete"},
+	} {
+		s := newScene(BySwitch)
+		s.readSlot()
+		s.Snapshot.Metadata.Operators[0].Connector = "postgres-changes"
+		s.jobs["old"].Record.Plan.Operators = s.jobs["old"].Record.Plan.Operators[:1]
+		s.dropOperator()
+		c.change(s)
+		v, err := s.decide()
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		var got []string
+		for _, h := range viewOfKept(v.Record.KeptState, "new").Advice {
+			got = append(got, verbOf(h.Command))
+		}
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s: the hints are %v, want %s: %v", name, got, c.want, v.Record.KeptState)
+		}
+	}
+}
+
+func verbOf(command string) string {
+	has := func(text string) bool { return strings.Contains(command, text) }
+	switch {
+	case has("--check") && has(" -d"):
+		return "check+cancel+start"
+	case has("--check"):
+		return "check+cancel"
+	case has("pg_drop"):
+		return "drop"
+	case has("reload=in"):
+		return "reload"
+	case has("delete"):
+		return "delete"
+	}
+	return "start"
 }

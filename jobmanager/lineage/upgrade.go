@@ -1,7 +1,6 @@
 package lineage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -160,7 +159,6 @@ func (c *Upgrader) Step(now time.Time, u *metapb.Upgrade, jobs Jobs, result Resu
 	}
 	if done := a.Upgrade; done.GetPhase() == metapb.Upgrade_PHASE_COMPLETED && jobs.New != nil {
 		done.KeptState = jobs.New.Record.KeptState
-		done.Notes = append(done.Notes, KeptLines(viewOfKept(done.KeptState, cmp.Or(a.Record.GetJobId(), u.NewJob)))...)
 	}
 	c.previous, c.began = a, now
 	return a

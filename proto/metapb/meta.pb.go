@@ -3070,12 +3070,16 @@ func (x *JobRecord) GetKeptState() *KeptState {
 // KeptState is the snapshot with the state from before a start that has dropped stored values, or from
 // before an upgrade with a reload. It belongs to the user.
 type KeptState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Dropped       []string               `protobuf:"bytes,2,rep,name=dropped,proto3" json:"dropped,omitempty"`          // what the new job lacks, as noun phrases
-	JobId         string                 `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"` // the job whose program restores all of it; empty if the cluster knows none
-	Flags         []string               `protobuf:"bytes,4,rep,name=flags,proto3" json:"flags,omitempty"`              // of weir start, with which that job does so
-	Reloads       bool                   `protobuf:"varint,5,opt,name=reloads,proto3" json:"reloads,omitempty"`         // the new job of an upgrade loads tables again
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Path    string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Dropped []string               `protobuf:"bytes,2,rep,name=dropped,proto3" json:"dropped,omitempty"`          // what the new job lacks, as noun phrases
+	JobId   string                 `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"` // the job whose program restores all of it; empty if the cluster knows none
+	Flags   []string               `protobuf:"bytes,4,rep,name=flags,proto3" json:"flags,omitempty"`              // of weir start, with which that job does so
+	Reloads bool                   `protobuf:"varint,5,opt,name=reloads,proto3" json:"reloads,omitempty"`         // the new job of an upgrade loads tables again
+	// slots are the replication slots that the new job advances past the snapshot. They must be dropped
+	// before the old program starts, and flags then has a reload.
+	Slots         []string `protobuf:"bytes,6,rep,name=slots,proto3" json:"slots,omitempty"`
+	Obstacle      string   `protobuf:"bytes,7,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why no command can start the old program, and what else helps
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3143,6 +3147,20 @@ func (x *KeptState) GetReloads() bool {
 		return x.Reloads
 	}
 	return false
+}
+
+func (x *KeptState) GetSlots() []string {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *KeptState) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
 }
 
 // SnapshotPoint is the place of a snapshot in the history of a job. The fields are those of its
@@ -5964,13 +5982,15 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessors\x12\x1b\n" +
 	"\bwarnings\x18\xac\x01 \x03(\tR\bwarnings\x127\n" +
 	"\n" +
-	"kept_state\x18\xad\x01 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptStateJ\x04\b\b\x10\t\"\x80\x01\n" +
+	"kept_state\x18\xad\x01 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptStateJ\x04\b\b\x10\t\"\xb2\x01\n" +
 	"\tKeptState\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\adropped\x18\x02 \x03(\tR\adropped\x12\x15\n" +
 	"\x06job_id\x18\x03 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05flags\x18\x04 \x03(\tR\x05flags\x12\x18\n" +
-	"\areloads\x18\x05 \x01(\bR\areloads\"\xe1\x01\n" +
+	"\areloads\x18\x05 \x01(\bR\areloads\x12\x14\n" +
+	"\x05slots\x18\x06 \x03(\tR\x05slots\x12\x1a\n" +
+	"\bobstacle\x18\a \x01(\tR\bobstacle\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +

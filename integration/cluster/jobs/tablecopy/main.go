@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/postgres/cdc"
 	"github.com/weirstream/weir/connectors/sqltable"
@@ -22,6 +23,7 @@ func build(env *weir.Env) error {
 	slot := flags.String("slot", "", "`name` of the replication slot")
 	others := flags.Int("others", 0, "also read this `number` of tables other_N, with cdc.Tables")
 	pick := flags.String("pick", "customers", "`uid` of the Pick of customers")
+	ticks := flags.Bool("ticks", false, "also have the source ticks, whose state another program can drop")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
 	}
@@ -40,6 +42,9 @@ func build(env *weir.Env) error {
 		changes = shop.Pick(*pick, customers)
 	}
 	changes = changes.Filter("checked", func(c weir.Change[int64, customer]) bool { return c.Kind == weir.Delete || c.Row.Country[0] != '?' })
+	if *ticks {
+		env.From("ticks", generator.Range(-1, weir.Self[uint64], generator.Rate(5))).Discard("nowhere")
+	}
 	weir.WithOldRows("rows", changes).To("copy", sqltable.ChangeSink[int64, customer](db, "copies", sqltable.Upsert("id")))
 	return nil
 }
