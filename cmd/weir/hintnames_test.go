@@ -376,7 +376,7 @@ func runnable(command string) string {
 	case strings.HasSuffix(command, " --plan"):
 		return "show program " + command
 	case strings.HasPrefix(command, "SELECT "): // a literal without an apostrophe in it is the same in SQL and in bash
-		return "show sql " + strings.NewReplacer("(", " ", ",", "", ");", "").Replace(command)
+		return "show sql " + strings.NewReplacer("(", " ", ",", "", ")", "", ";", "").Replace(command)
 	}
 	return command
 }
