@@ -113,7 +113,7 @@ func (h *enumeratorHead) open() error {
 		h.e.Assigned(assigned)
 	}
 	if err := h.e.Start(state, h.notify); err != nil {
-		return fmt.Errorf("start enumerator: %w", err)
+		return fmt.Errorf("start: %w", err)
 	}
 	if h.e.Repeatable() {
 		return nil
