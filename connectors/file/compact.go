@@ -331,7 +331,7 @@ func (c *compactor) take() error {
 	<-m.over
 	m.stop()
 	c.w.list.Append(m.to.list.Get()...)
-	c.w.descent.Unsure = c.w.descent.Unsure || m.missed
+	c.w.history.Unsure = c.w.history.Unsure || m.missed
 	c.drop(m.batches)
 	return m.err
 }

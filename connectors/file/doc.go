@@ -127,7 +127,7 @@ package file
 // older snapshot may need no more than they have. CheckTarget makes the same comparison.
 //
 // A folder may also have files beyond the snapshot, whose results count twice. The state remembers
-// which files each recovery's snapshot has covered (fork.go), and the JobManager names the jobs that
+// which files each recovery's snapshot has covered (history.go), and the JobManager names the jobs that
 // have continued those snapshots' jobs elsewhere. Only files that one of the two shows to be beyond
 // are reported (surplus.go), as patterns of their names (namepatterns.go). The sink never removes them.
 //
@@ -143,7 +143,7 @@ package file
 // sweep removes only files of this sink).
 //
 // Persisted layouts are in split.go, memoryformat.go, awaited.go and divided.go (source), pending
-// (sink.go), batch (compact.go), ledger (ledger.go) and descent (fork.go).
+// (sink.go), batch (compact.go), ledger (ledger.go) and history (history.go).
 //
 // Read source.go, enumerator.go, memory.go, reading.go and reader.go first. For charsets and rows
 // read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go and

@@ -7,7 +7,7 @@ import (
 	"github.com/weirstream/weir/internal/codectest"
 )
 
-// TestSinkStateGolden reads the elements of the states "pending", "held", "published" and "descent".
+// TestSinkStateGolden reads the elements of the states "pending", "held", "published" and "history".
 func TestSinkStateGolden(t *testing.T) {
 	codectest.Older(t,
 		"\x01\x01\apending\x00Sstruct{Unfinished string;Finished string;Size int64;Checkpoint uint64;Growing bool}",
@@ -31,8 +31,8 @@ func TestSinkStateGolden(t *testing.T) {
 			"\x07\x00\x00\x00\x00\x00\x00\x00\x08\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00\x00\x00\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x01",
 		ledger{Location: "/out", Subfolders: true, Tallies: []tally{{series{"a-", ".gz"}, serial{1, 2, 3}, serial{4, 5, 6}, 7, 8, 9, 10, true}}})
 	codectest.Golden(t,
-		"\x01\x01\adescent\x00\x89\x03struct{Author struct{Owner string;Suffix string};Unsure bool;"+
-			"Forks []struct{Series struct{Owner string;Suffix string};Incarnation uint64;"+
+		"\x01\x01\ahistory\x00\x8e\x03struct{Author struct{Owner string;Suffix string};Unsure bool;"+
+			"Recoveries []struct{Series struct{Owner string;Suffix string};Incarnation uint64;"+
 			"Covered []struct{First struct{Incarnation uint64;Subtask uint64;Number uint64};"+
 			"Last struct{Incarnation uint64;Subtask uint64;Number uint64}};"+
 			"Parts []struct{Serial struct{Incarnation uint64;Subtask uint64;Number uint64};Size int64};"+
@@ -42,7 +42,7 @@ func TestSinkStateGolden(t *testing.T) {
 			"\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00"+
 			"\x01\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00"+
 			"\x04\x00\x00\x00\x00\x00\x00\x00\x01\x00",
-		descent{Author: series{"b-", ""}, Unsure: true, Forks: []fork{{
+		history{Author: series{"b-", ""}, Unsure: true, Recoveries: []recovery{{
 			Series: series{"a-", ".gz"}, Incarnation: 1, Covered: []span{{serial{1, 2, 0}, serial{1, 2, 3}}},
 			Parts: []part{{serial{1, 2, 3}, 4}}, Lacked: true,
 		}}})

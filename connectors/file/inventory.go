@@ -21,7 +21,7 @@ type inventory struct {
 	location string
 	store    objstore.Stager   // nil for a folder in the file system
 	wanted   func(series) bool // selects the files
-	survey   *survey           // gets the finished files too; may be nil
+	listing  *outputListing    // gets the finished files too; may be nil
 	finished finishedFiles
 	hidden   map[fileID][]hiddenFile
 }
@@ -35,8 +35,8 @@ type hiddenFile struct {
 
 // takeInventory lists a folder, which need not exist. The caller must close the inventory. After an
 // error it has the files that were listed until then.
-func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool, s *survey) (*inventory, error) {
-	v := &inventory{ctx: ctx, location: location, wanted: wanted, survey: s, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
+func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool, s *outputListing) (*inventory, error) {
+	v := &inventory{ctx: ctx, location: location, wanted: wanted, listing: s, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
 	var err error
 	if isRemote(location) {
 		err = v.listBucket()
@@ -112,8 +112,8 @@ func (v *inventory) note(name string, size int64) {
 		v.noteHidden(hiddenFile{name: name, target: target})
 		return
 	}
-	if name[0] != '.' && v.survey != nil {
-		v.survey.note(name, size)
+	if name[0] != '.' && v.listing != nil {
+		v.listing.note(name, size)
 	}
 	id, part := identifyFile(name)
 	if name[0] != '.' && v.wanted(id.series) && size >= v.finished.get(id).size {

@@ -227,10 +227,10 @@ type files struct {
 	ledgers   *operator.OperatorList[ledger]
 	ledger    ledger
 	inherited int // number of tallies that ledger had after Open
-	// descents is the state that has descent at a snapshot. It is nil for the files of a merge.
-	descents *operator.OperatorList[descent]
-	descent  descent
-	survey   *survey // nil unless CheckTarget is called
+	// histories is the state that has history at a snapshot. It is nil for the files of a merge.
+	histories *operator.OperatorList[history]
+	history   history
+	listing   *outputListing // nil unless CheckTarget is called
 
 	restored bool // list holds elements of an earlier attempt
 	opened   bool // Open has succeeded, so the growing files in list are this writer's
@@ -262,7 +262,7 @@ func newFiles(c sinkConfig, folders bool, setup *operator.Setup) (*files, error)
 	w.list.MarkResults(pending.publishedBy)
 	w.compact = newCompactor(w)
 	w.ledgers = setup.UnionList[ledger]("published").MarkBookkeeping()
-	w.descents = setup.UnionList[descent]("descent").MarkBookkeeping()
+	w.histories = setup.UnionList[history]("history").MarkBookkeeping()
 	return w, nil
 }
 
@@ -286,7 +286,7 @@ func (w *files) Open() (err error) {
 	w.last = &output{buf: make([]byte, 0, bufferSize+bufferSize/8)}
 	w.outputs = map[string]*output{"": w.last}
 	w.compact.open()
-	w.descent.Author = series{w.names.owner, w.names.suffix}
+	w.history.Author = series{w.names.owner, w.names.suffix}
 	if w.setup.Subtask() != 0 {
 		w.list.Set(nil) // subtask 0 publishes the restored files of all subtasks
 		w.opened = true
@@ -328,7 +328,7 @@ func (w *files) Prepare(id stream.CheckpointID) error {
 			return err
 		}
 		w.ledgers.Set([]ledger{w.ledger})
-		w.descents.Set([]descent{w.descent})
+		w.histories.Set([]history{w.history})
 	}
 	rewritten := map[string]bool{}
 	for _, p := range w.list.Get() {

@@ -19,36 +19,36 @@ const (
 	maxPatterns = 200
 )
 
-// survey is what CheckTarget has seen of the files that may be beyond the snapshot.
-type survey struct {
-	forks      []fork
+// outputListing is what CheckTarget has seen of the files that may be beyond the snapshot.
+type outputListing struct {
+	recoveries []recovery
 	subfolders bool
 	prefixes   []string // of the names that matter
 
 	wholes finishedFiles
 	parts  map[fileID]map[string]int64 // the sizes of the published parts of a file, by their names
-	needed map[fileID]int64            // the lengths that the forks have of growing files
+	needed map[fileID]int64            // the lengths that the recoveries have of growing files
 	paths  map[string]string           // of those files and their parts, by their names
 	kinds  map[series]bool             // of all files that were seen
 }
 
-func newSurvey(uid string, forks []fork, subfolders bool) *survey {
-	s := &survey{
-		forks: forks, subfolders: subfolders, prefixes: []string{strings.TrimSuffix(ownerOf(uid, ""), "-")},
+func newOutputListing(uid string, recoveries []recovery, subfolders bool) *outputListing {
+	s := &outputListing{
+		recoveries: recoveries, subfolders: subfolders, prefixes: []string{strings.TrimSuffix(ownerOf(uid, ""), "-")},
 		wholes: finishedFiles{}, parts: map[fileID]map[string]int64{}, needed: map[fileID]int64{},
 		paths: map[string]string{}, kinds: map[series]bool{},
 	}
-	for _, f := range forks {
-		s.prefixes = append(s.prefixes, f.Series.Owner) // the uid may have changed
-		for _, p := range f.Parts {
-			s.needed[fileID{f.Series, p.Serial}] = p.Size
+	for _, r := range recoveries {
+		s.prefixes = append(s.prefixes, r.Series.Owner) // the uid may have changed
+		for _, p := range r.Parts {
+			s.needed[fileID{r.Series, p.Serial}] = p.Size
 		}
 	}
 	return s
 }
 
 // note adds a finished file. file is its path below the sink's folder.
-func (s *survey) note(file string, size int64) {
+func (s *outputListing) note(file string, size int64) {
 	name := path.Base(file)
 	matters := slices.ContainsFunc(s.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	if !matters || name != file && !s.subfolders {
@@ -79,7 +79,7 @@ type surplus struct {
 
 // find returns the surplus of the folder. The results of sure are in other files, or will be. Those of
 // unsure may be nowhere else.
-func (s *survey) find(uid string, abandoned map[string]string, suffix string) (sure, unsure *surplus) {
+func (s *outputListing) find(uid string, abandoned map[string]string, suffix string) (sure, unsure *surplus) {
 	sure = &surplus{tails: map[string]int64{}}
 	unsure = &surplus{tails: map[string]int64{}}
 	choose := func(doubt bool) *surplus {
@@ -89,35 +89,35 @@ func (s *survey) find(uid string, abandoned map[string]string, suffix string) (s
 		return sure
 	}
 	pages := s.wholes.pages()
-	for _, f := range s.forks {
-		s.addBeyond(choose(f.Unsure), f, pages)
-		s.addVersions(choose(f.Unsure), f)
+	for _, r := range s.recoveries {
+		s.addBeyond(choose(r.Unsure), r, pages)
+		s.addVersions(choose(r.Unsure), r)
 		for _, job := range slices.Sorted(maps.Keys(abandoned)) {
-			if !strings.HasSuffix(f.Series.Owner, ownerOf("", abandoned[job])) {
+			if !strings.HasSuffix(r.Series.Owner, ownerOf("", abandoned[job])) {
 				continue
 			}
-			for _, suffix := range slices.Compact([]string{f.Series.Suffix, suffix}) {
-				s.addBeyond(choose(f.Unsure || f.Lacked), fork{Series: series{ownerOf(uid, job), suffix}}, pages)
+			for _, suffix := range slices.Compact([]string{r.Series.Suffix, suffix}) {
+				s.addBeyond(choose(r.Unsure || r.Lacked), recovery{Series: series{ownerOf(uid, job), suffix}}, pages)
 			}
 		}
 	}
 	return sure, unsure
 }
 
-// addBeyond adds the files of f.Series that f does not cover.
-func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
+// addBeyond adds the files of r.Series that r does not cover.
+func (s *outputListing) addBeyond(to *surplus, r recovery, pages []fileID) {
 	// A wildcard is shorter than intervals, but may match a name that only begins like ours.
 	wild := true
 	for kind := range s.kinds {
-		wild = wild && (kind == f.Series || !strings.HasPrefix(kind.Owner, f.Series.Owner))
+		wild = wild && (kind == r.Series || !strings.HasPrefix(kind.Owner, r.Series.Owner))
 	}
-	names := namePatterns{series: f.Series}
+	names := namePatterns{series: r.Series}
 	add := func(at serial, name string) {
 		to.files++
 		switch {
-		case wild && len(f.Covered) == 0:
+		case wild && len(r.Covered) == 0:
 			names.all = true
-		case wild && at.Incarnation > f.Incarnation:
+		case wild && at.Incarnation > r.Incarnation:
 			names.addIncarnation(at.Incarnation)
 		case name != "":
 			names.others = append(names.others, name)
@@ -126,8 +126,8 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 		}
 	}
 	for _, id := range pages {
-		for i := 0; i < pageFiles && id.series == f.Series; i++ {
-			if s.wholes.get(id).exists && !f.covers(id.serial) {
+		for i := 0; i < pageFiles && id.series == r.Series; i++ {
+			if s.wholes.get(id).exists && !r.covers(id.serial) {
 				add(id.serial, "")
 			}
 			id.Number++
@@ -135,7 +135,7 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 	}
 	for id, parts := range s.parts {
 		for name := range parts {
-			if id.series == f.Series && !f.covers(id.serial) {
+			if id.series == r.Series && !r.covers(id.serial) {
 				add(id.serial, name)
 			}
 		}
@@ -143,11 +143,11 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 	to.patterns = append(to.patterns, names.patterns()...)
 }
 
-// addVersions looks at the growing files that f covers. A file and its parts begin alike, so one of
+// addVersions looks at the growing files that r covers. A file and its parts begin alike, so one of
 // them is enough: the shortest that has all that the snapshot has, or the longest if that is not known.
-func (s *survey) addVersions(to *surplus, f fork) {
+func (s *outputListing) addVersions(to *surplus, r recovery) {
 	ids := slices.Concat(slices.Collect(maps.Keys(s.parts)), slices.Collect(maps.Keys(s.needed)))
-	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.series != f.Series || !f.covers(id.serial) })
+	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.series != r.Series || !r.covers(id.serial) })
 	slices.SortFunc(ids, fileID.compare)
 	for _, id := range slices.Compact(ids) {
 		sizes := map[string]int64{}
@@ -178,10 +178,10 @@ func (s *survey) addVersions(to *surplus, f fork) {
 
 // DescribeSurplus implements connector.SurplusDescriber.
 func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
-	if w.survey == nil {
+	if w.listing == nil {
 		return "", nil
 	}
-	sure, unsure := w.survey.find(w.setup.UID(), b.Abandoned, w.names.suffix)
+	sure, unsure := w.listing.find(w.setup.UID(), b.Abandoned, w.names.suffix)
 	sure.shorten()
 	unsure.shorten()
 	var clauses []string
@@ -195,7 +195,7 @@ func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
 		clauses = append(clauses, sure.describe(w.ledger.Location)+"; move them elsewhere, and keep those whose input has not "+
 			"reached the other site: "+sure.list())
 	default:
-		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.survey.subfolders, sure.patterns, sure.tails)
+		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.listing.subfolders, sure.patterns, sure.tails)
 		clauses = append(clauses, sure.describe(w.ledger.Location)+"; "+hint.String())
 	}
 	return strings.Join(clauses, "; it also has "), nil

@@ -56,7 +56,7 @@ func (w *files) inventory(ctx context.Context, old ledger) (*inventory, error) {
 	return takeInventory(ctx, w.ledger.Location, w.folders || old.Subfolders, func(s series) bool {
 		job, ok := strings.CutPrefix(s.Owner, prefix)
 		return owners[s.Owner] || ok && strings.Count(job, "-") == 1 && strings.HasSuffix(job, "-")
-	}, w.survey)
+	}, w.listing)
 }
 
 // audit compares the restored state with the present folder.
@@ -77,25 +77,25 @@ func (w *files) CheckTarget() (lacks string, err error) {
 		return "", err
 	}
 	old := uniteLedgers(w.ledgers.Get())
-	d := uniteDescents(w.descents.Get())
-	d.addFork(old.Tallies, w.list.Get())
-	w.survey = newSurvey(w.setup.UID(), d.Forks, w.folders || old.Subfolders)
+	h := uniteHistories(w.histories.Get())
+	h.addRecovery(old.Tallies, w.list.Get())
+	w.listing = newOutputListing(w.setup.UID(), h.Recoveries, w.folders || old.Subfolders)
 	a, err := w.audit(old)
 	if err != nil {
 		return "", err
 	}
 	for _, s := range a.salvages {
-		w.survey.note(s.target, s.size)
+		w.listing.note(s.target, s.size)
 	}
 	batches, err := w.compact.lacks()
 	if batches != "" || err != nil {
-		d.distrustForks()
+		h.distrustRecoveries()
 	}
 	lacks = a.lacks()
 	if lacks != "" {
-		d.noteLack()
+		h.noteLack()
 	}
-	w.survey.forks = d.Forks
+	w.listing.recoveries = h.Recoveries
 	switch {
 	case lacks != "":
 		return lacks, nil
@@ -110,21 +110,21 @@ func (w *files) takeOver() error {
 	rt := w.setup.Runtime()
 	old := uniteLedgers(w.ledgers.Get())
 	w.ledger.Subfolders = w.folders || old.Subfolders
-	d := uniteDescents(w.descents.Get())
+	h := uniteHistories(w.histories.Get())
 	switch {
 	case !rt.Restored || rt.OnCopy && rt.Drill:
 	case rt.OnCopy:
-		if err := w.continueOnCopy(old, &d); err != nil {
+		if err := w.continueOnCopy(old, &h); err != nil {
 			return err
 		}
 	case old.Location == w.ledger.Location:
 		w.ledger.Tallies = old.Tallies
 	default:
 		w.recount(old)
-		d.distrustForks() // the results that were published again may be in the previous folder
+		h.distrustRecoveries() // the results that were published again may be in the previous folder
 	}
-	w.descent.Forks = d.Forks
-	w.descent.Unsure = d.Unsure && d.Author == w.descent.Author
+	w.history.Recoveries = h.Recoveries
+	w.history.Unsure = h.Unsure && h.Author == w.history.Author
 	restored := w.list.Get()
 	w.restored = len(restored) > 0
 	left, err := w.at.restore(restored)
@@ -164,8 +164,8 @@ func (w *files) recount(old ledger) {
 
 // continueOnCopy publishes the restored files in the present folder, warns of those that it lacks,
 // and removes the other drafts of the predecessors. It never uses the folder that the snapshot names.
-// It adds the recovery to d.
-func (w *files) continueOnCopy(old ledger, d *descent) error {
+// It adds the recovery to h.
+func (w *files) continueOnCopy(old ledger, h *history) error {
 	rt := w.setup.Runtime()
 	a, err := w.audit(old)
 	if err != nil {
@@ -179,9 +179,9 @@ func (w *files) continueOnCopy(old ledger, d *descent) error {
 			return fmt.Errorf("publish output file %s: %w", path.Base(s.target), err)
 		}
 	}
-	d.addFork(old.Tallies, w.list.Get())
+	h.addRecovery(old.Tallies, w.list.Get())
 	if lacks := a.lacks(); lacks != "" {
-		d.noteLack()
+		h.noteLack()
 		rt.Warn(w.setup.UID(), fmt.Sprintf("the folder %s lacks %s: unless a reader has moved them, their results are lost "+
 			"until you copy them from the other site or start from an older snapshot", a.location, lacks))
 	}
@@ -241,7 +241,7 @@ func (w *files) beginDrill() error {
 	}
 	w.list.Set(nil)
 	w.ledgers.Set(nil)
-	w.descents.Set(nil)
+	w.histories.Set(nil)
 	w.compact.state.Set(nil)
 	return nil
 }
