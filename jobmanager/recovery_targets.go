@@ -44,9 +44,19 @@ func (v *recoverer) checkTargets(ctx context.Context, program *weirpb.MakePlan, 
 		return c, err
 	}
 	run, abandoned := recovery.Branches(v.facts.Point.GetJobId(), known)
+	// The files of the lineage's job on this cluster are beyond the snapshot too. They are the only
+	// copies of their results until a start has replaced that job, which a dry run does not.
+	deferred := v.dryRun && v.asked.Recovery.Again && v.lineage != nil
+	if deferred {
+		run, abandoned = "", nil
+	}
 	answers, err := send(&weirpb.CheckTargets{Snapshots: []string{v.asked.Restore.Path}, Config: settings, RunId: run, Abandoned: abandoned})
 	if err != nil {
 		return c, err
+	}
+	if deferred && len(answers) > 0 {
+		c.notices = append(c.notices, fmt.Sprintf("what the sinks' targets have beyond the snapshot is named only when the start replaces job %s, "+
+			"which needs its output until then", v.lineage.JobId))
 	}
 	var behind, clauses []string
 	for _, a := range answers {

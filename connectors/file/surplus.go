@@ -10,13 +10,15 @@ import (
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/internal/exit"
 )
 
 const (
 	// surplusFolder is where the advised command moves files. Listings skip it.
 	surplusFolder = ".weir-surplus"
-	// maxPatterns limits the patterns of a warning, which is persisted with the job's events.
-	maxPatterns = 200
+	// maxNameBytes limits each of the up to three lists of files in a warning, which is persisted with
+	// the job, and is cut after 128 KiB.
+	maxNameBytes = 40 << 10
 )
 
 // outputListing is what CheckTarget has seen of the files that may be beyond the snapshot.
@@ -192,8 +194,8 @@ func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
 	switch {
 	case sure.empty():
 	case isRemote(w.ledger.Location):
-		clauses = append(clauses, sure.describe(w.ledger.Location)+"; move them elsewhere, and keep those whose input has not "+
-			"reached the other site: "+sure.list())
+		clauses = append(clauses, sure.describe(w.ledger.Location)+"; once the job continues from this snapshot, move them elsewhere, "+
+			"and keep those whose input has not reached the other site: "+sure.list())
 	default:
 		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.listing.subfolders, sure.patterns, sure.tails)
 		clauses = append(clauses, sure.describe(w.ledger.Location)+"; "+hint.String())
@@ -203,16 +205,20 @@ func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
 
 func (s *surplus) empty() bool { return s.files == 0 && len(s.tails) == 0 }
 
-// shorten leaves at most maxPatterns patterns and tails.
+// shorten leaves the patterns and tails that fit into maxNameBytes.
 func (s *surplus) shorten() {
-	s.partial = len(s.patterns)+len(s.tails) > maxPatterns
-	if !s.partial {
-		return
+	room := maxNameBytes
+	overflows := func(text string) bool {
+		room -= len(text)
+		return room < 0
 	}
-	s.patterns = s.patterns[:min(len(s.patterns), maxPatterns)]
-	for _, file := range slices.Sorted(maps.Keys(s.tails))[maxPatterns-len(s.patterns):] {
-		delete(s.tails, file)
+	s.patterns = slices.DeleteFunc(s.patterns, func(p string) bool { return overflows(exit.Quote("-o", "-name", p) + " ") })
+	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
+		if overflows(s.describeTail(file) + ", and ") {
+			delete(s.tails, file)
+		}
 	}
+	s.partial = room < 0
 }
 
 // describe says how much s is.
@@ -227,7 +233,7 @@ func (s *surplus) describe(location string) string {
 	text := fmt.Sprintf("%s in %s beyond the snapshot, whose results are published again under other names",
 		strings.Join(amounts, " and "), location)
 	if s.partial {
-		text += " (only some are named here; a dry run with --again names the next ones when these are gone)"
+		text += " (only some are named here; before the job is started, another dry run names the next ones when these are gone)"
 	}
 	return text
 }
@@ -239,7 +245,11 @@ func (s *surplus) list() string {
 		items = append(items, "the names that match '"+strings.Join(s.patterns, "' '")+"'")
 	}
 	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
-		items = append(items, fmt.Sprintf("all but the first %s of %q", quantity(s.tails[file], "byte"), file))
+		items = append(items, s.describeTail(file))
 	}
 	return strings.Join(items, ", and ")
+}
+
+func (s *surplus) describeTail(file string) string {
+	return fmt.Sprintf("%q after %s", file, quantity(s.tails[file], "byte"))
 }

@@ -266,16 +266,16 @@ func TestSurplusIsBounded(t *testing.T) {
 	l.publish("kept")
 	folder := l.image(l.dir)
 	abandoned := map[string]string{}
-	for i := range maxPatterns + 1 {
+	for i := range 1500 {
 		job := fmt.Sprintf("%012x", 0xabc000+i)
 		abandoned[job] = l.jobs[0]
 		folder[ownerOf("counts", job)+"1-0-0"] = "repeated\n"
 	}
 	l.replicate(folder, l.dir)
-	for _, want := range []string{"201 files ", "1 file "} {
+	for _, partial := range []bool{true, false} {
 		_, warning := l.surplus(abandoned)
-		if !strings.HasPrefix(warning, want) || strings.Contains(warning, "only some") == (want == "1 file ") {
-			t.Fatalf("want %s: %s", want, warning)
+		if strings.Contains(warning, "only some") != partial || strings.Contains(warning, "--again") || len(warning) > maxNameBytes+1000 {
+			t.Fatalf("the warning is partial: %v, and is %s", partial, warning)
 		}
 		l.setAside(warning)
 	}

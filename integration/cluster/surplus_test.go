@@ -72,4 +72,19 @@ func TestOutputAhead(t *testing.T) {
 	setAside(said, first)
 	s.times = nil
 	s.continues()
+
+	// The files of the recovered job are beyond the snapshot, but a dry run does not replace that job.
+	for _, state := range []string{"runs", "is stopped"} {
+		again := s.Must(slices.Concat([]string{"recover", "--dry-run", "--again", s.back, "orders"}, s.args())...).Stderr
+		t.Logf("while the job %s, a dry run with --again says:\n%s", state, again)
+		if strings.Contains(again, warning) || !strings.Contains(again, "is named only when the start replaces job") {
+			t.Fatal("it names the files of the job, or does not say that it leaves them out")
+		}
+		if state == "runs" {
+			s.Must("stop", "orders")
+		}
+	}
+	setAside(s.Must(slices.Concat([]string{"recover", "--start", "--again", s.back, "orders"}, s.args())...).Stderr, first)
+	s.times = nil
+	s.continues()
 }

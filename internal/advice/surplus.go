@@ -3,7 +3,6 @@ package advice
 import (
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -29,15 +28,18 @@ func SetAsideSurplus(dir, aside string, subfolders bool, patterns []string, tail
 		const move = `mv "$@" "$0"`
 		steps = append(steps, fmt.Sprintf("find . -maxdepth 1 %s -exec sh -c %s {} +", named, exit.Quote(move, aside)))
 	}
-	for _, file := range slices.Sorted(maps.Keys(tails)) {
+	if len(tails) > 0 {
+		pairs := []string{"set", "--"}
+		for _, file := range slices.Sorted(maps.Keys(tails)) {
+			pairs = append(pairs, fmt.Sprint(tails[file]), "./"+file)
+		}
 		// The end is appended, so that a repeated command does not replace it with nothing.
-		steps = append(steps,
-			fmt.Sprintf("tail -c +%d %s >>%s", tails[file]+1, exit.Quote("./"+file), exit.Quote(aside+"/"+path.Base(file)+".end")),
-			fmt.Sprintf("truncate -s %d %s", tails[file], exit.Quote("./"+file)))
+		const cut = `while [ $# -gt 0 ]; do tail -c +$(($1+1)) "$2" >>%s/"${2##*/}.end" && truncate -s "$1" "$2" || exit; shift 2; done`
+		steps = append(steps, exit.Quote(pairs...), fmt.Sprintf(cut, exit.Quote(aside)))
 	}
 	return Hint{
 		Loss:    "this also takes out results whose input has not reached the other site, so keep what it moves",
-		Purpose: "to move them into the subfolder " + aside + " once their jobs have ended",
+		Purpose: "to move them into the subfolder " + aside + " once their jobs have ended and the job continues from this snapshot",
 		Command: "(" + strings.Join(steps, " && ") + ")",
 	}
 }
