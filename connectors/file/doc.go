@@ -129,7 +129,8 @@ package file
 // A folder may also have files beyond the snapshot, whose results count twice. The state remembers
 // which files each recovery's snapshot has covered (history.go), and the JobManager names the jobs that
 // have continued those snapshots' jobs elsewhere. Only files that one of the two shows to be beyond
-// are reported (surplus.go), as patterns of their names (namepatterns.go). The sink never removes them.
+// get a command that moves them (surplus.go), by patterns of their names (namepatterns.go). Other files
+// that the ledger should have and has not are only named (outputlisting.go). The sink removes none.
 //
 // # Bounds
 //

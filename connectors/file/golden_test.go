@@ -31,19 +31,19 @@ func TestSinkStateGolden(t *testing.T) {
 			"\x07\x00\x00\x00\x00\x00\x00\x00\x08\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00\x00\x00\x00\x0a\x00\x00\x00\x00\x00\x00\x00\x01",
 		ledger{Location: "/out", Subfolders: true, Tallies: []tally{{series{"a-", ".gz"}, serial{1, 2, 3}, serial{4, 5, 6}, 7, 8, 9, 10, true}}})
 	codectest.Golden(t,
-		"\x01\x01\ahistory\x00\x8e\x03struct{Author struct{Owner string;Suffix string};Unsure bool;"+
-			"Recoveries []struct{Series struct{Owner string;Suffix string};Incarnation uint64;"+
+		"\x01\x01\ahistory\x00\xa4\x03struct{Author struct{Owner string;Suffix string};Time int64;Unsure bool;"+
+			"Recoveries []struct{Series struct{Owner string;Suffix string};Time int64;Incarnation uint64;"+
 			"Covered []struct{First struct{Incarnation uint64;Subtask uint64;Number uint64};"+
 			"Last struct{Incarnation uint64;Subtask uint64;Number uint64}};"+
 			"Parts []struct{Serial struct{Incarnation uint64;Subtask uint64;Number uint64};Size int64};"+
 			"Lacked bool;Unsure bool}}",
-		"\x02b-\x00\x01\x01\x02a-\x03.gz\x01\x00\x00\x00\x00\x00\x00\x00"+
+		"\x02b-\x00\x06\x00\x00\x00\x00\x00\x00\x00\x01\x01\x02a-\x03.gz\x05\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00"+
 			"\x01\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"+
 			"\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00"+
 			"\x01\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00"+
 			"\x04\x00\x00\x00\x00\x00\x00\x00\x01\x00",
-		history{Author: series{"b-", ""}, Unsure: true, Recoveries: []recovery{{
-			Series: series{"a-", ".gz"}, Incarnation: 1, Covered: []span{{serial{1, 2, 0}, serial{1, 2, 3}}},
+		history{Author: series{"b-", ""}, Time: 6, Unsure: true, Recoveries: []recovery{{
+			Series: series{"a-", ".gz"}, Time: 5, Incarnation: 1, Covered: []span{{serial{1, 2, 0}, serial{1, 2, 3}}},
 			Parts: []part{{serial{1, 2, 3}, 4}}, Lacked: true,
 		}}})
 }

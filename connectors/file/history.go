@@ -12,14 +12,16 @@ const maxRecoveries = 16
 // NB: persisted, with the types of its fields; they never change.
 type history struct {
 	Author series // of the job that has taken the snapshot
+	Time   int64  // of the snapshot, in ms since 1970
 	// Unsure is set if that job has missed a batch, whose results may be in files that no ledger has.
 	Unsure     bool
 	Recoveries []recovery // oldest first; only subtask 0 has them
 }
 
-// recovery is a snapshot from which a recovery has continued, while its job may have gone on.
+// recovery describes the snapshot from which a recovery has continued, while its job may have gone on.
 type recovery struct {
 	Series      series // of that job
+	Time        int64  // of the snapshot, in ms since 1970
 	Incarnation uint64 // the last one with files in the snapshot; it covers all files of earlier ones
 	Covered     []span // the files of that incarnation which it covers, sorted
 	Parts       []part // the files that were growing
@@ -44,6 +46,7 @@ type part struct {
 func uniteHistories(all []history) (united history) {
 	for _, h := range all {
 		united.Author = h.Author
+		united.Time = max(united.Time, h.Time)
 		united.Unsure = united.Unsure || h.Unsure
 		united.Recoveries = append(united.Recoveries, h.Recoveries...)
 	}
@@ -53,8 +56,8 @@ func uniteHistories(all []history) (united history) {
 	return united
 }
 
-// distrustRecoveries notes that results which were published after the recoveries may be missing. The files
-// beyond the recoveries may then have their only copies.
+// distrustRecoveries notes that results which were published after the recoveries may be missing.
+// The files beyond the recoveries may then have their only copies.
 func (h *history) distrustRecoveries() {
 	for i := range h.Recoveries {
 		h.Recoveries[i].Unsure = true
@@ -66,7 +69,15 @@ func (h *history) addRecovery(published []tally, all []pending) {
 	if h.Author.Owner == "" {
 		return
 	}
-	r := recovery{Series: h.Author, Unsure: h.Unsure}
+	r := coverageOf(h.Author, published, all)
+	r.Time, r.Unsure = h.Time, h.Unsure
+	h.Recoveries = append(h.Recoveries, r)
+	h.Recoveries = h.Recoveries[max(0, len(h.Recoveries)-maxRecoveries):]
+}
+
+// coverageOf returns what a snapshot with the published and the pending files has of one series.
+func coverageOf(kind series, published []tally, all []pending) recovery {
+	r := recovery{Series: kind}
 	var spans []span
 	for _, t := range published {
 		if t.Series == r.Series {
@@ -84,8 +95,7 @@ func (h *history) addRecovery(published []tally, all []pending) {
 		}
 	}
 	r.cover(spans)
-	h.Recoveries = append(h.Recoveries, r)
-	h.Recoveries = h.Recoveries[max(0, len(h.Recoveries)-maxRecoveries):]
+	return r
 }
 
 // cover sets Incarnation and Covered. A subtask numbers its files in the order in which it begins them,

@@ -21,10 +21,13 @@ type inventory struct {
 	location string
 	store    objstore.Stager   // nil for a folder in the file system
 	wanted   func(series) bool // selects the files
-	listing  *outputListing    // gets the finished files too; may be nil
+	visit    visitor           // gets all finished files
 	finished finishedFiles
 	hidden   map[fileID][]hiddenFile
 }
+
+// visitor gets a file with its size in bytes, and its time in ms since 1970 or undated.
+type visitor func(file string, size, modified int64)
 
 // hiddenFile is a draft that was found in a folder.
 type hiddenFile struct {
@@ -35,8 +38,8 @@ type hiddenFile struct {
 
 // takeInventory lists a folder, which need not exist. The caller must close the inventory. After an
 // error it has the files that were listed until then.
-func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool, s *outputListing) (*inventory, error) {
-	v := &inventory{ctx: ctx, location: location, wanted: wanted, listing: s, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
+func takeInventory(ctx context.Context, location string, subfolders bool, wanted func(series) bool, visit visitor) (*inventory, error) {
+	v := &inventory{ctx: ctx, location: location, wanted: wanted, visit: visit, finished: finishedFiles{}, hidden: map[fileID][]hiddenFile{}}
 	var err error
 	if isRemote(location) {
 		err = v.listBucket()
@@ -68,7 +71,7 @@ func (v *inventory) listFolder(dir string, subfolders bool) error {
 			var info fs.FileInfo
 			info, err = e.Info()
 			if err == nil {
-				v.note(name, info.Size())
+				v.note(name, info.Size(), info.ModTime().UnixMilli())
 			}
 		case subfolders && name[0] != '.', strings.HasPrefix(name+"/", stagingFolder), strings.HasPrefix(name, hdfsDraft):
 			err = v.listFolder(name, subfolders)
@@ -91,7 +94,7 @@ func (v *inventory) listBucket() (err error) {
 			if err != nil {
 				return storeError{err}
 			}
-			v.note(o.Name, o.Size)
+			v.note(o.Name, o.Size, undated)
 		}
 		if len(v.finished) > 0 {
 			break
@@ -107,13 +110,13 @@ func (v *inventory) listBucket() (err error) {
 }
 
 // note adds a listed file.
-func (v *inventory) note(name string, size int64) {
+func (v *inventory) note(name string, size, modified int64) {
 	if target := publishedName(name); target != name {
 		v.noteHidden(hiddenFile{name: name, target: target})
 		return
 	}
-	if name[0] != '.' && v.listing != nil {
-		v.listing.note(name, size)
+	if name[0] != '.' {
+		v.visit(name, size, modified)
 	}
 	id, part := identifyFile(name)
 	if name[0] != '.' && v.wanted(id.series) && size >= v.finished.get(id).size {

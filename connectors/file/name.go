@@ -43,7 +43,16 @@ func ownerOf(uid, job string) string {
 	if strings.HasPrefix(uid, ".") {
 		uid = "_" + uid
 	}
-	return uid + "-" + job[:min(len(job), jobDigits)] + "-"
+	return uid + "-" + shortID(job) + "-"
+}
+
+// shortID returns what the names have of a job's id.
+func shortID(job string) string { return job[:min(len(job), jobDigits)] }
+
+// splitOwner returns the uid and the job in a result of ownerOf.
+func splitOwner(owner string) (uid, job string) {
+	uid, job, _ = strings.CutLast(strings.TrimSuffix(owner, "-"), "-")
+	return uid, job
 }
 
 // next returns the name of the next finished file.
@@ -99,6 +108,10 @@ type fileID struct {
 // series is what the names of one sink of one job have in common.
 type series struct{ Owner, Suffix string }
 
+func (s series) compare(t series) int {
+	return cmp.Or(strings.Compare(s.Owner, t.Owner), strings.Compare(s.Suffix, t.Suffix))
+}
+
 // serial has the numbers in a name.
 type serial struct{ Incarnation, Subtask, Number uint64 }
 
@@ -112,7 +125,7 @@ func (a fileID) name() string {
 }
 
 func (a fileID) compare(b fileID) int {
-	return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Suffix, b.Suffix), a.serial.compare(b.serial))
+	return cmp.Or(a.series.compare(b.series), a.serial.compare(b.serial))
 }
 
 // finishedNames match the name of a finished file. The second is for the short job ids of test

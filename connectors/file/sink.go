@@ -328,6 +328,7 @@ func (w *files) Prepare(id stream.CheckpointID) error {
 			return err
 		}
 		w.ledgers.Set([]ledger{w.ledger})
+		w.history.Time = w.nowMs()
 		w.histories.Set([]history{w.history})
 	}
 	rewritten := map[string]bool{}

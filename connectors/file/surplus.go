@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -21,56 +20,6 @@ const (
 	maxNameBytes = 40 << 10
 )
 
-// outputListing is what CheckTarget has seen of the files that may be beyond the snapshot.
-type outputListing struct {
-	recoveries []recovery
-	subfolders bool
-	prefixes   []string // of the names that matter
-
-	wholes finishedFiles
-	parts  map[fileID]map[string]int64 // the sizes of the published parts of a file, by their names
-	needed map[fileID]int64            // the lengths that the recoveries have of growing files
-	paths  map[string]string           // of those files and their parts, by their names
-	kinds  map[series]bool             // of all files that were seen
-}
-
-func newOutputListing(uid string, recoveries []recovery, subfolders bool) *outputListing {
-	s := &outputListing{
-		recoveries: recoveries, subfolders: subfolders, prefixes: []string{strings.TrimSuffix(ownerOf(uid, ""), "-")},
-		wholes: finishedFiles{}, parts: map[fileID]map[string]int64{}, needed: map[fileID]int64{},
-		paths: map[string]string{}, kinds: map[series]bool{},
-	}
-	for _, r := range recoveries {
-		s.prefixes = append(s.prefixes, r.Series.Owner) // the uid may have changed
-		for _, p := range r.Parts {
-			s.needed[fileID{r.Series, p.Serial}] = p.Size
-		}
-	}
-	return s
-}
-
-// note adds a finished file. file is its path below the sink's folder.
-func (s *outputListing) note(file string, size int64) {
-	name := path.Base(file)
-	matters := slices.ContainsFunc(s.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-	if !matters || name != file && !s.subfolders {
-		return
-	}
-	id, isPart := identifyFile(name)
-	s.kinds[id.series] = true
-	if s.needed[id] > 0 {
-		s.paths[name] = file
-	}
-	if !isPart {
-		s.wholes.set(id, finishedFile{size: size, exists: true})
-		return
-	}
-	if s.parts[id] == nil {
-		s.parts[id] = map[string]int64{}
-	}
-	s.parts[id][name] = size
-}
-
 // surplus has files whose results are published again under other names.
 type surplus struct {
 	files    int64
@@ -80,10 +29,11 @@ type surplus struct {
 }
 
 // find returns the surplus of the folder. The results of sure are in other files, or will be. Those of
-// unsure may be nowhere else.
-func (s *outputListing) find(uid string, abandoned map[string]string, suffix string) (sure, unsure *surplus) {
+// unsure may be nowhere else. The files of unlisted need not even be beyond the snapshot.
+func (s *outputListing) find() (sure, unsure, unlisted *surplus) {
 	sure = &surplus{tails: map[string]int64{}}
 	unsure = &surplus{tails: map[string]int64{}}
+	unlisted = &surplus{tails: map[string]int64{}}
 	choose := func(doubt bool) *surplus {
 		if doubt {
 			return unsure
@@ -94,16 +44,16 @@ func (s *outputListing) find(uid string, abandoned map[string]string, suffix str
 	for _, r := range s.recoveries {
 		s.addBeyond(choose(r.Unsure), r, pages)
 		s.addVersions(choose(r.Unsure), r)
-		for _, job := range slices.Sorted(maps.Keys(abandoned)) {
-			if !strings.HasSuffix(r.Series.Owner, ownerOf("", abandoned[job])) {
-				continue
-			}
-			for _, suffix := range slices.Compact([]string{r.Series.Suffix, suffix}) {
-				s.addBeyond(choose(r.Unsure || r.Lacked), recovery{Series: series{ownerOf(uid, job), suffix}}, pages)
-			}
+	}
+	for _, kind := range slices.SortedFunc(maps.Keys(s.modified), series.compare) {
+		if r := s.continuedRecovery(kind); r != nil {
+			s.addBeyond(choose(r.Unsure || r.Lacked), recovery{Series: kind}, pages)
+		} else if r := coverageOf(kind, s.published, s.pending); s.suspect(kind, len(r.Covered) > 0) {
+			s.addBeyond(unlisted, r, pages)
+			s.addVersions(unlisted, r)
 		}
 	}
-	return sure, unsure
+	return sure, unsure, unlisted
 }
 
 // addBeyond adds the files of r.Series that r does not cover.
@@ -183,22 +133,32 @@ func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
 	if w.listing == nil {
 		return "", nil
 	}
-	sure, unsure := w.listing.find(w.setup.UID(), b.Abandoned, w.names.suffix)
+	if err := w.listing.addAbandoned(w.setup.Runtime().Context, w.ledger.Location, b.Abandoned); err != nil {
+		return "", err
+	}
+	sure, unsure, unlisted := w.listing.find()
 	sure.shorten()
 	unsure.shorten()
+	unlisted.shorten()
+	const repeated = "beyond the snapshot, whose results are published again under other names"
 	var clauses []string
+	if !unlisted.empty() {
+		clauses = append(clauses, unlisted.describe(w.ledger.Location, "that may be beyond the snapshot, which does not list them")+
+			"; unless another job or sink shares the folder, their results may be published again, "+
+			"so compare them before you remove any: "+unlisted.list())
+	}
 	if !unsure.empty() {
-		clauses = append(clauses, unsure.describe(w.ledger.Location)+", but some may have no other copy, because the output has lacked "+
-			"results or has changed its folder; compare them before you remove any: "+unsure.list())
+		clauses = append(clauses, unsure.describe(w.ledger.Location, repeated)+", but some may have no other copy, because the "+
+			"output has lacked results or has changed its folder; compare them before you remove any: "+unsure.list())
 	}
 	switch {
 	case sure.empty():
 	case isRemote(w.ledger.Location):
-		clauses = append(clauses, sure.describe(w.ledger.Location)+"; once the job continues from this snapshot, move them elsewhere, "+
+		clauses = append(clauses, sure.describe(w.ledger.Location, repeated)+"; once the job continues from this snapshot, move them elsewhere, "+
 			"and keep those whose input has not reached the other site: "+sure.list())
 	default:
 		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.listing.subfolders, sure.patterns, sure.tails)
-		clauses = append(clauses, sure.describe(w.ledger.Location)+"; "+hint.String())
+		clauses = append(clauses, sure.describe(w.ledger.Location, repeated)+"; "+hint.String())
 	}
 	return strings.Join(clauses, "; it also has "), nil
 }
@@ -221,8 +181,8 @@ func (s *surplus) shorten() {
 	s.partial = room < 0
 }
 
-// describe says how much s is.
-func (s *surplus) describe(location string) string {
+// describe says how much s is, and continues with what.
+func (s *surplus) describe(location, what string) string {
 	var amounts []string
 	if s.files > 0 {
 		amounts = append(amounts, quantity(s.files, "file"))
@@ -230,8 +190,7 @@ func (s *surplus) describe(location string) string {
 	if len(s.tails) > 0 {
 		amounts = append(amounts, "the end of "+quantity(int64(len(s.tails)), "file"))
 	}
-	text := fmt.Sprintf("%s in %s beyond the snapshot, whose results are published again under other names",
-		strings.Join(amounts, " and "), location)
+	text := fmt.Sprintf("%s in %s %s", strings.Join(amounts, " and "), location, what)
 	if s.partial {
 		text += " (only some are named here; before the job is started, another dry run names the next ones when these are gone)"
 	}

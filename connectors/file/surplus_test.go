@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path"
 	"slices"
@@ -40,6 +41,32 @@ func (l *sinkLineage) setAside(warning string) {
 	if err != nil || len(out) > 0 {
 		l.t.Fatalf("%s: %v\n%s", hint.Command, err, out)
 	}
+}
+
+// mayBeBeyond is in the warning about files that are only suspect.
+const mayBeBeyond = " that may be beyond the snapshot, "
+
+// age makes a file an hour old.
+func (l *sinkLineage) age(name string) {
+	l.t.Helper()
+	l.must(os.Chtimes(path.Join(l.dir, name), time.Time{}, time.Now().Add(-time.Hour)))
+}
+
+// eraseHistory makes the last snapshot look as if an earlier release had written it.
+func (l *sinkLineage) eraseHistory() {
+	for _, s := range l.last.subtasks {
+		s.OperatorStates = s.OperatorStates[:3]
+	}
+}
+
+// listedIn reports whether one of the patterns that a warning lists matches a file.
+func listedIn(warning, file string) bool {
+	_, patterns, _ := strings.Cut(warning, "the names that match ")
+	patterns, _, _ = strings.Cut(patterns, ";")
+	return slices.ContainsFunc(strings.Fields(patterns), func(p string) bool {
+		matched, _ := path.Match(strings.Trim(p, "'"), path.Base(file))
+		return matched
+	})
 }
 
 // TestSurplus loses one site after the other, and runs the commands of the warnings. They never take
@@ -137,11 +164,17 @@ func (m *sitesModel) copyOwned() checkpoints {
 }
 
 // strangers returns files that are not the lineage's, and have names like those in a folder.
-func (m *sitesModel) strangers(folder folderImage) folderImage {
+func (m *sitesModel) strangers(folder folderImage, abandoned map[string]string) folderImage {
 	all := folderImage{"notes": "", "counts-ffffffffffff-9-0-9": "", "other-000000000001-9-0-9": ""}
 	for _, name := range slices.Sorted(maps.Keys(folder)) {
-		if m.rnd.IntN(20) == 0 && !strings.Contains("/"+name, "/.") {
-			all[name+[]string{".bak", "-copy", "~"}[m.rnd.IntN(3)]] = ""
+		if m.rnd.IntN(20) != 0 || strings.Contains("/"+name, "/.") {
+			continue
+		}
+		name += []string{".bak", "-copy", "~"}[m.rnd.IntN(3)]
+		id, _ := identifyFile(name)
+		// An abandoned job may have had any suffix.
+		if _, job := splitOwner(id.Owner); id.Suffix == "" || abandoned[job+strings.Repeat("0", 20)] == "" {
+			all[name] = ""
 		}
 	}
 	return all
@@ -170,15 +203,23 @@ func (m *sitesModel) move() {
 	m.last, m.id, m.next = from, from.id, position
 	before := m.image(m.dir)
 	maps.Copy(before, copied)
-	strangers := m.strangers(before)
+	strangers := m.strangers(before, m.abandoned(author))
 	maps.Copy(before, strangers)
 	m.replicate(before, m.dir)
+	for name := range before {
+		if before[name] == "" {
+			m.age(name)
+		}
+	}
 
 	lacks, warning := m.surplus(m.abandoned(author))
 	if lacks != "" && !m.lossy {
 		m.t.Fatalf("the folder lacks %s", lacks)
 	}
 	m.lacked = m.lacked || lacks != ""
+	if strings.Contains(warning, mayBeBeyond) && !m.lacked {
+		m.t.Fatalf("all jobs are known, and the folder has %s", warning)
+	}
 	early := m.rnd.IntN(2) == 0
 	if early {
 		m.setAside(warning)
@@ -250,13 +291,104 @@ func TestSurplusSparesLackedFiles(t *testing.T) {
 	if !isLeftover("**", surplusFolder+"/counts") {
 		t.Error("a source reads the files that were moved")
 	}
+}
 
-	for _, s := range l.last.subtasks { // as an earlier release has written it
-		s.OperatorStates = s.OperatorStates[:3]
+// TestSurplusOfUpgradedJob takes the way back to a site that has upgraded its job after the last
+// replication. Whatever is known of that, each repeated result is moved or listed, and no other.
+func TestSurplusOfUpgradedJob(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		file                   string // of the upgraded job JOB
+		unknown, erased, moved bool
+	}{
+		{name: "same sink", file: "counts-JOB-1-0-0", moved: true},
+		{name: "other suffix", file: "counts-JOB-1-0-0.gz", moved: true},
+		{name: "subfolders", file: "day=1/counts-JOB-1-0-0", moved: true},
+		{name: "other uid", file: "renamed-JOB-1-0-0"},
+		{name: "all changed", file: "day=1/renamed-JOB-1-0-0.gz"},
+		{name: "unknown job", file: "counts-JOB-1-0-0", unknown: true},
+		{name: "unknown job with other suffix", file: "counts-JOB-1-0-0.gz", unknown: true},
+		{name: "earlier release", file: "counts-JOB-1-0-0", erased: true},
+		{name: "earlier release and unknown job", file: "counts-JOB-1-0-0", erased: true, unknown: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			const upgraded, earlierRun = "abcdefabcdef", "counts-eeeeeeeeeeee-1-0-0"
+			l := newSinkLineage(t, t.TempDir(), plainSink)
+			l.publish("ancestor")
+			l.nextJob()
+			l.must(l.start(1))
+			l.publish("kept")
+			l.snapshot(true)
+			from, first, second := l.last, l.dir, t.TempDir()
+			l.replicate(l.image(first), second)
+			l.publish("repeated 1")
+
+			l.last, l.dir = from, second
+			l.nextJob()
+			l.must(l.start(1, l.onCopy))
+			l.publish("repeated 1")
+			if c.erased {
+				l.eraseHistory()
+				l.nextJob()
+				l.must(l.start(1))
+			}
+			l.publish("repeated 2")
+			if _, warning := l.surplus(nil); warning != "" {
+				t.Errorf("the second site has %s", warning)
+			}
+
+			back, original := l.image(first), l.image(second)
+			maps.Copy(back, original)
+			back[strings.Replace(c.file, "JOB", upgraded, 1)] = "repeated 2\n"
+			back[earlierRun] = "earlier run\n"
+			back["errors/"+ownerOf("errors", l.jobs[1])+"1-0-0"] = "other sink\n"
+			back["errors/"+ownerOf("errors", upgraded)+"1-0-0"] = "other sink\n"
+			l.dir = first
+			l.replicate(back, first)
+			for name := range back { // as after a copy that does not keep the times
+				l.must(os.Chtimes(path.Join(first, name), time.Time{}, time.Now().Add(time.Minute)))
+			}
+			l.age(earlierRun)
+			abandoned := map[string]string{upgraded: l.jobs[1]}
+			if c.unknown {
+				abandoned = nil
+			}
+			_, warning := l.surplus(abandoned)
+			l.setAside(warning)
+			after := l.image(first)
+			for name, content := range back {
+				_, stays := after[name]
+				repeated := strings.HasPrefix(content, "repeated") && original[name] == ""
+				moved := repeated && !c.erased && (c.moved || !strings.Contains(name, upgraded))
+				if stays == moved || listedIn(warning, name) != (repeated && !moved) {
+					t.Errorf("%s has %q, and stays: %v. The folder has %s", name, content, stays, warning)
+				}
+			}
+		})
 	}
-	l.replicate(both, first)
-	if _, warning := l.surplus(nil); warning != "" {
-		t.Errorf("nothing shows which files are beyond the snapshot, and the folder has %s", warning)
+}
+
+// TestCompleteSince checks from when on a file that the ledger does not have is suspect.
+func TestCompleteSince(t *testing.T) {
+	var full []tally
+	for i := range oldTallies {
+		full = append(full, tally{Series: series{Owner: fmt.Sprint(i)}, To: int64(50 + i)})
+	}
+	for name, c := range map[string]struct {
+		published  []tally
+		recoveries []recovery
+		remote     bool
+		want       int64
+	}{
+		"first publication":      {full[:2], []recovery{{Time: 60}}, false, 50},
+		"nothing was published":  {nil, []recovery{{Time: 10}, {Time: 60}}, false, 10},
+		"a copy has lacked some": {full[:2], []recovery{{Time: 55}, {Time: 60, Lacked: true}, {Time: 70}}, false, 60},
+		"jobs were dropped":      {full, []recovery{{Time: 10}}, false, 50},
+		"dropped in a store":     {full, []recovery{{Time: 10}}, true, undated},
+	} {
+		if got := completeSince(c.published, c.recoveries, c.remote); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
 	}
 }
 
@@ -303,9 +435,11 @@ func SurplusInStore(t *testing.T, dir string) {
 	l.publish("a repeated")
 	l.last = from
 	_, warning := l.surplus(map[string]string{l.jobs[1]: l.jobs[0]})
-	_, patterns, _ := strings.Cut(warning, "the names that match ")
 	if !strings.HasPrefix(warning, "13 files in "+dir) {
 		t.Errorf("the store has %s", warning)
+	}
+	if _, unknown := l.surplus(nil); !strings.HasPrefix(unknown, "1 file in "+dir+mayBeBeyond) {
+		t.Errorf("the second job is not known, and the store has %s", unknown)
 	}
 	store, err := objstore.Parse(dir)
 	l.must(err)
@@ -314,11 +448,7 @@ func SurplusInStore(t *testing.T, dir string) {
 		l.must(err)
 		content, err := objstore.Get(t.Context(), store, o.Name, o.Size)
 		l.must(err)
-		named := slices.ContainsFunc(strings.Fields(patterns), func(p string) bool {
-			matched, _ := path.Match(strings.Trim(p, "'"), path.Base(o.Name))
-			return matched
-		})
-		if named != bytes.Contains(content, []byte("repeated")) {
+		if listedIn(warning, o.Name) != bytes.Contains(content, []byte("repeated")) {
 			t.Errorf("%s has %q, and the store %s", o.Name, content, warning)
 		}
 	}

@@ -56,7 +56,7 @@ func (w *files) inventory(ctx context.Context, old ledger) (*inventory, error) {
 	return takeInventory(ctx, w.ledger.Location, w.folders || old.Subfolders, func(s series) bool {
 		job, ok := strings.CutPrefix(s.Owner, prefix)
 		return owners[s.Owner] || ok && strings.Count(job, "-") == 1 && strings.HasSuffix(job, "-")
-	}, w.listing)
+	}, w.listing.note)
 }
 
 // audit compares the restored state with the present folder.
@@ -79,13 +79,13 @@ func (w *files) CheckTarget() (lacks string, err error) {
 	old := uniteLedgers(w.ledgers.Get())
 	h := uniteHistories(w.histories.Get())
 	h.addRecovery(old.Tallies, w.list.Get())
-	w.listing = newOutputListing(w.setup.UID(), h.Recoveries, w.folders || old.Subfolders)
+	w.listing = w.newOutputListing(old, h.Recoveries)
 	a, err := w.audit(old)
 	if err != nil {
 		return "", err
 	}
 	for _, s := range a.salvages {
-		w.listing.note(s.target, s.size)
+		w.listing.note(s.target, s.size, 0)
 	}
 	batches, err := w.compact.lacks()
 	if batches != "" || err != nil {

@@ -323,7 +323,7 @@ func TestLedgerAfterUpgrade(t *testing.T) {
 // TestLedgerIsBounded finds one missing file after hundreds of attempts, in a folder that is ahead.
 func TestLedgerIsBounded(t *testing.T) {
 	var l ledger
-	v := &inventory{wanted: func(series) bool { return true }, finished: finishedFiles{}}
+	v := &inventory{visit: func(string, int64, int64) {}, wanted: func(series) bool { return true }, finished: finishedFiles{}}
 	var names []string
 	var now int64
 	for attempt := range 400 {
@@ -334,12 +334,12 @@ func TestLedgerIsBounded(t *testing.T) {
 			now += 1000
 			name := n.next()
 			names = append(names, name)
-			v.note(name, 10)
+			v.note(name, 10, 0)
 			l.add(name, 10, now)
 			l.shorten(limit, now)
 		}
 		if attempt%20 == 19 {
-			v.note(n.next(), 10) // after the snapshot that the next job continues
+			v.note(n.next(), 10, 0) // after the snapshot that the next job continues
 		}
 	}
 	if len(l.Tallies) > oldTallies+newTallies {
@@ -352,7 +352,7 @@ func TestLedgerIsBounded(t *testing.T) {
 		if at := int64(i+1) * 1000; err != nil || a.absent != 1 || at < a.from || at > a.to {
 			t.Fatalf("without %s the folder lacks %q: %v", names[i], a.lacks(), err)
 		}
-		v.note(names[i], 10)
+		v.note(names[i], 10, 0)
 	}
 }
 

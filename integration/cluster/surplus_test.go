@@ -59,10 +59,21 @@ func TestOutputAhead(t *testing.T) {
 	replicate(s.b.Storage(), s.back)
 	replicate(second, first)
 
+	// A cluster with an empty HA store has never heard of the upgraded job.
+	empty := recoverTo(harness.NewCluster(t, harness.Layout{InStorage: true, TaskManagers: 1}), s.back, first, "--dry-run")
+	t.Logf("with an empty HA store, a dry run says:\n%s", empty)
+	if !strings.Contains(empty, " that may be beyond the snapshot, ") {
+		t.Error("it does not name the files of the upgraded job")
+	}
+
+	s.Cluster = s.a
 	s.followPage("When the first site returns")
 	s.a.JobManagers[0].Args = append(s.a.JobManagers[0].Args, "--config", s.config)
 	s.a.Start()
 	dry := recoverTo(s.a, s.back, first, "--dry-run")
+	if strings.Contains(dry, " that may be beyond") {
+		t.Errorf("the held site knows all its jobs, and says:\n%s", dry)
+	}
 	said = recoverTo(s.a, s.back, first, "--start")
 	doubled := len(slices.DeleteFunc(s.published(), func(times int) bool { return times < 2 }))
 	if doubled == 0 || strings.Count(dry, warning) != 1 || strings.Count(said, warning) != 1 {
