@@ -266,7 +266,7 @@ var storedFormats = []storedFormat{
 		test:   "connectors/file.TestSinkStateGolden", literal: "struct{Location string;",
 	}}},
 	{name: "the snapshots from which a file sink was recovered", versions: []formatVersion{{
-		commit: "e6d8b13a",
+		commit: "90d37ef3",
 		test:   "connectors/file.TestSinkStateGolden", literal: "struct{Author struct{",
 	}}},
 	{name: "tokens of objects staged in S3", versions: []formatVersion{{
