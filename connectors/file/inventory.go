@@ -21,7 +21,7 @@ type inventory struct {
 	location string
 	store    objstore.Stager   // nil for a folder in the file system
 	wanted   func(series) bool // selects the files
-	visit    visitor           // gets all finished files
+	visit    visitor           // gets all finished files; may be nil
 	finished finishedFiles
 	hidden   map[fileID][]hiddenFile
 }
@@ -115,7 +115,7 @@ func (v *inventory) note(name string, size, modified int64) {
 		v.noteHidden(hiddenFile{name: name, target: target})
 		return
 	}
-	if name[0] != '.' {
+	if name[0] != '.' && v.visit != nil {
 		v.visit(name, size, modified)
 	}
 	id, part := identifyFile(name)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/exit"
 )
 
 const (
@@ -172,7 +171,7 @@ func (s *surplus) shorten() {
 		room -= len(text)
 		return room < 0
 	}
-	s.patterns = slices.DeleteFunc(s.patterns, func(p string) bool { return overflows(exit.Quote("-o", "-name", p) + " ") })
+	s.patterns = slices.DeleteFunc(s.patterns, func(p string) bool { return overflows(" -o -name '" + p + "'") })
 	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
 		if overflows(s.describeTail(file) + ", and ") {
 			delete(s.tails, file)

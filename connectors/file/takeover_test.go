@@ -323,7 +323,7 @@ func TestLedgerAfterUpgrade(t *testing.T) {
 // TestLedgerIsBounded finds one missing file after hundreds of attempts, in a folder that is ahead.
 func TestLedgerIsBounded(t *testing.T) {
 	var l ledger
-	v := &inventory{visit: func(string, int64, int64) {}, wanted: func(series) bool { return true }, finished: finishedFiles{}}
+	v := &inventory{wanted: func(series) bool { return true }, finished: finishedFiles{}}
 	var names []string
 	var now int64
 	for attempt := range 400 {

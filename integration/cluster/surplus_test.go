@@ -92,7 +92,7 @@ func TestOutputAhead(t *testing.T) {
 			t.Fatal("it names the files of the job, or does not say that it leaves them out")
 		}
 		if state == "runs" {
-			s.Must("stop", "orders")
+			s.Must("stop", "orders", "-p", harness.Folder(t))
 		}
 	}
 	setAside(s.Must(slices.Concat([]string{"recover", "--start", "--again", s.back, "orders"}, s.args())...).Stderr, first)
