@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -15,59 +14,10 @@ import (
 const (
 	// surplusFolder is where the advised command moves files. Listings skip it.
 	surplusFolder = ".weir-surplus"
-	// maxPatterns limits the patterns of a warning, which is persisted with the job's events.
-	maxPatterns = 200
+	// maxNameBytes limits each of the up to three lists of files in a warning, which is persisted with
+	// the job, and is cut after 128 KiB.
+	maxNameBytes = 40 << 10
 )
-
-// survey is what CheckTarget has seen of the files that may be beyond the snapshot.
-type survey struct {
-	forks      []fork
-	subfolders bool
-	prefixes   []string // of the names that matter
-
-	wholes finishedFiles
-	parts  map[fileID]map[string]int64 // the sizes of the published parts of a file, by their names
-	needed map[fileID]int64            // the lengths that the forks have of growing files
-	paths  map[string]string           // of those files and their parts, by their names
-	kinds  map[series]bool             // of all files that were seen
-}
-
-func newSurvey(uid string, forks []fork, subfolders bool) *survey {
-	s := &survey{
-		forks: forks, subfolders: subfolders, prefixes: []string{strings.TrimSuffix(ownerOf(uid, ""), "-")},
-		wholes: finishedFiles{}, parts: map[fileID]map[string]int64{}, needed: map[fileID]int64{},
-		paths: map[string]string{}, kinds: map[series]bool{},
-	}
-	for _, f := range forks {
-		s.prefixes = append(s.prefixes, f.Series.Owner) // the uid may have changed
-		for _, p := range f.Parts {
-			s.needed[fileID{f.Series, p.Serial}] = p.Size
-		}
-	}
-	return s
-}
-
-// note adds a finished file. file is its path below the sink's folder.
-func (s *survey) note(file string, size int64) {
-	name := path.Base(file)
-	matters := slices.ContainsFunc(s.prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-	if !matters || name != file && !s.subfolders {
-		return
-	}
-	id, isPart := identifyFile(name)
-	s.kinds[id.series] = true
-	if s.needed[id] > 0 {
-		s.paths[name] = file
-	}
-	if !isPart {
-		s.wholes.set(id, finishedFile{size: size, exists: true})
-		return
-	}
-	if s.parts[id] == nil {
-		s.parts[id] = map[string]int64{}
-	}
-	s.parts[id][name] = size
-}
 
 // surplus has files whose results are published again under other names.
 type surplus struct {
@@ -78,10 +28,11 @@ type surplus struct {
 }
 
 // find returns the surplus of the folder. The results of sure are in other files, or will be. Those of
-// unsure may be nowhere else.
-func (s *survey) find(uid string, abandoned map[string]string, suffix string) (sure, unsure *surplus) {
+// unsure may be nowhere else. The files of unlisted need not even be beyond the snapshot.
+func (s *outputListing) find() (sure, unsure, unlisted *surplus) {
 	sure = &surplus{tails: map[string]int64{}}
 	unsure = &surplus{tails: map[string]int64{}}
+	unlisted = &surplus{tails: map[string]int64{}}
 	choose := func(doubt bool) *surplus {
 		if doubt {
 			return unsure
@@ -89,35 +40,35 @@ func (s *survey) find(uid string, abandoned map[string]string, suffix string) (s
 		return sure
 	}
 	pages := s.wholes.pages()
-	for _, f := range s.forks {
-		s.addBeyond(choose(f.Unsure), f, pages)
-		s.addVersions(choose(f.Unsure), f)
-		for _, job := range slices.Sorted(maps.Keys(abandoned)) {
-			if !strings.HasSuffix(f.Series.Owner, ownerOf("", abandoned[job])) {
-				continue
-			}
-			for _, suffix := range slices.Compact([]string{f.Series.Suffix, suffix}) {
-				s.addBeyond(choose(f.Unsure || f.Lacked), fork{Series: series{ownerOf(uid, job), suffix}}, pages)
-			}
+	for _, r := range s.recoveries {
+		s.addBeyond(choose(r.Unsure), r, pages)
+		s.addVersions(choose(r.Unsure), r)
+	}
+	for _, kind := range slices.SortedFunc(maps.Keys(s.modified), series.compare) {
+		if r := s.continuedRecovery(kind); r != nil {
+			s.addBeyond(choose(r.Unsure || r.Lacked), recovery{Series: kind}, pages)
+		} else if r := coverageOf(kind, s.published, s.pending); s.suspect(kind, len(r.Covered) > 0) {
+			s.addBeyond(unlisted, r, pages)
+			s.addVersions(unlisted, r)
 		}
 	}
-	return sure, unsure
+	return sure, unsure, unlisted
 }
 
-// addBeyond adds the files of f.Series that f does not cover.
-func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
+// addBeyond adds the files of r.Series that r does not cover.
+func (s *outputListing) addBeyond(to *surplus, r recovery, pages []fileID) {
 	// A wildcard is shorter than intervals, but may match a name that only begins like ours.
 	wild := true
 	for kind := range s.kinds {
-		wild = wild && (kind == f.Series || !strings.HasPrefix(kind.Owner, f.Series.Owner))
+		wild = wild && (kind == r.Series || !strings.HasPrefix(kind.Owner, r.Series.Owner))
 	}
-	names := namePatterns{series: f.Series}
+	names := namePatterns{series: r.Series}
 	add := func(at serial, name string) {
 		to.files++
 		switch {
-		case wild && len(f.Covered) == 0:
+		case wild && len(r.Covered) == 0:
 			names.all = true
-		case wild && at.Incarnation > f.Incarnation:
+		case wild && at.Incarnation > r.Incarnation:
 			names.addIncarnation(at.Incarnation)
 		case name != "":
 			names.others = append(names.others, name)
@@ -126,8 +77,8 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 		}
 	}
 	for _, id := range pages {
-		for i := 0; i < pageFiles && id.series == f.Series; i++ {
-			if s.wholes.get(id).exists && !f.covers(id.serial) {
+		for i := 0; i < pageFiles && id.series == r.Series; i++ {
+			if s.wholes.get(id).exists && !r.covers(id.serial) {
 				add(id.serial, "")
 			}
 			id.Number++
@@ -135,7 +86,7 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 	}
 	for id, parts := range s.parts {
 		for name := range parts {
-			if id.series == f.Series && !f.covers(id.serial) {
+			if id.series == r.Series && !r.covers(id.serial) {
 				add(id.serial, name)
 			}
 		}
@@ -143,11 +94,11 @@ func (s *survey) addBeyond(to *surplus, f fork, pages []fileID) {
 	to.patterns = append(to.patterns, names.patterns()...)
 }
 
-// addVersions looks at the growing files that f covers. A file and its parts begin alike, so one of
+// addVersions looks at the growing files that r covers. A file and its parts begin alike, so one of
 // them is enough: the shortest that has all that the snapshot has, or the longest if that is not known.
-func (s *survey) addVersions(to *surplus, f fork) {
+func (s *outputListing) addVersions(to *surplus, r recovery) {
 	ids := slices.Concat(slices.Collect(maps.Keys(s.parts)), slices.Collect(maps.Keys(s.needed)))
-	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.series != f.Series || !f.covers(id.serial) })
+	ids = slices.DeleteFunc(ids, func(id fileID) bool { return id.series != r.Series || !r.covers(id.serial) })
 	slices.SortFunc(ids, fileID.compare)
 	for _, id := range slices.Compact(ids) {
 		sizes := map[string]int64{}
@@ -178,45 +129,59 @@ func (s *survey) addVersions(to *surplus, f fork) {
 
 // DescribeSurplus implements connector.SurplusDescriber.
 func (w *files) DescribeSurplus(b connector.Branches) (string, error) {
-	if w.survey == nil {
+	if w.listing == nil {
 		return "", nil
 	}
-	sure, unsure := w.survey.find(w.setup.UID(), b.Abandoned, w.names.suffix)
+	if err := w.listing.addAbandoned(w.setup.Runtime().Context, w.ledger.Location, b.Abandoned); err != nil {
+		return "", err
+	}
+	sure, unsure, unlisted := w.listing.find()
 	sure.shorten()
 	unsure.shorten()
+	unlisted.shorten()
+	const repeated = "beyond the snapshot, whose results are published again under other names"
 	var clauses []string
+	if !unlisted.empty() {
+		clauses = append(clauses, unlisted.describe(w.ledger.Location, "that may be beyond the snapshot, which does not list them")+
+			"; unless another job or sink shares the folder, their results may be published again, "+
+			"so compare them before you remove any: "+unlisted.list())
+	}
 	if !unsure.empty() {
-		clauses = append(clauses, unsure.describe(w.ledger.Location)+", but some may have no other copy, because the output has lacked "+
-			"results or has changed its folder; compare them before you remove any: "+unsure.list())
+		clauses = append(clauses, unsure.describe(w.ledger.Location, repeated)+", but some may have no other copy, because the "+
+			"output has lacked results or has changed its folder; compare them before you remove any: "+unsure.list())
 	}
 	switch {
 	case sure.empty():
 	case isRemote(w.ledger.Location):
-		clauses = append(clauses, sure.describe(w.ledger.Location)+"; move them elsewhere, and keep those whose input has not "+
-			"reached the other site: "+sure.list())
+		clauses = append(clauses, sure.describe(w.ledger.Location, repeated)+"; once the job continues from this snapshot, move them elsewhere, "+
+			"and keep those whose input has not reached the other site: "+sure.list())
 	default:
-		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.survey.subfolders, sure.patterns, sure.tails)
-		clauses = append(clauses, sure.describe(w.ledger.Location)+"; "+hint.String())
+		hint := advice.SetAsideSurplus(w.ledger.Location, surplusFolder, w.listing.subfolders, sure.patterns, sure.tails)
+		clauses = append(clauses, sure.describe(w.ledger.Location, repeated)+"; "+hint.String())
 	}
 	return strings.Join(clauses, "; it also has "), nil
 }
 
 func (s *surplus) empty() bool { return s.files == 0 && len(s.tails) == 0 }
 
-// shorten leaves at most maxPatterns patterns and tails.
+// shorten leaves the patterns and tails that fit into maxNameBytes.
 func (s *surplus) shorten() {
-	s.partial = len(s.patterns)+len(s.tails) > maxPatterns
-	if !s.partial {
-		return
+	room := maxNameBytes
+	overflows := func(text string) bool {
+		room -= len(text)
+		return room < 0
 	}
-	s.patterns = s.patterns[:min(len(s.patterns), maxPatterns)]
-	for _, file := range slices.Sorted(maps.Keys(s.tails))[maxPatterns-len(s.patterns):] {
-		delete(s.tails, file)
+	s.patterns = slices.DeleteFunc(s.patterns, func(p string) bool { return overflows(" -o -name '" + p + "'") })
+	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
+		if overflows(s.describeTail(file) + ", and ") {
+			delete(s.tails, file)
+		}
 	}
+	s.partial = room < 0
 }
 
-// describe says how much s is.
-func (s *surplus) describe(location string) string {
+// describe says how much s is, and continues with what.
+func (s *surplus) describe(location, what string) string {
 	var amounts []string
 	if s.files > 0 {
 		amounts = append(amounts, quantity(s.files, "file"))
@@ -224,10 +189,9 @@ func (s *surplus) describe(location string) string {
 	if len(s.tails) > 0 {
 		amounts = append(amounts, "the end of "+quantity(int64(len(s.tails)), "file"))
 	}
-	text := fmt.Sprintf("%s in %s beyond the snapshot, whose results are published again under other names",
-		strings.Join(amounts, " and "), location)
+	text := fmt.Sprintf("%s in %s %s", strings.Join(amounts, " and "), location, what)
 	if s.partial {
-		text += " (only some are named here; a dry run with --again names the next ones when these are gone)"
+		text += " (only some are named here; before the job is started, another dry run names the next ones when these are gone)"
 	}
 	return text
 }
@@ -239,7 +203,11 @@ func (s *surplus) list() string {
 		items = append(items, "the names that match '"+strings.Join(s.patterns, "' '")+"'")
 	}
 	for _, file := range slices.Sorted(maps.Keys(s.tails)) {
-		items = append(items, fmt.Sprintf("all but the first %s of %q", quantity(s.tails[file], "byte"), file))
+		items = append(items, s.describeTail(file))
 	}
 	return strings.Join(items, ", and ")
+}
+
+func (s *surplus) describeTail(file string) string {
+	return fmt.Sprintf("%q after %s", file, quantity(s.tails[file], "byte"))
 }

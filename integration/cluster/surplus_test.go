@@ -59,10 +59,21 @@ func TestOutputAhead(t *testing.T) {
 	replicate(s.b.Storage(), s.back)
 	replicate(second, first)
 
+	// A cluster with an empty HA store has never heard of the upgraded job.
+	empty := recoverTo(harness.NewCluster(t, harness.Layout{InStorage: true, TaskManagers: 1}), s.back, first, "--dry-run")
+	t.Logf("with an empty HA store, a dry run says:\n%s", empty)
+	if !strings.Contains(empty, " that may be beyond the snapshot, ") {
+		t.Error("it does not name the files of the upgraded job")
+	}
+
+	s.Cluster = s.a
 	s.followPage("When the first site returns")
 	s.a.JobManagers[0].Args = append(s.a.JobManagers[0].Args, "--config", s.config)
 	s.a.Start()
 	dry := recoverTo(s.a, s.back, first, "--dry-run")
+	if strings.Contains(dry, " that may be beyond") {
+		t.Errorf("the held site knows all its jobs, and says:\n%s", dry)
+	}
 	said = recoverTo(s.a, s.back, first, "--start")
 	doubled := len(slices.DeleteFunc(s.published(), func(times int) bool { return times < 2 }))
 	if doubled == 0 || strings.Count(dry, warning) != 1 || strings.Count(said, warning) != 1 {
@@ -70,6 +81,21 @@ func TestOutputAhead(t *testing.T) {
 	}
 	setAside(s.Must("events", s.RunningJob(t)).Stdout, first)
 	setAside(said, first)
+	s.times = nil
+	s.continues()
+
+	// The files of the recovered job are beyond the snapshot, but a dry run does not replace that job.
+	for _, state := range []string{"runs", "is stopped"} {
+		again := s.Must(slices.Concat([]string{"recover", "--dry-run", "--again", s.back, "orders"}, s.args())...).Stderr
+		t.Logf("while the job %s, a dry run with --again says:\n%s", state, again)
+		if strings.Contains(again, warning) || !strings.Contains(again, "is named only when the start replaces job") {
+			t.Fatal("it names the files of the job, or does not say that it leaves them out")
+		}
+		if state == "runs" {
+			s.Must("stop", "orders", "-p", harness.Folder(t))
+		}
+	}
+	setAside(s.Must(slices.Concat([]string{"recover", "--start", "--again", s.back, "orders"}, s.args())...).Stderr, first)
 	s.times = nil
 	s.continues()
 }
