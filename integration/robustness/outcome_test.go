@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,6 +85,11 @@ func (u *user) checkStep(s *step, before *api.Job, newLeader bool) {
 	for _, id := range u.lineage.Jobs {
 		u.lineages[id] = u.lineage.ID
 	}
+	for _, r := range s.results { // a later command of the step may have replaced the job that has kept it
+		for _, m := range keptLine.FindAllStringSubmatch(r.Stderr, -1) {
+			u.retained[filepath.Base(filepath.Dir(m[1]))] = true
+		}
+	}
 	u.earlier = append(u.earlier, u.job.ID)
 	u.trackCheckpoints()
 	u.checkIntegrity()
@@ -92,7 +98,10 @@ func (u *user) checkStep(s *step, before *api.Job, newLeader bool) {
 	}
 }
 
-// trackCheckpoints updates u.version and u.claimed if the current job has completed a checkpoint.
+var keptLine = regexp.MustCompile(`kept: the old state stays in (\S+) until`)
+
+// trackCheckpoints updates u.version, u.claimed and the snapshots of the user if the current job has
+// completed a checkpoint. A snapshot whose values the job has dropped stays until the user deletes it (I67).
 func (u *user) trackCheckpoints() {
 	if u.job.Checkpoints.Completed == 0 {
 		return
@@ -100,6 +109,16 @@ func (u *user) trackCheckpoints() {
 	u.version = u.programOf(u.job).version
 	if from := u.job.StartedFrom; from != nil && from.Mode == api.RestoreClaim {
 		u.claimed[from.Path] = true
+	}
+	if k := u.job.KeptState; k != nil {
+		u.retained[filepath.Base(filepath.Dir(k.Path))] = true
+		if u.job.StartedFrom != nil && u.job.StartedFrom.Mode == api.RestoreClaim {
+			u.T.Fatalf("job %s has dropped %q, and claims %s", u.job.ID, k.Dropped, k.Path)
+		}
+		_, claimed := u.claimed[k.Path]
+		if _, err := os.Stat(filepath.Join(k.Path, "_metadata")); err == nil && !claimed { // the user may have deleted it
+			u.savepoints[k.Path] = true
+		}
 	}
 }
 
