@@ -83,32 +83,50 @@ func (a API) Job(ctx context.Context, id job.ID) (*api.Job, error) {
 }
 
 // addUpgrades sets the Upgrade field of each job that took part in its lineage's last upgrade,
-// and lets the way back of any upgrade cancel the lineage's newest job.
+// and lets the way back of a replaced job cancel the lineage's newest job.
 // Other requests share the *api.Job values, so it replaces the affected elements of jobs with
 // copies instead of modifying them.
 func (a API) addUpgrades(ctx context.Context, jobs []*api.Job) error {
-	lineages, err := ask(ctx, a.m, func(d *Dispatcher, respond func(map[string]*metapb.Lineage, error)) {
-		byJob := map[string]*metapb.Lineage{} // a lineage is never modified
+	var replaced []string // a job that runs is the newest of its lineage
+	for _, j := range jobs {
+		if j.KeptState != nil && api.Terminal(j.State) {
+			replaced = append(replaced, j.ID)
+		}
+	}
+	changed, err := ask(ctx, a.m, func(d *Dispatcher, respond func(map[string]lineageFields, error)) {
+		byJob := map[string]lineageFields{}
 		for _, l := range d.lineages.table {
-			for _, u := range l.Upgrades {
-				byJob[u.OldJob], byJob[u.NewJob], byJob[lineage.RestartID(u)] = l, l, l
+			if u := lineage.Last(l); u != nil {
+				f := lineageFields{upgraded: l} // a lineage is never modified
+				byJob[u.OldJob], byJob[u.NewJob], byJob[lineage.RestartID(u)] = f, f, f
+			}
+		}
+		for _, id := range replaced {
+			if l := d.lineages.table.Of(id); l != nil {
+				byJob[id] = lineageFields{byJob[id].upgraded, lineage.KeptInLineage(l, id, d.jobTable.endedState(job.ID(id)))}
 			}
 		}
 		respond(byJob, nil)
 	})
 	for i, j := range jobs {
-		l := lineages[j.ID]
-		if l == nil {
+		f, found := changed[j.ID]
+		if !found {
 			continue
 		}
 		jobs[i] = new(*j)
-		jobs[i].KeptState = cmp.Or(lineage.KeptByUpgrade(l, j.ID), j.KeptState)
-		if u := lineage.Last(l); j.ID == u.OldJob || j.ID == u.NewJob || j.ID == lineage.RestartID(u) {
-			jobs[i].Upgrade = lineage.View(l, u)
-			jobs[i].OperationWaits = lineage.ExplainWaits(time.Now(), u, j.OperationWaits)
+		jobs[i].KeptState = cmp.Or(f.kept, j.KeptState)
+		if l := f.upgraded; l != nil {
+			jobs[i].Upgrade = lineage.View(l, lineage.Last(l))
+			jobs[i].OperationWaits = lineage.ExplainWaits(time.Now(), lineage.Last(l), j.OperationWaits)
 		}
 	}
 	return err
+}
+
+// lineageFields is what the view of a job needs from its lineage. Either field may be nil.
+type lineageFields struct {
+	upgraded *metapb.Lineage // if the job took part in its last upgrade
+	kept     *api.KeptState
 }
 
 // viewOf returns the REST view of a job. It works even if the job's JobMaster m has just exited.

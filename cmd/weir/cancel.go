@@ -96,6 +96,9 @@ func (c *cli) cancel(ctx context.Context, ref string, detach bool, limit time.Du
 	}
 	c.sayTarget("cancel", j)
 	if err := cl.Cancel(ctx, j.ID); err != nil {
+		if e, ok := errors.AsType[*api.Error](err); ok && e.Code == "JOB_ENDED" && j.KeptState != nil {
+			e.Hints = append(e.Hints, advice.Describe(j.ID).For("to see the way back for the job that runs now").String())
+		}
 		return err
 	}
 	u := j.Upgrade

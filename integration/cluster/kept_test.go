@@ -143,17 +143,23 @@ func TestStartKeepsDroppedState(t *testing.T) {
 	t.Parallel()
 	a := newLedger(t, "jobstore.max-capacity=1", "execution.state-recovery.refuse-drop=true")
 	first := a.run("-Dexecution.checkpointing.savepoint-dir="+a.Dir+"/savepoints", "-Dexecution.checkpointing.savepoint-interval=1s",
-		"-Dexecution.checkpointing.savepoint-retention=4")
-	var scheduled []string
-	harness.Until(t, "a savepoint is scheduled", func() bool {
-		scheduled, _ = filepath.Glob(a.Dir + "/savepoints/*/_metadata") // the pattern is valid
-		return len(scheduled) > 0
-	})
-	path := filepath.Dir(scheduled[0])
+		"-Dexecution.checkpointing.savepoint-retention=10")
+	path := a.Must("savepoint", first, a.Dir+"/own").LastLine()
 	harness.CheckError(t, a.Run(a.with([]string{"check", "-s", path, refuseDrop}, "--renamed")...), 5, "Cents", "without that setting")
-	run := []string{"run", "-d", "-s", path, "--restore-mode", "claim"}
-	allow := advicetest.Command(t, a.Run(a.with(run, "--renamed")...).Stderr, advice.AllowDrop())
-	r := a.Must(a.with(append(run, strings.Fields(allow)...), "--renamed")...)
+	run := func(flags ...string) harness.Result {
+		return a.Run(a.with(append([]string{"run", "-d", "-s", path, "--restore-mode", "claim"}, flags...), "--renamed")...)
+	}
+	allow := advicetest.Command(t, run().Stderr, advice.AllowDrop())
+	var r harness.Result
+	harness.Until(t, "a job starts from a scheduled savepoint before that expires", func() bool {
+		scheduled, _ := filepath.Glob(a.Dir + "/savepoints/*/_metadata") // the pattern is valid
+		if len(scheduled) == 0 {
+			return false
+		}
+		path = filepath.Dir(scheduled[0])
+		r = run(strings.Fields(allow)...)
+		return r.Code == 0
+	})
 	a.checkEnding(r, "the field Cents")
 	next := r.LastLine()
 	a.awaitReleased(next)
@@ -172,20 +178,25 @@ func TestStartKeepsDroppedState(t *testing.T) {
 	}
 }
 
-// TestWayBackInOddOrders goes back after a further upgrade, and then once more. One job runs throughout.
+// TestWayBackInOddOrders goes back after further upgrades, and then once more. One job runs throughout.
 func TestWayBackInOddOrders(t *testing.T) {
 	t.Parallel()
 	a := newLedger(t)
 	id := a.run()
 	upgrade := a.Must(a.with([]string{"upgrade", id}, "--renamed")...)
 	next := upgrade.LastLine()
-	later := a.Must(a.with([]string{"upgrade", next, "-p", "2"}, "--renamed")...).LastLine()
-	advicetest.Command(t, a.Must("describe", next).Stdout, advice.UndoStart(id, later, advicetest.Any))
+	later := next
+	for i := range 9 { // more than a lineage remembers
+		later = a.Must(a.with([]string{"upgrade", later, "-p", fmt.Sprint(2 - i%2)}, "--renamed")...).LastLine()
+	}
 
 	outdated := advicetest.Command(t, upgrade.Stderr, advice.UndoStart(id, next, advicetest.Any))
-	if r := a.Shell(outdated).Await(); r.Code == 0 || !strings.Contains(r.Stderr, later+" has not ended") || a.RunningJob(t) != later {
+	r := a.Shell(outdated).Await()
+	if r.Code == 0 || !strings.Contains(r.Stderr, later+" has not ended") || a.RunningJob(t) != later {
 		t.Errorf("the way back that cancels a replaced job: %v", r)
 	}
+	described := a.Follow(r.Stderr, advice.Describe(next).For("to see the way back for the job that runs now")).Stdout
+	advicetest.Command(t, described, advice.UndoStart(id, later, advicetest.Any))
 	ifFailed := advice.StartFromSnapshot(id, advice.HasEnded, advicetest.Any).For("to go back if the new job has failed")
 	refused := a.Shell(advicetest.Command(t, upgrade.Stderr, ifFailed)).Await()
 	harness.CheckError(t, refused, 4, "RUNS_BESIDE", later)

@@ -134,27 +134,35 @@ func TestUpgradeWithReload(t *testing.T) {
 	c.copies()
 }
 
-// TestDropBehindSlot goes back from an upgrade that has dropped state, after the slot has advanced.
-func TestDropBehindSlot(t *testing.T) {
+// TestWayBackBehindSlot goes back from an upgrade that has dropped state, and from one that has reloaded a
+// table, after the slot has advanced.
+func TestWayBackBehindSlot(t *testing.T) {
 	t.Parallel()
 	c := newTableCopy(t)
+	c.exec("CREATE TABLE other_0 (LIKE customers INCLUDING ALL); ALTER TABLE other_0 REPLICA IDENTITY FULL")
+	c.args = append(c.args, "--others", "1", "--reloadable")
 	id := c.Must(slices.Concat([]string{"run", "-d"}, c.args, []string{"--slot", "first", "--ticks"})...).LastLine()
 	c.copies()
-	upgrade := c.onSlot("first", "upgrade", id, "-n")
-	next := upgrade.LastLine()
-	for range 3 {
-		c.exec(fmt.Sprintf("UPDATE customers SET country = 'DE' WHERE id = %d", c.changes))
-		c.AwaitCheckpoints(next, 3)
+	for _, flag := range []string{"-n", "-Dexecution.state-recovery.reload=customers"} {
+		upgrade := c.onSlot("first", "upgrade", id, "-n", flag)
+		next := upgrade.LastLine()
+		for range 3 {
+			c.copies()
+			c.AwaitCheckpoints(next, 3)
+		}
+		reload := advice.ReloadFlag([]string{"shop"})
+		if r := c.Follow(upgrade.Stderr, advice.BeginUndo(id, next, advicetest.Any, reload...)); strings.Contains(r.Stderr, "beside") {
+			t.Errorf("%s: the check does not assume the cancel:\n%s", flag, r.Stderr)
+		}
+		c.change()
+		drop := advicetest.Command(t, upgrade.Stderr, advice.DropSlots("first"))
+		harness.Until(t, "the copy is emptied and the slot is dropped", func() bool {
+			_, err := c.db.Exec("TRUNCATE copies; " + drop)
+			return err == nil
+		})
+		id = c.Follow(upgrade.Stderr, advice.StartFromSnapshot(id, advice.HasEnded, advicetest.Any, reload...).For("and then start it")).LastLine()
+		c.copies()
 	}
-	reload := advice.ReloadFlag([]string{"customers"})
-	c.Follow(upgrade.Stderr, advice.BeginUndo(id, next, advicetest.Any, reload...))
-	drop := advicetest.Command(t, upgrade.Stderr, advice.DropSlots("first"))
-	harness.Until(t, "the slot is dropped", func() bool {
-		_, err := c.db.Exec(drop)
-		return err == nil
-	})
-	c.Follow(upgrade.Stderr, advice.StartFromSnapshot(id, advice.HasEnded, advicetest.Any, reload...).For("and then start it"))
-	c.copies()
 }
 
 // TestSlotWarnings follows the hints for a second job on a slot, and for a snapshot behind the slot.

@@ -32,7 +32,7 @@ func CopySlot(slot string) Hint {
 // DropSlots is the step between BeginUndo and the start. The command is a statement for the database.
 func DropSlots(slots ...string) Hint {
 	return Hint{
-		Purpose: "then drop the slot in PostgreSQL",
+		Purpose: "then empty the tables to which the job copies rows or views, and drop the slot in PostgreSQL",
 		Command: "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('" + strings.Join(slots, "', '") + "');",
 	}
 }

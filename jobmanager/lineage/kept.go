@@ -92,9 +92,7 @@ func (d *decision) keepState() {
 		}
 	}
 	kept.JobId, kept.Flags = d.restorer()
-	if !kept.Reloads { // otherwise the slots wait for the load, or SLOT_SHARED has warned
-		d.passSlots(kept)
-	}
+	d.passSlots(kept)
 	rec.KeptState = kept
 }
 
@@ -127,22 +125,39 @@ func (d *decision) passSlots(k *metapb.KeptState) {
 		k.Obstacle = h.String()
 		return
 	}
-	k.Flags = append(k.Flags, advice.ReloadFlag(job.ReloadedWith(old, sources...))...)
+	k.Reload = job.ReloadedWith(old, sources...)
 }
 
-// undone returns the state that an upgrade has kept, if the start goes back to it while another job of the
-// lineage runs. Otherwise it returns nil. Releases up to 0.4 have kept no such snapshot.
+// undone returns the state that a job of the lineage has kept, if the start goes back to it while a job of
+// the lineage runs. Otherwise it returns nil.
 func (d *decision) undone() *metapb.KeptState {
-	if d.Kind != ByStart || d.continued.GetState() != "" {
+	l := d.continued
+	if d.Kind != ByStart || l == nil || l.State != "" {
 		return nil
 	}
-	for _, u := range d.continued.GetUpgrades() {
-		k := u.KeptState
-		if len(k.GetDropped()) > 0 && !k.Reloads && !u.OldEnded && k.JobId == d.After && k.Path == d.Snapshot.Path {
+	ids := slices.Clone(l.Jobs)
+	for _, u := range l.Upgrades { // the job may have left the job history
+		ids = append(ids, u.NewJob)
+	}
+	for _, id := range ids {
+		if k := keptIn(l, id, d.State(id)); k != nil && k.JobId == d.After && k.Path == d.Snapshot.Path {
 			return k
 		}
 	}
 	return nil
+}
+
+// keptIn returns what the job id of l has kept, or nil. s is that job's state, and may be nil.
+func keptIn(l *metapb.Lineage, id string, s *ha.JobState) *metapb.KeptState {
+	for _, u := range l.Upgrades {
+		if u.NewJob == id {
+			return u.KeptState
+		}
+	}
+	if s == nil || s.Result != nil && !s.Checkpointed() { // see KeptBy
+		return nil
+	}
+	return s.Record.GetKeptState()
 }
 
 // restorer returns the job whose program restores all of the snapshot, and the flags with which it does so.
@@ -201,15 +216,10 @@ func KeptBy(s *ha.JobState) *api.KeptState {
 	return viewOfKept(s.Record.KeptState, s.Record.JobId)
 }
 
-// KeptByUpgrade is KeptBy for the new job of an upgrade of l. Its way back cancels the newest job of l,
-// which may be a later one. It returns nil if l knows no such upgrade that has kept state.
-func KeptByUpgrade(l *metapb.Lineage, newJob string) *api.KeptState {
-	for _, u := range l.GetUpgrades() {
-		if u.NewJob == newJob {
-			return viewOfKept(u.KeptState, l.JobId)
-		}
-	}
-	return nil
+// KeptInLineage is KeptBy for the job id of l, whose state s may be nil. The way back cancels the newest
+// job of l, which may be a later one.
+func KeptInLineage(l *metapb.Lineage, id string, s *ha.JobState) *api.KeptState {
+	return viewOfKept(keptIn(l, id, s), l.JobId)
 }
 
 // viewOfKept returns k, which may be nil, as the REST API shows it. next is the job that a way back cancels.
@@ -220,11 +230,10 @@ func viewOfKept(k *metapb.KeptState, next string) *api.KeptState {
 	v := &api.KeptState{Path: k.Path, Dropped: append([]string{}, k.Dropped...)}
 	v.Text = "the old state stays in " + k.Path + " until you delete it"
 	if k.Reloads {
-		v.Text += ", because the load may still fail; go back only before the new job's events say that the table is loaded again, " +
-			"or while the old program has a slot of its own; " + rowsRemain
+		v.Text += ", because the load may still fail; " + rowsRemain
 	}
 	if len(k.Slots) > 0 {
-		v.Text += "; the new job advances the replication slot, so the old program needs a reload on a new slot"
+		v.Text += "; once the new job has advanced the replication slot, the old program needs a reload on a new slot"
 	}
 	if k.Obstacle != "" {
 		v.Text += "; " + k.Obstacle
@@ -236,18 +245,22 @@ func viewOfKept(k *metapb.KeptState, next string) *api.KeptState {
 }
 
 // wayBack returns the hints that replace the job next with the old program and the state k.
-func wayBack(k *metapb.KeptState, next string) []advice.Hint {
-	switch {
-	case k.Obstacle != "":
-		return nil
-	case k.JobId == "":
-		return []advice.Hint{advice.UndoStartWithProgram(next, k.Path)}
-	}
+func wayBack(k *metapb.KeptState, next string) (hints []advice.Hint) {
 	start := advice.StartFromSnapshot(k.JobId, advice.HasEnded, k.Path, k.Flags...)
-	if len(k.Slots) > 0 {
-		return []advice.Hint{advice.BeginUndo(k.JobId, next, k.Path, k.Flags...), advice.DropSlots(k.Slots...), start.For("and then start it")}
+	switch {
+	case len(k.Slots) == 0 && k.JobId == "":
+		return []advice.Hint{advice.UndoStartWithProgram(next, k.Path)}
+	case len(k.Slots) == 0:
+		return []advice.Hint{advice.UndoStart(k.JobId, next, k.Path, k.Flags...), start.For("to go back if the new job has failed")}
+	case k.Reloads && k.JobId != "": // a slot waits for the load, but no command can tell whether that has ended
+		hints = append(hints, start.For("to go back if the new job has failed or was cancelled before it has loaded the table again"))
 	}
-	return []advice.Hint{advice.UndoStart(k.JobId, next, k.Path, k.Flags...), start.For("to go back if the new job has failed")}
+	if k.Obstacle != "" {
+		return hints
+	}
+	flags := slices.Concat(k.Flags, advice.ReloadFlag(k.Reload))
+	return append(hints, advice.BeginUndo(k.JobId, next, k.Path, flags...), advice.DropSlots(k.Slots...),
+		advice.StartFromSnapshot(k.JobId, advice.HasEnded, k.Path, flags...).For("and then start it"))
 }
 
 // KeptLines returns the lines with which a command ends if its job has kept the state k, which may be nil.

@@ -194,13 +194,19 @@ func TestRules(t *testing.T) {
 // TestWayBackRunsOnce refuses the start of a way back while a job of the lineage runs, and names that job.
 // Its check passes, because the printed command cancels that job next.
 func TestWayBackRunsOnce(t *testing.T) {
-	for _, dryRun := range []bool{false, true} {
+	for i := range 4 {
+		dryRun, forgotten := i&1 != 0, i&2 != 0
 		s := newScene(ByStart)
+		s.jobs["old"].Result.Retain = true
 		s.choose()
 		s.DryRun = dryRun
 		s.lineage.State, s.lineage.JobId, s.lineage.Jobs = "", "later", []string{"old", "next", "later"}
 		kept := &metapb.KeptState{Path: snapshotPath, Dropped: []string{"a field"}, JobId: "old"}
 		s.lineage.Upgrades = []*metapb.Upgrade{{Phase: metapb.Upgrade_PHASE_COMPLETED, OldJob: "old", NewJob: "next", KeptState: kept}}
+		if forgotten { // later upgrades have taken the place of that one
+			s.lineage.Upgrades = nil
+			s.jobs["next"] = &ha.JobState{ID: "next", Record: &metapb.JobRecord{JobId: "next", KeptState: kept}}
+		}
 		if got, want := letterOf(t, s, "RUNS_BESIDE"), map[bool]string{false: "R", true: "N"}[dryRun]; got != want {
 			t.Errorf("dry run %v: got %s, want %s", dryRun, got, want)
 		}
@@ -209,7 +215,7 @@ func TestWayBackRunsOnce(t *testing.T) {
 		if e, refused := errors.AsType[*api.Error](err); refused && !slices.Contains(e.Hints, current.String()) {
 			t.Errorf("the refusal has the hints %q", e.Hints)
 		}
-		if v := KeptByUpgrade(s.lineage, "next"); advice.Hint(v.Advice[0]) != current {
+		if v := KeptInLineage(s.lineage, "next", s.jobs["next"]); advice.Hint(v.Advice[0]) != current {
 			t.Errorf("the way back is %v", v.Advice)
 		}
 		s.lineage.State = api.StateFinished
@@ -292,6 +298,7 @@ func TestKeptStateBehindSlot(t *testing.T) {
 		want   string // the verbs of the hints
 	}{
 		"the same slot":      {func(*scene) {}, "check+cancel drop reload delete"},
+		"a reload":           {func(s *scene) { s.set(config.Reload, "pick") }, "start check+cancel drop reload delete"},
 		"another slot":       {func(s *scene) { s.Plan.Operators[0].ReplicationSlot = "other" }, "check+cancel+start start delete"},
 		"no reload":          {func(s *scene) { s.jobs["old"].Record.Plan.Operators[0].Reloads = false }, "delete"},
 		"an unknown program": {func(s *scene) { s.Snapshot.Metadata.JobId = "elsewhere" }, "delete"},

@@ -3077,9 +3077,10 @@ type KeptState struct {
 	Flags   []string               `protobuf:"bytes,4,rep,name=flags,proto3" json:"flags,omitempty"`              // of weir start, with which that job does so
 	Reloads bool                   `protobuf:"varint,5,opt,name=reloads,proto3" json:"reloads,omitempty"`         // the new job of an upgrade loads tables again
 	// slots are the replication slots that the new job advances past the snapshot. They must be dropped
-	// before the old program starts, and flags then has a reload.
+	// before the old program starts, which must then reload the sources with the uids in reload.
 	Slots         []string `protobuf:"bytes,6,rep,name=slots,proto3" json:"slots,omitempty"`
-	Obstacle      string   `protobuf:"bytes,7,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why no command can start the old program, and what else helps
+	Reload        []string `protobuf:"bytes,7,rep,name=reload,proto3" json:"reload,omitempty"`
+	Obstacle      string   `protobuf:"bytes,8,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why no command can do that, and what else helps
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3152,6 +3153,13 @@ func (x *KeptState) GetReloads() bool {
 func (x *KeptState) GetSlots() []string {
 	if x != nil {
 		return x.Slots
+	}
+	return nil
+}
+
+func (x *KeptState) GetReload() []string {
+	if x != nil {
+		return x.Reload
 	}
 	return nil
 }
@@ -5982,15 +5990,16 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\fpredecessors\x18\xab\x01 \x03(\tR\fpredecessors\x12\x1b\n" +
 	"\bwarnings\x18\xac\x01 \x03(\tR\bwarnings\x127\n" +
 	"\n" +
-	"kept_state\x18\xad\x01 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptStateJ\x04\b\b\x10\t\"\xb2\x01\n" +
+	"kept_state\x18\xad\x01 \x01(\v2\x17.weir.meta.v1.KeptStateR\tkeptStateJ\x04\b\b\x10\t\"\xca\x01\n" +
 	"\tKeptState\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\adropped\x18\x02 \x03(\tR\adropped\x12\x15\n" +
 	"\x06job_id\x18\x03 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05flags\x18\x04 \x03(\tR\x05flags\x12\x18\n" +
 	"\areloads\x18\x05 \x01(\bR\areloads\x12\x14\n" +
-	"\x05slots\x18\x06 \x03(\tR\x05slots\x12\x1a\n" +
-	"\bobstacle\x18\a \x01(\tR\bobstacle\"\xe1\x01\n" +
+	"\x05slots\x18\x06 \x03(\tR\x05slots\x12\x16\n" +
+	"\x06reload\x18\a \x03(\tR\x06reload\x12\x1a\n" +
+	"\bobstacle\x18\b \x01(\tR\bobstacle\"\xe1\x01\n" +
 	"\rSnapshotPoint\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12#\n" +
 	"\rcheckpoint_id\x18\x02 \x01(\x04R\fcheckpointId\x12&\n" +

@@ -23,6 +23,7 @@ func build(env *weir.Env) error {
 	slot := flags.String("slot", "", "`name` of the replication slot")
 	others := flags.Int("others", 0, "also read this `number` of tables other_N, with cdc.Tables")
 	pick := flags.String("pick", "customers", "`uid` of the Pick of customers")
+	reloadable := flags.Bool("reloadable", false, "keep the rows of other_0, so that the whole source can be reloaded")
 	ticks := flags.Bool("ticks", false, "also have the source ticks, whose state another program can drop")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
@@ -38,7 +39,12 @@ func build(env *weir.Env) error {
 			tables = append(tables, cdc.Of[int64, customer](fmt.Sprint("other_", i)))
 		}
 		shop := env.From("shop", cdc.Tables(db, *slot, tables...))
-		shop.Pick("other", cdc.Of[int64, customer]("other_0")).Discard("unused")
+		other := shop.Pick("other", cdc.Of[int64, customer]("other_0"))
+		if *reloadable {
+			weir.WithOldRows("other-rows", other).Discard("unused")
+		} else {
+			other.Discard("unused")
+		}
 		changes = shop.Pick(*pick, customers)
 	}
 	changes = changes.Filter("checked", func(c weir.Change[int64, customer]) bool { return c.Kind == weir.Delete || c.Row.Country[0] != '?' })
