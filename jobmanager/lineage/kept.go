@@ -154,7 +154,13 @@ func keptIn(l *metapb.Lineage, id string, s *ha.JobState) *metapb.KeptState {
 			return u.KeptState
 		}
 	}
-	if s == nil || s.Result != nil && !s.Checkpointed() { // see KeptBy
+	return keptByStart(s)
+}
+
+// keptByStart returns what the start of the job s has kept, or nil. s may be nil. A job that has ended
+// without a checkpoint has dropped nothing, because its successor starts from the same snapshot.
+func keptByStart(s *ha.JobState) *metapb.KeptState {
+	if s == nil || s.Result != nil && !s.Checkpointed() {
 		return nil
 	}
 	return s.Record.GetKeptState()
@@ -207,13 +213,9 @@ func (t Table) WaysBack(records map[string]*metapb.JobRecord) map[string]bool {
 	return ids
 }
 
-// KeptBy returns what the start of a job has kept, as the REST API shows it, or nil. A job that has ended
-// without a checkpoint has dropped nothing, because its successor starts from the same snapshot.
+// KeptBy returns what the start of a job has kept, as the REST API shows it, or nil.
 func KeptBy(s *ha.JobState) *api.KeptState {
-	if s.Result != nil && !s.Checkpointed() {
-		return nil
-	}
-	return viewOfKept(s.Record.KeptState, s.Record.JobId)
+	return viewOfKept(keptByStart(s), s.Record.GetJobId())
 }
 
 // KeptInLineage is KeptBy for the job id of l, whose state s may be nil. The way back cancels the newest

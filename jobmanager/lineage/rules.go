@@ -126,7 +126,7 @@ func (d *decision) checkBeside() {
 		text := fmt.Sprintf("job %s has not ended, and must end before this start", d.continued.GetJobId())
 		d.findings = append(d.findings, statecheck.Finding{Severity: notice, Text: text})
 	case id == "":
-	case kept != nil && !kept.Reloads && d.replacedByUpgrade(): // earlier releases have deleted this checkpoint
+	case kept != nil && !kept.Reloads && retainedForSuccessor(d.State(d.After)): // earlier releases have deleted this checkpoint
 		hints := wayBack(kept, id)
 		if len(kept.Slots) == 0 && len(hints) > 0 {
 			hints = hints[:1] // the other one is the command that is refused
@@ -136,12 +136,6 @@ func (d *decision) checkBeside() {
 	default:
 		d.warn("job %s continues job %s, and runs beside the new one", id, d.After)
 	}
-}
-
-// replacedByUpgrade reports whether an upgrade has ended the job After.
-func (d *decision) replacedByUpgrade() bool {
-	old := d.State(d.After)
-	return old != nil && (HandedOver(old) || old.Result.GetRetain())
 }
 
 // checkTaskManagers finds the TaskManagers that are too old to run the program.

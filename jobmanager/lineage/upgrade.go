@@ -534,12 +534,18 @@ func (s step) restart(end Action, ended *ha.JobState, from api.Restore) Action {
 // checkpoints are never claimed.
 func handedOver(s *ha.JobState) (api.Restore, error) {
 	from, err := LastState(s)
-	if n := len(s.Pointers); n > 0 && from.Path != "" && (s.Result.GetRetain() || HandedOver(s)) {
+	if n := len(s.Pointers); n > 0 && from.Path != "" && retainedForSuccessor(s) {
 		// Use the checkpoint, even if LastState has chosen a savepoint with the same state. The
 		// user may have deleted the savepoint.
 		from.Path, from.Mode = s.Pointers[n-1].Path, api.RestoreClaim
 	}
 	return from, err
+}
+
+// retainedForSuccessor reports whether the last checkpoint of the job s was retained for the job that
+// continues it. s may be nil.
+func retainedForSuccessor(s *ha.JobState) bool {
+	return s != nil && (s.Result.GetRetain() || HandedOver(s))
 }
 
 // Adapted returns a copy of the restore options from, extended by the AllowNonRestored flag and the
