@@ -146,6 +146,8 @@ func TestLongListSpills(t *testing.T) {
 
 	restored := newLongLists(t, store, "e1.n2", budget)
 	restored.restore(last)
+	// Advance loads nothing while files are being downloaded.
+	restored.check(restored.WaitCopied())
 	for restored.Advance(4096) { // loads all that fits
 		restored.peak = max(restored.peak, restored.Store().Memory())
 	}
