@@ -13,7 +13,7 @@
 // Guarantee: exactly once, if each event has an id and the server sends all events that follow a
 // given id, as the standard requires
 // (https://html.spec.whatwg.org/multipage/server-sent-events.html). Events without an id that
-// follow the last one with an id may be lost or repeated.
+// follow the last one with an id may be lost or repeated, so the job warns of the first one.
 //
 // A new URL is read from its start, even if it has the same events as an old one. A URL that the
 // program does not name any more is not read, and keeps its position. After weir recover, a stream
@@ -33,7 +33,7 @@
 // most once, because a server can't be asked for earlier messages: those since the last checkpoint
 // are lost when the attempt fails, and so are those sent while there is no connection. The stream
 // ends when the server closes the WebSocket normally (status 1000, or none). After any other end
-// the source reconnects.
+// the source reconnects, and warns of the loss.
 //
 // # Sink
 //

@@ -52,11 +52,14 @@ const ahead, aheadBytes = 1024, 4 << 20
 func (r *reader) Start(splits [][]byte, notify func()) error {
 	r.Init(r.c.Context, notify, ahead)
 	r.room = pushed.NewRoom(aheadBytes)
-	return r.AddSplits(splits)
+	return r.add(splits, true)
 }
 
 // AddSplits implements operator.Reader.
-func (r *reader) AddSplits(splits [][]byte) error {
+func (r *reader) AddSplits(splits [][]byte) error { return r.add(splits, false) }
+
+// add begins to read splits. restored is set if they are from the reader's snapshot.
+func (r *reader) add(splits [][]byte, restored bool) error {
 	for _, b := range splits {
 		p, err := decodePosition(b)
 		if err != nil {
@@ -73,7 +76,7 @@ func (r *reader) AddSplits(splits [][]byte) error {
 		r.streams[p.Sum] = &p
 		f := &followed{
 			position: p, address: a, split: r.Add(p.Sum, a.name), known: r.c.Restored,
-			limit: int(max(minEventLimit, r.c.Memory/eventShare)),
+			limit: int(max(minEventLimit, r.c.Memory/eventShare)), gaps: pushed.NewGaps(r.c, restored),
 		}
 		r.Go(func() { r.follow(f) })
 	}
@@ -166,6 +169,9 @@ type followed struct {
 	events  int           // received since then
 	retry   time.Duration // pause between two connections, from the field retry
 	refuses time.Time     // time of the first refusal since a connection has worked; zero: none
+
+	gaps     pushed.Gaps // of a WebSocket
+	lacksIDs bool        // an event without an id of its own has arrived in this attempt
 }
 
 // follow reads a stream until it ends or fails.
@@ -275,6 +281,11 @@ func (r *reader) read(f *followed) (over bool, err error) {
 	}
 	r.connected(f)
 	return false, parse(resp.Body, f, func(e Event) error {
+		if e.ID == f.Last && !f.lacksIDs {
+			f.lacksIDs = true
+			r.c.Warn(r.c.UID, fmt.Sprintf("%s sends events without an id of their own, which may be lost or repeated after a restart "+
+				"or a new connection; let the server give each event an id", f.address.name))
+		}
 		if !r.send(f, received{event: e}) {
 			return r.Context.Err()
 		}

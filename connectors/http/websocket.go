@@ -50,6 +50,7 @@ func (r *reader) socket(f *followed) (over bool, err error) {
 	defer context.AfterFunc(r.Context, func() { conn.Close() })()
 	conn.SetReadLimit(int64(f.limit))
 	before := f.known
+	f.gaps.Connected(r.c, f.address.name)
 	r.connected(f)
 	if text := r.config.subscribe; text != "" {
 		err = conn.WriteMessage(websocket.TextMessage, []byte(text))

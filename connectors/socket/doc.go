@@ -4,8 +4,8 @@
 //	env.From("lines", socket.Lines([]string{"127.0.0.1:9999"}))
 //
 // Guarantee: at most once. A server can't be asked for lines that it has already sent. After a
-// failure the job reconnects, and the lines since the last checkpoint are lost. If that matters,
-// let the lines be written to a log first (connectors/kafka, connectors/rabbitmq).
+// failure the job reconnects, and warns that the lines since the last checkpoint are lost. If that
+// matters, let the lines be written to a log first (connectors/kafka, connectors/rabbitmq).
 //
 // State: the addresses that have not ended. Each address is a split, which one subtask reads over
 // one connection. When the server closes the connection, the input has ended; with Reconnect the

@@ -61,11 +61,18 @@ func (r *reader) Start(splits [][]byte, notify func()) error {
 				"give the drill another address with the program's arguments after --", address))
 		}
 	}
-	return r.AddSplits(splits)
+	r.add(splits, true)
+	return nil
 }
 
 // AddSplits implements operator.Reader.
 func (r *reader) AddSplits(splits [][]byte) error {
+	r.add(splits, false)
+	return nil
+}
+
+// add begins to read splits. restored is set if they are from the reader's snapshot.
+func (r *reader) add(splits [][]byte, restored bool) {
 	for _, b := range splits {
 		address := string(b)
 		if !slices.Contains(r.addresses, address) {
@@ -73,10 +80,9 @@ func (r *reader) AddSplits(splits [][]byte) error {
 			continue
 		}
 		split := r.Add(address, address)
-		r.Go(func() { r.follow(split) })
+		r.Go(func() { r.follow(split, pushed.NewGaps(r.c, restored)) })
 	}
 	r.SplitsAdded()
-	return nil
 }
 
 // Poll implements operator.Reader. A batch has lines of one connection.
@@ -139,11 +145,11 @@ const (
 )
 
 // follow reads an address until its input has ended.
-func (r *reader) follow(split *pushed.Split) {
+func (r *reader) follow(split *pushed.Split, gaps pushed.Gaps) {
 	address := split.Name
 	retry := backoff.Backoff{Initial: pauseFirst, Max: maxPause}
 	for {
-		lines, err := r.read(split)
+		lines, err := r.read(split, &gaps)
 		if r.Context.Err() != nil {
 			return
 		}
@@ -168,13 +174,14 @@ func (r *reader) follow(split *pushed.Split) {
 
 // read sends the lines of one connection and returns their number. err is nil if the server has
 // closed the connection.
-func (r *reader) read(split *pushed.Split) (lines int, err error) {
+func (r *reader) read(split *pushed.Split, gaps *pushed.Gaps) (lines int, err error) {
 	var d net.Dialer
 	conn, err := d.DialContext(r.Context, "tcp", split.Name)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
+	gaps.Connected(r.c, split.Name)
 	split.Connected.Store(true)
 	r.c.Waiting(r.c.UID, split.Name, nil)
 	r.Notify() // the split may become idle from now on
