@@ -156,12 +156,15 @@ func emitsTable(op *metapb.Operator) bool {
 }
 
 // PickedTables returns the table of a Pick. For an operator that keeps a table, it returns the sorted
-// tables of its TableInputs.
+// tables of its TableInputs. For a sink it returns those whose changes no operator keeps on their way.
 func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
 	origins := []int{operator}
-	if plan.Operators[operator].KeepsTable {
+	switch op := plan.Operators[operator]; {
+	case op.KeepsTable:
 		endsPath := func(op *metapb.Operator) bool { return KeepsRecords(op) && !emitsTable(op) }
 		origins = before(plan, operator, false, emitsTable, endsPath)
+	case op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
+		origins = TableInputs(plan, operator)
 	}
 	for _, i := range origins {
 		if table := plan.Operators[i].PickedTable; table != "" {

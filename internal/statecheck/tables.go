@@ -38,6 +38,8 @@ func (r *Report) checkTables(
 		case len(had) == 0 || slices.Contains(swept, op.Uid):
 		case op.KeepsTable:
 			c.checkInputs(at, had)
+		case op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
+			c.checkSink(at, had)
 		case op.PickedTable != "" && op.PickedTable != had[0]:
 			c.needsReload(op.Uid, fmt.Sprintf("it picks table %s, and its consumers have the rows of table %s", op.PickedTable, had[0]), at)
 		}
@@ -99,6 +101,25 @@ func (c *tableCheck) checkInputs(at int, had []string) {
 	} else {
 		c.r.refuse(op.Uid, cause)
 		c.r.hint(renameHint(op))
+	}
+}
+
+// checkSink warns of a sink that gets the changes of other tables than those that it had in the snapshot.
+// It is no refusal, because the sink may write a log of changes and not a copy.
+func (c *tableCheck) checkSink(at int, had []string) {
+	uid := c.plan.Operators[at].Uid
+	gone := slices.Clone(had)
+	for _, i := range job.Origins(c.plan, at) {
+		table := c.plan.Operators[i].PickedTable
+		gone = slices.DeleteFunc(gone, func(t string) bool { return t == table })
+		if table != "" && !slices.Contains(had, table) && slices.Contains(job.PickedTables(c.plan, at), table) && !c.loads(i) {
+			c.r.warn("sink %q now gets the changes of table %s, and lacks the rows from before the snapshot; %v",
+				uid, table, AdviseReload(c.m, c.plan, append(job.ReloadedSources(c.reload), c.plan.Operators[i].Uid)))
+		}
+	}
+	if len(gone) > 0 {
+		c.r.warn("sink %q no longer gets the changes of table %s, so nothing updates or deletes those rows in its target",
+			uid, strings.Join(gone, " and "))
 	}
 }
 

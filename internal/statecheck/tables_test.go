@@ -3,6 +3,8 @@ package statecheck
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirstream/weir/internal/job"
@@ -49,6 +51,50 @@ func TestUnchangedTables(t *testing.T) {
 		}
 		if err := Check(m, plan, Options{}).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
+		}
+	}
+}
+
+// TestRewiredSink connects a sink of changes to each set of tables, before and after an upgrade. The
+// warnings must name exactly the tables that the sink has lost, and those that it gains without a load.
+func TestRewiredSink(t *testing.T) {
+	const tables = 3
+	planOf := func(set int) *metapb.Plan {
+		plan := &metapb.Plan{Operators: []*metapb.Operator{{Uid: "log", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, Reloads: true}}}
+		sink := &metapb.Operator{Uid: "copy", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true}
+		for i := range tables {
+			name := fmt.Sprint("t", i)
+			pick := &metapb.Operator{Uid: name, Kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, PickedTable: name, Inputs: []*metapb.Input{{}}}
+			plan.Operators = append(plan.Operators, pick)
+			if set&(1<<i) != 0 {
+				sink.Inputs = append(sink.Inputs, &metapb.Input{From: uint32(i + 1)})
+			}
+		}
+		plan.Operators = append(plan.Operators, sink)
+		return plan
+	}
+	for before := 1; before < 1<<tables; before++ {
+		old := planOf(before)
+		m := &metapb.CheckpointMetadata{}
+		for i, op := range old.Operators {
+			m.Operators = append(m.Operators, &metapb.OperatorSnapshot{Uid: op.Uid, PickedTables: job.PickedTables(old, i)})
+		}
+		for after := 1; after < 1<<tables; after++ {
+			r := Check(m, planOf(after), Options{})
+			if r.Err() != nil {
+				t.Fatalf("from %03b to %03b: %v", before, after, r.Err())
+			}
+			for i := range tables {
+				names := func(text string) bool {
+					return slices.ContainsFunc(r.Warnings, func(w string) bool {
+						return strings.Contains(w, text) && strings.Contains(w, fmt.Sprint(" t", i))
+					})
+				}
+				lost, gained := before&^after&(1<<i) != 0, after&^before&(1<<i) != 0
+				if names("no longer gets") != lost || names("lacks the rows") != gained {
+					t.Errorf("from %03b to %03b, table %d: %q", before, after, i, r.Warnings)
+				}
+			}
 		}
 	}
 }
