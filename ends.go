@@ -135,6 +135,9 @@ func (d discardSink[T]) NewWriter(*Setup) (Writer[T], error) { return d, nil }
 // Write implements Writer.
 func (discardSink[T]) Write(T) error { return nil }
 
+// HandlesDrills implements connector.DrillHandler. The sink has no target.
+func (discardSink[T]) HandlesDrills() bool { return true }
+
 // printSink is the sink of Stream.Print.
 type printSink[T any] struct{}
 
@@ -151,6 +154,9 @@ type printWriter[T any] struct {
 	prefix string
 	line   []byte
 }
+
+// HandlesDrills implements connector.DrillHandler. The lines go to the output of the drill's own worker.
+func (*printWriter[T]) HandlesDrills() bool { return true }
 
 // Write writes each line with one call, so that lines of several subtasks don't mix.
 func (w *printWriter[T]) Write(v T) error {

@@ -336,7 +336,7 @@ func (e *Env) declare(d declaration) int {
 		Uid: d.uid, AutoUid: d.auto, Name: d.opts.name, Kind: d.kind, Hidden: d.hidden,
 		Parallelism: uint32(d.opts.parallelism), States: d.states, Commits: d.commits, KeySchema: d.key, StateShape: d.shape,
 		Connector: d.connector, Reloads: d.reloads, KeepsTable: d.opts.keepsTable, ReplicationSlot: d.slot,
-		View: d.opts.view,
+		View: d.opts.view, HandlesDrills: d.handlesDrills,
 	}
 	if op.Name == "" && d.auto {
 		op.Name = d.verb

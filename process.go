@@ -39,7 +39,10 @@ func (e *Env) plannedBy(id identity, setup *Setup, p any, err error) planned {
 	if err == nil {
 		hooks = connector.ResolveHooks(p)
 	}
-	return planned{setup.Declared(), hooks.Committer != nil, setup.Sides(), setup.Shape(), hooks.Marker != nil}
+	return planned{
+		states: setup.Declared(), commits: hooks.Committer != nil, sides: setup.Sides(), shape: setup.Shape(),
+		transactions: hooks.Marker != nil, handlesDrills: hooks.HandlesDrills,
+	}
 }
 
 // planned holds the declarations of an operator that are known when the job is planned.
@@ -49,7 +52,8 @@ type planned struct {
 	sides   []operator.Side
 	shape   string // layout of keyed state that its types don't tell: see Setup.Shape
 
-	transactions bool // it is a sink of whole transactions
+	transactions  bool // it is a sink of whole transactions
+	handlesDrills bool // see connector.DrillHandler
 }
 
 func notNil(p any) error {

@@ -140,7 +140,7 @@ func (l *OperatorList[E]) Set(items []E) { l.items = items }
 func (l *OperatorList[E]) Append(items ...E) { l.items = append(l.items, items...) }
 
 // MarkResults declares that each element stands for results that the sink has not published yet.
-// Weir then refuses a start that would lose them. It returns l.
+// Weir then refuses a start that would lose them, and keeps a drill from publishing them. It returns l.
 //
 // publishedBy returns the checkpoint whose Commit publishes the results of an element, usually the
 // id of the Prepare that has added it. It returns 0 for results that wait for a later checkpoint;

@@ -23,6 +23,10 @@ type Sink[T any] interface {
 // int64) gets the restored watermark, and OnWatermark(at int64) error each later one.
 // EndOfInputStep() (done bool, err error) is an EndOfInput that is called until it is done.
 //
+// HandlesDrills() bool is called when the job is planned. It returns true if the writer obeys
+// Runtime.Drill. Otherwise a drill warns of the sink, and empties its restored lists that are marked
+// with MarkResults.
+//
 // Before a recovery at another site, CheckTarget() (lacks string, err error) is called instead of
 // all other methods, on subtask 0 of 1 with the operator state of all subtasks. It changes nothing,
 // makes and closes its own connections, and has 30 s. It returns "", or a clause such as "3 files

@@ -43,6 +43,8 @@ type recovered struct {
 
 	// withheld is set if a JobManager of an earlier release can't be asked without passwords or variables.
 	withheld bool
+	// announced has the warnings that were printed before a drill was started.
+	announced []string
 }
 
 func (c *cli) recoverCommand() *cobra.Command {
@@ -60,7 +62,8 @@ cluster's folders. Make sure first that the other site no longer runs it. A line
 started again. --dry-run prints what a start would repeat or lose, and starts nothing.
 
 With --drill, each job is called drill:NAME, and gets a lineage of its own and no installed name. Nothing
-continues from its state unless you name the job, and a later --start is not affected.
+continues from its state unless you name the job, and a later --start is not affected. Each sink that may
+write to production is named first; with --dry-run the drill then does not start.
 
 Variables that a program reads with Env.Param must be set for this command. Arguments after -- replace
 those of the one lineage that is named.`,

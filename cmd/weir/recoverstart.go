@@ -153,7 +153,9 @@ func (c *cli) sayRecovered(ctx context.Context, cl *client.Client, r *recovered,
 		c.say(fmt.Sprintf("job %q is submitted: %s; it continues from %s", name, s.JobID, from))
 	}
 	for _, w := range s.Warnings {
-		c.say("warning: " + printable(w))
+		if !slices.Contains(r.announced, w) {
+			c.say("warning: " + printable(w))
+		}
 	}
 	for _, n := range s.Notices {
 		c.say("notice: " + printable(n))
@@ -220,6 +222,9 @@ func (c *cli) startLineage(ctx context.Context, cl *client.Client, root string, 
 			c.warn("the uploaded program is left on the cluster, as " + request.Upload + ": " + firstLine(err.Error()))
 		}
 	}()
+	if f.drill && !f.dryRun && !earlierRelease {
+		c.announceDrill(ctx, cl, r, id, request)
+	}
 	submitted, err = f.send(ctx, cl, id, request)
 	if err != nil {
 		return err
@@ -229,6 +234,19 @@ func (c *cli) startLineage(ctx context.Context, cl *client.Client, root string, 
 	}
 	c.sayRecovered(ctx, cl, r, f, submitted)
 	return nil
+}
+
+// announceDrill prints the warnings of a drill before it starts, so that they precede whatever its
+// sinks do to production. If the check fails, the start reports the cause.
+func (c *cli) announceDrill(ctx context.Context, cl *client.Client, r *recovered, id string, request api.StartRequest) {
+	check, err := cl.CheckStart(ctx, id, request)
+	if err != nil || !check.Possible || check.From == "" {
+		return
+	}
+	r.announced = check.Warnings
+	for _, w := range r.announced {
+		c.say("warning: " + printable(w))
+	}
 }
 
 // ownWarnings returns the warnings that the response s of a JobManager of an earlier release lacks.

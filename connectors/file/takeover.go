@@ -207,6 +207,9 @@ func (w *files) continueOnCopy(old ledger, h *history) error {
 	return nil
 }
 
+// HandlesDrills implements connector.DrillHandler.
+func (*files) HandlesDrills() bool { return true }
+
 // beginDrill drops the restored results. It returns an error if the sink's folder is production's, or
 // a replica of it. Each subtask calls it before it changes anything.
 func (w *files) beginDrill() error {

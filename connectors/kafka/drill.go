@@ -18,6 +18,9 @@ import (
 
 const otherTopic = "give the drill arguments after -- that change kafka.Topics or kafka.Brokers of this sink"
 
+// HandlesDrills implements connector.DrillHandler.
+func (*writer[T]) HandlesDrills() bool { return true }
+
 // checkDrill is called before the first record for a topic. In a drill it returns a fatal error if
 // the topic is the original job's, and warns if it may be.
 func (w *writer[T]) checkDrill(client *kgo.Client, topic string) error {

@@ -10,6 +10,12 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
+// HandlesDrills implements connector.DrillHandler.
+func (*writer[T]) HandlesDrills() bool { return true }
+
+// HandlesDrills implements connector.DrillHandler.
+func (*transactionWriter) HandlesDrills() bool { return true }
+
 // checkDrill refuses a table that, according to the fence table, the original job writes to. That
 // includes the table's replicas, which a real recovery needs unchanged. It only reads.
 func (t *target) checkDrill(ctx context.Context, restored []wal.Batch) error {

@@ -72,7 +72,7 @@ func (r *run) startRecovered(p *pipeline, request api.StartRequest) {
 	s, err := r.api().StartAgain(r.ctx, r.main.job, request)
 	r.must(err)
 	r.checkNothingHidden(s.Warnings...)
-	p.job = job.ID(s.JobID)
+	p.job, p.warnings = job.ID(s.JobID), s.Warnings
 }
 
 // recoverJob continues the job on a new cluster. The target must agree with the snapshot. The job may
@@ -182,9 +182,15 @@ func (r *run) publishedSavepoint() string {
 // not name. The target survives. Those transactions must neither be published nor stay open.
 func (r *run) abortPredecessor() {
 	path := r.publishedSavepoint()
-	before := r.prepared()
+	before, read := r.prepared(), maps.Clone(r.main.read)
 	_, release := r.holdCommit()
 	defer release()
+	if r.absorb(r.main); !maps.Equal(read, r.main.read) {
+		r.t.Logf("%s: the job has committed a checkpoint of its own after the savepoint, so the step begins again", r.step)
+		release()
+		r.abortPredecessor()
+		return
+	}
 	request := r.recovery(path)
 	r.closeCluster()
 	left := slices.DeleteFunc(r.prepared(), func(name string) bool { return slices.Contains(before, name) })
@@ -228,9 +234,10 @@ func (r *run) recoverBehind() {
 	r.recoverJob(request)
 }
 
-// drill runs a drill from a checkpoint that the job is slow to commit. The drill's target gets only
-// the drill's own results. The job's target and transactions stay as they are.
-func (r *run) drill() {
+// drillBeside runs a drill from a checkpoint that the job is slow to commit. The drill's target gets only
+// the drill's own results. The job's target and transactions stay as they are. It returns the drill
+// that has run to its end, or nil if the source refuses each drill.
+func (r *run) drillBeside() (completed *pipeline) {
 	output := r.main.program.Output
 	path, release := r.holdCommit()
 	defer release()
@@ -243,7 +250,7 @@ func (r *run) drill() {
 		r.refusedDrill(path)
 	}
 	if r.sink != nil || !r.adapter.exclusive {
-		r.completeDrill(path)
+		completed = r.completeDrill(path)
 	}
 	// The oracle does not know the checkpoint yet, so unpublished fails if its results are published.
 	if now := r.unpublished(output); len(now) != len(waiting) {
@@ -257,6 +264,7 @@ func (r *run) drill() {
 	if j := r.alive(r.main); j.Restarts > restarts {
 		r.fail("the drill has made the job restart: %+v", j.LastFailure)
 	}
+	return completed
 }
 
 func (r *run) startDrill(snapshot, output string) *pipeline {
@@ -270,7 +278,7 @@ func (r *run) startDrill(snapshot, output string) *pipeline {
 }
 
 // completeDrill runs a drill with an output of its own to its end.
-func (r *run) completeDrill(snapshot string) {
+func (r *run) completeDrill(snapshot string) *pipeline {
 	p := r.startDrill(snapshot, r.newOutput())
 	r.awaitRunning(p)
 	dropped := r.ledger.with(p.program.Output, func(a *account) []batch { return slices.Clone(a.dropped) })
@@ -283,6 +291,7 @@ func (r *run) completeDrill(snapshot string) {
 	r.advance(p)
 	r.finish(p)
 	r.verify(p.program.Output, true)
+	return p
 }
 
 // refusedDrill requires that a drill with the job's own targets fails without a restart.

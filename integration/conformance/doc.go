@@ -16,7 +16,7 @@
 // take no periodic checkpoints: the steps request them.
 //
 // The steps of copy_test.go recover the job on another cluster, with a copy of its target or with
-// one that has survived, and run a drill beside it.
+// one that has survived, and run a drill beside it. unaware_test.go adds a sink that ignores drills.
 //
 // The connectors of tables also get updates and deletes (table_test.go). Half of a run's jobs have
 // the connector behind wrappers (wrapper_test.go), and a bounded source is always behind one that

@@ -65,6 +65,8 @@ type pipeline struct {
 	job     job.ID
 	program program
 	read    table // what the job's state has read
+	// warnings has those of the start of a recovery or a drill.
+	warnings []string
 }
 
 func newRun(t *testing.T, a adapter, seed uint64) *run {
@@ -82,7 +84,8 @@ func newRun(t *testing.T, a adapter, seed uint64) *run {
 		r.source, r.sink, r.bounded, r.reads = openGenerator(), r.system, true, exactlyOnce
 	}
 	if r.sink == nil {
-		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit", "predecessor", "target-behind"))
+		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit", "predecessor", "target-behind",
+			"drill-with-sink-that-ignores-drills"))
 	}
 	if r.system.loseDeletes == nil {
 		r.adapter.without = except(r.adapter.without, because("only the source of a table before WithOldRows is loaded again", "reload"))

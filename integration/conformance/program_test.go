@@ -73,6 +73,7 @@ type program struct {
 	UID       string // of the connector under test
 	OtherType bool
 	Broken    bool // it fails at its first barrier
+	Unaware   bool // it also has a sink that ignores drills
 
 	// The method encode sets these.
 	Wrapped  bool   // the connector under test is behind wrappers
@@ -194,6 +195,9 @@ func (r *run) programOf(args []string) (*task.Program, error) {
 		if tested.target = p.To; r.sink != nil {
 			r.sink.write(tested, in)
 		}
+		if p.Unaware {
+			in.To(unawareUID, unawareSink{r.ledger})
+		}
 		return nil
 	})
 	if err != nil {
@@ -265,6 +269,8 @@ type ledger struct {
 	batches  int                 // the last batch.Number
 	entered  map[int]bool        // by batch.Number
 	commits  map[subtask]stream.CheckpointID
+	// successors has the jobs whose unawareSink has committed a transaction of another job.
+	successors []string
 
 	closing atomic.Bool // the cluster is being closed, so no attempt may start
 }

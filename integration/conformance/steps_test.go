@@ -43,7 +43,8 @@ var steps = []step{
 	{"on-copy", (*run).continueOnCopy},
 	{"predecessor", (*run).abortPredecessor},
 	{"target-behind", (*run).recoverBehind},
-	{"drill", (*run).drill},
+	{"drill", func(r *run) { r.drillBeside() }},
+	{"drill-with-sink-that-ignores-drills", (*run).drillWithUnawareSink},
 	{"reload", (*run).reload},
 	{"quiet", (*run).quiet},
 	{"outage", (*run).outage},
@@ -77,9 +78,14 @@ func (r *run) replaceTaskManager() {
 }
 
 // killBetweenCheckpoints restores a checkpoint that is committed, while the sinks have later records.
+// A source that loses these must warn.
 func (r *run) killBetweenCheckpoints() {
 	r.send(r.main)
 	r.kill()
+	r.await(func() string {
+		warned := slices.ContainsFunc(r.events(r.main.job), func(e string) bool { return strings.Contains(e, "can't repeat records") })
+		return unless(warned == (r.adapter.guarantee == atMostOnce), fmt.Sprint("the job warns of lost records: ", warned))
+	})
 }
 
 // hold sends records, calls request for a checkpoint, and returns when the ledger holds that at the

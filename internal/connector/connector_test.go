@@ -188,6 +188,27 @@ func TestEndOfWrappedWriter(t *testing.T) {
 	}
 }
 
+type (
+	drilling          bool
+	committingWrapper struct {
+		committing
+		ending
+	}
+)
+
+func (d drilling) HandlesDrills() bool { return bool(d) }
+
+func TestHandlesDrills(t *testing.T) {
+	for w, want := range map[any]bool{
+		drilling(true): true, drilling(false): false, committing{}: false, ending{drilling(true)}: true, ending{committing{}}: false,
+		committingWrapper{ending: ending{drilling(true)}}: false,
+	} {
+		if got := ResolveHooks(w).HandlesDrills; got != want {
+			t.Errorf("%#v handles drills: %v", w, got)
+		}
+	}
+}
+
 // TestMethodsAreDocumented: each method that the package looks for has its signature checked, and is in the manual.
 func TestMethodsAreDocumented(t *testing.T) {
 	read := func(pattern string) (text string) {

@@ -24,7 +24,8 @@ type Hooks struct {
 	// End has EndOfInputStep, and EndOfInput as one step, in the order in which they are called.
 	End []func() (done bool, err error)
 
-	Warnings []string
+	HandlesDrills bool // see DrillHandler
+	Warnings      []string
 }
 
 // ResolveHooks returns the hooks of a writer or an operator.
@@ -70,8 +71,20 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Marker:      find[CommitMarker](r, "MarkSourceCommit()", riskUnpublished),
 	}
 	h.End = findEnd(r)
+	h.HandlesDrills = handlesDrills(r)
 	h.Warnings = r.warnings()
 	return h
+}
+
+// handlesDrills returns Hooks.HandlesDrills. A wrapper with a Commit of its own may have results of its
+// own, so it does not inherit the answer of the writer that it wraps.
+func handlesDrills(r *resolver) bool {
+	handler := find[DrillHandler](r, "HandlesDrills() bool", noRisk)
+	if handler == nil {
+		return false
+	}
+	wrappers := r.layers[:slices.IndexFunc(r.layers, implements[DrillHandler])]
+	return !slices.ContainsFunc(wrappers, implements[operator.Committer]) && handler.HandlesDrills()
 }
 
 // findChecker returns Hooks.Checker. A check changes nothing, so it may bypass a wrapper that hides

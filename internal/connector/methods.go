@@ -84,6 +84,10 @@ type (
 // CommitMarker is a writer that publishes whole transactions of its source; see operator.Writer.
 type CommitMarker interface{ MarkSourceCommit() }
 
+// DrillHandler is a writer that tells whether it obeys operator.Runtime.Drill. The runtime names each
+// other sink before a drill, and withholds the results in its restored state.
+type DrillHandler interface{ HandlesDrills() bool }
+
 // TargetChecker is a writer that compares its target with its restored state before a recovery. The
 // writer is subtask 0 of 1, has the operator state of all subtasks, and is neither opened nor closed.
 type TargetChecker interface {
@@ -131,6 +135,7 @@ func namesakes(t reflect.Type) map[string]reflect.Type {
 	add(t.MethodByName("Ends"))
 	add(t.MethodByName("Flush"))
 	add(t.MethodByName("FollowClock"))
+	add(t.MethodByName("HandlesDrills"))
 	add(t.MethodByName("Loaded"))
 	add(t.MethodByName("Loads"))
 	add(t.MethodByName("MarkSourceCommit"))

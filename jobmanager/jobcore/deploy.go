@@ -12,7 +12,9 @@ import (
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/restore"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/config"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
@@ -26,6 +28,7 @@ type Snapshot struct {
 	Pointer  *metapb.CheckpointPointer // nil if the job starts without state
 	Metadata *metapb.CheckpointMetadata
 	Foreign  bool // it is the snapshot that the job was started from
+	OnCopy   bool // it is foreign, and was taken at another site
 	Subtasks []restore.Subtask
 }
 
@@ -60,14 +63,19 @@ func (c *Core) restoreFrom(f coordinator.RestoreFrom) (problem string) {
 		return sourceUnreadable + c.source.Problem + "\n" + advice.VerifySnapshot(c.record.RestoreFrom).String()
 	default: // the job has no checkpoint of its own yet
 		s = Snapshot{Pointer: c.source.Pointer(), Metadata: c.source.Metadata, Foreign: true}
+		s.OnCopy = c.record.OnCopy || c.cfg.Settings.Setting(config.OnCopy.Key) == "true"
 		options = c.source.Options(c.record)
 	}
 	if s.Metadata.GetNextStateId() > c.stateIDs.Next {
 		c.stateIDs = restore.LiveStateIDs(s.Metadata)
 	}
 	c.stateIDs = restore.AllocateStateIDs(c.stateIDs, c.cfg.Plan)
+	restored := s.Metadata
+	if s.OnCopy && job.IsDrill(c.record.Name) {
+		restored = statecheck.WithholdResults(restored, c.cfg.Plan)
+	}
 	var err error
-	if s.Subtasks, err = restore.Plan(s.Metadata, c.Graph.Job(), options); err == nil {
+	if s.Subtasks, err = restore.Plan(restored, c.Graph.Job(), options); err == nil {
 		// The cluster may have had other TaskManagers when the snapshot was taken.
 		slots := slices.AppendSeq([]int{1}, maps.Values(c.Graph.Slots()))
 		err = c.Delivery(slices.Max(slots)).Check(s.Metadata, c.Graph.Job(), options)

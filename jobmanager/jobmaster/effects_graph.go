@@ -198,9 +198,8 @@ func (m *Master) deploy(f jobcore.Deploy) {
 	for _, tm := range slices.Sorted(maps.Keys(slots)) {
 		m.setWorkerSlots(tm, slots[tm])
 	}
-	onCopy := snapshot.Foreign && (m.accepted.OnCopy || m.settings.Setting(config.OnCopy.Key) == "true")
 	var predecessors []string
-	if onCopy {
+	if snapshot.OnCopy {
 		predecessors = m.accepted.Predecessors
 	}
 	common := encodeCommon(&weirpb.Deploy{
@@ -215,7 +214,7 @@ func (m *Master) deploy(f jobcore.Deploy) {
 		RunId:       m.accepted.RunId,
 		// The setting holds only for the snapshot that the job started from.
 		AcceptLoss: snapshot.Foreign && m.settings.Setting(config.AcceptLoss.Key) == "true",
-		OnCopy:     onCopy, Drill: job.IsDrill(m.accepted.Name), Predecessors: predecessors,
+		OnCopy:     snapshot.OnCopy, Drill: job.IsDrill(m.accepted.Name), Predecessors: predecessors,
 	})
 	for _, tm := range slices.Sorted(maps.Keys(byTM)) {
 		d := &weirpb.Deploy{Subtasks: byTM[tm]}

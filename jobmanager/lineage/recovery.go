@@ -109,6 +109,21 @@ func (d *decision) announceRecoveryLosses() {
 	}
 }
 
+// announceDrillRisks names the sinks with which a drill may reach production.
+func (d *decision) announceDrillRisks() {
+	if job.IsDrill(d.Record.Name) {
+		d.warnOfEach(statecheck.DrillWarnings(d.productionSnapshot(), d.Facts.Plan))
+	}
+}
+
+// productionSnapshot returns the snapshot that a drill starts from, or nil if a drill has taken it.
+func (d *decision) productionSnapshot() *metapb.CheckpointMetadata {
+	if job.IsDrill(d.Snapshot.Metadata.GetJobName()) {
+		return nil
+	}
+	return d.Snapshot.Metadata
+}
+
 // firstWithCopies is the first version whose connectors know of copies and drills.
 const firstWithCopies = "0.4.0"
 

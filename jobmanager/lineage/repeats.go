@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
@@ -62,8 +64,11 @@ func (d *decision) announceRepeats() {
 func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lineage) (warning string, jobs []string) {
 	from := originOf(rec)
 	sinks, immediate := sinksOf(plan)
-	if len(sinks) == 0 || from == nil && l == nil || job.IsDrill(rec.Name) {
+	switch {
+	case len(sinks) == 0 || job.IsDrill(rec.Name):
 		return "", nil
+	case from == nil && l == nil:
+		return c.repeatsOfSecondRun(rec, plan)
 	}
 	f := c.forest()
 	own := f.find(from, l.GetId())
@@ -126,6 +131,41 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 		warning = r.text(sinks)
 	}
 	return warning, r.named()
+}
+
+// repeatsOfSecondRun is Repeats for a job that has no state and continues no lineage. The newest job with
+// the same name and arguments that has published results has probably had the same input and targets.
+// Only a job with an exactly-once sink is warned, because the other sinks repeat results anyway.
+func (c Cluster) repeatsOfSecondRun(rec *metapb.JobRecord, plan *metapb.Plan) (warning string, jobs []string) {
+	sinks, immediate := sinksOf(plan)
+	if len(sinks) == len(immediate) {
+		return "", nil
+	}
+	for _, b := range slices.Backward(c.forest().all) {
+		if b.JobName != rec.Name || b.JobId == rec.JobId || !c.hadArguments(b, rec, plan) {
+			continue
+		}
+		var r repetition
+		if r.addWay(b); r.committed {
+			return r.text(sinks) + " for input that is read again, because the job has the same name and arguments, and starts without state", r.named()
+		}
+	}
+	return "", nil
+}
+
+// hadArguments reports whether the job b is known to have had the arguments and parameters of the job rec.
+// It reads no plan from the storage folder, because thousands of jobs may have the same name.
+func (c Cluster) hadArguments(b *branch, rec *metapb.JobRecord, plan *metapb.Plan) bool {
+	if len(b.PlanSha256) > 0 && bytes.Equal(b.PlanSha256, rec.PlanSha256) {
+		return true
+	}
+	s := c.State(b.JobId)
+	return s != nil && s.Record.GetPlan() != nil && sameArguments(s.Record.Plan, plan)
+}
+
+// sameArguments reports whether two programs have the same arguments and parameters.
+func sameArguments(a, b *metapb.Plan) bool {
+	return slices.Equal(a.Args, b.Args) && slices.EqualFunc(a.Params, b.Params, func(x, y *metapb.Setting) bool { return proto.Equal(x, y) })
 }
 
 // branch is a job in its tree. A job that the cluster knows only from snapshots has just an id.

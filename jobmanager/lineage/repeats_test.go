@@ -23,7 +23,7 @@ type past struct {
 func newPast(immediate bool) *past {
 	sink := metapb.OperatorKind_OPERATOR_KIND_SINK
 	return &past{Table{}, Table{}, map[string]*ha.JobState{}, &metapb.Plan{Operators: []*metapb.Operator{
-		{Uid: "a", Kind: sink, Commits: true}, {Uid: "b", Kind: sink, Commits: !immediate},
+		{Uid: "a", Kind: sink, Commits: true, HandlesDrills: true}, {Uid: "b", Kind: sink, Commits: !immediate, HandlesDrills: true},
 	}}}
 }
 
@@ -182,6 +182,51 @@ func TestRepeats(t *testing.T) {
 				t.Errorf("%s, %s:\n got %s\nwant %s", name, when, got, c.want)
 			}
 			p.forget()
+		}
+	}
+}
+
+// TestSecondRun checks which earlier jobs a job without state and without a lineage is warned of.
+func TestSecondRun(t *testing.T) {
+	const cause = " for input that is read again, because the job has the same name and arguments, and starts without state"
+	ran := func(p *past) { p.run("L", "A", nil, 1, 10, api.StateFinished) }
+	rebuilt := func(args ...string) func(*past) {
+		return func(p *past) {
+			rec := p.run("L", "A", nil, 1, 10, api.StateCanceled).Record
+			rec.PlanSha256, rec.Plan = []byte("another"), &metapb.Plan{Args: args}
+		}
+	}
+	for name, c := range map[string]struct {
+		jobs func(*past)
+		want string
+	}{
+		"the first run":      {jobs: func(*past) {}},
+		"a finished job":     {ran, "job A published from 00:01 to 00:10"},
+		"a forgotten job":    {func(p *past) { ran(p); p.forget() }, "job A published from 00:01 to 00:10"},
+		"a running job":      {func(p *past) { p.run("L", "A", nil, 1, 10, "") }, "job A published from 00:01 to now, and whatever follows"},
+		"another build":      {rebuilt(), "job A published from 00:01 to 00:10"},
+		"other arguments":    {jobs: rebuilt("--out", "other")},
+		"another name":       {jobs: func(p *past) { p.run("L", "A", nil, 1, 10, api.StateFinished).Record.Name = "other" }},
+		"nothing published":  {jobs: func(p *past) { p.run("L", "A", nil, 1, 0, api.StateFailed) }},
+		"a failed run since": {func(p *past) { ran(p); p.run("M", "B", nil, 20, 0, api.StateFailed) }, "job A published from 00:01 to 00:10"},
+		"an upgraded job": {
+			func(p *past) { ran(p); p.run("L", "B", point("A", 10), 12, 20, api.StateFinished) }, "jobs A, B published from 00:01 to 00:20",
+		},
+		"no exactly-once sink": {jobs: func(p *past) {
+			ran(p)
+			p.plan.Operators = []*metapb.Operator{{Uid: "b", Kind: p.plan.Operators[0].Kind}}
+		}},
+	} {
+		p := newPast(false)
+		c.jobs(p)
+		cluster := Cluster{p.table, p.retired, func(id string) *ha.JobState { return p.jobs[id] }, p.planOf}
+		got, _ := cluster.Repeats(&metapb.JobRecord{JobId: "new", Name: "orders", PlanSha256: []byte("plan")}, p.plan, nil)
+		got = strings.NewReplacer("1970-01-01 00:", "", " UTC", "").Replace(got)
+		if c.want != "" {
+			c.want = `sinks "a", "b" publish again what ` + c.want + cause
+		}
+		if got != c.want {
+			t.Errorf("%s:\n got %s\nwant %s", name, got, c.want)
 		}
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/config"
@@ -72,6 +70,7 @@ const (
 var rules = []rule{
 	{code: "RUNS_BESIDE", find: (*decision).checkBeside},
 	{code: "RECOVERY_LOSS", find: (*decision).announceRecoveryLosses},
+	{code: "DRILL_UNCHECKED", find: (*decision).announceDrillRisks, early: true},
 	// A job that is started waits for its slots. An upgrade would have stopped a running job for that.
 	{code: VersionMismatch, find: (*decision).checkTaskManagers, mark: api.ErrIncompatible,
 		limits: limits{ByRun: warning, ByStart: warning, BySwitch: warning, ByRollback: warning, ByRecovery: warning}},
@@ -171,8 +170,7 @@ func (d *decision) checkNamesakes() {
 		if id == d.After || id == d.Record.JobId || d.Lineages.Of(id).GetInstallName() != "" || !same && otherName != name {
 			continue
 		}
-		sameParams := slices.EqualFunc(other.Plan.Params, plan.Params, func(a, b *metapb.Setting) bool { return proto.Equal(a, b) })
-		if !same || !sameParams || !slices.Equal(other.Plan.Args, plan.Args) {
+		if !same || !sameArguments(other.Plan, plan) {
 			d.warn("job %s is called %q too and is not installed: it continues to run beside the new one", id, otherName)
 			continue
 		}

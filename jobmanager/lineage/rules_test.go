@@ -124,6 +124,10 @@ func TestRules(t *testing.T) {
 	}{
 		{"RUNS_BESIDE", "- W - - - - -", func(s *scene) { s.lineage.State = ""; s.choose() }},
 		{"RECOVERY_LOSS", "- - - - - W -", func(s *scene) { s.Plan.WeirVersion = "0.3.0" }},
+		{"DRILL_UNCHECKED", "W W W W W W W", func(s *scene) { s.Record.Name = job.DrillPrefix + "orders" }},
+		{"DRILL_UNCHECKED", "- - - - - - -", func(s *scene) {
+			s.Record.Name, s.Plan.Operators[1].HandlesDrills = job.DrillPrefix+"orders", true
+		}},
 		{VersionMismatch, "W W R W W W -", func(s *scene) { s.TaskManagers = map[string]string{"old": "0.3.0", "new": "0.4.0"} }},
 		{"JOB_RUNS", "R W W W W R -", (*scene).besideNamesake},
 		{"JOB_RUNS", "R W R W W R -", func(s *scene) { s.besideNamesake(); s.jobs["old"].Result = &metapb.JobResult{} }},

@@ -908,7 +908,10 @@ type Operator struct {
 	// declaration shows that. See job.ViewInputs.
 	View string `protobuf:"bytes,36,opt,name=view,proto3" json:"view,omitempty"`
 	// What planning has found in the types and functions of the program, for weir.Warnings.
-	Warnings      []string `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,37,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The sink has declared that it changes nothing of the original job in a drill. False in the plans of
+	// release 0.4 and earlier.
+	HandlesDrills bool `protobuf:"varint,38,opt,name=handles_drills,json=handlesDrills,proto3" json:"handles_drills,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1081,6 +1084,13 @@ func (x *Operator) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Operator) GetHandlesDrills() bool {
+	if x != nil {
+		return x.HandlesDrills
+	}
+	return false
 }
 
 type Input struct {
@@ -5742,7 +5752,7 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\aSetting\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x16\n" +
-	"\x06origin\x18\x03 \x01(\tR\x06origin\"\x90\x05\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"\xb7\x05\n" +
 	"\bOperator\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -5768,7 +5778,8 @@ const file_proto_metapb_meta_proto_rawDesc = "" +
 	"\fpicked_table\x18\" \x01(\tR\vpickedTable\x12)\n" +
 	"\x10replication_slot\x18# \x01(\tR\x0freplicationSlot\x12\x12\n" +
 	"\x04view\x18$ \x01(\tR\x04view\x12\x1a\n" +
-	"\bwarnings\x18% \x03(\tR\bwarningsB\r\n" +
+	"\bwarnings\x18% \x03(\tR\bwarnings\x12%\n" +
+	"\x0ehandles_drills\x18& \x01(\bR\rhandlesDrillsB\r\n" +
 	"\v_event_time\"\xdd\x01\n" +
 	"\x05Input\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\rR\x04from\x12>\n" +

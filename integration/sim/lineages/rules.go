@@ -28,7 +28,7 @@ const allRulesEvery = 7
 var asides = []string{
 	lineage.VersionMismatch, "JOB_RUNS", lineage.StateDropped, "RESULTS_REPEATED", "SLOT_SHARED", "VIEWS_UNCHECKED", "SCHEDULE_BEHIND",
 	"PROGRAM_WARNING", "ENCRYPTION_IGNORED", "ARGUMENTS_DIVERTED", "NAME_HAS_STATE", "SETTINGS_INHERITED", "FOLDER_MOVED",
-	"ROLLBACK_REPEATS", "COPY_LOSS",
+	"ROLLBACK_REPEATS", "COPY_LOSS", "DRILL_UNCHECKED",
 }
 
 // lossWarnings returns the warnings of a verdict about lost results and about the snapshot's owner.
