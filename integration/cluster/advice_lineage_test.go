@@ -291,3 +291,20 @@ func TestAdviceOnClaims(t *testing.T) {
 	a.Must("stop", id, "-p", a.Dir)
 	a.repeatsFrom(covered)
 }
+
+// TestSecondRun follows the hint for a job that is run again with the same arguments. Other arguments get no warning.
+func TestSecondRun(t *testing.T) {
+	t.Parallel()
+	a := newAdvised(t, harness.Layout{Slots: 2})
+	first := a.run()
+	a.Must("cancel", first)
+	again := a.Must(a.command("run", "-d")...)
+	if !strings.Contains(again.Stderr, `sink "out" publishes again what job `+first) {
+		t.Fatalf("the second run says: %v", again)
+	}
+	a.follow(again.Stderr, advice.CancelUnintended(again.LastLine()))
+	other := a.Must(append(a.command("run", "-d"), "--output", filepath.Join(a.Dir, "other"))...)
+	if strings.Contains(other.Stderr, "warning") {
+		t.Errorf("a run with another output says: %v", other)
+	}
+}

@@ -149,3 +149,29 @@ func TestAdviceAfterLossOfHAStore(t *testing.T) {
 		s.repeatsFrom(s.covered)
 	})
 }
+
+// TestDrillNamesSinks: the command warns of a sink that does not handle drills once, and before it
+// submits the drill. A dry run only warns.
+func TestDrillNamesSinks(t *testing.T) {
+	t.Parallel()
+	const warning = `warning: sink "out" does not declare that it handles drills`
+	replica := filepath.Join(harness.Folder(t), "checkpoints")
+	production := harness.NewCluster(t, harness.Layout{TaskManagers: 1, Settings: []string{"execution.checkpointing.dir=" + replica}})
+	id := production.Submit(harness.Trouble(t), "--", "--n", "-1", "--rate", "100")
+	production.AwaitJob(id, "the job runs", harness.IsRunning)
+	production.Must("checkpoint", id)
+	harness.Until(t, "the replica has the program", func() bool {
+		return strings.Contains(production.Run("recover", replica, "-o", "jsonl").Stdout, `"program"`)
+	})
+	production.Close()
+
+	c := harness.NewCluster(t, harness.Layout{TaskManagers: 1})
+	if said := c.Must("recover", "--drill", "--dry-run", replica).Stderr; !strings.Contains(said, warning) || len(c.List()) > 0 {
+		t.Errorf("the dry run has started %d jobs, and says:\n%s", len(c.List()), said)
+	}
+	said := c.Must("recover", "--drill", replica).Stderr
+	before, after, _ := strings.Cut(said, " is submitted")
+	if !strings.Contains(before, warning) || after == "" || strings.Contains(after, warning) {
+		t.Errorf("the drill says:\n%s", said)
+	}
+}
