@@ -40,6 +40,8 @@ var settings = map[string]string{
 	"synchronous_commit": "local",
 	// The creation of a slot waits for other transactions, however long they take.
 	"statement_timeout": "0", "lock_timeout": "0",
+	// Under back pressure, a load's connection is idle for any time.
+	"idle_session_timeout": "0",
 	// The estimates for the queries of the catalogue are far too high.
 	"jit": "off",
 	// If a host is lost within a transaction, its lock is held for this time.
@@ -79,6 +81,13 @@ func requirePrimary(_ context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
+// disableTransactionTimeout keeps the server from ending a connection that waits within a transaction,
+// as a sender does under back pressure. It is not in settings, because older servers would refuse the login.
+func disableTransactionTimeout(ctx context.Context, conn *pgconn.PgConn) error {
+	return conn.Exec(ctx, "SELECT set_config(name, '0', false) FROM (VALUES ('transaction_timeout')) s (name) "+
+		"WHERE current_setting(name, true) IS NOT NULL").Close()
+}
+
 // connect opens a connection, if replication is set for the replication protocol.
 func (e env) connect(ctx context.Context, replication bool) (*pgconn.PgConn, error) {
 	c, err := e.db.Config()
@@ -87,6 +96,7 @@ func (e env) connect(ctx context.Context, replication bool) (*pgconn.PgConn, err
 	}
 	c.DialFunc = sqltable.Dial
 	c.ValidateConnect = requirePrimary
+	c.AfterConnect = disableTransactionTimeout
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = connectWithin
 	}
