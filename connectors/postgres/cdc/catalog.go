@@ -188,10 +188,37 @@ func (s *session) describePublication(ctx context.Context, name string) (publica
 	return p, nil
 }
 
+// qualifiedName is the name of a table. An empty schema stands for the search path.
+type qualifiedName struct{ schema, table string }
+
+// meaningsOf returns the tables that a name in the program can mean, in the order of their precedence.
+// Schemas and tables can have dots in their names, and the name of the database may precede both.
+func meaningsOf(name string) (all []qualifiedName) {
+	for i := len(name) - 2; i > 0; i-- {
+		if name[i] == '.' {
+			all = append(all, qualifiedName{name[:i], name[i+1:]})
+		}
+	}
+	all = append(all, qualifiedName{"", name})
+	if parts := strings.Split(name, "."); len(parts) > 1 && parts[len(parts)-1] != "" {
+		all = append(all, qualifiedName{parts[len(parts)-2], parts[len(parts)-1]})
+	}
+	return all
+}
+
+// findTable returns the row of tableQuery for a name in the program, or nil if there is no such table.
+func (s *session) findTable(ctx context.Context, name string) ([]string, error) {
+	for _, n := range meaningsOf(name) {
+		row, err := s.row(ctx, tableQuery, n.table, n.schema, pgx.Identifier{n.table}.Sanitize())
+		if row != nil || err != nil {
+			return row, err
+		}
+	}
+	return nil, nil
+}
+
 func (s *session) describeTable(ctx context.Context, t *table, publication string) error {
-	parts := strings.Split("."+t.name, ".")
-	schema, name := parts[len(parts)-2], parts[len(parts)-1]
-	row, err := s.row(ctx, tableQuery, name, schema, pgx.Identifier{name}.Sanitize())
+	row, err := s.findTable(ctx, t.name)
 	if row == nil {
 		return err
 	}

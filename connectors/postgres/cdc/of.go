@@ -22,9 +22,10 @@ type AnyTable interface{ configured() config }
 // TableOf is a table that Tables reads. It is a weir.Picker.
 type TableOf[K comparable, V any] struct{ config config }
 
-// Of describes a table for Tables. V is a struct whose fields name columns, as for sqltable.Scan. K is
-// the type of the primary key: a struct like V if that has several columns. Changes have their old
-// rows if the table has REPLICA IDENTITY FULL.
+// Of describes a table for Tables. table is its name as the catalogue has it, without quotes, and
+// may begin with its schema and a dot. V is a struct whose fields name columns, as for sqltable.Scan.
+// K is the type of the primary key: a struct like V if that has several columns. Changes have their
+// old rows if the table has REPLICA IDENTITY FULL.
 func Of[K comparable, V any](table string, opts ...Option) *TableOf[K, V] {
 	c := config{name: table, chunkRows: defaultChunkRows, decode: decodeChange[K, V]}
 	for _, o := range opts {
