@@ -255,6 +255,7 @@ func (s *session) describeLeaves(ctx context.Context, t *table, publication stri
 	}
 	rows, err = s.query(ctx, othersQuery, arrayOf(tree), fmt.Sprint(t.oid), publication)
 	for _, row := range rows {
+		t.others = append(t.others, row[0])
 		if row[1] == yes {
 			t.narrowed = append(t.narrowed, row[0])
 		}

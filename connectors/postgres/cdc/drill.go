@@ -17,8 +17,8 @@ func (e env) copySlot(ctx context.Context, conn *pgconn.PgConn) (string, lsn, er
 	name := fmt.Sprintf("weir_drill_%016x", rand.Uint64())
 	results, err := conn.Exec(ctx, fmt.Sprintf("SELECT lsn FROM pg_copy_logical_replication_slot('%s', '%s', true)", e.slot, name)).ReadAll()
 	if state(err) == limitReached {
-		return "", 0, refuse("a drill reads a temporary copy of replication slot %s, and the server has no free slot; "+
-			"raise the limit and restart the server: ALTER SYSTEM SET max_replication_slots = …;", e.slot)
+		return "", 0, refuse("a drill reads a temporary copy of replication slot %s, and the server has no free slot; %s; "+
+			"raise the limit and restart the server: ALTER SYSTEM SET max_replication_slots = …;", e.slot, seeRDS)
 	}
 	if err != nil {
 		return "", 0, fmt.Errorf("copy replication slot %s: %w", e.slot, err)

@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -45,6 +46,14 @@ func appendNew(texts []string, text string) []string {
 	return append(texts, text)
 }
 
+// seeRDS precedes the statements that need a superuser.
+const seeRDS = "on Amazon RDS, which has no superuser, see docs/postgres-changes.md#amazon-rds"
+
+// has reports whether a statement begins with these words.
+func (n *needs) has(words string) bool {
+	return slices.ContainsFunc(n.statements, func(s string) bool { return strings.HasPrefix(s, words) })
+}
+
 // String returns the causes, and then the statements in the order in which they must be run.
 func (n *needs) String() string {
 	var parts []string
@@ -54,9 +63,12 @@ func (n *needs) String() string {
 		}
 		parts = append(parts, cause)
 	}
+	if n.has("ALTER SYSTEM") || n.has("ALTER ROLE") {
+		parts = append(parts, seeRDS)
+	}
 	statements := strings.Join(n.statements, "; ") + ";"
 	switch {
-	case strings.Contains(statements, "ALTER SYSTEM"):
+	case n.has("ALTER SYSTEM"):
 		parts = append(parts, "run these statements one by one, those with ALTER SYSTEM on each standby too, and restart the standbys and then the primary: "+statements)
 	case n.statements != nil:
 		parts = append(parts, "run: "+statements)
@@ -238,7 +250,7 @@ func (c *catalog) hazards() (warnings []string) {
 	all[0].addGenerated(c)
 	for i, t := range c.tables {
 		n := &all[1+i]
-		full := t.againstFull() == "" && slices.ContainsFunc(t.leaves, func(l *leaf) bool { return l.identity == "f" })
+		full := t.againstFull() == "" && t.logsOldRows()
 		for _, l := range t.leaves {
 			n.addLeaf(c, t, l)
 			if full && l.identity == "d" {
@@ -250,5 +262,31 @@ func (c *catalog) hazards() (warnings []string) {
 	for i := range all {
 		warnings = appendNew(warnings, all[i].String())
 	}
-	return warnings
+	return appendNew(warnings, c.upgradeHazard())
+}
+
+// upgradeHazard returns a warning if an upgrade of the server to generatedVersion would make it refuse the
+// application's updates, or "". The older server lacks the option that prevents that.
+func (c *catalog) upgradeHazard() string {
+	var tables, statements []string
+	for _, t := range c.tables {
+		if c.version >= generatedVersion || t.generated("s") == "" || !t.logsOldRows() {
+			continue
+		}
+		tables = append(tables, t.name)
+		for _, name := range slices.Concat([]string{c.publication.name}, t.others) {
+			p := publication{name: name}
+			statements = appendNew(statements, p.statement("ALTER", "SET ("+publishGenerated+")"))
+		}
+	}
+	if tables == nil {
+		return ""
+	}
+	others := ""
+	if len(statements) > 1 {
+		others = "; check beforehand that the subscribers of the other publications accept generated columns"
+	}
+	return fmt.Sprintf("table %s: after an upgrade to PostgreSQL 18 or later, the server will refuse the application's updates and deletes, "+
+		"because the table is published, and has REPLICA IDENTITY FULL and a generated column%s; after the upgrade, and before the application writes, run: %s;",
+		some(tables), others, strings.Join(statements, "; "))
 }

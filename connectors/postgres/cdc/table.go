@@ -25,8 +25,9 @@ type table struct {
 
 	entry    string // in the publication; "" if it has none
 	filtered bool   // the publication omits rows or columns
-	// Other publications with its updates or deletes, which list its columns, or lack generated ones.
-	narrowed, ungenerated []string
+	// The other publications with its updates or deletes, and those of them which list its columns, or
+	// lack generated ones on a server that can publish them.
+	others, narrowed, ungenerated []string
 
 	all    []column
 	key    []column // of the primary key; none if that is deferrable
@@ -69,6 +70,11 @@ func (t *table) leaf(oid uint32) *leaf {
 		return nil
 	}
 	return t.leaves[i]
+}
+
+// logsOldRows reports whether some relation of t has REPLICA IDENTITY FULL.
+func (t *table) logsOldRows() bool {
+	return slices.ContainsFunc(t.leaves, func(l *leaf) bool { return l.identity == "f" })
 }
 
 // generated returns the name of a generated column of that kind, or "".
