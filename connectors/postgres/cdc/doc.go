@@ -33,9 +33,9 @@ package cdc
 // # Goroutines
 //
 // The enumerator has one that prepares the slot and finds chunks. A reader has one that loads a chunk,
-// or three for the log: one decodes, one reports to the server, and one watches the catalogue. Subtask 0
-// has another that measures the retained log. They pass their results through channels and atomics;
-// the state that checkpoints contain belongs to the subtask's goroutine.
+// or three for the log: one decodes, one reports to the server, and one watches the catalogue and the
+// standbys' slots. Subtask 0 has another that measures the retained log. They pass their results through
+// channels and atomics; the state that checkpoints contain belongs to the subtask's goroutine.
 //
 // Read split.go, position.go, visibility.go, origin.go, needs.go and changes.go, which decide and do no
 // I/O; then enumerator.go and prepare.go; then reader.go, load.go, log.go, stream.go and lateload.go.

@@ -108,7 +108,7 @@ func (f *follower) ended(ctx context.Context, err error) error {
 	f.placing.close()
 	// Other passing errors, such as a full disk, would come again at the same position.
 	code := state(err)
-	switch lost := f.passing(err) && (code == "" || strings.HasPrefix(code, "57")); {
+	switch lost := f.passing(err) && (code == "" || strings.HasPrefix(code, "57")) || endedWait(err); {
 	case errors.Is(err, errNewPartitions):
 		return nil
 	case errors.Is(err, errDiverged):

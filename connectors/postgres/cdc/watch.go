@@ -58,9 +58,12 @@ func (s *session) poll(ctx context.Context, o *observation) error {
 	return err
 }
 
-// watch verifies the catalogue while the stream holds the slot. It also ends the stream when the
-// server shuts down, which would otherwise wait until a job under back pressure has read everything.
+// watch verifies the catalogue while the stream holds the slot, and shows the standbys that hold back
+// the stream. It also ends the stream when the server shuts down, which would otherwise wait until a
+// job under back pressure has read everything.
 func (f *follower) watch(ctx context.Context) error {
+	defer f.waiting(nil)
+	var awaited []awaitedSlot
 	for {
 		if err := backoff.Sleep(ctx, reportEvery); err != nil {
 			return err
@@ -76,6 +79,14 @@ func (f *follower) watch(ctx context.Context) error {
 			}
 		}
 		f.observed.Store(&o)
+		if o.catalog.version >= failoverVersion && !f.drill { // a drill's copy is no failover slot
+			now, err := f.control.readAwaited(ctx)
+			if err != nil {
+				return err
+			}
+			f.waiting(heldBack(now, awaited))
+			awaited = now
+		}
 	}
 }
 
