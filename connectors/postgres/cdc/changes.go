@@ -17,6 +17,7 @@ type translator struct {
 	relations map[uint32]*followed
 	names     map[uint32]string // of the other relations
 	unread    map[uint32]unread
+	merged    map[uint32]bool
 	cursor    cursor
 	xid       uint32 // of the open transaction
 	committed uint64 // the time of that, or of the last one
@@ -135,6 +136,7 @@ func (t *translator) dropLoaded() (err error) {
 			seen := answers[f][0]
 			answers[f] = answers[f][1:]
 			if seen {
+				t.skipped(e.relation.oid, e.kind == stream.Insert)
 				continue
 			}
 		}
@@ -205,6 +207,13 @@ func (t *translator) loadHas(r *followed) bool {
 	return r.filter.seenByAll()
 }
 
+// skipped notes a change that is left to the load of its relation, which turns all into inserts.
+func (t *translator) skipped(oid uint32, insert bool) {
+	if !insert && !t.cursor.replays {
+		t.merged[oid] = true
+	}
+}
+
 // truncate refuses a TRUNCATE that a load has not seen.
 func (t *translator) truncate(m *message) error {
 	var tables []string
@@ -232,11 +241,19 @@ func (t *translator) truncate(m *message) error {
 // row handles an insert, an update or a delete.
 func (t *translator) row(m *message) error {
 	r, err := t.changed(m.table)
-	if r == nil || err != nil {
+	if err != nil {
 		return err
 	}
+	if r == nil {
+		t.skipped(m.table, m.kind == insertMessage)
+		return nil
+	}
 	step, fresh := t.cursor.row(r.oid)
-	if fresh == 0 || t.loadHas(r) {
+	if fresh == 0 {
+		return nil
+	}
+	if t.loadHas(r) {
+		t.skipped(r.oid, m.kind == insertMessage)
 		return nil
 	}
 	if err := t.pick(r, m); err != nil {

@@ -198,7 +198,7 @@ func (e *enumerator) NextPhase(results [][]byte) error {
 		e.run(func(s *session) error { return e.begin(s, false) })
 		return nil
 	}
-	log := split{kind: logSplit, origin: e.state.origin, at: position{end: e.state.origin.start}}
+	log := split{kind: logSplit, origin: e.state.origin, at: position{end: e.state.origin.start}, removed: e.state.removed}
 	var loaded []piece
 	for _, b := range results {
 		s, err := e.restore(b)

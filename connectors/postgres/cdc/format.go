@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weirstream/weir/connectors/persisted"
 	"github.com/weirstream/weir/operator"
@@ -21,7 +22,13 @@ import (
 //	chunk    = number part key key                   the keys after the first, up to the second
 //	piece    = chunk-number part last key mark xmax [xmax - running]
 //	key      = [text]                                empty: open
+//
+// A table whose name follows removedPrefix is one of split.removed, and has empty lists.
 const formatVersion = 2
+
+// removedPrefix begins no name of a table. So releases that do not know it discard the entry, like
+// any table that the program lacks.
+const removedPrefix = "\x00"
 
 // The names of the connectors; see operator.Source. NB: persisted.
 const (
@@ -35,7 +42,11 @@ func (s *split) encode() []byte {
 	b = appendNumbers(appendTexts(b, o.system), o.timeline)
 	b = appendTexts(b, o.publication, o.revision.version, o.revision.attributes)
 	b = appendNumbers(b, uint64(o.start))
-	b = appendList(b, o.tables, appendTable)
+	tables := slices.Clip(o.tables)
+	for _, name := range s.removed {
+		tables = append(tables, &tableOrigin{name: removedPrefix + name})
+	}
+	b = appendList(b, tables, appendTable)
 	b = appendNumbers(b, uint64(s.at.end), uint64(s.at.last.commit), s.at.last.time, uint64(s.at.next.commit), s.at.next.time)
 	b = appendList(b, slices.Sorted(maps.Keys(s.at.steps)), func(b []byte, relation uint32) []byte {
 		return appendNumbers(b, uint64(relation), s.at.steps[relation])
@@ -119,7 +130,14 @@ func decodeSplit(b []byte) (s split, err error) {
 type splitReader struct{ persisted.Reader }
 
 func (r *splitReader) version2(s *split) {
-	s.origin = origin{server{r.text(), r.Uvarint()}, r.text(), revision{r.text(), r.text()}, lsn(r.Uvarint()), readList(r, r.table)}
+	s.origin = origin{server{r.text(), r.Uvarint()}, r.text(), revision{r.text(), r.text()}, lsn(r.Uvarint()), nil}
+	for _, t := range readList(r, r.table) {
+		if name, removed := strings.CutPrefix(t.name, removedPrefix); removed {
+			s.removed = append(s.removed, name)
+		} else {
+			s.origin.tables = append(s.origin.tables, t)
+		}
+	}
 	s.at = r.position()
 	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
 		s.at.setSteps(r.oid(), r.Uvarint())

@@ -13,6 +13,23 @@ import (
 // someDatabase is never connected to.
 var someDatabase = postgres.Database("postgres://127.0.0.1/none")
 
+// TestRemovedTables holds the stored bytes of a removed table, and checks which programs remove one.
+func TestRemovedTables(t *testing.T) {
+	const stored = "\x02\x06\x00\x00\x01p\x00\x00\x00" + "\x02\x01a\x00\x00\x02\x00b\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00"
+	s := split{kind: logSplit, origin: origin{publication: "p", tables: []*tableOrigin{{name: "a"}}}, removed: []string{"b"}}
+	checkDecoding(t, stored, s)
+	if got := s.encode(); string(got) != stored {
+		t.Errorf("it is written as %q", got)
+	}
+	source := Tables(someDatabase, "slot", Of[int64, struct{ N int }]("c")).(anySource).given()
+	for want, rt := range map[string]*operator.Runtime{"b a": {AddedTables: []string{"c"}}, "b": {ReloadedTables: []string{"c"}}} {
+		got, err := newEnv(source, &operator.SourceContext{Runtime: rt}).restore([]byte(stored))
+		if err != nil || strings.Join(got.removed, " ") != want {
+			t.Errorf("the removed tables are %q, want %s; %v", got.removed, want, err)
+		}
+	}
+}
+
 // TestFormat holds the stored bytes of a split with all fields.
 func TestFormat(t *testing.T) {
 	want := split{

@@ -99,8 +99,39 @@ func (f *follower) beginLoads(ctx context.Context, c *catalog) error {
 	for _, t := range c.tables {
 		if some, ok := leaves[t]; ok {
 			f.state.beginLoad(t, some, since)
+			f.warnOfReturn(t.name)
 		}
 	}
 	f.attached = nil
 	return nil
+}
+
+// warnOfReturn warns if an earlier program has read a table whose load begins. The operators that knew its
+// rows were removed with it, so none deletes those that the load lacks.
+func (f *follower) warnOfReturn(table string) {
+	i := slices.Index(f.state.removed, table)
+	if i < 0 {
+		return
+	}
+	f.state.removed = slices.Concat(f.state.removed[:i], f.state.removed[i+1:])
+	f.warn(fmt.Sprintf("table %s was removed from the program, and is now read again; its load has none of the changes in between, "+
+		"so a sink with the earlier rows keeps those that were deleted meanwhile; unless you have emptied such sinks, stop the job, empty them, "+
+		"and start the job with the uid of the table's Pick in the setting execution.state-recovery.reload", table))
+}
+
+// warnOfMerged warns of the new partitions whose load takes the place of updates or deletes. For the
+// load of a whole table that is expected.
+func (f *follower) warnOfMerged(o *observation) {
+	for oid := range f.merged {
+		t := find(o.catalog.tables, func(t *table) bool { return t.leaf(oid) != nil })
+		if t == nil { // the next observation may have it
+			continue
+		}
+		delete(f.merged, oid)
+		if o.origin.named(t.name).gained(oid) {
+			f.warn(fmt.Sprintf("table %s: rows of the new partition %s were updated or deleted before the job has loaded it, "+
+				"so the job emits its rows as the load finds them, without those changes; if the job needs every change, "+
+				"create partitions in advance, by more than the job's longest downtime or lag", t.name, t.leaf(oid).quoted))
+		}
+	}
 }

@@ -31,6 +31,7 @@ type follower struct {
 	verified bool              // a page was sent
 	attached *newPartitions    // that the log must pass next, or nil
 	unread   map[uint32]unread // by OID
+	merged   map[uint32]bool   // the relations with updates or deletes that were left to a load
 	until    time.Time         // see page
 
 	// These fields are shared with the subtask.
@@ -48,7 +49,7 @@ type follower struct {
 func newFollower(e env, s split, send func(*page)) *follower {
 	return &follower{
 		env: e, send: send, control: session{env: e, worked: true}, placing: session{env: e},
-		state: s, unread: map[uint32]unread{}, due: make(chan struct{}, 1),
+		state: s, unread: map[uint32]unread{}, merged: map[uint32]bool{}, due: make(chan struct{}, 1),
 	}
 }
 
@@ -160,7 +161,7 @@ func (f *follower) verify(ctx context.Context) (*catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.warn(warnings...)
+	f.warnAgain(warnings...)
 	for _, t := range next.tables {
 		if t.begun() { // continued has made a copy
 			t.relations = slices.DeleteFunc(t.relations, func(r relation) bool { return r.until != 0 && r.until <= f.state.at.end })
@@ -223,7 +224,7 @@ func (f *follower) yieldSender(ctx context.Context, c *catalog) error {
 // newTranslator returns a translator for the state, without its cursor.
 func (f *follower) newTranslator(ctx context.Context, c *catalog) (t *translator, err error) {
 	t = &translator{
-		env: f.env, relations: map[uint32]*followed{}, names: map[uint32]string{}, unread: f.unread,
+		env: f.env, relations: map[uint32]*followed{}, names: map[uint32]string{}, unread: f.unread, merged: f.merged,
 		page: &page{}, marks: map[uint64]bool{},
 	}
 	pieces := byRelation(f.state.pieces)

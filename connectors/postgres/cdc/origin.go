@@ -41,11 +41,17 @@ func (r revision) explains(old revision) bool {
 type tableOrigin struct {
 	name      string // as in the program
 	facts     []fact
-	relations []relation
+	relations []relation // in the order of their loads
 }
 
 // begun reports whether the load of the table has begun.
 func (t *tableOrigin) begun() bool { return t.facts != nil }
+
+// gained reports whether a relation has come after the load of the table began.
+func (t *tableOrigin) gained(oid uint32) bool {
+	i := slices.IndexFunc(t.relations, func(r relation) bool { return r.oid == oid })
+	return i < 0 || t.relations[i].since > t.relations[0].since
+}
 
 // relation holds rows: it is a table without partitions, or a partition without any. The primary key
 // contains the partition key, so a key has one relation at a time, and each relation is loaded by itself.

@@ -83,7 +83,7 @@ func FuzzTranslate(f *testing.F) {
 		d.warn = func(string) {}
 		tr := translator{
 			env: newEnv(s, nil), relations: map[uint32]*followed{1: {relation: l.relation, table: tb, decoder: d}},
-			names: map[uint32]string{}, unread: map[uint32]unread{}, cursor: newCursor(position{}, 1), page: &page{},
+			names: map[uint32]string{}, unread: map[uint32]unread{}, merged: map[uint32]bool{}, cursor: newCursor(position{}, 1), page: &page{},
 		}
 		if err != nil || tr.translate([]byte(begin)) != nil || tr.translate([]byte(relation)) != nil ||
 			tr.translate([]byte(update)) != nil || len(tr.page.records) != 2 {

@@ -27,7 +27,8 @@ func (e env) loadsLater(table string) bool {
 	return slices.Contains(e.c.AddedTables, table) || slices.Contains(e.c.ReloadedTables, table)
 }
 
-// adapt removes what s knows of the tables that are no longer read or are loaded again.
+// adapt removes what s knows of the tables that are loaded again, and all but the names of those that
+// are no longer read.
 func (e env) adapt(s *split) error {
 	if e.single && len(s.origin.tables) == 1 { // its OID identifies it, so it can be renamed
 		s.origin.tables[0].name = e.tables[0].name
@@ -58,9 +59,27 @@ func (e env) adapt(s *split) error {
 	if unfit != nil {
 		return e.refuseProgram(unfit, errors.New(strings.Join(causes, "; ")))
 	}
+	for _, name := range e.removedFrom(&s.origin) {
+		s.removed = appendNew(s.removed, name)
+	}
 	s.origin.tables = tables
 	s.dropUnread()
 	return nil
+}
+
+// removedFrom returns the tables of o that the program lacks. It returns none if their Picks are reloaded
+// with other tables, as after a rename, because that reload deletes their rows.
+func (e env) removedFrom(o *origin) (removed []string) {
+	for _, t := range o.tables {
+		if e.named(t.name) == nil {
+			removed = append(removed, t.name)
+		}
+	}
+	successors := slices.DeleteFunc(slices.Clone(e.c.ReloadedTables), func(name string) bool { return o.named(name) != nil })
+	if len(removed) <= len(successors) {
+		return nil
+	}
+	return removed
 }
 
 // refuseProgram refuses a program that does not fit the state. It advises no statement, because an

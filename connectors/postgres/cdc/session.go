@@ -61,12 +61,19 @@ func newEnv(a *arguments, c *operator.SourceContext) env {
 	return env{a, c, c != nil && c.Runtime != nil && c.Drill, new(sync.Map)}
 }
 
-// warn gives the warnings that are new.
+// warn gives the warnings that are new. It is for a condition, which each check finds again.
 func (e env) warn(texts ...string) {
 	for _, text := range texts {
 		if _, known := e.warned.LoadOrStore(text, true); !known {
 			e.c.Warn(e.c.UID, text)
 		}
+	}
+}
+
+// warnAgain is warn for an event, which is found once. The same text then means another event.
+func (e env) warnAgain(texts ...string) {
+	for _, text := range texts {
+		e.c.Warn(e.c.UID, text)
 	}
 }
 

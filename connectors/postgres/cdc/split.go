@@ -24,6 +24,8 @@ type split struct {
 	at     position
 	chunks []chunk // that are still to be loaded, in this order
 	pieces []piece // of the chunks; the log keeps them until it has passed the end of the load
+	// removed has the tables that earlier programs have read, until their next load begins.
+	removed []string
 }
 
 // chunk is the range of a relation's keys with from < key ≤ until. part is the number of its next piece.

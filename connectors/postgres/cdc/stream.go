@@ -118,6 +118,7 @@ func (f *follower) flush(t *translator, o *observation) error {
 	if len(f.unread) > 0 && o.fingerprint != "" {
 		f.warnOfVanished(o)
 	}
+	f.warnOfMerged(o)
 	p.atCommit = at.next.commit == 0 && !f.mayLackRows(o)
 	f.pass(p)
 	return nil

@@ -66,14 +66,14 @@ func (e env) continued(o origin, c *catalog, loading bool) (next origin, warning
 			return o, nil, operator.Fatal(e.about(old.name, err))
 		}
 		next.tables[i] = found.next
-		switch {
-		case found.broken != "" || found.stale != "":
+		if found.broken != "" || found.stale != "" {
 			cause := errors.New(cmp.Or(found.broken, found.stale))
 			tables = append(tables, old.name)
 			causes = append(causes, e.about(old.name, cause).Error())
 			acceptable = acceptable && found.broken == ""
 			fmt.Fprintln(evidence, old.name, found.evidence)
-		case found.rewritten != nil:
+		}
+		if found.rewritten != nil {
 			warnings = append(warnings, fmt.Sprintf("table %s: partition %s was rewritten; that is harmless after VACUUM FULL or a migration, "+
 				"but if it was UNLOGGED for a while, the table must be loaded again", old.name, some(found.rewritten)))
 		}

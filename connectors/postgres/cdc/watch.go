@@ -99,7 +99,7 @@ func (f *follower) reread(ctx context.Context, o *observation) (err error) {
 	if o.origin, warnings, err = f.continued(o.origin, o.catalog, false); err != nil {
 		return err
 	}
-	f.warn(warnings...)
+	f.warnAgain(warnings...)
 	f.warn(o.catalog.hazards()...)
 	o.attached, err = f.control.findNewPartitions(ctx, o.origin, o.catalog)
 	return err
@@ -116,7 +116,7 @@ func (f *follower) warnOfVanished(o *observation) {
 		delete(f.unread, oid)
 		if partitioned {
 			f.warn(fmt.Sprintf("the log has changes of %s, which was dropped, detached or unpublished before the job has read them; "+
-				"if it was a partition of one of the job's tables, the job has not emitted them", u.name))
+				"if that relation (OID %d) was a partition of one of the job's tables, the job has not emitted them", u.name, oid))
 		}
 	}
 }
