@@ -24,6 +24,7 @@ func TestFailover(t *testing.T) {
 		"lost commit during load": (*replicated).testLostCommitDuringLoad,
 		"lost unread commits":     (*replicated).testLostUnreadCommits,
 		"warning":                 (*replicated).testWarning,
+		"awaited slots":           (*replicated).testAwaitedAfterFailover,
 		"slot without failover":   (*replicated).testSlotWithoutFailover,
 	} {
 		t.Run(name, func(t *testing.T) {

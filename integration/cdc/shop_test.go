@@ -21,6 +21,7 @@ type shop struct {
 	job       *weirtest.Job
 	valve     *valve[cdc.Record]
 	log       *logged
+	monitor   *monitor
 	savepoint *weirtest.Savepoint
 
 	emitted, kept map[string]*[]change   // by the last job: before and after WithOldRows
@@ -57,11 +58,13 @@ func (s *shop) start(n int, opts ...weirtest.Option) *shop {
 	}
 	v := &valve[cdc.Record]{Source: cdc.Tables(s.Database(s.login), s.name, tables...), left: n}
 	s.valve = v
+	source, monitor := withMonitor(weir.Source[cdc.Record](v))
+	s.monitor = monitor
 	s.log = &logged{TB: s.t}
 	s.growth = map[string]int{}
 	emitted, growth := s.emitted, s.growth
 	s.job = weirtest.Run(s.log, func(env *weir.Env) error {
-		log := env.From("shop", weir.Source[cdc.Record](v))
+		log := env.From("shop", source)
 		for i, uid := range uids {
 			noted := log.Pick(uid, tables[i].(*cdc.TableOf[int64, row])).Map(uid+"-noted", func(c change) change {
 				v.mu.Lock()

@@ -26,7 +26,8 @@ func TestSource(t *testing.T) {
 			"no checkpoints": s.testNoCheckpoints, "large transaction": s.testLargeTransaction, "partition": s.testPartition,
 			"generated": s.testGenerated, "retained log": s.testRetained, "undone load": s.testUndoneLoad, "reload": s.testReload,
 			"drill": s.testDrill, "omitted values": s.testOmittedValues, "routine": s.testRoutine, "one table": s.testReloadOfOne,
-			"partitions": s.testPartitions, "merged sources": s.testMergedSources,
+			"partitions": s.testPartitions, "merged sources": s.testMergedSources, "odd names": s.testOddNames, "dotted names": s.testDottedNames,
+			"without superuser": s.testWithoutSuperuser, "readded table": s.testReaddedTable, "repeated doubts": s.testRepeatedDoubts,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -37,6 +38,7 @@ func TestSource(t *testing.T) {
 	// These change the server, or make the creation of slots wait.
 	t.Run("prepared", s.testPrepared)
 	t.Run("added_table", s.testAddedTable)
+	t.Run("merged_changes", s.testMergedChanges)
 	t.Run("migration_during_load", s.testMigrationDuringLoad)
 	t.Run("invisible_commit", s.testInvisibleCommit)
 	t.Run("any_standby", s.testAnyStandby)
