@@ -58,9 +58,12 @@ func (s *session) poll(ctx context.Context, o *observation) error {
 	return err
 }
 
-// watch verifies the catalogue while the stream holds the slot. It also ends the stream when the
-// server shuts down, which would otherwise wait until a job under back pressure has read everything.
+// watch verifies the catalogue while the stream holds the slot, and shows the standbys that hold back
+// the stream. It also ends the stream when the server shuts down, which would otherwise wait until a
+// job under back pressure has read everything.
 func (f *follower) watch(ctx context.Context) error {
+	defer f.waiting(nil)
+	var awaited []awaitedSlot
 	for {
 		if err := backoff.Sleep(ctx, reportEvery); err != nil {
 			return err
@@ -76,6 +79,14 @@ func (f *follower) watch(ctx context.Context) error {
 			}
 		}
 		f.observed.Store(&o)
+		if o.catalog.version >= failoverVersion && !f.drill { // a drill's copy is no failover slot
+			now, err := f.control.readAwaited(ctx)
+			if err != nil {
+				return err
+			}
+			f.waiting(heldBack(now, awaited))
+			awaited = now
+		}
 	}
 }
 
@@ -88,7 +99,7 @@ func (f *follower) reread(ctx context.Context, o *observation) (err error) {
 	if o.origin, warnings, err = f.continued(o.origin, o.catalog, false); err != nil {
 		return err
 	}
-	f.warn(warnings...)
+	f.warnAgain(warnings...)
 	f.warn(o.catalog.hazards()...)
 	o.attached, err = f.control.findNewPartitions(ctx, o.origin, o.catalog)
 	return err
@@ -105,7 +116,7 @@ func (f *follower) warnOfVanished(o *observation) {
 		delete(f.unread, oid)
 		if partitioned {
 			f.warn(fmt.Sprintf("the log has changes of %s, which was dropped, detached or unpublished before the job has read them; "+
-				"if it was a partition of one of the job's tables, the job has not emitted them", u.name))
+				"if that relation (OID %d) was a partition of one of the job's tables, the job has not emitted them", u.name, oid))
 		}
 	}
 }
