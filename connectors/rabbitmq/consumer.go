@@ -22,8 +22,9 @@ type message struct {
 	queue      string
 	connection uint64
 	delivery   amqp.Delivery
-	stream     bool  // the queue is a stream
-	offset     int64 // offset in the stream
+	stream     bool   // the queue is a stream; with began: it may be one
+	offset     int64  // offset in the stream
+	digest     uint32 // of a stream's message; see digestOf
 
 	began   bool      // event: the consumer has subscribed on a new connection
 	cluster string    // with began: the name that the server has reported
@@ -52,7 +53,7 @@ type consumer struct {
 	restored    bool  // the queue is in the restored state
 	harmlessGap int64 // the longest gap in the offsets of this connection that was no loss; see checkGap
 
-	origin position.QueueOrigin // as restored
+	origin position.QueueOrigin // as restored, with the digest of the message before offset
 	broker position.Broker      // of the present connection
 
 	// For a stream whose position was moved in a snapshot.
@@ -131,7 +132,7 @@ func (c *consumer) consume(ctx context.Context) error {
 	c.harmlessGap = 0
 	c.report(nil)
 	number := connections.Add(1)
-	if !c.send(ctx, message{connection: number, began: true, cluster: cluster}) {
+	if !c.send(ctx, message{connection: number, began: true, cluster: cluster, stream: !c.plain}) {
 		return ctx.Err()
 	}
 	helpers.Go(func() { failed <- c.acknowledgeAll(ctx, ch, number) })
@@ -167,6 +168,7 @@ func (c *consumer) consume(ctx context.Context) error {
 // acknowledgeAll sends the reader's acknowledgements for a connection. It has its own goroutine,
 // because the server's response may be behind deliveries for which there is no room yet.
 func (c *consumer) acknowledgeAll(ctx context.Context, ch *amqp.Channel, connection uint64) error {
+	var sent uint64
 	for {
 		select {
 		case <-ctx.Done():
@@ -175,10 +177,11 @@ func (c *consumer) acknowledgeAll(ctx context.Context, ch *amqp.Channel, connect
 			if a.connection != connection {
 				continue // the messages of an older connection are delivered again
 			}
-			now, err := c.acknowledge(ch, a)
+			now, err := c.acknowledge(ch, a, sent)
 			if err != nil {
 				return err
 			}
+			sent = a.tag
 			c.send(ctx, message{connection: connection, settled: &now})
 		}
 	}
@@ -210,10 +213,14 @@ func (c *consumer) subscribe(conn *link) (*amqp.Channel, <-chan amqp.Delivery, e
 	return ch, deliveries, nil
 }
 
-// acknowledge acknowledges messages and waits until the server has processed that. The server
-// handles the requests on a channel in order, so the response to the next one proves it.
-func (c *consumer) acknowledge(ch *amqp.Channel, a acknowledgement) (response, error) {
-	err := ch.Ack(a.tag, true)
+// acknowledge acknowledges the messages after the tag sent, if a has any, and waits until the server
+// has processed that. The server handles the requests on a channel in order, so the response to the
+// next one proves it.
+func (c *consumer) acknowledge(ch *amqp.Channel, a acknowledgement, sent uint64) (response, error) {
+	var err error
+	if a.tag > sent {
+		err = ch.Ack(a.tag, true)
+	}
 	var q amqp.Queue
 	if err == nil {
 		q, err = ch.QueueDeclarePassive(c.queue, false, false, false, false, nil)

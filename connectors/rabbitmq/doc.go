@@ -7,15 +7,16 @@
 // completed. Until then the server keeps them, and it delivers them again after a failure.
 //
 // Guarantee: exactly once, if each message has a message id that is unique in its queue. The state
-// contains the ids of the messages read for as long as the server may deliver them again, and
-// repeated messages are skipped. A message without an id fails the job. With AtLeastOnce ids are
-// not needed, and after a failure some messages may be read twice.
+// contains the ids of the messages that the server may deliver again, and repeated messages are
+// skipped. docs/connectors/rabbitmq.md states how many ids are kept, and when the source warns. A
+// message without an id fails the job. With AtLeastOnce ids are not needed, and the source warns when
+// messages are redelivered, because it may read them twice.
 //
 // A stream is read from its beginning, and its offset is in the state: exactly once, without ids.
-// If its retention has deleted unread messages, the source warns with their number and continues.
+// If its retention has deleted unread messages, or it was declared again, the source warns and continues.
 //
-// The server deletes acknowledged messages. So a job can continue from its last checkpoint, or from
-// a savepoint that it was stopped with. If it starts from an older snapshot, messages are missing.
+// The server deletes acknowledged messages. So a job can continue only from its last checkpoint, or
+// from a savepoint that it was stopped with.
 //
 // Messages that wait for the job may fill an eighth of the worker's memory, and at least 8 MiB for
 // each queue. A message of more than a quarter of the worker's memory, and more than 16 MiB, fails
@@ -45,13 +46,12 @@ package rabbitmq
 
 // Implementation notes
 //
-// State: for each queue its name, ids and offset, and what tells it from a copy (copy.go).
-// The number of ids is Prefetch times the number of
-// pending checkpoints, plus about 33,000 of the newest acknowledged ones, because a server that is
-// killed may have forgotten that they were acknowledged. After a failure the ids from before it are
-// kept, too, until all messages have been delivered again. If a message was delivered several times
-// without an acknowledgement, it is moved into the state before a quorum queue drops it; up to 32
-// MiB for each queue.
+// State: for each queue its name, ids and offset, and what tells it from a copy (copy.go). The number
+// of ids is Prefetch times the number of pending checkpoints, plus about 33,000 of the newest
+// acknowledged ones, because a server that is killed may have forgotten that they were acknowledged.
+// After a failure the ids from before it are kept, too: whole until all messages have been delivered
+// again, and then as hashes. If a message was delivered several times without an acknowledgement, it
+// is moved into the state before a quorum queue drops it; up to 32 MiB for each queue.
 //
-// Read options.go, then queue.go (pure; which messages may be delivered again), taken.go,
-// consumer.go, flow.go, reader.go and sink.go.
+// Read options.go, then queue.go (pure; which messages may be delivered again), retired.go, taken.go,
+// warnings.go, consumer.go, flow.go, reader.go and sink.go.

@@ -61,3 +61,15 @@ func TestQueueOriginGolden(t *testing.T) {
 		t.Errorf("the digest is %#x", got)
 	}
 }
+
+// TestPastGolden fixes the layout of edges and retired ids, and the hash.
+func TestPastGolden(t *testing.T) {
+	const stored = "\x02\x06orders\x00" + "\x03\x01\x01a" + "\x00\x01\x0b" + "\x01\x01e" + "\x45\x43\x49\xe4\x22\xf0\x52\x97" + "\x00"
+	q, err := decodeQueue([]byte(stored))
+	if err != nil || ids(q) != "a" || !reflect.DeepEqual(q.edges, []string{"e"}) || !q.retired.has("r") || q.retired.has("a") {
+		t.Fatalf("read as %+v, %v", q, err)
+	}
+	if got := q.encode(); string(got) != stored {
+		t.Errorf("written as %q", got)
+	}
+}

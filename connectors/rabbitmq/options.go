@@ -85,7 +85,7 @@ func Prefetch(messages int) SourceOption {
 	return sourceOption(func(c *sourceConfig) { c.prefetch = messages })
 }
 
-// AtLeastOnce reads messages without ids. After a failure some may be read twice.
+// AtLeastOnce reads messages without ids. After a failure some may be read twice, and the job warns.
 func AtLeastOnce() SourceOption { return sourceOption(func(c *sourceConfig) { c.atLeastOnce = true }) }
 
 const (

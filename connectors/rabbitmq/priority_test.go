@@ -16,7 +16,7 @@ type consumption struct {
 }
 
 // batch reads n messages, and returns the result of settled for the server's response.
-func (c *consumption) batch(n int, priority uint8, ready, consumers int) int {
+func (c *consumption) batch(n int, priority uint8, ready, consumers int) risk {
 	for range n {
 		c.messages++
 		c.notePriority(priority)
@@ -50,7 +50,7 @@ func TestOvertakenMessage(t *testing.T) {
 		}
 		c.batch(prefetch, 9, 0, 1)
 		early := c.batch(prefetch, 9, 0, 1)
-		if c.ids["acknowledged"] != nil || early > 0 {
+		if c.ids["acknowledged"] != nil || early != noRisk {
 			t.Fatalf("seed %d: an id is kept or reported after the queue was empty", seed)
 		}
 	}
@@ -59,18 +59,19 @@ func TestOvertakenMessage(t *testing.T) {
 // Ids that exceed the limit are reported if their messages may still be delivered.
 func TestIdsForgottenEarly(t *testing.T) {
 	for _, x := range []struct {
-		priority        uint8
-		consumers, want int
-	}{{0, 1, 0}, {0, 2, 7}, {9, 1, 7}} {
+		priority  uint8
+		consumers int
+		want      risk
+	}{{0, 1, noRisk}, {0, 2, awaitedAtCap}, {9, 1, awaitedAtCap}} {
 		c := consumption{queue: newQueue("q")}
 		c.connected(1)
-		c.batch(7, x.priority, maxReturned, x.consumers)
+		c.batch(7, x.priority, maxRetired, x.consumers)
 		c.connected(2)
-		c.batch(maxReturned, x.priority, maxReturned, x.consumers)
+		c.batch(maxRetired, x.priority, maxRetired, x.consumers)
 		c.connected(3)
-		got := c.batch(1, x.priority, maxReturned, x.consumers)
+		got := c.batch(1, x.priority, maxRetired, x.consumers)
 		if got != x.want {
-			t.Errorf("%+v: %d ids are reported", x, got)
+			t.Errorf("%+v: the risk is %d", x, got)
 		}
 	}
 }

@@ -14,9 +14,12 @@ import (
 // that. Messages that were not acknowledged when a connection ended are delivered again. That may
 // happen soon, or much later: another process may still have them, such as an attempt that counts
 // as lost and is still running. A server that is killed may also have forgotten its newest
-// acknowledgements. So ids are removed when the queue has no other consumer and everything that was
-// returned to the queue has been delivered (see returned). Ids of acknowledged messages are removed
-// when many more messages have been acknowledged over the same connection.
+// acknowledgements.
+//
+// So only a limit removes an id, and receive or settled reports a risk if that may matter. Ids of
+// acknowledged messages are removed when many more have been acknowledged over the same connection
+// (see edges). Ids from earlier connections are reduced to hashes when the queue has no other
+// consumer and everything that was returned to it has been delivered (see returned and retired).
 type queue struct {
 	name string
 	ids  map[string]*cut // ids of messages that may be delivered again, with their cuts
@@ -30,7 +33,15 @@ type queue struct {
 	cuts       []*cut // oldest first
 
 	prioritized bool // a message had a priority, so new messages may overtake returned ones
-	forgot      bool // ids were removed on this connection because no more redeliveries were expected
+	resumed     bool // the job may have read messages over an earlier connection
+
+	retired  retired
+	progress progress
+	// edges has, for each recent connection, the newest acknowledged id that was removed. A server
+	// forgets its newest acknowledgements, so if it delivers any removed id again, it delivers that one.
+	edges  []string
+	edgeOf uint64 // the connection of the last edge
+	limits limits
 
 	taken      []taken // messages moved into the state, oldest first; see taken.go
 	takenBytes int
@@ -40,6 +51,17 @@ type queue struct {
 	since  int64 // the time that it was moved to, in seconds; 0: none
 
 	origin position.QueueOrigin // see copy.go
+}
+
+// limits bounds the ids of a queue. Tests use smaller ones than the constants.
+type limits struct{ forgotten, retired int }
+
+// progress tracks whether a connection has received all messages that earlier ones had left. Until
+// then, an unknown message that is redelivered is one that the job had not read, or not in a checkpoint.
+type progress struct {
+	caughtUp bool
+	inFlight uint64 // messages that were on their way when the last other consumer was gone have at most this tag; 0: not known
+	idle     bool   // the last response has found nothing to deliver, and nothing was redelivered since
 }
 
 // cut has the messages that were read between two checkpoints.
@@ -66,12 +88,13 @@ const (
 	// keep up to 32,768 in memory (queue_index_max_journal_entries; 2,048 in version 2), quorum
 	// queues those of some milliseconds.
 	maxForgotten = 1 << 15
-	// maxReturned is the largest number of deliveries after which a consumer has received
-	// everything that was returned to the head of the queue, or whose acknowledgement was
-	// forgotten. It is more than twice the largest Prefetch plus maxForgotten. It also limits the
-	// ids of lost cuts, for the case that other consumers never leave the queue, or that a queue
-	// with priorities is never empty.
-	maxReturned = 1 << 18
+	// maxRetired limits the ids of lost cuts, and also the hashes that replace them. It is more than
+	// twice the largest Prefetch plus maxForgotten. So after that many deliveries, a consumer has
+	// received everything that was returned to the head of the queue.
+	maxRetired = 1 << 18
+	// maxEdges is the number of connections whose edges are kept. Each has acknowledged at least
+	// maxForgotten messages.
+	maxEdges = 16
 )
 
 // Special offsets.
@@ -81,7 +104,7 @@ const (
 )
 
 func newQueue(name string) *queue {
-	return &queue{name: name, ids: map[string]*cut{}, open: &cut{}}
+	return &queue{name: name, ids: map[string]*cut{}, open: &cut{}, limits: limits{maxForgotten, maxRetired}}
 }
 
 // connected begins a new connection. Unacknowledged messages will be delivered again.
@@ -93,8 +116,36 @@ func (q *queue) connected(connection uint64) {
 	for _, c := range q.cuts {
 		c.state = lost
 	}
+	q.resumed = q.resumed || q.last > 0
 	q.connection, q.last, q.prepared, q.ackedUpTo, q.returned = connection, 0, 0, 0, 0
-	q.forgot = false
+	q.progress = progress{}
+}
+
+// receive records a delivery. It reports whether the message must be processed, and why this or
+// another message may be processed twice.
+func (q *queue) receive(tag uint64, id string, priority uint8, redelivered bool) (fresh bool, k risk) {
+	q.notePriority(priority)
+	fresh = q.read(tag, id)
+	p := &q.progress
+	if !redelivered {
+		// Returned messages precede all new ones of the lowest priority.
+		p.caughtUp = p.caughtUp || priority == 0 && p.inFlight > 0 && tag > p.inFlight
+		return fresh, noRisk
+	}
+	p.idle = false
+	switch {
+	case !fresh:
+	case id == "" && q.resumed:
+		return true, withoutID
+	case id == "":
+	case slices.Contains(q.edges, id):
+		return false, acksForgotten
+	case q.retired.has(id):
+		return false, noRisk
+	case p.caughtUp && len(q.retired.hashes) >= q.limits.retired:
+		return true, lateBeyondCap
+	}
+	return fresh, noRisk
 }
 
 // read records a message and reports whether it is new. A message without an id always is.
@@ -122,17 +173,6 @@ func (q *queue) notePriority(priority uint8) {
 		q.prioritized = true
 		q.returned = 0
 	}
-}
-
-// redelivered is called before read for a message that the server has delivered before. It reports
-// whether the message's id may have been removed too early, at most once for each connection. That
-// happens if the server delays redeliveries, or if a client had the message without being a consumer.
-func (q *queue) redelivered(id string) (late bool) {
-	late = q.forgot && id != "" && q.ids[id] == nil
-	if late {
-		q.forgot = false
-	}
-	return late
 }
 
 // readAt records a message of a stream and reports whether it is new.
@@ -182,60 +222,109 @@ type response struct {
 	connection, tag  uint64 // the acknowledgement
 	ready, consumers int    // number of messages that no consumer has, and of consumers
 	prefetch         int
+	buffered         bool // deliveries wait for the reader
 }
 
-// settled handles a response of the server, and removes ids that can't be delivered again. It
-// returns the number of ids that it had to remove although their messages may still be delivered.
-func (q *queue) settled(a response) (early int) {
+// settled handles a response of the server, and removes old ids. It reports a risk if there are too
+// many whose messages are still expected.
+func (q *queue) settled(a response) risk {
 	if a.connection != q.connection {
-		return 0
+		return noRisk
 	}
 	for _, c := range q.cuts {
 		if c.state == unacknowledged && c.last <= a.tag {
 			c.state = acknowledged
 		}
 	}
+	q.progress.update(a, q.last)
 	// Without other consumers, all returned messages are ready or on their way here. With
 	// priorities, a ready message may wait for any number of deliveries.
 	bounded := a.consumers == 1 && (!q.prioritized || a.ready == 0)
 	if bounded {
-		by := q.last + uint64(min(a.ready+a.prefetch, maxReturned))
+		by := q.last + uint64(min(a.ready+a.prefetch, q.limits.retired))
 		if q.returned == 0 || by < q.returned {
 			q.returned = by
 		}
 	}
-	excess := q.forget(q.returned > 0 && q.last >= q.returned)
-	if a.consumers == 1 && !q.prioritized { // the oldest messages were delivered first
-		return 0
+	// A quorum queue sends more messages only when it has stored the acknowledgements.
+	q.dropAcknowledged(max(q.limits.forgotten, a.prefetch))
+	early := q.retire(q.returned > 0 && q.last >= q.returned)
+	q.cuts = slices.DeleteFunc(q.cuts, func(c *cut) bool { return c.live == 0 && c.state != unacknowledged })
+	// Without other consumers and priorities the oldest messages come first, long before their
+	// hashes are dropped.
+	if early && !q.progress.caughtUp && (a.consumers != 1 || q.prioritized) {
+		return awaitedAtCap
 	}
-	return excess
+	return noRisk
 }
 
-// forget removes the ids of old cuts. returned means that all messages of lost cuts have been
-// delivered again. excess is the number of ids that were removed only because of maxReturned.
-func (q *queue) forget(returned bool) (excess int) {
-	var newer [lost + 1]int // ids by state
+// update handles a response that arrives after the message with the tag last was read.
+func (p *progress) update(a response, last uint64) {
+	if a.consumers != 1 {
+		*p = progress{}
+		return
+	}
+	if p.inFlight == 0 {
+		p.inFlight = last + uint64(a.prefetch)
+	}
+	idle := a.ready == 0 && !a.buffered
+	p.caughtUp = p.caughtUp || idle && p.idle // a single response may have overtaken deliveries
+	p.idle = idle
+}
+
+// older returns the cuts in a state that are followed by at least n ids in that state, oldest first.
+func (q *queue) older(state cutState, n int) (old []*cut) {
 	for _, c := range slices.Backward(q.cuts) {
-		old := c.state == acknowledged && newer[acknowledged] >= maxForgotten ||
-			c.state == lost && (returned || newer[lost] >= maxReturned)
-		newer[c.state] += c.live
-		if !old {
+		if c.state != state || c.live == 0 {
 			continue
 		}
-		switch {
-		case c.state != lost || c.live == 0:
-		case returned:
-			q.forgot = true
-		default:
-			excess += c.live
+		if n <= 0 {
+			old = append(old, c)
 		}
-		for _, id := range c.ids {
-			if q.ids[id] == c {
-				delete(q.ids, id)
-			}
-		}
-		c.live = 0
+		n -= c.live
 	}
-	q.cuts = slices.DeleteFunc(q.cuts, func(c *cut) bool { return c.live == 0 && c.state != unacknowledged })
-	return excess
+	slices.Reverse(old)
+	return old
+}
+
+// remove removes the ids of a cut, and passes each to removed.
+func (q *queue) remove(c *cut, removed func(id string)) {
+	for _, id := range c.ids {
+		if q.ids[id] == c {
+			delete(q.ids, id)
+			removed(id)
+		}
+	}
+	c.live = 0
+}
+
+// dropAcknowledged removes the ids of acknowledged messages, except for at least the newest keep.
+func (q *queue) dropAcknowledged(keep int) {
+	edge := ""
+	for _, c := range q.older(acknowledged, keep) {
+		q.remove(c, func(id string) { edge = id })
+	}
+	switch {
+	case edge == "":
+	case q.edgeOf == q.connection:
+		q.edges[len(q.edges)-1] = edge
+	default:
+		q.edges = append(q.edges[max(0, len(q.edges)+1-maxEdges):], edge)
+		q.edgeOf = q.connection
+	}
+}
+
+// retire replaces the ids of lost cuts with hashes: all if their messages have been delivered again,
+// and otherwise those beyond the limit. It reports whether there were any of the second kind.
+func (q *queue) retire(returned bool) (early bool) {
+	keep := q.limits.retired
+	if returned {
+		keep = 0
+	}
+	old := q.older(lost, keep)
+	for _, c := range old {
+		q.remove(c, q.retired.add)
+	}
+	q.retired.trim(q.limits.retired)
+	return !returned && len(old) > 0
 }

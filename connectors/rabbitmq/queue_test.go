@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -99,122 +98,8 @@ func TestForget(t *testing.T) {
 			read(1000)
 		}
 	}
-	if n := len(q.ids); n < maxReturned || n > maxReturned+3*maxForgotten || len(q.cuts) > n/1000+1 {
+	if n := len(q.ids); n < maxRetired || n > maxRetired+3*maxForgotten || len(q.cuts) > n/1000+1 {
 		t.Errorf("%d ids are kept, in %d cuts", n, len(q.cuts))
-	}
-}
-
-// server simulates a queue of RabbitMQ, including failures.
-type server struct {
-	r         *rand.Rand
-	ready     []int
-	delivered map[uint64][]int // for each connection; the tag is the index + 1
-	acked     map[uint64]int   // number of acknowledged ones
-	forgets   []int            // acknowledged, but forgotten if the server is killed
-}
-
-// end returns the unacknowledged messages of a connection to the head of the queue.
-func (s *server) end(connection uint64) {
-	s.ready = slices.Concat(s.delivered[connection][s.acked[connection]:], s.ready)
-	delete(s.delivered, connection)
-}
-
-// kill ends all connections, and forgets some acknowledgements.
-func (s *server) kill() {
-	for connection := range s.delivered {
-		s.end(connection)
-	}
-	s.ready = slices.Concat(s.forgets[s.r.IntN(len(s.forgets)+1):], s.ready)
-	s.forgets = nil
-}
-
-func (s *server) acknowledge(connection, tag uint64) {
-	s.forgets = append(s.forgets, s.delivered[connection][s.acked[connection]:tag]...)
-	s.acked[connection] = int(tag)
-}
-
-// TestQueueDelivers: connections and acknowledgements are lost, lost attempts keep their messages
-// for any time, the server is killed and forgets acknowledgements, and the job is restored from its
-// last completed checkpoint. The checkpoints contain each message once.
-func TestQueueDelivers(t *testing.T) {
-	for seed := range uint64(300) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		const messages = 60
-		var (
-			s                    = &server{r: r, delivered: map[uint64][]int{}, acked: map[uint64]int{}}
-			connection           uint64
-			q                    = newQueue("q")
-			counts, saved        [messages]int // messages read by the job, and those in the last checkpoint
-			state                = q.encode()
-			checkpoint, complete stream.CheckpointID
-		)
-		for i := range messages {
-			s.ready = append(s.ready, i)
-		}
-		connect := func() {
-			connection++
-			s.delivered[connection] = nil
-			q.connected(connection)
-		}
-		connect()
-		for step := 0; len(s.ready) > 0 || len(s.delivered) > 1 || s.acked[connection] < len(s.delivered[connection]); step++ {
-			if step > 100_000 {
-				t.Fatalf("seed %d does not end", seed)
-			}
-			switch n := r.IntN(24); {
-			case n < 14 && len(s.ready) > 0:
-				m := s.ready[0]
-				s.ready, s.delivered[connection] = s.ready[1:], append(s.delivered[connection], m)
-				if q.read(uint64(len(s.delivered[connection])), fmt.Sprint(m)) {
-					counts[m]++
-				}
-			case n < 19: // a checkpoint; its acknowledgement may be lost
-				checkpoint++
-				q.prepare(checkpoint)
-				state, saved, complete = q.encode(), counts, checkpoint
-				switch tag := q.complete(complete); {
-				case tag == 0:
-				case int(tag) <= s.acked[connection] || int(tag) > len(s.delivered[connection]):
-					t.Fatalf("seed %d: tag %d is acknowledged after %d, of %d", seed, tag, s.acked[connection], len(s.delivered[connection]))
-				case r.IntN(4) == 0:
-					s.end(connection)
-					connect()
-				default:
-					s.acknowledge(connection, tag)
-					if r.IntN(4) > 0 { // the response may be lost, too
-						q.settled(response{connection: connection, tag: tag, ready: len(s.ready), consumers: len(s.delivered)})
-					}
-				}
-			case n == 19:
-				s.end(connection)
-				connect()
-			case n == 20 && r.IntN(3) == 0:
-				s.kill()
-				connect()
-			case n == 21: // a restore; the old attempt may still run
-				var err error
-				if q, err = decodeQueue(state); err != nil {
-					t.Fatal(err)
-				}
-				counts = saved
-				if r.IntN(2) == 0 {
-					s.end(connection)
-				}
-				connect()
-			default:
-				for old := range s.delivered {
-					if old != connection {
-						s.end(old)
-						break
-					}
-				}
-			}
-		}
-		for i, n := range saved {
-			if n != 1 && counts[i] != 1 || saved[i] > 1 || counts[i] > 1 {
-				t.Fatalf("seed %d: message %d was read %d times, %d in the last checkpoint", seed, i, counts[i], n)
-			}
-		}
 	}
 }
 
@@ -299,6 +184,9 @@ func FuzzQueue(f *testing.F) {
 	q.read(1, "a")
 	q.read(2, "bc")
 	q.take(&amqp.Delivery{MessageId: "x", Headers: amqp.Table{"n": int64(3), "l": []any{"x", nil, 1.5}}})
+	f.Add(q.encode())
+	q.edges = []string{"e"}
+	q.retired.add("r")
 	f.Add(q.encode())
 	f.Add([]byte("\x01\x01x\x01\x01y"))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -50,6 +50,11 @@ type reading struct {
 	room   *pushed.Room // see consumer.room
 	acks   chan acknowledgement
 	split  string // Position.Split, if it is a stream
+	plain  bool   // it is known not to be a stream
+
+	// Of the present connection.
+	rivals rivals
+	warned [risks]bool
 
 	later []message           // messages of this connection that must wait for those in taken
 	begin func()              // starts the consumer; nil after that
@@ -83,6 +88,7 @@ func (r *reader[T]) addQueues(splits [][]byte, restored bool) error {
 			return err
 		}
 		r.adopt(q, restored)
+		q.resumed = restored
 		config := &r.source.config
 		if !slices.Contains(config.queues, q.name) {
 			r.keep(q)
@@ -211,28 +217,20 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 	case m.err != nil:
 		return nil, m.err
 	case m.began:
-		s.connected(m.connection)
-		s.origin.Unverified = false
-		if !r.c.Drill {
-			s.origin.Broker = r.source.config.broker(m.cluster)
-		}
-		for i := range s.later { // they will be delivered again
-			s.room.Remove(sizeOf(&s.later[i].delivery))
-		}
-		s.later = nil
+		r.connected(s, m)
 		return nil, nil
 	case m.settled != nil:
-		early := s.settled(*m.settled)
-		if early > 0 {
-			r.c.Warn(r.c.UID, fmt.Sprintf("up to %d messages of queue %s may be processed twice: other consumers or priorities may delay their redelivery, "+
-				"and the job keeps only %d ids from before its restarts and lost connections; "+
-				"give the job a queue of its own, without priorities", early, s.name, maxReturned))
+		m.settled.buffered = s.queued.Load() > 0 || len(s.later) > 0
+		r.warn(s, s.settled(*m.settled))
+		if m.connection == s.connection && s.rivals.found(m.settled.consumers, r.c.Now()) {
+			r.warn(s, otherConsumers)
 		}
 		return nil, nil
 	case m.taken:
 		*d = s.releaseOldest()
 		return s, format.Final(r.emit(b, s, d))
 	case !m.stream && !m.waited && (len(s.later) > 0 || s.waits(d)):
+		r.checkDeliveries(s, d)
 		s.later = append(s.later, *m)
 		return nil, nil
 	}
@@ -244,7 +242,7 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 		if !s.readAt(m.offset) {
 			return nil, nil
 		}
-		s.origin.Digest = digestOf(d) // before the program can change the body
+		s.origin.Digest = m.digest
 		return s, r.emitAt(b, s, m.offset, d)
 	}
 	if d.MessageId == "" && !r.source.config.atLeastOnce {
@@ -255,19 +253,34 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 	if r.source.config.atLeastOnce {
 		id = ""
 	}
-	s.notePriority(d.Priority)
-	if d.Redelivered && s.redelivered(id) {
-		r.c.Warn(r.c.UID, fmt.Sprintf("messages of queue %s may be processed twice: they were redelivered after the job had dropped the ids "+
-			"from before its last restart or lost connection; give the job a queue that no other client reads, without delayed retries", s.name))
-	}
+	s.plain = true
+	r.checkDeliveries(s, d)
+	fresh, risk := s.receive(d.DeliveryTag, id, d.Priority, d.Redelivered)
+	r.warn(s, risk)
 	switch {
-	case !s.read(d.DeliveryTag, id):
+	case !fresh:
 		return nil, nil
 	case nearLimit(d) && r.takesCheckpoints():
 		r.takeOver(s, d)
 		return nil, nil
 	}
 	return s, format.Final(r.emit(b, s, d))
+}
+
+// connected handles the event of a new connection.
+func (r *reader[T]) connected(s *reading, m *message) {
+	first := s.connection == 0 && !r.c.Restored && r.c.Incarnation <= 1
+	s.rivals, s.warned = rivals{excluded: first}, [risks]bool{}
+	s.plain = !m.stream
+	s.queue.connected(m.connection)
+	s.origin.Unverified = false
+	if !r.c.Drill {
+		s.origin.Broker = r.source.config.broker(m.cluster)
+	}
+	for i := range s.later { // they will be delivered again
+		s.room.Remove(sizeOf(&s.later[i].delivery))
+	}
+	s.later = nil
 }
 
 // takesCheckpoints reports whether the job takes checkpoints. Without them no message can wait for
@@ -278,8 +291,8 @@ func (r *reader[T]) takesCheckpoints() bool { return r.c.CheckpointWithin > 0 }
 func (r *reader[T]) takeOver(s *reading, d *amqp.Delivery) {
 	if !slices.Contains(r.holding, s) {
 		r.holding = append(r.holding, s)
-		r.c.Log.Warn("messages were delivered so often without an acknowledgement that the server may soon drop them; the job stores them in its state, "+
-			"and continues when a checkpoint contains them", "queue", s.name, "deliveries", d.Headers["x-delivery-count"])
+		r.c.Log.Info("messages were delivered so often without an acknowledgement that the server may soon drop them; the job stores them in its state, "+
+			"and continues when a checkpoint contains them", "queue", s.name, "deliveries", deliveries(d))
 	}
 	s.queue.take(d)
 }
@@ -332,21 +345,22 @@ func (r *reader[T]) Prepare(id stream.CheckpointID) error {
 	return nil
 }
 
-// Commit implements operator.Committer. It acknowledges the messages of the checkpoint.
+// Commit implements operator.Committer. It acknowledges the messages of the checkpoint. Even without
+// any it requests a response, which tells whether the queue is empty or has other consumers.
 func (r *reader[T]) Commit(id stream.CheckpointID) error {
 	for _, s := range r.queues {
 		if s.begin != nil && s.clear > 0 && s.clear <= id {
 			s.begin()
 		}
-		tag := s.complete(id)
-		if tag == 0 {
+		s.complete(id)
+		if !s.plain {
 			continue
 		}
 		select {
 		case <-s.acks: // replace an older one, which this one includes
 		default:
 		}
-		s.acks <- acknowledgement{s.connection, tag}
+		s.acks <- acknowledgement{s.connection, s.ackedUpTo}
 	}
 	r.holding = slices.DeleteFunc(r.holding, func(s *reading) bool { return len(s.taken)+len(s.later) == 0 })
 	if len(r.holding) > 0 {

@@ -24,12 +24,19 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 //
 // A text is its length as uvarint, and its bytes. Format 1 had the number of all ids and the ids.
 //
+// If the queue has edges or retired ids, the last two cuts are an empty one, and one with the text of
+// encodePast. Programs that do not know this take the text for an id, so they can read the state.
+//
 // NB: persisted; a new layout takes a new format number.
 func (q *queue) encode() []byte {
 	b := position.Queue{Name: q.name, Offset: q.offset, Moved: q.moved, Since: q.since, Origin: q.origin}.Encode()
 	cuts := append(slices.Clip(q.cuts), q.open)
 	cuts = slices.DeleteFunc(cuts, func(c *cut) bool { return c.live == 0 })
-	b = binary.AppendUvarint(b, uint64(len(cuts)))
+	count, past := len(cuts), q.encodePast()
+	if past != nil {
+		count += 2
+	}
+	b = binary.AppendUvarint(b, uint64(count))
 	for _, c := range cuts {
 		b = binary.AppendUvarint(b, uint64(c.live))
 		for _, id := range c.ids {
@@ -38,11 +45,48 @@ func (q *queue) encode() []byte {
 			}
 		}
 	}
+	if past != nil {
+		b = appendText(append(b, 0, 1), past)
+	}
 	b = binary.AppendUvarint(b, uint64(len(q.taken)))
 	for i := range q.taken {
 		b = appendDelivery(b, &q.taken[i].delivery)
 	}
 	return b
+}
+
+// encodePast returns nil if there are neither edges nor retired ids, and otherwise:
+//
+//	uvarint   number of edges, oldest first; then the edges as texts
+//	rest      the hashes of the retired ids, oldest first, each as 8 bytes in big-endian order
+func (q *queue) encodePast() []byte {
+	if len(q.edges)+len(q.retired.hashes) == 0 {
+		return nil
+	}
+	b := binary.AppendUvarint(nil, uint64(len(q.edges)))
+	for _, id := range q.edges {
+		b = appendText(b, id)
+	}
+	b = slices.Grow(b, 8*len(q.retired.hashes))
+	for _, hash := range q.retired.hashes {
+		b = binary.BigEndian.AppendUint64(b, hash)
+	}
+	return b
+}
+
+// decodePast is the inverse of encodePast. It reports whether b is valid.
+func (q *queue) decodePast(b []byte) bool {
+	r := persisted.Reader{Rest: b}
+	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		q.edges = append(q.edges, string(r.Text()))
+	}
+	for hash := range slices.Chunk(r.Rest, 8) {
+		if len(hash) < 8 {
+			return false
+		}
+		q.retired.hashes = append(q.retired.hashes, binary.BigEndian.Uint64(hash))
+	}
+	return !r.Bad
 }
 
 // decodeQueue is the inverse of encode. All cuts become lost, because their connections have ended.
@@ -59,8 +103,12 @@ func decodeQueue(b []byte) (*queue, error) {
 		cuts = r.Uvarint()
 	}
 	for ; cuts > 0 && !r.Bad; cuts-- {
-		c := &cut{state: lost}
-		for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
+		c, n := &cut{state: lost}, r.Uvarint()
+		if n == 0 && cuts == 2 {
+			r.Bad = r.Uvarint() != 1 || !q.decodePast(r.Text()) || r.Bad
+			break
+		}
+		for ; n > 0 && !r.Bad; n-- {
 			id := string(r.Text())
 			if id == "" || q.ids[id] != nil {
 				return nil, position.ErrQueue

@@ -63,8 +63,8 @@ func (c *consumer) place(ctx context.Context, ch *amqp.Channel, m *message) erro
 			return err
 		}
 	}
-	m.stream, m.offset = true, offset
-	c.offset, c.since = offset+1, 0
+	m.stream, m.offset, m.digest = true, offset, digestOf(&m.delivery)
+	c.offset, c.since, c.origin.Digest = offset+1, 0, m.digest
 	// Requesting after half of the prefetch keeps messages on their way while others are processed.
 	if tag := m.delivery.DeliveryTag; tag%uint64(max(1, c.config.prefetch/2)) == 0 {
 		if err := ch.Ack(tag, true); err != nil {
@@ -103,8 +103,12 @@ func (c *consumer) checkPosition(ctx context.Context, conn *link) error {
 	switch {
 	case c.unchecked:
 		err := c.checkOffset(ctx, conn)
-		if err == nil && c.origin.Unverified && c.origin.Digest != 0 { // the stream was set aside, and not moved
+		switch {
+		case err != nil || c.origin.Digest == 0: // with a digest, the stream was set aside, and not moved
+		case c.origin.Unverified:
 			err = c.checkCopy(ctx, conn)
+		default:
+			err = c.checkLast(ctx, conn)
 		}
 		c.unchecked = err != nil
 		return err
@@ -123,8 +127,11 @@ func (c *consumer) checkEnd(ctx context.Context, conn *link) error {
 	if notStream(err) {
 		return nil // the subscription finds that, too
 	}
-	if err != nil || last >= c.offset-1 {
+	if err != nil {
 		return err
+	}
+	if last >= c.offset-1 {
+		return c.checkLast(ctx, conn)
 	}
 	if last < 0 { // the stream is empty, or ends with an entry of the server
 		first, err := c.probe(ctx, conn, "first", 0)
@@ -134,6 +141,21 @@ func (c *consumer) checkEnd(ctx context.Context, conn *link) error {
 	}
 	c.c.Warn(c.c.UID, fmt.Sprintf("stream %s has no message at offset %d, which the job has read. If the stream was deleted and "+
 		"declared again, its messages up to that offset are skipped; %v", c.queue, c.offset-1, advice.MoveIntoLog(c.c.UID, c.queue, 0)))
+	return nil
+}
+
+// checkLast warns if the stream has another message in the place of the one that was read last.
+func (c *consumer) checkLast(ctx context.Context, conn *link) error {
+	if c.origin.Digest == 0 {
+		return nil
+	}
+	want := c.offset - 1
+	offset, digest, err := c.probeMessage(ctx, conn, want, want)
+	if err != nil || offset != want || digest == c.origin.Digest {
+		return err
+	}
+	c.c.Warn(c.c.UID, fmt.Sprintf("stream %s has another message at offset %d than the job has read there, so it was probably deleted "+
+		"and declared again, and its messages up to that offset are skipped; %v", c.queue, want, advice.MoveIntoLog(c.c.UID, c.queue, 0)))
 	return nil
 }
 

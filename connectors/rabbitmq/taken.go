@@ -24,6 +24,9 @@ const (
 	// maxDeliveries is the number of earlier deliveries after which a message is moved into the
 	// state.
 	maxDeliveries = 3
+	// riskyDeliveries is the number of earlier deliveries at which the source warns, because the
+	// attempts to move the message into the state have failed.
+	riskyDeliveries = maxDeliveries + 2
 	// maxTaken limits the bytes of message bodies in the state for one queue, to limit the size of
 	// checkpoints.
 	maxTaken = 32 << 20
@@ -36,12 +39,14 @@ type taken struct {
 	safe       bool                // that checkpoint has completed, so the message can be emitted
 }
 
-// nearLimit reports whether a message should be moved into the state. Only quorum queues count
-// deliveries.
-func nearLimit(d *amqp.Delivery) bool {
-	n, ok := d.Headers["x-delivery-count"].(int64)
-	return ok && n >= maxDeliveries
+// deliveries returns how often a message was delivered before. Only quorum queues count that.
+func deliveries(d *amqp.Delivery) int64 {
+	n, _ := d.Headers["x-delivery-count"].(int64)
+	return n
 }
+
+// nearLimit reports whether a message should be moved into the state.
+func nearLimit(d *amqp.Delivery) bool { return deliveries(d) >= maxDeliveries }
 
 // take moves a message into the state.
 func (q *queue) take(d *amqp.Delivery) {
