@@ -11,8 +11,9 @@
 // Each Commit writes the key "changes" and compares that key's previous mod revision. This detects
 // an etcd that was restored from a backup, even if the restore has raised etcd's revision.
 //
-// Weir compacts the history of an external etcd, unless other applications use that etcd too
-// (upkeep.go). The same periodic call takes unhealthy members out of use (members.go).
+// Weir compacts the history of an external etcd, unless other applications use that etcd too or it
+// refuses. Then Weir reports if nothing else compacts it (compaction.go). The same periodic call
+// (upkeep.go) checks the quota, and takes members that serve no reads out of use (members.go).
 //
 // The embedded member has 10 ms ticks and a 100 ms election timeout, and compacts itself. The
 // process that holds the lock on the data folder deletes its predecessor's election key, so a

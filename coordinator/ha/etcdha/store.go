@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -113,19 +114,65 @@ func Open(o Options) (*Store, error) {
 	if o.DialTimeout == 0 {
 		o.DialTimeout = 5 * time.Second
 	}
-	l := new(login)
-	c, err := clientv3.New(clientv3.Config{
-		Endpoints: o.Endpoints, DialTimeout: o.DialTimeout, Logger: zap.NewNop(), TLS: o.TLS,
-		Username: o.Username, Password: o.Password,
-		DialKeepAliveTime: 2 * time.Second, DialKeepAliveTimeout: 2 * time.Second,
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(l.intercept)},
-	})
-	if err != nil && (errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable ||
-		status.Code(err) == codes.DeadlineExceeded) {
+	s, err := connect(o)
+	if errors.Is(err, context.DeadlineExceeded) || codeOf(err) == codes.Unavailable || codeOf(err) == codes.DeadlineExceeded {
 		err = fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open etcd at %s: %w", strings.Join(o.Endpoints, ","), err)
+	}
+	return s, nil
+}
+
+// connect creates the client. A login goes to all members at once, because the client would wait
+// for a single one, which may hang.
+func connect(o Options) (*Store, error) {
+	if o.Username == "" || len(o.Endpoints) < 2 {
+		return dial(context.Background(), o, o.Endpoints)
+	}
+	stores, errs := make([]*Store, len(o.Endpoints)), make([]error, len(o.Endpoints))
+	cancels := make([]context.CancelFunc, len(o.Endpoints))
+	ended := make(chan int)
+	for i, member := range o.Endpoints {
+		var ctx context.Context // of the client's whole life
+		ctx, cancels[i] = context.WithCancel(context.Background())
+		go func() {
+			stores[i], errs[i] = dial(ctx, o, []string{member})
+			ended <- i
+		}()
+	}
+	first := -1 // the first member that accepts or refuses the login
+	for range o.Endpoints {
+		switch i := <-ended; {
+		case first < 0 && (errs[i] == nil || refused(errs[i])):
+			first = i
+			for _, cancel := range slices.Concat(cancels[:i], cancels[i+1:]) {
+				cancel()
+			}
+		case errs[i] == nil:
+			_ = stores[i].Close() // it was never used
+		}
+	}
+	if first = max(first, 0); errs[first] != nil {
+		return nil, errs[first]
+	}
+	s := stores[first]
+	s.members = slices.Clone(o.Endpoints)
+	s.selectMembers(context.Background())
+	return s, nil
+}
+
+// dial returns a store that uses the given members until ctx is done. It logs in if o has a user.
+func dial(ctx context.Context, o Options, members []string) (*Store, error) {
+	l := new(login)
+	c, err := clientv3.New(clientv3.Config{
+		Context: ctx, Endpoints: members, DialTimeout: o.DialTimeout, Logger: zap.NewNop(), TLS: o.TLS,
+		Username: o.Username, Password: o.Password,
+		DialKeepAliveTime: 2 * time.Second, DialKeepAliveTimeout: 2 * time.Second,
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(l.intercept)},
+	})
+	if err != nil {
+		return nil, err
 	}
 	s := newStore(c, o)
 	s.login = l

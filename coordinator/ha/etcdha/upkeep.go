@@ -4,138 +4,90 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weirstream/weir/coordinator/ha"
 )
 
-// etcd keeps all old values of a key until its history is compacted, and every checkpoint changes
-// some keys. Once the database reaches its quota, etcd accepts no writes, and no leader can be
-// elected.
+// nearlyFull is the percentage of the quota above which Upkeep warns.
+const nearlyFull = 80
 
-// history is the state that Upkeep keeps between calls.
-type history struct {
-	mu      sync.Mutex
-	seen    int64     // the revision at the last call; older ones may be compacted
-	shared  bool      // other applications have keys in this etcd
-	checkAt time.Time // when to check for such keys again
-	advised error     // the advice for the operator if etcd is shared, or nil
-}
-
-const (
-	// sharedCheckInterval is the time between checks for other applications' keys once some were
-	// found. The check is expensive, because etcd scans all its keys.
-	sharedCheckInterval = time.Hour
-	// nearlyFull is the percentage of the quota above which Upkeep warns.
-	nearlyFull = 80
-	// statusTimeout limits the status request to one member, to leave time for the others.
-	statusTimeout = time.Second
-)
-
-// autoCompaction holds the flags that make etcd compact its own history.
-const autoCompaction = "--auto-compaction-mode=periodic --auto-compaction-retention=1h"
-
-// Upkeep implements ha.KV. It does not report an unresponsive etcd; other requests do that.
+// Upkeep implements ha.KV. It reports each of its requests that etcd refuses. It does not report an
+// unresponsive etcd; other requests do that.
 func (s *Store) Upkeep(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	var advice error
-	statuses := s.statuses(ctx)
-	if len(s.members) > 0 { // external etcd only; the embedded one compacts itself
-		s.useMembers(healthyMembers(s.members, statuses))
-		advice = s.compact(ctx)
+	if len(s.members) == 0 { // the embedded member compacts itself
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		r, err := s.client.Status(ctx, "")
+		return s.checkQuota([]health{{status: r, statusErr: err}})
 	}
-	if err := checkQuota(statuses); err != nil {
-		return err
+	quota := s.checkQuota(s.selectMembers(ctx))
+	compaction := s.compact(ctx)
+	switch {
+	case quota == nil:
+		return compaction
+	case compaction == nil || errors.Is(quota, ha.ErrFull):
+		return quota
 	}
-	return advice
+	return fmt.Errorf("%w. Also, %w", compaction, quota)
 }
 
-// compact compacts etcd's history up to the revision of the previous call, provided that no other
-// application has keys in this etcd. Other applications may need their history, so for a shared
-// etcd it only returns advice.
-func (s *Store) compact(ctx context.Context) error {
-	h := &s.history
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.shared && time.Now().Before(h.checkAt) {
-		if h.advised != nil {
-			h.advised = s.adviseCompaction(ctx)
-		}
-		return h.advised
-	}
-	shared, err := s.sharesEtcd(ctx)
-	if err != nil {
-		return h.advised
-	}
-	h.shared, h.advised = shared, nil
-	if shared {
-		h.checkAt = time.Now().Add(sharedCheckInterval)
-		h.advised = s.adviseCompaction(ctx)
-		return h.advised
-	}
-	upTo := h.seen
-	h.seen = s.revision.Load()
-	if upTo > 0 {
-		// Ignore errors: another JobManager may have compacted already, and the next call retries.
-		_, _ = s.client.Compact(ctx, upTo)
-	}
-	return nil
-}
-
-// allClusters is the key prefix that all Weir clusters share.
-const allClusters = "/weir/"
-
-// sharesEtcd reports whether other applications may have keys in this etcd. It assumes that they do
-// if Weir lacks the permission to read all keys.
-func (s *Store) sharesEtcd(ctx context.Context) (bool, error) {
-	// The key ranges before and after Weir's prefix.
-	for _, part := range [][2]string{{"\x00", allClusters}, {clientv3.GetPrefixRangeEnd(allClusters), "\x00"}} {
-		r, err := s.client.Get(ctx, part[0], clientv3.WithRange(part[1]), clientv3.WithLimit(1),
-			clientv3.WithKeysOnly())
-		switch {
-		case errors.Is(err, rpctypes.ErrPermissionDenied):
-			return true, nil
-		case err != nil:
-			return false, err
-		case len(r.Kvs) > 0:
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
-// adviseCompaction returns advice for the operator if etcd's history has never been compacted, and
-// nil otherwise.
-func (s *Store) adviseCompaction(ctx context.Context) error {
-	_, err := s.client.Get(ctx, s.prefix+changesKey, clientv3.WithRev(1))
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		return nil
-	}
-	return errors.New("other applications have keys in this etcd, so Weir does not compact its history. " +
-		"It has never been compacted, and grows with each checkpoint. " +
-		"Unless etcd is configured to compact itself, start it with " + autoCompaction)
-}
-
-// checkQuota returns advice for the operator if etcd is full or nearly full.
-func checkQuota(statuses map[string]*clientv3.StatusResponse) (advice error) {
-	for _, r := range statuses {
-		switch {
+// checkQuota returns advice for the operator if etcd is full or nearly full, or refuses to tell.
+func (s *Store) checkQuota(members []health) error {
+	var filling, refusal error
+	for _, m := range members {
+		switch r := m.status; {
+		case refused(m.statusErr):
+			refusal = fmt.Errorf("etcd refuses to report its size (%w), so Weir can't warn before it is full; "+
+				"upgrade etcd if it is one of 3.6.0 to 3.6.11, or %s", m.statusErr, s.grantRoot())
+		case m.statusErr != nil:
 		case slices.ContainsFunc(r.Errors, func(e string) bool { return strings.Contains(e, "NOSPACE") }):
 			return full(r.Header.GetRevision())
 		case r.DbSizeQuota > 0 && r.DbSizeInUse > r.DbSizeQuota/100*nearlyFull:
-			advice = fmt.Errorf("etcd uses more than %d %% of its quota of %d MiB; when that is reached, "+
+			filling = fmt.Errorf("etcd uses more than %d %% of its quota of %d MiB; when that is reached, "+
 				"no leader can be elected: have its history compacted (%s), or raise --quota-backend-bytes",
 				nearlyFull, r.DbSizeQuota>>20, autoCompaction)
 		}
 	}
-	return advice
+	if filling != nil {
+		return filling
+	}
+	return refusal
+}
+
+// codeOf returns the gRPC code of an error of etcd's client.
+func codeOf(err error) codes.Code {
+	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		return e.Code()
+	}
+	return status.Code(err)
+}
+
+// refused reports whether etcd has refused a request for a reason that does not pass by itself.
+func refused(err error) bool {
+	code := codeOf(err)
+	return code == codes.PermissionDenied || code == codes.Unauthenticated || code == codes.InvalidArgument || code == codes.Unimplemented
+}
+
+// plainName matches the names that a shell leaves alone.
+var plainName = regexp.MustCompile(`^\w[\w.@-]*$`)
+
+// grantRoot returns the advice to give Weir's user the role that may make every request.
+func (s *Store) grantRoot() string {
+	user := s.client.Username
+	switch {
+	case user == "":
+		return "run etcdctl user grant-role NAME root, with the common name of Weir's client certificate"
+	case !plainName.MatchString(user):
+		user = "-- '" + strings.ReplaceAll(user, "'", `'\''`) + "'"
+	}
+	return "run etcdctl user grant-role " + user + " root"
 }
 
 // full returns the error for an etcd that has reached its quota. It suggests compacting up to
