@@ -79,7 +79,7 @@ func (a API) Job(ctx context.Context, id job.ID) (*api.Job, error) {
 	if err != nil {
 		return nil, apiError(err)
 	}
-	return jobs[0], nil
+	return a.m.withStoreWarning(jobs[0]), nil
 }
 
 // addUpgrades sets the Upgrade field of each job that took part in its lineage's last upgrade,

@@ -19,6 +19,9 @@ func (a API) Metrics(ctx context.Context) (*stats.JobManager, error) {
 		Version: m.cfg.Version, Process: m.process.Read(), Refused: m.refused.Count(), Store: m.timedStore.took.Read(),
 		StoreFailures: m.timedStore.failures.Load(),
 	}
+	if problem := m.storeProblem.Load(); problem != nil {
+		f.StoreProblem = *problem != nil
+	}
 	if f.Process.LimitBytes == 0 {
 		f.Process.LimitBytes = uint64(m.memory)
 	}

@@ -313,7 +313,7 @@ const upkeepInterval = 10 * time.Second
 
 // maintainStore periodically runs the HA store's upkeep, which keeps the store from filling up. On
 // a standby it also updates the local copy of the restore guard. Problems that need an
-// administrator are logged and shown in /readyz.
+// administrator are logged, and shown in /readyz, in a metric and with each running job.
 func (m *JobManager) maintainStore(ctx context.Context) {
 	logged := ""
 	for ctx.Err() == nil {

@@ -97,6 +97,19 @@ func (m *JobManager) haWaits() []api.Wait {
 	return []api.Wait{w}
 }
 
+// withStoreWarning returns j with the HA store's problem as its first warning, for as long as that
+// lasts. A full store is a wait instead. Other requests share j, so the result is a copy.
+func (m *JobManager) withStoreWarning(j *api.Job) *api.Job {
+	s := m.upkeeps.stall()
+	if s.err == nil || s.err == errNoResponse || s.full() || api.Terminal(j.State) {
+		return j
+	}
+	warned := *j
+	e := api.Event{Type: api.EventWarning, Time: s.since.UTC(), Text: "the HA store needs attention: " + s.err.Error()}
+	warned.Warnings = append([]api.Event{e}, j.Warnings...)
+	return &warned
+}
+
 // probeStorage starts a probe of the storage folder, unless one is running.
 func (m *JobManager) probeStorage() *loop.Call {
 	return m.probes.Join(m.cfg.Storage, func() error { return m.objects.Ready(context.Background()) })

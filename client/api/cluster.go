@@ -136,7 +136,7 @@ type Takeover struct {
 type Check struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
-	Detail string `json:"detail"` // reason if not OK
+	Detail string `json:"detail"` // reason if not OK, and otherwise a warning or remark
 }
 
 // JobSettings lists the effective settings of a job, sorted by key. It is the response to GET

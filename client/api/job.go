@@ -82,7 +82,7 @@ type Job struct {
 	// Holds lists the operators that hold sources now, in the order of the program.
 	Holds []Hold `json:"holds,omitempty"`
 	// Warnings are the last 5 warnings that this JobManager has issued or received from operators, newest first.
-	// The job's events have all.
+	// The job's events have all. While the HA store needs attention, a warning that is no event precedes them.
 	Warnings []Event `json:"warnings,omitempty"`
 	// Notices are facts about the job that are not faults, such as which of its functions are probed.
 	// These are the ones that this JobManager has received. The job's events have all.

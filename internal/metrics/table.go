@@ -273,6 +273,10 @@ var jobManagerRows = []row[*stats.JobManager]{
 		"etcd_request_failures_total", counter, "Requests to etcd that have failed, or whose result is not known.", "",
 		0, 0, func(j *stats.JobManager) float64 { return float64(j.StoreFailures) },
 	},
+	{
+		"ha_store_upkeep_failed", gauge, "1 if the HA store is filling, or refuses its upkeep; /readyz?verbose says what to do.", "",
+		0, 0, func(j *stats.JobManager) float64 { return bit(j.StoreProblem) },
+	},
 }
 
 // clusterRows are the metrics of the cluster, which only the leader reports.

@@ -78,6 +78,7 @@ type JobManager struct {
 	// failed requests.
 	Store         *weirpb.Histogram
 	StoreFailures uint64
+	StoreProblem  bool     // the HA store needs an administrator
 	Cluster       *Cluster // nil unless it leads
 }
 

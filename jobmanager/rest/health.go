@@ -13,7 +13,7 @@ func (s *Server) livez(w http.ResponseWriter, r *http.Request) error {
 }
 
 // readyz responds with 200 if all readiness checks pass, and otherwise with 503 and the failed
-// checks. With ?verbose it lists the passed checks too.
+// checks. With ?verbose it lists the passed checks too, whose details may be warnings.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 	checks := s.opts.Cluster.Ready(r.Context())
 	status, verdict := http.StatusOK, "ok"
@@ -27,9 +27,9 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) error {
 		if !c.OK {
 			status, verdict = http.StatusServiceUnavailable, "not ready"
 			line = "[-] " + c.Name + " failed"
-			if authErr == nil {
-				line += ": " + c.Detail
-			}
+		}
+		if authErr == nil && c.Detail != "" {
+			line += ": " + c.Detail
 		}
 		if verbose || !c.OK {
 			text.WriteString(line + "\n")
