@@ -35,6 +35,15 @@ type message struct {
 	taken  bool // it comes from queue.taken
 }
 
+// weight returns what m adds to the messages that wait for the reader. An idle queue gets a response
+// at each checkpoint, which must not end its idleness.
+func (m *message) weight() int64 {
+	if m.settled != nil {
+		return 0
+	}
+	return 1
+}
+
 // consumer reads one queue in its own goroutine, and reconnects when necessary.
 type consumer struct {
 	c       *operator.SourceContext
@@ -233,13 +242,13 @@ func (c *consumer) acknowledge(ch *amqp.Channel, a acknowledgement, sent uint64)
 
 func (c *consumer) send(ctx context.Context, m message) bool {
 	m.queue = c.queue
-	c.queued.Add(1)
+	c.queued.Add(m.weight())
 	select {
 	case c.out <- m:
 		c.notify()
 		return true
 	case <-ctx.Done():
-		c.queued.Add(-1)
+		c.queued.Add(-m.weight())
 		return false
 	}
 }

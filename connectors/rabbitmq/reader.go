@@ -46,7 +46,7 @@ type reader[T any] struct {
 type reading struct {
 	*queue
 	id     int32        // ActiveSplit.ID
-	queued atomic.Int64 // number of its messages in reader.in
+	queued atomic.Int64 // weight of its messages in reader.in
 	room   *pushed.Room // see consumer.room
 	acks   chan acknowledgement
 	split  string // Position.Split, if it is a stream
@@ -187,7 +187,7 @@ func (r *reader[T]) next() (m message, ok bool) {
 	}
 	select {
 	case m = <-r.in:
-		r.queues[m.queue].queued.Add(-1)
+		r.queues[m.queue].queued.Add(-m.weight())
 		return m, true
 	default:
 		return m, false
@@ -373,7 +373,7 @@ func (r *reader[T]) Commit(id stream.CheckpointID) error {
 func (r *reader[T]) ActiveSplits(dst []operator.ActiveSplit) []operator.ActiveSplit {
 	for _, name := range slices.Sorted(maps.Keys(r.queues)) {
 		q := r.queues[name]
-		empty := q.queued.Load() == 0 && len(q.taken) == 0 && (r.waiting == nil || r.waiting.queue != name)
+		empty := q.queued.Load() == 0 && len(q.taken) == 0 && (r.waiting == nil || r.waiting.queue != name || r.waiting.weight() == 0)
 		dst = append(dst, operator.ActiveSplit{ID: q.id, Waiting: empty && q.connection > 0})
 	}
 	return dst
