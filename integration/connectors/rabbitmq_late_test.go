@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// roundSize is the prefetch of a queueRun, and the number of messages that it publishes at once.
+	// roundSize is the prefetch of a queueRun, and the number of messages that it publishes together.
 	roundSize = 20
 	// idCap is the number of ids that the manual promises.
 	idCap = 262_144
@@ -242,7 +242,7 @@ func testOtherConsumer(t *testing.T, s *servers.RabbitMQ) {
 			r.warnings.expect(t, "has other consumers")
 
 			r.start(nil)
-			r.await("a new job warns at once", warned)
+			r.await("a new job warns immediately", warned)
 			r.rounds(3, 0)
 			if len(r.warnings) != 1 {
 				t.Errorf("%d warnings, want 1", len(r.warnings))

@@ -124,7 +124,7 @@ func Open(o Options) (*Store, error) {
 	return s, nil
 }
 
-// connect creates the client. A login goes to all members at once, because the client would wait
+// connect creates the client. A login goes to all members concurrently, because the client would wait
 // for a single one, which may hang.
 func connect(o Options) (*Store, error) {
 	if o.Username == "" || len(o.Endpoints) < 2 {
