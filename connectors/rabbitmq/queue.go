@@ -142,7 +142,7 @@ func (q *queue) receive(tag uint64, id string, priority uint8, redelivered bool)
 		return false, acksForgotten
 	case q.retired.has(id):
 		return false, noRisk
-	case p.caughtUp && len(q.retired.hashes) >= q.limits.retired:
+	case p.caughtUp && q.atCap():
 		return true, lateBeyondCap
 	}
 	return fresh, noRisk
@@ -225,8 +225,8 @@ type response struct {
 	buffered         bool // deliveries wait for the reader
 }
 
-// settled handles a response of the server, and removes old ids. It reports a risk if there are too
-// many whose messages are still expected.
+// settled handles a response of the server, and removes old ids. It reports a risk when it begins to
+// drop hashes, and if there are too many ids whose messages are still expected.
 func (q *queue) settled(a response) risk {
 	if a.connection != q.connection {
 		return noRisk
@@ -248,6 +248,7 @@ func (q *queue) settled(a response) risk {
 	}
 	// A quorum queue sends more messages only when it has stored the acknowledgements.
 	q.dropAcknowledged(max(q.limits.forgotten, a.prefetch))
+	belowCap := !q.atCap()
 	early := q.retire(q.returned > 0 && q.last >= q.returned)
 	q.cuts = slices.DeleteFunc(q.cuts, func(c *cut) bool { return c.live == 0 && c.state != unacknowledged })
 	// Without other consumers and priorities the oldest messages come first, long before their
@@ -255,8 +256,16 @@ func (q *queue) settled(a response) risk {
 	if early && !q.progress.caughtUp && (a.consumers != 1 || q.prioritized) {
 		return awaitedAtCap
 	}
+	// While the job catches up after a restart, a message whose hash was dropped looks like one that
+	// the last attempt has not read. No warning is possible then, so this one comes in advance.
+	if belowCap && q.atCap() {
+		return capReached
+	}
 	return noRisk
 }
+
+// atCap reports whether each further hash replaces an older one.
+func (q *queue) atCap() bool { return len(q.retired.hashes) >= q.limits.retired }
 
 // update handles a response that arrives after the message with the tag last was read.
 func (p *progress) update(a response, last uint64) {

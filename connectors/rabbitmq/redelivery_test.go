@@ -75,6 +75,7 @@ func (s *server) kill(n int) {
 type scenario struct {
 	limits  limits
 	holds   bool // another client takes messages, and returns them much later
+	anyTime bool // it also returns them while the job catches up after a failure
 	forgets int  // acknowledgements that a killed server may forget
 }
 
@@ -92,6 +93,7 @@ type simulation struct {
 	counts     [simulatedMessages]int
 	saved      [simulatedMessages]int // counts in the last checkpoint
 	warned     bool                   // at a delivery
+	toldOfCap  bool
 }
 
 func (s *simulation) connect() {
@@ -141,7 +143,8 @@ func (s *simulation) settle() {
 	tag := s.complete()
 	s.acknowledge(tag)
 	k := s.q.settled(response{connection: s.connection, tag: tag, ready: len(s.ready), consumers: len(s.delivered), prefetch: simulatedPrefetch})
-	if k != noRisk && (len(s.delivered) == 1 || len(s.q.ids) < s.limits.retired) {
+	s.toldOfCap = s.toldOfCap || k != noRisk
+	if k == capReached && !s.q.atCap() || k == awaitedAtCap && (len(s.delivered) == 1 || len(s.q.ids) < s.limits.retired) {
 		s.t.Fatalf("risk %d is reported with %d ids and %d consumers", k, len(s.q.ids), len(s.delivered))
 	}
 }
@@ -157,15 +160,16 @@ func (s *simulation) drain() {
 	s.settle()
 }
 
-// release returns the held messages. Beyond the limit, the source can't tell them from the
-// redeliveries that follow each restart, so it has caught up by then.
+// release returns the held messages. Beyond the limit, the source recognizes them as late only if it
+// has caught up.
 func (s *simulation) release() {
-	if s.limits.retired < simulatedMessages {
+	catchesUp := s.limits.retired < simulatedMessages && !s.anyTime
+	if catchesUp {
 		s.drain()
 	}
 	s.putBack(s.held)
 	s.held = nil
-	if s.limits.retired < simulatedMessages {
+	if catchesUp {
 		s.drain()
 	}
 }
@@ -230,7 +234,7 @@ func simulate(t *testing.T, seed uint64, c scenario) (doubled int, warned bool) 
 	if n := len(s.q.ids) + len(s.q.retired.hashes); n > 2*c.limits.retired+c.limits.forgotten+2*simulatedPrefetch {
 		t.Fatalf("seed %d: the state has %d ids", seed, n)
 	}
-	return doubled, s.warned
+	return doubled, s.warned || s.anyTime && s.toldOfCap
 }
 
 // TestRedeliveries loses connections, acknowledgements and responses, lets connections linger, kills
@@ -245,6 +249,7 @@ func TestRedeliveries(t *testing.T) {
 		"ordinary failures at the limit": {scenario: scenario{limits: small, forgets: 10}},
 		"held within the limit":          {scenario: scenario{limits: large, forgets: 10, holds: true}},
 		"held beyond the limit":          {scenario{limits: small, forgets: 10, holds: true}, true},
+		"returned at any time":           {scenario{limits: small, forgets: 10, holds: true, anyTime: true}, true},
 		"acknowledgements lost":          {scenario{limits: large, forgets: 30}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

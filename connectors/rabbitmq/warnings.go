@@ -16,6 +16,7 @@ const (
 	acksForgotten       // a message was redelivered long after its acknowledgement
 	lateBeyondCap       // an unknown message was redelivered unexpectedly, after ids were dropped
 	awaitedAtCap        // there are too many ids of messages that are still expected
+	capReached          // the job begins to drop the ids of earlier connections
 	otherConsumers      // the queue has other consumers
 	oftenDelivered      // a message that is not in the state approaches the delivery limit
 	risks               // the number of values
@@ -37,6 +38,10 @@ func (k risk) text(queue string) string {
 	case awaitedAtCap:
 		return twice + fmt.Sprintf("other consumers or priorities may delay their redelivery, and the job keeps only %d ids "+
 			"from before its restarts and lost connections; give the job a queue of its own, without priorities", maxRetired)
+	case capReached:
+		return fmt.Sprintf("the job has reached its cap of %d ids of queue %s from before its restarts and lost connections, and drops the oldest "+
+			"from now on; it processes such a message twice if another client or a delayed retry returns it, so let no other client read the queue",
+			maxRetired, queue)
 	case otherConsumers:
 		return "queue " + queue + " has other consumers, and the job misses each message that they acknowledge; " +
 			"rabbitmqctl list_consumers shows them: give the job a queue of its own"

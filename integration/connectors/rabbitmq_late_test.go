@@ -175,7 +175,7 @@ func testBelowCap(t *testing.T, s *servers.RabbitMQ, args amqp.Table, others int
 	r.warnings.expect(t, "")
 }
 
-// testBeyondCap checks that a source which has dropped ids warns of a late redelivery, also after a
+// testBeyondCap checks that a source warns when it begins to drop ids, and of a late redelivery, also after a
 // restore, and not of the redeliveries that follow each restore.
 func testBeyondCap(t *testing.T, s *servers.RabbitMQ) {
 	r := newQueueRun(t, s, nil)
@@ -183,6 +183,7 @@ func testBeyondCap(t *testing.T, s *servers.RabbitMQ) {
 	release := r.hold()
 	r.start(snapshot)
 	r.rounds(6, 0)
+	r.warnings.expect(t, "has reached its cap")
 	snapshot = r.snapshot()
 	kept := len(r.got)
 	r.publish(0)
