@@ -25,6 +25,7 @@ var failureTests = map[string]string{
 	"the leading JobManager is frozen or cut off":                       "cluster.TestAdoptFrozen robustness.TestPartitions",
 	"the HA store, for a while":                                         "robustness.TestEtcdQuorum cluster.TestSharedFolderFails",
 	"etcd is full":                                                      "robustness.TestEtcdNoSpace",
+	"the disk of an etcd member hangs":                                  "robustness.TestEtcdDiskHangs",
 	"checkpoint storage hangs or fails on one TaskManager":              "robustness.TestHangingMount robustness.TestDrainWithHangingMount",
 	"checkpoint storage hangs or fails on the leader only":              "robustness.TestLeaderWithoutStore",
 	"checkpoint storage hangs for all":                                  "robustness.TestStoreHangsForAll",

@@ -121,6 +121,28 @@ func TestWaitsForSlots(t *testing.T) {
 	})
 }
 
+// TestFallbackWarns checks that a job which restores an older checkpoint by itself has a warning.
+func TestFallbackWarns(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		tm := w.join("tm1")
+		w.mustSubmit("execution.checkpointing.fallback=always")
+		w.checkpoints(3)
+		tm.set(func() { tm.silent = true })
+		if err := os.Truncate(w.metadataFiles()[2], 10); err != nil {
+			t.Fatal(err)
+		}
+		w.depose()
+		w.join("tm2")
+		w.until("the job has a warning", func() bool {
+			j, err := w.manager.API().Job(t.Context(), testJob)
+			return err == nil && len(j.Warnings) > 0
+		})
+		if got := w.view().Warnings[0].Text; !strings.HasPrefix(got, "checkpoint 3 is damaged, so the job restores checkpoint 2") {
+			t.Errorf("the warning is %q", got)
+		}
+	})
+}
+
 // TestFallbackAsks checks a job with fallback=ask whose newest checkpoint is damaged. The job must
 // fail instead of restoring an older checkpoint, which would publish results twice. Its checkpoints
 // must be kept, so that the user can start a new job from the checkpoint that the error names.

@@ -2,6 +2,7 @@ package jobcore
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -83,10 +84,23 @@ func (c *Core) restoreFrom(f coordinator.RestoreFrom) (problem string) {
 	if c.snapshot = s; err != nil {
 		return err.Error()
 	}
+	if len(f.Skipped) > 0 {
+		c.warnOfFallback(f)
+	}
 	for _, text := range restore.Warnings(s.Metadata, c.Graph.Job(), s.Subtasks) {
 		c.emit(Note{api.Event{Type: api.EventWarning, Text: text}})
 	}
 	return ""
+}
+
+// warnOfFallback warns that the job restores an older checkpoint, because the newer ones are damaged.
+func (c *Core) warnOfFallback(f coordinator.RestoreFrom) {
+	text := fmt.Sprintf("checkpoint %d is damaged, so the job restores checkpoint %d, and publishes the results since then again",
+		f.Skipped[0].Pointer.CheckpointId, f.Pointer.GetCheckpointId())
+	if consumed := statecheck.ConsumedInput(c.cfg.Plan); consumed != "" {
+		text += "; " + consumed
+	}
+	c.emit(Note{api.Event{Type: api.EventWarning, Text: text}})
 }
 
 // Delivery returns the rules that keep a Deploy message for a worker with this many slots below the

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 
@@ -129,6 +130,9 @@ func (c Cluster) Repeats(rec *metapb.JobRecord, plan *metapb.Plan, l *metapb.Lin
 		warning = r.text(sinks) + " for input that the snapshot has not read"
 	default:
 		warning = r.text(sinks)
+	}
+	if consumed := statecheck.ConsumedInput(plan); consumed != "" && r.committed && from != nil {
+		warning += "; " + consumed
 	}
 	return warning, r.named()
 }

@@ -268,3 +268,15 @@ func TestPublishedIsBounded(t *testing.T) {
 		t.Errorf("%d lineages are retired, or not the newest ones", len(retired))
 	}
 }
+
+// TestConsumedInput checks that only a start from an older snapshot warns of a queue's deleted messages.
+func TestConsumedInput(t *testing.T) {
+	p := newPast(true)
+	p.plan.Operators = append(p.plan.Operators, &metapb.Operator{Uid: "in", Connector: "rabbitmq"})
+	p.run("L", "A", nil, 1, 10, api.StateCanceled)
+	for checkpoint, want := range map[int64]bool{5: true, 10: false} {
+		if got := p.start("L", point("A", checkpoint)); strings.Contains(got, `source "in" reads a queue`) != want {
+			t.Errorf("from checkpoint %d: %q", checkpoint, got)
+		}
+	}
+}
