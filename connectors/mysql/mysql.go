@@ -125,6 +125,14 @@ func split(table string) (schema, name any) {
 	return nil, table
 }
 
+// quoted quotes the name of a table, which may begin with a schema and a dot.
+func (d database) quoted(table string) string {
+	if schema, name, both := strings.Cut(table, "."); both {
+		return d.Quote(schema) + "." + d.Quote(name)
+	}
+	return d.Quote(table)
+}
+
 // Keys excludes types that are compared in another order than they are sorted.
 func (database) Keys(table string) (query string, args []any) {
 	schema, name := split(table)
@@ -144,7 +152,7 @@ func (d database) Check(ctx context.Context, db *sql.DB, table string, keys []st
 		return nil // the next statement returns the error
 	}
 	if err == nil && transactions.Valid && transactions.V != "YES" {
-		return fmt.Errorf("%w: it is a table of %s; ALTER TABLE %s ENGINE=InnoDB", errEngine, engine.V, table)
+		return fmt.Errorf("%w: it is a table of %s; ALTER TABLE %s ENGINE=InnoDB", errEngine, engine.V, d.quoted(table))
 	}
 	if err == nil && len(keys) > 0 {
 		return d.checkKeys(ctx, db, table, keys)
@@ -154,27 +162,25 @@ func (d database) Check(ctx context.Context, db *sql.DB, table string, keys []st
 
 // checkKeys returns an error unless there is a unique key with exactly these columns.
 func (database) checkKeys(ctx context.Context, db *sql.DB, table string, keys []string) error {
-	schema, name := split(table)
-	rows, err := db.QueryContext(ctx, `SELECT GROUP_CONCAT(IF(SUB_PART IS NULL, COLUMN_NAME, CONCAT(COLUMN_NAME, '(', SUB_PART, ')')) ORDER BY SEQ_IN_INDEX SEPARATOR ', ')
+	const query = `SELECT INDEX_NAME, COALESCE(IF(SUB_PART IS NULL, COLUMN_NAME, CONCAT(COLUMN_NAME, '(', SUB_PART, ')')), '')
 		FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ? AND NON_UNIQUE = 0
-		GROUP BY INDEX_NAME ORDER BY INDEX_NAME <> 'PRIMARY', 1`, schema, name)
+		ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX`
+	var index, column string
+	var indexes []string
+	columns := map[string][]string{}
+	err := eachRow(ctx, db, query, table, []any{&index, &column}, func() {
+		indexes = append(indexes, index)
+		columns[index] = append(columns[index], column)
+	})
 	if err != nil {
 		return err
 	}
-	defer rows.Close()
 	var there []string
-	for rows.Next() {
-		var columns sql.NullString // NULL for an expression
-		if err := rows.Scan(&columns); err != nil {
-			return err
-		}
-		if equal(strings.Split(columns.String, ", "), keys) {
+	for _, index := range slices.Compact(indexes) {
+		if equal(columns[index], keys) {
 			return nil
 		}
-		there = append(there, "("+columns.String+")")
-	}
-	if err := rows.Err(); err != nil {
-		return err
+		there = append(there, "("+strings.Join(columns[index], ", ")+")")
 	}
 	return fmt.Errorf("%w (%s), which sqltable.Upsert needs; it has %s", errKey, strings.Join(keys, ", "), cmp.Or(strings.Join(there, " and "), "none"))
 }

@@ -47,22 +47,28 @@ SELECT json_build_object(
 )::text FROM pg_class c WHERE c.oid = to_regclass($1)`
 
 // Catalog implements dialect.Dialect.
-func (database) Catalog(ctx context.Context, q dialect.Querier, table string) (c dialect.Catalog, _ error) {
-	rows, err := q.QueryContext(ctx, catalogQuery, quoted(table))
+func (database) Catalog(ctx context.Context, q dialect.Querier, table string) (c dialect.Catalog, err error) {
+	err = readJSON(ctx, q, &c, catalogQuery, quoted(table))
+	return c, err
+}
+
+// readJSON decodes the only value of a query into v. It leaves v unchanged if there is no row.
+func readJSON(ctx context.Context, q dialect.Querier, v any, query string, args ...any) error {
+	rows, err := q.QueryContext(ctx, query, args...)
 	if err != nil {
-		return c, err
+		return err
 	}
 	defer rows.Close()
 	for rows.Next() {
 		var text []byte
 		if err := rows.Scan(&text); err != nil {
-			return c, err
+			return err
 		}
-		if err := json.Unmarshal(text, &c); err != nil {
-			return c, err
+		if err := json.Unmarshal(text, v); err != nil {
+			return err
 		}
 	}
-	return c, rows.Err()
+	return rows.Err()
 }
 
 // ReplacesRows implements dialect.Replacer.

@@ -89,22 +89,25 @@ func (database) Blame(ctx context.Context, tx *sql.Tx, table string, columns []s
 			return columns[n : n+1]
 		}
 	}
+	relation := quoted(table)
 	switch {
 	case !ok:
 		return nil
 	case e.ColumnName != "":
 		return []string{e.ColumnName}
 	case e.TableName != "": // it may be a partition
-		table = e.SchemaName + "." + e.TableName
+		relation = pgx.Identifier{e.SchemaName, e.TableName}.Sanitize()
 	}
-	var list string
-	if tx.QueryRowContext(ctx, `SELECT COALESCE(string_agg(attname::text, E'\n' ORDER BY attnum), '') FROM pg_attribute a WHERE attrelid = to_regclass($1) AND (
-		EXISTS (SELECT FROM pg_constraint WHERE conname = $2 AND (conrelid = attrelid AND attnum = ANY (conkey) OR contypid = atttypid)) OR
-		EXISTS (SELECT FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relname = $2 AND indrelid = attrelid AND attnum = ANY (indkey)))`,
-		quoted(table), e.ConstraintName).Scan(&list) != nil || list == "" {
+	// A dropped column has the type 0, which is also the contypid of each constraint of a table.
+	const query = `SELECT COALESCE(json_agg(attname ORDER BY attnum), '[]')::text FROM pg_attribute a
+		WHERE attrelid = to_regclass($1) AND NOT attisdropped AND (
+			EXISTS (SELECT FROM pg_constraint WHERE conname = $2 AND (conrelid = attrelid AND attnum = ANY (conkey) OR contypid = atttypid)) OR
+			EXISTS (SELECT FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relname = $2 AND indrelid = attrelid AND attnum = ANY (indkey)))`
+	var blamed []string
+	if readJSON(ctx, tx, &blamed, query, relation, e.ConstraintName) != nil {
 		return nil
 	}
-	return strings.Split(list, "\n")
+	return blamed
 }
 
 // quoted quotes the name of a table, which may begin with a schema and a dot.

@@ -44,16 +44,15 @@ const all = -1
 var errFenced = errors.New("a newer attempt of the job writes to the table")
 
 // statement inserts names into a text: %t is the table, %j %o %s %c %e are its columns, and ? the
-// placeholders.
+// placeholders. The names come last, because they may contain any of these.
 func (f *fence) statement(text string) string {
 	d := f.pool.database
-	text = strings.NewReplacer("%t", name(d, f.table), "%j", d.Quote("job"), "%o", d.Quote("operator"),
-		"%s", d.Quote("subtask"), "%c", d.Quote("checkpoint"), "%e", d.Quote("epoch")).Replace(text)
 	parts := strings.Split(text, "?")
 	for n := range parts[1:] {
 		parts[n] += d.Parameter(n + 1)
 	}
-	return strings.Join(parts, "")
+	return strings.NewReplacer("%t", name(d, f.table), "%j", d.Quote("job"), "%o", d.Quote("operator"),
+		"%s", d.Quote("subtask"), "%c", d.Quote("checkpoint"), "%e", d.Quote("epoch")).Replace(strings.Join(parts, ""))
 }
 
 // raise excludes older attempts. When it returns, none of their transactions is open, and none will

@@ -177,9 +177,18 @@ func (g *group) emptying(members []*member) string {
 	if slices.ContainsFunc(foreignKeysOf(members), func(k dialect.ForeignKey) bool { return !k.From }) {
 		empty = replicaRole + "; DELETE FROM " + strings.Join(tables, "; DELETE FROM ")
 	}
-	keys := each(members, func(m *member) string { return "'" + strings.ReplaceAll(m.versionKey(), "'", "''") + "'" })
+	keys := each(members, func(m *member) string { return literal(m.versionKey()) })
 	reset := g.fence.statement("UPDATE %t SET %e = 0, %c = 0 WHERE %j = '' AND %o IN")
 	return fmt.Sprintf("BEGIN; %s (%s); %s; COMMIT", reset, strings.Join(keys, ", "), empty)
+}
+
+// literal returns a text as a constant of PostgreSQL, whatever standard_conforming_strings is.
+func literal(text string) string {
+	quoted := "'" + strings.ReplaceAll(text, "'", "''") + "'"
+	if strings.Contains(text, `\`) {
+		return "E" + strings.ReplaceAll(quoted, `\`, `\\`)
+	}
+	return quoted
 }
 
 // checkDrill keeps a drill from the tables of other jobs, and from their copies. It only reads.
