@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
 )
 
 // A wrapper that is no Wrapper can't be looked through. It does pass its context on, so built-in
@@ -23,6 +24,10 @@ type notes struct {
 	current *made // nil unless a constructor is running
 	program []any // see NoteSources
 	noFiles bool  // see NoteNoFiles
+
+	// See NoteJob.
+	plan     *metapb.Plan
+	settings map[string]string
 }
 
 type notesKey struct{}

@@ -1,0 +1,81 @@
+package connector
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// This file tells a built-in sink of tables which reload writes all its rows again.
+
+// maxReloadBytes keeps a command with many Picks within the length of a warning.
+const maxReloadBytes = 400
+
+// NoteJob is called with the job's plan and settings before a subtask makes its operators.
+func NoteJob(rt *operator.Runtime, plan *metapb.Plan, settings map[string]string) {
+	n := notesOf(rt)
+	n.plan = plan
+	n.settings = settings
+}
+
+// originsOf returns the uids of the Picks or sources before a sink, and that of the source of each.
+// Both are empty if the plan is not known.
+func originsOf(plan *metapb.Plan, sink string) (origins, sources []string) {
+	at := slices.IndexFunc(plan.GetOperators(), func(op *metapb.Operator) bool { return op.Uid == sink })
+	if at < 0 {
+		return nil, nil
+	}
+	for _, i := range job.Origins(plan, at) {
+		origins = append(origins, plan.Operators[i].Uid)
+		sources = append(sources, plan.Operators[job.SourceOf(plan, i)].Uid)
+	}
+	return origins, sources
+}
+
+// Refills reports whether the job was started with a reload of all tables before the sink with this uid.
+func Refills(rt *operator.Runtime, sink string) bool {
+	origins, sources := originsOf(notesOf(rt).plan, sink)
+	for i, origin := range origins {
+		if !slices.Contains(rt.Reload, origin) && !slices.Contains(rt.Reload, sources[i]) {
+			return false
+		}
+	}
+	return len(rt.Reload) > 0
+}
+
+// AdviseRefill says how the sink with this uid gets all its rows again. The job must be running.
+func AdviseRefill(rt *operator.Runtime, sink string) string {
+	n := notesOf(rt)
+	origins, sources := originsOf(n.plan, sink)
+	if len(origins) == 0 {
+		return "start the job again with its sources in execution.state-recovery.reload"
+	}
+	uids := job.ReloadedWith(n.plan, origins...)
+	_, err := job.ReloadOf(n.plan, uids)
+	if err != nil || len(advice.JoinUIDs(uids...)) > maxReloadBytes {
+		whole := job.ReloadedWith(n.plan, sources...)
+		if _, refused := job.ReloadOf(n.plan, whole); refused == nil {
+			uids = whole
+			err = nil
+		}
+	}
+	if err != nil {
+		return advice.NoReload(err)
+	}
+	return advice.RestartWithReload(rt.JobID, endingOf(n.settings), uids...).String()
+}
+
+// endingOf prefers a stop. Without a folder for its savepoint it chooses a cancel, unless that would
+// delete the state.
+func endingOf(settings map[string]string) advice.Ending {
+	const retain = "RETAIN_ON_CANCELLATION"
+	retention := cmp.Or(settings["execution.checkpointing.externalized-checkpoint-retention"], retain)
+	if settings["execution.checkpointing.savepoint-dir"] == "" && retention == retain {
+		return advice.ByCancel
+	}
+	return advice.ByStop
+}

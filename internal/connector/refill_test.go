@@ -1,0 +1,67 @@
+package connector
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+// copyPlan returns a source of tables, each with a Pick and an operator that keeps it. The sink "all"
+// gets all tables, and the sink "first" only one.
+func copyPlan(tables int) *metapb.Plan {
+	plan := &metapb.Plan{WeirVersion: "0.5"}
+	add := func(op *metapb.Operator, inputs ...*metapb.Input) *metapb.Input {
+		op.Inputs = inputs
+		plan.Operators = append(plan.Operators, op)
+		return &metapb.Input{From: uint32(len(plan.Operators) - 1)}
+	}
+	source := add(&metapb.Operator{Uid: "shop", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, Reloads: true})
+	var kept []*metapb.Input
+	for i := range tables {
+		uid := fmt.Sprint("t", i)
+		pick := add(&metapb.Operator{Uid: uid, Kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, PickedTable: uid}, source)
+		kept = append(kept, add(&metapb.Operator{Uid: uid + "-rows", KeepsTable: true}, pick))
+	}
+	add(&metapb.Operator{Uid: "first", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK}, kept[0])
+	add(&metapb.Operator{Uid: "all", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK}, kept...)
+	return plan
+}
+
+func TestRefill(t *testing.T) {
+	folder := map[string]string{"execution.checkpointing.savepoint-dir": "/s"}
+	deleting := map[string]string{"execution.checkpointing.externalized-checkpoint-retention": "DELETE_ON_CANCELLATION"}
+	for _, c := range []struct {
+		tables   int
+		sink     string
+		settings map[string]string
+		ending   advice.Ending
+		uids     []string
+	}{
+		{2, "first", folder, advice.ByStop, []string{"t0"}},
+		{2, "all", nil, advice.ByCancel, []string{"t0", "t1"}},
+		{200, "all", deleting, advice.ByStop, []string{"shop"}},
+	} {
+		rt := &operator.Runtime{Context: WithNotes(t.Context()), JobID: "j"}
+		NoteJob(rt, copyPlan(c.tables), c.settings)
+		if got, want := AdviseRefill(rt, c.sink), advice.RestartWithReload("j", c.ending, c.uids...).String(); got != want {
+			t.Errorf("%+v: %s, want %s", c, got, want)
+		}
+		for i := range len(c.uids) + 1 {
+			rt.Reload = c.uids[i:]
+			if got := Refills(rt, c.sink); got != (i == 0) {
+				t.Errorf("%+v: the reload of %q refills the sink: %v", c, rt.Reload, got)
+			}
+		}
+	}
+
+	rt, plan := &operator.Runtime{Context: WithNotes(t.Context())}, copyPlan(1)
+	plan.Operators[0].Reloads = false
+	NoteJob(rt, plan, nil)
+	if got := AdviseRefill(rt, "all"); !strings.Contains(got, "without state") {
+		t.Errorf("the source can't reload, and the advice is: %s", got)
+	}
+}
