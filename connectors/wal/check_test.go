@@ -3,6 +3,7 @@ package wal_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -48,6 +49,7 @@ func TestSecondSite(t *testing.T) {
 		}
 	}
 	snapshot := new(metapb.SubtaskSnapshot)
+	verifies := true
 	restore := func(to *table, files *ownedFiles, rt *operator.Runtime) (writer, *operator.Setup) {
 		plan := operator.PlanSetup("table", operator.KeyInfo{})
 		_, err := wal.Sink(to.open).NewWriter(plan)
@@ -57,7 +59,13 @@ func TestSecondSite(t *testing.T) {
 		setup := operator.NewSetup(operator.SetupOptions{
 			UID: "table", Runtime: rt, Declared: plan.Declared(), States: snapshot.OperatorStates, Owned: snapshot.Owned, OwnedStore: files,
 		})
-		w, err := wal.Sink(to.open, wal.FileSize(1)).NewWriter(setup)
+		w, err := wal.Sink(func(s *operator.Setup) (wal.Target[result], error) {
+			target, err := to.open(s)
+			if !verifies {
+				target = struct{ wal.Target[result] }{target}
+			}
+			return target, err
+		}, wal.FileSize(1)).NewWriter(setup)
 		must(err)
 		return w.(writer), setup
 	}
@@ -97,4 +105,22 @@ func TestSecondSite(t *testing.T) {
 	if !slices.Equal(drill.rows, []string{"drill"}) {
 		t.Errorf("the drill has written %q", drill.rows)
 	}
+
+	for _, c := range []struct{ verifies, onCopy, drill, warns bool }{
+		{onCopy: true, warns: true}, {onCopy: true, verifies: true}, {onCopy: true, drill: true}, {},
+	} {
+		var got warnings
+		verifies = c.verifies
+		w, _ = restore(production, files, &operator.Runtime{JobID: "c", OnCopy: c.onCopy, Drill: c.drill, Monitor: &got})
+		must(w.Open())
+		if c.warns != (len(got) == 1 && strings.Contains(got[0], "no wal.Verifier")) {
+			t.Errorf("%+v: the warnings are %q", c, got)
+		}
+	}
 }
+
+// warnings is an operator.Monitor.
+type warnings []string
+
+func (w *warnings) Warn(_, text string)        { *w = append(*w, text) }
+func (*warnings) Waiting(_, _ string, _ error) {}

@@ -95,6 +95,7 @@ func (w *core) Open() error {
 		w.pending.Set(nil)
 		w.taken.Set(nil)
 	}
+	published := len(w.taken.Get()) > 0
 	// Each subtask gets the batches of all subtasks. All batches of one subtask number are kept by
 	// the same subtask, so that they are written in order.
 	other := func(subtask int32) bool { return int(subtask)%rt.Parallelism != rt.Subtask }
@@ -110,7 +111,14 @@ func (w *core) Open() error {
 			return err
 		}
 	}
-	return w.openTarget()
+	if err := w.openTarget(); err != nil {
+		return err
+	}
+	if _, verifies := w.target.(Verifier); rt.OnCopy && published && !verifies && rt.Subtask == 0 {
+		rt.Warn(w.setup.UID(), "the target may be a copy that lacks results from before the snapshot, which are not written again; "+
+			"the sink can't check that, because its wal.Target is no wal.Verifier: compare the target with that of the other site")
+	}
+	return nil
 }
 
 func (w *core) openTarget() (err error) {

@@ -19,8 +19,9 @@
 // result is written exactly once; otherwise at least once. Because batches are written in order, it
 // is enough to store the last checkpoint of each subtask number, as connectors/sqltable does.
 //
-// A Target may lose a batch after the files are deleted. A Target that is also a Verifier can
-// detect that: the sink's state contains the last batch, and the sink asks the Verifier for it.
+// Make a Target that can fail over to a replica a [Verifier]. The sink's state contains the last
+// batch, and the sink asks the Verifier for it. Without one, the sink warns after a recovery at
+// another site; see docs/guarantees.md for what Weir can't detect.
 //
 // A job that is started from a savepoint continues with the savepoint's batches. If the files of a
 // batch are missing and the Target does not have it, the job fails, because results would be lost.
