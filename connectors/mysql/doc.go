@@ -20,7 +20,8 @@
 // lock ends with an error. sql_mode is strict: values that do not fit are refused. time_zone is
 // UTC, so that DATETIME and TIMESTAMP columns have the same times. The address can set each of them
 // to another value. An upsert by an AUTO_INCREMENT column adds NO_AUTO_VALUE_ON_ZERO to sql_mode,
-// so that 0 is a key like any other.
+// so that 0 is a key like any other. A sink turns MariaDB's max_statement_time off, unless the
+// address sets it.
 //
 // A proxy that shares sessions must keep these variables for each client. For ProxySQL, keep
 // mysql-set_query_lock_on_hostgroup on, make the primary's group the default_hostgroup of Weir's

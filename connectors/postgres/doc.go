@@ -14,7 +14,8 @@
 // idle_in_transaction_session_timeout is a minute: if a host is lost within a transaction, its
 // locks are held for that time. lock_timeout is half a minute, so that waiting for a lock ends with
 // an error. The address can set other values. Both are also set in each transaction, because a
-// pooler such as PgBouncer refuses or ignores session settings.
+// pooler such as PgBouncer refuses or ignores session settings. A sink turns
+// statement_timeout and transaction_timeout off in its transactions, unless the address sets them.
 //
 // PgBouncer needs the pool_mode session or transaction. In place of search_path in the address,
 // write the schema in front of the table, or use ALTER ROLE.

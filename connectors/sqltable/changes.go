@@ -24,7 +24,7 @@ import (
 // the value of the one column, or a struct with a field for each. The other columns come from the
 // struct V, which need not have the key. The database user also needs DELETE, and SELECT on the key.
 //
-// At its start the sink warns of constraints and collations that can lose or block rows.
+// At its start the sink warns of constraints, collations and policies that can lose, block or keep rows.
 //
 // Consecutive upserts share a statement, and so do consecutive deletes, so a stream that alternates
 // between them is slower.

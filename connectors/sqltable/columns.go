@@ -69,6 +69,17 @@ func scanRow(d dialect.Dialect, rows *sql.Rows, targets []any) error {
 	return rows.Scan(to...)
 }
 
+// watch returns the argument of scanWatched for the struct row. types are those of the columns.
+func (c *columns) watch(d dialect.Dialect, row reflect.Type, types []*sql.ColumnType, warn func(string)) (watched []exact.Target) {
+	if _, unknown := d.(unknownDialect); unknown {
+		return nil
+	}
+	for i, name := range c.names {
+		watched = append(watched, exact.Target{Watch: exact.NewWatch(name, types[i].DatabaseTypeName(), row.Field(c.fields[i]).Type, warn)})
+	}
+	return watched
+}
+
 // scanWatched is like scanRow, and checks the last targets with those of watched that have a Watch.
 func scanWatched(d dialect.Dialect, rows *sql.Rows, targets []any, watched []exact.Target) error {
 	last := targets[len(targets)-len(watched):]

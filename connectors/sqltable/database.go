@@ -247,12 +247,18 @@ func (p *pool) classified(ctx context.Context, err error) error {
 	}
 	rt := p.rt
 	if rt == nil {
-		rt, _ = ctx.Value((*operator.Runtime)(nil)).(*operator.Runtime) // that of Stream.AsyncMap
+		rt = runtimeOf(ctx)
 	}
 	if rt == nil { // the job may have run before
 		return denial{singleLine{err}}
 	}
 	return rt.Refused(denial{singleLine{err}}, p.worked.Load())
+}
+
+// runtimeOf returns the runtime in the context of a function of Stream.AsyncMap, and otherwise nil.
+func runtimeOf(ctx context.Context) *operator.Runtime {
+	rt, _ := ctx.Value((*operator.Runtime)(nil)).(*operator.Runtime)
+	return rt
 }
 
 // denial is a refused login or a missing permission. It counts as operator.ErrAway, so that the
@@ -350,19 +356,29 @@ func (p *pool) describe(ctx context.Context, table string, columns []string) (al
 
 // transaction runs f in a transaction, with retries.
 func (p *pool) transaction(ctx context.Context, f func(tx *sql.Tx) error) error {
-	return p.retry(ctx, func() error {
-		// With a stricter isolation level MySQL locks the gaps between rows, and subtasks that
-		// write different rows cause deadlocks.
-		tx, err := p.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
-		if err != nil {
-			return err
-		}
-		if err := f(tx); err != nil {
-			_ = tx.Rollback() // an error does not matter: the server rolls back when the connection ends
-			return err
-		}
-		return tx.Commit()
-	})
+	return p.retry(ctx, func() error { return p.transactionOnce(ctx, f) })
+}
+
+// transactionOnce runs f in a transaction. That has no time limit, because a batch can't be divided, and
+// would exceed the limit again in each retry.
+func (p *pool) transactionOnce(ctx context.Context, f func(tx *sql.Tx) error) error {
+	// With a stricter isolation level MySQL locks the gaps between rows, and subtasks that
+	// write different rows cause deadlocks.
+	tx, err := p.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	if untimed := p.dialect.Untimed(); untimed != "" {
+		_, err = tx.ExecContext(ctx, untimed)
+	}
+	if err == nil {
+		err = f(tx)
+	}
+	if err != nil {
+		_ = tx.Rollback() // an error does not matter: the server rolls back when the connection ends
+		return err
+	}
+	return tx.Commit()
 }
 
 // name quotes the name of a table, which may begin with a schema and a dot.

@@ -28,6 +28,7 @@ func (unknownDialect) ComparesRows() bool                   { return false }
 func (unknownDialect) Composites() bool                     { return true }
 func (unknownDialect) DefaultSchema(string) (string, []any) { return "", nil }
 func (unknownDialect) Immediate() string                    { return "" }
+func (unknownDialect) Untimed() string                      { return "" }
 
 func (unknownDialect) Blame(context.Context, *sql.Tx, string, []string, error) []string { return nil }
 
@@ -37,6 +38,14 @@ func (unknownDialect) Catalog(context.Context, dialect.Querier, string) (dialect
 
 func (unknownDialect) Columns(_ context.Context, _ *sql.DB, _ string, names []string) ([]dialect.Column, error) {
 	return make([]dialect.Column, len(names)), nil
+}
+
+func (unknownDialect) Hazards(context.Context, dialect.Querier, string) (dialect.Hazards, error) {
+	return dialect.Hazards{}, nil
+}
+
+func (unknownDialect) Layout(context.Context, dialect.Querier, string) (dialect.Layout, error) {
+	return dialect.Layout{}, nil
 }
 
 func (unknownDialect) Interval(text string) (time.Duration, error) {

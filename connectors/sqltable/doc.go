@@ -13,14 +13,16 @@
 // in the table weir_fence. [Transactions] takes several tables together from one committed state of
 // the source to another.
 //
+// ChangeSink and Transactions warn if somebody else has emptied a table or a partition, and print the
+// reload that fills it again.
+//
 // A job that starts from an older snapshot than its latest one produces later results again. With
 // Upsert they replace the existing rows; without it they are duplicated.
 //
 // # Scans and lookups
 //
 // [Scan] reads each row once that does not change meanwhile. It takes no snapshot of the whole
-// table: a row that changes is read as it is when its range is read, and a new row may be read or
-// not. No column of the key may be NULL, or an ENUM, SET or BIT of MySQL. After an upgrade, a
+// table. No column of the key may be NULL, or an ENUM, SET or BIT of MySQL. After an upgrade, a
 // changed [Where] or address applies to the ranges that are left.
 //
 // [Lookup] reads rows by the value of a column, for Stream.AsyncMap.
@@ -78,6 +80,10 @@ package sqltable
 // to another subtask, but each subtask writes its restored batches before it takes part in a
 // checkpoint, so no new batch passes them.
 //
+// ChangeSink and Transactions also keep in the fence table how many rows each table and partition has
+// at least, and count up to that in each transaction and at each checkpoint. They only warn of a
+// loss, because a consumer may delete rows on purpose, and a failed job would hold back its source.
+//
 // # Transactions
 //
 // Guarantee: the tables go together from one committed state of the source to another. A batch ends
@@ -120,4 +126,5 @@ package sqltable
 // Read database.go, then sink.go, fence.go, insert.go, stage.go and changes.go; writer.go, check.go
 // and refused.go; then scan.go, enumerator.go and reader.go; then lookup.go. copy.go and drill.go
 // have the checks for a recovery at another site. For Transactions, read into.go, transactions.go,
-// group.go and replace.go; then net.go, constraints.go, versions.go and layouts.go.
+// group.go and replace.go; then net.go, constraints.go, versions.go and layouts.go. counts.go and
+// losses.go find emptied tables, and risks.go has the warnings at the start.

@@ -25,7 +25,8 @@ import (
 // A drill negates the hash, so that the next drill does not take the table for production's.
 //
 // A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
-// With subtask −2, it is the version of a table of Transactions.
+// With subtask −2, it is the version of a table of Transactions. With lower numbers, it has the
+// floors of counts.go.
 //
 // NB: persisted; later versions use these columns.
 type fence struct {
@@ -102,6 +103,14 @@ func hashOf(table string) int64 {
 	h := fnv.New64a()
 	h.Write([]byte(table))
 	return int64(h.Sum64()>>1) | 1
+}
+
+// tableKey returns the name of a table with its schema as an operator, which has at most 100 characters.
+func tableKey(table string) string {
+	if len(table) <= 100 {
+		return table
+	}
+	return fmt.Sprintf("%.80s/%x", table, hashOf(table))
 }
 
 // querier is a transaction or a pool.

@@ -19,6 +19,7 @@ type group struct {
 	sink    *transactionSink
 	setup   *operator.Setup
 	state   *operator.OperatorList[tableState]
+	watch   *lossWatch
 	members []*member // sorted by name
 	byName  map[string]*member
 	names   string // of all tables
@@ -66,7 +67,7 @@ func (g *group) open(accepted, waiting []wal.Batch) (err error) {
 }
 
 func (g *group) check(ctx context.Context, accepted []wal.Batch) error {
-	if err := g.pool.retry(ctx, func() error { return g.readCatalogs(ctx, g.pool) }); err != nil {
+	if err := g.pool.transaction(ctx, func(tx *sql.Tx) error { return g.readCatalogs(ctx, tx) }); err != nil {
 		return err
 	}
 	if err := g.checkUnfinished(); err != nil {
@@ -89,7 +90,17 @@ func (g *group) check(ctx context.Context, accepted []wal.Batch) error {
 			return err
 		}
 	}
-	return g.pool.transaction(ctx, func(tx *sql.Tx) error { return g.claim(ctx, tx) })
+	if err := g.pool.transaction(ctx, func(tx *sql.Tx) error { return g.claim(ctx, tx) }); err != nil {
+		return err
+	}
+	for _, m := range g.members {
+		g.pool.warnOfHazards(ctx, m.table, true)
+	}
+	return g.watch.open(ctx, &g.fence, tablesOf(g.members), false)
+}
+
+func tablesOf(members []*member) []string {
+	return each(members, func(m *member) string { return m.table })
 }
 
 // describe reads the types of the columns.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/connectors/internal/exact"
 	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/operator"
 )
@@ -104,6 +105,9 @@ type LookupOf[K comparable, R any] struct {
 	connect sync.Once
 	pool    *pool
 	kind    atomic.Pointer[dialect.Kind] // of the column; nil until a key needs it
+
+	watches sync.Pool // of *[]exact.Target, because each belongs to one request at a time
+	warned  sync.Map  // the texts of the warnings so far
 
 	mu     sync.Mutex
 	cached map[K]*lookupResult[R]
@@ -269,16 +273,21 @@ func (l *LookupOf[K, R]) query(ctx context.Context, text string, key any) (found
 	}
 	defer rows.Close()
 	matcher, lossy := l.database.(keyMatcher)
+	watched, _ := l.watches.Get().(*[]exact.Target)
 	var types []*sql.ColumnType
-	if lossy {
+	if lossy || watched == nil {
 		if types, err = rows.ColumnTypes(); err != nil {
 			return nil, err
 		}
 	}
+	if watched == nil {
+		watched = new(l.columns.watch(l.pool.dialect, reflect.TypeFor[R](), types[1:], warnOnce(runtimeOf(ctx), &l.warned, l.table)))
+	}
+	defer l.watches.Put(watched)
 	for rows.Next() {
 		var row R
 		var stored any
-		err := scanRow(l.pool.dialect, rows, l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem()))
+		err := scanWatched(l.pool.dialect, rows, l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem()), *watched)
 		if lossy && stored != nil && !matcher.Matches(types[0].DatabaseTypeName(), stored, key) {
 			continue // even if the rest of this row does not fit R
 		}
@@ -288,6 +297,15 @@ func (l *LookupOf[K, R]) query(ctx context.Context, text string, key any) (found
 		found = append(found, row)
 	}
 	return found, rows.Err()
+}
+
+// warnOnce returns a function that adds a text to warned, and warns if it is new. rt may be nil.
+func warnOnce(rt *operator.Runtime, warned *sync.Map, table string) func(string) {
+	return func(text string) {
+		if _, seen := warned.LoadOrStore(text, true); !seen && rt != nil {
+			rt.Warn("", "lookup in table "+table+": "+text)
+		}
+	}
 }
 
 // open creates the pool. Its connections close when they are idle, and the pool when the lookup is

@@ -189,8 +189,7 @@ func (r *reader[T]) query(ctx context.Context, s *split) (sent bool, err error) 
 
 // watch sets r.watched for the columns of rows that follow those of the key.
 func (r *reader[T]) watch(rows *sql.Rows, keys int) error {
-	_, unknown := r.pool.dialect.(unknownDialect)
-	if unknown || r.watched != nil {
+	if r.watched != nil {
 		return nil
 	}
 	types, err := rows.ColumnTypes()
@@ -198,10 +197,7 @@ func (r *reader[T]) watch(rows *sql.Rows, keys int) error {
 		return err
 	}
 	warn := func(text string) { r.c.Warn(r.c.UID, "table "+r.scan.table+": "+text) }
-	for i, name := range r.scan.columns.names {
-		t := reflect.TypeFor[T]().Field(r.scan.columns.fields[i]).Type
-		r.watched = append(r.watched, exact.Target{Watch: exact.NewWatch(name, types[keys+i].DatabaseTypeName(), t, warn)})
-	}
+	r.watched = r.scan.columns.watch(r.pool.dialect, reflect.TypeFor[T](), types[keys:], warn)
 	return nil
 }
 

@@ -94,6 +94,12 @@ func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) er
 	if err := r.group.suspendConstraints(ctx, tx); err != nil {
 		return err
 	}
+	tables := r.group.watch.of(tablesOf(members)...)
+	return r.group.fence.counting(ctx, tx, tables, r.batch.Records, func() error { return r.replace(ctx, tx, members) })
+}
+
+// replace deletes the rows of the changed keys, and inserts those that remain.
+func (r *replacement) replace(ctx context.Context, tx *sql.Tx, members []*member) (err error) {
 	r.parts = map[*member]*part{}
 	for _, m := range members {
 		p := &part{careful: careful{target: m.target, batch: r.batch, current: m.target.remove, reordered: true}, active: true}

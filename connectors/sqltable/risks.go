@@ -10,15 +10,53 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 )
 
-// This file finds what in the table of a ChangeSink can lose or block rows.
+// This file finds what in the table of a sink can lose or block rows. That never fails, because a sink
+// works without the catalog.
 
-// warnOfRisks never fails, because the sink works without the catalog. fields are those of a record.
-func (t *target) warnOfRisks(ctx context.Context, fields []reflect.Value) {
-	rt := t.pool.rt
-	c, err := t.pool.dialect.Catalog(ctx, t.pool, t.table)
+// warnOfHazards is for all sinks. deletes is set if the sink deletes rows.
+func (p *pool) warnOfHazards(ctx context.Context, table string, deletes bool) {
+	var h dialect.Hazards
+	err := p.retry(ctx, func() (err error) {
+		h, err = p.dialect.Hazards(ctx, p, table)
+		return err
+	})
 	if err != nil {
-		rt.Log.Info("the constraints of the table can't be read, so the sink does not warn of them", "table", t.table, "error", singleLine{err})
+		p.warnUnread(ctx, table, err)
 		return
+	}
+	if len(h.Unlogged) > 0 {
+		some := h.Unlogged[:min(len(h.Unlogged), maxNamed)]
+		more := ""
+		if len(some) < len(h.Unlogged) {
+			more = fmt.Sprintf(", like %d more partitions", len(h.Unlogged)-1)
+		}
+		p.rt.Warn(p.uid, fmt.Sprintf("table %s: %s is UNLOGGED%s, so a crash of the server or a failover empties it, and the sink does not write "+
+			"those rows again; run: ALTER TABLE %s SET LOGGED", table, some[0], more, strings.Join(some, " SET LOGGED; ALTER TABLE ")))
+	}
+	if deletes && len(h.Keepers) > 0 {
+		p.rt.Warn(p.uid, fmt.Sprintf("table %s: %s can skip the sink's deletes without an error, so that deleted rows stay; "+
+			"let the sink's user see and delete all rows", table, strings.Join(h.Keepers, " and ")))
+	}
+}
+
+func (p *pool) warnUnread(ctx context.Context, table string, err error) {
+	if ctx.Err() == nil {
+		p.rt.Warn(p.uid, fmt.Sprintf("table %s: its definition can't be read, so the sink can't tell whether that loses or blocks rows: %v", table, err))
+	}
+}
+
+// warnOfRisks is for a ChangeSink. fields are those of a record. It reports whether a foreign key may
+// delete rows of the table.
+func (t *target) warnOfRisks(ctx context.Context, fields []reflect.Value) (cascades bool) {
+	rt := t.pool.rt
+	var c dialect.Catalog
+	err := t.pool.retry(ctx, func() (err error) {
+		c, err = t.pool.dialect.Catalog(ctx, t.pool, t.table)
+		return err
+	})
+	if err != nil {
+		t.pool.warnUnread(ctx, t.table, err)
+		return false
 	}
 	keys := t.columns[:t.remove.columns]
 	other := ""
@@ -28,11 +66,17 @@ func (t *target) warnOfRisks(ctx context.Context, fields []reflect.Value) {
 	var risks []string
 	for _, k := range c.ForeignKeys {
 		risks = append(risks, foreignKeyRisk(k)+"; drop the foreign key"+other)
+		cascades = cascades || k.From && (k.OnDelete == "CASCADE" || k.OnDelete == "")
 	}
 	for _, x := range c.Indexes {
-		if rt.Parallelism > 1 && spansKeys(x, keys) {
+		switch {
+		case !spansKeys(x, keys):
+		case rt.Parallelism > 1:
 			risks = append(risks, fmt.Sprintf("index %s can block rows: if a value moves from one key to another, the subtask of the new key may write first, "+
-				"and fail at each start; give the sink and the operators before it weir.Parallelism(1), or drop the index%s", x.Name, other))
+				"and fail at each start; drop the index%s", x.Name, other))
+		default:
+			risks = append(risks, fmt.Sprintf("index %s can block a load or reload: if a value has moved from one key to another, the row of the new key "+
+				"may arrive first, and fail at each start; drop the index%s", x.Name, other))
 		}
 	}
 	for _, l := range c.Loose {
@@ -44,6 +88,7 @@ func (t *target) warnOfRisks(ctx context.Context, fields []reflect.Value) {
 	for _, risk := range risks {
 		rt.Warn(t.pool.uid, "table "+t.table+": "+risk)
 	}
+	return cascades
 }
 
 // foreignKeyRisk holds at any parallelism: sinks commit independently, and a load has no order.

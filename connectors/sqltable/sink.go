@@ -161,8 +161,11 @@ func (s *sink[T]) NewWriter(setup *operator.Setup) (operator.Writer[T], error) {
 	if s.fields != nil {
 		w.fields = s.fields(&w.record)
 	}
+	if s.deletes != nil {
+		w.watch = newLossWatch(setup)
+	}
 	log, err := wal.Sink(func(setup *operator.Setup) (wal.Target[T], error) {
-		t, err := openTarget(s.destination, setup, w.accepted, w.waiting, w.fields, s.deletes != nil)
+		t, err := openTarget(s.destination, setup, w.accepted, w.waiting, w.fields, w.watch)
 		if err != nil {
 			return nil, err
 		}
@@ -192,25 +195,26 @@ type target struct {
 
 	columns []string
 	remove  *insertion // the statement for deletes; nil unless the records are changes
+	watch   *lossWatch // nil unless the sink is a ChangeSink
 }
 
 // openTarget returns the target of a subtask. accepted and waiting are the restored batches of all subtasks.
-// fields are those of a record, by column, and nil for a RowSink. changes is set for a ChangeSink.
-func openTarget(d destination, setup *operator.Setup, accepted, waiting []wal.Batch, fields []reflect.Value, changes bool) (*target, error) {
+// fields are those of a record, by column, and nil for a RowSink. Only a ChangeSink has a watch.
+func openTarget(d destination, setup *operator.Setup, accepted, waiting []wal.Batch, fields []reflect.Value, watch *lossWatch) (*target, error) {
 	rt := setup.Runtime()
 	p, err := open(d.database, 1, d.config.patience, rt, setup.UID())
 	if err != nil {
 		return nil, err
 	}
 	t := &target{
-		pool: p, table: d.table, columns: d.columns,
+		pool: p, table: d.table, columns: d.columns, watch: watch,
 		insert: newInsertion(d.database, name(d.database, d.table), d.columns, d.config.keys),
 		fence:  newFence(p, d.config, d.table),
 	}
 	if fields == nil { // other records have their dates when they enter the log
 		t.insert.zone = d.config.zone
 	}
-	if changes {
+	if watch != nil {
 		t.remove = t.insert.removalOf(len(t.insert.keys))
 	}
 	switch {
@@ -222,11 +226,15 @@ func openTarget(d destination, setup *operator.Setup, accepted, waiting []wal.Ba
 	if err == nil {
 		err = t.open(rt.Context, rt.Subtask)
 	}
+	if err == nil && rt.Subtask == 0 {
+		p.warnOfHazards(rt.Context, t.table, watch != nil)
+	}
+	if err == nil && watch != nil {
+		cascades := rt.Subtask == 0 && t.warnOfRisks(rt.Context, fields)
+		err = watch.open(rt.Context, &t.fence, []string{t.table}, cascades)
+	}
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
-	}
-	if changes && rt.Subtask == 0 {
-		t.warnOfRisks(rt.Context, fields)
 	}
 	p.worked.Store(true)
 	return t, nil
@@ -326,7 +334,8 @@ func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Conte
 				return err
 			}
 		}
-		if err := rows(ctx, tx); err != nil {
+		err := t.fence.counting(ctx, tx, t.watch.of(t.table), b.Records, func() error { return rows(ctx, tx) })
+		if err != nil {
 			if !turns && t.pool.cause(err) == dialect.Deadlock {
 				t.takesTurns = true
 				return finalError{err} // the time for retries begins again

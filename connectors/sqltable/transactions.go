@@ -84,6 +84,7 @@ func (s *transactionSink) newGroup(setup *operator.Setup) (*group, error) {
 	}
 	g.names = strings.Join(tables, ", ")
 	g.state = setup.UnionList[tableState]("tables").MarkBookkeeping()
+	g.watch = newLossWatch(setup)
 	return g, nil
 }
 
@@ -144,6 +145,11 @@ func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	}
 	w.atCommit = false
 	return w.logHooks.Prepare(id)
+}
+
+// Commit implements operator.Committer.
+func (w *transactionWriter) Commit(id stream.CheckpointID) error {
+	return w.group.watch.afterCommit(w.logHooks.Commit(id))
 }
 
 // CheckTarget implements connector.TargetChecker.

@@ -42,13 +42,7 @@ func (g *group) versionOf(b wal.Batch) version {
 	return version{writer, int64(b.Checkpoint)}
 }
 
-// versionKey returns the name of the table with its schema, in at most 100 characters.
-func (m *member) versionKey() string {
-	if len(m.catalog.Name) <= 100 {
-		return m.catalog.Name
-	}
-	return fmt.Sprintf("%.80s/%x", m.catalog.Name, hashOf(m.catalog.Name))
-}
+func (m *member) versionKey() string { return tableKey(m.catalog.Name) }
 
 // each returns the results of f for members.
 func each(members []*member, f func(*member) string) []string {

@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
 )
 
 // logHooks are the methods of the writer of package wal, except Write.
@@ -33,6 +34,7 @@ type writer[T any] struct {
 	setup *operator.Setup
 	codec codec.Codec[T]
 	typed *typedTarget[T] // set by Open
+	watch *lossWatch      // nil unless the sink is a ChangeSink
 
 	accepted, waiting []wal.Batch // the restored batches of all subtasks
 
@@ -45,6 +47,11 @@ type writer[T any] struct {
 func (w *writer[T]) Open() error {
 	w.accepted, w.waiting = w.Restored() // the log keeps only those of this subtask
 	return w.logHooks.Open()
+}
+
+// Commit implements operator.Committer.
+func (w *writer[T]) Commit(id stream.CheckpointID) error {
+	return w.watch.afterCommit(w.logHooks.Commit(id))
 }
 
 // Write implements operator.Writer.

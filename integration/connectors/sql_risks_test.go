@@ -3,12 +3,15 @@
 package connectors
 
 import (
+	"context"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/operator"
 )
 
 // testRisksOfChanges checks the warnings of ChangeSink, also for a user with only the permissions it needs.
@@ -22,7 +25,7 @@ func (s *server) testRisksOfChanges(t *testing.T) {
 	}
 	risks := []risk{
 		{exact + ", UNIQUE (v, k), other CHAR(3)", 2, ""},
-		{exact + ", CONSTRAINT second UNIQUE (v)", 1, ""},
+		{exact + ", CONSTRAINT second UNIQUE (v)", 1, "index second can block a load"},
 		{exact + ", CONSTRAINT second UNIQUE (v)", 2, "index second can block"},
 		{strings.Replace(exact, "VARCHAR", "CHAR", 1), 1, "column k has the type"},
 		{exact + foreign, 1, "block rows"},
@@ -61,5 +64,28 @@ func (s *server) testPaddedKey(t *testing.T) {
 	err := applyChanges(t, s, "binary_key", upserted("a", 1), upserted("ab", 2), upserted("abcd", 3), deleted("a"), deleted("abcd"))
 	if got := s.read(t, "SELECT v FROM binary_key"); err != nil || !slices.Equal(got, []string{"2"}) {
 		t.Errorf("the table has %q (%v), want 2", got, err)
+	}
+}
+
+// testChangedByLookup checks that concurrent requests warn once of a value that their field changes.
+func (s *server) testChangedByLookup(t *testing.T) {
+	s.create(t, "amounts", "k INT PRIMARY KEY, v DECIMAL(30, 2)")
+	s.exec(t, "INSERT INTO amounts VALUES (1, 12.5), (2, 12345678901234567890.12)")
+	monitor := &sqlMonitor{}
+	ctx := context.WithValue(t.Context(), (*operator.Runtime)(nil), &operator.Runtime{Monitor: monitor})
+	amounts := sqltable.Lookup[int, struct{ V float64 }](s.Database(servers.SQLLogin), "amounts", "k")
+	for key, want := range []int{0, 0, 1} {
+		var requests sync.WaitGroup
+		for range 8 {
+			requests.Go(func() {
+				if row, found, err := amounts.Get(ctx, key); err != nil || found != (row.V > 0) || found != (key > 0) {
+					t.Errorf("key %d has the row %v: %v", key, row, err)
+				}
+			})
+		}
+		requests.Wait()
+		if got := monitor.warnings; len(got) != want || want > 0 && !strings.Contains(got[0], "table amounts: column v changes") {
+			t.Errorf("after key %d the warnings are %q, want %d", key, got, want)
+		}
 	}
 }

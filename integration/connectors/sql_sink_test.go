@@ -26,16 +26,21 @@ func TestMariaDB(t *testing.T)  { runSQLSuite(t, servers.StartMariaDB) }
 func TestMySQL(t *testing.T)    { runSQLSuite(t, servers.StartMySQL) }
 func TestPostgres(t *testing.T) { runSQLSuite(t, servers.StartPostgres) }
 
-// runSQLSuite starts a server and runs all SQL tests against it.
-func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
-	t.Parallel() // the suites mostly wait
-	on := start(t)
+// connect gives a server the connections of the test.
+func connect(t *testing.T, on *servers.SQL) *server {
 	c, err := on.Database(servers.SQLLogin).Connector()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &server{SQL: on, db: sql.OpenDB(c)}
 	t.Cleanup(func() { _ = s.db.Close() })
+	return s
+}
+
+// runSQLSuite starts a server and runs all SQL tests against it.
+func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
+	t.Parallel() // the suites mostly wait
+	s := connect(t, start(t))
 	s.exec(t, "CREATE USER reader IDENTIFIED BY 'r'")
 	t.Run("zombie", s.testZombie)
 	t.Run("rescale", s.testRescale)
@@ -78,7 +83,11 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("impossible keys", s.testImpossibleKeys)
 	t.Run("planned types", s.testPlannedTypes)
 	t.Run("composite key", s.testCompositeKey)
+	t.Run("odd names", s.testOddNames)
+	t.Run("emptied", s.testEmptied)
+	t.Run("changed by a lookup", s.testChangedByLookup)
 	if s.Name == "postgres" {
+		t.Run("blame", s.testBlame)
 		t.Run("random rows", s.testRandomRows)
 		t.Run("transactions", s.testTransactions)
 	}

@@ -35,10 +35,16 @@ type Dialect interface {
 	// DefaultSchema returns a query for the schema in which the server finds a table that is named
 	// without one, or "".
 	DefaultSchema(table string) (query string, args []any)
+	// Hazards finds what may change the rows of a table without an error.
+	Hazards(ctx context.Context, q Querier, table string) (Hazards, error)
 	// Immediate returns a statement after which a transaction defers no constraint, or "".
 	Immediate() string
 	// Interval converts the text of an interval.
 	Interval(text string) (time.Duration, error)
+	// Layout returns the parts of a table that the user can count cheaply.
+	Layout(ctx context.Context, q Querier, table string) (Layout, error)
+	// Untimed returns a statement that lifts the server's time limits for a transaction, or "".
+	Untimed() string
 }
 
 // Cause is what an error is about.

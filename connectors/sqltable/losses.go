@@ -1,0 +1,170 @@
+package sqltable
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/operator"
+)
+
+// This file warns of the losses that counts.go finds. The fence table has their number, and the sink's
+// state the number of those that no longer matter. So each attempt warns again, also one that returns
+// to the snapshot from before a reload.
+
+const (
+	// countWithin is how long a checkpoint waits for a count, as when VACUUM FULL has locked the table.
+	countWithin = 3 * time.Second
+	// maxNamed limits the tables that a warning names, so that it has room for its command.
+	maxNamed = 5
+)
+
+// settledLosses is an element of the state "losses". Only subtask 0 has any.
+//
+// NB: persisted; fields may be added.
+type settledLosses struct {
+	Table  string // see tableKey
+	Job    string // the run id of the job that has stored the element
+	Losses int64
+}
+
+// lossWatch belongs to a subtask of a sink that keeps tables equal to its changes.
+type lossWatch struct {
+	state *operator.OperatorList[settledLosses]
+
+	// The following fields are set by open.
+	fence  *fence
+	tables []*counted // sorted by key, which is the order of locks; empty if they can't be counted
+	silent bool       // the subtask only keeps the floors
+	warned map[*counted]bool
+}
+
+func newLossWatch(setup *operator.Setup) *lossWatch {
+	return &lossWatch{state: setup.UnionList[settledLosses]("losses").MarkBookkeeping(), warned: map[*counted]bool{}}
+}
+
+// open counts the tables. cascades means that deletes in other tables may remove their rows, which is
+// no loss.
+func (w *lossWatch) open(ctx context.Context, f *fence, tables []string, cascades bool) error {
+	rt := f.pool.rt
+	restored := slices.Clone(w.state.Get())
+	w.state.Set(nil)
+	w.fence = f
+	w.silent = cascades || rt.Subtask > 0
+	err := f.pool.transaction(ctx, func(tx *sql.Tx) error { return w.count(ctx, tx, tables) })
+	if err != nil {
+		w.tables = nil
+	}
+	switch {
+	case ctx.Err() != nil || f.pool.fault(err) == Passing:
+		return err
+	case w.silent:
+	case err != nil: // the sink can write without the counts
+		w.state.Set(restored)
+		rt.Warn(f.pool.uid, fmt.Sprintf("the sink would not notice if %s were emptied: %v", describeTables(tables), err))
+	default:
+		w.restore(restored)
+	}
+	return nil
+}
+
+func (w *lossWatch) count(ctx context.Context, tx *sql.Tx, tables []string) error {
+	w.tables = nil
+	for _, table := range tables {
+		c := &counted{table: table}
+		if err := w.fence.readLayout(ctx, tx, c); err != nil {
+			return err
+		}
+		c.key = tableKey(c.layout.Name)
+		w.tables = append(w.tables, c)
+	}
+	slices.SortFunc(w.tables, func(a, b *counted) int { return strings.Compare(a.key, b.key) })
+	for _, c := range w.tables {
+		if err := w.fence.add(ctx, tx, "", c.key, floorRow, 0); err != nil {
+			return err
+		}
+	}
+	return w.fence.recount(ctx, tx, w.tables, 0)
+}
+
+// restore sets the state, with an element for each of w.tables. Earlier losses do not matter for a table
+// that is new to the sink, or that this job begins to load again.
+func (w *lossWatch) restore(restored []settledLosses) {
+	p := w.fence.pool
+	refills := connector.Refills(p.rt, p.uid)
+	for _, c := range w.tables {
+		settled := c.losses
+		i := slices.IndexFunc(restored, func(s settledLosses) bool { return s.Table == c.key })
+		if i >= 0 && (!refills || restored[i].Job == w.fence.job) {
+			settled = min(settled, restored[i].Losses) // the database may be an older copy
+		}
+		w.state.Append(settledLosses{c.key, w.fence.job, settled})
+	}
+	w.warn()
+	if p.rt.AcceptLoss {
+		for i, c := range w.tables {
+			w.state.Get()[i].Losses = c.losses
+		}
+		clear(w.warned)
+	}
+}
+
+// of returns the counted tables among those with these names. w is nil for a sink of plain records.
+func (w *lossWatch) of(tables ...string) []*counted {
+	if w == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(w.tables), func(c *counted) bool { return !slices.Contains(tables, c.table) })
+}
+
+// afterCommit is called with the result of each commit, and returns it. So a loss is also found while
+// the sink gets no changes.
+func (w *lossWatch) afterCommit(failure error) error {
+	if failure != nil || w == nil || w.silent || len(w.tables) == 0 {
+		return failure
+	}
+	p := w.fence.pool
+	ctx, cancel := context.WithTimeout(p.rt.Context, countWithin)
+	defer cancel()
+	err := p.transactionOnce(ctx, func(tx *sql.Tx) error {
+		return w.fence.recountIf(ctx, tx, w.tables, func(t *tally) bool { return len(t.changed(0)) > 0 })
+	})
+	if err != nil {
+		p.rt.Log.Info("the rows of the tables can't be counted now; the next checkpoint or write counts them", "error", singleLine{err})
+	}
+	w.warn()
+	return nil
+}
+
+// warn warns once for each table in an attempt, because a consumer may empty a table again and again.
+func (w *lossWatch) warn() {
+	var emptied []string
+	for i, c := range w.tables {
+		settled := &w.state.Get()[i].Losses
+		*settled = min(*settled, c.losses) // the rows of the fence table may have been deleted
+		if c.losses > *settled && !w.warned[c] {
+			w.warned[c] = true
+			emptied = append(emptied, c.table)
+		}
+	}
+	if len(emptied) == 0 {
+		return
+	}
+	p := w.fence.pool
+	p.rt.Warn(p.uid, fmt.Sprintf("the target has lost most or all rows of %s, or of a partition, although the sink has not deleted them; "+
+		"the job goes on, and writes each of those rows only when it changes; %s", describeTables(emptied), connector.AdviseRefill(p.rt, p.uid)))
+}
+
+func describeTables(tables []string) string {
+	switch {
+	case len(tables) == 1:
+		return "table " + tables[0]
+	case len(tables) > maxNamed:
+		return fmt.Sprintf("the tables %s and %d more", strings.Join(tables[:maxNamed], ", "), len(tables)-maxNamed)
+	}
+	return "the tables " + strings.Join(tables, ", ")
+}
