@@ -88,6 +88,8 @@ type system struct {
 	// prepared returns the sorted names of a target's unpublished transactions. It is nil if the sink
 	// keeps none there.
 	prepared func(target string) []string
+	// empty removes all rows of a table. refill puts them back.
+	empty func(target string) (refill func())
 
 	// proxy carries the connector's connections. It is nil if there is no server.
 	proxy *servers.Proxy

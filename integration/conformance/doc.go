@@ -20,7 +20,8 @@
 //
 // The connectors of tables also get updates and deletes (table_test.go). Half of a run's jobs have
 // the connector behind wrappers (wrapper_test.go), and a bounded source is always behind one that
-// throttles it. faulty_test.go shows that the oracle finds sinks that ignore changes.
+// throttles it. faulty_test.go shows that the oracle finds sinks that ignore changes. A sink of
+// changes must warn if its table is emptied (emptied_test.go), and after no other step.
 //
 //	go test ./integration/conformance                           # the connectors that need no server
 //	go test -tags servers ./integration/conformance             # all

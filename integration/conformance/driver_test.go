@@ -84,6 +84,9 @@ func newRun(t *testing.T, a adapter, seed uint64) *run {
 	if r.sink == nil {
 		r.adapter.without = except(a.without, because("a source has no results to commit", "uid-before-commit", "predecessor", "target-behind"))
 	}
+	if r.sink == nil || !a.deletes {
+		r.adapter.without = except(r.adapter.without, because("only a sink of changes keeps a table; consumers remove other results", "target-emptied"))
+	}
 	if r.system.loseDeletes == nil {
 		r.adapter.without = except(r.adapter.without, because("only the source of a table before WithOldRows is loaded again", "reload"))
 	}
@@ -121,6 +124,9 @@ func (r *run) takeSteps() {
 		r.advance(r.main)
 		r.verify(r.main.program.Output, !r.adapter.holdsBack)
 		r.checkNothingHidden(r.events(r.main.job)...)
+		if alarms := r.emptiedWarnings(); len(alarms) > 0 {
+			r.fail("the target is whole, and the job warns: %s", alarms[0])
+		}
 		r.t.Logf("%s: %v", s.name, time.Since(began).Round(time.Millisecond))
 	}
 	r.step = "end"

@@ -27,7 +27,9 @@ func kafkaAdapters(owner *testing.T) []adapter {
 	})
 	mode := func(a adapter, format string, setUp func(*kafkaSystem)) adapter {
 		a.covers = []string{"kafka", format}
-		a.without = because("transactions are copied only with a whole broker; see integration/connectors", "target-behind")
+		a.without = except(
+			because("transactions are copied only with a whole broker; see integration/connectors", "target-behind"),
+			because("the sink can't tell deleted records from those that retention or compaction has removed", "target-emptied"))
 		a.open = func(t *testing.T, id string) *system {
 			k := openKafka(t, start(t), id)
 			k.compacted = a.replaces

@@ -106,14 +106,22 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 		b.toEither(in, sqltable.Sink[record](database(b), b.target, opts...), sqltable.Sink[renamed](database(b), b.target, opts...))
 	}
 	s.backUp = func(table string) func() { return backUpTable(exec, user, table) }
+	s.empty = func(table string) func() {
+		exec("CREATE TABLE %s_removed AS SELECT * FROM %[1]s", table)
+		exec("TRUNCATE %s", table)
+		return func() {
+			exec("INSERT INTO %s SELECT * FROM %[1]s_removed", table)
+			exec("DROP TABLE %s_removed", table)
+		}
+	}
 	s.published = func(table string) ([]record, error) { return selectAll(admin, table, amounts) }
 	return s
 }
 
 // backUpTable is system.backUp. It includes the rows of the run id in the fence table, which all runs share,
-// and the row that sqltable.Transactions has there for the table.
+// and the rows that the sinks of changes have there for the table.
 func backUpTable(exec func(string, ...any), id, table string) (restore func()) {
-	fence := fmt.Sprintf("weir_fence WHERE LEFT(operator, %d) = '%s_' OR operator = 'public.%s'", len(id)+1, id, table)
+	fence := fmt.Sprintf("weir_fence WHERE LEFT(operator, %d) = '%s_' OR operator IN ('public.%s', 'weir.%[3]s')", len(id)+1, id, table)
 	exec("CREATE TABLE %s_rows AS SELECT * FROM %[1]s", table)
 	exec("CREATE TABLE %s_fence AS SELECT * FROM %s", table, fence)
 	return func() {

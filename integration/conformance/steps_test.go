@@ -45,6 +45,7 @@ var steps = []step{
 	{"target-behind", (*run).recoverBehind},
 	{"drill", (*run).drill},
 	{"reload", (*run).reload},
+	{"target-emptied", (*run).emptyTarget},
 	{"quiet", (*run).quiet},
 	{"outage", (*run).outage},
 	{"password", (*run).newPassword},

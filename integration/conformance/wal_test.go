@@ -14,7 +14,7 @@ import (
 
 var withoutConnections = except(
 	because("connections belong to the wal.Target, such as that of sqltable", "outage", "password"),
-	because("only a wal.Verifier, such as that of sqltable, knows what it has lost", "target-behind"))
+	because("only a wal.Verifier, such as that of sqltable, knows what it has lost", "target-behind", "target-emptied"))
 
 func walAdapters() []adapter {
 	return []adapter{{
