@@ -193,7 +193,7 @@ func eachRow(ctx context.Context, tx *sql.Tx, query string, args, targets []any,
 	return rows.Err()
 }
 
-// recount locks the floors of tables until tx ends, sets them anew, and records a loss. tx has applied
+// recount locks the floors of tables until tx ends, sets them again, and records a loss. tx has applied
 // that many changes.
 func (f *fence) recount(ctx context.Context, tx *sql.Tx, tables []*counted, changes int64) error {
 	if len(tables) == 0 {

@@ -52,6 +52,9 @@ func newLossWatch(setup *operator.Setup) *lossWatch {
 func (w *lossWatch) open(ctx context.Context, f *fence, tables []string, cascades bool) error {
 	rt := f.pool.rt
 	restored := slices.Clone(w.state.Get())
+	if rt.Drill && rt.OnCopy { // the state describes the tables of the original job
+		restored = nil
+	}
 	w.state.Set(nil)
 	w.fence = f
 	w.silent = cascades || rt.Subtask > 0
@@ -156,7 +159,7 @@ func (w *lossWatch) warn() {
 	}
 	p := w.fence.pool
 	p.rt.Warn(p.uid, fmt.Sprintf("the target has lost most or all rows of %s, or of a partition, although the sink has not deleted them; "+
-		"the job goes on, and writes each of those rows only when it changes; %s", describeTables(emptied), connector.AdviseRefill(p.rt, p.uid)))
+		"the job continues, and writes each of those rows only when it changes; %s", describeTables(emptied), connector.AdviseRefill(p.rt, p.uid)))
 }
 
 func describeTables(tables []string) string {

@@ -191,6 +191,7 @@ func (s *server) createKeeper(t *testing.T) {
 func (s *server) testEmptied(t *testing.T) {
 	s.createKeeper(t)
 	t.Run("ways", func(t *testing.T) { s.eachMirror(t, "ways", (*mirror).testWays) })
+	t.Run("shapes", s.testShapes)
 	t.Run("random", func(t *testing.T) { s.eachMirror(t, "random", (*mirror).testRandom) })
 	t.Run("during a write", func(t *testing.T) { s.eachMirror(t, "racing", (*mirror).testDuringWrite) })
 	t.Run("lasts", func(t *testing.T) { s.eachMirror(t, "lasts", (*mirror).testWarningLasts) })
@@ -238,6 +239,60 @@ func (m *mirror) testWays() {
 			m.reload(150)
 			m.check("after a reload", false)
 		}
+	}
+}
+
+// testShapes empties other kinds of tables, for a user who may read only named columns.
+func (s *server) testShapes(t *testing.T) {
+	const create = "CREATE TABLE @ (k INT PRIMARY KEY, v INT)"
+	type shape struct {
+		create        []string
+		keeps, breaks string
+	}
+	shapes := map[string]shape{}
+	const grant = "GRANT SELECT (k, v), INSERT, UPDATE, DELETE ON @ TO keeper"
+	if s.Name == "postgres" {
+		many := []string{create + " PARTITION BY LIST (k)"}
+		for k := range 150 {
+			many = append(many, fmt.Sprintf("CREATE TABLE @_%d PARTITION OF @ FOR VALUES IN (%[1]d)", k))
+		}
+		shapes["viewed"] = shape{[]string{"CREATE TABLE @_base (k INT PRIMARY KEY, v INT)", "CREATE VIEW @ AS SELECT * FROM @_base"},
+			"UPDATE @ SET v = 2", "TRUNCATE @_base"}
+		shapes["many"] = shape{many, "ALTER TABLE @_1 RENAME TO @_one", "TRUNCATE @"}
+		shapes["hashed"] = shape{[]string{create + " PARTITION BY HASH (k)",
+			"CREATE TABLE @_0 PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 0)", "GRANT SELECT ON @_0 TO keeper",
+			"CREATE TABLE @_1 PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 1)"}, "VACUUM FULL @", "TRUNCATE @_0"}
+		shapes["nested"] = shape{[]string{create + " PARTITION BY RANGE (k)", "CREATE TABLE @_rest PARTITION OF @ DEFAULT",
+			"CREATE TABLE @_low PARTITION OF @ FOR VALUES FROM (0) TO (9) PARTITION BY LIST (k)",
+			"CREATE TABLE @_one PARTITION OF @_low FOR VALUES IN (1)", "CREATE TABLE @_others PARTITION OF @_low DEFAULT"}, "VACUUM FULL @", "TRUNCATE @_one"}
+	} else {
+		shapes["hashed"] = shape{[]string{create + " PARTITION BY HASH (k) PARTITIONS 2"},
+			"ALTER TABLE @ ADD PARTITION PARTITIONS 4", "ALTER TABLE @ TRUNCATE PARTITION p3"}
+		shapes["nested"] = shape{[]string{create + " PARTITION BY RANGE (k) SUBPARTITION BY HASH (k) SUBPARTITIONS 2 " +
+			"(PARTITION low VALUES LESS THAN (9), PARTITION rest VALUES LESS THAN MAXVALUE)"}, "OPTIMIZE TABLE @", "ALTER TABLE @ TRUNCATE PARTITION low"}
+	}
+	for name, shape := range shapes {
+		m := &mirror{t: t, s: s, table: name, job: name}
+		m.exec(append(shape.create, grant)...)
+		m.start(2, nil)
+		m.apply(load(120)...)
+		m.exec(shape.keeps)
+		m.apply()
+		m.check(name+": after "+shape.keeps, false)
+		m.exec(shape.breaks)
+		m.apply()
+		m.check(name+": after "+shape.breaks, true)
+	}
+
+	m := &mirror{t: t, s: s, table: "cascaded", job: "cascaded"}
+	m.exec("CREATE TABLE @_parent (k INT PRIMARY KEY)", "INSERT INTO @_parent VALUES (1)",
+		"CREATE TABLE @ (k INT PRIMARY KEY, v INT, FOREIGN KEY (v) REFERENCES @_parent (k) ON DELETE CASCADE)", grant)
+	m.start(2, nil)
+	m.apply(load(9)...)
+	m.exec("DELETE FROM @_parent") // as the sink of the parents does
+	m.apply()
+	if got := m.warnings(); len(got) != 1 || !strings.Contains(got[0], "foreign key") {
+		t.Errorf("after a cascade the warnings are %q, want only that of the foreign key", got)
 	}
 }
 
@@ -348,6 +403,12 @@ func (m *mirror) testWarningLasts() {
 	m.start(2, nil)
 	m.apply(load(10)...)
 	m.check("after a start without state", false)
+
+	// A drill's table has the same name in another database, and is emptied before each drill.
+	m.exec("TRUNCATE @", "DELETE FROM keeper_fence WHERE subtask > -3")
+	m.job = m.table + " drill"
+	m.start(1, func(rt *operator.Runtime) { rt.Drill, rt.OnCopy = true, true })
+	m.check("in a drill", false)
 }
 
 // testTimeLimits lets a load take longer than the limits of the sink's user.

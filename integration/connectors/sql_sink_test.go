@@ -487,7 +487,7 @@ func (s *server) testFatalErrors(t *testing.T) {
 		mistakes = append(mistakes, mistakes[0], mistakes[0])
 		engine, packet := &mistakes[len(mistakes)-2], &mistakes[len(mistakes)-1]
 		engine.name, engine.table, engine.wants = "engine", "untransacted",
-			[]string{"no transactions", "ALTER TABLE untransacted ENGINE=InnoDB"}
+			[]string{"no transactions", "ALTER TABLE `untransacted` ENGINE=InnoDB"}
 		s.create(t, "roomy", "id BIGINT, name LONGTEXT")
 		packet.name, packet.table, packet.cols, packet.row = "packet", "roomy", []string{"id", "name"},
 			[]any{id, strings.Repeat("x", 17<<20)}
