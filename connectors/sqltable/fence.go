@@ -25,7 +25,8 @@ import (
 // A drill negates the hash, so that the next drill does not take the table for production's.
 //
 // A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
-// With subtask −2, it is the version of a table of Transactions.
+// With subtask −2, it is the version of a table of Transactions. With lower numbers, it has the
+// floors of counts.go.
 //
 // NB: persisted; later versions use these columns.
 type fence struct {
@@ -44,16 +45,15 @@ const all = -1
 var errFenced = errors.New("a newer attempt of the job writes to the table")
 
 // statement inserts names into a text: %t is the table, %j %o %s %c %e are its columns, and ? the
-// placeholders.
+// placeholders. The names come last, because they may contain any of these.
 func (f *fence) statement(text string) string {
 	d := f.pool.database
-	text = strings.NewReplacer("%t", name(d, f.table), "%j", d.Quote("job"), "%o", d.Quote("operator"),
-		"%s", d.Quote("subtask"), "%c", d.Quote("checkpoint"), "%e", d.Quote("epoch")).Replace(text)
 	parts := strings.Split(text, "?")
 	for n := range parts[1:] {
 		parts[n] += d.Parameter(n + 1)
 	}
-	return strings.Join(parts, "")
+	return strings.NewReplacer("%t", name(d, f.table), "%j", d.Quote("job"), "%o", d.Quote("operator"),
+		"%s", d.Quote("subtask"), "%c", d.Quote("checkpoint"), "%e", d.Quote("epoch")).Replace(strings.Join(parts, ""))
 }
 
 // raise excludes older attempts. When it returns, none of their transactions is open, and none will
@@ -103,6 +103,14 @@ func hashOf(table string) int64 {
 	h := fnv.New64a()
 	h.Write([]byte(table))
 	return int64(h.Sum64()>>1) | 1
+}
+
+// tableKey returns the name of a table with its schema as an operator, which has at most 100 characters.
+func tableKey(table string) string {
+	if len(table) <= 100 {
+		return table
+	}
+	return fmt.Sprintf("%.80s/%x", table, hashOf(table))
 }
 
 // querier is a transaction or a pool.

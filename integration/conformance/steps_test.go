@@ -46,6 +46,7 @@ var steps = []step{
 	{"drill", func(r *run) { r.drillBeside() }},
 	{"drill-with-sink-that-ignores-drills", (*run).drillWithUnawareSink},
 	{"reload", (*run).reload},
+	{"target-emptied", (*run).emptyTarget},
 	{"quiet", (*run).quiet},
 	{"outage", (*run).outage},
 	{"password", (*run).newPassword},
