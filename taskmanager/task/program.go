@@ -182,4 +182,7 @@ type Options struct {
 	Predecessors []string
 	Reload       []string
 	KeepRows     string
+
+	// Settings are those of the job. Sinks choose the commands of their hints by them.
+	Settings map[string]string
 }

@@ -183,6 +183,7 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		return nil, fmt.Errorf("build the program for subtask %v: %w", subtaskOf(s.Subtask), err)
 	}
 	_, allInline := store.(*inlineOnly)
+	settings := settingsOf(d.Config)
 	return task.New(task.Options{
 		Graph: g, Subtask: subtaskOf(s.Subtask), Program: program, Attempt: a,
 		Incarnation: job.Incarnation(d.Incarnation),
@@ -194,8 +195,9 @@ func (w *Worker) newTask(d *weirpb.Deploy, s *weirpb.SubtaskDeployment, g *job.G
 		JobID: w.o.JobID, JobName: w.start.JobName, ClusterID: d.ClusterId, CheckpointWithin: w.within,
 		RunID: d.RunId, Memory: w.memory.total, AcceptLoss: d.AcceptLoss,
 		OnCopy: d.OnCopy, Drill: d.Drill, Predecessors: d.Predecessors,
-		Reload:   job.ReloadedSources(settingsOf(d.Config)["execution.state-recovery.reload"]),
-		KeepRows: settingsOf(d.Config)["execution.state-recovery.keep-rows"],
+		Reload:   job.ReloadedSources(settings["execution.state-recovery.reload"]),
+		KeepRows: settings["execution.state-recovery.keep-rows"],
+		Settings: settings,
 		Resolve:  resolve, WatermarkInterval: w.watermarks, FireAtEnd: w.fireAtEnd,
 		Replay: d.Replay, NotesDir: w.dataDir, LocalDirs: w.localDirs(), Turns: w.turns, HangAfter: w.hangAfter,
 	})
