@@ -24,10 +24,7 @@ func (t *target) checkDrill(ctx context.Context, restored []wal.Batch) error {
 		return fmt.Errorf("find the schema of table %s: %w", t.table, err)
 	}
 	sinks, err := t.pool.texts(ctx, 3, t.fence.statement("SELECT %j, %o, %c FROM %t WHERE %s = ?"), []any{all})
-	if t.pool.fault(err) == NoTable {
-		return nil
-	}
-	if err != nil {
+	if err != nil && t.pool.fault(err) != NoTable {
 		return fmt.Errorf("read table %s: %w", t.fence.table, err)
 	}
 	inState := func(row []string) bool {
@@ -40,7 +37,28 @@ func (t *target) checkDrill(ctx context.Context, restored []wal.Batch) error {
 			return t.fence.errDrill(t.table, "job "+row[0])
 		}
 	}
+	t.pool.warnOfDrillTable(ctx, t.table)
 	return nil
+}
+
+// warnOfDrillTable warns if the table of a new drill has rows. The fence table does not know
+// production's table behind a view or another search path, and the drill may use another fence table.
+func (p *pool) warnOfDrillTable(ctx context.Context, table string) {
+	if !p.rt.OnCopy || p.rt.Subtask > 0 {
+		return
+	}
+	rows, err := p.texts(ctx, 1, "SELECT 1 FROM "+name(p.database, table)+" LIMIT 1", nil)
+	var doubt string
+	switch {
+	case ctx.Err() != nil, p.fault(err) == NoTable, err == nil && len(rows) == 0:
+		return
+	case err != nil:
+		doubt = fmt.Sprintf("which it can't read (%v)", singleLine{err})
+	default:
+		doubt = "which has rows already"
+	}
+	p.rt.Warn(p.uid, fmt.Sprintf("the drill writes to table %s, %s. If it is production's table or a view of it, cancel the drill, "+
+		"and give it another table or an empty database with the program's arguments after --", table, doubt))
 }
 
 // errDrill returns the error for a drill that would write to the table of owner.

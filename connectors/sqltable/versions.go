@@ -203,5 +203,8 @@ func (g *group) checkDrill(ctx context.Context) error {
 			return g.fence.errDrill(m.table, "another job")
 		}
 	}
+	for _, m := range g.members {
+		g.pool.warnOfDrillTable(ctx, m.table)
+	}
 	return nil
 }

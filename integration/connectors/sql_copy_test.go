@@ -174,7 +174,16 @@ func (s *server) testDrill(t *testing.T) {
 			a.snapshot(4, row(3))
 			a.mustCommit(4)
 			s.checkIDs(t, "after a drill", "rehearsal", 3)
+			if len(a.monitor.warnings) > 0 {
+				t.Errorf("a drill on an empty table warns: %q", a.monitor.warnings)
+			}
 		}
+	}
+	// Another fence table does not know production's table.
+	unfenced := sqltable.Sink[Row](db, "drilled", sqltable.FenceTable("drill_fence"))
+	doubtful := must(must(newAttempt(t, unfenced, &memoryFiles{}, attemptID{"drill2", 2, 0, 1}, waiting)).openOnCopy(true))
+	if got := doubtful.monitor.warnings; len(got) != 1 || !strings.HasPrefix(got[0], "the drill writes to table drilled, which ") {
+		t.Errorf("a drill on production's table warns: %q", got)
 	}
 	if after := s.read(t, fence); !slices.Equal(after, before) {
 		t.Errorf("the drills have changed the fence table from %q to %q", before, after)

@@ -319,6 +319,10 @@ var storedFormats = []storedFormat{
 		commit: "d046adb4",
 		test:   "connectors/sqltable.TestTransactionsGolden", literal: "struct{Table string;Layout",
 	}}},
+	{name: "losses of a SQL copy, with its counts in `weir_fence`", versions: []formatVersion{{
+		commit: "8bccfa35",
+		test:   "connectors/sqltable.TestLossesGolden", literal: "struct{Table string;Job",
+	}}},
 	{name: "tables of `sqltable.Transactions`, with their versions in `weir_fence`", versions: []formatVersion{{
 		commit: "d046adb4",
 		test:   "connectors/sqltable.TestTransactionsGolden", literal: "struct{Table string;Version",
