@@ -93,7 +93,7 @@ func beginListing(m *memory, files func(func(watchedFile) bool)) func(at time.Ti
 	}
 	return func(at time.Time) []foundFile {
 		m.filtered = number
-		unknown := m.compare(changes, at, func(*watchedFile) {})
+		unknown := m.compare(changes, at, ignoreChange)
 		var found []foundFile
 		finishSamples(m)
 		for i := range m.pacer.upTo(len(unknown)) {
@@ -115,10 +115,6 @@ func finishSamples(m *memory) {
 // contents returns what m knows, wherever that is.
 func contents(m *memory) (all []string) {
 	add := func(path string, known []knownFile) {
-		known = slices.Clone(known)
-		for i := range known {
-			known[i].warned = false // only the archive keeps it over a restore
-		}
 		all = append(all, fmt.Sprintf("%s %x", path, appendEntry(nil, 0, "-", known)))
 	}
 	for path, known := range m.files {
@@ -320,7 +316,7 @@ func TestArchiveGolden(t *testing.T) {
 	m := archivedMemory(store)
 	m.archive.owner = 5
 	m.roots = []string{"/d"}
-	m.files["/d/a"] = []knownFile{{size: 9, aside: true, warned: true}}
+	m.files["/d/a"] = []knownFile{{size: 9, aside: true, partial: true}}
 	m.forgotten = []pathFile{{"/d/b", knownFile{size: 1, gone: 3}}}
 	want := contents(m)
 	b := snapshotMemory(t, m)

@@ -170,7 +170,7 @@ func (e *enumerator) startProbes(ranges []fileRange) *probes {
 	for _, read := range readers {
 		e.done.Go(func() {
 			for i := int(p.next.Add(1)) - 1; i < len(ranges) && e.ctx.Err() == nil; i = int(p.next.Add(1)) - 1 {
-				if probe := p.probes[i]; probe != nil {
+				if probe := p.probes[i]; probe != nil && !e.isReplaced(&ranges[i]) {
 					ranges[i].floor, p.probes[i] = p.floorOf(e.ctx, read, ranges[i], probe, e.notify), nil
 				}
 			}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"time"
 
 	"github.com/weirstream/weir/internal/advice"
@@ -102,6 +103,8 @@ func (r *reading) rest(broken brokenFile) *operator.DecodeError {
 		ways = waysForMoved(r.c.UID, cur.path, false)
 	case errors.Is(broken, errDiffers):
 		ways = "put the file back that was read, or skip it, which drops all that it has now; " + advice.ReadFileAgain(r.c.UID, cur.path).String()
+	case errors.Is(broken, fs.ErrNotExist) && r.locator.watches() && !isRemote(cur.path):
+		ways = "if it was renamed, give it its name back, because Watch may not read it under the new one; otherwise " + ways
 	case errors.Is(broken, errDecompress) && !errors.Is(broken, io.ErrUnexpectedEOF):
 		ways = "the records that were read of it may be wrong; " + ways
 	}

@@ -51,9 +51,13 @@ func (r *reading) checkVersion(mtime int64) error {
 		return r.continueInChanged(mtime)
 	case r.length < cur.size:
 		return r.shorter()
-	case mtime != cur.mtime:
-		r.c.Log.Warn("file was modified after it was listed: appended data is not read", "file", cur.path,
-			"bytes", r.length, "bytes-listed", cur.size)
+	case r.length > cur.size:
+		r.warn("file %q has grown by %d bytes since it was listed, from %d to %d, and records that begin in the new part are not read; "+
+			"if another file has replaced it, its own records are lost; let writers finish a file before the source can find it",
+			cur.path, r.length-cur.size, cur.size, r.length)
+	case mtime != cur.mtime && (!r.isEntire() || r.locator.watches()):
+		r.warn("file %q was modified or replaced after it was listed, and is read as it is now, so records may be lost or repeated; "+
+			"stop the job before you correct a file", cur.path)
 	case r.restored && isRemote(cur.path) && (!cur.whole || cur.next <= maxCompared):
 		return r.compareText()
 	}
@@ -94,7 +98,7 @@ func (r *reading) continueInChanged(mtime int64) error {
 	case r.warned == cur.path:
 	case !entire || cur.next > 0 && (r.unit == unitRow || cur.sum.length < cur.next):
 		r.c.Warn(r.c.UID, text+"; not all that the job has read of it can be compared: if that has changed, records are lost or repeated")
-	case r.length != listed.size:
+	case r.length != listed.size, !listed.begun() && r.locator.watches(): // it may be the next file of a rotation
 		r.c.Warn(r.c.UID, text)
 	default:
 		r.c.Log.Info(text)
@@ -206,12 +210,12 @@ func (e *enumerator) Assigned(splits [][]byte) {
 }
 
 // noteCorrected remembers the files that have replaced unfinished ones, so that Watch does not find
-// them: their readers continue in them.
-func (e *enumerator) noteCorrected(named *selection) {
+// them: their readers continue in them, unless they find the old ones under other paths.
+func (e *enumerator) noteCorrected(named *selection, renamed map[foundFile]bool) {
 	for _, r := range slices.CompactFunc(slices.Concat(e.assigned, e.left), func(a, b fileRange) bool { return a.listed() == b.listed() }) {
 		path, ok := named.spell(r.path)
 		known := e.known.edit(path)
-		if !ok || len(known) == 0 || known[len(known)-1].detached {
+		if !ok || len(known) == 0 || known[len(known)-1].detached || renamed[r.listed()] {
 			continue
 		}
 		if isRemote(path) {
@@ -224,11 +228,17 @@ func (e *enumerator) noteCorrected(named *selection) {
 		}
 		f := &withOrigins([]foundFile{{path, info.Size(), info.ModTime().UnixNano()}})[0]
 		was := slices.IndexFunc(known, func(k knownFile) bool { return k.size == r.size && k.mtime == r.mtime })
-		switch is := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) }); {
+		is := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
+		if was >= 0 && was != is {
+			known[was].partial = true // so it is new if it appears under another path
+		}
+		switch {
 		case is < 0:
 			e.known.files[path] = append(known, knownFile{size: f.size, mtime: f.mtime, origin: f.origin})
 		case was >= 0 && is > was:
 			e.withdraw(f.foundFile)
+		case known[is].size != f.size || known[is].mtime != f.mtime:
+			known[is] = knownFile{size: f.size, mtime: f.mtime, origin: f.origin, inherited: known[is].inherited}
 		}
 	}
 }

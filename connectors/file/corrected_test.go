@@ -326,7 +326,7 @@ func TestWatchedFileIsCorrected(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return e.known.take(withOrigins(files), time.Now(), e.changed)
+			return e.known.take(withOrigins(files), time.Now(), e.modified)
 		}
 		put("a.gz", k.damage(k.encode(all)))
 		look()

@@ -31,7 +31,7 @@ func csvRangeEnd[T any](config *sourceConfig, ctx *operator.SourceContext, rest 
 	if at >= rest.end || ctx.Context.Err() != nil {
 		return rest.end
 	}
-	r, c := &reading{c: ctx, ranges: []fileRange{rest}}, &csvRows[T]{config: config}
+	r, c := &reading{c: ctx, ranges: []fileRange{rest}, warned: rest.path}, &csvRows[T]{config: config}
 	defer r.closeFile()
 	defer c.close()
 	if r.openFile() != nil {

@@ -109,6 +109,10 @@ func (e *enumerator) startMeasuring(d *dividedFile, added []*edges) {
 		defer await(previous)
 		ctx, cancel := context.WithTimeout(e.ctx, measureTime)
 		defer cancel()
+		l := locator{config: e.config}
+		if path, _ := l.renamed(ctx, &fileRange{path: d.path, size: d.size, mtime: d.mtime}, nil); path != "" {
+			return // a correction would be a new file
+		}
 		f, now, err := openCurrent(ctx, d.path)
 		if err != nil {
 			return

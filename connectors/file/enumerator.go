@@ -36,6 +36,8 @@ type enumerator struct {
 	allAssigned bool          // assigned is complete, so all ranges that no one has are finished
 
 	leftovers leftoverLog // used by the goroutine that lists
+	unread    digest      // of files that were modified; see modified.go
+	repeats   digest      // of likely copies; see duplicates.go
 
 	// See upgrade.go.
 	suspended []fileRange
@@ -86,6 +88,7 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},
 		divided: map[string]*dividedFile{}, measuring: make(chan struct{}, maxProbes),
 		sampling: make(chan struct{}, maxProbes), awaited: map[string][]fileRange{}, warned: map[string]bool{},
+		unread: digest{format: unreadFormat}, repeats: digest{format: repeatsFormat},
 	}
 }
 
@@ -168,8 +171,9 @@ func (e *enumerator) restore(awaited map[string]bool) error {
 	e.left, e.suspended = suspend(e.c, named, e.left, nil)
 	e.holdAwaited(named, awaited)
 	e.known.pin(e.awaited)
-	e.noteCorrected(named)
-	err := e.restoreDivided(named)
+	renamed := e.renamedFiles()
+	e.noteCorrected(named, renamed)
+	err := e.restoreDivided(named, renamed)
 	e.assigned = nil
 	return cmp.Or(e.known.archive.err(), err)
 }
@@ -325,16 +329,6 @@ func (e *enumerator) takeListing() error {
 	return nil
 }
 
-// changed logs that a file was modified after it was found.
-func (e *enumerator) changed(f *watchedFile) {
-	if e.known.mayLag(time.Now()) { // it may have been found while it was copied
-		e.warnOfGrowth(f)
-		return
-	}
-	e.c.Log.Warn("file was written to since it was found: a watched file is read once, as it is when it is found; write it elsewhere and rename it into the folder",
-		"file", f.path, "bytes", f.size)
-}
-
 // pieces is how many splits for each reader the remaining ranges are divided into near the end, so
 // that all readers finish at about the same time.
 const pieces = 4
@@ -420,5 +414,7 @@ func (e *enumerator) Close() error {
 	}
 	e.known.pacer.abandon()
 	e.done.Wait()
+	e.unread.flush(e.c.Runtime, e.c.UID, true)
+	e.repeats.flush(e.c.Runtime, e.c.UID, true)
 	return nil
 }

@@ -76,10 +76,16 @@ type sample struct {
 	others []fingerprint // to compare with the file
 	used   bool          // the enumerator has acted on the result
 
-	done    chan struct{} // closed when the following fields are set
-	own     fingerprint
-	matches []fingerprint // those of others that the file begins with
-	err     error
+	// For the first fingerprint of a known file; see findOriginal.
+	recent *recentFiles
+	origin origin
+	isNew  bool
+
+	done     chan struct{} // closed when the following fields are set
+	own      fingerprint
+	matches  []fingerprint // those of others that the file begins with
+	original string
+	err      error
 }
 
 func newSample(f foundFile, others []fingerprint) *sample {
@@ -120,6 +126,9 @@ func (s *sample) read(ctx context.Context) error {
 		return err
 	}
 	s.own, err = fingerprintOf(f, head, now.size)
+	if err == nil && s.recent != nil {
+		s.findOriginal(f, head)
+	}
 	for _, other := range s.others {
 		p := s.own
 		if err == nil && other.length < p.length && other.beginsLike(p) {
@@ -153,19 +162,37 @@ func fingerprintOf(f io.ReaderAt, head []byte, length int64) (fingerprint, error
 	return p, nil
 }
 
-// startSamples reads samples in the background, and then calls finished.
+// sampleCost is the number of iterations of a step that a sample counts for.
+const sampleCost = 16
+
+// sampleNow reads a sample that the comparison of a listing can't continue without.
+func (e *enumerator) sampleNow(f *watchedFile, others []fingerprint) (*sample, error) {
+	e.known.pacer.budget -= sampleCost
+	s := newSample(f.foundFile, others)
+	return s, s.read(e.ctx)
+}
+
+// startSamples reads samples in the background, and then calls finished. Compressed files come last,
+// because the others may be their originals.
 func (e *enumerator) startSamples(samples []*sample, finished func()) {
 	e.done.Go(func() {
 		var running sync.WaitGroup
-		for _, s := range samples {
-			e.sampling <- struct{}{}
-			running.Go(func() {
-				s.err = s.read(e.ctx)
-				close(s.done)
-				<-e.sampling
-			})
+		for _, plain := range []bool{true, false} {
+			for _, s := range samples {
+				if (compressionOf(s.file.path) == Plain) != plain {
+					continue
+				}
+				e.sampling <- struct{}{}
+				running.Go(func() {
+					if s.err = s.read(e.ctx); s.err != nil && s.recent != nil {
+						s.findOriginal(nil, nil)
+					}
+					close(s.done)
+					<-e.sampling
+				})
+			}
+			running.Wait()
 		}
-		running.Wait()
 		finished()
 	})
 }
@@ -178,7 +205,11 @@ func (e *enumerator) startFingerprints() {
 	}
 	ctx, finished := context.WithTimeout(e.ctx, fingerprintTime)
 	e.fingerprinting = append(slices.DeleteFunc(e.fingerprinting, isClosed), ctx.Done())
-	e.startSamples(e.known.wanted, finished)
+	samples := e.known.wanted
+	e.startSamples(samples, func() {
+		e.warnOfDuplicates(samples)
+		finished()
+	})
 	e.known.wanted = nil
 }
 

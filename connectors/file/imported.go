@@ -73,12 +73,15 @@ func (e *enumerator) skipFiltered(files []foundFile, roots map[string]string) []
 			return files
 		}
 	}
+	skipped := digest{format: "the imported source has skipped names that begin with _ or a dot, so these files are not read, although " +
+		"later ones will be: %s; to read one, rename it"}
+	defer skipped.flush(e.c.Runtime, e.c.UID, true)
 	return slices.DeleteFunc(files, func(f foundFile) bool {
 		if !filtered(f.path) {
 			return false
 		}
-		e.c.Log.Warn("file is not read: the imported source has skipped names that begin with _ or a dot; later ones will be read", "file", f.path)
-		e.known.files[f.path] = []knownFile{{size: unknownSize}}
+		skipped.add(f.path, true, 0, "%q", f.path)
+		e.known.files[f.path] = []knownFile{{size: unknownSize, partial: true}}
 		return true
 	})
 }

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -27,11 +29,27 @@ const (
 	maxForgotten = 10_000
 )
 
-// origin distinguishes a file from another one with the same name, by its creation time, or by its
-// inode number if the file system has no creation times. Both are 0 for objects of a store.
+// origin distinguishes a file from others, whatever its name. Neither part is enough: creation times are
+// coarse, and inode numbers are reused. Both are 0 for objects of a store.
 type origin struct {
-	born  int64 // ns since 1970
-	inode uint64
+	born  int64  // ns since 1970; 0 if the file system has no creation times
+	inode uint64 // 0 if an earlier release has stored only born
+}
+
+// same reports whether the parts that both origins have are equal.
+func (o origin) same(other origin) bool {
+	if o.born == 0 || other.born == 0 {
+		return o.inode == other.inode
+	}
+	return o.born == other.born && (o.inode == other.inode || o.inode == 0 || other.inode == 0)
+}
+
+// forms returns the ways in which the origin of a listed file may have been stored.
+func (o origin) forms() []origin {
+	if o.born == 0 || o.inode == 0 {
+		return []origin{o}
+	}
+	return []origin{o, {born: o.born}}
 }
 
 // watchedFile is a file in a listing, with its origin.
@@ -80,10 +98,11 @@ type knownFile struct {
 	first, latest fingerprint // as it was found, and as it was after its last modification
 	inherited     bool        // another site has found it; see inherited.go
 	detached      bool        // its times and origin are those of no file here, so only its contents identify it
+	partial       bool        // it has contents that the job does not read
+	replaced      bool        // another file may have its path, size and time, so only its origin identifies it
 
 	sample *sample // for latest; it stays if it has failed
 	look   uint64  // number of the last listing with this file
-	warned bool    // its modification was logged
 	aside  bool    // the patterns do not name it, so listings say nothing about it
 }
 
@@ -111,10 +130,10 @@ func (k *knownFile) is(f *watchedFile) bool {
 		return false
 	case k.size == unknownSize:
 		return k.gone == 0 || f.mtime < k.gone*int64(time.Millisecond)
-	case k.size == f.size && k.mtime == f.mtime:
+	case k.size == f.size && k.mtime == f.mtime && !k.replaced:
 		return true // inode numbers may change when a share is mounted again
 	case k.born != 0 && f.born != 0:
-		return k.born == f.born // the same file, with other contents
+		return k.origin.same(f.origin) // the same file, with other contents
 	}
 	return k.gone == 0 && k.inode == f.inode // a new file may get the inode number of a removed one
 }
@@ -147,8 +166,8 @@ type memory struct {
 	listing uint64 // number of the listing that compare has seen last; see presence
 	// filtered is the number of the listing for compare, if that omits the files that it has marked as present.
 	filtered uint64
-	unnamed  nameIndex  // the files that the patterns do not name
-	vanished []pathFile // see noteVanished
+	unnamed  nameIndex // the files that the patterns do not name
+	recent   recentFiles
 
 	// The rest is for a restore on a copy.
 	roots      []string   // of the patterns; see roots.go
@@ -159,16 +178,16 @@ type memory struct {
 }
 
 // compare updates the known files by a listing, and returns the new ones, which stay unknown until
-// admit gets them. It calls changed once for each file that was modified since it was found.
-func (m *memory) compare(listed []watchedFile, at time.Time, changed func(*watchedFile)) (unknown []*watchedFile) {
+// admit gets them. It calls modified for each file that has changed since the last listing, and takes
+// the file for a new one if that returns true.
+func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*knownFile, *watchedFile) bool) (unknown []*watchedFile) {
 	m.looks++
-	m.vanished = nil
 	m.listing = m.filtered
 	if m.listing == 0 {
 		m.listing = m.archive.present.newListing()
 	}
 	update := func(f *watchedFile) {
-		if m.update(f, at.UnixMilli(), changed) {
+		if m.update(f, at.UnixMilli(), modified) {
 			unknown = append(unknown, f)
 		}
 	}
@@ -192,28 +211,30 @@ func (m *memory) compare(listed []watchedFile, at time.Time, changed func(*watch
 }
 
 // update is compare for one file. It reports whether that is new.
-func (m *memory) update(f *watchedFile, now int64, changed func(*watchedFile)) bool {
+func (m *memory) update(f *watchedFile, now int64, modified func(*knownFile, *watchedFile) bool) bool {
 	if m.archive.present.mark(f, m.listing) {
 		return false
 	}
 	m.trim()
 	if f.size == 0 {
-		m.noteEmpty(f.path)
+		m.noteEmpty(f)
 		return false
 	}
 	known := m.edit(f.path)
 	at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
 	if at >= 0 {
 		k := &known[at]
-		if k.size != unknownSize && k.size != f.size && !k.warned {
-			k.warned = true
-			changed(f)
+		if k.size != unknownSize && (k.size != f.size || k.mtime != f.mtime) && modified(k, f) {
+			k.origin = origin{}
+			at = -1
+		} else {
+			m.note(k, f)
 		}
-		m.note(k, f)
 	}
 	for i := range known {
 		if m.lacks(&known[i]) { // f has replaced it
 			known[i].gone = now
+			m.recent.addKnown(f.path, known[i:i+1])
 		}
 	}
 	return at < 0
@@ -226,21 +247,30 @@ func (m *memory) lacks(k *knownFile) bool { return k.expected() && k.look < m.li
 func (m *memory) admit(files []*watchedFile) (found []foundFile) {
 	for _, f := range files {
 		m.trim()
+		if compressionOf(f.path) != Plain {
+			plain := strings.TrimSuffix(f.path, filepath.Ext(f.path))
+			m.recent.addKnown(plain, m.get(plain))
+		}
 		m.edit(f.path)
-		m.note(m.add(f.path), f)
+		k := m.add(f.path)
+		m.note(k, f)
+		k.sample.isNew = true
 		found = append(found, f.foundFile)
 	}
 	return found
 }
 
 // noteEmpty is for a file that is not written yet, or truncated: its next contents are new.
-func (m *memory) noteEmpty(path string) {
-	if !slices.ContainsFunc(m.get(path), func(k knownFile) bool { return k.origin != origin{} }) {
+func (m *memory) noteEmpty(f *watchedFile) {
+	truncated := func(k knownFile) bool { return k.origin != origin{} && k.origin.same(f.origin) }
+	if !slices.ContainsFunc(m.get(f.path), truncated) {
 		return
 	}
-	known := m.edit(path)
+	known := m.edit(f.path)
 	for i := range known {
-		known[i].origin = origin{}
+		if truncated(known[i]) {
+			known[i].origin = origin{}
+		}
 	}
 }
 
@@ -267,6 +297,10 @@ func (m *memory) note(k *knownFile, f *watchedFile) {
 	if k.size != f.size || k.mtime != f.mtime || k.latest.length == 0 && k.sample == nil {
 		k.latest = fingerprint{}
 		k.sample = newSample(f.foundFile, nil)
+		if k.first.length == 0 {
+			k.sample.recent = &m.recent
+			k.sample.origin = f.origin
+		}
 		m.wanted = append(m.wanted, k.sample)
 	}
 	k.size = f.size
@@ -275,6 +309,7 @@ func (m *memory) note(k *knownFile, f *watchedFile) {
 	k.gone = 0
 	k.look = max(k.look, m.listing)
 	k.aside = false
+	k.replaced = false
 }
 
 // drop forgets the files of a path that are not inherited, and for which expired returns true.
@@ -293,15 +328,20 @@ func (m *memory) drop(path string, expired func(knownFile) bool) {
 	}
 }
 
-// respell gives the known files the paths with which s lists them, and sets the others aside.
+// respell gives the known files the paths with which s lists them, and sets the others aside. It
+// also fills the index of recent files.
 func (m *memory) respell(s *selection) {
 	someAside := false
+	room := 2 * maxRecent
 	m.rewrite(func(path string, known []knownFile) string {
 		path, named := s.spell(path)
 		for i := range known {
 			known[i].aside = !named
 		}
 		someAside = someAside || !named
+		if room -= len(known); room >= 0 {
+			m.recent.addKnown(path, known)
+		}
 		return path
 	})
 	m.unnamed = nameIndex{}
@@ -395,7 +435,7 @@ func (m *memory) forget(now int64, some bool) {
 			for i := range known {
 				if k := &known[i]; m.lacks(k) && !k.mayExist(path) {
 					k.gone = now
-					m.noteVanished(path, k)
+					m.recent.addKnown(path, known[i:i+1])
 				}
 			}
 		}

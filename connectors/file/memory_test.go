@@ -14,9 +14,11 @@ import (
 func newMemory() *memory { return &memory{files: map[string][]knownFile{}} }
 
 // take compares a listing, and admits all its new files.
-func (m *memory) take(listed []watchedFile, at time.Time, changed func(*watchedFile)) []foundFile {
-	return m.admit(m.compare(listed, at, changed))
+func (m *memory) take(listed []watchedFile, at time.Time, modified func(*knownFile, *watchedFile) bool) []foundFile {
+	return m.admit(m.compare(listed, at, modified))
 }
+
+func ignoreChange(*knownFile, *watchedFile) bool { return false }
 
 // again returns m after encoding and decoding.
 func again(t *testing.T, m *memory) *memory {
@@ -65,7 +67,7 @@ func TestKnownFiles(t *testing.T) {
 		for _, restored := range []bool{false, true} {
 			m, found := newMemory(), ""
 			for i, files := range c.looks {
-				n := len(m.take(files, time.UnixMilli(int64(1000+i)), func(*watchedFile) {}))
+				n := len(m.take(files, time.UnixMilli(int64(1000+i)), ignoreChange))
 				found += string(rune('0' + n))
 				if restored {
 					m = again(t, m)
@@ -84,7 +86,7 @@ func TestForgottenFiles(t *testing.T) {
 	m, now := newMemory(), time.UnixMilli(1)
 	look := func(files ...watchedFile) int {
 		now = now.Add(time.Hour)
-		return len(m.take(files, now, func(*watchedFile) {}))
+		return len(m.take(files, now, ignoreChange))
 	}
 	a, b := watchedFile{foundFile{"/d/a", 2, 100}, origin{born: 90}}, watchedFile{foundFile{"/d/b", 2, 200}, origin{born: 190}}
 	look(a, b)
@@ -106,19 +108,6 @@ func TestForgottenFiles(t *testing.T) {
 	}
 	if n := len(m.files[b.path]); n != maxSameName {
 		t.Errorf("%d files of one name are remembered, want %d", n, maxSameName)
-	}
-}
-
-// TestChangedIsSaidOnce: a growing file is logged once, not at every listing.
-func TestChangedIsSaidOnce(t *testing.T) {
-	m, said := newMemory(), 0
-	f := watchedFile{foundFile{"/d/a", 2, 100}, origin{born: 90}}
-	for range 5 {
-		m.take([]watchedFile{f}, time.UnixMilli(1), func(*watchedFile) { said++ })
-		f.size, f.mtime = f.size+1, f.mtime+1
-	}
-	if said != 1 {
-		t.Errorf("the modification was logged %d times, want once", said)
 	}
 }
 
@@ -165,7 +154,7 @@ func TestShareIsAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		var names []string
-		for _, f := range m.take(withOrigins(files), time.Now(), func(*watchedFile) {}) {
+		for _, f := range m.take(withOrigins(files), time.Now(), ignoreChange) {
 			names = append(names, filepath.Base(f.path))
 		}
 		return strings.Join(names, " ")

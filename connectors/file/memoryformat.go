@@ -19,7 +19,8 @@ const (
 	flagForgotten
 	flagModified // latest differs from first
 	flagAside    // only in the archive
-	flagWarned   // only in the archive
+	flagPartial
+	flagReplaced
 )
 
 func flagIf(set bool, flag byte) byte {
@@ -42,7 +43,7 @@ func flagIf(set bool, flag byte) byte {
 //	uvarint   size at the last listing plus 1; 0: size, times and inode number are not known
 //	varint    modification time, ns since 1970
 //	varint    modification time minus creation time; the latter is 0 if it is not known
-//	uvarint   inode number; 0 if the creation time is known
+//	uvarint   inode number; it may be 0 if the creation time is known
 //	uvarint   time since which listings lack it, ms since 1970; 0: it was in the last one
 //	1 byte    flags
 //	bytes     first and, with flagModified, latest; see fingerprint.appendTo
@@ -90,6 +91,7 @@ func (k *knownFile) appendTo(b []byte, flags byte) []byte {
 	b = binary.AppendUvarint(b, k.inode)
 	b = binary.AppendUvarint(b, uint64(k.gone))
 	flags |= flagIf(k.inherited, flagInherited) | flagIf(k.detached, flagDetached) | flagIf(k.latest != k.first, flagModified)
+	flags |= flagIf(k.partial, flagPartial) | flagIf(k.replaced, flagReplaced)
 	b = k.first.appendTo(append(b, flags))
 	if k.latest != k.first {
 		b = k.latest.appendTo(b)
@@ -149,7 +151,8 @@ func decodeKnown(d *position.FileDecoder, format byte) (k knownFile, forgotten b
 	k.inherited = flags&flagInherited != 0
 	k.detached = flags&flagDetached != 0
 	k.aside = flags&flagAside != 0
-	k.warned = flags&flagWarned != 0
+	k.partial = flags&flagPartial != 0
+	k.replaced = flags&flagReplaced != 0
 	k.first = decodeFingerprint(d)
 	k.latest = k.first
 	if flags&flagModified != 0 {
@@ -171,7 +174,7 @@ func appendEntry(b []byte, owner uint32, path string, known []knownFile) []byte 
 	b = position.AppendPath(b, "", path)
 	for i := range known {
 		k := &known[i]
-		b = k.appendTo(b, flagIf(k.aside, flagAside)|flagIf(k.warned, flagWarned))
+		b = k.appendTo(b, flagIf(k.aside, flagAside))
 	}
 	return b
 }

@@ -18,17 +18,19 @@ import (
 // read and one that was not, records are lost or repeated. Only the enumerator sees all unfinished
 // ranges of a file, so it checks these borders in Start, before any checkpoint can publish results.
 
-// restoreDivided checks the unfinished divided files, and forgets the finished ones.
-func (e *enumerator) restoreDivided(named *selection) error {
+// restoreDivided checks the unfinished divided files, and forgets the finished and the renamed ones.
+func (e *enumerator) restoreDivided(named *selection, renamed map[foundFile]bool) error {
 	unread := map[string][]fileRange{}
 	for _, r := range slices.Concat(e.assigned, e.left, e.suspended) {
-		if e.isDividedText(&r) {
+		if e.isDividedText(&r) && !renamed[r.listed()] {
 			unread[r.path] = append(unread[r.path], r)
 		}
 	}
 	unassigned := map[string]int64{} // where the ranges in left begin
 	for _, r := range slices.Backward(e.left) {
-		unassigned[r.path] = r.next
+		if !renamed[r.listed()] {
+			unassigned[r.path] = r.next
+		}
 	}
 	maps.DeleteFunc(e.divided, func(path string, _ *dividedFile) bool { return unread[path] == nil && e.awaited[path] == nil })
 	for _, path := range slices.Sorted(maps.Keys(unread)) {

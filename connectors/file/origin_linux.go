@@ -13,7 +13,6 @@ func (f *watchedFile) describe() {
 	f.size, f.mtime = int64(s.Size), s.Mtime.Sec*1e9+int64(s.Mtime.Nsec)
 	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec != 0 {
 		f.born = s.Btime.Sec*1e9 + int64(s.Btime.Nsec)
-	} else {
-		f.inode = s.Ino
 	}
+	f.inode = s.Ino
 }

@@ -30,8 +30,14 @@ type presentFile struct {
 // hashSeed is for hashes that are not persisted.
 var hashSeed = maphash.MakeSeed()
 
-// stampOf returns a hash of all that a listing says about a file. It is not 0.
-func stampOf(f watchedFile) uint64 { return max(1, maphash.Comparable(hashSeed, f)) }
+// stampOf returns a hash of all that a listing says about a file, except for the path of one that has an
+// origin. It is not 0.
+func stampOf(f watchedFile) uint64 {
+	if f.origin != (origin{}) {
+		f.path = ""
+	}
+	return max(1, maphash.Comparable(hashSeed, f))
+}
 
 // newListing returns the number of a listing that begins.
 func (p *presence) newListing() uint64 { return p.listings.Add(1) }
@@ -43,7 +49,7 @@ func (p *presence) mark(f *watchedFile, listing uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	known := p.files[key]
-	if known.stamp != stamp {
+	if known.stamp != stamp && (f.born == 0 || known.stamp != stampOf(watchedFile{f.foundFile, origin{born: f.born}})) {
 		return false
 	}
 	if known.look < listing {
@@ -82,6 +88,18 @@ func (p *presence) unmarked(listing uint64) (keys []uint64, marked bool) {
 		}
 	}
 	return keys, len(keys) < len(p.files)
+}
+
+// unmarkedOr returns the keys of the files that a listing has not marked, or that have one of the stamps.
+func (p *presence) unmarkedOr(listing uint64, stamps map[uint64]bool) (keys []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for key, f := range p.files {
+		if f.look < listing || stamps[f.stamp] {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // add indexes the expected one of the files of a path, if there is one.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
@@ -39,6 +40,8 @@ type reading struct {
 
 	restored bool   // files may have been corrected; see corrected.go
 	warned   string // the last file whose change was reported
+	limiter  limiter
+	locator  locator
 
 	from, to spot // beginning and end of the last batch
 
@@ -184,23 +187,55 @@ func (r *reading) openFile() error {
 		}
 		return err
 	}
-	f, err := os.Open(cur.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return changed("it was deleted after it was listed: %w", cause(err))
+	mtime, err := r.openLocal(cur.path)
+	if err != nil || r.length != cur.size || mtime != cur.mtime {
+		if path, certain := r.locator.renamed(r.c.Context, cur, r.ranges); path != "" {
+			if !certain {
+				r.warn("file %q seems to have been renamed, so the job reads it from %q, which has its size and time; if that is another "+
+					"file, its records are repeated, and those of the first are lost", cur.path, path)
+			}
+			r.closeFile()
+			mtime, err = r.openLocal(path)
+		}
 	}
 	if err != nil {
-		return cause(err)
+		return err
+	}
+	return r.checkVersion(mtime)
+}
+
+// openLocal opens the local file of the first range at path, and returns its modification time.
+func (r *reading) openLocal(path string) (mtime int64, err error) {
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, changed("it was deleted after it was listed: %w", cause(err))
+	}
+	if err != nil {
+		return 0, cause(err)
 	}
 	r.f = body{f}
 	info, err := f.Stat()
 	if err != nil {
-		return cause(err)
+		return 0, cause(err)
 	}
 	r.length = info.Size()
 	if !info.Mode().IsRegular() {
-		return changed("it was a file when it was listed and is %v now", info.Mode())
+		return 0, changed("it was a file when it was listed and is %v now", info.Mode())
 	}
-	return r.checkVersion(info.ModTime().UnixNano())
+	return info.ModTime().UnixNano(), nil
+}
+
+// warn warns once of the file of the first range. If many files get warnings, the log has the later ones.
+func (r *reading) warn(format string, args ...any) {
+	if r.warned == r.ranges[0].path {
+		return
+	}
+	r.warned = r.ranges[0].path
+	if text := fmt.Sprintf(format, args...); r.limiter.allow(time.Now()) {
+		r.c.Warn(r.c.UID, text)
+	} else {
+		r.c.Log.Warn(text)
+	}
 }
 
 // body wraps a file for libraries that compare errors with errors.Is(err, io.EOF): only the end of

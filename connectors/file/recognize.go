@@ -22,7 +22,6 @@ const (
 	warnedCopy       = "copy"
 	warnedCopiedOver = "copied over"
 	warnedForgotten  = "forgotten"
-	warnedRenamed    = "renamed"
 	warnedSizeOnly   = "size only"
 	warnedUnreadable = "unreadable"
 )
@@ -261,20 +260,16 @@ func (e *enumerator) warnOfLikeness(f *watchedFile, k *knownFile, like likeness)
 	switch {
 	case e.awaited[f.path] != nil:
 	case like == extended && f.size > k.size:
-		e.warnOfGrowth(f)
+		e.warnOfGrowth(k, f)
+		k.partial = true
 	case like == sameSize:
 		e.warnOnce(warnedSizeOnly, "files such as %q count as read because of their names and sizes, since the snapshot has no checksums "+
-			"of them; if one of them is no copy, give it another name", f.path)
+			"of them; if one of them is no copy, copy it to another name", f.path)
 	case f.mtime != 0 && f.mtime == k.mtime: // Watch would know it anywhere
 	case !k.detached || k.gone > e.known.copiedAt:
 		e.warnOnce(warnedCopiedOver, "files such as %q were written again with the same contents, so they count as copies and are not "+
-			"read again; to read one again, give it another name", f.path)
+			"read again; to read one again, copy it to another name", f.path)
 	}
-}
-
-func (e *enumerator) warnOfGrowth(f *watchedFile) {
-	e.warnOnce(f.path, "%q has changed to %d bytes since the job has found it, and the new part is not read: put its records into a "+
-		"new file, and let writers and the replication rename complete files into the folder", f.path, f.size)
 }
 
 // attach records that f is the known file k, or a new one if k is nil.
@@ -296,7 +291,7 @@ func (m *memory) attach(k *knownFile, f *watchedFile, contents fingerprint, at t
 	if contents != k.first || k.latest.length == 0 { // otherwise the latest contents are still to arrive
 		k.latest = contents
 	}
-	*k = knownFile{size: f.size, mtime: f.mtime, origin: f.origin, first: k.first, latest: k.latest, inherited: k.inherited}
+	*k = knownFile{size: f.size, mtime: f.mtime, origin: f.origin, first: k.first, latest: k.latest, inherited: k.inherited, partial: k.partial}
 }
 
 // checkNotMisplaced returns an error if a file is the copy of one of its namesakes.

@@ -1,57 +1,141 @@
 package file
 
-// Watch knows files by their paths, so it reads a renamed file again. It warns of that if one listing
-// shows both the loss of the old path and the new one.
-
-const (
-	// maxVanished bounds the missing files of one listing that new files are compared with.
-	maxVanished = 1 << 14
-	// maxRenameChecks bounds the files of one listing that are read for the comparison.
-	maxRenameChecks = 16
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"slices"
 )
 
-// identity is what a rename does not change. Times are coarse, so several files may have the same.
-type identity struct {
-	size, mtime int64
-	origin
-}
+// Watch knows files by their paths. Before it compares a listing, it makes each file known under its
+// new path that has the origin, size, time and fingerprint of a known one. It need not know whether
+// that file is finished, because the readers follow it with the ranges that they have; see locate.go.
+// A file that has changed on its way is new, and gets a warning; see duplicates.go.
 
-// noteVanished records a local file that the current listing is the first to lack.
-func (m *memory) noteVanished(path string, k *knownFile) {
-	if k.origin != (origin{}) && len(m.vanished) < maxVanished {
-		k.collect()
-		m.vanished = append(m.vanished, pathFile{path, *k})
-	}
-}
-
-// warnOfRenames warns if one of the new files of a listing is a file that has just vanished.
-func (e *enumerator) warnOfRenames(files []*watchedFile) {
-	if len(files) == 0 || len(e.known.vanished) == 0 || e.warned[warnedRenamed] {
-		return
-	}
-	vanished := map[identity][]pathFile{}
-	for _, old := range e.known.vanished {
-		id := identity{old.size, old.mtime, old.origin}
-		vanished[id] = append(vanished[id], old)
-	}
-	checks := 0
-	for i := range e.known.pacer.upTo(len(files)) {
-		f := files[i]
-		candidates := vanished[identity{f.size, f.mtime, f.origin}]
-		if len(candidates) == 0 || checks == maxRenameChecks {
+// noteRenames makes the renamed files of a listing known. It returns the listing without those that
+// have changed again since, which the next listing decides.
+func (e *enumerator) noteRenames(listed []watchedFile) []watchedFile {
+	m := &e.known
+	arrived := map[origin][]*watchedFile{}
+	stamps := map[uint64]bool{}
+	var paths []string // that may have an earlier name of such a file
+	for i := range m.pacer.upTo(len(listed)) {
+		f := &listed[i]
+		if f.size == 0 || f.origin == (origin{}) {
 			continue
 		}
-		checks++
-		s := newSample(f.foundFile, nil)
-		if s.read(e.ctx) != nil {
-			continue // its reader reports the error
+		known := m.get(f.path)
+		if !e.hasArrived(f, known) {
+			continue
 		}
-		for _, old := range candidates {
-			if s.likenessTo(&old.knownFile) == identical {
-				e.warnOnce(warnedRenamed, "%q is read as a new file, although it seems to be %q under a new name, so its records may count "+
-					"twice, as may those of other files; move finished files to where no pattern of the source matches them", f.path, old.path)
-				return
+		if known != nil { // noteRename may take it out of the archive before inspect gets there
+			paths = append(paths, f.path)
+		}
+		for _, o := range f.origin.forms() {
+			arrived[o] = append(arrived[o], f)
+			stamps[stampOf(watchedFile{f.foundFile, o})] = true
+			if earlier := m.recent.withOrigin(o); earlier != nil {
+				paths = append(paths, earlier.path)
 			}
 		}
 	}
+	if len(arrived) == 0 {
+		return listed
+	}
+	outdated := map[string]bool{}
+	m.inspect(paths, stamps, func(path string, known []knownFile) {
+		for i := range known {
+			k := &known[i]
+			if arrived[k.origin] == nil || k.detached {
+				continue
+			}
+			m.recent.addKnown(path, known[i:i+1]) // for the warning, if the file is read
+			for _, f := range arrived[k.origin] {
+				if k.mayBeRenamed(path, f) && e.config.watch > 0 && !e.noteRename(path, k.origin, f) {
+					outdated[f.path] = true
+				}
+			}
+		}
+	})
+	if len(outdated) == 0 {
+		return listed
+	}
+	return slices.DeleteFunc(slices.Clone(listed), func(f watchedFile) bool { return outdated[f.path] })
+}
+
+// inspect calls f for the paths that a listing may show under another name: the given ones, those
+// that it has not marked as unchanged, and those with one of the stamps. f must not change the files
+// that it gets, and may get a path more than once.
+func (m *memory) inspect(paths []string, stamps map[uint64]bool, f func(path string, known []knownFile)) {
+	for path := range m.files {
+		paths = append(paths, path)
+	}
+	listing := m.filtered
+	if listing == 0 {
+		listing = math.MaxUint64
+	}
+	keys := m.archive.present.unmarkedOr(listing, stamps)
+	for i := range m.pacer.upTo(len(keys)) {
+		if path, known := m.archive.get(keys[i]); path != "" {
+			f(path, known)
+		}
+	}
+	for i := range m.pacer.upTo(len(paths)) {
+		f(paths[i], slices.Clone(m.get(paths[i])))
+	}
+}
+
+// hasArrived reports whether a local file may have got its path since the last listing. Times are
+// coarse, so it may have the size and the time of the file that it has replaced.
+func (e *enumerator) hasArrived(f *watchedFile, known []knownFile) bool {
+	at := slices.IndexFunc(known, func(k knownFile) bool { return k.is(f) })
+	if at < 0 {
+		return true
+	}
+	k := &known[at]
+	if k.size == unknownSize || k.origin == (origin{}) || k.origin.same(f.origin) {
+		return false
+	}
+	if s, err := e.sampleNow(f, nil); err == nil && len(k.fingerprints()) > 0 && s.likenessTo(k) != identical {
+		e.known.edit(f.path)[at].replaced = true
+		e.known.trim()
+		e.repeats.add(f.path, true, 0, "%q has replaced a file of the same size and time, and is read in its place too if that was unread", f.path)
+	}
+	return true
+}
+
+// noteRename makes f known if it has the contents of the file with an origin that is known under path.
+// It returns false if f has changed since the listing.
+func (e *enumerator) noteRename(path string, o origin, f *watchedFile) bool {
+	m := &e.known
+	known := m.get(path)
+	at := slices.IndexFunc(known, func(k knownFile) bool { return k.origin == o && k.size == f.size && k.mtime == f.mtime })
+	isKnown := slices.ContainsFunc(m.get(f.path), func(k knownFile) bool { return k.is(f) && k.origin.same(f.origin) })
+	if isKnown || at < 0 {
+		return true
+	}
+	s, err := e.sampleNow(f, nil)
+	if err != nil { // its reader reports other errors
+		return !isChanged(err) && !errors.Is(err, fs.ErrNotExist)
+	}
+	// The file may have been renamed before its fingerprint was taken. Then it needs both parts of an origin.
+	known[at].collect()
+	if first := known[at].first; first != s.own && (first.length > 0 || o.born == 0 || o.inode == 0) {
+		return true
+	}
+	old := &m.edit(path)[at]
+	old.origin = f.origin
+	old.replaced = true
+	m.edit(f.path)
+	k := m.add(f.path)
+	*k = knownFile{size: f.size, mtime: f.mtime, origin: f.origin, first: s.own, latest: s.own}
+	m.recent.addKnown(f.path, []knownFile{*k})
+	m.trim()
+	return true
+}
+
+// mayBeRenamed reports whether f may be k, which is known under another path, with just the records for
+// which k has got ranges.
+func (k *knownFile) mayBeRenamed(path string, f *watchedFile) bool {
+	return path != f.path && compressionOf(path) == compressionOf(f.path) && k.size == f.size && k.mtime == f.mtime && !k.partial && !k.aside
 }

@@ -1,50 +1,479 @@
 package file
 
 import (
+	"bytes"
+	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/weirstream/weir/operator"
 )
 
-// TestWarningOfRename moves a known file while another one of the same size and age arrives.
-func TestWarningOfRename(t *testing.T) {
+var rotationSeeds = flag.Uint64("rotation-seeds", 60, "number of seeds of TestRotationAgainstOracle")
+
+// logs is a job that watches the folders a and b, and the writer of their files.
+type logs struct {
+	*movingJob
+	dir     string
+	records int
+}
+
+func newLogs(t *testing.T, seed uint64) *logs {
+	l := &logs{movingJob: newMovingJob(t, seed, true), dir: t.TempDir() + "/"}
+	l.must(os.Mkdir(l.dir+"a", 0o777))
+	l.must(os.Mkdir(l.dir+"b", 0o777))
+	return l
+}
+
+// begin starts an attempt.
+func (l *logs) begin() {
+	l.t.Helper()
+	l.must(l.start(false, l.dir+"a", l.dir+"b"))
+	l.settle()
+}
+
+// settle takes the rest of the last listing, and waits for its fingerprints and their warnings.
+func (l *logs) settle() {
+	l.t.Helper()
+	for l.e.hasStep() {
+		l.must(l.e.take())
+	}
+	for _, known := range l.e.known.files {
+		for _, k := range known {
+			if k.sample != nil {
+				<-k.sample.done
+			}
+		}
+	}
+	for _, done := range l.e.fingerprinting {
+		<-done
+	}
+}
+
+func (l *logs) list() {
+	l.t.Helper()
+	l.must(l.look(time.Now()))
+	l.settle()
+}
+
+func (l *logs) catchUp() {
+	l.t.Helper()
+	l.list()
+	l.read(-1)
+}
+
+// next returns n new records.
+func (l *logs) next(n int) []byte {
+	l.records += n
+	return saleLines(l.records-n, l.records)
+}
+
+func (l *logs) create(name string, n int) { l.put(l.dir+name, l.next(n)) }
+
+func (l *logs) move(from, to string) { l.must(os.Rename(l.dir+from, l.dir+to)) }
+
+func (l *logs) contents(name string) []byte {
+	b, err := os.ReadFile(l.dir + name)
+	l.must(err)
+	return b
+}
+
+// overwrite writes to a file in place, and gives it a time that no other has.
+func (l *logs) overwrite(name string, content []byte) {
+	l.must(os.WriteFile(l.dir+name, content, 0o666))
+	l.writes++
+	l.must(os.Chtimes(l.dir+name, time.Time{}, time.Unix(10*l.writes, 5)))
+}
+
+func (l *logs) appendTo(name string, n int) {
+	l.overwrite(name, append(l.contents(name), l.next(n)...))
+}
+
+func (l *logs) compress(from, to string) {
+	l.put(l.dir+to, pack(l.t, compressionOf(to), l.contents(from)))
+	l.must(os.Remove(l.dir + from))
+}
+
+// warnings ends the attempt, and returns all warnings without the folder.
+func (l *logs) warnings() string {
+	l.stop()
+	return strings.ReplaceAll(l.monitor.warnings, l.dir, "")
+}
+
+// withAndWithoutArchive runs a test with the known files in the working set, and in the archive.
+func withAndWithoutArchive(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, test)
+	t.Run(name+" in archive", func(t *testing.T) {
+		limitWorkingSet(t, 0)
+		test(t)
+	})
+}
+
+// TestRotation changes the file a/app.log of 20 records, which the job has read.
+func TestRotation(t *testing.T) {
 	for name, c := range map[string]struct {
-		from, to string
-		warnings int
+		change  func(l *logs)
+		records int
+		warning string
 	}{
-		"file":                 {"in/day/a", "in/day/a.done", 1},
-		"subfolder":            {"in/day", "in/done", 1},
-		"outside the patterns": {"in/day", "done", 0},
+		"rename": {func(l *logs) { l.move("a/app.log", "a/z") }, 20, ""},
+		"rotate": {func(l *logs) { l.move("a/app.log", "a/app.log.1"); l.create("a/app.log", 5) }, 25, ""},
+		"move":   {func(l *logs) { l.move("a/app.log", "b/app.log") }, 20, ""},
+		"link":   {func(l *logs) { l.must(os.Link(l.dir+"a/app.log", l.dir+"b/z")) }, 20, ""},
+		"touch":  {func(l *logs) { l.appendTo("a/app.log", 0) }, 20, ""},
+		"reuse":  {func(l *logs) { l.must(os.Remove(l.dir + "a/app.log")); l.create("a/z", 20) }, 40, ""},
+		"half-way": {func(l *logs) {
+			l.move("a/app.log", "outside")
+			l.create("a/app.log", 0)
+			if l.e != nil {
+				l.list()
+			}
+			l.move("outside", "a/app.log.1")
+		}, 20, ""},
+		"copy":   {func(l *logs) { l.put(l.dir+"b/z", l.contents("a/app.log")) }, 40, `"b/z" seems to have the records of "a/app.log"`},
+		"gzip":   {func(l *logs) { l.compress("a/app.log", "a/app.log.1.gz") }, 40, `"a/app.log.1.gz" seems to have the records of "a/app.log"`},
+		"zstd":   {func(l *logs) { l.appendTo("a/app.log", 1); l.compress("a/app.log", "b/z.zst") }, 41, `"b/z.zst" seems to have`},
+		"append": {func(l *logs) { l.overwrite("a/app.log", append(l.contents("a/app.log"), "\n\n\n"...)) }, 20, `"a/app.log" has grown by 3 bytes`},
+		"correct": {func(l *logs) {
+			l.overwrite("a/app.log", bytes.Replace(l.contents("a/app.log"), []byte("19"), []byte("91"), 1))
+		}, 20, `"a/app.log" was modified`},
+		"overwrite":         {func(l *logs) { l.overwrite("a/app.log", l.next(30)) }, 50, `"a/app.log" was overwritten`},
+		"append and rotate": {func(l *logs) { l.appendTo("a/app.log", 2); l.move("a/app.log", "a/z") }, 42, `"a/z" seems to have`},
+		"append, list and rotate": {func(l *logs) {
+			l.appendTo("a/app.log", 2)
+			if l.e != nil {
+				l.list()
+			}
+			l.move("a/app.log", "a/z")
+		}, 42, `"a/z" seems to have`},
+		"copytruncate": {func(l *logs) {
+			l.put(l.dir+"a/app.log.1", l.contents("a/app.log"))
+			l.overwrite("a/app.log", l.next(3))
+		}, 43, `"a/app.log.1" seems to have`},
 	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			move := func(from, to string) {
-				if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
-					t.Fatal(err)
+		for _, when := range []string{"running", "down", "down after a release"} {
+			withAndWithoutArchive(t, name+" while "+when, func(t *testing.T) {
+				l := newLogs(t, 1)
+				l.create("a/app.log", 20)
+				l.begin()
+				l.read(-1)
+				if when == "down after a release" {
+					l.e.known.edit(l.dir + "a/app.log")[0].forgetInode()
 				}
+				l.stop()
+				if when == "running" {
+					l.begin()
+				}
+				c.change(l)
+				if when != "running" {
+					l.begin()
+				}
+				l.catchUp()
+				l.catchUp()
+				if said := l.warnings(); len(l.got) != c.records || !strings.Contains(said, c.warning) || c.warning == "" && said != "" {
+					t.Errorf("%d records and the warnings %q, want %d and %q", len(l.got), said, c.records, c.warning)
+				}
+			})
+		}
+	}
+}
+
+// forgetInode gives k the origin that earlier releases have stored.
+func (k *knownFile) forgetInode() {
+	if k.born != 0 {
+		k.inode = 0
+	}
+}
+
+// TestRotationOfTwins: files of one size and time are told apart, even if their contents are equal too.
+func TestRotationOfTwins(t *testing.T) {
+	for _, equal := range []bool{false, true} {
+		withAndWithoutArchive(t, fmt.Sprint("equal ", equal), func(t *testing.T) {
+			l := newLogs(t, 1)
+			for i, name := range []string{"a/app.log", "1", "2"} {
+				if equal {
+					i = 0
+				}
+				write(t, l.dir+name, fmt.Appendf(nil, `{"id":%d}`+"\n", i))
+				l.must(os.Chtimes(l.dir+name, time.Time{}, time.Unix(1, 0)))
 			}
-			write(t, filepath.Join(dir, "in/day/a"), []byte("1\n"))
-			write(t, filepath.Join(dir, "b"), []byte("2\n"))
-			e, _ := manualWatch(t, filepath.Join(dir, "in"))
-			var warnings missLog
-			e.c.Monitor = &warnings
-			list := func() {
-				offerFolder(t, e)
-				if err := e.take(); err != nil {
-					t.Fatal(err)
-				}
-				for _, done := range e.fingerprinting {
-					<-done
-				}
-			}
-			list()
-			move(c.from, c.to)
-			move("b", "in/b")
-			list()
-			if len(warnings) != c.warnings || c.warnings > 0 && !strings.Contains(warnings[0], c.to) {
-				t.Errorf("got %q, want %d warnings", warnings, c.warnings)
+			l.begin()
+			l.read(-1)
+			l.move("a/app.log", "a/app.log.1")
+			l.move("1", "a/app.log")
+			l.catchUp()
+			l.stop()
+			l.must(os.Remove(l.dir + "a/app.log.1"))
+			l.move("a/app.log", "a/app.log.1")
+			l.move("2", "a/app.log")
+			l.begin()
+			l.catchUp()
+			if len(l.got) != 3 || !equal && l.got[1].ID+l.got[2].ID != 3 {
+				t.Errorf("read %v, want each of 3 files once", l.got)
 			}
 		})
+	}
+}
+
+// TestReusedInode: without creation times, only the fingerprint tells a new file from a renamed one.
+func TestReusedInode(t *testing.T) {
+	for content, want := range map[string]int{"1\n": 0, "2\n": 1} {
+		dir := t.TempDir()
+		e, _ := manualWatch(t, dir)
+		for _, f := range [][2]string{{"/a", "1\n"}, {"/b", content}} {
+			write(t, dir+f[0], []byte(f[1]))
+			if err := os.Chtimes(dir+f[0], time.Time{}, time.Unix(1, 0)); err != nil {
+				t.Fatal(err)
+			}
+			e.left = nil
+			e.listed = []watchedFile{{foundFile{dir + f[0], 2, 1e9}, origin{inode: 7}}}
+			e.at = time.Now()
+			if err := e.take(); err != nil {
+				t.Fatal(err)
+			}
+			e.done.Wait()
+		}
+		if len(e.left) != want {
+			t.Errorf("%q after %q: %d new files, want %d", content, "1\n", len(e.left), want)
+		}
+	}
+}
+
+// TestRenameAfterMark: a listing has both names of an archived file that no index of recent files has.
+func TestRenameAfterMark(t *testing.T) {
+	limitWorkingSet(t, 0)
+	l := newLogs(t, 1)
+	l.create("a/x", 3)
+	l.begin()
+	l.read(-1)
+	snapshotMemory(t, &l.e.known)
+	l.e.known.recent = recentFiles{}
+	l.must(os.Link(l.dir+"a/x", l.dir+"b/y"))
+	l.catchUp()
+	l.check(3, "")
+}
+
+// TestUnreadFileIsLost: a reader does not take a file that only has the size and time of a deleted one.
+func TestUnreadFileIsLost(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir+"/b", []byte("2\n"))
+	twin, err := statFile(dir + "/b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := reading{c: sourceContext(t, false), ranges: cut(nil, foundFile{dir + "/a", 2, twin.mtime}, 10, false)}
+	r.locator.config = &Lines(dir, Watch(time.Hour)).config
+	if err := r.openFile(); !operator.IsFatal(err) {
+		t.Errorf("error %v, want a fatal one", err)
+	}
+}
+
+// TestReplacedBeforeRead: the file was rotated to where the patterns do not name it.
+func TestReplacedBeforeRead(t *testing.T) {
+	for _, restored := range []bool{false, true} {
+		l := newLogs(t, 1)
+		l.put(l.dir+"a/app.log", []byte(`{"id":1}`+"\n"))
+		l.begin()
+		l.move("a/app.log", "outside")
+		l.put(l.dir+"a/app.log", []byte(`{"id":2}`+"\n"))
+		if restored {
+			l.stop()
+			l.begin()
+		}
+		l.read(-1)
+		if said := l.warnings(); !strings.Contains(said, `file "a/app.log"`) {
+			t.Errorf("restored %v: the warnings are %q", restored, said)
+		}
+	}
+}
+
+// TestRotationAgainstOracle rotates logs in single steps, between which the job lists, reads some records,
+// is restored and rescaled. With renames alone, each record must be read once. With the other steps, a
+// warning must name a file that had each record that is lost or repeated.
+func TestRotationAgainstOracle(t *testing.T) {
+	for seed := range *rotationSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			limitWorkingSet(t, []int{0, 2, 256}[seed%3])
+			limitSteps(t, 1+int(seed%5)*20, maxUnread)
+			r := &rotation{logs: newLogs(t, seed), onlyRenames: seed%2 == 0, holders: map[string][]string{}}
+			r.run()
+		})
+	}
+}
+
+// rotation is one run of TestRotationAgainstOracle.
+type rotation struct {
+	*logs
+	onlyRenames bool
+	names       []string            // of the plain files, the oldest first
+	holders     map[string][]string // for each line, the names of the files that had it
+}
+
+func (r *rotation) run() {
+	r.begin()
+	for range 12 {
+		if !r.onlyRenames && len(r.names) > 0 {
+			r.damage()
+		}
+		r.rotate()
+	}
+	if r.e == nil {
+		r.begin()
+	}
+	r.catchUp()
+	said := r.warnings()
+	counts := make([]int, r.records)
+	for _, s := range r.got {
+		counts[s.ID]++
+	}
+	for id, n := range counts {
+		holders := r.holders[string(saleLines(id, id+1))]
+		named := slices.ContainsFunc(holders, func(name string) bool { return strings.Contains(said, `"`+name+`"`) })
+		if n != 1 && (r.onlyRenames || !named) {
+			r.t.Fatalf("record %d of %q is read %d times; warnings:\n%s", id, holders, n, said)
+		}
+	}
+}
+
+// step follows each change of a file, and lets the job do something.
+func (r *rotation) step(name string) {
+	if compressionOf(name) == Plain {
+		for line := range strings.Lines(string(r.contents(name))) {
+			r.holders[line] = append(r.holders[line], name)
+		}
+	}
+	switch n := r.rnd.IntN(8); {
+	case r.e == nil && n < 3:
+		r.begin()
+	case r.e == nil:
+	case n < 2:
+		r.list()
+	case n < 4:
+		r.read(r.rnd.IntN(12))
+	case n == 4:
+		r.stop()
+	}
+}
+
+// rotate gives each file the next number, in either folder, and creates a/app.log.
+func (r *rotation) rotate() {
+	for i, name := range r.names {
+		r.names[i] = fmt.Sprint([]string{"a", "a", "b"}[r.rnd.IntN(3)], "/app.log.", len(r.names)-i)
+		r.move(name, r.names[i])
+		r.step(r.names[i])
+	}
+	r.names = append(r.names, "a/app.log")
+	r.create("a/app.log", 1+r.rnd.IntN(30))
+	r.step("a/app.log")
+}
+
+// damage does something that may lose or repeat records. The job catches up first, because it fails if an
+// unread file is destroyed.
+func (r *rotation) damage() {
+	if r.e == nil {
+		r.begin()
+	}
+	r.catchUp()
+	name := fmt.Sprint("b/old", r.writes)
+	switch r.rnd.IntN(4) {
+	case 0:
+		r.appendTo("a/app.log", 1+r.rnd.IntN(3))
+		r.step("a/app.log")
+	case 1:
+		name += []string{".gz", ".zst"}[r.rnd.IntN(2)]
+		for line := range strings.Lines(string(r.contents(r.names[0]))) {
+			r.holders[line] = []string{name}
+		}
+		r.compress(r.names[0], name)
+		r.names = r.names[1:]
+		r.step(name)
+	case 2:
+		name = filepath.Join("a", "app.log-"+filepath.Base(name))
+		r.put(r.dir+name, r.contents("a/app.log"))
+		r.step(name)
+		r.overwrite("a/app.log", r.next(1+r.rnd.IntN(30)))
+		r.step("a/app.log")
+	}
+}
+
+// TestGrowthIsNoFlood: many files grow at each listing.
+func TestGrowthIsNoFlood(t *testing.T) {
+	l := newLogs(t, 1)
+	for i := range 50 {
+		l.create(fmt.Sprint("a/", i), 1)
+	}
+	l.create("b/late", 1)
+	l.begin()
+	l.read(-1)
+	for range 5 {
+		for i := range 50 {
+			l.appendTo(fmt.Sprint("a/", i), 1)
+		}
+		l.list()
+	}
+	if said := l.monitor.warnings; strings.Count(said, "\n") != 1 || len(said) > 2<<10 || !strings.Contains(said, "files more") {
+		t.Fatalf("the warnings are %q, want one", said)
+	}
+	l.appendTo("b/late", 1)
+	l.list()
+	if said := l.warnings(); strings.Count(said, "\n") != 2 || !strings.Contains(said, `not read: "b/late" has grown`) {
+		t.Errorf("the warnings are %q, want a second one that begins with b/late", said)
+	}
+}
+
+// TestDigestIsLimited: a new file each second for two hours, and one that grows all the time.
+func TestDigestIsLimited(t *testing.T) {
+	var arriving, growing digest
+	var warnings, named, reminders int
+	now := time.Unix(1e9, 0)
+	const n = 7200
+	for i := range n {
+		now = now.Add(time.Second)
+		arriving.add(fmt.Sprint(i), true, 0, "")
+		if facts := arriving.due(now, i == n-1); facts != nil {
+			warnings++
+			named += len(facts)
+		}
+		growing.add("log", i == 0, 0, "")
+		reminders += len(growing.due(now, false))
+	}
+	if warnings != 20 || named != n || reminders != 2 {
+		t.Errorf("%d warnings have %d files, and %d have the growing one; want 20, %d and 2", warnings, named, reminders, n)
+	}
+}
+
+// TestGrowthWithoutWatch: a file grows between the listing and its first range.
+func TestGrowthWithoutWatch(t *testing.T) {
+	l := newLogs(t, 1)
+	l.watch = false
+	l.create("a/x", 2)
+	l.create("b/y", 2)
+	l.begin()
+	l.overwrite("a/x", append(l.contents("a/x"), "{}\n"...))
+	l.read(-1)
+	l.check(4, `a/x" has grown by 3 bytes`)
+}
+
+// RenameObjects renames, compresses and overwrites objects that a job has read, below the folder root.
+func RenameObjects(t *testing.T, root string, remove func(path string)) {
+	j := newMovingJob(t, 1, true)
+	for i := range 3 {
+		j.put(fmt.Sprint(root, "/", i), saleLines(2*i, 2*i+2))
+	}
+	j.run(-1, false, root)
+	j.put(root+"/done/x", saleLines(0, 2))
+	j.put(root+"/y.gz", pack(t, Gzip, saleLines(2, 4)))
+	j.put(root+"/2", saleLines(4, 7))
+	remove(root + "/0")
+	j.run(-1, false, root)
+	for _, want := range []string{`/done/x" seems to have`, `/y.gz" seems to have`, `/2" has grown`} {
+		if !strings.Contains(j.monitor.warnings, want) || len(j.got) != 10 {
+			t.Errorf("%d records and the warnings %q, want 10 and %q", len(j.got), j.monitor.warnings, want)
+		}
 	}
 }

@@ -135,6 +135,7 @@ func (s *Source[T]) NewReader(c *operator.SourceContext) (operator.Reader[T], er
 		r.state().named = newSelection(s.config.patterns)
 	}
 	r.state().restored = c.Restored || c.Runtime.Restored
+	r.state().locator.config = &s.config
 	connector.NoteFiniteSplits(c)
 	return connector.Note(c, s, &guarded[T]{rangeReader: r}), nil
 }

@@ -60,7 +60,7 @@ func (p *pacer) abandon() {
 func (p *pacer) upTo(n int) iter.Seq[int] {
 	return func(body func(int) bool) {
 		for i := range n {
-			if p.running() && p.budget == 0 && !p.yield(struct{}{}) {
+			if p.running() && p.budget <= 0 && !p.yield(struct{}{}) {
 				return
 			}
 			p.budget--
@@ -121,6 +121,8 @@ func (e *enumerator) startComparison(files []watchedFile, at time.Time) {
 		if e.compareErr != nil || e.ctx.Err() != nil {
 			return
 		}
+		e.unread.flush(e.c.Runtime, e.c.UID, false)
+		e.repeats.flush(e.c.Runtime, e.c.UID, false)
 		e.repeated = files
 		if e.undecided == 0 {
 			e.repeated = nil

@@ -250,7 +250,7 @@ func TestSkippedEntry(t *testing.T) {
 	m.take([]watchedFile{f}, time.Unix(1, 0), nil)
 	m.take(nil, time.Unix(2, 0), nil)
 	f.size++
-	if found := m.take([]watchedFile{f}, time.Unix(3, 0), func(*watchedFile) {}); len(found) > 0 {
+	if found := m.take([]watchedFile{f}, time.Unix(3, 0), ignoreChange); len(found) > 0 {
 		t.Errorf("%v is found again", found)
 	}
 }

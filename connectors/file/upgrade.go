@@ -89,6 +89,7 @@ func (e *enumerator) listAdded(watched bool) error {
 	} else {
 		fresh, err = e.unlistedFiles(added, files)
 	}
+	e.startFingerprints() // they show likely copies
 	e.noteListed(added, files)
 	e.addRanges(fresh, false) // readers may have ranges of other files
 	return err
@@ -142,11 +143,11 @@ func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
 
 // newFiles returns the new files of a listing for Watch.
 func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFile, error) {
-	listed, err := e.recognize(listed, at)
+	listed, err := e.recognize(e.noteRenames(listed), at)
 	if err != nil {
 		return nil, err
 	}
-	files := e.known.compare(listed, at, e.changed)
+	files := e.known.compare(listed, at, e.modified)
 	if err := e.known.archive.err(); err != nil { // known files may have looked new
 		return nil, err
 	}
@@ -160,7 +161,6 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 				"if it is a copy, its records are read twice, and so may those of other files; %s", f.path, old.path, wayToCopy)
 		}
 	}
-	e.warnOfRenames(files)
 	if e.known.looks == 1 {
 		e.warnOfCopies(files, at)
 	}
