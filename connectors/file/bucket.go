@@ -111,6 +111,8 @@ func (b *bucket) number() uint64 { return 0 }
 const publishers = 16
 
 func (b *bucket) publish(all []pending, restored bool) error {
+	ctx, warn := notingRepeats(b.setup)
+	defer warn()
 	return inParallel(all, func(p pending) error {
 		if !isRemote(p.Finished) {
 			return b.publishLocal(p)
@@ -120,7 +122,7 @@ func (b *bucket) publish(all []pending, restored bool) error {
 			return publishElsewhere(b.setup, p) // it is from another kind of store
 		}
 		// The present folder is tried first, because it may be a replica of the previous one.
-		switch err = b.store.Publish(b.context(), p.Unfinished); {
+		switch err = b.store.Publish(ctx, p.Unfinished); {
 		case !restored || !errors.Is(err, objstore.ErrNotFound):
 			return err
 		case p.Finished != b.store.URL()+"/"+name:
@@ -129,6 +131,15 @@ func (b *bucket) publish(all []pending, restored bool) error {
 		consumed(b.setup, p)
 		return nil
 	})
+}
+
+// notingRepeats returns a context for publishing, and a function that then warns of the files that may
+// have appeared twice.
+func notingRepeats(setup *operator.Setup) (_ context.Context, warn func()) {
+	repeats := &digest{format: "files are published after an attempt that was interrupted, so a consumer that has removed one of them " +
+		"gets its records again: %s; let consumers skip the names that they have processed"}
+	ctx := objstore.OnRepeat(setup.Runtime().Context, func(url string) { repeats.add(url, true, 0, "%q", url) })
+	return ctx, func() { repeats.flush(setup.Runtime(), setup.UID(), true) }
 }
 
 // publishLocal publishes a restored file from the time when the sink wrote to a file system.
@@ -195,7 +206,9 @@ func (b *bucket) salvage(s salvage) error {
 		}
 	}
 	if s.original != "" {
-		return b.store.Publish(b.context(), s.original)
+		ctx, warn := notingRepeats(b.setup)
+		defer warn()
+		return b.store.Publish(ctx, s.original)
 	}
 	r, err := objstore.Browse(b.store).Open(b.context(), s.name)
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 // present folder. The program has changed its folder since the snapshot, and the file belongs in
 // the previous one.
 func publishElsewhere(setup *operator.Setup, p pending) error {
+	ctx, warn := notingRepeats(setup)
+	defer warn()
 	root, _ := splitRemote(p.Finished)
 	err := withStager(root, func(s objstore.Stager) error {
 		name, err := s.NameOf(p.Unfinished)
@@ -20,7 +22,7 @@ func publishElsewhere(setup *operator.Setup, p pending) error {
 			return err
 		}
 		return withStager(strings.TrimSuffix(p.Finished, "/"+name), func(s objstore.Stager) error {
-			return s.Publish(setup.Runtime().Context, p.Unfinished)
+			return s.Publish(ctx, p.Unfinished)
 		})
 	})
 	switch {

@@ -25,6 +25,22 @@ type Stager interface {
 	Staged(ctx context.Context, prefix string) iter.Seq2[Staged, error]
 }
 
+type repeatKey struct{}
+
+// OnRepeat returns a context with which Publish calls f with the URL of an object that it may have
+// published a second time. A store without an atomic move can't tell an interrupted Publish from one
+// whose object a consumer has removed since.
+func OnRepeat(ctx context.Context, f func(url string)) context.Context {
+	return context.WithValue(ctx, repeatKey{}, f)
+}
+
+// NoteRepeat calls the function of OnRepeat, if ctx has one.
+func NoteRepeat(ctx context.Context, url string) {
+	if f, ok := ctx.Value(repeatKey{}).(func(string)); ok {
+		f(url)
+	}
+}
+
 // Staging writes a staged object. Either Keep or Abort must be called; Abort after Keep does
 // nothing.
 type Staging interface {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"net/http"
 	"strings"
 
@@ -183,8 +182,7 @@ func (s *Store) copy(ctx context.Context, t token) error {
 		ServerSideEncryption: s.c.encryption, SSEKMSKeyId: s.c.kmsKey,
 	})
 	if err == nil && (again || r.unsure) {
-		slog.Warn("a file is published after an attempt that was interrupted; if a consumer has removed a file of this name, it gets the same records again",
-			"file", "s3://"+s.bucket+"/"+t.Key)
+		objstore.NoteRepeat(ctx, "s3://"+s.bucket+"/"+t.Key)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package s3
 import (
 	"errors"
 	"fmt"
-	"log"
 	"net/http"
 	"strings"
 	"testing"
@@ -75,27 +74,26 @@ func (b *dyingBucket) serve(w http.ResponseWriter, r *http.Request) {
 // TestInterruptedCopy interrupts Publish after each request, and repeats it. The object is copied
 // once, or twice with a warning if a consumer has removed it in between.
 func TestInterruptedCopy(t *testing.T) {
-	defer log.SetOutput(log.Writer())
 	for requests := range 5 {
 		for _, consumed := range []bool{false, true} {
 			b := &dyingBucket{objects: map[string]bool{"/bucket/" + heldToken.Held: true}, left: requests}
 			against(t, fmt.Sprint(requests, consumed), b.serve, func(t *testing.T, s *Store) {
-				var logged strings.Builder
-				log.SetOutput(&logged)
-				_ = s.Publish(t.Context(), heldToken.String())
+				var repeated string
+				ctx := objstore.OnRepeat(t.Context(), func(url string) { repeated = url })
+				_ = s.Publish(ctx, heldToken.String())
 				if b.left = -1; consumed {
 					delete(b.objects, "/bucket/x")
 				}
-				if err := s.Publish(t.Context(), heldToken.String()); err != nil && (!consumed || !errors.Is(err, objstore.ErrNotFound)) {
+				if err := s.Publish(ctx, heldToken.String()); err != nil && (!consumed || !errors.Is(err, objstore.ErrNotFound)) {
 					t.Fatal(err)
 				}
 				copies := 1
 				if requests == 2 && consumed {
 					copies = 2
 				}
-				warned := strings.Contains(logged.String(), "s3://bucket/x")
+				warned := repeated == "s3://bucket/x"
 				if b.copies != copies || warned != (copies == 2 || requests == 1) {
-					t.Errorf("%d copies, and the log is %q", b.copies, &logged)
+					t.Errorf("%d copies, and %q is reported", b.copies, repeated)
 				}
 				if delete(b.objects, "/bucket/x"); len(b.objects) > 0 {
 					t.Errorf("%v are left", b.objects)
