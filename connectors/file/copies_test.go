@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -115,8 +116,8 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 	if !j.wrapped {
 		j.e.Assigned(append(slices.Clip(splits), nil))
 	}
-	notified := make(chan struct{}, 1000)
-	if err := j.e.Start(state, func() { notified <- struct{}{} }); err != nil {
+	notified := make(chan struct{})
+	if err := j.e.Start(state, sync.OnceFunc(func() { close(notified) })); err != nil {
 		return err
 	}
 	shares := make([][][]byte, 1+j.rnd.IntN(3))

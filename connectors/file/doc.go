@@ -28,11 +28,12 @@ package file
 // the range's end. Strings may contain invalid UTF-8 and "\r". The
 // charset is detected from the beginning of a file (charset.go). A file that is not in UTF-8 is
 // decoded line by line by separate code, so that its positions are byte offsets too. Text that is
-// appended to a file after the listing is not read, except for the rest of the last line. If a file
-// disappears, becomes shorter or is damaged, the job fails and names it. Its rest can then be skipped
-// (broken.go), or the file corrected: after a restore, a file that has changed is read to its new end
-// if the part that was read is the same (corrected.go). In a divided text, no record may have moved
-// into or out of a finished range (divided.go, edges.go, moved.go).
+// appended to a file after the listing is not read, except for the rest of the last line; a reader
+// that finds such text warns. If a file disappears, becomes shorter or is damaged, the job fails
+// and names it. Its rest can then be skipped (broken.go), or the file corrected: after a restore, a
+// file that has changed is read to its new end if the part that was read is the same (corrected.go).
+// In a divided text, no record may have moved into or out of a finished range (divided.go, edges.go,
+// moved.go).
 //
 // Listings skip the leftovers of writers (leftover.go). The length of a line or row is limited by the
 // worker's memory, and a long one is measured before it is buffered (long.go). After an upgrade the
@@ -62,6 +63,10 @@ package file
 // working set (workingset.go), to which the rules of memory.go apply. A listing is taken in steps,
 // between which barriers pass. Without event time, new files are admitted only as the readers need
 // them (steps.go).
+//
+// A renamed file becomes known under its new path (renamed.go), where readers find it if it is
+// unfinished (locate.go). Likely copies are read (duplicates.go), and changes to known files are not
+// (modified.go). Both get warnings at a limited rate (digest.go).
 //
 // On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
 // (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).

@@ -258,6 +258,30 @@ func TestRenameAfterMark(t *testing.T) {
 	l.check(3, "")
 }
 
+// TestRotationOfUnfinishedFile rotates a file of any format twice while the job is down.
+func TestRotationOfUnfinishedFile(t *testing.T) {
+	for seed := range uint64(16) {
+		l := newLogs(t, seed)
+		extension, encode := l.chooseFormat()
+		name := func(suffix string) string { return "a/app" + suffix + extension }
+		l.put(l.dir+name(""), encode(0, 40))
+		l.begin()
+		l.read(l.rnd.IntN(30))
+		l.stop()
+		l.move(name(""), name(".2"))
+		l.put(l.dir+name(".1"), encode(40, 50))
+		l.put(l.dir+name(""), encode(50, 99))
+		l.begin()
+		l.read(-1)
+		l.stop()
+		if l.monitor.warnings == "" {
+			l.check(99, "")
+		} else {
+			l.check(99, "seems to have been renamed")
+		}
+	}
+}
+
 // TestUnreadFileIsLost: a reader does not take a file that only has the size and time of a deleted one.
 func TestUnreadFileIsLost(t *testing.T) {
 	dir := t.TempDir()
@@ -356,6 +380,12 @@ func (r *rotation) step(name string) {
 	case n < 4:
 		r.read(r.rnd.IntN(12))
 	case n == 4:
+		r.stop()
+	case n == 5: // in the middle of a listing
+		r.must(r.look(time.Now()))
+		for range r.rnd.IntN(40) {
+			r.must(r.e.take())
+		}
 		r.stop()
 	}
 }
@@ -457,23 +487,4 @@ func TestGrowthWithoutWatch(t *testing.T) {
 	l.overwrite("a/x", append(l.contents("a/x"), "{}\n"...))
 	l.read(-1)
 	l.check(4, `a/x" has grown by 3 bytes`)
-}
-
-// RenameObjects renames, compresses and overwrites objects that a job has read, below the folder root.
-func RenameObjects(t *testing.T, root string, remove func(path string)) {
-	j := newMovingJob(t, 1, true)
-	for i := range 3 {
-		j.put(fmt.Sprint(root, "/", i), saleLines(2*i, 2*i+2))
-	}
-	j.run(-1, false, root)
-	j.put(root+"/done/x", saleLines(0, 2))
-	j.put(root+"/y.gz", pack(t, Gzip, saleLines(2, 4)))
-	j.put(root+"/2", saleLines(4, 7))
-	remove(root + "/0")
-	j.run(-1, false, root)
-	for _, want := range []string{`/done/x" seems to have`, `/y.gz" seems to have`, `/2" has grown`} {
-		if !strings.Contains(j.monitor.warnings, want) || len(j.got) != 10 {
-			t.Errorf("%d records and the warnings %q, want 10 and %q", len(j.got), j.monitor.warnings, want)
-		}
-	}
 }

@@ -59,8 +59,11 @@ func Patterns(patterns ...string) Option {
 // Watch keeps the job running and looks for new files at this interval.
 //
 // A file is read once, as it is when it is found. So write it elsewhere and rename it into the
-// folder. Empty files are skipped, and so are names that begin with a dot, unless the pattern has
-// that dot.
+// folder. The job warns if it is written to later. Empty files are skipped, and so are names that
+// begin with a dot, unless the pattern has that dot.
+//
+// A local file that is renamed, and has not changed since it was found, is not read again. Any other
+// likely copy of a known file, such as a compressed one, is read with a warning.
 //
 // The names, sizes and times of the files found are part of the job's state. If a file is missing
 // for a while, for example because its share is not mounted, and comes back with the same size and
