@@ -58,9 +58,9 @@ type fact struct {
 
 // The formats of the enumerator's digests.
 const (
-	unreadFormat = "Watch reads a file once, as it is when it is found, so the new part is not read: %s; put those records into a " +
+	unreadWarning = "Watch reads a file once, as it is when it is found, so the new part is not read: %s; put those records into a " +
 		"new file, and let writers rename complete files into the folder, or name only rotated logs in the pattern"
-	repeatsFormat = "records may count twice, because Watch reads these files as new ones: %s; " +
+	repeatsWarning = "records may count twice, because Watch reads these files as new ones: %s; " +
 		"keep copies, and files that are still being written, where no pattern of the source matches them"
 )
 

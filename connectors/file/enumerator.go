@@ -88,7 +88,7 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},
 		divided: map[string]*dividedFile{}, measuring: make(chan struct{}, maxProbes),
 		sampling: make(chan struct{}, maxProbes), awaited: map[string][]fileRange{}, warned: map[string]bool{},
-		unread: digest{format: unreadFormat}, repeats: digest{format: repeatsFormat},
+		unread: digest{format: unreadWarning}, repeats: digest{format: repeatsWarning},
 	}
 }
 
