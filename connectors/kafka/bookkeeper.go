@@ -65,34 +65,39 @@ func (b *bookkeeper) restore(rt *operator.Runtime) {
 	}
 }
 
-// acks has the end offsets that the brokers have acknowledged since the last barrier. It needs no
+// acks has the offsets that the brokers have acknowledged since the last barrier. It needs no
 // lock: a client calls its callbacks one at a time, and the writer flushes the client before it
 // reads acks or uses another client.
 type acks struct {
-	byTopic map[string][]int64 // indexed by partition; 0 without a record
-	topic   string             // of the last record
-	ends    []int64            // of that topic
+	byTopic map[string][]span // indexed by partition; zero without a record
+	topic   string            // of the last record
+	spans   []span            // of that topic
 }
 
 func (a *acks) note(r *kgo.Record) {
 	if r.Topic != a.topic {
 		a.topic = r.Topic
-		a.ends = a.byTopic[r.Topic]
+		a.spans = a.byTopic[r.Topic]
 	}
-	if lacking := int(r.Partition) + 1 - len(a.ends); lacking > 0 {
+	if lacking := int(r.Partition) + 1 - len(a.spans); lacking > 0 {
 		if a.byTopic == nil {
-			a.byTopic = map[string][]int64{}
+			a.byTopic = map[string][]span{}
 		}
-		a.ends = append(a.ends, make([]int64, lacking)...)
-		a.byTopic[r.Topic] = a.ends
+		a.spans = append(a.spans, make([]span, lacking)...)
+		a.byTopic[r.Topic] = a.spans
 	}
-	a.ends[r.Partition] = max(a.ends[r.Partition], r.Offset+1)
+	s := &a.spans[r.Partition]
+	if s.to == 0 {
+		s.from = r.Offset
+	}
+	s.to = max(s.to, r.Offset+1)
 }
 
 // update puts the acknowledged offsets into the state. producer has written the records, and is
 // flushed. The response to a write has no leader epoch, so update asks client for metadata. Without
-// an answer, it keeps the offsets without epochs.
-func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, now time.Time) {
+// an answer, it keeps the offsets without epochs. It returns where the records since the last
+// barrier begin.
+func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, now time.Time) (written []extentTopic) {
 	for name := range b.acks.byTopic {
 		b.topic(name).At = now
 	}
@@ -108,26 +113,35 @@ func (b *bookkeeper) update(ctx context.Context, client, producer *kgo.Client, n
 		b.lookedUp = now
 		b.follow(found, now)
 	}
-	for name, ends := range b.acks.byTopic {
+	for name, spans := range b.acks.byTopic {
 		t := b.topic(name)
-		for i, end := range ends {
-			if end == 0 {
+		x := extentTopic{Topic: topicIdentity{Name: name, ID: found[name].ID}}
+		for i, s := range spans {
+			if s.to == 0 {
 				continue
 			}
 			p := t.partition(int32(i))
-			p.End = end
+			begin := extentPartition{Number: p.Number, Epoch: p.Epoch, First: s.from}
+			p.End = s.to
 			p.Epoch = -1
 			if epoch, ok := found[name].epochs[p.Number]; ok {
 				_, seen, _ := producer.PartitionLeader(name, p.Number) // either may lag behind an election
 				p.Epoch = max(epoch, seen)
 			}
+			// The epoch of an earlier barrier is safer, because the coordinator may not know a new leader yet.
+			if begin.Epoch < 0 {
+				begin.Epoch = p.Epoch
+			}
+			x.Partitions = append(x.Partitions, begin)
 		}
+		written = append(written, x)
 	}
 	b.acks = acks{}
 	b.bound()
 	stored := b.ledger
 	stored.Committed = slices.Clone(b.Committed) // a commit may precede the snapshot
 	b.list.Set([]ledger{stored})
+	return written
 }
 
 // follow updates the identities of the topics, and forgets deleted ones; see recheckAfter.
@@ -159,8 +173,9 @@ func (b *bookkeeper) follow(found map[string]foundTopic, now time.Time) {
 // foundTopic is what the brokers say about a topic.
 type foundTopic struct {
 	topicIdentity
-	epochs map[int32]int32 // the leader epoch of each partition
-	err    error
+	epochs     map[int32]int32 // the leader epoch of each partition
+	leaderless map[int32]bool
+	err        error
 }
 
 // hidden reports whether the topic does not exist, or the job may not see it.
@@ -170,7 +185,7 @@ func (f foundTopic) hidden() bool {
 
 // findTopics asks for the metadata of topics. Unlike package kadm it uses no cache, and a missing
 // ACL affects only its topic.
-func findTopics(ctx context.Context, client *kgo.Client, topics []writtenTopic) (map[string]foundTopic, error) {
+func findTopics(ctx context.Context, client kmsg.Requestor, topics []writtenTopic) (map[string]foundTopic, error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
@@ -185,7 +200,7 @@ func findTopics(ctx context.Context, client *kgo.Client, topics []writtenTopic) 
 	}
 	found := map[string]foundTopic{}
 	for _, t := range resp.Topics {
-		f := foundTopic{epochs: map[int32]int32{}, err: kerr.ErrorForCode(t.ErrorCode)}
+		f := foundTopic{epochs: map[int32]int32{}, leaderless: map[int32]bool{}, err: kerr.ErrorForCode(t.ErrorCode)}
 		if t.Topic != nil {
 			f.Name = *t.Topic
 		}
@@ -197,6 +212,9 @@ func findTopics(ctx context.Context, client *kgo.Client, topics []writtenTopic) 
 		}
 		for _, p := range t.Partitions {
 			f.epochs[p.Partition] = p.LeaderEpoch
+			if p.Leader < 0 {
+				f.leaderless[p.Partition] = true
+			}
 		}
 		found[f.Name] = f
 	}

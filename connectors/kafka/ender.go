@@ -26,7 +26,9 @@ type ender struct {
 	// timeout is sent when a transactional id is taken over, because the request needs one. Brokers
 	// limit it.
 	timeout time.Duration
-	// committed is called by commit for each transaction that is committed.
+	// timeouts has the timeouts in ms with which the restored ids were registered, if they are known.
+	timeouts map[string]int32
+	// committed is called by commit for each transaction that is or may be committed.
 	committed func(prepared)
 }
 
@@ -88,6 +90,9 @@ const maxParallel = 16
 const (
 	ongoing = "Ongoing" // it has an open transaction
 	empty   = "Empty"   // it has had none since it was last registered
+
+	completeCommit = "CompleteCommit"
+	completeAbort  = "CompleteAbort"
 )
 
 // each calls do for 0 to n-1, up to maxParallel at the same time.
@@ -105,24 +110,21 @@ func each(n int, do func(i int)) {
 }
 
 // commit commits all transactions. A repeated commit changes nothing. For a transaction that the
-// brokers have aborted or forgotten it calls lost, and returns its error. own reports whether this
+// brokers have or may have aborted it calls lost, and returns its error. own reports whether this
 // attempt has begun a transaction.
 func (e *ender) commit(ctx context.Context, all []prepared, own func(name string) bool, lost func(p prepared, why string) error) error {
 	errs := make([]error, len(all))
 	each(len(all), func(i int) { errs[i] = e.end(ctx, all[i], true) })
 	for i, p := range all {
-		if errs[i] == nil {
-			e.committed(p)
-			continue
-		}
 		why, err := e.whyLost(ctx, p, own(p.Name), errs[i])
 		if err == nil && why != "" {
 			err = lost(p, why)
-		} else if err == nil {
-			e.committed(p)
 		}
 		if err != nil {
 			return err
+		}
+		if why == "" || why == fenced {
+			e.committed(p)
 		}
 	}
 	return nil
@@ -166,6 +168,20 @@ const forgotten = "the brokers do not know any more whether it was: its transact
 // ambiguous is the reason if the brokers' response fits a transaction and also its successor.
 const ambiguous = "the brokers have aborted it, or a later transaction with the same id (look for its records in the topic)"
 
+// fenced is the reason if the id was registered again, which hides how its last transaction has ended.
+const fenced = "its transactional id was registered again. If that was done to terminate the transaction, as with Kafka's " +
+	"kafka-transactions.sh forceTerminateTransaction, its records are lost; after a commit it is harmless (look for its records in the topic)"
+
+// wasFenced reports whether the state of an id fits a termination of p. A termination aborts p and
+// registers the id, which raises the epoch by two. The sink never leaves that state after a commit;
+// see transactions.begin and Close. A repeated termination raises the epoch further, and so does
+// one in Kafka 4.0. Then only the timeout shows that another client has registered the id.
+func (e *ender) wasFenced(p prepared, d *kadm.DescribedTransaction) bool {
+	timeout, known := e.timeouts[p.Name]
+	raised := d.ProducerID == p.ProducerID && d.ProducerEpoch == p.Epoch+2
+	return d.State == empty && (raised || known && d.TimeoutMillis != timeout)
+}
+
 func abortedIn(state string) string { return fmt.Sprintf("the brokers have aborted it (%s)", state) }
 
 // abandoned reports whether a transaction whose id was not used again is neither open nor committed.
@@ -193,8 +209,11 @@ func (e *ender) firstAbandoned(ctx context.Context, all []prepared) (p prepared,
 }
 
 // whyLost finds out why the brokers refused to commit a transaction. why is "" if it was committed
-// before, and otherwise the reason why it never will be.
+// before or refusal is nil, and otherwise the reason why it never will be.
 func (e *ender) whyLost(ctx context.Context, p prepared, own bool, refusal error) (why string, err error) {
+	if refusal == nil {
+		return "", nil
+	}
 	known := (*kerr.Error)(nil)
 	if !errors.As(refusal, &known) {
 		return "", fmt.Errorf("commit transaction %s: %w", p.Name, refusal)
@@ -212,10 +231,14 @@ func (e *ender) whyLost(ctx context.Context, p prepared, own bool, refusal error
 	case own && abandoned(p, &d):
 		return abortedIn(d.State), nil
 	}
-	if why, over := outcome(p, &d, e.second); over {
-		return why, nil
+	why, over := outcome(p, &d, e.second)
+	switch {
+	case !over:
+		return "", fmt.Errorf("commit transaction %s: %w", p.Name, refusal)
+	case why == "" && e.wasFenced(p, &d):
+		return fenced, nil
 	}
-	return "", fmt.Errorf("commit transaction %s: %w", p.Name, refusal)
+	return why, nil
 }
 
 // outcome derives the result of a transaction from the current state of its transactional id. over
@@ -224,10 +247,10 @@ func (e *ender) whyLost(ctx context.Context, p prepared, own bool, refusal error
 //
 // With the second protocol each end raises the epoch by one, and in some versions (4.0) an abort
 // after the timeout by two. The next use of the id follows only a commit (see names), and has the
-// epoch that the commit has left, or the next one if it has a new client. If Weir aborts that
-// transaction, it raises the epoch once more: see fence. With the first protocol only an abort after
-// the timeout raises the epoch, and the next use by three: see transactions.begin. After its last
-// epoch a producer gets a new id, with epoch 0, when its transaction ends.
+// epoch that the commit has left. If Weir aborts that transaction, it raises the epoch once more: see
+// fence. With the first protocol only an abort after the timeout raises the epoch. A new client raises
+// it by three: see transactions.begin. After its last epoch a producer gets a new id, with epoch 0,
+// when its transaction ends.
 func outcome(p prepared, d *kadm.DescribedTransaction, second bool) (why string, over bool) {
 	same, aborted := d.ProducerID == p.ProducerID, strings.HasSuffix(d.State, "Abort")
 	switch {
@@ -243,7 +266,7 @@ func outcome(p prepared, d *kadm.DescribedTransaction, second bool) (why string,
 }
 
 // abort aborts the open transactions whose ids match, and returns their number. If some brokers
-// can't be asked, it aborts those of the others and returns an error.
+// can't be asked, or some partitions have no leader, it aborts the others and returns an error.
 func (e *ender) abort(ctx context.Context, match func(name string) bool) (n int, err error) {
 	open, err := kadm.NewClient(e.client).ListTransactions(ctx, nil, []string{ongoing})
 	if err != nil {
@@ -256,7 +279,11 @@ func (e *ender) abort(ctx context.Context, match func(name string) bool) (n int,
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(askTimeout, cancel) })()
 	errs := make([]error, len(left))
 	each(len(left), func(i int) {
-		if err := e.fence(lingering, left[i]); err != nil {
+		err := e.checkLeaders(ctx, left[i])
+		if err == nil {
+			err = e.fence(lingering, left[i])
+		}
+		if err != nil {
 			errs[i] = fmt.Errorf("transaction %s: %w", left[i], err)
 		}
 	})

@@ -159,6 +159,9 @@ func (e *enumerator) look(ctx context.Context, f finder, notify func()) {
 			return
 		case err == nil:
 			f.later, doubted = true, false
+			if len(f.skipped) > 0 {
+				e.c.Warn(e.c.UID, "records may have been deleted before the job has read them: "+firstOf(f.skipped))
+			}
 			e.session.running.Store(true)
 		case f.later && !ends:
 			again = min(again, recheckAfter)
@@ -331,6 +334,7 @@ type finder struct {
 
 	acceptsLoss bool     // see operator.Runtime.AcceptLoss
 	incomplete  []string // see checkTruncated
+	skipped     []string // the deleted records at which the running look was to begin
 
 	imported []handover.Partition       // see takeOver
 	chosen   map[string]map[int32]int64 // the offsets of FromOffsets; see resume
@@ -338,6 +342,7 @@ type finder struct {
 
 // find returns the new partitions, with the offsets where they begin and end.
 func (f *finder) find(ctx context.Context) ([]split, error) {
+	f.skipped = nil
 	topics, err := f.topics(ctx)
 	if err != nil {
 		return nil, err
@@ -474,7 +479,7 @@ func (f *finder) resolve(ctx context.Context, fresh map[partition]kadm.TopicID, 
 			return nil, fmt.Errorf("%v: can't get its offsets now: %w", p, err)
 		}
 		if 0 < begin && begin < first { // begin comes from FromOffsets or a consumer group
-			f.log.Warn("records were deleted before they were read", "topic", p.topic, "partition", p.number, "from", begin, "to", first)
+			f.skip(p, begin, first)
 		}
 		s := split{partition: p, next: max(begin, first), epoch: -1, end: end, id: fresh[p]}
 		s.period = f.period(s, last.written[p.topic][p.number].Offset)
@@ -501,6 +506,11 @@ func (f *finder) resolve(ctx context.Context, fresh map[partition]kadm.TopicID, 
 		return nil, err
 	}
 	return splits, f.checkTruncated(ctx, truncated)
+}
+
+// skip notes that p begins later than it was to, because its records up to then are deleted.
+func (f *finder) skip(p partition, from, to int64) {
+	f.skipped = append(f.skipped, fmt.Sprintf("%v was to begin at offset %d, but begins at %d", p, from, to))
 }
 
 // checkBegins returns an error if a partition would begin after its end. Its offsets then belong to

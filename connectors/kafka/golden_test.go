@@ -7,8 +7,8 @@ import (
 	"github.com/weirstream/weir/internal/codectest"
 )
 
-// TestSinkStateGolden reads the elements of the states "transactions", "partitions" and
-// "kafka-written".
+// TestSinkStateGolden reads the elements of the states "transactions", "partitions",
+// "transaction-extents" and "kafka-written".
 func TestSinkStateGolden(t *testing.T) {
 	codectest.Golden(t,
 		"\x01\x01\bprepared\x00\\struct{Name string;ProducerID int64;Epoch int16;Checkpoint uint64;Records uint64;Begun time}",
@@ -18,6 +18,11 @@ func TestSinkStateGolden(t *testing.T) {
 		"\x01\x01\x06layout\x00/struct{Topic string;ID string;Partitions int32}",
 		"\x06orders\x02id\x03\x00\x00\x00",
 		layout{Topic: "orders", ID: "id", Partitions: 3})
+	codectest.Golden(t,
+		"\x01\x01\x06extent\x00\xa8\x01struct{Name string;TimeoutMillis int32;Topics []struct{Topic struct{Name string;ID string;Cluster string};"+
+			"Partitions []struct{Number int32;Epoch int32;First int64}}}",
+		"\x06weir/1\x04\x00\x00\x00\x01\x06orders\x02id\x00\x01\x01\x00\x00\x00\x02\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00",
+		extent{"weir/1", 4, []extentTopic{{topicIdentity{Name: "orders", ID: "id"}, []extentPartition{{1, 2, 3}}}}})
 	codectest.Golden(t,
 		"\x01\x01\x06ledger\x00\xb8\x02struct{Topics []struct{Topic struct{Name string;ID string;Cluster string};At time;Partitions []struct{Number int32;Epoch int32;End int64}};"+
 			"Committed []struct{Name string;ProducerID int64;Epoch int16;Checkpoint uint64;Records uint64;Begun time};"+

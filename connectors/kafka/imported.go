@@ -53,7 +53,7 @@ func (f *finder) importedIn(ctx context.Context, there map[partition]bool) (map[
 				return nil, fmt.Errorf("look for topic %s: %w", p.Topic, err)
 			}
 			if errors.Is(topics[p.Topic].Err, kerr.UnknownTopicOrPartition) {
-				f.log.Warn("the imported source has read a topic that no longer exists; skipping it", "topic", p.Topic)
+				f.skipped = append(f.skipped, fmt.Sprintf("the imported source has read topic %s, which no longer exists", p.Topic))
 				deleted[p.Topic] = true
 				continue
 			}
@@ -84,7 +84,6 @@ func (f *finder) resume(s *split, p handover.Partition, first int64) error {
 			"kafka.FromOffsets(map[string]map[int32]int64{%q: {%d: %[2]d}}), and start from the imported savepoint again",
 			s.partition, first, p.Next, p.Topic, p.Number))
 	}
-	f.log.Warn("the imported position was deleted; continuing at the offset of kafka.FromOffsets",
-		"topic", p.Topic, "partition", p.Number, "from", p.Next, "to", s.next)
+	f.skip(s.partition, p.Next, s.next)
 	return nil
 }

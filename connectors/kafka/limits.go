@@ -17,6 +17,8 @@ const (
 	usualBatch = 1000012
 	// usualAhead is the default of message.timestamp.after.max.ms since Kafka 4.
 	usualAhead = int64(time.Hour / time.Millisecond)
+	// usualRetention is the default of retention.ms.
+	usualRetention = int64(7 * 24 * time.Hour / time.Millisecond)
 	// unlimited is a difference of timestamps that no record has, and that can be added to any.
 	unlimited = math.MaxInt64 / 2
 )
@@ -27,6 +29,11 @@ type limits struct {
 	batch int32
 	// ahead and behind are how far a timestamp may be from the present, in milliseconds.
 	ahead, behind int64
+	// retention is the age in milliseconds at which brokers delete a record by its timestamp.
+	retention int64
+	// fresh is the age up to which a record needs no attention. It is at most behind, and less than
+	// retention until the writer has warned of that.
+	fresh int64
 	// described is set if the limits are the topic's settings. Otherwise they are Kafka's defaults.
 	described bool
 	// guessed is set while the brokers have not confirmed ahead; see writer.probe.
@@ -37,6 +44,19 @@ type limits struct {
 func (l *limits) admits(at, now time.Time) bool {
 	d := at.UnixMilli() - now.UnixMilli()
 	return -l.behind <= d && d <= l.ahead
+}
+
+// usual reports whether the brokers accept the timestamp at, and keep the record for a while.
+func (l *limits) usual(at, now time.Time) bool {
+	d := at.UnixMilli() - now.UnixMilli()
+	return -l.fresh <= d && d <= l.ahead
+}
+
+// retain sets the retention. A record that has less than a tenth of it left, and less than an hour,
+// counts as expired, because a consumer needs some time.
+func (l *limits) retain(ms int64) {
+	l.retention = ms
+	l.fresh = min(l.behind, ms-min(ms/10, time.Hour.Milliseconds()))
 }
 
 // topicLimits holds the limits of the topics that a writer has used.
@@ -63,7 +83,9 @@ func (t *topicLimits) of(ctx context.Context, client *kgo.Client, topic string) 
 
 func parseLimits(settings map[string]string) *limits {
 	if len(settings) == 0 {
-		return &limits{batch: usualBatch, ahead: usualAhead, behind: unlimited, guessed: true}
+		l := &limits{batch: usualBatch, ahead: usualAhead, behind: unlimited, guessed: true}
+		l.retain(usualRetention)
+		return l
 	}
 	number := func(key string) int64 {
 		if n, err := strconv.ParseInt(settings[key], 10, 64); err == nil {
@@ -71,7 +93,7 @@ func parseLimits(settings map[string]string) *limits {
 		}
 		return unlimited
 	}
-	l := &limits{ahead: unlimited, behind: unlimited, described: true}
+	l := &limits{ahead: unlimited, behind: unlimited, fresh: unlimited, described: true}
 	l.batch = int32(min(max(number("max.message.bytes"), 512), usualBatch)) // 512 is the least that the library takes
 	if settings["message.timestamp.type"] == "LogAppendTime" {
 		return l
@@ -84,5 +106,9 @@ func parseLimits(settings map[string]string) *limits {
 	}
 	l.ahead, l.behind = either("message.timestamp.after.max.ms"), either("message.timestamp.before.max.ms")
 	l.behind -= min(l.behind/10, time.Minute.Milliseconds()) // a record ages on its way to the broker
+	l.fresh = l.behind
+	if ms := number("retention.ms"); ms >= 0 && topicSettings(settings).deletes() {
+		l.retain(ms)
+	}
 	return l
 }

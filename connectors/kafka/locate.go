@@ -34,8 +34,13 @@ func (f *fetcher) locate(ctx context.Context, splits []split) {
 		logs := logs{ctx, kadm.NewClient(f.client), slices.Compact(topics), map[int64]listing{}}
 		var located []fetched
 		var ready, left []split
+		var early []string
 		for _, s := range splits {
-			err := f.classify(ctx, s.topic, f.resolve(logs, &s))
+			tooEarly, err := f.resolve(logs, &s)
+			if tooEarly {
+				early = append(early, fmt.Sprintf("%v was moved to a time before its oldest record, which has offset %d", s.partition, s.next))
+			}
+			err = f.classify(ctx, s.topic, err)
 			refusal, refused := errors.AsType[*kerr.Error](err)
 			switch {
 			case errors.Is(err, errDeleted):
@@ -52,6 +57,9 @@ func (f *fetcher) locate(ctx context.Context, splits []split) {
 			}
 			located = append(located, fetched{partition: s.partition, high: -1, located: &s})
 		}
+		if len(early) > 0 {
+			f.c.Warn(f.c.UID, "records may have been deleted before the job has read them: "+firstOf(early))
+		}
 		if len(located) > 0 {
 			f.send(ctx, located)
 			f.consume(ready)
@@ -67,34 +75,33 @@ func (f *fetcher) locate(ctx context.Context, splits []split) {
 	}
 }
 
-// resolve is locate for one split. It changes s only if it succeeds.
-func (f *fetcher) resolve(logs logs, s *split) error {
+// resolve is locate for one split. It changes s only if it succeeds. tooEarly means that s was
+// moved to a time whose records may be deleted.
+func (f *fetcher) resolve(logs logs, s *split) (tooEarly bool, _ error) {
 	first, err1 := logs.offset(s.partition, logStart)
 	end, err2 := logs.offset(s.partition, logEnd)
 	if err := cmp.Or(err1, err2); err != nil {
-		return err
+		return false, err
 	}
 	if s.skipTo != position.Unresolved {
 		if s.next < first || s.next > end {
-			return f.outsideLog(s, first, end)
+			return false, f.outsideLog(s, first, end)
 		}
-		return nil
+		return false, nil
 	}
 	at, err := logs.offset(s.partition, s.from)
 	if err != nil {
-		return err
+		return false, err
 	}
 	log := f.c.Log.With("topic", s.topic, "partition", s.number, "time", time.UnixMilli(s.from).UTC())
-	switch s.next, s.skipTo = min(at, end), end; { // see finder.byTime and period
-	case s.next == end:
+	s.next, s.skipTo = min(at, end), end // see finder.byTime and period
+	if s.next == end {
 		s.skipTo, s.from = 0, 0
 		log.Warn("the partition was moved to a time that no record has yet; continuing at its end", "offset", end)
-	case s.next == first && first > 0:
-		log.Warn("the partition was moved to a time before its oldest record; records since then may have been deleted", "offset", first)
-	default:
-		log.Info("the partition was moved to a time", "offset", s.next)
+		return false, nil
 	}
-	return nil
+	log.Info("the partition was moved to a time", "offset", s.next)
+	return s.next == first && first > 0, nil
 }
 
 func (f *fetcher) outsideLog(s *split, first, end int64) error {

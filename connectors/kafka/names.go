@@ -16,8 +16,8 @@ import (
 //	{prefix}/{cluster}/{first 12 digits of the job's id}/{uid}/{incarnation}/{subtask}/{number}
 //
 // Brokers remember an id for a week, so names uses ids again. It waits until a checkpoint has
-// completed that was taken after the commit of the id's transaction: then recovery never asks for
-// that transaction. The restore of an older snapshot may: see outcome.
+// completed that was taken after the commit of the id's transaction was confirmed: then recovery
+// never asks for that transaction. The restore of an older snapshot may: see outcome.
 //
 // NB: later versions find old transactions by this format.
 type names struct {
@@ -93,13 +93,11 @@ func (n *names) next() string {
 	return fmt.Sprintf("%s%d/%d/%d", n.owner, n.incarnation, n.subtask, n.number-1)
 }
 
-// committed records that transactions were committed after the barrier of checkpoint at, whose
-// state contains them.
-func (n *names) committed(all []prepared, at stream.CheckpointID) {
-	for _, p := range all {
-		if n.reusable(p) {
-			n.reserved = append(n.reserved, reserved{p.Name, at})
-		}
+// committed records that the commit of p was confirmed after the barrier of checkpoint at, whose
+// state contains it.
+func (n *names) committed(p prepared, at stream.CheckpointID) {
+	if n.reusable(p) {
+		n.reserved = append(n.reserved, reserved{p.Name, at})
 	}
 }
 

@@ -72,8 +72,11 @@ func (r *recovery) commit() error {
 	}
 	var open []prepared
 	for _, f := range findings {
-		if f.fate == fateOpen {
+		switch f.fate {
+		case fateOpen:
 			open = append(open, f.prepared)
+		case fateCommitted:
+			t.confirm(f.prepared)
 		}
 	}
 	if r.behind && len(open) > 0 && !r.acceptsLoss() {
@@ -185,6 +188,9 @@ func (r *recovery) abort(ctx context.Context, name string) error {
 	d, err := e.describe(ctx, name)
 	if err != nil || d.State != ongoing {
 		return err
+	}
+	if err := e.checkLeaders(ctx, name); err != nil {
+		return fmt.Errorf("abort transaction %s: %w", name, err)
 	}
 	follows := slices.ContainsFunc(slices.Concat(r.restored, r.earlier), func(p prepared) bool { return p.Name == name && p.Epoch+1 == d.ProducerEpoch })
 	if follows && (!e.singleStep || !e.endsRaiseEpoch()) {

@@ -92,8 +92,8 @@ func newSinkConfig(opts []SinkOption) sinkConfig {
 // format.Changes a record has the key of its change, and a Delete is a tombstone.
 //
 // A record's timestamp is its event time, if it has one and it is not before 1970; times after
-// 2262-04-11 become that day. Brokers delete records by their timestamps: check retention.ms of the
-// topic before a job processes old records. A timestamp that the topic would refuse, such as the
+// 2262-04-11 become that day. Brokers delete records by their timestamps, so the sink warns if it
+// writes one that is about as old as retention.ms of the topic, or older. A timestamp that the topic would refuse, such as the
 // end of a window that has fired early, becomes the present time; the counter
 // "timestamps-replaced" says how often.
 func Sink[T any](f format.Encoder[T], opts ...SinkOption) *SinkOf[T] {
@@ -328,20 +328,36 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 	for _, h := range w.record.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 	}
-	if at := r.Timestamp; !at.IsZero() && !w.limit.admits(at, w.setup.Runtime().Turn) && !w.limit.admits(at, time.Now()) {
-		if w.limit.guessed {
-			if refused, err := w.probe(client, r); !refused {
-				return err
-			}
+	if at := r.Timestamp; !at.IsZero() && !w.limit.usual(at, w.setup.Runtime().Turn) {
+		if done, err := w.checkTimestamp(client, r); done {
+			return err
 		}
-		r.Timestamp = time.Time{}
-		w.replaced.Add(1)
 	}
 	if w.setup.Runtime().Careful {
 		return w.writeCarefully(client, r)
 	}
 	client.Produce(w.session.ctx, r, w.written)
 	return nil
+}
+
+// checkTimestamp replaces the timestamp of r if the topic would refuse it, and warns if retention
+// is about to delete r. done means that r is written, or has failed with err.
+func (w *writer[T]) checkTimestamp(client *kgo.Client, r *kgo.Record) (done bool, err error) {
+	now := time.Now()
+	if w.limit.admits(r.Timestamp, now) {
+		if !w.limit.usual(r.Timestamp, now) {
+			w.warnOfAge(r.Topic)
+		}
+		return false, nil
+	}
+	if w.limit.guessed {
+		if refused, err := w.probe(client, r); !refused {
+			return true, err
+		}
+	}
+	r.Timestamp = time.Time{}
+	w.replaced.Add(1)
+	return false, nil
 }
 
 // writeCarefully writes r during a careful replay. The refusal of a record that is too large comes
@@ -426,14 +442,14 @@ func (w *writer[T]) flush(client *kgo.Client) error {
 }
 
 // passBarrier is called when all records before a barrier are written. From then on the job counts as
-// running, even if this subtask has had no records. For the clients, see bookkeeper.update.
-func (w *writer[T]) passBarrier(client, producer *kgo.Client) error {
+// running, even if this subtask has had no records. For the clients and the result, see bookkeeper.update.
+func (w *writer[T]) passBarrier(client, producer *kgo.Client) ([]extentTopic, error) {
 	if w.pinned != nil {
 		w.keepLayout()
 	}
 	w.session.running.Store(true)
-	w.books.update(w.session.ctx, client, producer, w.setup.Runtime().Now())
-	return w.session.err()
+	written := w.books.update(w.session.ctx, client, producer, w.setup.Runtime().Now())
+	return written, w.session.err()
 }
 
 // plainWriter writes records at least once.
@@ -468,7 +484,8 @@ func (w *plainWriter[T]) Prepare(stream.CheckpointID) error {
 	if err := w.flush(w.client); err != nil {
 		return err
 	}
-	return w.passBarrier(w.client, w.client)
+	_, err := w.passBarrier(w.client, w.client)
+	return err
 }
 
 // Close implements operator.Closer.
@@ -537,10 +554,11 @@ func (w *exactWriter[T]) Prepare(id stream.CheckpointID) error {
 			return err
 		}
 	}
-	if err := w.passBarrier(w.ender.client, producer); err != nil {
+	written, err := w.passBarrier(w.ender.client, producer)
+	if err != nil {
 		return err
 	}
-	return w.transactions.prepare(id)
+	return w.transactions.prepare(id, written)
 }
 
 // Commit implements operator.Committer. On a copy, the first call ends the other site's transactions.

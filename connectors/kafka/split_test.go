@@ -52,7 +52,8 @@ func TestNamesAreUsedAgain(t *testing.T) {
 	if a != "weir/c/0123456789ab/out/4/2/0" || b != "weir/c/0123456789ab/out/4/2/1" {
 		t.Errorf("names %q, %q", a, b)
 	}
-	n.committed([]prepared{{Name: a}, {Name: "weir/c/0123456789ab/out/3/2/7"}}, 8)
+	n.committed(prepared{Name: a}, 8)
+	n.committed(prepared{Name: "weir/c/0123456789ab/out/3/2/7"}, 8)
 	n.completed(8)
 	if c := n.next(); c == a {
 		t.Errorf("%s is reused while checkpoint 8 still refers to it", a)

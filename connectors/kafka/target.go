@@ -96,6 +96,10 @@ func summarize(findings []finding, wanted fate) (what, why string) {
 // inspect returns the fate of each pending transaction. The original job has committed the earlier
 // ones, so inspect returns only those of them whose commit the brokers certainly lack.
 func (e *ender) inspect(ctx context.Context, pending, earlier []prepared) ([]finding, error) {
+	// A transaction whose commit was not confirmed is in both lists.
+	earlier = slices.DeleteFunc(slices.Clone(earlier), func(p prepared) bool {
+		return slices.ContainsFunc(pending, func(q prepared) bool { return q.Name == p.Name && q.Epoch == p.Epoch })
+	})
 	all := slices.Concat(pending, earlier)
 	findings := make([]finding, len(all))
 	errs := make([]error, len(all))
@@ -142,15 +146,16 @@ func (e *ender) judge(p prepared, d *kadm.DescribedTransaction) finding {
 		case raised == 2 && e.singleStep && e.endsRaiseEpoch() && strings.HasSuffix(d.State, "Abort"):
 			return finding{prepared: p, fate: fateCommitted} // the next transaction is aborted
 		case raised == 2 && d.State == empty:
-			// A job that restarts from an earlier checkpoint fences p. Rarely, an id gets a new
-			// client after a commit.
-			return finding{p, fateUnknown, "a restart of the original job may have aborted it"}
+			// A job that restarts from an earlier checkpoint fences p; see also wasFenced.
+			return finding{p, fateUnknown, "a restart of the original job, or an operator, may have aborted it"}
 		}
 	}
 	why, over := outcome(p, d, e.second)
 	switch {
 	case !over:
 		return finding{prepared: p, fate: fateOpen}
+	case why == "" && e.wasFenced(p, d):
+		return finding{p, fateUnknown, fenced}
 	case why == "":
 		return finding{prepared: p, fate: fateCommitted}
 	case why == ambiguous:

@@ -42,21 +42,26 @@ type transaction struct {
 
 // transactions holds the transactions of one sink subtask. They go through these states:
 //
-//	ready → open → prepared (in the state) → committed → its name is free
+//	ready → open → prepared (in the state) → committed → confirmed → its name is free
 //
 // A client has one transactional id, so each id has its own client. It is kept, with its connections,
 // for the next transaction of that id, which a goroutine begins in advance.
 type transactions struct {
-	config   *sinkConfig
-	setup    *operator.Setup
-	limits   *topicLimits
-	ledger   *ledger
-	names    names
-	list     *operator.OperatorList[prepared]
-	session  *session
-	ender    *ender
-	recovery *recovery               // on a copy, until the restored checkpoint is committed
-	kept     map[string]*transaction // the last transaction of each id that is prepared or committed
+	config     *sinkConfig
+	setup      *operator.Setup
+	limits     *topicLimits
+	ledger     *ledger
+	names      names
+	list       *operator.OperatorList[prepared] // unconfirmed and pending, as of the last barrier
+	extentList *operator.OperatorList[extent]   // of the same transactions
+	session    *session
+	ender      *ender
+	recovery   *recovery               // on a copy, until the restored checkpoint is committed
+	kept       map[string]*transaction // the last transaction of each id that is prepared or committed
+
+	pending     []prepared // not committed yet, oldest first
+	unconfirmed []*confirmation
+	extents     map[string]extent // of both, by id
 
 	current *transaction // nil until there is a record
 	ready   chan made    // the next transaction, made in advance
@@ -80,6 +85,7 @@ func newTransactions(config *sinkConfig, setup *operator.Setup, limits *topicLim
 	return &transactions{
 		config: config, setup: setup, limits: limits, kept: map[string]*transaction{}, names: newNames(config.prefix, setup.UID(), setup.Runtime()),
 		list: list, ledger: ledger, ready: make(chan made, 1), closing: make(chan struct{}),
+		extentList: setup.UnionList[extent]("transaction-extents").MarkBookkeeping(), extents: map[string]extent{},
 		number: setup.Gauge("weir.open-transactions"), deadline: setup.Gauge("weir.transaction-deadline"),
 	}
 }
@@ -87,7 +93,7 @@ func newTransactions(config *sinkConfig, setup *operator.Setup, limits *topicLim
 // measure tells metrics how many transactions are not committed, and when the brokers abort the oldest, in seconds since
 // 1970; 0: there is none.
 func (t *transactions) measure() {
-	all := t.list.Get()
+	all := t.pending
 	var oldest time.Time
 	if len(all) > 0 {
 		oldest = all[0].Begun
@@ -119,7 +125,10 @@ func (t *transactions) connect(s *session) error {
 	if err != nil {
 		return s.classify(err)
 	}
-	t.ender.committed = func(p prepared) { t.ledger.noteCommit(p, rt.Parallelism) }
+	t.ender.committed = func(p prepared) {
+		t.ledger.noteCommit(p, rt.Parallelism)
+		t.confirm(p)
+	}
 	return nil
 }
 
@@ -129,22 +138,33 @@ func (t *transactions) start(behind bool) {
 	rt := t.setup.Runtime()
 	t.makeReady()
 	if t.setup.Subtask() != 0 {
-		t.list.Set(nil) // subtask 0 commits the restored transactions of all subtasks
-		return
+		return // subtask 0 commits the restored transactions of all subtasks
+	}
+	t.ender.timeouts = map[string]int32{}
+	for _, x := range t.extentList.Get() {
+		t.extents[x.Name] = x
+		t.ender.timeouts[x.Name] = x.TimeoutMillis
 	}
 	keep := map[string]bool{}
+	w := &watchdog{t: t, rt: rt, uid: t.setup.UID(), topics: slices.Clone(t.config.topics), restored: map[string]bool{}, stalls: map[partition]*stall{}}
 	for _, p := range t.list.Get() {
 		keep[p.Name] = true
+		if !rt.OnCopy || !rt.Drill { // a drill leaves the transactions of the original job alone
+			_, w.restored[p.Name] = t.extents[p.Name]
+		}
+	}
+	for _, topic := range t.ledger.Topics {
+		w.topics = append(w.topics, topic.Topic.Name)
 	}
 	t.done.Go(func() { t.sweep(rt.Context, keep) })
-	if !rt.OnCopy {
-		return
-	}
-	if !rt.Drill {
+	t.done.Go(func() { w.run(t.session.ctx) })
+	switch {
+	case !rt.OnCopy:
+		t.pending = t.list.Get()
+	case !rt.Drill:
 		t.recovery = &recovery{t: t, rt: rt, uid: t.setup.UID(), restored: t.list.Get(), earlier: t.ledger.Committed, behind: behind}
 		t.ledger.Committed = nil
 	}
-	t.list.Set(nil)
 }
 
 // sweep aborts the open transactions of older incarnations that the state does not contain. It
@@ -213,11 +233,12 @@ func keepConnections() kgo.Opt { return kgo.ConnIdleTimeout(9 * time.Minute) }
 // begin registers a transactional id, which fences its previous producer. again means that the id
 // was used before.
 func (t *transactions) begin(ctx context.Context, name string, again bool) (*transaction, error) {
-	if again && !t.ender.second {
+	if again {
 		// With the first protocol, the end of a transaction does not raise the epoch. If the new
 		// transaction is aborted, a query for the previous one (see outcome) would take that abort
 		// for its own. So the epoch is raised by three, more than the end of the previous
-		// transaction can have raised it. The client adds the third.
+		// transaction can have raised it. The client adds the third. With the second protocol,
+		// one step would look like a termination; see wasFenced.
 		for range 2 {
 			if err := t.ender.fence(ctx, name); err != nil {
 				return nil, t.session.classify(fmt.Errorf("use transactional id %s again: %w", name, err))
@@ -272,10 +293,14 @@ func (t *transactions) open() (*transaction, error) {
 // prepare puts the open transaction, which is flushed, into the state. It returns an error if a transaction
 // of the state can't be committed any more, or not for long. A completed checkpoint would lose its records.
 // Instead the attempt fails, and they are written again from the last completed checkpoint.
-func (t *transactions) prepare(id stream.CheckpointID) error {
+func (t *transactions) prepare(id stream.CheckpointID, written []extentTopic) error {
+	if err := t.dropConfirmed(); err != nil {
+		return err
+	}
+	defer t.store()
 	t.barrier = id
 	c := t.current
-	all := t.list.Get()
+	all := t.pending
 	if c == nil {
 		t.idle = true
 	} else {
@@ -298,7 +323,8 @@ func (t *transactions) prepare(id stream.CheckpointID) error {
 	if err != nil {
 		return t.session.classify(fmt.Errorf("prepare transaction %s: %w", c.name, err))
 	}
-	t.list.Set(all)
+	t.pending = all
+	t.extents[c.name] = extent{Name: c.name, TimeoutMillis: int32(t.config.timeout.Milliseconds()), Topics: written}
 	t.current = nil
 	if t.ender.second && t.names.reusable(all[len(all)-1]) { // with the first protocol, only a new client gets a new epoch
 		t.kept[c.name] = c
@@ -306,6 +332,26 @@ func (t *transactions) prepare(id stream.CheckpointID) error {
 		t.done.Go(c.client.Close)
 	}
 	return nil
+}
+
+// store puts the transactions into the state that are not committed, or not confirmed.
+func (t *transactions) store() {
+	var all []prepared
+	for _, c := range t.unconfirmed {
+		all = append(all, c.prepared)
+	}
+	all = append(all, t.pending...)
+	var extents []extent
+	byName := map[string]extent{}
+	for _, p := range all {
+		if x, ok := t.extents[p.Name]; ok {
+			extents = append(extents, x)
+			byName[p.Name] = x
+		}
+	}
+	t.extents = byName
+	t.list.Set(all)
+	t.extentList.Set(extents)
 }
 
 // checkAge returns an error if the brokers may abort p before checkpoint id has completed and p is committed.
@@ -334,7 +380,7 @@ func writtenAgain(p prepared) string {
 // Commit implements operator.Committer.
 func (t *transactions) Commit(id stream.CheckpointID) error {
 	var due, left []prepared
-	for _, p := range t.list.Get() {
+	for _, p := range t.pending {
 		if p.Checkpoint <= uint64(id) {
 			due = append(due, p)
 		} else {
@@ -344,24 +390,27 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 	if err := t.ender.commit(t.setup.Runtime().Context, due, t.names.own, t.lost); err != nil {
 		return t.session.classify(err)
 	}
-	t.list.Set(left)
+	t.pending = left
 	t.measure()
-	t.names.committed(due, t.barrier)
 	t.names.completed(id)
+	if t.setup.Runtime().Stopping {
+		return t.awaitConfirmed()
+	}
 	return nil
 }
 
 // lost handles a transaction of a completed checkpoint that the brokers have aborted or forgotten:
-// it fails the job, or reports the loss if the job accepts it.
+// it fails the job, or reports the loss if the job accepts it. A fenced transaction is only
+// reported, because it may as well be committed.
 func (t *transactions) lost(p prepared, why string) error {
 	are := "are lost"
-	if why == forgotten || why == ambiguous {
+	if why == forgotten || why == ambiguous || why == fenced {
 		are = "may be lost"
 	}
 	rt := t.setup.Runtime()
 	loss := fmt.Sprintf("%d records %s: transaction %s, begun %v, was to be committed with checkpoint %d, but %s",
 		p.Records, are, p.Name, p.Begun.UTC().Format(time.DateTime), p.Checkpoint, why)
-	if rt.AcceptLoss || t.config.acceptLoss {
+	if why == fenced || rt.AcceptLoss || t.config.acceptLoss {
 		rt.Warn(t.setup.UID(), loss)
 		return nil
 	}
@@ -374,6 +423,22 @@ func (t *transactions) lost(p prepared, why string) error {
 // is aborted by the next attempt, or by the brokers.
 const askTimeout = time.Second
 
+// abandon aborts the open transaction of an id, unless the abort would leave it hanging.
+func (t *transactions) abandon(name string) {
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	if t.ender.checkLeaders(ctx, name) != nil {
+		return
+	}
+	ctx, cancel = context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	// If no record has reached the brokers, one step would look like a termination of the id's
+	// previous transaction; see wasFenced.
+	for range 2 {
+		_ = t.ender.fence(ctx, name) // see askTimeout
+	}
+}
+
 // Close implements operator.Closer. It aborts the open transaction, so that consumers need not wait
 // for it.
 func (t *transactions) Close() error {
@@ -384,9 +449,7 @@ func (t *transactions) Close() error {
 	if c := t.current; c != nil {
 		t.done.Go(func() {
 			c.client.Close()
-			ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
-			defer cancel()
-			_ = t.ender.fence(ctx, c.name) // see askTimeout
+			t.abandon(c.name)
 		})
 	}
 	for _, c := range t.kept {

@@ -3,6 +3,7 @@
 package connectors
 
 import (
+	"context"
 	"crypto/rand"
 	"fmt"
 	"log/slog"
@@ -88,8 +89,8 @@ func (b *broker) plainSink(topic string) operator.Sink[string] {
 	return kafka.Sink(format.Text(), kafka.Brokers(b.Address), kafka.Topics(topic))
 }
 
-// sinkSubtask is a subtask of a Kafka sink. It is closed only at the end of the test, so its
-// transactions stay open, as those of a lost site do.
+// sinkSubtask is a subtask of a Kafka sink. Unless a test closes it earlier, its transactions stay
+// open until the end of the test, as those of a lost site do.
 type sinkSubtask struct {
 	warningLog
 	b     *broker
@@ -97,6 +98,7 @@ type sinkSubtask struct {
 	setup *operator.Setup
 	w     operator.Writer[string]
 	last  stream.CheckpointID
+	close func() // set by open
 }
 
 // subtask returns a subtask that is not open yet. Without a job id in rt, it is of a new job.
@@ -126,7 +128,13 @@ func (b *broker) subtask(sink operator.Sink[string], rt *operator.Runtime, from 
 }
 
 func (s *sinkSubtask) open() error {
-	s.b.t.Cleanup(func() { s.b.ok(s.w.(operator.Closer).Close()) })
+	ctx, cancel := context.WithCancel(s.rt.Context)
+	s.rt.Context = ctx
+	s.close = sync.OnceFunc(func() {
+		cancel()
+		s.b.ok(s.w.(operator.Closer).Close())
+	})
+	s.b.t.Cleanup(s.close)
 	err := s.w.(operator.Opener).Open()
 	if c, ok := s.w.(operator.Committer); ok && err == nil && s.rt.Restored {
 		return c.Commit(s.last)

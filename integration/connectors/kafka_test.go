@@ -37,14 +37,7 @@ var quickRestart = weirtest.Setting("restart-strategy.exponential-delay.max-back
 // TestKafka runs all Kafka tests against one broker, because starting it takes longer than most of
 // them.
 func TestKafka(t *testing.T) {
-	b := &broker{t: t, Kafka: servers.StartKafka(t)}
-	var err error
-	if b.client, err = kgo.NewClient(kgo.SeedBrokers(b.Address), kgo.ProducerBatchMaxBytes(11<<20),
-		kgo.MetadataMinAge(100*time.Millisecond)); err != nil {
-		t.Fatal(err)
-	}
-	defer b.client.Close()
-	b.admin = kadm.NewClient(b.client)
+	b := newBroker(t)
 	for _, x := range []struct {
 		name string
 		run  func(*testing.T, *broker)
@@ -58,10 +51,12 @@ func TestKafka(t *testing.T) {
 		{"screen", testKafkaScreen}, {"move", testKafkaMove},
 		{"then", testFilesThenKafka}, {"table", testKafkaTable}, {"expired tombstones", testExpiredTombstones},
 		{"key in two partitions", testKeyInTwoPartitions},
+		{"terminated", testTerminated}, {"not terminated", testNotTerminated}, {"old records", testOldRecords}, {"deleted start", testDeletedStart},
 		{"recovery", testKafkaRecovery}, {"recovery with strangers", testRecoveryWithStrangers}, {"recovery without ACL", testRecoveryWithoutACL},
 		{"drill", testKafkaDrill}, {"mirror", testMirroredInput}, {"older copy", testOlderCopy}, // the last one kills the broker
 		{"exactly once", testKafkaExactlyOnce}, // kills the broker
 		{"racks", testRacks}, {"transactions v1", testTransactionsV1}, {"recovery v1", testKafkaRecovery},
+		{"terminated v1", testTerminated}, {"not terminated v1", testNotTerminated},
 		{"idle", testIdleSink}, // these reconfigure the cluster
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // kafkaVersion is the newest release for which all jars are available.
@@ -35,6 +36,7 @@ type Kafka struct {
 	dir        string
 	lib        string
 	controller string // address of the cluster's controller
+	first      string // in a Follower, the Address of the first broker
 	broker     *process
 	issuer     *x509.Certificate
 	issuerKey  *ecdsa.PrivateKey
@@ -61,8 +63,6 @@ func StartKafka(t testing.TB, settings ...string) *Kafka {
 		fmt.Sprintf("listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s,OAUTH://%s,MUTUAL://%s,CONTROLLER://%s", k.Address, far, k.Login, k.OAuth, k.TLS, k.controller),
 		fmt.Sprintf("advertised.listeners=PLAINTEXT://%s,FAR://%s,LOGIN://%s,OAUTH://%s,MUTUAL://%s", k.Address, k.Far.Address(), k.Login, k.OAuth, k.TLS),
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT,LOGIN:SASL_PLAINTEXT,OAUTH:SASL_PLAINTEXT,MUTUAL:SSL,CONTROLLER:PLAINTEXT",
-		"listener.name.login.sasl.enabled.mechanisms=SCRAM-SHA-256",
-		"listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=4",
 		"transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
 		"transaction.state.log.num.partitions=4",
@@ -82,11 +82,11 @@ func StartKafka(t testing.TB, settings ...string) *Kafka {
 // a. Consumers read from a replica in their own rack.
 func (k *Kafka) Follower() *Kafka {
 	k.t.Helper()
-	f := &Kafka{t: k.t, dir: k.t.TempDir(), lib: k.lib, controller: k.controller,
-		Address: fmt.Sprintf("127.0.0.1:%d", freePorts(k.t, 1)[0])}
+	addresses := Addresses(k.t, 2)
+	f := &Kafka{t: k.t, dir: k.t.TempDir(), lib: k.lib, controller: k.controller, first: k.Address, Address: addresses[0], Login: addresses[1]}
 	f.format([]string{
-		"process.roles=broker", "node.id=2", "broker.rack=b", "listeners=PLAINTEXT://" + f.Address,
-		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"process.roles=broker", "node.id=2", "broker.rack=b", "listeners=PLAINTEXT://" + f.Address + ",LOGIN://" + f.Login,
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 	})
 	f.Start()
 	return f
@@ -97,6 +97,8 @@ func (k *Kafka) Follower() *Kafka {
 func (k *Kafka) format(settings []string) {
 	k.t.Helper()
 	settings = append(settings, "controller.quorum.voters=1@"+k.controller, "controller.listener.names=CONTROLLER",
+		"listener.name.login.sasl.enabled.mechanisms=SCRAM-SHA-256",
+		"listener.name.login.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
 		"log.dirs="+filepath.Join(k.dir, "data"),
@@ -118,7 +120,7 @@ func (k *Kafka) javaArgs() []string {
 	return append(javaFlags[:len(javaFlags):len(javaFlags)], "-cp", k.lib+"/*")
 }
 
-// Start restarts the broker after Kill, with its data.
+// Start restarts the broker after Kill or Shutdown, with its data.
 func (k *Kafka) Start() {
 	k.t.Helper()
 	k.broker = startProcess(k.t, k.dir, "kafka", nil, "java", append(k.javaArgs(), "kafka.Kafka", k.properties())...)
@@ -148,6 +150,25 @@ func (k *Kafka) Kill() {
 	k.broker.kill()
 	// The broker can't register again until its old session has expired.
 	k.Configure("broker.session.timeout.ms=2000")
+}
+
+// Shutdown ends a Follower with SIGTERM. The partitions that only it has are then without a leader.
+func (k *Kafka) Shutdown() {
+	k.t.Helper()
+	if err := k.broker.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		k.t.Fatal(err)
+	}
+	<-k.broker.exited
+	// Otherwise the broker could not register again until its long session has expired.
+	client, err := kgo.NewClient(kgo.SeedBrokers(k.first))
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	defer client.Close()
+	resp, err := (&kmsg.UnregisterBrokerRequest{BrokerID: 2}).RequestWith(k.t.Context(), client)
+	if err != nil || resp.ErrorCode != 0 {
+		k.t.Fatalf("unregister the broker: %v, %v", resp, err)
+	}
 }
 
 // Backup copies the data of an idle broker. restore restarts the broker on that copy.

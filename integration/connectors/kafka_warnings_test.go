@@ -1,0 +1,138 @@
+//go:build servers
+
+package connectors
+
+import (
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/weirstream/weir/connectors/kafka"
+	"github.com/weirstream/weir/internal/snapshot/position"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/proto/metapb"
+)
+
+func (b *broker) newScene() *scene {
+	s := &scene{broker: b, topic: "scene-" + rand.Text(), options: []kafka.SinkOption{kafka.Brokers(b.Address)}}
+	b.createTopic(s.topic, nil)
+	return s
+}
+
+// testTerminated starts jobs whose last transaction an operator has terminated, once or twice.
+func testTerminated(t *testing.T, b *broker) {
+	for times := 1; times <= 2; times++ {
+		s := b.newScene()
+		dead := s.start()
+		snapshot := dead.prepare("lost", "too")
+		name := b.idOf(dead, "Ongoing").TxnID
+		for range times {
+			b.terminate(name)
+		}
+		job := s.subtask(s.sink(), &operator.Runtime{}, snapshot).opened()
+		b.says(job.warned(), "2 records may be lost: transaction "+name)
+		b.says(b.lacks(s.sink(), snapshot), "can't tell: transaction "+name)
+		b.says(s.restart(job, job.publish("new")).warned(), "")
+		s.has("new")
+	}
+}
+
+// testNotTerminated restores each snapshot of a job that has used its ids again, whatever it was
+// doing when it ended. None of its transactions may look terminated, nor with another timeout.
+func testNotTerminated(t *testing.T, b *broker) {
+	for _, end := range []func(*sinkSubtask){
+		func(*sinkSubtask) {},
+		func(job *sinkSubtask) { b.ok(job.w.Write("not sent")) },
+		func(job *sinkSubtask) { job.prepare("not committed") },
+	} {
+		s := b.newScene()
+		s.options = append(s.options, kafka.ClientOptions(kgo.ProducerLinger(time.Minute)))
+		job := s.start()
+		var snapshots []*metapb.SubtaskSnapshot
+		var want []string
+		for i := range 4 {
+			want = append(want, fmt.Sprint(i))
+			snapshots = append(snapshots, job.publish(want[i]))
+		}
+		end(job)
+		job.close()
+		for range 2 {
+			job = s.restart(job, snapshots[len(snapshots)-1])
+			b.says(job.warned(), "")
+		}
+		s.has(want...)
+		for _, snapshot := range snapshots {
+			upgraded := s.subtask(s.sink(kafka.TransactionTimeout(10*time.Minute)), &operator.Runtime{}, snapshot).opened()
+			b.says(upgraded.warned(), "")
+			upgraded.close()
+		}
+	}
+}
+
+// testOldRecords checks that a sink warns once if retention is about to delete what it writes.
+func testOldRecords(t *testing.T, b *broker) {
+	const day = 24 * time.Hour
+	admin := []kafka.SinkOption{kafka.Brokers(b.Address)}
+	writeOnly := b.writeOnly("aged")
+	for i, x := range []struct {
+		options  []kafka.SinkOption
+		settings map[string]string
+		age      time.Duration
+		want     string
+	}{
+		{admin, nil, 30 * day, "retention.ms is 604800000"},
+		{append(admin, kafka.ExactlyOnce()), map[string]string{"retention.ms": "60000", "cleanup.policy": "compact,delete"}, time.Hour, "retention.ms is 60000"},
+		{admin, nil, 6 * day, ""},
+		{admin, map[string]string{"retention.ms": "-1"}, 30 * day, ""},
+		{admin, map[string]string{"cleanup.policy": "compact"}, 30 * day, ""},
+		{admin, map[string]string{"message.timestamp.type": "LogAppendTime"}, 30 * day, ""},
+		{admin, map[string]string{"message.timestamp.before.max.ms": "3600000"}, 30 * day, ""}, // the sink replaces the timestamps
+		{writeOnly, nil, 30 * day, "DescribeConfigs"},
+		{writeOnly, nil, 6 * day, ""},
+	} {
+		topic := fmt.Sprint("aged-", i)
+		b.createTopic(topic, x.settings)
+		job := b.subtask(kafka.RecordSink(func(v string, r *kafka.Record) error {
+			r.Key, r.Time = []byte(v), time.Now().Add(-x.age)
+			return nil
+		}, append(x.options, kafka.Topics(topic))...), &operator.Runtime{Turn: time.Now()}).opened()
+		job.publish("1", "2")
+		job.publish("3")
+		b.says(job.warned(), x.want)
+		if n := strings.Count(job.warned(), "\n"); n > 1 {
+			t.Errorf("%s: %d warnings", topic, n)
+		}
+	}
+}
+
+// testDeletedStart checks that a source warns if it is to begin at records that are deleted, or is
+// moved to a time that its partition does not have.
+func testDeletedStart(t *testing.T, b *broker) {
+	b.createTopic("beheaded", nil)
+	for _, v := range []string{"0", "1", "2"} {
+		b.send("beheaded", v)
+	}
+	b.ok(b.client.Flush(t.Context()))
+	var first kadm.Offsets
+	first.AddOffset("beheaded", 0, 2, -1)
+	deleted, err := b.admin.DeleteRecords(t.Context(), first)
+	b.ok(err)
+	b.ok(deleted.Error())
+
+	var log warningLog
+	d := b.driver("beheaded", kafka.FromOffsets(map[string]map[int32]int64{"beheaded": {0: 1}}))
+	d.monitor = &log
+	d.start(nil)
+	d.expect("2")
+	b.says(log.warned(), "topic beheaded, partition 0 was to begin at offset 1, but begins at 2")
+	snapshot := d.snapshot()
+	d.move(snapshot, position.Target{Time: time.Now().Add(-time.Hour)})
+	d.start(snapshot)
+	d.expect("2")
+	b.says(log.warned(), "was moved to a time before its oldest record")
+}
