@@ -39,8 +39,9 @@
 // Read and Describe on the topics of sources, Write and Describe on those of sinks, and for
 // ExactlyOnce Write and Describe on transactional ids with the prefix. If a topic of a sink accepts
 // less than a megabyte (max.message.bytes), the sink needs DescribeConfigs on it to limit its
-// batches. The same holds for limits of timestamps other than Kafka's default. A source of changes
-// needs it to notice expired tombstones.
+// batches. The same holds for limits of timestamps and a retention other than Kafka's defaults. A
+// source of changes needs it to notice expired tombstones. With Read on its topics, an exactly-once
+// sink also ends the hanging transactions that its earlier attempts have not committed.
 //
 // docs/connectors/kafka.md says what to do about lost transactions and compacted topics.
 package kafka
@@ -64,7 +65,7 @@ package kafka
 //
 // # Transactions
 //
-//	open → (barrier: flushed) → prepared, named in the state → (checkpoint completed) → committed
+//	open → (barrier: flushed) → prepared, named in the state → (checkpoint completed) → committed → confirmed
 //
 // The request that ends a transaction can be repeated, also by the process that takes over: it has
 // the producer's id and epoch from the state. InitProducerID is never used for this, because it
@@ -80,7 +81,12 @@ package kafka
 // checked at the start. At each barrier the sink checks the age of its transactions, and asks the
 // brokers whether they are still open; if not, the attempt fails before the checkpoint can complete.
 // If a transaction of a completed checkpoint was aborted nevertheless, the job fails with its name
-// and the number of lost records.
+// and the number of lost records. If it may as well be committed, the job warns; see wasFenced.
+//
+// A commit or abort skips the partitions that have no leader. So a transaction stays in the state
+// until its commit is confirmed in each partition, which only the job's last commit waits for; see
+// confirm.go. Aborts wait for leaders, and a watchdog looks for transactions that hang nevertheless;
+// see watchdog.go.
 //
 // # On a copy
 //
@@ -101,8 +107,9 @@ package kafka
 // A reader has one goroutine that fetches, and one for each running request of its watcher or
 // guard. A reader of changes has one for its auditor.
 // An enumerator has one that looks for partitions. A writer has one that prepares the next
-// transaction and one that aborts old transactions, or two in a recovery. They end before Close of
-// their owner returns. The client library has its own.
+// transaction, and one for each commit that is not confirmed. Subtask 0 also has a watchdog, and one
+// that aborts old transactions, or two in a recovery. They end before Close of their owner
+// returns. The client library has its own.
 //
 // The package maintains I22 (a partition is in one state at each cut, and its beginning is
 // determined once), I23 (an error of an asynchronous write fails the checkpoint), I24 and I26.

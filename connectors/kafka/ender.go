@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/weirstream/weir/internal/backoff"
 )
 
 // ender commits and aborts transactions by their transactional ids, also those that other processes
@@ -146,6 +148,7 @@ func (e *ender) end(ctx context.Context, p prepared, commit bool) error {
 // retryConcurrent repeats ask while the broker responds that the transaction is just being ended,
 // which takes milliseconds.
 func retryConcurrent(ctx context.Context, ask func() (code int16, err error)) error {
+	poll := backoff.Backoff{Initial: 5 * time.Millisecond, Max: 40 * time.Millisecond}
 	for {
 		code, err := ask()
 		if err != nil {
@@ -154,10 +157,8 @@ func retryConcurrent(ctx context.Context, ask func() (code int16, err error)) er
 		if err = kerr.ErrorForCode(code); !errors.Is(err, kerr.ConcurrentTransactions) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(20 * time.Millisecond):
+		if err := poll.Wait(ctx); err != nil {
+			return err
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestSinkStateGolden(t *testing.T) {
 		"\x06orders\x02id\x03\x00\x00\x00",
 		layout{Topic: "orders", ID: "id", Partitions: 3})
 	codectest.Golden(t,
-		"\x01\x01\x06extent\x00\xa8\x01struct{Name string;TimeoutMillis int32;Topics []struct{Topic struct{Name string;ID string;Cluster string};"+
+		"\x01\x01\x06extent\x00\xa5\x01struct{Name string;TimeoutMillis int32;Topics []struct{Topic struct{Name string;ID string;Cluster string};"+
 			"Partitions []struct{Number int32;Epoch int32;First int64}}}",
 		"\x06weir/1\x04\x00\x00\x00\x01\x06orders\x02id\x00\x01\x01\x00\x00\x00\x02\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x00",
 		extent{"weir/1", 4, []extentTopic{{topicIdentity{Name: "orders", ID: "id"}, []extentPartition{{1, 2, 3}}}}})

@@ -6,119 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/operator"
 )
 
-// This file confirms that a commit has reached all partitions of its transaction. The coordinator
-// answers a commit before it writes the markers, and skips each partition that has no leader then
-// (KAFKA-20734). The transaction hangs there without a timeout, and the next marker of its producer
-// decides it, which may be an abort. So a transaction stays in the state, and its id is not used
-// again, until the commit is confirmed.
-
-// extent says where the records of a prepared transaction are. It is an element of the sink's state
-// "transaction-extents". Snapshots of earlier releases have none; see watchdog.
-//
-// NB: persisted, with the types of its fields; they never change.
-type extent struct {
-	Name          string // transactional id
-	TimeoutMillis int32  // with which the job registers the id
-	Topics        []extentTopic
-}
-
-// extentTopic has the partitions of one topic in which a transaction has records.
-type extentTopic struct {
-	Topic      topicIdentity
-	Partitions []extentPartition
-}
-
-// extentPartition is where a transaction begins in a partition.
-type extentPartition struct {
-	Number int32
-	Epoch  int32 // a leader epoch from before the commit; -1 if not known
-	First  int64 // the offset of the first record
-}
-
-// confirmation follows the commit of one transaction, in its own goroutine.
-type confirmation struct {
-	prepared
-	extent extent
-	begun  time.Time
-	// done is closed when the transaction is open in no partition, or is lost.
-	done chan struct{}
-	lost string // why the brokers have aborted the rest of it; valid after done
-	// doubt receives a partition if the job has long been unable to tell its state.
-	doubt chan partition
-}
-
-// doubtAfter is how long the last commit of a job waits for other transactions that hide the state
-// of its own. Those of the job's other subtasks end within that time.
-const doubtAfter = 2 * recheckAfter
-
-// run returns when the commit is confirmed, or ctx is done.
-func (c *confirmation) run(ctx context.Context, e *ender, rt *operator.Runtime, uid string) {
-	poll := backoff.Backoff{Initial: 20 * time.Millisecond, Max: time.Second}
-	last := c.prepared // the last transaction of the id that was to write the markers
-	var hiddenSince time.Time
-	for warned := false; ; {
-		// A repeated commit returns when the coordinator has written or skipped all markers.
-		why, err := e.whyLost(ctx, last, false, e.end(ctx, last, true))
-		if last != c.prepared && why != "" && why != fenced && why != abortedIn(empty) {
-			c.lost = why
-			close(c.done)
-			return
-		}
-		var m markers
-		if err == nil {
-			m, err = e.findMarkers(ctx, c.prepared, c.extent)
-		}
-		if err == nil && len(m.missing)+len(m.leaderless)+len(m.hidden) == 0 {
-			close(c.done)
-			return
-		}
-		if len(m.leaderless) > 0 && !warned {
-			warned = true
-			rt.Warn(uid, fmt.Sprintf("transaction %s (%d records) is committed, but %v has no leader, so the transaction may still be open there. "+
-				"The sink completes it when the leader is back, and a stop waits for that. Do not abort it with Kafka's tools. "+
-				"If the job is cancelled or fails before then, start it again, or consumers will not get past it", c.Name, c.Records, m.leaderless[0]))
-		}
-		if len(m.missing) > 0 {
-			err = c.complete(ctx, e, &last, m.missing)
-			rt.Log.Info("a commit has not reached all partitions; repeating it", "transaction", c.Name, "partitions", len(m.missing), "error", err)
-		}
-		switch {
-		case err != nil || len(m.hidden) == 0 || len(m.missing)+len(m.leaderless) > 0:
-			hiddenSince = time.Time{}
-		case hiddenSince.IsZero():
-			hiddenSince = time.Now()
-		case time.Since(hiddenSince) > doubtAfter && len(c.doubt) == 0:
-			c.doubt <- m.hidden[0]
-		}
-		if poll.Wait(ctx) != nil {
-			return
-		}
-	}
-}
-
-// complete commits the transaction in the partitions that lack its marker. It sets last to the
-// transaction that does so, whose abort would lose the records.
-func (c *confirmation) complete(ctx context.Context, e *ender, last *prepared, partitions []partition) error {
-	d, err := e.describe(ctx, c.Name)
-	switch {
-	case tooOld(err): // with the first protocol a commit leaves the epoch as it is
-	case err != nil:
-		return err
-	default:
-		*last = prepared{Name: c.Name, ProducerID: c.ProducerID, Epoch: d.ProducerEpoch}
-	}
-	return e.writeMarkers(ctx, *last, partitions, true)
-}
+// This file has the requests that find and write the markers which end a transaction in a partition.
 
 // writeMarkers commits or aborts what the producer of p has left open in partitions. It ends a
 // transaction without records over them, for which p has the current epoch of the id.
@@ -178,6 +72,9 @@ func (e *ender) findMarkers(ctx context.Context, p prepared, x extent) (m marker
 		f := found[t.Topic.Name]
 		if f.hidden() || t.Topic.differs(f.topicIdentity) { // the topic was deleted
 			continue
+		}
+		if f.err != nil {
+			return m, fmt.Errorf("list the partitions of topic %s: %w", t.Topic.Name, f.err)
 		}
 		for _, begin := range t.Partitions {
 			at := partition{t.Topic.Name, begin.Number}
@@ -286,58 +183,4 @@ func (e *ender) checkLeaders(ctx context.Context, name string) error {
 		}
 	}
 	return nil
-}
-
-// confirm begins to confirm the commit of p.
-func (t *transactions) confirm(p prepared) {
-	c := &confirmation{prepared: p, extent: t.extents[p.Name], begun: time.Now(), done: make(chan struct{}), doubt: make(chan partition, 1)}
-	t.unconfirmed = append(t.unconfirmed, c)
-	if len(c.extent.Topics) == 0 {
-		close(c.done)
-		return
-	}
-	rt, uid := t.setup.Runtime(), t.setup.UID()
-	t.done.Go(func() { c.run(t.session.ctx, t.ender, rt, uid) })
-}
-
-// dropConfirmed forgets the transactions whose commits are confirmed. It waits for a commit that has
-// just been made, so that frequent checkpoints need no more ids than rare ones.
-func (t *transactions) dropConfirmed() error {
-	var left []*confirmation
-	for _, c := range t.unconfirmed {
-		select {
-		case <-c.done:
-		case <-time.After(askTimeout - time.Since(c.begun)):
-		}
-		select {
-		case <-c.done:
-		default:
-			left = append(left, c)
-			continue
-		}
-		if c.lost == "" {
-			t.names.committed(c.prepared, t.barrier)
-		} else if err := t.lost(c.prepared, c.lost); err != nil {
-			return err
-		}
-	}
-	t.unconfirmed = left
-	return nil
-}
-
-// awaitConfirmed waits for all confirmations. The last commit of a job needs it, because no later
-// attempt would complete the transactions.
-func (t *transactions) awaitConfirmed() error {
-	for _, c := range t.unconfirmed {
-		select {
-		case <-c.done:
-		case at := <-c.doubt:
-			t.setup.Runtime().Warn(t.setup.UID(), fmt.Sprintf("transaction %s (%d records) is committed, but may still be open in %v, whose leader has changed. "+
-				"An older transaction is open there, so the sink needs the permission Read on the topic to tell. "+
-				"If consumers stop at this transaction, start the job again from its last snapshot", c.Name, c.Records, at))
-		case <-t.session.ctx.Done():
-			return t.session.classify(t.session.ctx.Err())
-		}
-	}
-	return t.dropConfirmed()
 }

@@ -24,9 +24,10 @@ const (
 
 // comparison is the difference between a ledger and the brokers.
 type comparison struct {
-	behind []string // results that an older copy of the brokers' data lacks
-	absent []string // results in topics that are empty or missing in another cluster
-	doubts []string // why results can't be checked
+	behind  []string // results that an older copy of the brokers' data lacks
+	absent  []string // results in topics that are empty or missing in another cluster
+	doubts  []string // why results can't be checked
+	deleted []string // the same, for topics that were probably deleted
 	// confirmed is the part of the ledger that the brokers have. The job continues with it, so that
 	// the next recovery does not report the same loss.
 	confirmed []writtenTopic
@@ -58,8 +59,8 @@ func (w *writer[T]) CheckTarget() (lacks string, err error) {
 		return "", err
 	case l.blank():
 		return "", errors.New(noOffsets)
-	case c.lacks() == "" && len(c.doubts) > 0:
-		return "", errors.New(firstOf(c.doubts))
+	case c.lacks() == "" && len(c.doubts)+len(c.deleted) > 0:
+		return "", errors.New(firstOf(slices.Concat(c.doubts, c.deleted)))
 	}
 	return c.lacks(), nil
 }
@@ -83,6 +84,9 @@ func (w *writer[T]) openOutput(client *kgo.Client) (behind bool, err error) {
 		}
 		if len(c.doubts) > 0 {
 			rt.Warn(w.setup.UID(), "the output may lack results: "+firstOf(c.doubts))
+		}
+		for _, reason := range c.deleted {
+			rt.Log.Warn("a topic of the sink is not checked", "reason", reason)
 		}
 		b.Topics = c.confirmed
 		behind = len(c.behind) > 0
@@ -117,7 +121,7 @@ func (c *comparison) addTopic(ctx context.Context, admin *kadm.Client, t written
 	case f.hidden() && t.Topic.differs(f.topicIdentity):
 		c.absent = append(c.absent, results+", because the brokers are another cluster without that topic")
 	case f.hidden():
-		c.doubts = append(c.doubts, fmt.Sprintf("topic %s was deleted, or the brokers run on a copy from before its creation", name))
+		c.deleted = append(c.deleted, fmt.Sprintf("topic %s was deleted, or the brokers run on a copy from before its creation", name))
 	case f.err != nil:
 		return fmt.Errorf("list the partitions of topic %s: %w", name, f.err)
 	case !t.Topic.differs(f.topicIdentity) && t.Topic.ID+t.Topic.Cluster != "":

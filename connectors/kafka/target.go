@@ -54,7 +54,7 @@ func (w *exactWriter[T]) CheckTarget() (lacks string, err error) {
 func (t *transactions) checkFates(earlier []prepared) (lacks string, err error) {
 	s := newSession(&t.config.connection, t.setup.Runtime(), t.setup.UID())
 	defer s.cancel()
-	e, err := newEnder(s, t.config.timeout)
+	e, err := t.newEnder(s)
 	if err != nil {
 		return "", s.classify(err)
 	}

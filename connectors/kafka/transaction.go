@@ -121,7 +121,7 @@ func (t *transactions) connect(s *session) error {
 			"and the brokers' transaction.max.timeout.ms", rt.CheckpointWithin, t.config.restart, t.config.timeout))
 	}
 	var err error
-	t.ender, err = newEnder(s, t.config.timeout)
+	t.ender, err = t.newEnder(s)
 	if err != nil {
 		return s.classify(err)
 	}
@@ -132,6 +132,19 @@ func (t *transactions) connect(s *session) error {
 	return nil
 }
 
+// newEnder returns an ender that knows the restored transactions.
+func (t *transactions) newEnder(s *session) (*ender, error) {
+	e, err := newEnder(s, t.config.timeout)
+	if err != nil {
+		return nil, err
+	}
+	e.timeouts = map[string]int32{}
+	for _, x := range t.extentList.Get() {
+		e.timeouts[x.Name] = x.TimeoutMillis
+	}
+	return e, nil
+}
+
 // start begins the first transaction in advance, and takes over those of earlier attempts. behind
 // is the result of openOutput.
 func (t *transactions) start(behind bool) {
@@ -140,10 +153,8 @@ func (t *transactions) start(behind bool) {
 	if t.setup.Subtask() != 0 {
 		return // subtask 0 commits the restored transactions of all subtasks
 	}
-	t.ender.timeouts = map[string]int32{}
 	for _, x := range t.extentList.Get() {
 		t.extents[x.Name] = x
-		t.ender.timeouts[x.Name] = x.TimeoutMillis
 	}
 	keep := map[string]bool{}
 	w := &watchdog{t: t, rt: rt, uid: t.setup.UID(), topics: slices.Clone(t.config.topics), restored: map[string]bool{}, stalls: map[partition]*stall{}}
