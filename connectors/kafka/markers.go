@@ -166,15 +166,22 @@ func (e *ender) openProducers(ctx context.Context, partitions []partition) ([]ka
 	return slices.DeleteFunc(all.SortedProducers(), func(p kadm.DescribedProducer) bool { return p.CurrentTxnStartOffset < 0 }), err
 }
 
-// checkLeaders returns an error if a partition of the open transaction of an id is known to have no
-// leader. An abort would skip that partition as a commit does, and leave the transaction hanging.
+// checkLeaders returns an error unless all partitions of the open transaction of an id have a leader,
+// or the brokers are too old to tell. An abort skips the others as a commit does, and leaves the
+// transaction hanging there.
 func (e *ender) checkLeaders(ctx context.Context, name string) error {
-	d, _ := e.describe(ctx, name) // without an answer the abort is tried
+	d, err := e.describe(ctx, name)
+	if withheld(err) || errors.Is(err, kerr.TransactionalIDNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
 	var topics []writtenTopic
 	for topic := range d.Topics {
 		topics = append(topics, writtenTopic{Topic: topicIdentity{Name: topic}})
 	}
-	found, _ := findTopics(ctx, e.client, topics)
+	found, err := findTopics(ctx, e.client.Broker(int(d.Coordinator)), topics) // see coordinatorsTopics
 	for topic, numbers := range d.Topics {
 		for number := range numbers {
 			if found[topic].leaderless[number] {
@@ -182,5 +189,5 @@ func (e *ender) checkLeaders(ctx context.Context, name string) error {
 			}
 		}
 	}
-	return nil
+	return err
 }

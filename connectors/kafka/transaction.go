@@ -434,7 +434,7 @@ func (t *transactions) lost(p prepared, why string) error {
 // is aborted by the next attempt, or by the brokers.
 const askTimeout = time.Second
 
-// abandon aborts the open transaction of an id, unless the abort would leave it hanging.
+// abandon aborts the open transaction of an id, unless the abort might leave it hanging.
 func (t *transactions) abandon(name string) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
