@@ -27,7 +27,7 @@ import (
 )
 
 // outageScene is a part of TestKafkaWithoutLeader. It is called while the partition of its topic has
-// a leader. It returns what to do while the leader is away, and when it is back.
+// a leader. It returns what to do while the leader is down, and when it is back.
 type outageScene func(s *scene) (away, back func())
 
 // scene is a topic with one partition on the second broker, and an exactly-once sink for it.
@@ -231,7 +231,7 @@ func (s *sinkSubtask) awaitWarning(want string) {
 	until(s.b.t, "the sink warns: "+want, func() bool { return strings.Contains(s.warned(), want) })
 }
 
-// commitInOutage goes on with checkpoints during the outage. Afterwards it uses all its ids again,
+// commitInOutage continues with checkpoints during the outage. Afterwards it uses all its ids again,
 // and aborts their transactions.
 func commitInOutage(s *scene) (away, back func()) {
 	job := s.start()
