@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirstream/weir/internal/advice"
 	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -404,7 +405,7 @@ func (t *transactions) Commit(id stream.CheckpointID) error {
 	t.pending = left
 	t.measure()
 	t.names.completed(id)
-	if t.setup.Runtime().Stopping {
+	if connector.IsLastCommit(t.setup.Runtime()) {
 		return t.awaitConfirmed()
 	}
 	return nil

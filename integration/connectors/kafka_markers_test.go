@@ -21,6 +21,7 @@ import (
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/kafka"
 	"github.com/weirstream/weir/integration/servers"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/weirtest"
@@ -341,7 +342,7 @@ func commitBehindStranger(s *scene) (away, back func()) {
 	stranger.prepare("stranger")
 	job.prepare("1")
 	return job.commit, func() {
-		job.rt.Stopping = true
+		connector.NoteLastCommit(job.rt)
 		job.commit()
 		if doubts := strings.Contains(job.warned(), "needs the permission Read"); doubts != strings.HasPrefix(s.topic, "write-only") {
 			s.t.Errorf("%s: %s", s.topic, job.warned())

@@ -107,7 +107,7 @@ func (b *broker) subtask(sink operator.Sink[string], rt *operator.Runtime, from 
 	if rt.JobID == "" {
 		rt.JobID = rand.Text()
 	}
-	rt.Context = b.t.Context()
+	rt.Context = connector.WithNotes(b.t.Context())
 	rt.Log = slog.New(slog.DiscardHandler)
 	rt.Now = time.Now
 	rt.Time = operator.NoTime

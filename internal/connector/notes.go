@@ -24,6 +24,7 @@ type notes struct {
 	current *made // nil unless a constructor is running
 	program []any // see NoteSources
 	noFiles bool  // see NoteNoFiles
+	last    bool  // see NoteLastCommit
 
 	// See NoteJob.
 	plan     *metapb.Plan
@@ -80,6 +81,13 @@ func NoteNoFiles(rt *operator.Runtime) { notesOf(rt).noFiles = true }
 
 // KeepsFiles reports whether the subtask can write the files of operator.Owned.
 func KeepsFiles(rt *operator.Runtime) bool { return !notesOf(rt).noFiles }
+
+// NoteLastCommit is called before the commit of a stop, or of the checkpoint after the end of the input.
+func NoteLastCommit(rt *operator.Runtime) { notesOf(rt).last = true }
+
+// IsLastCommit reports whether no other commit follows the present one. A sink that finishes its commits
+// in the background must then wait for them.
+func IsLastCommit(rt *operator.Runtime) bool { return notesOf(rt).last }
 
 // NoteWriter is called by a built-in sink with the writer that it has made. It returns w.
 func NoteWriter[W any](setup *operator.Setup, w W) W {

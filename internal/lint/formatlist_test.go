@@ -293,6 +293,10 @@ var storedFormats = []storedFormat{
 		commit: "91b9eed8",
 		test:   "connectors/kafka.TestSinkStateGolden", literal: "struct{Topics []struct",
 	}}},
+	{name: "where the transactions of a Kafka sink begin", versions: []formatVersion{{
+		commit: "4cb5725b",
+		test:   "connectors/kafka.TestSinkStateGolden", literal: "struct{Name string;TimeoutMillis",
+	}}},
 	{name: "batch files of a write-ahead sink", versions: []formatVersion{{
 		number: "1", commit: "bf20a4e5", constants: []string{"connectors/wal.fileFormat"},
 		test: "connectors/wal.TestFileGolden", literal: `"\x01\x23\x01\x01\x03row`,

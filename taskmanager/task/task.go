@@ -377,6 +377,9 @@ func (t *Task) open() error {
 
 // commit makes the operators publish everything that they have prepared up to checkpoint id.
 func (t *Task) commit(id stream.CheckpointID, terminal bool) error {
+	if terminal {
+		connector.NoteLastCommit(t.rt)
+	}
 	if in := t.o.Program.Instrument; in != nil {
 		return in.Commit(id, terminal, t.commitOperators)
 	}
