@@ -49,7 +49,7 @@ func TestMessageLimit(t *testing.T) {
 // TestKeep: messages that only the state has stay there while the program does not name their queue.
 func TestKeep(t *testing.T) {
 	q := newQueue("old")
-	q.read(1, "a")
+	q.read(1, "a", 0)
 	q.take(&amqp.Delivery{MessageId: "a", Body: []byte("x")})
 	var log strings.Builder
 	r, _ := Messages(Queues("new")).NewReader(&operator.SourceContext{

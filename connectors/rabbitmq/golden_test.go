@@ -17,7 +17,7 @@ func TestQueueGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.name != "orders" || q.offset != -1 || q.ids["a"] == nil || q.ids["bc"] == nil || len(q.taken) != 1 {
+	if q.name != "orders" || q.offset != -1 || q.ids["a"].cut == nil || q.ids["bc"].cut == nil || len(q.taken) != 1 {
 		t.Fatalf("read as %+v", q)
 	}
 	want := amqp.Delivery{
@@ -62,11 +62,13 @@ func TestQueueOriginGolden(t *testing.T) {
 	}
 }
 
-// TestPastGolden fixes the layout of edges and retired ids, and the hash.
+// TestPastGolden fixes the layout of digests, edges and retired ids, and the hash.
 func TestPastGolden(t *testing.T) {
-	const stored = "\x02\x06orders\x00" + "\x03\x01\x01a" + "\x00\x01\x0b" + "\x01\x01e" + "\x45\x43\x49\xe4\x22\xf0\x52\x97" + "\x00"
+	const stored = "\x02\x06orders\x00" + "\x03\x01\x01a" + "\x00\x01\x16" +
+		"\x04\x00\x00\x00\x07" + "\x08\x00\x00\x00\x00\x00\x00\x00\x09" + "\x45\x43\x49\xe4\x22\xf0\x52\x96" + "\x00"
 	q, err := decodeQueue([]byte(stored))
-	if err != nil || ids(q) != "a" || !reflect.DeepEqual(q.edges, []string{"e"}) || !q.retired.has("r") || q.retired.has("a") {
+	if err != nil || ids(q) != "a" || q.ids["a"].digest != 7 || !reflect.DeepEqual(q.edges, []uint64{9}) ||
+		!q.retired.has("r", 1) || q.retired.has("r", 2) || q.retired.has("a", 7) {
 		t.Fatalf("read as %+v, %v", q, err)
 	}
 	if got := q.encode(); string(got) != stored {

@@ -20,7 +20,7 @@ func (c *consumption) batch(n int, priority uint8, ready, consumers int) risk {
 	for range n {
 		c.messages++
 		c.notePriority(priority)
-		c.read(c.last+1, strconv.Itoa(c.messages))
+		c.read(c.last+1, strconv.Itoa(c.messages), 0)
 	}
 	c.checkpoint++
 	c.prepare(c.checkpoint)
@@ -36,8 +36,8 @@ func TestOvertakenMessage(t *testing.T) {
 		prefetch := 1 + random.IntN(20)
 		c := consumption{queue: newQueue("q")}
 		c.connected(1)
-		c.read(1, "acknowledged")
-		c.read(2, "returned")
+		c.read(1, "acknowledged", 0)
+		c.read(2, "returned", 0)
 		c.connected(2)
 		if random.IntN(2) == 0 { // priorities appear only after the first response
 			c.batch(prefetch, 0, 1+random.IntN(20), 1)
@@ -45,12 +45,12 @@ func TestOvertakenMessage(t *testing.T) {
 		for range random.IntN(100) {
 			c.batch(prefetch, 9, 1+random.IntN(20), 1)
 		}
-		if c.read(c.last+1, "returned") {
+		if c.read(c.last+1, "returned", 0) {
 			t.Fatalf("seed %d: the message is processed twice", seed)
 		}
 		c.batch(prefetch, 9, 0, 1)
 		early := c.batch(prefetch, 9, 0, 1)
-		if c.ids["acknowledged"] != nil || early != noRisk {
+		if c.ids["acknowledged"].cut != nil || early != noRisk {
 			t.Fatalf("seed %d: an id is kept or reported after the queue was empty", seed)
 		}
 	}

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/weirstream/weir/internal/snapshot/position"
@@ -22,7 +23,7 @@ import (
 // consumer and everything that was returned to it has been delivered (see returned and retired).
 type queue struct {
 	name string
-	ids  map[string]*cut // ids of messages that may be delivered again, with their cuts
+	ids  map[string]entry // messages that may be delivered again
 
 	connection uint64
 	last       uint64 // delivery tag of the last message read on this connection
@@ -37,9 +38,9 @@ type queue struct {
 
 	retired  retired
 	progress progress
-	// edges has, for each recent connection, the newest acknowledged id that was removed. A server
-	// forgets its newest acknowledgements, so if it delivers any removed id again, it delivers that one.
-	edges  []string
+	// edges has, for each recent connection, the hash of the newest acknowledged message that was removed.
+	// A server forgets its newest acknowledgements, so if it delivers any removed one again, it delivers that one.
+	edges  []uint64
 	edgeOf uint64 // the connection of the last edge
 	limits limits
 
@@ -51,6 +52,12 @@ type queue struct {
 	since  int64 // the time that it was moved to, in seconds; 0: none
 
 	origin position.QueueOrigin // see copy.go
+}
+
+// entry describes the message with an id.
+type entry struct {
+	cut    *cut
+	digest uint32 // tells it from other messages with that id, see digestOf; 0: not known
 }
 
 // limits bounds the ids of a queue. Tests use smaller ones than the constants.
@@ -104,7 +111,7 @@ const (
 )
 
 func newQueue(name string) *queue {
-	return &queue{name: name, ids: map[string]*cut{}, open: &cut{}, limits: limits{maxForgotten, maxRetired}}
+	return &queue{name: name, ids: map[string]entry{}, open: &cut{}, limits: limits{maxForgotten, maxRetired}}
 }
 
 // connected begins a new connection. Unacknowledged messages will be delivered again.
@@ -123,14 +130,17 @@ func (q *queue) connected(connection uint64) {
 
 // receive records a delivery. It reports whether the message must be processed, and why this or
 // another message may be processed twice.
-func (q *queue) receive(tag uint64, id string, priority uint8, redelivered bool) (fresh bool, k risk) {
+func (q *queue) receive(tag uint64, id string, digest uint32, priority uint8, redelivered bool) (fresh bool, k risk) {
 	q.notePriority(priority)
-	fresh = q.read(tag, id)
+	fresh = q.read(tag, id, digest)
+	if !fresh && q.ids[id].digest != digest {
+		k = reusedID
+	}
 	p := &q.progress
 	if !redelivered {
 		// Returned messages precede all new ones of the lowest priority.
 		p.caughtUp = p.caughtUp || priority == 0 && p.inFlight > 0 && tag > p.inFlight
-		return fresh, noRisk
+		return fresh, k
 	}
 	p.idle = false
 	switch {
@@ -138,33 +148,33 @@ func (q *queue) receive(tag uint64, id string, priority uint8, redelivered bool)
 	case id == "" && q.resumed:
 		return true, withoutID
 	case id == "":
-	case slices.Contains(q.edges, id):
+	case slices.Contains(q.edges, hashOf(id, digest)):
 		return false, acksForgotten
-	case q.retired.has(id):
+	case q.retired.has(id, digest):
 		return false, noRisk
 	case p.caughtUp && q.atCap():
 		return true, lateBeyondCap
 	}
-	return fresh, noRisk
+	return fresh, k
 }
 
 // read records a message and reports whether it is new. A message without an id always is.
-func (q *queue) read(tag uint64, id string) bool {
+func (q *queue) read(tag uint64, id string, digest uint32) bool {
 	q.last = tag
 	if id == "" {
 		return true
 	}
 	before := q.ids[id]
-	if before == q.open {
+	if before.cut == q.open {
 		return false
 	}
-	if before != nil {
-		before.live--
+	if before.cut != nil {
+		before.cut.live--
 	}
-	q.ids[id] = q.open // it is acknowledged with this cut
+	q.ids[id] = entry{q.open, cmp.Or(before.digest, digest)} // it is acknowledged with this cut
 	q.open.ids = append(q.open.ids, id)
 	q.open.live++
-	return before == nil
+	return before.cut == nil
 }
 
 // notePriority records the priority of a message that is read.
@@ -297,11 +307,11 @@ func (q *queue) older(state cutState, n int) (old []*cut) {
 }
 
 // remove removes the ids of a cut, and passes each to removed.
-func (q *queue) remove(c *cut, removed func(id string)) {
+func (q *queue) remove(c *cut, removed func(id string, digest uint32)) {
 	for _, id := range c.ids {
-		if q.ids[id] == c {
+		if e := q.ids[id]; e.cut == c {
 			delete(q.ids, id)
-			removed(id)
+			removed(id, e.digest)
 		}
 	}
 	c.live = 0
@@ -309,16 +319,16 @@ func (q *queue) remove(c *cut, removed func(id string)) {
 
 // dropAcknowledged removes the ids of acknowledged messages, except for at least the newest keep.
 func (q *queue) dropAcknowledged(keep int) {
-	edge := ""
+	edge, digest := "", uint32(0)
 	for _, c := range q.older(acknowledged, keep) {
-		q.remove(c, func(id string) { edge = id })
+		q.remove(c, func(id string, d uint32) { edge, digest = id, d })
 	}
 	switch {
 	case edge == "":
 	case q.edgeOf == q.connection:
-		q.edges[len(q.edges)-1] = edge
+		q.edges[len(q.edges)-1] = hashOf(edge, digest)
 	default:
-		q.edges = append(q.edges[max(0, len(q.edges)+1-maxEdges):], edge)
+		q.edges = append(q.edges[max(0, len(q.edges)+1-maxEdges):], hashOf(edge, digest))
 		q.edgeOf = q.connection
 	}
 }

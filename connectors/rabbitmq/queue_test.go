@@ -28,9 +28,9 @@ func TestQueue(t *testing.T) {
 		}
 	}
 	q.connected(1)
-	want("new ones", q.read(1, "a") && q.read(2, "b"), "a b")
+	want("new ones", q.read(1, "a", 0) && q.read(2, "b", 0), "a b")
 	q.prepare(1)
-	want("another", q.read(3, "c"), "a b c")
+	want("another", q.read(3, "c", 0), "a b c")
 	want("nothing has completed", q.complete(0) == 0, "a b c")
 	want("the first has", q.complete(1) == 2, "a b c")
 	want("and again", q.complete(1) == 0, "a b c")
@@ -40,7 +40,7 @@ func TestQueue(t *testing.T) {
 	q.prepare(2)
 	q.connected(2)
 	want("the connection that had it is gone", q.complete(2) == 0, "a b c")
-	want("it comes again", !q.read(1, "c") && q.read(2, "d"), "a b c d")
+	want("it comes again", !q.read(1, "c", 0) && q.read(2, "d", 0), "a b c d")
 	q.prepare(3)
 	want("both are acknowledged with the next", q.complete(3) == 2, "a b c d")
 	q.settled(response{connection: 1, tag: 99, consumers: 1})
@@ -52,23 +52,23 @@ func TestQueue(t *testing.T) {
 	}
 	q = restored
 	q.connected(3)
-	want("after a restore", !q.read(1, "d"), "a b c d")
+	want("after a restore", !q.read(1, "d", 0), "a b c d")
 	q.prepare(4)
 	q.settled(response{connection: 3, tag: q.complete(4), consumers: 2})
 	want("a second consumer has b, for hours perhaps", true, "a b c d")
-	want("and returns it", !q.read(2, "b"), "a b c d")
+	want("and returns it", !q.read(2, "b", 0), "a b c d")
 	q.prepare(5)
 	q.settled(response{connection: 3, tag: q.complete(5), consumers: 0})
 	want("a server that does not know how many there are", true, "a b c d")
-	want("another", q.read(3, "e"), "a b c d e")
+	want("another", q.read(3, "e", 0), "a b c d e")
 	q.prepare(6)
 	q.settled(response{connection: 3, tag: q.complete(6), ready: 1, consumers: 1})
 	want("what is ready may be c", true, "a b c d e")
-	want("it is not", q.read(4, "f"), "a b c d e f")
+	want("it is not", q.read(4, "f", 0), "a b c d e f")
 	q.prepare(7)
 	q.settled(response{connection: 3, tag: q.complete(7), consumers: 1})
 	want("nothing is left that could be a or c", true, "b d e f")
-	want("without an id each is new", q.read(5, "") && q.read(6, ""), "b d e f")
+	want("without an id each is new", q.read(5, "", 0) && q.read(6, "", 0), "b d e f")
 }
 
 // TestForget: of acknowledged messages, only as many ids are kept as a killed server may have
@@ -80,7 +80,7 @@ func TestForget(t *testing.T) {
 	read := func(n int) {
 		for range n {
 			tag++
-			q.read(tag, fmt.Sprint(q.connection, " ", tag))
+			q.read(tag, fmt.Sprint(q.connection, " ", tag), 0)
 		}
 		checkpoint++
 		q.prepare(checkpoint)
@@ -89,7 +89,7 @@ func TestForget(t *testing.T) {
 	for range 100 {
 		read(1000)
 	}
-	if n := len(q.ids); n < maxForgotten || n > maxForgotten+1000 || q.ids["1 100000"] == nil {
+	if n := len(q.ids); n < maxForgotten || n > maxForgotten+1000 || q.ids["1 100000"].cut == nil {
 		t.Errorf("%d ids are kept of acknowledged messages", n)
 	}
 	for connection := range uint64(10) {
@@ -147,7 +147,7 @@ func TestFormat1(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if q.connected(1); q.name != "orders" || q.read(1, "a") || !q.read(2, "b") || q.read(3, "bc") {
+	if q.connected(1); q.name != "orders" || q.read(1, "a", 0) || !q.read(2, "b", 0) || q.read(3, "bc", 0) {
 		t.Errorf("queue %q with %s", q.name, ids(q))
 	}
 	if c := (consumer{offset: q.offset}); c.arguments()[offsetName] != "next" {
@@ -181,12 +181,13 @@ func TestTaken(t *testing.T) {
 
 func FuzzQueue(f *testing.F) {
 	q := newQueue("orders")
-	q.read(1, "a")
-	q.read(2, "bc")
+	q.read(1, "a", 0)
+	q.read(2, "bc", 0)
 	q.take(&amqp.Delivery{MessageId: "x", Headers: amqp.Table{"n": int64(3), "l": []any{"x", nil, 1.5}}})
 	f.Add(q.encode())
-	q.edges = []string{"e"}
-	q.retired.add("r")
+	q.edges = []uint64{1}
+	q.retired.add("r", 2)
+	q.read(3, "d", 3)
 	f.Add(q.encode())
 	f.Add([]byte("\x01\x01x\x01\x01y"))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -195,7 +196,7 @@ func FuzzQueue(f *testing.F) {
 			return
 		}
 		again, err := decodeQueue(q.encode())
-		same := func(_, _ *cut) bool { return true }
+		same := func(a, b entry) bool { return a.digest == b.digest }
 		if err != nil || again.name != q.name || !maps.EqualFunc(again.ids, q.ids, same) || !bytes.Equal(again.encode(), q.encode()) {
 			t.Errorf("%x is written again as %x, %v", b, q.encode(), err)
 		}

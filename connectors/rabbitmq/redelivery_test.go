@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -77,6 +78,7 @@ type scenario struct {
 	holds   bool // another client takes messages, and returns them much later
 	anyTime bool // it also returns them while the job catches up after a failure
 	forgets int  // acknowledgements that a killed server may forget
+	ids     int  // the publisher begins again with its first id after this many messages; 0: never
 }
 
 // simulation is a job that reads from a server. Its oracle is the number of times that each message
@@ -91,8 +93,9 @@ type simulation struct {
 	checkpoint stream.CheckpointID
 	state      []byte
 	counts     [simulatedMessages]int
-	saved      [simulatedMessages]int // counts in the last checkpoint
-	warned     bool                   // at a delivery
+	saved      [simulatedMessages]int  // counts in the last checkpoint
+	skipped    [simulatedMessages]bool // with a warning of a reused id
+	warned     bool                    // at a delivery
 	toldOfCap  bool
 }
 
@@ -117,8 +120,10 @@ func (s *simulation) deliver() {
 	}
 	m, redelivered := s.next()
 	s.delivered[s.connection] = append(s.delivered[s.connection], m)
-	fresh, k := s.q.receive(uint64(len(s.delivered[s.connection])), strconv.Itoa(m), 0, redelivered)
-	s.warned = s.warned || k != noRisk
+	id := strconv.Itoa(m % cmp.Or(s.ids, simulatedMessages))
+	fresh, k := s.q.receive(uint64(len(s.delivered[s.connection])), id, uint32(m+1), 0, redelivered)
+	s.warned = s.warned || k != noRisk && (k != reusedID || s.ids == 0)
+	s.skipped[m] = s.skipped[m] || k == reusedID
 	if fresh {
 		s.counts[m]++
 	}
@@ -226,10 +231,10 @@ func simulate(t *testing.T, seed uint64, c scenario) (doubled int, warned bool) 
 	s.release()
 	s.drain()
 	for m, n := range s.saved {
-		if n == 0 {
+		if n == 0 && !s.skipped[m] {
 			t.Fatalf("seed %d: message %d is lost", seed, m)
 		}
-		doubled += n - 1
+		doubled += max(n-1, 0)
 	}
 	if n := len(s.q.ids) + len(s.q.retired.hashes); n > 2*c.limits.retired+c.limits.forgotten+2*simulatedPrefetch {
 		t.Fatalf("seed %d: the state has %d ids", seed, n)
@@ -247,6 +252,7 @@ func TestRedeliveries(t *testing.T) {
 		beyond bool
 	}{
 		"ordinary failures at the limit": {scenario: scenario{limits: small, forgets: 10}},
+		"ids are used again":             {scenario: scenario{limits: large, forgets: 10, ids: simulatedMessages / 2}},
 		"held within the limit":          {scenario: scenario{limits: large, forgets: 10, holds: true}},
 		"held beyond the limit":          {scenario{limits: small, forgets: 10, holds: true}, true},
 		"returned at any time":           {scenario{limits: small, forgets: 10, holds: true, anyTime: true}, true},
@@ -265,18 +271,5 @@ func TestRedeliveries(t *testing.T) {
 				t.Error("no seed has exceeded the limit")
 			}
 		})
-	}
-}
-
-// A publisher may use an id again once its message has left the queue.
-func TestRetiredIDsMatchOnlyRedeliveries(t *testing.T) {
-	q := newQueue("q")
-	q.retired.add("a")
-	q.retired.add("b")
-	q.connected(1)
-	first, _ := q.receive(1, "a", 0, false)
-	again, _ := q.receive(2, "b", 0, true)
-	if !first || again {
-		t.Errorf("a new message is processed: %v, a redelivered one: %v", first, again)
 	}
 }

@@ -10,21 +10,24 @@ import (
 // They may still come, because AMQP does not report messages that a client holds without being a
 // consumer, or whose retry the server delays. A hash is a fraction of an id's size in memory and in
 // each checkpoint. A redelivered message is mistaken for one of maxRetired others with a probability
-// of 2^-46.
+// of 2^-45.
+//
+// A hash includes the message's digest, because a publisher may use an id again, and a failure makes
+// that new message a redelivered one.
 type retired struct {
 	hashes []uint64 // oldest first
 	sorted []uint64 // the same for searches; nil until the next search
 }
 
-// hashOf returns the hash of an id. NB: persisted.
-func hashOf(id string) uint64 {
+// hashOf returns the hash of a message. NB: persisted.
+func hashOf(id string, digest uint32) uint64 {
 	var buffer [255]byte // the longest id; it keeps the copy off the heap
 	sum := sha256.Sum256(append(buffer[:0], id...))
-	return binary.BigEndian.Uint64(sum[:])
+	return binary.BigEndian.Uint64(sum[:]) ^ uint64(digest)
 }
 
-func (r *retired) add(id string) {
-	r.hashes = append(r.hashes, hashOf(id))
+func (r *retired) add(id string, digest uint32) {
+	r.hashes = append(r.hashes, hashOf(id, digest))
 	r.sorted = nil
 }
 
@@ -36,7 +39,7 @@ func (r *retired) trim(limit int) {
 	}
 }
 
-func (r *retired) has(id string) bool {
+func (r *retired) has(id string, digest uint32) bool {
 	if len(r.hashes) == 0 {
 		return false
 	}
@@ -44,6 +47,9 @@ func (r *retired) has(id string) bool {
 		r.sorted = slices.Clone(r.hashes)
 		slices.Sort(r.sorted)
 	}
-	_, found := slices.BinarySearch(r.sorted, hashOf(id))
+	_, found := slices.BinarySearch(r.sorted, hashOf(id, digest))
+	if !found { // the state of an older program has no digests
+		_, found = slices.BinarySearch(r.sorted, hashOf(id, 0))
+	}
 	return found
 }

@@ -24,30 +24,31 @@ func appendText[T string | []byte](b []byte, s T) []byte {
 //
 // A text is its length as uvarint, and its bytes. Format 1 had the number of all ids and the ids.
 //
-// If the queue has edges or retired ids, the last two cuts are an empty one, and one with the text of
-// encodePast. Programs that do not know this take the text for an id, so they can read the state.
+// If encodePast returns a text, the last two cuts are an empty one, and one with that
+// text. Programs that do not know this take the text for an id, so they can read the state.
 //
 // NB: persisted; a new layout takes a new format number.
 func (q *queue) encode() []byte {
 	b := position.Queue{Name: q.name, Offset: q.offset, Moved: q.moved, Since: q.since, Origin: q.origin}.Encode()
 	cuts := append(slices.Clip(q.cuts), q.open)
 	cuts = slices.DeleteFunc(cuts, func(c *cut) bool { return c.live == 0 })
-	count, past := len(cuts), q.encodePast()
-	if past != nil {
-		count += 2
-	}
-	b = binary.AppendUvarint(b, uint64(count))
+	var encoded, digests []byte
 	for _, c := range cuts {
-		b = binary.AppendUvarint(b, uint64(c.live))
+		encoded = binary.AppendUvarint(encoded, uint64(c.live))
 		for _, id := range c.ids {
-			if q.ids[id] == c {
-				b = appendText(b, id)
+			if e := q.ids[id]; e.cut == c {
+				encoded = appendText(encoded, id)
+				digests = binary.BigEndian.AppendUint32(digests, e.digest)
 			}
 		}
 	}
-	if past != nil {
-		b = appendText(append(b, 0, 1), past)
+	count := len(cuts)
+	if past := q.encodePast(digests); past != nil {
+		encoded = appendText(append(encoded, 0, 1), past)
+		count += 2
 	}
+	b = binary.AppendUvarint(b, uint64(count))
+	b = append(b, encoded...)
 	b = binary.AppendUvarint(b, uint64(len(q.taken)))
 	for i := range q.taken {
 		b = appendDelivery(b, &q.taken[i].delivery)
@@ -55,38 +56,58 @@ func (q *queue) encode() []byte {
 	return b
 }
 
-// encodePast returns nil if there are neither edges nor retired ids, and otherwise:
+// encodePast returns nil if there are no digests, edges or retired ids, and otherwise:
 //
-//	uvarint   number of edges, oldest first; then the edges as texts
-//	rest      the hashes of the retired ids, oldest first, each as 8 bytes in big-endian order
-func (q *queue) encodePast() []byte {
-	if len(q.edges)+len(q.retired.hashes) == 0 {
+//	text   the digests of the ids in their order, each as 4 bytes; empty if none is known
+//	text   the edges, oldest first, each as 8 bytes
+//	rest   the hashes of the retired ids, oldest first, each as 8 bytes
+//
+// The numbers are big-endian.
+func (q *queue) encodePast(digests []byte) []byte {
+	if !slices.ContainsFunc(digests, func(b byte) bool { return b != 0 }) {
+		digests = nil
+	}
+	if len(digests)+len(q.edges)+len(q.retired.hashes) == 0 {
 		return nil
 	}
-	b := binary.AppendUvarint(nil, uint64(len(q.edges)))
-	for _, id := range q.edges {
-		b = appendText(b, id)
-	}
-	b = slices.Grow(b, 8*len(q.retired.hashes))
-	for _, hash := range q.retired.hashes {
+	b := appendText(nil, digests)
+	b = appendText(b, appendHashes(nil, q.edges))
+	return appendHashes(b, q.retired.hashes)
+}
+
+func appendHashes(b []byte, hashes []uint64) []byte {
+	b = slices.Grow(b, 8*len(hashes))
+	for _, hash := range hashes {
 		b = binary.BigEndian.AppendUint64(b, hash)
 	}
 	return b
 }
 
-// decodePast is the inverse of encodePast. It reports whether b is valid.
+func readHashes(b []byte) (hashes []uint64) {
+	for hash := range slices.Chunk(b, 8) {
+		hashes = append(hashes, binary.BigEndian.Uint64(hash))
+	}
+	return hashes
+}
+
+// decodePast is the inverse of encodePast, for a queue that has its ids. It reports whether b is valid.
 func (q *queue) decodePast(b []byte) bool {
 	r := persisted.Reader{Rest: b}
-	for n := r.Uvarint(); n > 0 && !r.Bad; n-- {
-		q.edges = append(q.edges, string(r.Text()))
+	digests, edges := r.Text(), r.Text()
+	if r.Bad || len(digests) != 0 && len(digests) != 4*len(q.ids) || len(edges)%8 != 0 || len(r.Rest)%8 != 0 {
+		return false
 	}
-	for hash := range slices.Chunk(r.Rest, 8) {
-		if len(hash) < 8 {
-			return false
+	q.edges, q.retired.hashes = readHashes(edges), readHashes(r.Rest)
+	if len(digests) == 0 {
+		return true
+	}
+	for _, c := range q.cuts {
+		for _, id := range c.ids {
+			q.ids[id] = entry{c, binary.BigEndian.Uint32(digests)}
+			digests = digests[4:]
 		}
-		q.retired.hashes = append(q.retired.hashes, binary.BigEndian.Uint64(hash))
 	}
-	return !r.Bad
+	return true
 }
 
 // decodeQueue is the inverse of encode. All cuts become lost, because their connections have ended.
@@ -110,10 +131,10 @@ func decodeQueue(b []byte) (*queue, error) {
 		}
 		for ; n > 0 && !r.Bad; n-- {
 			id := string(r.Text())
-			if id == "" || q.ids[id] != nil {
+			if id == "" || q.ids[id].cut != nil {
 				return nil, position.ErrQueue
 			}
-			q.ids[id] = c
+			q.ids[id] = entry{cut: c}
 			c.ids = append(c.ids, id)
 			c.live++
 		}

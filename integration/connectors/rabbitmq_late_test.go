@@ -140,6 +140,7 @@ func testRedeliveries(t *testing.T, s *servers.RabbitMQ) {
 		}
 	}
 	t.Run("beyond the cap", func(t *testing.T) { testBeyondCap(t, s) })
+	t.Run("reused ids", func(t *testing.T) { testReusedIDs(t, s) })
 	t.Run("without ids", func(t *testing.T) { testRedeliveryWithoutID(t, s) })
 }
 
@@ -200,6 +201,36 @@ func testBeyondCap(t *testing.T, s *servers.RabbitMQ) {
 		t.Errorf("%d warnings, want 1", len(r.warnings))
 	}
 	r.warnings.expect(t, "may be processed twice")
+}
+
+// testReusedIDs publishes other messages with the ids of an earlier connection, and lets a failure
+// redeliver them. They are processed, unless their id is a recent one: then the source warns.
+func testReusedIDs(t *testing.T, s *servers.RabbitMQ) {
+	r := newQueueRun(t, s, nil)
+	publish := func(id, body string) {
+		c, err := r.channel.PublishWithDeferredConfirm("", r.queue, true, false, amqp.Publishing{MessageId: id, Body: []byte(body)})
+		r.must(err)
+		awaitConfirms(t, []*amqp.DeferredConfirmation{c})
+	}
+	r.start(nil)
+	r.rounds(2, 0)
+	r.start(r.snapshot())
+	r.rounds(6, 0)
+	snapshot := r.snapshot()
+	publish("0", "another")
+	r.read(1)
+	r.got = nil // the snapshot does not contain this message
+	r.start(snapshot)
+	publish("0", "another") // a publisher's retry
+	r.rounds(2, 0)
+	if len(r.got) != 1+2*roundSize || r.got[0] != "another" {
+		t.Errorf("the source has read %q", r.got)
+	}
+	r.warnings.expect(t, "")
+
+	publish("0", "a third")
+	r.rounds(1, 0)
+	r.warnings.expect(t, "their bodies differ")
 }
 
 func testRedeliveryWithoutID(t *testing.T, s *servers.RabbitMQ) {
