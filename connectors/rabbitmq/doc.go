@@ -10,7 +10,7 @@
 // contains the ids of the messages that the server may deliver again, and repeated messages are
 // skipped. docs/connectors/rabbitmq.md states how many ids are kept, and when the source warns. A
 // message without an id fails the job. With AtLeastOnce ids are not needed, and the source warns when
-// messages are redelivered, because it may read them twice.
+// it reads messages twice.
 //
 // A stream is read from its beginning, and its offset is in the state: exactly once, without ids.
 // If its retention has deleted unread messages, or it was declared again, the source warns and continues.

@@ -40,6 +40,7 @@ type queue struct {
 	progress progress
 	// edges has, for each recent connection, the hash of the newest acknowledged message that was removed.
 	// A server forgets its newest acknowledgements, so if it delivers any removed one again, it delivers that one.
+	// Without ids, an edge is the digest of the connection's last message, for the same reason.
 	edges  []uint64
 	edgeOf uint64 // the connection of the last edge
 	limits limits
@@ -99,8 +100,7 @@ const (
 	// twice the largest Prefetch plus maxForgotten. So after that many deliveries, a consumer has
 	// received everything that was returned to the head of the queue.
 	maxRetired = 1 << 18
-	// maxEdges is the number of connections whose edges are kept. Each has acknowledged at least
-	// maxForgotten messages.
+	// maxEdges is the number of connections whose edges are kept.
 	maxEdges = 16
 )
 
@@ -136,6 +136,13 @@ func (q *queue) receive(tag uint64, id string, digest uint32, priority uint8, re
 	if !fresh && q.ids[id].digest != digest {
 		k = reusedID
 	}
+	if id == "" {
+		if redelivered && q.repeats(digest) {
+			k = withoutID
+		}
+		q.setEdge(uint64(digest))
+		return true, k
+	}
 	p := &q.progress
 	if !redelivered {
 		// Returned messages precede all new ones of the lowest priority.
@@ -145,9 +152,6 @@ func (q *queue) receive(tag uint64, id string, digest uint32, priority uint8, re
 	p.idle = false
 	switch {
 	case !fresh:
-	case id == "" && q.resumed:
-		return true, withoutID
-	case id == "":
 	case slices.Contains(q.edges, hashOf(id, digest)):
 		return false, acksForgotten
 	case q.retired.has(id, digest):
@@ -156,6 +160,17 @@ func (q *queue) receive(tag uint64, id string, digest uint32, priority uint8, re
 		return true, lateBeyondCap
 	}
 	return fresh, k
+}
+
+// repeats reports whether a redelivered message without an id means that the job reads messages twice.
+// Most do not: they were only on their way to the job, or its checkpoint does not contain them.
+func (q *queue) repeats(digest uint32) bool {
+	earlier := q.edges
+	if q.edgeOf == q.connection {
+		earlier = earlier[:len(earlier)-1]
+	}
+	unknown := len(earlier) == 0 || len(q.ids) > 0 // the state may be from an older program, or from one that used ids
+	return q.resumed && unknown || slices.Contains(earlier, uint64(digest))
 }
 
 // read records a message and reports whether it is new. A message without an id always is.
@@ -323,14 +338,19 @@ func (q *queue) dropAcknowledged(keep int) {
 	for _, c := range q.older(acknowledged, keep) {
 		q.remove(c, func(id string, d uint32) { edge, digest = id, d })
 	}
-	switch {
-	case edge == "":
-	case q.edgeOf == q.connection:
-		q.edges[len(q.edges)-1] = hashOf(edge, digest)
-	default:
-		q.edges = append(q.edges[max(0, len(q.edges)+1-maxEdges):], hashOf(edge, digest))
-		q.edgeOf = q.connection
+	if edge != "" {
+		q.setEdge(hashOf(edge, digest))
 	}
+}
+
+// setEdge sets the edge of the present connection.
+func (q *queue) setEdge(edge uint64) {
+	if q.edgeOf == q.connection {
+		q.edges[len(q.edges)-1] = edge
+		return
+	}
+	q.edges = append(q.edges[max(0, len(q.edges)+1-maxEdges):], edge)
+	q.edgeOf = q.connection
 }
 
 // retire replaces the ids of lost cuts with hashes: all if their messages have been delivered again,

@@ -249,13 +249,13 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 		return nil, operator.Fatal(fmt.Errorf("a message of queue %s has no message id, which is needed to recognize it if it is delivered again; "+
 			"set one in the publishers, or read with rabbitmq.AtLeastOnce", m.queue))
 	}
-	id, digest := "", uint32(0)
-	if !r.source.config.atLeastOnce {
-		id, digest = d.MessageId, digestOf(d)
+	id := d.MessageId
+	if r.source.config.atLeastOnce {
+		id = ""
 	}
 	s.plain = true
 	r.checkDeliveries(s, d)
-	fresh, risk := s.receive(d.DeliveryTag, id, digest, d.Priority, d.Redelivered)
+	fresh, risk := s.receive(d.DeliveryTag, id, digestOf(d), d.Priority, d.Redelivered)
 	r.warn(s, risk)
 	switch {
 	case !fresh:

@@ -79,6 +79,7 @@ type scenario struct {
 	anyTime bool // it also returns them while the job catches up after a failure
 	forgets int  // acknowledgements that a killed server may forget
 	ids     int  // the publisher begins again with its first id after this many messages; 0: never
+	noIDs   bool
 }
 
 // simulation is a job that reads from a server. Its oracle is the number of times that each message
@@ -121,6 +122,9 @@ func (s *simulation) deliver() {
 	m, redelivered := s.next()
 	s.delivered[s.connection] = append(s.delivered[s.connection], m)
 	id := strconv.Itoa(m % cmp.Or(s.ids, simulatedMessages))
+	if s.noIDs {
+		id = ""
+	}
 	fresh, k := s.q.receive(uint64(len(s.delivered[s.connection])), id, uint32(m+1), 0, redelivered)
 	s.warned = s.warned || k != noRisk && (k != reusedID || s.ids == 0)
 	s.skipped[m] = s.skipped[m] || k == reusedID
@@ -256,6 +260,7 @@ func TestRedeliveries(t *testing.T) {
 		"held within the limit":          {scenario: scenario{limits: large, forgets: 10, holds: true}},
 		"held beyond the limit":          {scenario{limits: small, forgets: 10, holds: true}, true},
 		"returned at any time":           {scenario{limits: small, forgets: 10, holds: true, anyTime: true}, true},
+		"without ids":                    {scenario{limits: small, forgets: 10, noIDs: true}, true},
 		"acknowledgements lost":          {scenario{limits: large, forgets: 30}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -245,6 +245,20 @@ func testRedeliveryWithoutID(t *testing.T, s *servers.RabbitMQ) {
 		t.Errorf("%d warnings, want 1", len(r.warnings))
 	}
 	r.warnings.expect(t, "may be processed twice")
+
+	r.rounds(1, 0)
+	r.restartAcknowledged()
+	r.read(roundSize)
+	r.warnings.expect(t, "")
+}
+
+// restartAcknowledged restores a source whose acknowledgements have all arrived. It has received
+// roundSize messages after its snapshot, which are redelivered.
+func (r *queueRun) restartAcknowledged() {
+	snapshot := r.snapshot()
+	r.publish(0)
+	r.read(roundSize) // with its prefetch, they only come after all acknowledgements
+	r.start(snapshot)
 }
 
 // testOtherConsumer checks the warning of a consumer that takes messages away from the job. After a
