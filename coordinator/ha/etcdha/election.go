@@ -78,8 +78,9 @@ func (s *Store) Campaign(ctx context.Context, self *metapb.LeaderRecord) (ha.Lea
 		}
 	}()
 	if err := l.win(cctx, string(value)); err != nil {
+		err = cmp.Or(context.Cause(cctx), err) // before withdraw, which ends the lease
 		l.withdraw()
-		return nil, fmt.Errorf("campaign: %w", cmp.Or(context.Cause(cctx), err))
+		return nil, fmt.Errorf("campaign: %w", err)
 	}
 	return l, nil
 }

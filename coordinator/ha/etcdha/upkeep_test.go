@@ -2,6 +2,7 @@ package etcdha
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -27,6 +28,7 @@ type securedEtcd struct {
 	root    *clientv3.Client
 	// refusesStatus makes it refuse requests for its status, as etcd 3.6.0 to 3.6.11 do without the role root.
 	refusesStatus atomic.Bool
+	failsReads    atomic.Bool
 }
 
 func (e *securedEtcd) must(_ any, err error) {
@@ -45,6 +47,9 @@ func startSecured(t *testing.T) *securedEtcd {
 		func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 			if _, ok := request.(*etcdserverpb.StatusRequest); ok && e.refusesStatus.Load() {
 				return nil, rpctypes.ErrGRPCPermissionDenied
+			}
+			if _, ok := request.(*etcdserverpb.RangeRequest); ok && e.failsReads.Load() {
+				return nil, rpctypes.ErrGRPCCorrupt
 			}
 			return handle(ctx, request)
 		})}
@@ -123,6 +128,16 @@ func TestRefusedStatus(t *testing.T) {
 	expect("refuses to report its size")
 	e.refusesStatus.Store(false)
 	expect("")
+}
+
+// A campaign that fails gives up its lease, which must not appear as the cause.
+func TestCampaignReportsItsCause(t *testing.T) {
+	e := startSecured(t)
+	s := e.login("root")
+	e.failsReads.Store(true)
+	if _, err := s.Campaign(t.Context(), &metapb.LeaderRecord{}); !errors.Is(err, rpctypes.ErrCorrupt) {
+		t.Errorf("the campaign returns %v", err)
+	}
 }
 
 // TestKeptRevisions compacts at each revision in turn.
