@@ -129,7 +129,7 @@ func (q *queue) connected(connection uint64) {
 }
 
 // receive records a delivery. It reports whether the message must be processed, and why this or
-// another message may be processed twice.
+// another message may be lost or processed twice.
 func (q *queue) receive(tag uint64, id string, digest uint32, priority uint8, redelivered bool) (fresh bool, k risk) {
 	q.notePriority(priority)
 	fresh = q.read(tag, id, digest)

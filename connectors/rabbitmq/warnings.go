@@ -12,7 +12,7 @@ type risk uint8
 
 const (
 	noRisk         risk = iota
-	withoutID           // a message without an id was redelivered
+	withoutID           // a message without an id was read before
 	reusedID            // a message was skipped for its id, and its body differs
 	acksForgotten       // a message was redelivered long after its acknowledgement
 	lateBeyondCap       // an unknown message was redelivered unexpectedly, after ids were dropped
@@ -32,7 +32,7 @@ func (k risk) text(queue string) string {
 			"to prevent that, set message-id in the publishers and remove the option"
 	case reusedID:
 		return "messages of queue " + queue + " were skipped because they have the message-id of a recent one, but their bodies differ; " +
-			"if they are no repetitions, publish them again with unique ids, or with rabbitmq.AtLeastOnce in the job"
+			"if they are different messages, give each a unique message-id, and publish them again"
 	case acksForgotten:
 		return twice + fmt.Sprintf("the server has lost more than %d acknowledgements, and the job had dropped the ids of the older ones; "+
 			"compare the results with what was published, and keep queue_index_max_journal_entries at most at that number", maxForgotten)
