@@ -198,6 +198,11 @@ var storedFormats = []storedFormat{
 		written: "by default",
 		test:    "connectors/rabbitmq.TestQueueOriginGolden", literal: `"\x04\x06orders`,
 	}}},
+	{name: "the hashes of earlier ids in a split of RabbitMQ", versions: []formatVersion{{
+		commit:  "8b5fe7a4",
+		written: "for a queue; earlier releases take them for one id",
+		test:    "connectors/rabbitmq.TestPastGolden", literal: `"\x02\x06orders\x00" + "\x03`,
+	}}},
 	{name: "splits of a table scan", versions: []formatVersion{{
 		number: "1", commit: "e40a991f", constants: []string{"internal/snapshot/position.keysFormat"},
 		written: noLonger,
@@ -213,6 +218,11 @@ var storedFormats = []storedFormat{
 	}, {
 		number: "2", commit: "f7e100af", constants: []string{"connectors/postgres/cdc.formatVersion"},
 		test: "connectors/postgres/cdc.TestFormat", literal: `"\x02\x06\x015`,
+	}}},
+	{name: "the removed tables in a split of PostgreSQL's changes", versions: []formatVersion{{
+		commit:  "4b0cbd13",
+		written: "after an upgrade has removed a table; earlier releases discard them",
+		test:    "connectors/postgres/cdc.TestRemovedTables", literal: `"\x02\x06\x00\x00\x01p`,
 	}}},
 	{name: "positions of an HTTP source", versions: []formatVersion{{
 		number: "1", commit: "1854ee38",
