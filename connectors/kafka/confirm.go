@@ -172,16 +172,19 @@ func (t *transactions) dropConfirmed() error {
 // awaitConfirmed waits for all confirmations. The last commit of a job needs it, because no later
 // attempt would complete the transactions.
 func (t *transactions) awaitConfirmed() error {
+	var doubts []string
 	for _, c := range t.unconfirmed {
 		select {
 		case <-c.done:
 		case at := <-c.doubt:
-			t.setup.Runtime().Warn(t.setup.UID(), fmt.Sprintf("transaction %s (%d records) is committed, but may still be open in %v, whose leader has changed. "+
-				"An older transaction is open there, so the sink needs the permission Read on the topic to tell. "+
-				"If consumers stop at this transaction, start the job again from its last snapshot", c.Name, c.Records, at))
+			doubts = append(doubts, fmt.Sprintf("transaction %s (%d records) is committed, but may still be open in %v, whose leader has changed", c.Name, c.Records, at))
 		case <-t.session.ctx.Done():
 			return t.session.classify(t.session.ctx.Err())
 		}
+	}
+	if len(doubts) > 0 {
+		t.setup.Runtime().Warn(t.setup.UID(), firstOf(doubts)+". An older transaction is open there, so the sink needs the permission Read on the topic to tell. "+
+			"If consumers stop at this transaction, start the job again from its last snapshot")
 	}
 	return t.dropConfirmed()
 }

@@ -341,16 +341,21 @@ func commitBehindStranger(s *scene) (away, back func()) {
 	stranger, job := s.start(), s.start()
 	stranger.prepare("stranger")
 	job.prepare("1")
+	job.prepare("2")
 	return job.commit, func() {
 		connector.NoteLastCommit(job.rt)
 		job.commit()
-		if doubts := strings.Contains(job.warned(), "needs the permission Read"); doubts != strings.HasPrefix(s.topic, "write-only") {
-			s.t.Errorf("%s: %s", s.topic, job.warned())
-		} else if !doubts {
+		want := 0
+		if strings.HasPrefix(s.topic, "write-only") {
+			want = 1 // for both transactions
+		} else {
 			job.close()
 		}
+		if strings.Count(job.warned(), "needs the permission Read") != want {
+			s.t.Errorf("%s: %s", s.topic, job.warned())
+		}
 		stranger.commit()
-		s.has("stranger", "1")
+		s.has("stranger", "1", "2")
 	}
 }
 
