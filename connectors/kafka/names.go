@@ -41,9 +41,9 @@ const jobDigits = 12
 
 func shortID(job string) string { return job[:min(len(job), jobDigits)] }
 
-// jobOf returns the job's part of a transactional id of the sink uid, with any prefix and cluster.
-// For other ids it returns "".
-func jobOf(name, uid string) string {
+// ownerOf returns the common prefix of the ids of the sink and job that a transactional id is from.
+// For the ids of other applications it returns "".
+func ownerOf(name string) string {
 	for range 3 {
 		at := strings.LastIndexByte(name, '/')
 		_, err := strconv.ParseUint(name[at+1:], 10, 64)
@@ -52,7 +52,13 @@ func jobOf(name, uid string) string {
 		}
 		name = name[:at]
 	}
-	name, ok := strings.CutSuffix(name, "/"+uid)
+	return name + "/"
+}
+
+// jobOf returns the job's part of a transactional id of the sink uid, with any prefix and cluster.
+// For other ids it returns "".
+func jobOf(name, uid string) string {
+	name, ok := strings.CutSuffix(ownerOf(name), "/"+uid+"/")
 	if !ok {
 		return ""
 	}

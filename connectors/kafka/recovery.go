@@ -215,15 +215,11 @@ func (r *recovery) resembles(name string) bool {
 // an upgrade that has not reached the replica. They may as well be from an unrelated job, whose own
 // recovery has yet to commit them, so they are not aborted.
 func (r *recovery) warnOfStrangers(ctx context.Context) {
-	writes := func(topic string) bool {
-		_, used := r.t.limits.byTopic.Load(topic)
-		return used || slices.Contains(r.t.config.topics, topic)
-	}
 	var later []kadm.DescribedTransaction
 	var names []string
 	var until int64
 	for _, was := range r.strangers {
-		if !slices.ContainsFunc(was.Topics.Topics(), writes) {
+		if !slices.ContainsFunc(was.Topics.Topics(), r.t.writes) {
 			later = append(later, was)
 			continue
 		}

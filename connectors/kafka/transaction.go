@@ -158,16 +158,10 @@ func (t *transactions) start(behind bool) {
 		t.extents[x.Name] = x
 	}
 	keep := map[string]bool{}
-	w := &watchdog{t: t, rt: rt, uid: t.setup.UID(), topics: slices.Clone(t.config.topics), restored: map[string]bool{}, stalls: map[partition]*stall{}}
 	for _, p := range t.list.Get() {
 		keep[p.Name] = true
-		if !rt.OnCopy || !rt.Drill { // a drill leaves the transactions of the original job alone
-			_, w.restored[p.Name] = t.extents[p.Name]
-		}
 	}
-	for _, topic := range t.ledger.Topics {
-		w.topics = append(w.topics, topic.Topic.Name)
-	}
+	w := newWatchdog(t)
 	t.done.Go(func() { t.sweep(rt.Context, keep) })
 	t.done.Go(func() { w.run(t.session.ctx) })
 	switch {
@@ -204,6 +198,12 @@ func (t *transactions) sweep(ctx context.Context, keep map[string]bool) {
 		case <-time.After(poll.Next()):
 		}
 	}
+}
+
+// writes reports whether a topic is that of the program, or the subtask has written to it.
+func (t *transactions) writes(topic string) bool {
+	_, used := t.limits.byTopic.Load(topic)
+	return used || slices.Contains(t.config.topics, topic)
 }
 
 // makeReady prepares the next transaction in a goroutine.

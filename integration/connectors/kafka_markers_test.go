@@ -68,6 +68,7 @@ func TestKafkaWithoutLeader(t *testing.T) {
 		{"terminated", "usual", terminatedAfterCommit},
 		{"hidden", "usual write-only", commitBehindStranger},
 		{"earlier-release", "usual", commitOfEarlierRelease},
+		{"earlier-job", "usual", commitOfEarlierJob},
 		{"leftover", "usual write-only", leftoverInOutage},
 		{"expired", "usual write-only", expiryInOutage},
 		{"stranger", "usual", hangingStranger},
@@ -369,6 +370,25 @@ func commitOfEarlierRelease(s *scene) (away, back func()) {
 		s.subtask(s.sink(), &operator.Runtime{}, snapshot).opened()
 	}
 	return away, func() { s.has("1") }
+}
+
+// commitOfEarlierJob upgrades a job of an earlier release, whose later snapshots lack its hanging commit.
+func commitOfEarlierJob(s *scene) (away, back func()) {
+	job := s.start()
+	job.prepare("1")
+	away = func() {
+		job.commit()
+		snapshot := job.publish()
+		snapshot.OperatorStates = slices.DeleteFunc(snapshot.OperatorStates, func(o *metapb.OperatorState) bool {
+			return strings.HasPrefix(o.Name, "transaction")
+		})
+		job.close()
+		job = s.subtask(s.sink(), &operator.Runtime{}, snapshot).opened()
+	}
+	return away, func() {
+		s.has("1")
+		s.says(job.warned(), "")
+	}
 }
 
 // leftoverInOutage ends an attempt with two transactions that no completed checkpoint contains.

@@ -51,7 +51,8 @@ func TestKafka(t *testing.T) {
 		{"screen", testKafkaScreen}, {"move", testKafkaMove},
 		{"then", testFilesThenKafka}, {"table", testKafkaTable}, {"expired tombstones", testExpiredTombstones},
 		{"key in two partitions", testKeyInTwoPartitions},
-		{"terminated", testTerminated}, {"not terminated", testNotTerminated}, {"old records", testOldRecords}, {"deleted start", testDeletedStart},
+		{"terminated", testTerminated}, {"not terminated", testNotTerminated}, {"left open", testLeftOpen},
+		{"old records", testOldRecords}, {"deleted start", testDeletedStart},
 		{"recovery", testKafkaRecovery}, {"recovery with strangers", testRecoveryWithStrangers}, {"recovery without ACL", testRecoveryWithoutACL},
 		{"drill", testKafkaDrill}, {"mirror", testMirroredInput}, {"older copy", testOlderCopy}, // the last one kills the broker
 		{"exactly once", testKafkaExactlyOnce}, // kills the broker

@@ -136,3 +136,22 @@ func testDeletedStart(t *testing.T, b *broker) {
 	d.expect("2")
 	b.says(log.warned(), "was moved to a time before its oldest record")
 }
+
+// testLeftOpen starts a job from the checkpoint of one that has died with a later transaction open.
+func testLeftOpen(t *testing.T, b *broker) {
+	s := b.newScene()
+	dead := s.start()
+	snapshot := dead.publish("1")
+	dead.prepare("not in a checkpoint")
+	name := b.idOf(dead, "Ongoing").TxnID
+	other := s.start()
+	other.prepare("other")
+	elsewhere := b.subtask(b.newScene().sink(), &operator.Runtime{}, snapshot).opened()
+	job := b.subtask(s.sink(), &operator.Runtime{}, snapshot).opened()
+	job.publish("2")
+	job.awaitWarning("forceTerminateTransaction: " + name + "\n")
+	b.terminate(name)
+	other.commit()
+	s.has("1", "other", "2")
+	b.says(elsewhere.warned()+other.warned(), "")
+}
