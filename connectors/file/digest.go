@@ -62,6 +62,8 @@ const (
 		"new file, and let writers rename complete files into the folder, or name only rotated logs in the pattern"
 	repeatsWarning = "records may count twice, because Watch reads these files as new ones: %s; " +
 		"keep copies, and files that are still being written, where no pattern of the source matches them"
+	missedWarning = "these logs seem to have been compressed before Watch could find them, so their records are not read: %s; unpack " +
+		"each to a new name that a pattern matches before the next rotation renames it, and let the rotation compress logs later"
 )
 
 // add replaces the fact about a file.

@@ -66,7 +66,8 @@ package file
 //
 // A renamed file becomes known under its new path (renamed.go), where readers find it if it is
 // unfinished (locate.go). Likely copies are read (duplicates.go), and changes to known files are not
-// (modified.go). Both get warnings at a limited rate (digest.go).
+// (modified.go). Both get warnings at a limited rate (digest.go), and so do logs that were compressed
+// before a listing had them (rotated.go).
 //
 // On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
 // (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).

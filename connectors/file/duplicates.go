@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bytes"
 	"hash/maphash"
 	"io"
 	"path/filepath"
@@ -31,6 +32,8 @@ type recentFile struct {
 // recentFiles is an index of the files that were found, changed or lost last, by origin, by contents and
 // by their beginning. Each key has only its latest file. It is safe for concurrent use.
 type recentFiles struct {
+	headerLines int // number of lines at the beginning of each file that are no records
+
 	mu       sync.Mutex
 	new, old map[uint64]*recentFile
 	added    int  // number of files in new
@@ -109,6 +112,13 @@ func (x *recentFiles) hasPlain() bool {
 	return x.plain
 }
 
+// lacksRecords reports whether text is empty or only a header, which any number of files may have.
+func (x *recentFiles) lacksRecords(text []byte) bool {
+	lines := bytes.TrimRight(text, "\r\n")
+	breaks := max(bytes.Count(lines, []byte("\n")), bytes.Count(lines, []byte("\r")))
+	return len(text) == 0 || len(text) < 2*sampleSize && breaks < x.headerLines
+}
+
 // findOriginal adds the file of s to the recent ones. If it is new, it sets s.original to the path of one
 // whose records it seems to have. file and head are as for fingerprintOf, or nil if the file can't be read.
 func (s *sample) findOriginal(file io.ReaderAt, head []byte) {
@@ -118,16 +128,25 @@ func (s *sample) findOriginal(file io.ReaderAt, head []byte) {
 		return
 	}
 	text := s.own
-	if file != nil && compressionOf(f.path) != Plain && s.recent.hasPlain() {
+	hasText := file != nil && compressionOf(f.path) == Plain
+	if file != nil && compressionOf(f.path) != Plain && (f.size < minDistinct || s.recent.hasPlain()) {
 		head = unpackHead(file, f.foundFile)
 		text, _ = fingerprintOf(nil, head, int64(len(head))) // it reads nothing of so short a text
 		file = nil
+		hasText = true
 	}
 	keys := append(text.beginnings(), hashOf(text), hashOf(s.own))
 	for _, o := range f.origin.forms() {
 		keys = append(keys, hashOf(o))
 	}
 	for _, other := range slices.Backward(s.recent.add(f, keys...)) {
+		common := head
+		if n := other.contents.length; n > 0 && n < int64(len(head)) && compressionOf(other.path) == Plain {
+			common = head[:n]
+		}
+		if hasText && s.recent.lacksRecords(common) {
+			continue
+		}
 		if f.mayRepeat(other) && f.contains(other, text, file, head) {
 			s.original = other.path
 			return

@@ -38,6 +38,7 @@ type enumerator struct {
 	leftovers leftoverLog // used by the goroutine that lists
 	unread    digest      // of files that were modified; see modified.go
 	repeats   digest      // of likely copies; see duplicates.go
+	missed    digest      // of logs that no listing has had; see rotated.go
 
 	// See upgrade.go.
 	suspended []fileRange
@@ -85,10 +86,11 @@ func (e *enumerator) UseArchive(store connector.Archive) { e.known.archive.open(
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{
-		c: c, config: config, again: make(chan struct{}, 1), known: memory{files: map[string][]knownFile{}}, leftovers: leftoverLog{},
+		c: c, config: config, again: make(chan struct{}, 1), leftovers: leftoverLog{},
+		known:   memory{files: map[string][]knownFile{}, recent: recentFiles{headerLines: config.headerLines()}},
 		divided: map[string]*dividedFile{}, measuring: make(chan struct{}, maxProbes),
 		sampling: make(chan struct{}, maxProbes), awaited: map[string][]fileRange{}, warned: map[string]bool{},
-		unread: digest{format: unreadWarning}, repeats: digest{format: repeatsWarning},
+		unread: digest{format: unreadWarning}, repeats: digest{format: repeatsWarning}, missed: digest{format: missedWarning},
 	}
 }
 
@@ -416,5 +418,6 @@ func (e *enumerator) Close() error {
 	e.done.Wait()
 	e.unread.flush(e.c.Runtime, e.c.UID, true)
 	e.repeats.flush(e.c.Runtime, e.c.UID, true)
+	e.missed.flush(e.c.Runtime, e.c.UID, true)
 	return nil
 }

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 )
@@ -168,6 +166,7 @@ type memory struct {
 	filtered uint64
 	unnamed  nameIndex // the files that the patterns do not name
 	recent   recentFiles
+	departed map[logSeries]int64 // the latest time of the files that the last listing has lost; see rotated.go
 
 	// The rest is for a restore on a copy.
 	roots      []string   // of the patterns; see roots.go
@@ -182,6 +181,7 @@ type memory struct {
 // the file for a new one if that returns true.
 func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*knownFile, *watchedFile) bool) (unknown []*watchedFile) {
 	m.looks++
+	m.departed = map[logSeries]int64{}
 	m.listing = m.filtered
 	if m.listing == 0 {
 		m.listing = m.archive.present.newListing()
@@ -233,8 +233,7 @@ func (m *memory) update(f *watchedFile, now int64, modified func(*knownFile, *wa
 	}
 	for i := range known {
 		if m.lacks(&known[i]) { // f has replaced it
-			known[i].gone = now
-			m.recent.addKnown(f.path, known[i:i+1])
+			m.noteGone(f.path, &known[i], now)
 		}
 	}
 	return at < 0
@@ -248,7 +247,7 @@ func (m *memory) admit(files []*watchedFile) (found []foundFile) {
 	for _, f := range files {
 		m.trim()
 		if compressionOf(f.path) != Plain {
-			plain := strings.TrimSuffix(f.path, filepath.Ext(f.path))
+			plain := withoutCompression(f.path)
 			m.recent.addKnown(plain, m.get(plain))
 		}
 		m.edit(f.path)
@@ -434,8 +433,7 @@ func (m *memory) forget(now int64, some bool) {
 			known := m.edit(path)
 			for i := range known {
 				if k := &known[i]; m.lacks(k) && !k.mayExist(path) {
-					k.gone = now
-					m.recent.addKnown(path, known[i:i+1])
+					m.noteGone(path, k, now)
 				}
 			}
 		}

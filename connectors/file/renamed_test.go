@@ -488,3 +488,37 @@ func TestGrowthWithoutWatch(t *testing.T) {
 	l.read(-1)
 	l.check(4, `a/x" has grown by 3 bytes`)
 }
+
+// TestFilesWithoutRecords: a file is no copy of one that has only its header, or is empty.
+func TestFilesWithoutRecords(t *testing.T) {
+	const header, row = "id,item,price\n", "1,pen,2\n"
+	for _, c := range []struct {
+		extension, first, second string
+		warns                    bool
+	}{
+		{".csv", header, header + row, false},
+		{".csv", header, header, false},
+		{".csv.gz", header, header, false},
+		{".csv", header + row, header + row + row, true},
+		{".csv.gz", header + row, header + row, true},
+		{".json.gz", "", "", false},
+		{".json", `{"id":1}` + "\n", `{"id":1}` + "\n", true},
+	} {
+		l := newLogs(t, 1)
+		if strings.HasPrefix(c.extension, ".csv") {
+			l.open = CSV[sale]
+		}
+		l.begin()
+		for i, text := range []string{c.first, c.second} {
+			content := []byte(text)
+			if compressionOf(c.extension) != Plain {
+				content = pack(t, Gzip, content)
+			}
+			l.put(fmt.Sprintf("%sa/orders.%d%s", l.dir, i, c.extension), content)
+			l.catchUp()
+		}
+		if said := l.warnings(); c.warns != (said != "") {
+			t.Errorf("%+v: the warnings are %q", c, said)
+		}
+	}
+}

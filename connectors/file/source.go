@@ -38,6 +38,17 @@ type sourceConfig struct {
 
 func (c *sourceConfig) isParquet() bool { return c.rows && c.rangeEnd == nil }
 
+// headerLines returns the number of lines above the first record of a CSV file, and 0 for other formats.
+func (c *sourceConfig) headerLines() int {
+	switch {
+	case c.rangeEnd == nil:
+		return 0
+	case c.columns == nil:
+		return c.above + 1
+	}
+	return c.above
+}
+
 type optionFunc func(*sourceConfig)
 
 func (f optionFunc) apply(c *sourceConfig) { f(c) }

@@ -123,6 +123,7 @@ func (e *enumerator) startComparison(files []watchedFile, at time.Time) {
 		}
 		e.unread.flush(e.c.Runtime, e.c.UID, false)
 		e.repeats.flush(e.c.Runtime, e.c.UID, false)
+		e.missed.flush(e.c.Runtime, e.c.UID, false)
 		e.repeated = files
 		if e.undecided == 0 {
 			e.repeated = nil

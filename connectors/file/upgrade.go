@@ -164,6 +164,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 	if e.known.looks == 1 {
 		e.warnOfCopies(files, at)
 	}
+	e.warnOfMissedLogs(files)
 	return files, nil
 }
 

@@ -1,0 +1,81 @@
+package file
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// compressWithTime compresses a file like gzip and logrotate, which keep its time.
+func (l *logs) compressWithTime(from, to string) {
+	f, err := statFile(l.dir + from)
+	l.must(err)
+	l.compress(from, to)
+	l.must(os.Chtimes(l.dir+to, time.Time{}, time.Unix(0, f.mtime)))
+}
+
+// TestMissedLog rotates logs with delaycompress. The job has read the first, and finds the last.
+func TestMissedLog(t *testing.T) {
+	numbered := func(records int) func(*logs) {
+		return func(l *logs) {
+			l.compressWithTime("a/app.log.1", "a/app.log.3.gz")
+			l.create("a/app.log.1", records)
+			l.compressWithTime("a/app.log.1", "a/app.log.2.gz")
+			l.create("a/app.log.1", 5)
+		}
+	}
+	for name, c := range map[string]struct {
+		first  string
+		rotate func(l *logs)
+		missed string
+	}{
+		"numbers":      {"a/app.log.1", numbered(5), "a/app.log.2.gz"},
+		"an empty log": {"a/app.log.1", numbered(0), ""},
+		"dates": {"a/app.log-2026-01-31", func(l *logs) {
+			l.compressWithTime("a/app.log-2026-01-31", "a/app.log-2026-01-31.gz")
+			l.create("a/app.log-2026-02-01", 5)
+			l.compressWithTime("a/app.log-2026-02-01", "a/app.log-2026-02-01.zst")
+			l.create("a/app.log-2026-02-02", 5)
+		}, "a/app.log-2026-02-01.zst"},
+		"one rotation": {"a/app.log.1", func(l *logs) {
+			l.compressWithTime("a/app.log.1", "a/app.log.2.gz")
+			l.create("a/app.log.1", 5)
+		}, ""},
+		"another log": {"a/app.log.1", func(l *logs) {
+			l.put(l.dir+"a/app.err.2.gz", pack(l.t, Gzip, l.next(5)))
+			l.create("a/app.log.1", 5)
+		}, ""},
+		"compressed after it was read": {"a/app.log-1", func(l *logs) {
+			l.compress("a/app.log-1", "a/app.log-1.gz")
+			l.create("a/app.log-2", 5)
+		}, ""},
+	} {
+		for _, when := range []string{"behind", "down"} {
+			withAndWithoutArchive(t, name+" while "+when, func(t *testing.T) {
+				l := newLogs(t, 1)
+				begin := func() {
+					l.must(l.start(false, l.dir+"a/app.log*[0-9]"))
+					l.settle()
+				}
+				l.create(c.first, 5)
+				begin()
+				l.read(-1)
+				l.stop()
+				if when == "behind" {
+					begin()
+				}
+				c.rotate(l)
+				if when == "down" {
+					begin()
+				}
+				l.catchUp()
+				l.catchUp()
+				said := l.warnings()
+				if c.missed == "" && said != "" || c.missed != "" && strings.Count(said, `not read: "`+c.missed+`"; unpack`) != 1 {
+					t.Errorf("the warnings are %q, want one of %q", said, c.missed)
+				}
+			})
+		}
+	}
+}
