@@ -7,9 +7,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -22,7 +24,15 @@ import (
 type locator struct {
 	config *sourceConfig
 	found  map[version][]string // the paths in the last listing, for the ranges of that time
+	read   folderReader         // nil: readFolder
 }
+
+// A rotation renames one log after the other, so a search in the meantime may miss a file. It is
+// repeated while the folder changes.
+const (
+	maxSearches = 5
+	searchPause = 20 * time.Millisecond
+)
 
 // version is what a range knows of its file that a rename does not change.
 type version struct{ size, mtime int64 }
@@ -36,12 +46,27 @@ func (l *locator) renamed(ctx context.Context, r *fileRange, next []fileRange) (
 	if !l.watches() || isRemote(r.path) {
 		return "", false
 	}
-	now, err := statFile(r.path)
-	missing := errors.Is(err, fs.ErrNotExist)
-	wasAppended := now.born != 0 && now.born <= r.mtime && !wasRenamed(r.path)
-	if !missing && (err != nil || now.foundFile == r.listed() || wasAppended) {
-		return "", false
+	folder := filepath.Dir(r.path)
+	for searches := 1; ; searches++ {
+		now, err := statFile(r.path)
+		missing := errors.Is(err, fs.ErrNotExist)
+		wasAppended := now.born != 0 && now.born <= r.mtime && !wasRenamed(r.path)
+		if !missing && (err != nil || now.foundFile == r.listed() || wasAppended) {
+			return "", false
+		}
+		before := changeTime(folder)
+		path, certain = l.search(ctx, r, next, missing)
+		if certain || searches == maxSearches || changeTime(folder) == before {
+			return path, certain
+		}
+		if path == "" {
+			_ = backoff.Sleep(ctx, searchPause) // a search ends at once if ctx is done
+		}
 	}
+}
+
+// search is one attempt of renamed.
+func (l *locator) search(ctx context.Context, r *fileRange, next []fileRange, missing bool) (path string, certain bool) {
 	if path, certain = l.choose(ctx, r, missing); path != "" {
 		return path, certain
 	}
@@ -49,8 +74,12 @@ func (l *locator) renamed(ctx context.Context, r *fileRange, next []fileRange) (
 	for i := range next {
 		l.found[version{next[i].size, next[i].mtime}] = nil
 	}
+	read := l.read
+	if read == nil {
+		read = readFolder
+	}
 	// After an error the file may not be found, and its reader then reports it.
-	_, _ = walk(ctx, slices.DeleteFunc(slices.Clone(l.config.patterns), isRemote), true, readFolder, func(f foundFile) {
+	_, _ = walk(ctx, slices.DeleteFunc(slices.Clone(l.config.patterns), isRemote), true, read, func(f foundFile) {
 		v := version{f.size, f.mtime}
 		if paths, ok := l.found[v]; ok {
 			l.found[v] = append(paths, f.path)
@@ -81,13 +110,33 @@ func (l *locator) choose(ctx context.Context, r *fileRange, missing bool) (path 
 			return filepath.Base(path) != name && !wasRenamed(path) || !canContinue(ctx, *r, path, compared)
 		})
 		if len(paths) == 1 {
-			return paths[0], compared || rank == 0 && filepath.Base(paths[0]) != name
+			return paths[0], compared || rank == 0 && filepath.Base(paths[0]) != name || wasRotated(r, paths[0])
 		}
 		if len(paths) > 1 {
 			break
 		}
 	}
 	return "", false
+}
+
+// wasRotated reports whether the file at path looks like that of r after a rotation: it differs from the
+// old path in its number, a later log has the old path, and it was renamed after that log was written.
+func wasRotated(r *fileRange, path string) bool {
+	s := seriesOf(path)
+	if s == (logSeries{}) || s != seriesOf(r.path) {
+		return false
+	}
+	successor, err := statFile(r.path)
+	return err == nil && successor.mtime > r.mtime && changeTime(path) >= successor.mtime
+}
+
+// changeTime returns the ctime of a file or folder in ns since 1970, or 0 after an error.
+func changeTime(path string) int64 {
+	var s unix.Stat_t
+	if err := unix.Stat(path, &s); err != nil {
+		return 0
+	}
+	return s.Ctim.Nano()
 }
 
 // wasRenamed reports whether a file may have been renamed since it was last written.

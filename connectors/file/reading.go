@@ -188,14 +188,17 @@ func (r *reading) openFile() error {
 		return err
 	}
 	mtime, err := r.openLocal(cur.path)
-	if err != nil || r.length != cur.size || mtime != cur.mtime {
-		if path, certain := r.locator.renamed(r.c.Context, cur, r.ranges); path != "" {
-			if !certain {
-				r.warn("file %q seems to have been renamed, so the job reads it from %q, which has its size and time; if that is another "+
-					"file, its records are repeated, and those of the first are lost", cur.path, path)
-			}
-			r.closeFile()
-			mtime, err = r.openLocal(path)
+	isListed := func() bool { return err == nil && r.length == cur.size && mtime == cur.mtime }
+	for searches := 0; searches < maxSearches && !isListed(); searches++ { // it may be renamed again before it is open
+		path, certain := r.locator.renamed(r.c.Context, cur, r.ranges)
+		if path == "" {
+			break
+		}
+		r.closeFile()
+		mtime, err = r.openLocal(path)
+		if isListed() && !certain {
+			r.warn("file %q seems to have been renamed, so the job reads it from %q, which has its size and time; if that is another "+
+				"file, its records are repeated, and those of the first are lost", cur.path, path)
 		}
 	}
 	if err != nil {

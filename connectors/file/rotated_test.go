@@ -1,6 +1,8 @@
 package file
 
 import (
+	"io/fs"
+	"iter"
 	"os"
 	"strings"
 	"testing"
@@ -77,5 +79,53 @@ func TestMissedLog(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestRotationOfBacklog: logs are rotated twice before the job has begun to read them.
+func TestRotationOfBacklog(t *testing.T) {
+	l := newLogs(t, 1)
+	l.create("a/app.log.2", 5)
+	l.create("a/app.log.1", 5)
+	l.begin()
+	l.move("a/app.log.2", "a/app.log.4")
+	l.move("a/app.log.1", "a/app.log.3")
+	l.create("a/app.log.2", 5)
+	l.create("a/app.log.1", 5)
+	l.catchUp()
+	l.stop()
+	l.check(20, "")
+}
+
+// TestRotationDuringSearch: the log is renamed again while its reader lists the folder.
+func TestRotationDuringSearch(t *testing.T) {
+	l := newLogs(t, 1)
+	l.create("a/app.log.1", 5)
+	listed, err := statFile(l.dir + "a/app.log.1")
+	l.must(err)
+	l.move("a/app.log.1", "a/app.log.2")
+	l.create("a/app.log.1", 7)
+
+	r := reading{c: sourceContext(t, false), ranges: cut(nil, listed.foundFile, listed.size, false)}
+	defer r.closeFile()
+	r.locator.config = &Lines(l.dir+"a", Watch(time.Hour)).config
+	r.locator.read = func(dir string) iter.Seq2[fs.DirEntry, error] {
+		r.locator.read = nil
+		entries, err := os.ReadDir(dir)
+		l.must(err)
+		for before := changeTime(dir); changeTime(dir) == before; { // the clock may be coarse
+			l.create("a/other", 1)
+		}
+		l.move("a/app.log.2", "a/app.log.3")
+		return func(yield func(fs.DirEntry, error) bool) {
+			for _, e := range entries {
+				if !yield(e, nil) {
+					return
+				}
+			}
+		}
+	}
+	if err := r.openFile(); err != nil || r.length != listed.size {
+		t.Errorf("the reader has opened %d bytes with the error %v, want %d", r.length, err, listed.size)
 	}
 }
