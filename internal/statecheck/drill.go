@@ -22,7 +22,8 @@ func WithholdResults(m *metapb.CheckpointMetadata, plan *metapb.Plan) *metapb.Ch
 		}
 		for _, sub := range subtasksOf(m, op.Uid) {
 			for _, st := range sub.OperatorStates {
-				if hasResults(op.Uid, sub, st) {
+				// The name of an unmarked state means nothing in an operator that publishes nothing.
+				if (op.Commits || st.Mark != metapb.OperatorState_MARK_UNSPECIFIED) && hasResults(op.Uid, sub, st) {
 					st.Entries, st.Affinities, st.PublishedBy = nil, nil, nil
 				}
 			}

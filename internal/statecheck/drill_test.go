@@ -53,3 +53,19 @@ func TestDrill(t *testing.T) {
 		}
 	}
 }
+
+// TestDrillKeepsStateOfFunctions: the list of a function may have the name and the fields of a sink's.
+func TestDrillKeepsStateOfFunctions(t *testing.T) {
+	type order struct{ Checkpoint uint64 }
+	c, err := codec.For[order]()
+	if err != nil {
+		t.Fatal(err)
+	}
+	state := &metapb.OperatorState{Name: "pending", Schema: c.Schema(), Entries: [][]byte{c.Append(nil, order{7})}}
+	m := &metapb.CheckpointMetadata{Operators: []*metapb.OperatorSnapshot{
+		{Uid: "buffer", Subtasks: []*metapb.SubtaskSnapshot{{OperatorStates: []*metapb.OperatorState{state}}}},
+	}}
+	if got := WithholdResults(m, &metapb.Plan{Operators: []*metapb.Operator{{Uid: "buffer"}}}); !proto.Equal(got, m) {
+		t.Errorf("the drill restores %v", got)
+	}
+}
