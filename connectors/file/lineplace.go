@@ -95,7 +95,8 @@ func (r *reader) countLines() bool {
 		return r.counted.at == rest.next
 	}
 	rest.next, rest.end, rest.aligned = r.counted.at, rest.size, true
-	counter := &reader{reading: reading{c: r.c, ranges: []fileRange{rest}}, config: r.config, lends: true}
+	file := reading{c: r.c, ranges: []fileRange{rest}, locator: r.locator, warned: rest.path}
+	counter := &reader{reading: file, config: r.config, lends: true}
 	defer counter.close()
 	lines, one := r.counted.lines, stream.Batch[string]{Values: make([]string, 0, 1)}
 	for len(counter.ranges) > 0 && counter.ranges[0].next < r.origin.next {

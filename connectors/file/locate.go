@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirstream/weir/internal/backoff"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -60,7 +59,10 @@ func (l *locator) renamed(ctx context.Context, r *fileRange, next []fileRange) (
 			return path, certain
 		}
 		if path == "" {
-			_ = backoff.Sleep(ctx, searchPause) // a search ends at once if ctx is done
+			select {
+			case <-ctx.Done():
+			case <-time.After(searchPause):
+			}
 		}
 	}
 }

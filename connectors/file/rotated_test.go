@@ -129,3 +129,22 @@ func TestRotationDuringSearch(t *testing.T) {
 		t.Errorf("the reader has opened %d bytes with the error %v, want %d", r.length, err, listed.size)
 	}
 }
+
+// TestLineNumberInRotatedLog: a careful replay counts the lines of the log, not those of its successor.
+func TestLineNumberInRotatedLog(t *testing.T) {
+	l := newLogs(t, 1)
+	l.put(l.dir+"a/app.log.1", []byte("1\n2\n3\n"))
+	listed, err := statFile(l.dir + "a/app.log.1")
+	l.must(err)
+	l.move("a/app.log.1", "a/app.log.2")
+	l.put(l.dir+"a/app.log.1", []byte("444\n555\n"))
+
+	r := reader{reading: reading{c: sourceContext(t, true), unit: "byte"}}
+	r.c.Monitor = &l.monitor
+	r.locator.config = &Lines(l.dir+"a", Watch(time.Hour)).config
+	r.origin = cut(nil, listed.foundFile, listed.size, false)[0]
+	r.origin.next = 4
+	if !r.countLines() || r.counted.lines != 2 || l.monitor.warnings != "" {
+		t.Errorf("%d lines and the warnings %q, want 2 and none", r.counted.lines, l.monitor.warnings)
+	}
+}
