@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"strings"
 
@@ -42,6 +43,11 @@ func (d database) Layout(ctx context.Context, q dialect.Querier, table string) (
 		})
 	}
 	return l, err
+}
+
+// Counting always waits, because a lock of a partition is one of its table.
+func (database) Counting(_ context.Context, _ *sql.Tx, _ bool, count func() error) (blocked bool, _ error) {
+	return false, count()
 }
 
 // Hazards finds none: Check refuses the engines that lose rows, and a trigger can't skip a delete.

@@ -2,7 +2,11 @@ package postgres
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 )
@@ -31,6 +35,39 @@ SELECT json_build_object(
 func (database) Layout(ctx context.Context, q dialect.Querier, table string) (l dialect.Layout, err error) {
 	err = readJSON(ctx, q, &l, layoutQuery, quoted(table), dialect.MaxPartitions)
 	return l, err
+}
+
+// Counting makes the server count in an index. A sequential scan would read all dead rows and empty pages
+// before the first live row each time, and a reload leaves as many of those as the table has rows. For a
+// table without an index, the planner's penalty would then trigger JIT compilation.
+func (database) Counting(ctx context.Context, tx *sql.Tx, patient bool, count func() error) (blocked bool, _ error) {
+	begin := "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
+	end := "SET LOCAL enable_seqscan = DEFAULT; SET LOCAL enable_bitmapscan = DEFAULT"
+	if !patient { // the limit is well below deadlock_timeout, after which the server may abort the other session
+		begin = "SAVEPOINT counts; " + copySetting("lock_timeout", savedTimeout) + "; SET LOCAL lock_timeout = '100ms'; " + begin
+		end = "RELEASE counts; " + copySetting(savedTimeout, "lock_timeout") + "; " + end
+	}
+	if _, err := tx.ExecContext(ctx, begin); err != nil {
+		return false, err
+	}
+	err := count()
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	blocked = !patient && ok && e.Code == "55P03"
+	if blocked {
+		end = "ROLLBACK TO counts; RELEASE counts"
+	} else if err != nil {
+		return false, err
+	}
+	_, err = tx.ExecContext(ctx, end)
+	return blocked, err
+}
+
+// savedTimeout is the setting that keeps the transaction's lock_timeout during a count.
+const savedTimeout = "weir.lock_timeout"
+
+// copySetting returns a statement that copies the value of a setting, until the transaction ends.
+func copySetting(from, to string) string {
+	return "SELECT set_config('" + to + "', current_setting('" + from + "'), TRUE)"
 }
 
 // hazardsQuery returns a dialect.Hazards as JSON. A DELETE finds a row only if the policies for both

@@ -50,20 +50,22 @@ type counted struct {
 	key    string // see tableKey
 	layout dialect.Layout
 	losses int64 // as last seen in the fence table
+	fresh  bool  // a write of the present commit has counted the table
 }
 
 // tally compares the floors of a table with its rows.
 type tally struct {
 	*counted
-	limit  int64           // where the count of a part ends
-	floors map[int64]int64 // by subtask number
-	rows   map[int64]int64 // by subtask number, for the parts of the layout
+	changes int64           // those that the transaction has applied to the table
+	limit   int64           // where the count of a part ends
+	floors  map[int64]int64 // by subtask number
+	rows    map[int64]int64 // by subtask number, for the parts of the layout
 }
 
-// next returns the floor of a row of the fence table after some changes, and whether its part has lost
+// next returns the floor of a row of the fence table after the changes, and whether its part has lost
 // more than half of the rows that it should have. A consumer may delete fewer without a warning.
-func (t *tally) next(row, changes int64) (floor int64, lost bool) {
-	floor = max(0, t.floors[row]-changes)
+func (t *tally) next(row int64) (floor int64, lost bool) {
+	floor = max(0, t.floors[row]-t.changes)
 	rows, isCounted := t.rows[row]
 	switch {
 	case !isCounted:
@@ -74,9 +76,9 @@ func (t *tally) next(row, changes int64) (floor int64, lost bool) {
 	return rows, 2*rows < min(floor, t.limit)
 }
 
-func (t *tally) lost(changes int64) bool {
+func (t *tally) lost() bool {
 	for row := range t.rows {
-		if _, lost := t.next(row, changes); lost {
+		if _, lost := t.next(row); lost {
 			return true
 		}
 	}
@@ -84,10 +86,10 @@ func (t *tally) lost(changes int64) bool {
 }
 
 // changed returns the rows of the fence table that must be written.
-func (t *tally) changed(changes int64) (rows [][]any) {
-	lost := t.lost(changes)
+func (t *tally) changed() (rows [][]any) {
+	lost := t.lost()
 	for row, before := range t.floors {
-		floor, _ := t.next(row, changes)
+		floor, _ := t.next(row)
 		switch {
 		case row == floorRow && lost:
 			rows = append(rows, []any{"", t.key, row, floor, t.losses + 1})
@@ -113,33 +115,55 @@ func (f *fence) readLayout(ctx context.Context, tx *sql.Tx, c *counted) error {
 	return nil
 }
 
-// tallies reads the floors of tables, and counts their rows for a batch with that many records.
-func (f *fence) tallies(ctx context.Context, tx *sql.Tx, tables []*counted, records int64) ([]*tally, error) {
-	var all []*tally
-	for _, c := range tables {
-		if c.layout.Partitioned {
-			if err := f.readLayout(ctx, tx, c); err != nil {
-				return nil, err
+// counter counts tables in one transaction.
+type counter struct {
+	*fence
+	tx *sql.Tx
+	// patient lets a count wait for a lock of another session. Otherwise the count is left out.
+	patient bool
+
+	blocked bool // the last count was left out
+}
+
+// readLayouts reads the layouts that may have changed.
+func (c *counter) readLayouts(ctx context.Context, tables []*counted) error {
+	for _, table := range tables {
+		if !table.layout.Partitioned {
+			continue
+		}
+		if err := c.readLayout(ctx, c.tx, table); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tallies reads the floors of tables, and counts their rows. changes has the number of changes that the
+// transaction has applied to each table, and is nil before its write.
+func (c *counter) tallies(ctx context.Context, tables []*counted, changes map[string]int64) (all []*tally, err error) {
+	for _, table := range tables {
+		all = append(all, &tally{counted: table, changes: changes[table.table], floors: map[int64]int64{floorRow: 0}, rows: map[int64]int64{}})
+	}
+	if err := c.readFloors(ctx, all); err != nil {
+		return nil, fmt.Errorf("read table %s: %w", c.table, err)
+	}
+	current := changes != nil && !c.blocked // the locks of the count before the write have kept the layouts
+	c.blocked, err = c.pool.dialect.Counting(ctx, c.tx, c.patient, func() error {
+		if !current {
+			if err := c.readLayouts(ctx, tables); err != nil {
+				return err
 			}
 		}
-		t := &tally{counted: c, floors: map[int64]int64{floorRow: 0}, rows: map[int64]int64{}}
-		t.limit = minCounted + min(countedPerChange*records*int64(f.pool.rt.Parallelism), maxCounted)/int64(max(1, len(c.layout.Parts)))
-		for _, p := range c.layout.Parts {
-			t.floors[floorRowOf(p)] = 0
-		}
-		all = append(all, t)
-	}
-	if err := f.readFloors(ctx, tx, all); err != nil {
-		return nil, fmt.Errorf("read table %s: %w", f.table, err)
-	}
-	if err := countRows(ctx, tx, all); err != nil {
+		return c.countRows(ctx, all)
+	})
+	if err != nil {
 		return nil, fmt.Errorf("count rows: %w", err)
 	}
 	return all, nil
 }
 
 // readFloors leaves out the floors of partitions that are 0, so those of dropped ones cost nothing in the end.
-func (f *fence) readFloors(ctx context.Context, tx *sql.Tx, all []*tally) error {
+func (c *counter) readFloors(ctx context.Context, all []*tally) error {
 	args := []any{floorRow, floorRow}
 	for _, t := range all {
 		args = append(args, t.key)
@@ -147,7 +171,7 @@ func (f *fence) readFloors(ctx context.Context, tx *sql.Tx, all []*tally) error 
 	query := "SELECT %o, %s, %c, %e FROM %t WHERE %j = '' AND (%s = ? OR %s < ? AND %c > 0) AND %o IN (?" + strings.Repeat(", ?", len(all)-1) + ")"
 	var key string
 	var row, floor, losses int64
-	return eachRow(ctx, tx, f.statement(query), args, []any{&key, &row, &floor, &losses}, func() {
+	return eachRow(ctx, c.tx, c.statement(query), args, []any{&key, &row, &floor, &losses}, func() {
 		for _, t := range all {
 			if t.key != key {
 				continue
@@ -160,16 +184,23 @@ func (f *fence) readFloors(ctx context.Context, tx *sql.Tx, all []*tally) error 
 	})
 }
 
-func countRows(ctx context.Context, tx *sql.Tx, all []*tally) error {
+func (c *counter) countRows(ctx context.Context, all []*tally) error {
 	var queries []string
 	for i, t := range all {
+		t.limit = minCounted + min(countedPerChange*t.changes*int64(c.pool.rt.Parallelism), maxCounted)/int64(max(1, len(t.layout.Parts)))
 		for _, p := range t.layout.Parts {
 			queries = append(queries, fmt.Sprintf("SELECT %d AS t, %d AS p, COUNT(*) FROM (SELECT 1 AS one FROM %s LIMIT %d) c", i, floorRowOf(p), p.From, t.limit))
 		}
 	}
 	var i, row, rows int64
 	for some := range slices.Chunk(queries, countsPerQuery) {
-		err := eachRow(ctx, tx, strings.Join(some, " UNION ALL "), nil, []any{&i, &row, &rows}, func() { all[i].rows[row] = rows })
+		err := eachRow(ctx, c.tx, strings.Join(some, " UNION ALL "), nil, []any{&i, &row, &rows}, func() {
+			t := all[i]
+			t.rows[row] = rows
+			if _, stored := t.floors[row]; !stored {
+				t.floors[row] = 0
+			}
+		})
 		if err != nil {
 			return err
 		}
@@ -193,46 +224,54 @@ func eachRow(ctx context.Context, tx *sql.Tx, query string, args, targets []any,
 	return rows.Err()
 }
 
-// recount locks the floors of tables until tx ends, sets them again, and records a loss. tx has applied
-// that many changes.
-func (f *fence) recount(ctx context.Context, tx *sql.Tx, tables []*counted, changes int64) error {
-	if len(tables) == 0 {
-		return nil
+// lockedTallies locks the floors of tables until the transaction ends, and calls tallies.
+func (c *counter) lockedTallies(ctx context.Context, tables []*counted, changes map[string]int64) ([]*tally, error) {
+	args := []any{floorRow}
+	for _, table := range tables {
+		args = append(args, table.key)
 	}
-	for _, c := range tables {
-		_, _, err := f.lock(ctx, tx, "", c.key, floorRow)
-		if err != nil && !errors.Is(err, sql.ErrNoRows) {
-			return fmt.Errorf("read table %s: %w", f.table, err)
-		}
+	query := "SELECT %o FROM %t WHERE %j = '' AND %s = ? AND %o IN (?" + strings.Repeat(", ?", len(tables)-1) + ") ORDER BY %o FOR UPDATE"
+	if err := eachRow(ctx, c.tx, c.statement(query), args, []any{new(string)}, func() {}); err != nil {
+		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
-	all, err := f.tallies(ctx, tx, tables, changes)
-	if err != nil {
-		return err
-	}
+	return c.tallies(ctx, tables, changes)
+}
+
+// store sets the floors of tallies that are locked, and records a loss.
+func (c *counter) store(ctx context.Context, all []*tally) error {
 	var rows [][]any
 	for _, t := range all {
-		rows = append(rows, t.changed(changes)...)
-		if t.lost(changes) {
+		rows = append(rows, t.changed()...)
+		if t.lost() {
 			t.losses++
 		}
 	}
 	columns := []string{"job", "operator", "subtask", "checkpoint", "epoch"}
-	upsert := newInsertion(f.pool.database, name(f.pool.database, f.table), columns, columns[:3])
+	upsert := newInsertion(c.pool.database, name(c.pool.database, c.table), columns, columns[:3])
 	for some := range slices.Chunk(rows, upsert.rows) {
-		if _, err := tx.ExecContext(ctx, upsert.text(len(some)), slices.Concat(some...)...); err != nil {
-			return fmt.Errorf("write to table %s: %w", f.table, err)
+		if _, err := c.tx.ExecContext(ctx, upsert.text(len(some)), slices.Concat(some...)...); err != nil {
+			return fmt.Errorf("write to table %s: %w", c.table, err)
 		}
 	}
 	return nil
 }
 
-// recountIf calls recount for the tables that need it. It finds them without a lock, so another subtask
-// may commit between the floors and the count. tx must not have changed the tables.
-func (f *fence) recountIf(ctx context.Context, tx *sql.Tx, tables []*counted, needs func(*tally) bool) error {
+// recount sets the floors of tables again. The transaction must not have changed the tables.
+func (c *counter) recount(ctx context.Context, tables []*counted) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	all, err := f.tallies(ctx, tx, tables, 0)
+	all, err := c.lockedTallies(ctx, tables, nil)
+	if err != nil {
+		return err
+	}
+	return c.store(ctx, all)
+}
+
+// recountIf calls recount for the tables that need it. It finds them without a lock, so another subtask
+// may commit between the floors and the count.
+func (c *counter) recountIf(ctx context.Context, tables []*counted, needs func(*tally) bool) error {
+	all, err := c.tallies(ctx, tables, nil)
 	if err != nil {
 		return err
 	}
@@ -242,17 +281,43 @@ func (f *fence) recountIf(ctx context.Context, tx *sql.Tx, tables []*counted, ne
 			needy = append(needy, t.counted)
 		}
 	}
-	return f.recount(ctx, tx, needy, 0)
+	return c.recount(ctx, needy)
 }
 
-// counting calls write, which applies that many changes to tables in tx. The count before it finds a
-// loss that the new rows would hide. That after it finds a DELETE that has been committed meanwhile.
-func (f *fence) counting(ctx context.Context, tx *sql.Tx, tables []*counted, changes uint64, write func() error) error {
-	if err := f.recountIf(ctx, tx, tables, func(t *tally) bool { return t.lost(0) }); err != nil {
+// errUncounted means that a lock has prevented the count before a write, and was released during the
+// write. Its holder may have emptied a partition, so a patient counter must repeat the transaction.
+var errUncounted = errors.New("the table could not be counted before the write")
+
+// around calls write, which applies changes to tables. The count before it finds a loss that the new rows
+// would hide. That after it finds a DELETE that has been committed meanwhile.
+//
+// write returns how many of the changes may have removed a row. While a partition is locked, the floors
+// sink only by that number, so that they can still show a loss when the lock is released.
+func (c *counter) around(ctx context.Context, tables []*counted, changes map[string]int64, write func() (removals int64, _ error)) error {
+	if len(tables) == 0 {
+		_, err := write()
 		return err
 	}
-	if err := write(); err != nil {
+	if err := c.recountIf(ctx, tables, (*tally).lost); err != nil {
 		return err
 	}
-	return f.recount(ctx, tx, tables, int64(changes))
+	uncounted := c.blocked
+	removals, err := write()
+	if err != nil {
+		return err
+	}
+	all, err := c.lockedTallies(ctx, tables, changes)
+	if err != nil {
+		return err
+	}
+	if uncounted && !c.blocked {
+		return errUncounted
+	}
+	for _, t := range all {
+		t.fresh = !c.blocked
+		if c.blocked {
+			t.changes = min(t.changes, removals)
+		}
+	}
+	return c.store(ctx, all)
 }

@@ -15,8 +15,8 @@ func TestFloors(t *testing.T) {
 		var rows, floor int64
 		count := func(changes int64) (lost bool) {
 			limit := minCounted + min(countedPerChange*changes, maxCounted)
-			c := tally{limit: limit, floors: map[int64]int64{floorRow: floor}, rows: map[int64]int64{floorRow: min(rows, limit)}}
-			floor, lost = c.next(floorRow, changes)
+			c := tally{changes: changes, limit: limit, floors: map[int64]int64{floorRow: floor}, rows: map[int64]int64{floorRow: min(rows, limit)}}
+			floor, lost = c.next(floorRow)
 			return lost
 		}
 		for step := range 100 {

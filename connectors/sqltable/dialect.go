@@ -40,6 +40,10 @@ func (unknownDialect) Columns(_ context.Context, _ *sql.DB, _ string, names []st
 	return make([]dialect.Column, len(names)), nil
 }
 
+func (unknownDialect) Counting(_ context.Context, _ *sql.Tx, _ bool, count func() error) (bool, error) {
+	return false, count()
+}
+
 func (unknownDialect) Hazards(context.Context, dialect.Querier, string) (dialect.Hazards, error) {
 	return dialect.Hazards{}, nil
 }

@@ -17,7 +17,7 @@ import (
 // to the snapshot from before a reload.
 
 const (
-	// countWithin is how long a checkpoint waits for a count, as when VACUUM FULL has locked the table.
+	// countWithin is how long a checkpoint waits for the count of tables that it has not written.
 	countWithin = 3 * time.Second
 	// maxNamed limits the tables that a warning names, so that it has room for its command.
 	maxNamed = 5
@@ -38,7 +38,7 @@ type lossWatch struct {
 
 	// The following fields are set by open.
 	fence  *fence
-	tables []*counted // sorted by key, which is the order of locks; empty if they can't be counted
+	tables []*counted // sorted by key; empty if they can't be counted
 	silent bool       // the subtask only keeps the floors
 	warned map[*counted]bool
 }
@@ -91,7 +91,8 @@ func (w *lossWatch) count(ctx context.Context, tx *sql.Tx, tables []string) erro
 			return err
 		}
 	}
-	return w.fence.recount(ctx, tx, w.tables, 0)
+	c := counter{fence: w.fence, tx: tx, patient: true}
+	return c.recount(ctx, w.tables)
 }
 
 // restore sets the state, with an element for each of w.tables. Earlier losses do not matter for a table
@@ -130,17 +131,33 @@ func (w *lossWatch) afterCommit(failure error) error {
 	if failure != nil || w == nil || w.silent || len(w.tables) == 0 {
 		return failure
 	}
+	var unwritten []*counted
+	for _, c := range w.tables {
+		if !c.fresh {
+			unwritten = append(unwritten, c)
+		}
+		c.fresh = false
+	}
+	if len(unwritten) > 0 {
+		w.countUnwritten(unwritten)
+	}
+	w.warn()
+	return nil
+}
+
+// countUnwritten waits for no lock. That would delay the job, and could end in a deadlock with a
+// migration that locks the tables in another order.
+func (w *lossWatch) countUnwritten(tables []*counted) {
 	p := w.fence.pool
 	ctx, cancel := context.WithTimeout(p.rt.Context, countWithin)
 	defer cancel()
 	err := p.transactionOnce(ctx, func(tx *sql.Tx) error {
-		return w.fence.recountIf(ctx, tx, w.tables, func(t *tally) bool { return len(t.changed(0)) > 0 })
+		c := counter{fence: w.fence, tx: tx}
+		return c.recountIf(ctx, tables, func(t *tally) bool { return len(t.changed()) > 0 })
 	})
 	if err != nil {
 		p.rt.Log.Info("the rows of the tables can't be counted now; the next checkpoint or write counts them", "error", singleLine{err})
 	}
-	w.warn()
-	return nil
 }
 
 // warn warns once for each table in an attempt, because a consumer may empty a table again and again.

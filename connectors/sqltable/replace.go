@@ -80,11 +80,11 @@ func (g *group) makeStatements(m *member) {
 // run writes the changes of these tables in tx.
 func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) error {
 	r.tx = tx
-	changed, err := r.findLast(ctx)
+	changes, err := r.findLast(ctx)
 	if err != nil {
 		return err
 	}
-	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !changed[m] })
+	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return changes[m.table] == 0 })
 	if len(members) == 0 {
 		return nil
 	}
@@ -95,7 +95,8 @@ func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) er
 		return err
 	}
 	tables := r.group.watch.of(tablesOf(members)...)
-	return r.group.fence.counting(ctx, tx, tables, r.batch.Records, func() error { return r.replace(ctx, tx, members) })
+	c := counter{fence: &r.group.fence, tx: tx, patient: true}
+	return c.around(ctx, tables, changes, func() (int64, error) { return int64(r.batch.Records), r.replace(ctx, tx, members) })
 }
 
 // replace deletes the rows of the changed keys, and inserts those that remain.
@@ -162,11 +163,11 @@ func (r *replacement) each(ctx context.Context, f func(number int64, row Row) er
 	return nil
 }
 
-// findLast fills r.net, and returns the tables that have changes.
-func (r *replacement) findLast(ctx context.Context) (map[*member]bool, error) {
+// findLast fills r.net, and returns the number of changes of each table.
+func (r *replacement) findLast(ctx context.Context) (map[string]int64, error) {
 	r.net = netChanges{tx: r.tx, last: map[string]int64{}}
 	r.removed = map[string]int{}
-	changed := map[*member]bool{}
+	changes := map[string]int64{}
 	var key []byte
 	err := r.each(ctx, func(number int64, row Row) error {
 		l := r.group.layouts[row.Layout]
@@ -177,7 +178,7 @@ func (r *replacement) findLast(ctx context.Context) (map[*member]bool, error) {
 		if _, err := l.decode(row.Change); err != nil {
 			return err
 		}
-		changed[l.member] = true
+		changes[l.member.table]++
 		key = binary.BigEndian.AppendUint64(key[:0], uint64(l.member.logged.ID))
 		key = l.member.key(key)
 		return r.net.add(ctx, key, number)
@@ -185,7 +186,7 @@ func (r *replacement) findLast(ctx context.Context) (map[*member]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return changed, r.net.finish(ctx)
+	return changes, r.net.finish(ctx)
 }
 
 // pass gives the last change of each key to the current statement of its table.

@@ -196,6 +196,8 @@ type target struct {
 	columns []string
 	remove  *insertion // the statement for deletes; nil unless the records are changes
 	watch   *lossWatch // nil unless the sink is a ChangeSink
+
+	removals int64 // the number of deletes in the present try of a batch
 }
 
 // openTarget returns the target of a subtask. accepted and waiting are the restored batches of all subtasks.
@@ -319,7 +321,8 @@ func (t *target) writeBatch(ctx context.Context, b wal.Batch, records batchRecor
 // write runs a transaction in which rows writes the records of a batch, with retries.
 func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Context, *sql.Tx) error) error {
 	turns := t.takesTurns
-	err := t.pool.transaction(ctx, func(tx *sql.Tx) error {
+	patient := false
+	try := func(tx *sql.Tx) error {
 		if turns {
 			if err := t.fence.awaitTurn(ctx, tx, t.table); err != nil {
 				return fmt.Errorf("wait for other subtasks that write to the table: %w", err)
@@ -334,8 +337,7 @@ func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Conte
 				return err
 			}
 		}
-		err := t.fence.counting(ctx, tx, t.watch.of(t.table), b.Records, func() error { return rows(ctx, tx) })
-		if err != nil {
+		if err := t.writeCounted(ctx, tx, b, patient, rows); err != nil {
 			if !turns && t.pool.cause(err) == dialect.Deadlock {
 				t.takesTurns = true
 				return finalError{err} // the time for retries begins again
@@ -343,10 +345,27 @@ func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Conte
 			return err
 		}
 		return t.fence.record(ctx, tx, b)
-	})
+	}
+	err := t.pool.transaction(ctx, try)
+	if errors.Is(err, errUncounted) {
+		patient = true
+		err = t.pool.transaction(ctx, try)
+	}
 	if t.takesTurns != turns {
 		t.pool.rt.Log.Info("a transaction was aborted by a deadlock; it is tried again, and from now on this subtask takes turns with others that write to the table", "error", err)
 		return t.write(ctx, b, rows)
 	}
 	return err
+}
+
+// writeCounted calls rows between the counts of the table. The write itself waits for a lock of the table,
+// but not for one of a partition that it leaves alone, so the counts wait for that only if patient is set.
+func (t *target) writeCounted(ctx context.Context, tx *sql.Tx, b wal.Batch, patient bool, rows func(context.Context, *sql.Tx) error) error {
+	tables := t.watch.of(t.table)
+	c := counter{fence: &t.fence, tx: tx, patient: patient || len(tables) == 0 || !tables[0].layout.Partitioned}
+	return c.around(ctx, tables, map[string]int64{t.table: int64(b.Records)}, func() (int64, error) {
+		t.removals = 0
+		err := rows(ctx, tx)
+		return t.removals, err
+	})
 }

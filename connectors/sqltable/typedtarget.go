@@ -92,6 +92,9 @@ func (r *typedRecords[T]) write(ctx context.Context, tx *sql.Tx) error {
 		if err := c.add(r.typed.values(c.next(), v)); err != nil {
 			return err
 		}
+		if c.deletes {
+			t.removals++
+		}
 		t.merged = t.merged || len(c.dropped) > 0
 		if c.full() {
 			if err := c.write(ctx, tx); err != nil {
@@ -120,6 +123,9 @@ func (r *typedRecords[T]) writeCarefully(ctx context.Context, tx *sql.Tx, c *car
 				return err
 			}
 			rows, bytes, c.current = rows[:0], 0, s
+		}
+		if c.current.deletes {
+			r.typed.target.removals++
 		}
 		row := r.typed.values(nil, v)
 		if len(row) != c.current.columns {

@@ -198,6 +198,9 @@ func (s *server) testEmptied(t *testing.T) {
 	t.Run("time limits", func(t *testing.T) { s.eachMirror(t, "slow", (*mirror).testTimeLimits) })
 	if s.Name == "postgres" {
 		t.Run("definitions", func(t *testing.T) { s.eachMirror(t, "defined", (*mirror).testDefinitions) })
+		t.Run("locked partition", s.testLockedPartition)
+		t.Run("migration", func(t *testing.T) { s.eachMirror(t, "migrated", (*mirror).testMigration) })
+		t.Run("dead rows", s.testDeadRows)
 	}
 }
 

@@ -32,6 +32,9 @@ type Dialect interface {
 	ComparesRows() bool
 	// Composites reports whether the driver converts slices, maps and structs.
 	Composites() bool
+	// Counting calls count, which reads Layouts and counts their first rows in tx. Unless patient is set, it
+	// may give up waiting for a lock of another session. It then reports that, and tx remains usable.
+	Counting(ctx context.Context, tx *sql.Tx, patient bool, count func() error) (blocked bool, _ error)
 	// DefaultSchema returns a query for the schema in which the server finds a table that is named
 	// without one, or "".
 	DefaultSchema(table string) (query string, args []any)
