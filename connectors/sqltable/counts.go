@@ -14,7 +14,7 @@ import (
 // This file finds out that a table has lost rows which no sink has deleted.
 //
 // The fence table has a floor for the table and for each partition: a number of rows that it has at
-// least. Each transaction of a sink lowers the floors by its number of changes, under a lock that it
+// least. Each transaction of a sink lowers the floors by its number of deletes, under a lock that it
 // holds until it commits. So no committed state has fewer rows than a floor, unless somebody else has
 // removed them. The floors describe rows and not files, so they hold after a rewrite of the table, a
 // dump and restore, and a failover.
@@ -27,11 +27,10 @@ const (
 	// NB: persisted.
 	floorRow = -3
 
-	// A count ends after minCounted rows, or after some more for each change, but not beyond maxCounted.
-	// So it takes much less time than the write, and the changes can't hide a loss.
-	minCounted       = 100
-	countedPerChange = 4
-	maxCounted       = 50_000
+	// A count ends after minCounted rows, and after a write also passes the rows that may be new, but at
+	// most maxPassed. So it takes much less time than the write, and the new rows can't hide a loss.
+	minCounted = 100
+	maxPassed  = 25_000
 	// countsPerQuery keeps a query for many tables within the stack of the server.
 	countsPerQuery = 200
 )
@@ -53,27 +52,54 @@ type counted struct {
 	fresh  bool  // a write of the present commit has counted the table
 }
 
+// effect is what a write has done to a table.
+type effect struct {
+	changes  int64
+	removals int64 // the changes that may have removed a row from the table or from a partition
+}
+
 // tally compares the floors of a table with its rows.
 type tally struct {
 	*counted
-	changes int64           // those that the transaction has applied to the table
-	limit   int64           // where the count of a part ends
-	floors  map[int64]int64 // by subtask number
-	rows    map[int64]int64 // by subtask number, for the parts of the layout
+	effect
+	reach  int64           // how many rows a count of a part must find to rule out a loss
+	floors map[int64]int64 // by subtask number
+	rows   map[int64]int64 // by subtask number, for the parts of the layout
 }
 
-// next returns the floor of a row of the fence table after the changes, and whether its part has lost
-// more than half of the rows that it should have. A consumer may delete fewer without a warning.
+// reachOf returns the reach of a count after that many changes. The rows that were inserted while a DELETE
+// ran survive it, so subtask 0 passes the new rows of all subtasks and of two checkpoints.
+func reachOf(changes int64, parts, subtask, parallelism int) int64 {
+	if subtask == 0 {
+		changes *= 2 * int64(parallelism)
+	}
+	return minCounted + min(changes, maxPassed)/int64(max(1, parts))
+}
+
+// floor returns the floor of a row of the fence table after the write.
+func (t *tally) floor(row int64) int64 { return max(0, t.floors[row]-t.removals) }
+
+// limit returns where the count of a part ends. A floor can show a loss only if it is twice the reach, so
+// a lower one is raised well beyond that.
+func (t *tally) limit(row int64) int64 {
+	if t.floor(row) < 2*t.reach {
+		return 4 * t.reach
+	}
+	return t.reach
+}
+
+// next returns the new floor of a row of the fence table, and whether its part has lost more than half of
+// the rows that it should have. A consumer may delete fewer without a warning.
 func (t *tally) next(row int64) (floor int64, lost bool) {
-	floor = max(0, t.floors[row]-t.changes)
+	floor = t.floor(row)
 	rows, isCounted := t.rows[row]
 	switch {
 	case !isCounted:
 		return floor, false
-	case rows >= t.limit:
+	case rows >= t.limit(row):
 		return max(floor, rows), false
 	}
-	return rows, 2*rows < min(floor, t.limit)
+	return rows, 2*rows < floor
 }
 
 func (t *tally) lost() bool {
@@ -138,16 +164,16 @@ func (c *counter) readLayouts(ctx context.Context, tables []*counted) error {
 	return nil
 }
 
-// tallies reads the floors of tables, and counts their rows. changes has the number of changes that the
-// transaction has applied to each table, and is nil before its write.
-func (c *counter) tallies(ctx context.Context, tables []*counted, changes map[string]int64) (all []*tally, err error) {
+// tallies reads the floors of tables, and counts their rows. effects has those of the transaction by
+// table, and is nil before its write.
+func (c *counter) tallies(ctx context.Context, tables []*counted, effects map[string]effect) (all []*tally, err error) {
 	for _, table := range tables {
-		all = append(all, &tally{counted: table, changes: changes[table.table], floors: map[int64]int64{floorRow: 0}, rows: map[int64]int64{}})
+		all = append(all, &tally{counted: table, effect: effects[table.table], floors: map[int64]int64{floorRow: 0}, rows: map[int64]int64{}})
 	}
 	if err := c.readFloors(ctx, all); err != nil {
 		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
-	current := changes != nil && !c.blocked // the locks of the count before the write have kept the layouts
+	current := effects != nil && !c.blocked // the locks of the count before the write have kept the layouts
 	c.blocked, err = c.pool.dialect.Counting(ctx, c.tx, c.patient, func() error {
 		if !current {
 			if err := c.readLayouts(ctx, tables); err != nil {
@@ -187,9 +213,10 @@ func (c *counter) readFloors(ctx context.Context, all []*tally) error {
 func (c *counter) countRows(ctx context.Context, all []*tally) error {
 	var queries []string
 	for i, t := range all {
-		t.limit = minCounted + min(countedPerChange*t.changes*int64(c.pool.rt.Parallelism), maxCounted)/int64(max(1, len(t.layout.Parts)))
+		t.reach = reachOf(t.changes, len(t.layout.Parts), c.pool.rt.Subtask, c.pool.rt.Parallelism)
 		for _, p := range t.layout.Parts {
-			queries = append(queries, fmt.Sprintf("SELECT %d AS t, %d AS p, COUNT(*) FROM (SELECT 1 AS one FROM %s LIMIT %d) c", i, floorRowOf(p), p.From, t.limit))
+			row := floorRowOf(p)
+			queries = append(queries, fmt.Sprintf("SELECT %d AS t, %d AS p, COUNT(*) FROM (SELECT 1 AS one FROM %s LIMIT %d) c", i, row, p.From, t.limit(row)))
 		}
 	}
 	var i, row, rows int64
@@ -225,7 +252,7 @@ func eachRow(ctx context.Context, tx *sql.Tx, query string, args, targets []any,
 }
 
 // lockedTallies locks the floors of tables until the transaction ends, and calls tallies.
-func (c *counter) lockedTallies(ctx context.Context, tables []*counted, changes map[string]int64) ([]*tally, error) {
+func (c *counter) lockedTallies(ctx context.Context, tables []*counted, effects map[string]effect) ([]*tally, error) {
 	args := []any{floorRow}
 	for _, table := range tables {
 		args = append(args, table.key)
@@ -234,7 +261,7 @@ func (c *counter) lockedTallies(ctx context.Context, tables []*counted, changes 
 	if err := eachRow(ctx, c.tx, c.statement(query), args, []any{new(string)}, func() {}); err != nil {
 		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
-	return c.tallies(ctx, tables, changes)
+	return c.tallies(ctx, tables, effects)
 }
 
 // store sets the floors of tallies that are locked, and records a loss.
@@ -288,12 +315,9 @@ func (c *counter) recountIf(ctx context.Context, tables []*counted, needs func(*
 // write. Its holder may have emptied a partition, so a patient counter must repeat the transaction.
 var errUncounted = errors.New("the table could not be counted before the write")
 
-// around calls write, which applies changes to tables. The count before it finds a loss that the new rows
-// would hide. That after it finds a DELETE that has been committed meanwhile.
-//
-// write returns how many of the changes may have removed a row. While a partition is locked, the floors
-// sink only by that number, so that they can still show a loss when the lock is released.
-func (c *counter) around(ctx context.Context, tables []*counted, changes map[string]int64, write func() (removals int64, _ error)) error {
+// around calls write, which returns its effects by table. The count before it finds a loss that the new
+// rows would hide. That after it finds a DELETE that has been committed meanwhile.
+func (c *counter) around(ctx context.Context, tables []*counted, write func() (map[string]effect, error)) error {
 	if len(tables) == 0 {
 		_, err := write()
 		return err
@@ -302,22 +326,19 @@ func (c *counter) around(ctx context.Context, tables []*counted, changes map[str
 		return err
 	}
 	uncounted := c.blocked
-	removals, err := write()
+	effects, err := write()
 	if err != nil {
 		return err
 	}
-	all, err := c.lockedTallies(ctx, tables, changes)
+	all, err := c.lockedTallies(ctx, tables, effects)
 	if err != nil {
 		return err
 	}
 	if uncounted && !c.blocked {
 		return errUncounted
 	}
-	for _, t := range all {
-		t.fresh = !c.blocked
-		if c.blocked {
-			t.changes = min(t.changes, removals)
-		}
+	for _, table := range tables {
+		table.fresh = !c.blocked
 	}
 	return c.store(ctx, all)
 }

@@ -12,28 +12,58 @@ import (
 func TestFloors(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		var rows, floor int64
-		count := func(changes int64) (lost bool) {
-			limit := minCounted + min(countedPerChange*changes, maxCounted)
-			c := tally{changes: changes, limit: limit, floors: map[int64]int64{floorRow: floor}, rows: map[int64]int64{floorRow: min(rows, limit)}}
-			floor, lost = c.next(floorRow)
-			return lost
-		}
+		var table flooredTable
 		for step := range 100 {
-			emptied := rows > 0 && random.IntN(10) == 0
+			emptied := table.rows > 0 && random.IntN(10) == 0
 			if emptied {
-				rows = 0
+				table.rows = 0
 			}
-			if count(0) != emptied {
+			if table.count(effect{}, 0) != emptied {
 				t.Fatalf("seed %d, step %d: the table was emptied: %v, and the count says otherwise", seed, step, emptied)
 			}
 			changes := random.Int64N(1 << random.IntN(18))
-			rows = max(0, rows-changes+random.Int64N(3)*changes)
-			if count(changes) || floor > rows {
-				t.Fatalf("seed %d, step %d: %d changes count as a loss, or the floor %d is above the %d rows", seed, step, changes, floor, rows)
+			removals := changes * random.Int64N(3) / 2
+			table.rows = max(0, table.rows-removals) + random.Int64N(2)*(changes-removals)
+			if table.count(effect{changes, removals}, random.IntN(4)) || table.floor > table.rows {
+				t.Fatalf("seed %d, step %d: %d changes count as a loss, or the floor is above the rows: %+v", seed, step, changes, table)
 			}
 		}
 	}
+}
+
+// TestDeleteBesideInserts lets a DELETE miss the rows that four subtasks insert meanwhile. It also limits the
+// cost of the counts before that.
+func TestDeleteBesideInserts(t *testing.T) {
+	for _, changes := range []int64{1, 100, 3000} {
+		table := flooredTable{rows: 1e6}
+		checkpoint := func() (lost bool) {
+			for subtask := 3; subtask >= 0; subtask-- {
+				table.rows += changes
+				lost = table.count(effect{changes: changes}, subtask) || lost
+			}
+			return lost
+		}
+		checkpoint()
+		table.read = 0
+		if checkpoint() || table.read > 4*(minCounted+3*changes) {
+			t.Errorf("%d changes of each subtask are a loss, or the counts have read too many rows: %d", changes, table.read)
+		}
+		table.rows = 4 * changes
+		if !checkpoint() {
+			t.Errorf("%d changes of each subtask have hidden the DELETE", changes)
+		}
+	}
+}
+
+// flooredTable is the table of a sink with four subtasks.
+type flooredTable struct{ rows, floor, read int64 }
+
+func (f *flooredTable) count(e effect, subtask int) (lost bool) {
+	c := tally{effect: e, reach: reachOf(e.changes, 1, subtask, 4), floors: map[int64]int64{floorRow: f.floor}}
+	c.rows = map[int64]int64{floorRow: min(f.rows, c.limit(floorRow))}
+	f.read += c.rows[floorRow]
+	f.floor, lost = c.next(floorRow)
+	return lost
 }
 
 // TestLossesGolden holds the state "losses", and the subtask numbers of floors in the fence table.

@@ -80,11 +80,11 @@ func (g *group) makeStatements(m *member) {
 // run writes the changes of these tables in tx.
 func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) error {
 	r.tx = tx
-	changes, err := r.findLast(ctx)
+	effects, err := r.findLast(ctx)
 	if err != nil {
 		return err
 	}
-	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return changes[m.table] == 0 })
+	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return effects[m.table].changes == 0 })
 	if len(members) == 0 {
 		return nil
 	}
@@ -95,8 +95,14 @@ func (r *replacement) run(ctx context.Context, tx *sql.Tx, members []*member) er
 		return err
 	}
 	tables := r.group.watch.of(tablesOf(members)...)
+	for _, table := range tables {
+		if table.layout.Partitioned || r.carefully { // the new row may go to another partition, or be refused
+			e := effects[table.table]
+			effects[table.table] = effect{e.changes, e.changes}
+		}
+	}
 	c := counter{fence: &r.group.fence, tx: tx, patient: true}
-	return c.around(ctx, tables, changes, func() (int64, error) { return int64(r.batch.Records), r.replace(ctx, tx, members) })
+	return c.around(ctx, tables, func() (map[string]effect, error) { return effects, r.replace(ctx, tx, members) })
 }
 
 // replace deletes the rows of the changed keys, and inserts those that remain.
@@ -163,11 +169,11 @@ func (r *replacement) each(ctx context.Context, f func(number int64, row Row) er
 	return nil
 }
 
-// findLast fills r.net, and returns the number of changes of each table.
-func (r *replacement) findLast(ctx context.Context) (map[string]int64, error) {
+// findLast fills r.net, and returns the effect of the batch on each table.
+func (r *replacement) findLast(ctx context.Context) (map[string]effect, error) {
 	r.net = netChanges{tx: r.tx, last: map[string]int64{}}
 	r.removed = map[string]int{}
-	changes := map[string]int64{}
+	effects := map[string]effect{}
 	var key []byte
 	err := r.each(ctx, func(number int64, row Row) error {
 		l := r.group.layouts[row.Layout]
@@ -175,10 +181,16 @@ func (r *replacement) findLast(ctx context.Context) (map[string]int64, error) {
 			r.removed[row.Table]++
 			return nil
 		}
-		if _, err := l.decode(row.Change); err != nil {
+		deleted, err := l.decode(row.Change)
+		if err != nil {
 			return err
 		}
-		changes[l.member.table]++
+		e := effects[l.member.table]
+		e.changes++
+		if deleted {
+			e.removals++
+		}
+		effects[l.member.table] = e
 		key = binary.BigEndian.AppendUint64(key[:0], uint64(l.member.logged.ID))
 		key = l.member.key(key)
 		return r.net.add(ctx, key, number)
@@ -186,7 +198,7 @@ func (r *replacement) findLast(ctx context.Context) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return changes, r.net.finish(ctx)
+	return effects, r.net.finish(ctx)
 }
 
 // pass gives the last change of each key to the current statement of its table.

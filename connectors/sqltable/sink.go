@@ -363,9 +363,9 @@ func (t *target) write(ctx context.Context, b wal.Batch, rows func(context.Conte
 func (t *target) writeCounted(ctx context.Context, tx *sql.Tx, b wal.Batch, patient bool, rows func(context.Context, *sql.Tx) error) error {
 	tables := t.watch.of(t.table)
 	c := counter{fence: &t.fence, tx: tx, patient: patient || len(tables) == 0 || !tables[0].layout.Partitioned}
-	return c.around(ctx, tables, map[string]int64{t.table: int64(b.Records)}, func() (int64, error) {
+	return c.around(ctx, tables, func() (map[string]effect, error) {
 		t.removals = 0
 		err := rows(ctx, tx)
-		return t.removals, err
+		return map[string]effect{t.table: {int64(b.Records), t.removals}}, err
 	})
 }
