@@ -27,7 +27,7 @@ func (m *mirror) hold(statement string) *sql.Tx {
 // testLockedPartition checks that the counts neither wait for a partition that the sink does not write,
 // nor miss what the holder of the lock has done.
 func (s *server) testLockedPartition(t *testing.T) {
-	m := &mirror{t: t, s: s, table: "locked", job: "locked"}
+	m := &mirror{t: t, s: s, table: "maintained", job: "maintained"}
 	commit := func(tx *sql.Tx) {
 		if err := tx.Commit(); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func (s *server) testLockedPartition(t *testing.T) {
 	m.prepare(load(400)[10:]...)
 	done := make(chan error)
 	go func() { done <- m.subtasks[0].commit(m.checkpoint) }()
-	s.await(t, "SELECT count(*) FROM pg_locks WHERE relation = 'locked_low'::regclass AND mode = 'RowExclusiveLock' AND NOT granted",
+	s.await(t, "SELECT count(*) FROM pg_locks WHERE relation = 'maintained_low'::regclass AND mode = 'RowExclusiveLock' AND NOT granted",
 		func(n int) bool { return n > 0 })
 	commit(tx)
 	must(m.subtasks[0], <-done)

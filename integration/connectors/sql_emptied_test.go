@@ -261,7 +261,7 @@ func (s *server) testShapes(t *testing.T) {
 		}
 		shapes["viewed"] = shape{[]string{"CREATE TABLE @_base (k INT PRIMARY KEY, v INT)", "CREATE VIEW @ AS SELECT * FROM @_base"},
 			"UPDATE @ SET v = 2", "TRUNCATE @_base"}
-		shapes["many"] = shape{many, "ALTER TABLE @_1 RENAME TO @_one", "TRUNCATE @"}
+		shapes["listed"] = shape{many, "ALTER TABLE @_1 RENAME TO @_one", "TRUNCATE @"}
 		shapes["hashed"] = shape{[]string{create + " PARTITION BY HASH (k)",
 			"CREATE TABLE @_0 PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 0)", "GRANT SELECT ON @_0 TO keeper",
 			"CREATE TABLE @_1 PARTITION OF @ FOR VALUES WITH (MODULUS 2, REMAINDER 1)"}, "VACUUM FULL @", "TRUNCATE @_0"}
