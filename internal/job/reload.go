@@ -156,7 +156,8 @@ func emitsTable(op *metapb.Operator) bool {
 }
 
 // PickedTables returns the table of a Pick. For an operator that keeps a table, it returns the sorted
-// tables of its TableInputs. For a sink it returns those whose changes no operator keeps on their way.
+// tables of its TableInputs. For a sink it returns those whose changes reach it directly or through
+// WithOldRows. ViewInputs has the paths from views.
 func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
 	origins := []int{operator}
 	switch op := plan.Operators[operator]; {
@@ -164,7 +165,10 @@ func PickedTables(plan *metapb.Plan, operator int) (tables []string) {
 		endsPath := func(op *metapb.Operator) bool { return KeepsRecords(op) && !emitsTable(op) }
 		origins = before(plan, operator, false, emitsTable, endsPath)
 	case op.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK:
-		origins = TableInputs(plan, operator)
+		passes := func(op *metapb.Operator) bool { return emitsTable(op) && op.View == "" }
+		isPick := func(op *metapb.Operator) bool { return op.PickedTable != "" }
+		endsPath := func(op *metapb.Operator) bool { return isPick(op) || KeepsRecords(op) && !passes(op) }
+		origins = before(plan, operator, false, isPick, endsPath)
 	}
 	for _, i := range origins {
 		if table := plan.Operators[i].PickedTable; table != "" {

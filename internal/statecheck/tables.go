@@ -109,6 +109,11 @@ func (c *tableCheck) checkInputs(at int, had []string) {
 func (c *tableCheck) checkSink(at int, had []string) {
 	uid := c.plan.Operators[at].Uid
 	gone := slices.Clone(had)
+	for _, i := range job.TableInputs(c.plan, at) {
+		if c.plan.Operators[i].KeepsTable { // a reload makes it delete the rows of its former tables
+			gone = slices.DeleteFunc(gone, func(t string) bool { return slices.Contains(c.formerTables(i), t) })
+		}
+	}
 	for _, i := range job.Origins(c.plan, at) {
 		table := c.plan.Operators[i].PickedTable
 		gone = slices.DeleteFunc(gone, func(t string) bool { return t == table })

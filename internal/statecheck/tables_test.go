@@ -98,3 +98,31 @@ func TestRewiredSink(t *testing.T) {
 		}
 	}
 }
+
+// TestRewiredSinkAfterKeeper connects a sink to the WithOldRows of another table, and then gives its own
+// WithOldRows another table. Only the first leaves rows behind.
+func TestRewiredSinkAfterKeeper(t *testing.T) {
+	planOf := func(first string, sinkFrom uint32) *metapb.Plan {
+		const transform = metapb.OperatorKind_OPERATOR_KIND_TRANSFORM
+		return &metapb.Plan{Operators: []*metapb.Operator{
+			{Uid: "log", Kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, Reloads: true},
+			{Uid: "a", Kind: transform, PickedTable: first, Inputs: []*metapb.Input{{}}},
+			{Uid: "b", Kind: transform, PickedTable: "b", Inputs: []*metapb.Input{{}}},
+			{Uid: "a-rows", Kind: transform, KeepsTable: true, KeySchema: []byte("k"), Inputs: []*metapb.Input{{From: 1}}},
+			{Uid: "b-rows", Kind: transform, KeepsTable: true, KeySchema: []byte("k"), Inputs: []*metapb.Input{{From: 2}}},
+			{Uid: "copy", Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Commits: true, Inputs: []*metapb.Input{{From: sinkFrom}}},
+		}}
+	}
+	old := planOf("a", 3)
+	m := &metapb.CheckpointMetadata{}
+	for i, op := range old.Operators {
+		m.Operators = append(m.Operators, &metapb.OperatorSnapshot{Uid: op.Uid, PickedTables: job.PickedTables(old, i), KeySchema: op.KeySchema})
+	}
+	got := strings.Join(Check(m, planOf("a", 4), Options{}).Warnings, "\n")
+	if !strings.Contains(got, "no longer gets the changes of table a") || !strings.Contains(got, "now gets the changes of table b") {
+		t.Errorf("with another WithOldRows the warnings are %q", got)
+	}
+	if got := strings.Join(Check(m, planOf("renamed", 3), Options{Reload: "a"}).Warnings, "\n"); strings.Contains(got, `sink "copy"`) {
+		t.Errorf("after a reload of another table the warnings are %q", got)
+	}
+}
