@@ -55,6 +55,11 @@ func openSQL(t *testing.T, d dialect, server *servers.SQL, user, mode string) *s
 	t.Cleanup(func() { admin.Close() })
 	exec := func(statement string, args ...any) {
 		_, err := admin.Exec(fmt.Sprintf(statement, args...))
+		// In MySQL a backup locks each row of the fence table that it scans, also those that the sinks of
+		// other runs are writing. The server then rolls back the statement or the sink's transaction.
+		for err != nil && strings.Contains(err.Error(), "Deadlock found") {
+			_, err = admin.Exec(fmt.Sprintf(statement, args...))
+		}
 		check(t, err)
 	}
 	for _, statement := range d.createUser {
