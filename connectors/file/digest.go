@@ -126,3 +126,10 @@ func (d *digest) flush(rt *operator.Runtime, uid string, last bool) {
 	}
 	rt.Warn(uid, fmt.Sprintf(d.format, strings.Join(named, "; ")))
 }
+
+// flushDigests flushes all digests of the enumerator. last means that no call follows.
+func (e *enumerator) flushDigests(last bool) {
+	e.unread.flush(e.c.Runtime, e.c.UID, last)
+	e.repeats.flush(e.c.Runtime, e.c.UID, last)
+	e.missed.flush(e.c.Runtime, e.c.UID, last)
+}

@@ -416,8 +416,6 @@ func (e *enumerator) Close() error {
 	}
 	e.known.pacer.abandon()
 	e.done.Wait()
-	e.unread.flush(e.c.Runtime, e.c.UID, true)
-	e.repeats.flush(e.c.Runtime, e.c.UID, true)
-	e.missed.flush(e.c.Runtime, e.c.UID, true)
+	e.flushDigests(true)
 	return nil
 }

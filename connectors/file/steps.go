@@ -121,9 +121,7 @@ func (e *enumerator) startComparison(files []watchedFile, at time.Time) {
 		if e.compareErr != nil || e.ctx.Err() != nil {
 			return
 		}
-		e.unread.flush(e.c.Runtime, e.c.UID, false)
-		e.repeats.flush(e.c.Runtime, e.c.UID, false)
-		e.missed.flush(e.c.Runtime, e.c.UID, false)
+		e.flushDigests(false)
 		e.repeated = files
 		if e.undecided == 0 {
 			e.repeated = nil
