@@ -28,18 +28,7 @@ func eachRow(ctx context.Context, q dialect.Querier, query, table string, target
 	for range strings.Count(query, "?") / 2 {
 		args = append(args, schema, name)
 	}
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := rows.Scan(targets...); err != nil {
-			return err
-		}
-		f()
-	}
-	return rows.Err()
+	return dialect.EachRow(ctx, q, query, args, targets, f)
 }
 
 func looseColumns(ctx context.Context, q dialect.Querier, table string) (all []dialect.LooseColumn, err error) {

@@ -197,7 +197,7 @@ func (c *counter) readFloors(ctx context.Context, all []*tally) error {
 	query := "SELECT %o, %s, %c, %e FROM %t WHERE %j = '' AND (%s = ? OR %s < ? AND %c > 0) AND %o IN (?" + strings.Repeat(", ?", len(all)-1) + ")"
 	var key string
 	var row, floor, losses int64
-	return eachRow(ctx, c.tx, c.statement(query), args, []any{&key, &row, &floor, &losses}, func() {
+	return dialect.EachRow(ctx, c.tx, c.statement(query), args, []any{&key, &row, &floor, &losses}, func() {
 		for _, t := range all {
 			if t.key != key {
 				continue
@@ -221,7 +221,7 @@ func (c *counter) countRows(ctx context.Context, all []*tally) error {
 	}
 	var i, row, rows int64
 	for some := range slices.Chunk(queries, countsPerQuery) {
-		err := eachRow(ctx, c.tx, strings.Join(some, " UNION ALL "), nil, []any{&i, &row, &rows}, func() {
+		err := dialect.EachRow(ctx, c.tx, strings.Join(some, " UNION ALL "), nil, []any{&i, &row, &rows}, func() {
 			t := all[i]
 			t.rows[row] = rows
 			if _, stored := t.floors[row]; !stored {
@@ -235,22 +235,6 @@ func (c *counter) countRows(ctx context.Context, all []*tally) error {
 	return nil
 }
 
-// eachRow calls f after it has stored a row of a query in targets.
-func eachRow(ctx context.Context, tx *sql.Tx, query string, args, targets []any, f func()) error {
-	rows, err := tx.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := rows.Scan(targets...); err != nil {
-			return err
-		}
-		f()
-	}
-	return rows.Err()
-}
-
 // lockedTallies locks the floors of tables until the transaction ends, and calls tallies.
 func (c *counter) lockedTallies(ctx context.Context, tables []*counted, effects map[string]effect) ([]*tally, error) {
 	args := []any{floorRow}
@@ -258,7 +242,7 @@ func (c *counter) lockedTallies(ctx context.Context, tables []*counted, effects 
 		args = append(args, table.key)
 	}
 	query := "SELECT %o FROM %t WHERE %j = '' AND %s = ? AND %o IN (?" + strings.Repeat(", ?", len(tables)-1) + ") ORDER BY %o FOR UPDATE"
-	if err := eachRow(ctx, c.tx, c.statement(query), args, []any{new(string)}, func() {}); err != nil {
+	if err := dialect.EachRow(ctx, c.tx, c.statement(query), args, []any{new(string)}, func() {}); err != nil {
 		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
 	return c.tallies(ctx, tables, effects)

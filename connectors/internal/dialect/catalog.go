@@ -10,6 +10,22 @@ type Querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
+// EachRow runs a query, and calls f each time that it has stored a row in targets.
+func EachRow(ctx context.Context, q Querier, query string, args, targets []any, f func()) error {
+	rows, err := q.QueryContext(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		if err := rows.Scan(targets...); err != nil {
+			return err
+		}
+		f()
+	}
+	return rows.Err()
+}
+
 // Replacer is a Dialect that understands the statements of sqltable.Transactions.
 type Replacer interface{ ReplacesRows() }
 
