@@ -209,6 +209,9 @@ func declareTwo[K comparable, T, B, P any](k *Keyed[K, T], id identity, o option
 				onTimer(l, r.cursor, r.chained, hook, r.out)
 			}
 			linkTable(l, p, r.cursor, r.out)
+			if m, ok := any(p).(stepwiseMatcher[K, B]); ok {
+				linkBacklog(l, m, keys, r.cursor, r.out)
+			}
 			lifecycle(l, p, r.out)
 			return nil
 		},

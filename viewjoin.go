@@ -3,14 +3,16 @@ package weir
 import (
 	"slices"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/operator/joining"
+	"github.com/weirstream/weir/statebackend/table"
 )
 
 // This file has the join of tables by a foreign key. It takes three keyed operators:
 //
 //  1. joinRouter, by the left key, sends each row to its foreign key, and removes it from the one before.
-//  2. matcher, by the foreign key, joins the left rows with the right row.
+//  2. matcher, by the foreign key, joins the left rows with the right row, in steps if they are many.
 //  3. settler, by the left key, chooses among the results. When a foreign key changes, two matchers send
 //     results for the same row, and these arrive in any order.
 //
@@ -18,9 +20,7 @@ import (
 
 // Join joins each row of t with the row of right that has the key on(key, row), like JOIN. The result
 // has the keys of t. If on returns false, the foreign key is NULL, and matches no row.
-//
-// A change of a right row joins all its left rows in one call, so these must fit into memory, and
-// checkpoints wait for them.
+// JoinOn joins tables on any other key.
 func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(V, R) U, opts ...Option,
 ) *Table[K, U] {
@@ -40,33 +40,55 @@ func joinByKey[K, F comparable, V, R, U any](left *Stream[Change[K, V]], right *
 	on func(K, V) (F, bool), f func(V, R, bool) U,
 ) *Stream[Change[K, U]] {
 	e := left.env
-	if right == nil || right.changes == nil || right.changes.env != e {
-		e.fail(wrapMistake(id, errOtherProgram))
+	if !right.belongsTo(e, id) {
 		return e.streamOf[Change[K, U]](e.declare(declaration{identity: id, opts: o}))
 	}
 	e.checkUnused(id.uid)
 	outer := o.view == job.ViewLeftJoin
 	o.view += columnsOf[U](e)
 
-	route, routeOptions := stage(id, o, "route")
-	references := declareKeyed(left.KeyBy(keyOfChange[K, V]), route, routeOptions, func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
-		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](e), on: on, outer: outer}
-	})
-
-	match, matchOptions := stage(id, o, "match")
-	lefts := references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
+	lefts := routeRows(left, id, o, "route", on, outer)
 	rights := right.changes.KeyBy(keyOfChange[F, R])
+	match, matchOptions := stage(id, o, "match")
 	results := declareConnected(lefts, rights, match, matchOptions, func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
-		return &matcher[K, F, V, R, U]{rt: s.Runtime(), lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), f: f, outer: outer}
+		return &matcher[K, F, V, R, U]{
+			lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
+		}
 	})
+	return settleRows(results, id, o)
+}
 
+// belongsTo reports whether t is a table of e. If not, it notes a mistake of the join id.
+func (t *Table[K, V]) belongsTo(e *Env, id identity) bool {
+	ok := t != nil && t.changes != nil && t.changes.env == e
+	if !ok {
+		e.fail(wrapMistake(id, errOtherProgram))
+	}
+	return ok
+}
+
+// routeRows declares a joinRouter as the stage of a join with that name.
+func routeRows[K, F comparable, V any](rows *Stream[Change[K, V]], id identity, o options, name string,
+	on func(K, V) (F, bool), outer bool,
+) *Keyed[F, reference[K, F, V]] {
+	id, o = stage(id, o, name)
+	references := declareKeyed(rows.KeyBy(keyOfChange[K, V]), id, o, func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
+		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](rows.env), on: on, outer: outer}
+	})
+	return references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
+}
+
+// settleRows declares the settler of a join.
+func settleRows[K, F comparable, U any](results *Stream[reference[K, F, U]], id identity, o options) *Stream[Change[K, U]] {
 	byKey := results.KeyBy(func(r reference[K, F, U]) K { return r.Key })
 	return declareKeyed(byKey, id, o, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
-		return &settler[K, F, U]{rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e)}
+		return &settler[K, F, U]{
+			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](results.env),
+		}
 	})
 }
 
-// reference is a left row, or its result, under a foreign key.
+// reference is a row, or its result, under a foreign key or another join key.
 type reference[K, F comparable, V any] struct {
 	Key     K
 	Foreign F // the zero value if Null is set
@@ -114,11 +136,12 @@ func (r *joinRouter[K, F, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[
 
 // matcher is the second operator of a join.
 type matcher[K, F comparable, V, R, U any] struct {
-	rt    *operator.Runtime
-	lefts *Map[K, V]
-	right *Value[R]
-	f     func(V, R, bool) U
-	outer bool
+	lefts   *Map[K, V]
+	right   *Value[R]
+	backlog *joining.Backlog
+	keys    codec.Key[F]
+	f       func(V, R, bool) U
+	outer   bool
 }
 
 // ProcessLeft implements CoProcessor.
@@ -146,13 +169,28 @@ func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Co
 	} else {
 		return nil
 	}
-	for key, row := range m.lefts.All() {
-		if m.rt.Attention.Load() && m.rt.Context.Err() != nil { // or else the change would be blamed for a function that hangs
-			return m.rt.Context.Err()
-		}
-		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: c.Key, Row: row}, c.Row, met))
+	if !m.joinLefts(c.Key, c.Row, met, m.backlog.Begin(m.lefts.Count()), out) {
+		m.backlog.Add(backlogRow(m.keys, c.Key))
 	}
 	return nil
+}
+
+func (m *matcher[K, F, V, R, U]) backlogOf() *joining.Backlog { return m.backlog }
+
+func (m *matcher[K, F, V, R, U]) resume(foreign F, _ joining.Row, step *joining.Step, out *Collector[reference[K, F, U]]) (bool, error) {
+	right, met := m.right.Get()
+	return m.joinLefts(foreign, right, met, step, out), nil
+}
+
+func (m *matcher[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *joining.Step, out *Collector[reference[K, F, U]]) (done bool) {
+	for step.More() {
+		key, row, ok := table.NextEntry(m.lefts, &step.Cursor)
+		if !ok {
+			return true
+		}
+		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: foreign, Row: row}, right, met))
+	}
+	return false
 }
 
 func (m *matcher[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool) reference[K, F, U] {

@@ -117,6 +117,7 @@ type checkpoint struct {
 	closes       bool   // see closing.go
 	defersTimers bool   // DeferTimers has been sent
 	released     []int  // see NotifyCompleted
+	backlogs     []int  // the joins, by index in the plan, whose acks have Backlog
 	maxTimings   Timings
 	deletes      []stream.CheckpointID      // see CommitPointer.Delete
 	requests     []request                  // the client requests that it satisfies

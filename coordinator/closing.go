@@ -13,6 +13,10 @@ import (
 // has stream.Barrier.ClosesPhase. When all subtasks have committed one, the subtask may continue (I58):
 // the records of a key may reach another subtask of a sink in the next phase, and must not pass these.
 //
+// A checkpoint that passes the backlog of a join (Acked.Backlog) closes no phase, and is not at a commit of
+// the source. New changes could keep a join from ever being without a backlog. So if a phase or a sink of
+// whole transactions waits, the join's sources pause, and report that they wait too.
+//
 // The coordinator persists none of this. Subtasks repeat their reports, so after a lost message or a
 // change of the leader another checkpoint closes the phase.
 
@@ -26,7 +30,7 @@ type PhaseReported struct {
 	// that the operator that keeps a table has no rows of an earlier load.
 	Loaded bool
 	// Finished means that all readers have finished the phase of this enumerator, or that this reader
-	// has finished a transaction and pauses until the next barrier.
+	// pauses for a barrier at a commit, or for the backlog of a join.
 	Finished bool
 }
 
@@ -83,6 +87,20 @@ func (c *Coordinator) satisfied(operator int) bool {
 		awaited := slices.Contains(h.Awaited, head) || slices.Contains(h.Tables, head)
 		return awaited && m.status != ended && !(h.Table && m.phase.Loaded)
 	})
+}
+
+// sourcesToPause returns NotifyCompleted.Paused for a checkpoint.
+func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
+	plan := c.graph.Plan
+	for _, join := range p.backlogs {
+		for _, source := range job.SourcesOf(plan, join) {
+			if p.closes || job.FeedsTransactions(plan, source) {
+				sources = append(sources, source)
+			}
+		}
+	}
+	slices.Sort(sources)
+	return slices.Compact(sources)
 }
 
 // openPhase lets the sources continue if all subtasks have committed the checkpoint that has closed their phase.

@@ -136,6 +136,9 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	p.unverified = p.unverified || e.Unverified
 	p.unrepaired = cmp.Or(p.unrepaired, e.Unrepaired)
 	p.passed = cmp.Or(e.Passed, p.passed)
+	if head := c.graph.Vertices[e.Execution.Subtask.Vertex].Operators[0]; e.Backlog && !slices.Contains(p.backlogs, head) {
+		p.backlogs = append(p.backlogs, head)
+	}
 	p.updateMaxTimings(e.Timings)
 	if p.missing--; p.missing == 0 {
 		p.ackedAt = now
@@ -299,8 +302,12 @@ func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) [
 	p.enter(Complete)
 	c.close(p)
 	if p.closes {
-		c.closeAt, c.closed = now.Add(closingPause), cmp.Or(c.closed, p)
+		c.closeAt = now.Add(closingPause)
 	}
+	if p.closes && len(p.backlogs) == 0 {
+		c.closed = cmp.Or(c.closed, p)
+	}
+	c.toPause = c.sourcesToPause(p)
 	if p.kind == stream.CheckpointBarrier && !p.closes {
 		c.usual = now.Sub(p.triggeredAt)
 	}
@@ -405,7 +412,7 @@ func (c *Coordinator) isCompleted(id stream.CheckpointID) bool {
 // skips those that have been replaced or lost.
 func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Effect {
 	newest := c.completed[len(c.completed)-1].Pointer
-	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal}
+	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal, Paused: c.toPause}
 	// Subsumed checkpoints count until their pointers are gone, because a new leader would find them.
 	n.Oldest = slices.Min(append(slices.Clone(c.subsumed), stream.CheckpointID(c.completed[0].Pointer.CheckpointId)))
 	if c.held != nil {

@@ -79,6 +79,8 @@ type NotifyCompleted struct {
 	// subtasks have committed it. Released has the operators, by index in the plan, that hold their sources no longer.
 	ClosesPhase bool
 	Released    []int
+	// Paused has the sources, by index in the plan, that must pause until a checkpoint has closed a phase.
+	Paused []int
 }
 
 // DeletePointers deletes checkpoint pointers from the HA store. The result is PointersDeleted. The

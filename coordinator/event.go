@@ -205,6 +205,8 @@ type Acked struct {
 	Unrepaired string
 	// Passed is the id of a suspected poison record that a source has read before the barrier, or "".
 	Passed string
+	// Backlog reports that the subtask's head is a join that will emit results of records before the barrier.
+	Backlog bool
 }
 
 // Timings are the stats of one subtask's part of a checkpoint. Durations are in nanoseconds.

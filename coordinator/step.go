@@ -63,6 +63,7 @@ type Coordinator struct {
 	// See closing.go.
 	phased  bool        // a member may be waiting for the end of a phase
 	closed  *checkpoint // it has closed a phase, and some subtask has not committed it yet; or nil
+	toPause []int       // NotifyCompleted.Paused of the newest checkpoint
 	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint

@@ -13,6 +13,12 @@ type Change[K comparable, V any] struct {
 	Old *V
 }
 
+// Pair is the key of a row that joins two rows, with the keys Left and Right.
+type Pair[L, R comparable] struct {
+	Left  L
+	Right R
+}
+
 // ChangeKind says what a Change does. Consumers treat Insert and Update alike, because a source such
 // as a compacted topic can't tell them apart. A change of the key is a Delete and an Insert.
 type ChangeKind uint8

@@ -25,10 +25,32 @@ type query struct {
 	Slow        bool
 }
 
+// keyOfPair returns the key of the row that sums up a pair of rows of a "join on". The keys are few, so
+// that a chain of such joins does not grow.
+func keyOfPair(left, right int64) int64 { return (left + 3*right) % 7 }
+
+// joinOn joins each row of left with each row of right that has the same remainder of A.
+func joinOn(q query, left, right map[int64]row) map[int64]row {
+	result := map[int64]row{}
+	for lk, l := range left {
+		for rk, r := range right {
+			if l.A != null && r.A != null && l.A%3 == r.A%3 {
+				sum := result[keyOfPair(lk, rk)]
+				result[keyOfPair(lk, rk)] = row{max(sum.A, r.A), sum.B + 1 + l.B + q.N*r.B}
+			}
+		}
+	}
+	return result
+}
+
 // evaluate computes all views of a state of the database.
 func evaluate(queries []query, state tables) tables {
 	all := slices.Clone(state)
 	for _, q := range queries {
+		if q.Kind == "join on" {
+			all = append(all, joinOn(q, all[q.Left], all[q.Right]))
+			continue
+		}
 		result := map[int64]row{}
 		groups := map[int64][]int64{}
 		for key, r := range all[q.Left] {

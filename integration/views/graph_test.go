@@ -16,7 +16,7 @@ func oneOf[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 func randomQuery(r *rand.Rand, before []query) query {
 	n := baseTables + len(before)
 	return query{
-		Kind: oneOf(r, "filter", "map", "join", "left join", "group"),
+		Kind: oneOf(r, "filter", "map", "join", "left join", "join on", "group"),
 		Left: oneOf(r, n-1, r.IntN(n)), Right: r.IntN(n), N: 2 + r.Int64N(3), Extremes: r.IntN(2) == 0,
 		Parallelism: oneOf(r, 0, 0, 0, 1, 2), Slow: r.IntN(4) > 0,
 	}
@@ -92,6 +92,8 @@ func (q query) declare(uid string, left, right *table) *table {
 		}, opts...)
 	case "join":
 		return left.Join(uid, right, on, joined, opts...)
+	case "join on":
+		return q.joinOn(uid, left, right, opts)
 	case "left join":
 		return left.LeftJoin(uid, right, on, func(l, r row, met bool) row {
 			if !met {
@@ -101,6 +103,23 @@ func (q query) declare(uid string, left, right *table) *table {
 		}, opts...)
 	}
 	return q.group(uid, left, opts)
+}
+
+// joinOn joins the rows with equal A. A grouping gives the result the type of key that all tables have.
+func (q query) joinOn(uid string, left, right *table, opts []weir.Option) *table {
+	type totals struct {
+		A   int64 `aggregate:"max"`
+		Sum int64 `aggregate:"sum"`
+	}
+	on := func(_ int64, r row) (int64, bool) { return r.A % 3, r.A != null }
+	pairs := weir.JoinOn(uid+"-pairs", left, right, on, on, func(l, r row) row {
+		q.work(r)
+		return row{r.A, 1 + l.B + q.N*r.B}
+	}, opts...)
+	groups := pairs.GroupBy(uid, func(k weir.Pair[int64, int64], r row) (int64, totals) {
+		return keyOfPair(k.Left, k.Right), totals{r.A, r.B}
+	}, opts...)
+	return groups.Map(uid+"-row", func(_ int64, g totals) row { return row{g.A, g.Sum} })
 }
 
 func (q query) group(uid string, t *table, opts []weir.Option) *table {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/savepoint"
 )
 
@@ -33,10 +34,18 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// useStepSize makes joins take steps of n partners during a test, so that small tables have a backlog.
+func useStepSize(t *testing.T, n int) {
+	before := joining.StepSize
+	joining.StepSize = n
+	t.Cleanup(func() { joining.StepSize = before })
+}
+
 func runSeed(t *testing.T, seed int) {
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	db := newDatabase(5, oneOf(r, 0, 0, interval/50, interval/10))
 	db.commit(r, 25)
+	useStepSize(t, oneOf(r, 1, 2, 2, joining.StepSize))
 	var queries []query
 	for range 1 + r.IntN(4) {
 		queries = append(queries, randomQuery(r, queries))

@@ -38,6 +38,9 @@ func Holds(plan *metapb.Plan) (all []Hold) {
 	return all
 }
 
+// SourcesOf returns the sources whose records reach an operator that holds none of its inputs.
+func SourcesOf(plan *metapb.Plan, operator int) []int { return sourcesBefore(plan, operator, false) }
+
 // sourcesBefore returns the sources whose records reach the inputs of an operator that are held, or
 // those that are not.
 func sourcesBefore(plan *metapb.Plan, operator int, held bool) []int {

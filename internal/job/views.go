@@ -13,6 +13,7 @@ const (
 	ViewFilter       = "filter"
 	ViewMap          = "map"
 	ViewJoin         = "join"
+	ViewJoinOn       = "join on"
 	ViewLeftJoin     = "left join"
 	ViewGroup        = "group by"
 	ViewTransactions = "transactions"
@@ -45,6 +46,16 @@ func ViewInputs(plan *metapb.Plan, operator int) (all []*metapb.ViewInput) {
 		follow(in.From, in.Port, nil)
 	}
 	return all
+}
+
+// FeedsTransactions reports whether the records of a source reach a sink of whole transactions.
+func FeedsTransactions(plan *metapb.Plan, source int) bool {
+	for i, op := range plan.Operators {
+		if op.View == ViewTransactions && slices.Contains(SourcesOf(plan, i), source) {
+			return true
+		}
+	}
+	return false
 }
 
 // withPath adds the operators between a consumer and its producer to in, the last one first.

@@ -203,17 +203,21 @@ func (m *Master) abort(f coordinator.Abort) {
 }
 
 func (m *Master) notify(f coordinator.NotifyCompleted) {
-	var released []uint32
-	for _, operator := range f.Released {
-		released = append(released, uint32(operator))
-	}
+	released, paused := indexesOf(f.Released), indexesOf(f.Paused)
 	order, _ := m.destinations(f.To)
 	for _, k := range order {
 		m.toSubtasks(k.taskManager, &weirpb.ToSubtasks{Command: &weirpb.ToSubtasks_Completed{Completed: &weirpb.CheckpointCompleted{
 			CheckpointId: uint64(f.ID), Incarnation: uint64(k.incarnation), Terminal: f.Terminal,
-			ClosesPhase: f.ClosesPhase, Released: released, OldestRetained: uint64(f.Oldest),
+			ClosesPhase: f.ClosesPhase, Released: released, Paused: paused, OldestRetained: uint64(f.Oldest),
 		}}})
 	}
+}
+
+func indexesOf(operators []int) (indexes []uint32) {
+	for _, operator := range operators {
+		indexes = append(indexes, uint32(operator))
+	}
+	return indexes
 }
 
 // writeMetadata writes a checkpoint's _metadata file. Checkpoint ids are never reused, so an

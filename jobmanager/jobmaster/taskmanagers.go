@@ -265,7 +265,7 @@ func (m *Master) handleAck(tm *session.TaskManager, a *weirpb.CheckpointAck, inc
 	m.core.Send(coordinator.Acked{
 		ID: id, Execution: x,
 		Operators: a.Operators, StillReads: a.StillReads, NewBytes: a.NewBytes, Unverified: a.Unverified,
-		Unrepaired: a.Unrepaired, Passed: a.PassedRecord,
+		Unrepaired: a.Unrepaired, Passed: a.PassedRecord, Backlog: a.Backlog,
 		Timings: coordinator.Timings{
 			StartDelay: t.GetStartDelayNs(), Alignment: t.GetAlignmentNs(), Sync: t.GetSyncNs(), Async: t.GetAsyncNs(),
 			LongestStall: t.GetLongestStallNs(), Unaligned: t.GetUnaligned(), ProcessedBytes: t.GetProcessedBytes(),

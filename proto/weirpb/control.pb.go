@@ -5966,6 +5966,7 @@ type CheckpointCompleted struct {
 	ClosesPhase    bool                   `protobuf:"varint,5,opt,name=closes_phase,json=closesPhase,proto3" json:"closes_phase,omitempty"`          // do not commit: all subtasks have, and the checkpoint has closed a phase
 	Released       []uint32               `protobuf:"varint,6,rep,packed,name=released,proto3" json:"released,omitempty"`                            // operators, by index in the plan, that hold their sources no longer
 	OldestRetained uint64                 `protobuf:"varint,7,opt,name=oldest_retained,json=oldestRetained,proto3" json:"oldest_retained,omitempty"` // the oldest checkpoint that the job may still be restored from
+	Paused         []uint32               `protobuf:"varint,8,rep,packed,name=paused,proto3" json:"paused,omitempty"`                                // sources, by index in the plan, that must wait for the backlog of a join
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -6040,6 +6041,13 @@ func (x *CheckpointCompleted) GetOldestRetained() uint64 {
 		return x.OldestRetained
 	}
 	return 0
+}
+
+func (x *CheckpointCompleted) GetPaused() []uint32 {
+	if x != nil {
+		return x.Paused
+	}
+	return nil
 }
 
 type CheckpointAborted struct {
@@ -6357,6 +6365,7 @@ type CheckpointAck struct {
 	// The operators of the chain that have completed the work for a record, so that their systems
 	// have let them in; see SubtaskStatus.refused.
 	WorkedUids    []string `protobuf:"bytes,21,rep,name=worked_uids,json=workedUids,proto3" json:"worked_uids,omitempty"`
+	Backlog       bool     `protobuf:"varint,22,opt,name=backlog,proto3" json:"backlog,omitempty"` // the head is a join that will emit results of records before the barrier
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6480,6 +6489,13 @@ func (x *CheckpointAck) GetWorkedUids() []string {
 		return x.WorkedUids
 	}
 	return nil
+}
+
+func (x *CheckpointAck) GetBacklog() bool {
+	if x != nil {
+		return x.Backlog
+	}
+	return false
 }
 
 // RepairRuns names runs that are damaged or missing in the checkpoint storage. Subtasks that list
@@ -8640,14 +8656,15 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12,\n" +
 	"\x05cause\x18\x03 \x01(\v2\x16.weir.control.v1.CauseR\x05cause\x12\x17\n" +
-	"\ano_disk\x18\x04 \x03(\rR\x06noDisk\"\xe6\x01\n" +
+	"\ano_disk\x18\x04 \x03(\rR\x06noDisk\"\xfe\x01\n" +
 	"\x13CheckpointCompleted\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bterminal\x18\x03 \x01(\bR\bterminal\x12!\n" +
 	"\fcloses_phase\x18\x05 \x01(\bR\vclosesPhase\x12\x1a\n" +
 	"\breleased\x18\x06 \x03(\rR\breleased\x12'\n" +
-	"\x0foldest_retained\x18\a \x01(\x04R\x0eoldestRetainedJ\x04\b\x04\x10\x05\"\x8d\x01\n" +
+	"\x0foldest_retained\x18\a \x01(\x04R\x0eoldestRetained\x12\x16\n" +
+	"\x06paused\x18\b \x03(\rR\x06pausedJ\x04\b\x04\x10\x05\"\x8d\x01\n" +
 	"\x11CheckpointAborted\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x16\n" +
@@ -8666,7 +8683,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x127\n" +
 	"\bsubtasks\x18\x03 \x03(\v2\x1b.weir.control.v1.SubtaskRefR\bsubtasks\",\n" +
 	"\aAdopted\x12!\n" +
-	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\"\xb7\x04\n" +
+	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\"\xd1\x04\n" +
 	"\rCheckpointAck\x12#\n" +
 	"\rcheckpoint_id\x18\x01 \x01(\x04R\fcheckpointId\x125\n" +
 	"\asubtask\x18\x02 \x01(\v2\x1b.weir.control.v1.SubtaskRefR\asubtask\x122\n" +
@@ -8688,7 +8705,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"unrepaired\x18\v \x01(\tR\n" +
 	"unrepaired\x12\x1f\n" +
 	"\vworked_uids\x18\x15 \x03(\tR\n" +
-	"workedUidsB\r\n" +
+	"workedUids\x12\x18\n" +
+	"\abacklog\x18\x16 \x01(\bR\abacklogB\r\n" +
 	"\v_records_in\"B\n" +
 	"\n" +
 	"RepairRuns\x12 \n" +

@@ -22,11 +22,11 @@ type rangeReader struct {
 }
 
 // Scan implements table.Cold. f must not use the tier.
-func (c *Cold) Scan(prefix []byte, f func(key, value []byte) bool) error {
-	c.PrefetchRange(prefix, prefix)
+func (c *Cold) Scan(prefix, from []byte, f func(key, value []byte) bool) error {
+	c.PrefetchRange(from, prefix)
 	r := &c.scan
 	r.cache, c.blocks.Limit = &c.blocks, c.cacheLimit()
-	r.from, r.to = append(r.from[:0], prefix...), appendSuccessor(r.to[:0], prefix)
+	r.from, r.to = append(r.from[:0], from...), appendSuccessor(r.to[:0], prefix)
 	if err := c.seek(r); err != nil {
 		return err
 	}

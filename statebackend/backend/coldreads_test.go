@@ -156,7 +156,7 @@ func TestColdReads(t *testing.T) {
 				before(c)
 				err := c.GetMany(some, func(i int, value []byte, ok bool) error { check(some[i], value, ok); return nil })
 				for _, key := range some {
-					err = errors.Join(err, c.Scan(key, func(key, value []byte) bool { check(key, value, true); return true }))
+					err = errors.Join(err, c.Scan(key, key, func(key, value []byte) bool { check(key, value, true); return true }))
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -202,7 +202,7 @@ func TestColdFindsDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = j.list.cold.Get(nil, fullKey(7))
-	for _, err := range []error{err, j.list.cold.Scan(fullKey(7), func(_, _ []byte) bool { return true })} {
+	for _, err := range []error{err, j.list.cold.Scan(fullKey(7), fullKey(7), func(_, _ []byte) bool { return true })} {
 		if !errors.Is(err, statebackend.ErrCorrupt) {
 			t.Errorf("the read ends with %v", err)
 		}

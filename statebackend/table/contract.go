@@ -87,6 +87,8 @@ type Maps interface {
 	Len() int
 	// Entries returns a copy of the map, sorted by key.
 	Entries() []Entry
+	// Next returns the entry at which c is, and moves c to the next key.
+	Next(c *MapCursor) (e Entry, ok bool)
 }
 
 // Entry is an entry of a map.

@@ -59,7 +59,7 @@ func (t *tbl[V]) walk(b int, hot func(k Key, g *segment[V], at int) error, cold 
 	groups := t.s.groupsOf(b)
 	for group := int(groups.First); group <= int(groups.Last) && err == nil; group++ {
 		prefix := statebackend.AppendPrefix(nil, stream.KeyGroup(group), t.d.ID)
-		scanned := t.s.opt.Cold.Scan(prefix, func(key, value []byte) bool {
+		scanned := t.s.opt.Cold.Scan(prefix, prefix, func(key, value []byte) bool {
 			k := Key{Enc: key[statebackend.PrefixLen:], Hash: codec.HashBytes(key[statebackend.PrefixLen:])}
 			var known bool
 			if g := t.segment(k.Hash); g != nil && t.words {

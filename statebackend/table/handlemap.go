@@ -90,3 +90,20 @@ func (m *Map[K, V]) All() iter.Seq2[K, V] {
 		}
 	}
 }
+
+// NextEntry returns the entry of the current key's map at which c is, and moves c to the next one in
+// the order of All. It is no method, because Map is a public type.
+func NextEntry[K, V any](m *Map[K, V], c *MapCursor) (k K, v V, ok bool) {
+	t := m.bound()
+	e, ok := t.Next(c)
+	if !ok {
+		return k, v, false
+	}
+	k, _, err := m.kc.Decode(e.Key)
+	if err != nil {
+		t.Damaged(err)
+		return k, v, false
+	}
+	v, ok = decode(m.vc, e.Value, t)
+	return k, v, ok
+}

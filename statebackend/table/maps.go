@@ -348,7 +348,7 @@ func (m *entries) coldEntries(t *tbl[link], es []Entry) []Entry {
 	s := t.s
 	prefix := append(statebackend.AppendPrefix(nil, groupOf(s.hash), t.d.ID), m.full[:m.key]...)
 	t.announced = 0
-	err := s.opt.Cold.Scan(prefix, func(key, value []byte) bool {
+	err := s.opt.Cold.Scan(prefix, prefix, func(key, value []byte) bool {
 		m.full = append(m.full[:m.key], key[len(prefix):]...)
 		_, _, hash, ok := m.find(t, false)
 		if ok {

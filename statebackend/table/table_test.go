@@ -100,11 +100,11 @@ func (d *disk) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) error
 	return nil
 }
 
-func (d *disk) Scan(prefix []byte, f func(k, v []byte) bool) error {
+func (d *disk) Scan(prefix, from []byte, f func(k, v []byte) bool) error {
 	if d.keys == nil {
 		d.keys = slices.Sorted(maps.Keys(d.m))
 	}
-	i, _ := slices.BinarySearch(d.keys, string(prefix))
+	i, _ := slices.BinarySearch(d.keys, string(from))
 	for ; i < len(d.keys) && strings.HasPrefix(d.keys[i], string(prefix)); i++ {
 		if !f([]byte(d.keys[i]), d.m[d.keys[i]]) {
 			return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/stream/watermark"
 )
 
@@ -19,7 +20,7 @@ const (
 	Stopped                // nothing may be emitted after a stop barrier
 	Ended                  // the input has ended, or the source is drained
 	Held                   // an operator needs other sources first; see job.Hold
-	AwaitingBarrier        // at the end of a transaction; see commits.go
+	AwaitingBarrier        // for a barrier at a commit, or for a join; see commits.go
 	Ahead                  // other sources are far behind in event time
 	AwaitingSplits         // the reader has asked its enumerator
 	AwaitingInput          // until the connector notifies, or until a time
@@ -84,6 +85,9 @@ type Reader struct {
 
 	atCommit     bool // Event.AtCommit, as of the last turn or barrier
 	missedCommit bool // the last barrier was not at a commit
+	awaitsJoin   bool // a join has a backlog
+	// lastBarrier is the last checkpoint that has started, and pausedAfter was that when the pause began.
+	lastBarrier, pausedAfter stream.CheckpointID
 
 	assigning bool     // the enumerator may still assign splits
 	polled    bool     // there was a poll, so a reader without splits has asked for one
@@ -188,8 +192,11 @@ func (r *Reader) Step(now time.Time, e Event, dst []Effect) []Effect {
 		return r.turn(r.awaitBarrier(dst))
 	case BarrierSent:
 		r.atCommit = e.AtCommit
-		r.missedCommit = !r.AtCommit()
+		r.lastBarrier = e.Checkpoint
+		r.missedCommit = r.o.Commits && !r.AtCommit()
 		return r.awaitBarrier(dst)
+	case BacklogPassed:
+		r.awaitsJoin = true // the next Turn knows whether the reader is at a commit
 	case Notified:
 		r.wake(AwaitingInput)
 		r.wake(AwaitingSplits)
@@ -198,7 +205,7 @@ func (r *Reader) Step(now time.Time, e Event, dst []Effect) []Effect {
 	case Drained:
 		r.drained = true
 	case PhaseClosed:
-		return r.release(e.Released, dst)
+		return r.release(e.Released, r.joinsCaughtUp(e.Checkpoint, dst))
 	case Received:
 		return r.receive(e.Message, dst)
 	case Polled:

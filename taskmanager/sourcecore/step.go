@@ -39,8 +39,10 @@ const (
 	LoadKnown
 	// Swept is the answer to Sweep, in a table: Done.
 	Swept
-	// BarrierSent tells a reader with ReaderOptions.Commits that it is sending a barrier: AtCommit.
+	// BarrierSent tells a reader that it is sending a barrier: Checkpoint, AtCommit.
 	BarrierSent
+	// BacklogPassed tells a reader that a checkpoint has passed the backlog of a join that gets its records.
+	BacklogPassed
 )
 
 // Event is an input of a core. It is a struct, so that a step allocates nothing.

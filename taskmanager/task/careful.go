@@ -19,6 +19,7 @@ const (
 	inPoll      = "the source was reading"
 	inTimer     = "a timer or a window was firing"
 	inWatermark = "a watermark was passing"
+	inBacklog   = "a join was joining an earlier change with its partners"
 	inAsync     = "it is the result of an asynchronous call"
 	inFlush     = "the operator was flushing"
 	inPrepare   = "the operator was preparing a checkpoint"

@@ -59,7 +59,7 @@ func (t *Task) checkpoint(f barriercore.Effect) (next barriercore.Event, err err
 	}
 	s := &snapshot{id: id, ack: &weirpb.CheckpointAck{
 		CheckpointId: uint64(id), Subtask: t.subtask(), Attempt: t.attempt(), Operators: t.operatorSnapshots(),
-		RecordsIn: proto.Uint64(t.meter.own.in), PassedRecord: t.passed, WorkedUids: t.workedUIDs(id),
+		RecordsIn: proto.Uint64(t.meter.own.in), PassedRecord: t.passed, WorkedUids: t.workedUIDs(id), Backlog: t.backlog.pending(),
 		Timings: &weirpb.CheckpointTimings{StartDelayNs: int64(f.StartDelay), AlignmentNs: int64(f.Alignment), Unaligned: f.Barrier.Unaligned, ProcessedBytes: t.processed()},
 	}}
 	t.snapshots[id] = s

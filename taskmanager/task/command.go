@@ -98,9 +98,10 @@ type Command struct {
 	ID       stream.CheckpointID // of Abort, Completed, DeferTimers
 	First    stream.CheckpointID // of Abort; 0 = ID
 	Terminal bool                // of Completed
-	// ClosesPhase, Released and Oldest are of Completed; see coordinator.NotifyCompleted.
+	// ClosesPhase, Released, Paused and Oldest are of Completed; see coordinator.NotifyCompleted.
 	ClosesPhase bool
 	Released    []uint32
+	Paused      []uint32
 	Oldest      stream.CheckpointID
 	Reason      string             // of Abort, Cancel
 	Groups      map[string]int64   // of AlignTime: watermarks by group
@@ -228,5 +229,5 @@ func (t *Task) completed(c Command) error {
 	if c.Terminal {
 		t.phase.to(phaseFinished)
 	}
-	return nil
+	return t.pauseForBacklog(c)
 }

@@ -27,11 +27,17 @@ func (t *Task) linkCommits(source *instance, can *connector.Reader) error {
 
 // markCommit decides whether b leaves the subtask at a commit, and tells the sinks of the chain.
 func (t *Task) markCommit(b *stream.Barrier) error {
-	if t.atSourceCommit != nil {
-		if err := t.stepCore(sourcecore.Event{Kind: sourcecore.BarrierSent, AtCommit: t.atSourceCommit()}); err != nil {
+	if t.reader != nil {
+		atCommit := t.atSourceCommit != nil && t.atSourceCommit()
+		if err := t.stepCore(sourcecore.Event{Kind: sourcecore.BarrierSent, Checkpoint: b.ID, AtCommit: atCommit}); err != nil {
 			return err
 		}
+	}
+	if t.atSourceCommit != nil {
 		b.AtCommit = t.reader.AtCommit()
+	}
+	if t.backlog.pending() { // results of earlier records will follow the barrier
+		b.AtCommit = false
 	}
 	if t.table != nil && !t.table.Status().Loaded { // it has rows that the source has deleted
 		b.AtCommit = false

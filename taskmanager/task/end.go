@@ -25,6 +25,10 @@ func (t *Task) inputEnded() {
 	if t.vertex.Inputs != nil && t.isSource() {
 		return // the input is the enumerator; the reader still has splits
 	}
+	if t.backlog.pending() { // in phase running, no barrier waits for it
+		t.backlog.inputEnded = true
+		return
+	}
 	if t.phase.to(expiring); !t.timersLeft() && !t.hasProcessingTimers() {
 		t.phase.to(ending)
 	}

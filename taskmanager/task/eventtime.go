@@ -181,7 +181,7 @@ func (t *Task) releaseUntimed() (changed bool) {
 // watermarkOf returns the watermark of an operator for the snapshot. The head's is Runtime.Watermark, even if its
 // timers have not all fired.
 func (t *Task) watermarkOf(in *instance) int64 {
-	if in.number == 0 && in.keeper == nil && in.async == nil {
+	if in.number == 0 && in.keeper == nil && in.hold == nil {
 		return t.rt.Watermark
 	}
 	return in.reached
@@ -354,7 +354,7 @@ func (t *Task) passWatermark() error {
 			return err
 		}
 	}
-	if head.async == nil {
+	if head.hold == nil {
 		head.reached = at
 	}
 	if at < watermark.Max || t.phase == running { // else EndOfInput follows
@@ -404,11 +404,11 @@ func (t *Task) finishTimers() (done bool, err error) {
 	return false, err
 }
 
-// sendTime sends an event of event time of operator in. An asynchronous operator delays it until the results of
-// earlier records are emitted.
+// sendTime sends an event of event time of operator in. An asynchronous operator or a Backlog delays it until the
+// results of earlier records are emitted.
 func (t *Task) sendTime(in *instance, e stream.Event) {
-	if in.async != nil {
-		in.async.Hold(e)
+	if in.hold != nil {
+		in.hold(e)
 		return
 	}
 	t.forwardTime(in, e)

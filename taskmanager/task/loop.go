@@ -61,6 +61,7 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 	t.meter.due(t)
 	busy := t.backend != nil && t.advance()
 	busy = t.advanceAsyncs() || busy
+	busy = t.stepBacklog() || busy
 	busy = t.serveQuery() || busy
 	if t.phase != ended && t.mustWait() {
 		stepped, err := t.stepEvents()
@@ -170,13 +171,13 @@ func (t *Task) sourcePaused() bool { return t.time.ahead && t.phase == running &
 
 // mustWait reports whether this turn may handle only barriers. It also updates t.overdraft.
 func (t *Task) mustWait() bool {
-	wait := !t.asyncRoom() || t.backend != nil && t.backend.Full() || t.sourcePaused()
+	wait := !t.asyncRoom() || t.backlog.full() || t.backend != nil && t.backend.Full() || t.sourcePaused()
 	full := !t.outputRoom()
 	if !full {
 		t.overdraft.limit = 0
 	}
 	t.overdraft.active = full && !wait && t.mayOverdraw()
-	t.time.stalled = t.time.stalled || wait || full
+	t.time.stalled = t.time.stalled || wait || full || t.reader != nil && t.reader.Paused()
 	return wait || full && !t.overdraft.active
 }
 

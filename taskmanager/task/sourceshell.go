@@ -69,6 +69,14 @@ func (t *Task) phaseClosed(c Command) error {
 	return t.stepCore(sourcecore.Event{Kind: sourcecore.PhaseClosed, Checkpoint: c.ID, Released: c.Released, Stopped: t.stopped()})
 }
 
+// pauseForBacklog pauses the reader if a completed checkpoint has passed the backlog of a join behind it.
+func (t *Task) pauseForBacklog(c Command) error {
+	if t.reader == nil || t.phase != running || !slices.Contains(c.Paused, uint32(t.chain[0].index)) {
+		return nil
+	}
+	return t.stepCore(sourcecore.Event{Kind: sourcecore.BacklogPassed})
+}
+
 // usesOf returns what the job does with the source that has this index.
 func (t *Task) usesOf(source int) connector.Uses {
 	plan := t.o.Graph.Plan

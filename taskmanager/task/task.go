@@ -57,7 +57,8 @@ type Task struct {
 	consumers  []exchange.Consumer // by input of the vertex
 	outputs    []exchange.Output
 	asyncs     []operator.Asynchronous // of the chain, tail first
-	queries    []Command               // not served yet; see query.go
+	backlog    backlog
+	queries    []Command // not served yet; see query.go
 	head       head
 	stepped    bool         // a Stepper runs the turns
 	releasedBy []string     // of Stream.Then: its own uid, once the first stream has ended; see awaitLater

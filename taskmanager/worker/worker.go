@@ -350,7 +350,8 @@ func (w *Worker) execute(epoch uint64, m *weirpb.ToSubtasks) {
 		w.trimCache(stream.CheckpointID(c.Completed.CheckpointId))
 		w.postIncarnation(c.Completed.Incarnation, task.Command{
 			Kind: task.Completed, ID: stream.CheckpointID(c.Completed.CheckpointId), Terminal: c.Completed.Terminal,
-			ClosesPhase: c.Completed.ClosesPhase, Released: c.Completed.Released, Oldest: stream.CheckpointID(c.Completed.OldestRetained),
+			ClosesPhase: c.Completed.ClosesPhase, Released: c.Completed.Released, Paused: c.Completed.Paused,
+			Oldest: stream.CheckpointID(c.Completed.OldestRetained),
 		})
 	case *weirpb.ToSubtasks_Aborted:
 		w.trimCache(0)

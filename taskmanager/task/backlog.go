@@ -1,0 +1,61 @@
+package task
+
+import "github.com/weirstream/weir/stream"
+
+// This file runs the steps of a join of tables between its records.
+//
+// No barrier waits for these steps, because the snapshot has the rows that are left. But a barrier that
+// passes them is not at a commit, and closes no phase. So the ack tells the coordinator, which pauses the
+// sources until the join has caught up (coordinator/closing.go).
+
+// Backlog has the work that the head has left of earlier records; see joining.Backlog.
+type Backlog interface {
+	// Pending reports whether any work is left.
+	Pending() bool
+	// Full reports whether the head can take no more records. When that begins, it raises Runtime.Attention.
+	Full() bool
+	// Step emits at most a batch of results.
+	Step() error
+	// Hold is as in operator.Asynchronous.
+	Hold(stream.Event)
+}
+
+// backlog is the state of a subtask whose head has a Backlog.
+type backlog struct {
+	Backlog
+	filledOutputs bool // the last step has taken the room of an output
+	inputEnded    bool // the phase expiring begins after the last step
+}
+
+// HasBacklog registers b for the operator, which is keyed. pass forwards an event that b has held.
+func (l *Linker) HasBacklog(b Backlog) (pass func(stream.Event)) {
+	l.t.backlog.Backlog = b
+	l.in.hold = b.Hold
+	l.Lifecycle(b)
+	pass, _ = l.Asynchronous()
+	return pass
+}
+
+func (b *backlog) pending() bool { return b.Backlog != nil && b.Pending() }
+func (b *backlog) full() bool    { return b.Backlog != nil && b.Full() }
+
+// stepBacklog does one step, if there is work and room for its results.
+func (t *Task) stepBacklog() (progress bool) {
+	b := &t.backlog
+	if !b.pending() || t.stopped() || t.draining() || !t.outputRoom() {
+		return false
+	}
+	// Under back pressure, steps and records take turns, because an aligned barrier waits behind the records.
+	if b.filledOutputs {
+		b.filledOutputs = false
+		return true
+	}
+	t.rt.Operator, t.atKey = 0, true
+	t.doing(0, inBacklog)
+	t.rt.Fail(b.Step())
+	b.filledOutputs = !t.outputRoom()
+	if b.inputEnded && !b.Pending() {
+		t.inputEnded()
+	}
+	return true
+}

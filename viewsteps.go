@@ -1,0 +1,44 @@
+package weir
+
+import (
+	"fmt"
+
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/operator/joining"
+	"github.com/weirstream/weir/taskmanager/task"
+)
+
+// This file connects the matchers of both joins of tables with their joining.Backlog.
+
+// stepwiseMatcher is a matcher, which joins a row with its partners in steps. F is the type of the join key.
+type stepwiseMatcher[F comparable, B any] interface {
+	backlogOf() *joining.Backlog
+	// resume does the next step for a row of the backlog, and reports whether that was the last.
+	// on is the current key.
+	resume(on F, row joining.Row, step *joining.Step, out *Collector[B]) (done bool, err error)
+}
+
+func linkBacklog[F comparable, B any](l *task.Linker, m stepwiseMatcher[F, B], keys codec.Key[F], cursor *operator.KeyCursor[F], out *Collector[B]) {
+	resume := func(row joining.Row, step *joining.Step) (bool, error) {
+		on, err := decodeKey(keys, row.JoinKey)
+		if err != nil || !cursor.Set(row.Hash, on) {
+			return false, err
+		}
+		return m.resume(on, row, step, out)
+	}
+	m.backlogOf().Link(resume, l.HasBacklog(m.backlogOf()))
+}
+
+// backlogRow returns the row of a backlog that has the join key on.
+func backlogRow[F comparable](keys codec.Key[F], on F) joining.Row {
+	return joining.Row{Hash: keys.Hash(on), JoinKey: string(keys.Append(nil, on))}
+}
+
+func decodeKey[K comparable](keys codec.Key[K], encoded string) (K, error) {
+	key, _, err := keys.Decode([]byte(encoded))
+	if err != nil {
+		err = fmt.Errorf("decode a key in the backlog of a join: %w", err)
+	}
+	return key, err
+}
