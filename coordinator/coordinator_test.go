@@ -67,7 +67,7 @@ func joinTable(plan *metapb.Plan) {
 //	takeover [reserved=4] [completed=3:e1.n1:a/b,4:…] [terminal] [damaged=4] [pins=t1] [source=no-claim|shared]
 //	deploy attempt=1 [restored=3] · adopt attempt=1 · run [sub=0] · lost · restore [unusable=3] [file=a]
 //	at 12s · decline ckpt=1 sub=1
-//	ack ckpt=1 [sub=0] [runs=a,b] [still=c] [owned=/other] [attempt=1] [unverified]
+//	ack ckpt=1 [sub=0] [runs=a,b] [still=c] [owned=/other] [attempt=1] [unverified] [backlog: in the join of "new table"]
 //	ended · committed ckpt=1 [sub=0] · job-ended state=FINISHED [discard] · stop
 //	request [t=t1] [kind=checkpoint|full|savepoint|stop] [drain] · unpinned ckpt=1 [t=t1] [keep]
 //	pin ckpt=1 [t=job:x] · source-found
@@ -328,6 +328,7 @@ func (h *harness) fromSubtasks(d *datadriven.TestData, id stream.CheckpointID) [
 					Results: []*metapb.Result{{Name: "n", Value: &metapb.Result_Sum{Sum: 5}}},
 				}}}}}
 			a.Unverified, a.Unrepaired = d.HasArg("unverified"), text(d, "unrepaired", "")
+			a.Backlog = d.HasArg("backlog") && x.Subtask.Vertex == 2
 			if still := text(d, "still", ""); still != "" {
 				a.StillReads = strings.Split(still, ",")
 			}
@@ -436,6 +437,9 @@ func describe(effect Effect) string {
 		}
 		if e.ClosesPhase {
 			s += fmt.Sprintf(", closes a phase, releases %v", e.Released)
+		}
+		if len(e.Paused) > 0 {
+			s += fmt.Sprint(", pauses ", e.Paused)
 		}
 		return s
 	case DeletePointers:

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
+	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -35,7 +36,9 @@ func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOpti
 // newChangeSink returns a ChangeSink. namer is the function with which the program has named the key.
 func newChangeSink[K comparable, V any](db Database, table, namer string, opts []SinkOption) *sink[stream.Change[K, V]] {
 	key, keyErr := keyColumns(db, reflect.TypeFor[K](), namer, newSinkConfig(opts).keys)
-	rest, err := columnsOf(reflect.TypeFor[V]())
+	var rest columns
+	var err error
+	rest.names, rest.fields, err = rowtype.ColumnsBesideKey(reflect.TypeFor[V]())
 	if err == nil {
 		err = rest.supported(db, reflect.TypeFor[V](), valuerType)
 	}

@@ -34,12 +34,15 @@ const (
 const bankTables = `
 CREATE TABLE accounts (id bigint PRIMARY KEY, branch bigint NOT NULL, cents bigint NOT NULL);
 CREATE TABLE deposits (id bigint PRIMARY KEY, account bigint NOT NULL REFERENCES accounts ON DELETE CASCADE, cents bigint NOT NULL);
+CREATE TABLE owners (account bigint REFERENCES accounts, customer bigint, PRIMARY KEY (account, customer));
 CREATE TABLE history (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, note text NOT NULL);`
 
 const bankSetup = bankTables + `
 ALTER TABLE history REPLICA IDENTITY FULL;
 INSERT INTO accounts SELECT i, i % 40, 1000 FROM generate_series(1, 100) i;
 INSERT INTO deposits SELECT i, 1 + i % 100, 1000 FROM generate_series(1, 400) i;
+INSERT INTO owners SELECT 1 + i % 100, i % 7 FROM generate_series(1, 150) i;
+INSERT INTO owners SELECT 2, i FROM generate_series(100, 700) i; -- more partners than one step joins
 INSERT INTO history (note) VALUES ('');
 CREATE PROCEDURE long_transfer(entries int, bytes int) LANGUAGE sql AS $$
 	UPDATE accounts SET cents = cents - 1 WHERE id = 1;
@@ -48,16 +51,17 @@ CREATE PROCEDURE long_transfer(entries int, bytes int) LANGUAGE sql AS $$
 $$;
 CREATE SCHEMA target;
 SET LOCAL search_path = target;
-CREATE TABLE branches (id bigint PRIMARY KEY, cents bigint NOT NULL, deposits bigint NOT NULL, largest bigint NOT NULL);` + bankTables
+CREATE TABLE branches (id bigint PRIMARY KEY, cents bigint NOT NULL, deposits bigint NOT NULL, largest bigint NOT NULL);
+CREATE TABLE regions (LIKE branches INCLUDING ALL);` + bankTables
 
 // bankScript is pgbench's transaction. It opens, moves or closes a deposit, and may move an account to
-// another branch. It locks one account and then one deposit, so there is no deadlock.
+// another branch or change its owners. It locks one account and then one deposit, so there is no deadlock.
 const bankScript = `
 \set account random(1, 100)
 \set deposit random(1, 500)
 \set branch random(0, 39)
 \set cents random(1, 1000)
-\set kind random(1, 5)
+\set kind random(1, 6)
 BEGIN;
 UPDATE accounts SET cents = cents - :cents WHERE id = :account;
 INSERT INTO history (note) VALUES ('');
@@ -67,19 +71,26 @@ DELETE FROM deposits WHERE id = :deposit RETURNING cents AS refund \gset
 UPDATE accounts SET cents = cents + :refund WHERE id = :account;
 \elif :kind = 2
 UPDATE accounts SET branch = :branch WHERE id = :account;
+\elif :kind = 3
+INSERT INTO owners VALUES (:account, :branch % 7) ON CONFLICT DO NOTHING;
+DELETE FROM owners WHERE account = :account AND customer = :cents % 7;
 \endif
 COMMIT;
 `
 
-// bankAudit reads the target in one snapshot: its version, its total, and the wrong rows of the view.
+// bankAudit reads the target in one snapshot: its version, its total, and the wrong rows of the views.
 const bankAudit = `
 WITH want AS (
 	SELECT branch, sum(d.cents), count(*), max(d.cents) FROM target.deposits d LEFT JOIN target.accounts a ON a.id = account GROUP BY branch
+), by_region AS (
+	SELECT customer % 10 AS region, sum(cents), count(*), max(cents) FROM target.deposits JOIN target.owners USING (account) GROUP BY 1
 )
 SELECT (SELECT count(*) FROM target.history),
 	(SELECT coalesce(sum(cents), 0) FROM target.accounts) + (SELECT coalesce(sum(cents), 0) FROM target.deposits),
 	(SELECT coalesce(string_agg(format('%s for %s', got, want), ', '), '')
-		FROM target.branches got FULL JOIN want ON id = branch WHERE got::text IS DISTINCT FROM want::text)`
+		FROM target.branches got FULL JOIN want ON id = branch WHERE got::text IS DISTINCT FROM want::text) ||
+	(SELECT coalesce(string_agg(format('%s for region %s', got, want), ', '), '')
+		FROM target.regions got FULL JOIN by_region want ON id = region WHERE got::text IS DISTINCT FROM want::text)`
 
 // bank is a database, a cluster that runs jobs/bank, and a reader that checks the job's target.
 type bank struct {
@@ -151,7 +162,7 @@ func (b *bank) audit(ctx context.Context) error {
 		case total != min(version, 1)*bankTotal: // the target is empty until the load is published
 			return fmt.Errorf("version %d of the target has the total %d", version, total)
 		case wrong != "":
-			return fmt.Errorf("in version %d of the target, the view has %s", version, wrong)
+			return fmt.Errorf("in version %d of the target, the views have %s", version, wrong)
 		case version > last:
 			b.version.Store(version)
 			b.states.Add(1)
@@ -207,8 +218,8 @@ func (b *bank) finish() {
 		return b.number("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") == 0
 	})
 	b.awaitVersion(0)
-	for _, table := range []string{"accounts", "deposits", "history"} {
-		const differences = "SELECT count(*) FROM %s s FULL JOIN target.%[1]s t USING (id) WHERE s::text IS DISTINCT FROM t::text"
+	for _, table := range []string{"accounts", "deposits", "history", "owners"} {
+		const differences = "SELECT count(*) FROM ((TABLE %s EXCEPT TABLE target.%[1]s) UNION ALL (TABLE target.%[1]s EXCEPT TABLE %[1]s)) AS rows"
 		if n := b.number(fmt.Sprintf(differences, table)); n > 0 {
 			b.T.Errorf("%d rows of %s differ from the source", n, table)
 		}

@@ -22,8 +22,8 @@ var (
 	transactionsRate  = flag.Int("transactions-rate", 0, "run TestCommitLatency with this `number` of transactions a second")
 )
 
-// TestTransactions lets pgbench move money between two tables, while a reader checks their copy and a
-// view of them. After each fault, the target must reach a later state of the source.
+// TestTransactions lets pgbench move money between two tables, while a reader checks their copy and
+// views of them, one through a link table. After each fault, the target must reach a later state of the source.
 //
 // A seed fixes the settings and the order of the faults, but not the timing. For a long run, use:
 //

@@ -47,12 +47,6 @@ func newDatabase(keys int64, pace time.Duration) *database {
 
 // commit adds a transaction of n changes. Their kinds and old rows are as unreliable as a source's may be.
 func (db *database) commit(r *rand.Rand, n int) {
-	db.mu.Lock()
-	defer db.mu.Unlock()
-	var state tables
-	for _, rows := range db.states[len(db.log)] {
-		state = append(state, maps.Clone(rows))
-	}
 	changes := make([]logged, n)
 	for i := range changes {
 		l := logged{r.IntN(baseTables), change{Key: r.Int64N(db.keys)}}
@@ -62,8 +56,21 @@ func (db *database) commit(r *rand.Rand, n int) {
 		l.Change.Kind = oneOf(r, weir.Insert, weir.Insert, weir.Update, weir.Update, weir.Delete)
 		l.Change.Row = row{r.Int64N(db.keys) + null, r.Int64N(9)}
 		l.Change.Old = oneOf(r, nil, &row{1, 1})
-		l.applyTo(state)
 		changes[i] = l
+	}
+	db.add(changes...)
+}
+
+// add commits a transaction.
+func (db *database) add(changes ...logged) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	var state tables
+	for _, rows := range db.states[len(db.log)] {
+		state = append(state, maps.Clone(rows))
+	}
+	for _, l := range changes {
+		l.applyTo(state)
 	}
 	db.log = append(db.log, changes)
 	db.states = append(db.states, state)

@@ -6,6 +6,7 @@
 // operators, kills, rescales, reloads and upgrades (run_test.go). Its target (target_test.go) must equal a
 // batch computation that uses no code of Weir (batch_test.go): with whole transactions after each of them,
 // and with overtaking barriers in the end. In types_test.go, upgrades also change the type of a table's rows.
+// Most seeds make the steps of joins small, so that barriers pass their backlogs; steps_test.go has rows with many partners.
 //
 //	go test ./integration/views -run TestSeeds -timeout 0 -seeds 10000
 //

@@ -97,6 +97,13 @@ func (g *target) has(want tables) bool {
 	return g.equals(want)
 }
 
+func (g *target) hasRow(table int, key int64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, ok := g.rows[table][key]
+	return ok
+}
+
 func (g *target) published() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -105,6 +105,11 @@ var storedFormats = []storedFormat{
 		commit: "4bf68866",
 		test:   "weir.TestReloadGolden", literal: "struct{Number uint64;Swept bool}",
 	}}},
+	{name: "the backlog of a join of tables", versions: []formatVersion{{
+		commit:  "b0423bcc",
+		written: "while a row with many partners is joined",
+		test:    "operator/joining.TestBacklogGolden", literal: "JoinKey string;",
+	}}},
 	{name: "the manifest of [an export](reference/export.md)", versions: []formatVersion{{
 		number: "1", commit: "b23e38df", constants: []string{"internal/snapshot/tables.manifestVersion"},
 		written: "by default",

@@ -20,7 +20,7 @@ import (
 // The names of the enums, in the order of their values.
 var (
 	eventNames = strings.Fields(`- started turn notified drained phase-closed received polled splits-paused times-observed
-		result-known reported backlog-known splits-known phase-known load-known swept barrier-sent`)
+		result-known reported backlog-known splits-known phase-known load-known swept barrier-sent backlog-passed`)
 	effectNames = strings.Fields(`- report-status send-report add-splits end-splits resume send broadcast end next-phase
 		observe-times ask-result ask-backlog ask-splits ask-phase ask-loaded sweep`)
 	messageNames = strings.Fields("- assignment no-more-splits load-assigned phase-assigned phase-opened watermark idle resumed")

@@ -23,8 +23,9 @@ type Backlog interface {
 // backlog is the state of a subtask whose head has a Backlog.
 type backlog struct {
 	Backlog
-	filledOutputs bool // the last step has taken the room of an output
-	inputEnded    bool // the phase expiring begins after the last step
+	// nextStepAt is the number of processed records at which the next step is due; 0: it is due now.
+	nextStepAt uint64
+	inputEnded bool // the phase expiring begins after the last step
 }
 
 // HasBacklog registers b for the operator, which is keyed. pass forwards an event that b has held.
@@ -39,23 +40,29 @@ func (l *Linker) HasBacklog(b Backlog) (pass func(stream.Event)) {
 func (b *backlog) pending() bool { return b.Backlog != nil && b.Pending() }
 func (b *backlog) full() bool    { return b.Backlog != nil && b.Full() }
 
-// stepBacklog does one step, if there is work and room for its results.
+// stepBacklog does one step, if it is due and there is room for its results. A batch of records comes between two
+// steps, unless the input pauses, because an aligned barrier waits behind those records.
 func (t *Task) stepBacklog() (progress bool) {
 	b := &t.backlog
 	if !b.pending() || t.stopped() || t.draining() || !t.outputRoom() {
 		return false
 	}
-	// Under back pressure, steps and records take turns, because an aligned barrier waits behind the records.
-	if b.filledOutputs {
-		b.filledOutputs = false
-		return true
+	if t.meter.own.in < b.nextStepAt && !b.Full() {
+		return false
 	}
 	t.rt.Operator, t.atKey = 0, true
 	t.doing(0, inBacklog)
 	t.rt.Fail(b.Step())
-	b.filledOutputs = !t.outputRoom()
+	b.nextStepAt = t.meter.own.in + stream.MaxBatch
 	if b.inputEnded && !b.Pending() {
 		t.inputEnded()
 	}
 	return true
+}
+
+// inputPaused makes the next step due. It reports whether that step has waited for records.
+func (b *backlog) inputPaused() (waited bool) {
+	waited = b.nextStepAt != 0
+	b.nextStepAt = 0
+	return waited
 }

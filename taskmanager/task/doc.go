@@ -10,7 +10,8 @@
 //
 //  1. read the clock;
 //  2. if Runtime.Attention is set, handle the commands in the mailbox and check the outputs;
-//  3. do one slice of the backend's copying, serve one query, and emit results of asynchronous operators;
+//  3. do one slice of the backend's copying, serve one query, and emit results of asynchronous operators, or
+//     of a step of a join (backlog.go);
 //  4. if every output has room: fire a slice of the due timers, or process one batch of records;
 //  5. flush batches that have waited long enough.
 //

@@ -102,7 +102,7 @@ func (t *Task) turn() (progress bool, wait time.Duration, err error) {
 		if stepped, headWait, err = t.head.step(); err != nil {
 			return false, 0, err
 		}
-		progress = progress || stepped
+		progress = stepped || t.backlog.inputPaused() || progress
 	case expiring:
 		var stepped bool
 		if stepped, err = t.expire(); err != nil {

@@ -27,6 +27,14 @@ func Columns(t reflect.Type) (names []string, fields []int, err error) {
 	return names, fields, Different(names)
 }
 
+// ColumnsBesideKey is Columns for the row of a change, whose key has columns of its own. So the row may be struct{}.
+func ColumnsBesideKey(t reflect.Type) (names []string, fields []int, err error) {
+	if t.Kind() == reflect.Struct && t.NumField() == 0 {
+		return nil, nil, nil
+	}
+	return Columns(t)
+}
+
 // Different returns an error if a name occurs twice.
 func Different(names []string) error {
 	seen := map[string]bool{}

@@ -23,8 +23,8 @@ type AnyTable interface{ configured() config }
 type TableOf[K comparable, V any] struct{ config config }
 
 // Of describes a table for Tables. table is its name as the catalogue has it, without quotes, and
-// may begin with its schema and a dot. V is a struct whose fields name columns, as for sqltable.Scan.
-// K is the type of the primary key: a struct like V if that has several columns. Changes have their
+// may begin with its schema and a dot. V is a struct whose fields name columns, as for sqltable.Scan,
+// or struct{} if only the key is needed. K is the type of the primary key: a struct like V if that has several columns. Changes have their
 // old rows if the table has REPLICA IDENTITY FULL.
 func Of[K comparable, V any](table string, opts ...Option) *TableOf[K, V] {
 	c := config{name: table, chunkRows: defaultChunkRows, decode: decodeChange[K, V]}

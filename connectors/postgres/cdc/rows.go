@@ -36,7 +36,7 @@ func scans(t reflect.Type) bool { return reflect.PointerTo(t).Implements(scanner
 
 func mappingOf(key, row reflect.Type) (m mapping, err error) {
 	m.key.of, m.row.of = key, row
-	if m.row.names, m.row.indexes, err = rowtype.Columns(row); err != nil {
+	if m.row.names, m.row.indexes, err = rowtype.ColumnsBesideKey(row); err != nil {
 		return m, err
 	}
 	if key.Kind() == reflect.Struct && key != timeType && !scans(key) {

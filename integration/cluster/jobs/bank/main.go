@@ -1,5 +1,5 @@
-// Command bank copies the tables accounts, deposits and history of PostgreSQL to the schema target in
-// whole transactions, together with a view of the deposits by branch.
+// Command bank copies the tables accounts, deposits, history and owners of PostgreSQL to the schema target
+// in whole transactions, together with views of the deposits by branch and, through the link table owners, by region.
 package main
 
 import (
@@ -19,6 +19,7 @@ type (
 	deposit struct{ Account, Cents int64 }
 	entry   struct{ Note string }
 	holding struct{ Branch, Cents int64 }
+	owner   struct{ Account, Customer int64 }
 	branch  struct {
 		Cents    int64 `aggregate:"sum"`
 		Deposits int64 `aggregate:"count"`
@@ -40,7 +41,8 @@ func build(env *weir.Env) error {
 	a := cdc.Of[int64, account]("accounts", cdc.ChunkRows(20))
 	d := cdc.Of[int64, deposit]("deposits", cdc.ChunkRows(100))
 	h := cdc.Of[int64, entry]("history")
-	log := env.From("bank", cdc.Tables(postgres.Database(*from), "bank", a, d, h))
+	o := cdc.Of[owner, struct{}]("owners")
+	log := env.From("bank", cdc.Tables(postgres.Database(*from), "bank", a, d, h, o))
 
 	accounts := weir.AsTable("account-rows", log.Pick("accounts", a))
 	deposits := weir.AsTable("deposit-rows", log.Pick("deposits", d))
@@ -56,16 +58,28 @@ func build(env *weir.Env) error {
 		Join("holdings", accounts, func(_ int64, d deposit) (int64, bool) { return d.Account, true },
 			func(d deposit, a account) holding { return holding{a.Branch, d.Cents} }).
 		GroupBy("branches", func(_ int64, h holding) (int64, branch) { return h.Branch, branch{Cents: h.Cents, Largest: h.Cents} })
+	owners := weir.AsTable("owner-rows", log.Pick("owners", o))
+	regions := weir.JoinOn("owned", deposits, owners,
+		func(_ int64, d deposit) (int64, bool) { return d.Account, true },
+		func(o owner, _ struct{}) (int64, bool) { return o.Account, true },
+		func(d deposit, _ struct{}) int64 { return d.Cents }).
+		GroupBy("regions", func(k weir.Pair[int64, owner], cents int64) (int64, branch) {
+			return k.Right.Customer % 10, branch{Cents: cents, Largest: cents}
+		})
 
 	toAccounts := sqltable.Into[int64, account]("target.accounts", "id")
 	toDeposits := sqltable.Into[int64, deposit]("target.deposits", "id")
 	toHistory := sqltable.Into[int64, entry]("target.history", "id")
 	toBranches := sqltable.Into[int64, branch]("target.branches", "id")
+	toOwners := sqltable.Into[owner, struct{}]("target.owners", "account", "customer")
+	toRegions := sqltable.Into[int64, branch]("target.regions", "id")
 	accounts.Changes().Map("write-accounts", toAccounts.Write).
 		Union(deposits.Changes().Map("write-deposits", toDeposits.Write)).
 		Union(history.Changes().Map("write-history", toHistory.Write)).
 		Union(branches.Changes().Map("write-branches", toBranches.Write)).
-		To("target", sqltable.Transactions(postgres.Database(*to), toAccounts, toDeposits, toHistory, toBranches))
+		Union(owners.Changes().Map("write-owners", toOwners.Write)).
+		Union(regions.Changes().Map("write-regions", toRegions.Write)).
+		To("target", sqltable.Transactions(postgres.Database(*to), toAccounts, toDeposits, toHistory, toBranches, toOwners, toRegions))
 	return nil
 }
 
