@@ -37,6 +37,11 @@ func joinByRow(left, right *rowTable, uid string) *rowTable {
 	return left.Join(uid, right, func(_ uint64, v int64) (uint64, bool) { return uint64(v), true }, func(l, r int64) int64 { return l + r })
 }
 
+func joinOnRow(left, right *rowTable, uid string) *weir.Table[weir.Pair[uint64, uint64], int64] {
+	on := func(_ uint64, v int64) (uint64, bool) { return uint64(v), true }
+	return weir.JoinOn(uid, left, right, on, on, func(l, r int64) int64 { return l + r })
+}
+
 func anyRow(uint64, int64) bool { return true }
 
 type allAggregates struct {
@@ -171,6 +176,22 @@ func TestJoinTableWithView(t *testing.T) {
 	}
 }
 
+// TestRowsWithoutFields: each operator takes and returns struct{}. The view has the keys that some row refers to.
+func TestRowsWithoutFields(t *testing.T) {
+	type none = struct{}
+	var got []weir.Change[uint64, none]
+	weirtest.Run(t, func(env *weir.Env) error {
+		rows := weir.AsTable("rows", env.FromSlice("changes", []rowChange{{Key: 1, Row: 2}, {Key: 2, Row: 2}, {Key: 3, Row: 9}}))
+		keys := rows.Map("keys", func(uint64, int64) none { return none{} }, weir.Queryable)
+		distinct := rows.GroupBy("distinct", func(_ uint64, v int64) (uint64, none) { return uint64(v), none{} })
+		distinct.Join("known", keys, func(k uint64, _ none) (uint64, bool) { return k, true }, func(none, none) none { return none{} }).Changes().Discard("end")
+		return nil
+	}, weirtest.Capture("end", &got)).Wait()
+	if len(got) == 0 || slices.ContainsFunc(got, func(c weir.Change[uint64, none]) bool { return c.Key != 2 || c.Kind == weir.Delete }) {
+		t.Errorf("got %v, want the key 2", got)
+	}
+}
+
 // TestViewsRefused: planning says what a view or a sink of whole transactions can't do.
 func TestViewsRefused(t *testing.T) {
 	type untagged struct{ Sum int64 }
@@ -179,6 +200,8 @@ func TestViewsRefused(t *testing.T) {
 		"needs a uid":             func(a, _ *rowTable) { a.Filter("", anyRow) },
 		"function is nil":         func(a, _ *rowTable) { a.Filter("f", nil) },
 		"is nil or comes from":    func(a, _ *rowTable) { joinByRow(a, nil, "j") },
+		"comes from another call": func(a, _ *rowTable) { joinOnRow(a, nil, "j") },
+		`uid "b" is used twice`:   func(a, b *rowTable) { joinOnRow(a, b, "b") },
 		`uid "a" is used twice`:   func(a, b *rowTable) { joinByRow(a, b, "a") },
 		"TTL, which does nothing": func(a, _ *rowTable) { a.Filter("f", anyRow, weir.TTL(time.Hour)) },
 		"needs a tag": func(a, _ *rowTable) {

@@ -37,7 +37,7 @@
 // again (job.Reload), its operator waits in the same way, and then deletes the rows of earlier loads.
 //
 // Read message.go first, then step.go, reader.go, enumerator.go and table.go. commits.go has
-// the pause of a reader for a sink of whole transactions.
+// the pause of a reader for a sink of whole transactions, and for the backlog of a join.
 //
 // This package is not for import.
 package sourcecore
