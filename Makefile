@@ -147,9 +147,9 @@ changes:
 		-changes-seeds $(or $(SEEDS),$(if $(SEED),1,20)) -changes-postgres $(or $(POSTGRES),18)
 
 transactions:
-	$(SOAK) -run '^Test$(if $(MIB)$(RATE),(LargeTransaction|CommitLatency),Transactions)$$' ./integration/cluster -parallel 2 \
+	$(SOAK) -run '^Test$(if $(MIB)$(RATE)$(PARTNERS),(LargeTransaction|CommitLatency|ManyPartners),Transactions)$$' ./integration/cluster -parallel 2 \
 		-transactions-seed $(or $(SEED),1) -transactions-seeds $(or $(SEEDS),$(if $(SEED),1,20)) \
-		-transactions-mib $(or $(MIB),0) -transactions-rate $(or $(RATE),0)
+		-transactions-mib $(or $(MIB),0) -transactions-rate $(or $(RATE),0) -transactions-partners $(or $(PARTNERS),0)
 
 orphans:
 	WEIR_TEST_LOSSES=$(or $(LOSSES),84) $(SOAK) -run TestNoOrphans/pebble ./integration/local

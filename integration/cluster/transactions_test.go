@@ -16,10 +16,11 @@ import (
 )
 
 var (
-	transactionsSeed  = flag.Uint64("transactions-seed", 1, "the first seed of TestTransactions")
-	transactionsSeeds = flag.Uint64("transactions-seeds", 1, "number of seeds of TestTransactions")
-	transactionsMiB   = flag.Int("transactions-mib", 0, "run TestLargeTransaction with a transaction of this `size`")
-	transactionsRate  = flag.Int("transactions-rate", 0, "run TestCommitLatency with this `number` of transactions a second")
+	transactionsSeed     = flag.Uint64("transactions-seed", 1, "the first seed of TestTransactions")
+	transactionsSeeds    = flag.Uint64("transactions-seeds", 1, "number of seeds of TestTransactions")
+	transactionsMiB      = flag.Int("transactions-mib", 0, "run TestLargeTransaction with a transaction of this `size`")
+	transactionsRate     = flag.Int("transactions-rate", 0, "run TestCommitLatency with this `number` of transactions a second")
+	transactionsPartners = flag.Int("transactions-partners", 0, "run TestManyPartners with this `number` of partners")
 )
 
 // TestTransactions lets pgbench move money between two tables, while a reader checks their copy and
@@ -72,6 +73,39 @@ func TestLargeTransaction(t *testing.T) {
 		*transactionsMiB, time.Since(committed).Round(time.Second), memoryMiB, peak)
 	if peak > 2*memoryMiB {
 		t.Error("the worker has taken more than twice its memory")
+	}
+	b.finish()
+}
+
+// TestManyPartners changes rows that have more partners than fit into the memory of the only worker.
+func TestManyPartners(t *testing.T) {
+	if *transactionsPartners == 0 {
+		t.Skip("make transactions PARTNERS=1000000 runs it")
+	}
+	const memoryMiB = 256
+	b := newBank(t, 1, harness.Layout{TaskManagers: 1, Slots: 2, Memory: fmt.Sprint(memoryMiB, "m")})
+	b.exec(fmt.Sprintf("INSERT INTO accounts VALUES (101, 1, 0); INSERT INTO deposits SELECT 1000 + i, 101, 0 FROM generate_series(1, %d) i", *transactionsPartners))
+	b.startPgbench(20)
+	b.submit("-p", "2", "-D", "execution.checkpointing.interval=1s")
+	b.awaitVersion(1)
+	for _, statement := range []string{"UPDATE accounts SET branch = 2 WHERE id = 101", "INSERT INTO owners VALUES (101, 1)"} {
+		before := b.Describe(b.id)
+		b.exec(statement)
+		committed := time.Now()
+		b.awaitVersion(1)
+		b.CheckUnharmed(before, statement)
+		var durations []int64
+		for _, c := range b.Describe(b.id).Checkpoints.Recent {
+			if c.TriggeredAt.After(committed) {
+				durations = append(durations, c.DurationMS)
+			}
+		}
+		peak := memoryPeak(t, harness.WorkerPID(t, before)) >> 20
+		t.Logf("%s: published after %v, with checkpoints of %v ms; the worker has %d MiB, and its peak RSS is %d MiB",
+			statement, time.Since(committed).Round(time.Second), durations, memoryMiB, peak)
+		if peak > 2*memoryMiB {
+			t.Error("the worker has taken more than twice its memory")
+		}
 	}
 	b.finish()
 }

@@ -41,7 +41,7 @@ type queued struct {
 //
 // A step joins the present version of a row with the present versions of its partners, so the backlog need
 // not keep changes, nor their order. If a row changes after its first step, it is queued once more. The
-// steps under way continue, so all partners get new results even if the row never stops changing.
+// steps in progress continue, so all partners get new results even if the row never stops changing.
 type Backlog struct {
 	rt     *operator.Runtime
 	stored *operator.OperatorList[unfinished]

@@ -46,7 +46,7 @@
 // # Joins of tables
 //
 // Package weir has the operators that join tables. Their Backlog (backlog.go) keeps the rows whose changes
-// are joined in steps. It is operator state, because a restored subtask must know at once whether it has any.
+// are joined in steps. It is operator state, because a restored subtask must know immediately whether it has any.
 //
 // The package uses no goroutine, I/O or clock: the subtask's loop calls everything. It
 // allocates no memory for a record, except for decoding records with pointers.
