@@ -189,6 +189,10 @@ type Operator struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`           // source, transform or sink
 	From string `json:"from,omitempty"` // uid of its predecessor in the chain; "" for the first
+	// View is set for the operators of a weir.Table: "table", "filter", "map", "join", "left join" or
+	// "group by". A join or grouping has several stages. The last has the uid that the program gave,
+	// and the others add "#" and a word to it.
+	View string `json:"view,omitempty"`
 }
 
 // Input is an edge from another vertex.

@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
@@ -47,7 +48,7 @@ func vertex(g *job.Graph, v job.Vertex) api.Vertex {
 	for _, i := range v.Operators {
 		op := g.Plan.Operators[i]
 		o := api.Operator{
-			UID: op.Uid, Name: op.Name, Kind: kindName(op.Kind),
+			UID: op.Uid, Name: op.Name, Kind: kindName(op.Kind), View: viewName(op.View),
 		}
 		if len(uids) > 0 { // a chained operator has one input
 			o.From = uids[int(op.Inputs[0].From)]
@@ -66,6 +67,16 @@ func vertex(g *job.Graph, v job.Vertex) api.Vertex {
 		})
 	}
 	return out
+}
+
+// viewName returns api.Operator.View. It leaves out the details that the plan has for upgrades.
+func viewName(view string) string {
+	for _, name := range []string{job.ViewTable, job.ViewFilter, job.ViewMap, job.ViewJoin, job.ViewLeftJoin, job.ViewGroup} {
+		if strings.HasPrefix(view, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 var distributions = map[metapb.Distribution]string{

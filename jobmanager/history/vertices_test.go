@@ -195,3 +195,17 @@ func BenchmarkVertices(b *testing.B) {
 		h.Vertices(time.Time{}, x, nil)
 	}
 }
+
+// TestViewsOfOperators checks that the operators of tables say what they do, without the details of the plan.
+func TestViewsOfOperators(t *testing.T) {
+	for planned, want := range map[string]string{
+		"": "", "transactions": "", "table": "table", "filter": "filter", "map to 1f": "map",
+		"join": "join", "join to 1f": "join", "left join to 1f": "left join", "group by Cents sum": "group by",
+	} {
+		g := graph(t)
+		g.Plan.Operators[3].View = planned
+		if got := Planned(g).Vertices[1].Operators[0].View; got != want {
+			t.Errorf("an operator with the view %q has %q, want %q", planned, got, want)
+		}
+	}
+}

@@ -712,6 +712,7 @@ export interface Operator {
   kind: string;
   name: string;
   uid: string;
+  view?: string;
 }
 
 export interface Operator2 {
