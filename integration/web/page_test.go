@@ -105,7 +105,7 @@ func TestPage(t *testing.T) {
 		id := c.Submit("-p", "1", shop(t), "--", "-name", "backfill", "-trouble", "backfill")
 		d.open(t, "/jobs/"+id)
 		d.awaitShown(t, expectation{bottleneckNote, 1, []string{"Sink archive has been waiting", "on host"}})
-		d.awaitShown(t, expectation{".node.limit .sink", 1, []string{"archive", "waits"}})
+		d.awaitShown(t, expectation{".node.limit .chained", 1, []string{"archive", "waits"}})
 		d.awaitShown(t, expectation{".graph", 1, []string{"waits for past", "results"}})
 		d.checkNoProblems(t)
 		c.Must("cancel", id)
@@ -119,6 +119,7 @@ func TestPage(t *testing.T) {
 		d.checkNoProblems(t)
 		c.Must("cancel", id)
 	})
+	t.Run("graph of views", func(t *testing.T) { d.checkGraphOfViews(t, c) })
 	id := c.Submit("-p", "2", shop(t), "--", "-trouble", "panic", "-rate", "20000", "-begin", now(),
 		"-once", filepath.Join(dir, "once"))
 	t.Run("restart", func(t *testing.T) {

@@ -40,13 +40,14 @@ func main() { weir.Main(build, weir.Checkpoint(2*time.Second)) }
 
 func build(env *weir.Env) error {
 	flags := flag.NewFlagSet("shop", flag.ContinueOnError)
-	trouble := flags.String("trouble", "", "slow-sink, skewed-key, stuck-split, late, backfill or panic")
+	trouble := flags.String("trouble", "", "slow-sink, skewed-key, stuck-split, late, backfill, panic, or with -rentals slow-join")
 	perSecond := flags.Float64("rate", 20_000, "`orders` a second")
 	begin := flags.Int64("begin", 1767225600, "time of the first order in `seconds` since 1970")
 	once := flags.String("once", "", "`file` that the panic leaves behind, so that the job panics only once")
 	operators := flags.Int("operators", 0, "`number` of extra operators that do nothing")
 	name := flags.String("name", "orders", "`name` of the job")
 	ledgerDir := flags.String("ledger", "", "run the job of ledger.go in this `folder` instead")
+	rentals := flags.Bool("rentals", false, "run the job of rentals.go instead")
 	if err := env.ParseFlags(flags); err != nil {
 		return err
 	}
@@ -57,6 +58,10 @@ func build(env *weir.Env) error {
 	}
 	if *ledgerDir != "" {
 		buildLedger(env, *ledgerDir)
+		return nil
+	}
+	if *rentals {
+		buildRentals(env, *perSecond, *trouble == "slow-join")
 		return nil
 	}
 	start := time.Unix(*begin, 0)

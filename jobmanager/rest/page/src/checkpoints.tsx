@@ -29,7 +29,7 @@ export function CheckpointStrip({ id, open }: { id: string; open?: number }) {
             <Strip id={id} of={all} open={open} />
             <p class="note">
               The last {all.length}; the tallest took {span(largest)}
-              {last && `, the newest ${span(last.duration)}, with ${bytes(last.bytes)} of state`}.
+              {last && `, the newest ${span(last.duration)}, ${last.failed ? "and failed" : `with ${bytes(last.bytes)} of state in storage`}`}.
             </p>
             <details>
               <summary>as a table</summary>
@@ -41,7 +41,7 @@ export function CheckpointStrip({ id, open }: { id: string; open?: number }) {
                   { name: "checkpoint", text: true, of: (c) => <a href={to(["jobs", id, "checkpoints"], { checkpoint: String(c.id) })}>{c.id}</a> },
                   { name: "begun", of: (c) => clock(c["triggered-at"]) },
                   { name: "took", of: (c) => (c.failed ? "failed" : span(c.duration)) },
-                  { name: "state size", of: (c) => bytes(c.bytes) },
+                  { name: "state in storage", of: (c) => bytes(c.bytes) },
                 ]}
               />
             </details>
@@ -128,7 +128,7 @@ function History({ of, open }: { of: Checkpoint[]; open: number | undefined }) {
         { name: "status", text: true, of: (c) => <State name={c.status} /> },
         { name: "begun", of: (c) => clock(c["triggered-at"]) },
         { name: "took", of: (c) => span(c.duration) },
-        { name: "state size", of: (c) => bytes(c.bytes) },
+        { name: "state in storage", of: (c) => bytes(c.bytes) },
         { name: "new", of: (c) => bytes(c["new-bytes"]) },
         { name: "subtasks", of: (c) => `${c.acked} of ${c.subtasks}` },
         { name: "", of: (c) => (c.id === open ? "" : <Compare id={c.id} />) },
@@ -161,7 +161,7 @@ function One({ job, id, other, slowest }: { job: string; id: number; other: numb
                 ["status", <State name={c.status} />],
                 ["kind", c.kind],
                 ["took", span(c.duration)],
-                ["state", bytes(c.bytes)],
+                ["state in storage", bytes(c.bytes)],
                 ["new", bytes(c["new-bytes"])],
                 ["records in it", c["in-flight-bytes"] ? bytes(c["in-flight-bytes"]) : null],
                 ["folder", c.path && <code>{c.path}</code>],
@@ -271,8 +271,8 @@ function Difference({ job, one, other }: { job: string; one: CheckpointDetails; 
           id={(uid) => uid}
           columns={[
             { name: "operator", text: true, of: (uid) => <Name text={uid} /> },
-            { name: `state in ${one.id}`, of: (uid) => bytes(sum(one, uid, "bytes")) },
-            { name: `in ${c.id}`, of: (uid) => bytes(sum(c, uid, "bytes")) },
+            { name: `stored in ${one.id}`, of: (uid) => bytes(sum(one, uid, "bytes")) },
+            { name: `stored in ${c.id}`, of: (uid) => bytes(sum(c, uid, "bytes")) },
             { name: `new in ${one.id}`, of: (uid) => bytes(sum(one, uid, "new-bytes")) },
             { name: `new in ${c.id}`, of: (uid) => bytes(sum(c, uid, "new-bytes")) },
             { name: `took in ${one.id}`, of: (uid) => span(slowest(one, uid)) },

@@ -7,7 +7,7 @@ import { CopiesView } from "./copies";
 import { JobKeys } from "./entries";
 import { FailuresView } from "./failures";
 import { bytes, clock, count, plural, span } from "./format";
-import { GraphView } from "./graph";
+import { GraphView, revealingLink } from "./graph";
 import { Damage, provedAge } from "./integrity";
 import { behind, checkpointAge, hasEnded } from "./jobs";
 import { useLive } from "./live";
@@ -53,7 +53,7 @@ export function JobView({ id, tab }: { id: string; tab: string }) {
                 ["behind", hasEnded(f) ? null : behind(f)],
                 ["last checkpoint", checkpointAge(f, Date.now())],
                 ["checkpoint verified", f.integrity && provedAge(f.integrity, Date.now())],
-                ["state", f["state-bytes"] ? bytes(f["state-bytes"]) : null],
+                ["state in memory", f["state-bytes"] ? bytes(f["state-bytes"]) : null],
                 ["failures today", f["failures-last-day"] || null],
                 ["skipped records", f["skipped-records"]],
                 ["id", <code>{id}</code>],
@@ -147,7 +147,7 @@ function Limit({ of }: { of: Flow }) {
         ))}
       {(v.uid || v.command) && (
         <p class="next">
-          {v.uid && <a href={to(["jobs", of.id], { operator: v.uid })}>Look at {v.uid}</a>}
+          {v.uid && <a href={revealingLink(of, v.uid)}>Look at {v.uid}</a>}
           {v.command && <Command text={v.command} />}
         </p>
       )}

@@ -128,7 +128,7 @@ function Jobs({ of }: { of: JobSummary[] }) {
         { name: "records/s", of: (j) => (hasEnded(j) ? "" : count(j["read-records-per-second"])) },
         { name: "behind", of: (j) => (hasEnded(j) ? "" : behind(j)) },
         { name: "last checkpoint", of: (j) => checkpointAge(j, now) },
-        { name: "state size", of: (j) => (j["state-bytes"] ? bytes(j["state-bytes"]) : "") },
+        { name: "state in memory", of: (j) => (j["state-bytes"] ? bytes(j["state-bytes"]) : "") },
         { name: "failures today", of: (j) => j["failures-last-day"] || "" },
         { name: hasEnded(of[0] as JobSummary) ? "ran for" : "for", of: (j) => span(j.duration) },
       ]}

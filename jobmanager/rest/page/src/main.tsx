@@ -12,6 +12,7 @@ import { to, useRoute } from "./route";
 import { SnapshotsView } from "./snapshots";
 import { StartView } from "./start";
 import { TaskManagersView } from "./taskmanagers";
+import { isShortcut } from "./ui";
 import "./page.css";
 
 const views: [path: string, name: string][] = [
@@ -172,13 +173,12 @@ function SignIn() {
   );
 }
 
-/** useKeys installs the global keyboard shortcuts. They are ignored while the user types in a field. */
+/** useKeys installs the global keyboard shortcuts. */
 function useKeys(help: () => void): void {
   const { state } = useConnection();
   useEffect(() => {
     const pressed = (e: KeyboardEvent) => {
-      const typing = e.target instanceof HTMLElement && e.target.matches("input, textarea, select, dialog *");
-      if (typing || e.ctrlKey || e.metaKey || e.altKey) {
+      if (!isShortcut(e)) {
         return;
       }
       if (e.key === "/") {
@@ -206,6 +206,8 @@ function Keys({ close }: { close: () => void }) {
         <dd>pause and resume</dd>
         <dt>← → ↑ ↓</dt>
         <dd>from operator to operator in a graph</dd>
+        <dt>+ - 0</dt>
+        <dd>zoom a graph in and out, and fit it into the window</dd>
         <dt>Enter</dt>
         <dd>open</dd>
         <dt>Esc</dt>

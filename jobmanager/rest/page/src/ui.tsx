@@ -9,6 +9,12 @@ import { change, useRoute } from "./route";
 
 type Children = { children?: ComponentChildren };
 
+/** isShortcut reports whether a key is meant for the page, and not for a field, a dialog or the browser. */
+export function isShortcut(e: KeyboardEvent): boolean {
+  const typing = e.target instanceof HTMLElement && e.target.matches("input, textarea, select, dialog *");
+  return !typing && !e.ctrlKey && !e.metaKey && !e.altKey;
+}
+
 /** Name shows user-supplied text of any length and writing direction. */
 export function Name({ text }: { text: string }) {
   return (
