@@ -85,14 +85,19 @@ func TestManyPartners(t *testing.T) {
 	const memoryMiB = 256
 	b := newBank(t, 1, harness.Layout{TaskManagers: 1, Slots: 2, Memory: fmt.Sprint(memoryMiB, "m")})
 	b.exec(fmt.Sprintf("INSERT INTO accounts VALUES (101, 1, 0); INSERT INTO deposits SELECT 1000 + i, 101, 0 FROM generate_series(1, %d) i", *transactionsPartners))
+	awaitPublished := func() { // it may take longer than a test waits for one event
+		for want := b.number("SELECT count(*) FROM history"); b.version.Load() <= want && !t.Failed(); {
+			b.AwaitCheckpoints(b.id, 1)
+		}
+	}
 	b.startPgbench(20)
 	b.submit("-p", "2", "-D", "execution.checkpointing.interval=1s")
-	b.awaitVersion(1)
+	awaitPublished()
 	for _, statement := range []string{"UPDATE accounts SET branch = 2 WHERE id = 101", "INSERT INTO owners VALUES (101, 1)"} {
 		before := b.Describe(b.id)
 		b.exec(statement)
 		committed := time.Now()
-		b.awaitVersion(1)
+		awaitPublished()
 		b.CheckUnharmed(before, statement)
 		var durations []int64
 		for _, c := range b.Describe(b.id).Checkpoints.Recent {
