@@ -117,7 +117,8 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 	schema, name := split(table)
 	rows, err := db.QueryContext(ctx, `SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE LIKE '%unsigned%', COALESCE(CHARACTER_SET_NAME, ''),
 			COALESCE(CHARACTER_MAXIMUM_LENGTH, 0), COALESCE(CHARACTER_OCTET_LENGTH, 0), COALESCE(NUMERIC_PRECISION - NUMERIC_SCALE, 0),
-			@@max_allowed_packet, @@sql_mode LIKE '%STRICT%', @@character_set_client LIKE 'utf8%', COALESCE(DATETIME_PRECISION, NUMERIC_SCALE, 0)
+			@@max_allowed_packet, @@sql_mode LIKE '%STRICT%', @@character_set_client LIKE 'utf8%', COALESCE(DATETIME_PRECISION, NUMERIC_SCALE, 0),
+			@@sql_mode LIKE '%NO_ZERO_DATE%'
 		FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ?`, schema, name)
 	if err != nil {
 		return nil, err
@@ -127,13 +128,17 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 	for rows.Next() {
 		var column, typeName, charset string
 		var characters, octets, digits int64
-		var strict, utf8 bool
+		var strict, utf8, noZeroDate bool
 		c := dialect.Column{Takes: takes}
-		if err := rows.Scan(&column, &typeName, &c.Unsigned, &charset, &characters, &octets, &digits, &c.Bytes, &strict, &utf8, &c.Digits); err != nil {
+		if err := rows.Scan(&column, &typeName, &c.Unsigned, &charset, &characters, &octets, &digits, &c.Bytes, &strict, &utf8, &c.Digits, &noZeroDate); err != nil {
 			return nil, err
 		}
 		if typeName == "binary" {
 			c.Padded = int(octets)
+		}
+		if typeName == "date" || typeName == "datetime" {
+			c.FirstYear, c.LastYear = 0, 9999
+			c.Time = timeColumn{date: typeName == "date", noZeroDate: strict && noZeroDate}.convert
 		}
 		c.Rounds = typeName == "decimal" || typeName == "datetime" || typeName == "timestamp"
 		switch {
@@ -160,6 +165,27 @@ func (database) Columns(ctx context.Context, db *sql.DB, table string, names []s
 		}
 	}
 	return all, rows.Err()
+}
+
+// timeColumn is a DATE or DATETIME column.
+type timeColumn struct {
+	date       bool
+	noZeroDate bool // the server refuses 0000-00-00
+}
+
+// convert is dialect.Column.Time. The driver refuses the year 0, and would move a date to the zone that
+// the address has as loc. It reads and writes 0000-00-00 as the zero time, which is also 0001-01-01.
+func (c timeColumn) convert(v any) any {
+	t, ok := v.(time.Time)
+	switch {
+	case !ok || t.IsZero() && !c.noZeroDate:
+		return v
+	case c.date:
+		return t.Format(time.DateOnly)
+	case t.Year() == 0 || t.IsZero():
+		return t.Format("2006-01-02 15:04:05.999999")
+	}
+	return v
 }
 
 // takes reports whether the driver converts values of the type of v. It has the types of package

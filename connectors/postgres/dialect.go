@@ -164,6 +164,7 @@ var (
 func describe(c *dialect.Column, typeName string, modifier int64) {
 	const header = 4 // the server adds this to a modifier; a lower one means that there is none
 	c.NoTimes = slices.Contains(withoutTimes, typeName)
+	c.FirstYear, c.LastYear = firstYear, lastYearOfDates
 	switch typeName {
 	case "bytea":
 		c.Kind = dialect.Bytes
@@ -183,8 +184,9 @@ func describe(c *dialect.Column, typeName string, modifier int64) {
 		}
 	case "timestamp", "timestamptz":
 		c.Rounds, c.Digits = modifier >= 0, int(modifier) // the driver cuts off what is finer than the default
+		c.LastYear, c.Time = lastYearOfTimestamps, withEra
 	case "date":
-		c.Kind = dialect.Date
+		c.Kind, c.Time = dialect.Date, withEra
 	case "json", "jsonb":
 		c.Kind, c.NoEscapedNUL = dialect.JSON, typeName == "jsonb"
 	case "uuid":
@@ -220,6 +222,9 @@ func (database) Immediate() string { return "SET CONSTRAINTS ALL IMMEDIATE" }
 // Interval takes a day for 24 hours, as the server does when it compares intervals.
 func (database) Interval(text string) (time.Duration, error) {
 	var v pgtype.Interval
+	if strings.HasSuffix(text, "infinity") {
+		return 0, fmt.Errorf("the interval %q is too long for a time.Duration", text)
+	}
 	if err := v.Scan(text); err != nil {
 		return 0, fmt.Errorf("%q is neither a number of nanoseconds nor an interval in the IntervalStyle postgres; "+
 			"if the server has another style, add IntervalStyle=postgres to the address", text)

@@ -105,7 +105,7 @@ func keyColumns(db Database, t reflect.Type, namer string, named []string) (c co
 func (s *insertion) removalOf(n int) *insertion {
 	return &insertion{
 		database: s.database, table: s.table, names: s.names[:n], columns: n, described: s.described[:n], deletes: true,
-		rows: max(1, min(maxRows, maxParameters/n)), head: "DELETE FROM " + s.table + " WHERE ",
+		dated: s.dated, rows: max(1, min(maxRows, maxParameters/n)), head: "DELETE FROM " + s.table + " WHERE ",
 	}
 }
 

@@ -21,7 +21,8 @@ import (
 type column struct {
 	dialect.Column
 	name string
-	key  bool // deletes find rows by this column
+	key  bool      // deletes find rows by this column
+	zone *dateZone // see Zone; may be nil
 	// raw means that a string is the bytes of a binary value, as sources return them. Otherwise PostgreSQL
 	// takes it for the text form of a bytea, which programs with the other sinks may rely on.
 	raw bool
@@ -143,9 +144,7 @@ func (c *column) content(v reflect.Value, array bool) error {
 		}
 	case v.Type() == timeType:
 		t, _ := reflect.TypeAssert[time.Time](v)
-		if !c.Array {
-			return checkYear(t)
-		}
+		return c.checkYear(t)
 	case kind == dialect.Integer || kind == dialect.Number:
 		return c.number(v)
 	}
@@ -241,10 +240,15 @@ func (c *column) number(v reflect.Value) error {
 	return nil
 }
 
-// checkYear refuses times outside the years 1 to 9999, because the driver would write another year.
-func checkYear(t time.Time) error {
-	if t = t.UTC(); t.Year() < 1 || t.Year() > 9999 {
-		return fmt.Errorf("a record has the time %v; tables have years from 1 to 9999", t)
+// checkYear refuses a time outside the column's years, for which a driver may write another year. If
+// those are not known, they are the years of standard SQL.
+func (c *column) checkYear(t time.Time) error {
+	first, last := c.FirstYear, c.LastYear
+	if last == 0 {
+		first, last = 1, 9999
+	}
+	if t = t.UTC(); t.Year() < first || t.Year() > last {
+		return fmt.Errorf("the time %v is outside of the column's years from %d to %d", t, first, last)
 	}
 	return nil
 }

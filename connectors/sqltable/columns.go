@@ -140,11 +140,27 @@ func convertible(t, own reflect.Type, composites bool) bool {
 
 // scanError returns the error for a row that could not be stored in its targets. It is fatal unless
 // the query was cancelled, because a restart would read the same row.
-func scanError(ctx context.Context, err error) error {
+func scanError(ctx context.Context, d dialect.Dialect, rows *sql.Rows, targets []any, err error) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	return operator.Fatal(fmt.Errorf("%w; give the field a type that fits the column's values: a pointer or sql.Null if the column may be NULL", err))
+	return operator.Fatal(fmt.Errorf("%w; %s", err, adviseMisfit(d, rows, targets)))
+}
+
+// adviseMisfit reads the current row again, to find the first target that refuses its value.
+func adviseMisfit(d dialect.Dialect, rows *sql.Rows, targets []any) string {
+	to := slices.Repeat([]any{new(any)}, len(targets))
+	for i, target := range targets {
+		if to[i] = target; scanRow(d, rows, to) == nil {
+			continue
+		}
+		var text []byte
+		if to[i] = &text; rows.Scan(to...) == nil {
+			return exact.AdviseMisfit(reflect.TypeOf(target).Elem(), text)
+		}
+		break
+	}
+	return exact.Misfit
 }
 
 // size returns the approximate size of a value, or of the value that a pointer refers to, in bytes:

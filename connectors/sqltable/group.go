@@ -29,6 +29,8 @@ type group struct {
 	fence   fence
 	waiting []wal.Batch // the restored batches
 	layouts map[int64]*loggedLayout
+
+	postponed *postponement // nil unless the tables have refused the last batch
 }
 
 // member is a table of a group.
@@ -124,7 +126,8 @@ func (g *group) RememberEarlierJobs() {}
 
 // Write implements wal.Target. It writes all tables and the fence table in one transaction.
 func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, error]) error {
-	r := &replacement{group: g, batch: b, records: records}
+	begun := g.pool.rt.Now()
+	r := &replacement{group: g, batch: b, records: records, layouts: map[int64]bool{}}
 	err := g.write(ctx, r)
 	if g.pool.refusesRow(err) {
 		if err := g.describe(ctx); err != nil { // a table may have been altered
@@ -133,15 +136,21 @@ func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, e
 		r.carefully = true
 		err = g.write(ctx, r)
 	}
-	const kept = "the rows are kept in the job's last checkpoint: change the table or its permissions so that it accepts them"
+	const kept = "the rows are kept in the job's last checkpoint: "
+	const correct = kept + "correct the row at the source, or else the table"
 	_, named := errors.AsType[*rowError](err)
 	switch job := g.pool.rt.JobID; {
 	case err == nil || errors.Is(err, wal.ErrWritten):
+		g.postponed = nil
 		r.report()
+	case g.pool.refusesRow(err) && g.mayPostpone(b):
+		return g.postpone(r, err, begun)
 	case named:
-		return operator.Fatal(fmt.Errorf("%w; %s, and start the job again. There is another way, but %v", err, kept, advice.DropRefusedRows(job)))
-	case g.pool.refusesRow(err) || g.pool.fault(err).lasts() && operator.IsFatal(err):
-		return operator.Fatal(fmt.Errorf("%w; %s, and %v", err, kept, advice.StartAgain(job)))
+		return operator.Fatal(fmt.Errorf("%w; %s, and %v\n%v", err, correct, advice.StartAgain(job), advice.DropRefusedRows(job)))
+	case g.pool.refusesRow(err):
+		return operator.Fatal(fmt.Errorf("%w; %s, and %v", err, correct, advice.StartAgain(job)))
+	case g.pool.fault(err).lasts() && operator.IsFatal(err):
+		return operator.Fatal(fmt.Errorf("%w; %schange the table or its permissions so that it accepts them, and %v", err, kept, advice.StartAgain(job)))
 	}
 	return err
 }

@@ -39,7 +39,7 @@ type insertion struct {
 	rowByRow   bool     // see rowApplier
 	deletes    bool     // see removalOf; with a tail, the keys are a list of VALUES
 	described  []column
-	zone       *time.Location // see Zone; may be nil
+	dated      bool // the rows have got their dates when they entered the log
 }
 
 // newInsertion returns the statement for a table, whose name is quoted.
@@ -154,7 +154,7 @@ func errValues(values, columns int) error {
 func (s *insertion) convert(row []any) error {
 	for i, v := range row {
 		c := &s.described[i]
-		v, err := given(s.database, forColumn(c, v, s.zone))
+		v, err := c.given(s.database, forColumn(c, v, s.dated))
 		if err == nil && s.deletes {
 			v, err = forComparison(c, v)
 		}
@@ -166,18 +166,11 @@ func (s *insertion) convert(row []any) error {
 	return nil
 }
 
-// supersede drops the previous row with the keys of row, whose index in c.values is at. NULL
-// differs from everything.
+// supersede drops the previous row with the keys of row, whose index in c.values is at.
 func (c *chunk) supersede(row []any, at int) {
-	if len(c.keys) == 0 {
+	var keyed bool
+	if c.key, keyed = c.appendKeys(c.key[:0], row); !keyed {
 		return
-	}
-	c.key = c.key[:0]
-	for _, k := range c.keys {
-		var null bool
-		if c.key, null = appendKey(c.key, row[k]); null {
-			return
-		}
 	}
 	switch previous, seen := c.last[string(c.key)]; {
 	case seen && previous >= 0:
@@ -189,6 +182,18 @@ func (c *chunk) supersede(row []any, at int) {
 		c.last = map[string]int{}
 	}
 	c.last[string(c.key)] = at
+}
+
+// appendKeys appends an encoding of the keys of row. keyed is false if there are none, or if one is NULL,
+// which differs from everything.
+func (s *insertion) appendKeys(dst []byte, row []any) (_ []byte, keyed bool) {
+	for _, k := range s.keys {
+		var null bool
+		if dst, null = appendKey(dst, row[k]); null {
+			return dst, false
+		}
+	}
+	return dst, len(s.keys) > 0
 }
 
 // appendKey appends an encoding of v that differs for different values.

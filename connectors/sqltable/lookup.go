@@ -69,7 +69,7 @@ const (
 // R is a struct as for Scan. Call Lookup in the function that builds the job, so that each subtask
 // has its own.
 func Lookup[K comparable, R any](db Database, table, column string, opts ...LookupOption) *LookupOf[K, R] {
-	l := &LookupOf[K, R]{database: db, table: table, column: column, cached: map[K]*lookupResult[R]{}, config: lookupConfig{
+	l := &LookupOf[K, R]{database: db, table: table, key: keyColumn{table: table, name: column}, cached: map[K]*lookupResult[R]{}, config: lookupConfig{
 		maxKeys: defaultCacheSize, connections: defaultConnections, patience: defaultPatience,
 	}}
 	for _, o := range opts {
@@ -97,20 +97,25 @@ type LookupOf[K comparable, R any] struct {
 	config   lookupConfig
 	database Database
 	table    string
-	column   string
+	key      keyColumn
 	columns  columns
 	text     string
 	err      error // error in the arguments of Lookup
 
 	connect sync.Once
 	pool    *pool
-	kind    atomic.Pointer[dialect.Kind] // of the column; nil until a key needs it
 
 	watches sync.Pool // of *[]exact.Target, because each belongs to one request at a time
 	warned  sync.Map  // the texts of the warnings so far
 
 	mu     sync.Mutex
 	cached map[K]*lookupResult[R]
+}
+
+// keyColumn is the column by which a lookup finds rows.
+type keyColumn struct {
+	table, name string
+	described   atomic.Pointer[column] // nil until a key needs it
 }
 
 // lookupResult is the database's result for a key. It is valid after ready is closed.
@@ -219,12 +224,12 @@ func (l *LookupOf[K, R]) ask(ctx context.Context, key K) (found []R, err error) 
 	if l.connect.Do(l.open); l.err != nil {
 		return nil, operator.Fatal(fmt.Errorf("look up in table %q: %w", l.table, l.err))
 	}
-	wanted, err := l.day(ctx, key)
+	wanted, possible, err := l.key.argument(ctx, l.pool, key)
 	if err != nil {
 		return nil, fmt.Errorf("look up in table %s: %w", l.table, err)
 	}
-	if wanted, err = given(l.database, wanted); err != nil {
-		return nil, nil // no table has this time
+	if !possible {
+		return nil, nil
 	}
 	err = l.pool.retry(ctx, func() (err error) {
 		if found, err = l.query(ctx, l.text, wanted); l.pool.cause(err) != dialect.Value {
@@ -244,25 +249,30 @@ func (l *LookupOf[K, R]) ask(ctx context.Context, key K) (found []R, err error) 
 	return found, nil
 }
 
-// day returns the date of a key that is a local midnight if the column is a DATE, as a sink would
-// write it. It returns other keys as they are.
-func (l *LookupOf[K, R]) day(ctx context.Context, key any) (any, error) {
+// argument converts a key as a sink would. So a local midnight is that day if the column is a DATE. ok is
+// false for a time that the column can't hold.
+func (k *keyColumn) argument(ctx context.Context, p *pool, key any) (_ any, ok bool, _ error) {
+	c := &column{}
 	plain, _ := driver.DefaultParameterConverter.ConvertValue(key) // the driver may know more types
-	t, ok := plain.(time.Time)
-	if _, offset := t.Zone(); !ok || offset == 0 || t.Add(-1).Day() == t.Day() {
-		return key, nil
-	}
-	if l.kind.Load() == nil {
-		all, err := l.pool.describe(ctx, l.table, []string{l.column})
-		if err != nil {
-			return nil, err
+	if t, isTime := plain.(time.Time); isTime {
+		if k.described.Load() == nil {
+			all, err := p.describe(ctx, k.table, []string{k.name})
+			if err != nil {
+				return nil, false, err
+			}
+			k.described.Store(&column{Column: all[0]})
 		}
-		l.kind.Store(&all[0].Kind)
+		c = k.described.Load()
+		switch {
+		case c.Kind != dialect.Date:
+		case beginsDay(t):
+			key = dayOf(t, nil)
+		default:
+			c = &column{} // the server compares the time with the dates
+		}
 	}
-	if *l.kind.Load() == dialect.Date {
-		return dayOf(t, nil), nil
-	}
-	return key, nil
+	converted, err := c.given(p.database, key)
+	return converted, err == nil, nil
 }
 
 // query makes one attempt to read the rows for key.
@@ -287,12 +297,13 @@ func (l *LookupOf[K, R]) query(ctx context.Context, text string, key any) (found
 	for rows.Next() {
 		var row R
 		var stored any
-		err := scanWatched(l.pool.dialect, rows, l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem()), *watched)
+		to := l.columns.targets([]any{&stored}, reflect.ValueOf(&row).Elem())
+		err := scanWatched(l.pool.dialect, rows, to, *watched)
 		if lossy && stored != nil && !matcher.Matches(types[0].DatabaseTypeName(), stored, key) {
 			continue // even if the rest of this row does not fit R
 		}
 		if err != nil {
-			return nil, scanError(ctx, err)
+			return nil, scanError(ctx, l.pool.dialect, rows, to, err)
 		}
 		found = append(found, row)
 	}

@@ -158,7 +158,7 @@ func (r *reader[T]) query(ctx context.Context, s *split) (sent bool, err error) 
 		to = r.scan.columns.targets(s.keyTargets(to[:0], &p.keys[last]), reflect.ValueOf(&p.rows[last]).Elem())
 		err := scanWatched(r.pool.dialect, rows, to, r.watched)
 		if err != nil {
-			err = fmt.Errorf("row with %s = %v: %w", strings.Join(s.key, ", "), userdata.Of(p.keys[last]), userdata.Of(scanError(ctx, err)))
+			err = fmt.Errorf("row with %s = %v: %w", strings.Join(s.key, ", "), userdata.Of(p.keys[last]), userdata.Of(scanError(ctx, r.pool.dialect, rows, to, err)))
 			values := to[len(s.key):]
 			for i := range values {
 				values[i] = new(any)

@@ -1,21 +1,29 @@
 package sqltable
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/screen"
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/userdata"
 )
 
 // maxReported is how many refused rows of a batch become events. The log has all of them.
 const maxReported = 20
+
+// maxOpen limits the refused rows of a batch that wait for a later change of their key. Finding each takes
+// several statements, and the table may refuse all rows.
+const maxOpen = 1000
 
 // rowError means that the table refuses one row of a batch.
 type rowError struct {
@@ -34,18 +42,26 @@ func (p *pool) refusesRow(err error) bool {
 
 // careful writes a batch that the server has refused. It writes all rows in order, also those that
 // later ones replace, because these may free a value of another unique key. If a statement fails,
-// it writes its rows one by one. The first refused row ends the transaction, unless
-// operator.Runtime.AcceptLoss is set.
+// it writes its rows one by one. A refused row ends the transaction, unless a later row of the batch
+// or a reload supersedes it, or operator.Runtime.AcceptLoss is set.
 type careful struct {
 	*target
 	batch     wal.Batch
 	immediate bool       // deferred constraints are checked after each statement
 	current   *insertion // the statement for the rows that are being written
 	reordered bool       // the rows come from a replacement, so done is not their number in the batch
+	reloads   bool       // a reload follows the batch, and writes or deletes the row of each key
 
-	done     uint64  // number of rows that are written or dropped
-	dropped  int     // number of rows that are dropped
-	reported []error // the first of them
+	open     map[string]openRefusal // by key: the refused rows that no later one has superseded yet
+	done     uint64                 // number of rows that are written or dropped
+	dropped  int                    // number of rows that are dropped
+	reported []error                // the first of them
+}
+
+// openRefusal is a refused row with its number in the batch.
+type openRefusal struct {
+	number uint64
+	err    *rowError
 }
 
 // writeCarefully writes a batch with careful, and reports the rows that it has dropped.
@@ -54,7 +70,13 @@ func (t *target) writeCarefully(ctx context.Context, b wal.Batch, records batchR
 		return err
 	}
 	c := &careful{target: t, batch: b}
-	rows := func(ctx context.Context, tx *sql.Tx) error { return records.writeCarefully(ctx, tx, c) }
+	c.reloads = t.remove != nil && b.Job != t.fence.job && connector.Refills(t.pool.rt, t.pool.uid)
+	rows := func(ctx context.Context, tx *sql.Tx) error {
+		if err := records.writeCarefully(ctx, tx, c); err != nil {
+			return err
+		}
+		return c.firstOpen()
+	}
 	err := t.write(ctx, b, rows)
 	if _, named := errors.AsType[*rowError](err); !named && t.pool.refusesRow(err) && t.pool.dialect.Immediate() != "" {
 		c.immediate = true
@@ -71,6 +93,11 @@ func (c *careful) report() {
 	if c.dropped == 0 {
 		return
 	}
+	if c.reloads && !c.pool.rt.AcceptLoss {
+		c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("table %s refuses %d rows from before the reload, which the reload replaces; the first is %v",
+			c.table, c.dropped, singleLine{c.reported[0]}))
+		return
+	}
 	for _, e := range c.reported {
 		c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("table %s refuses a row, which is dropped: %v", c.table, singleLine{e}))
 	}
@@ -81,6 +108,7 @@ func (c *careful) report() {
 // begin prepares c for a transaction.
 func (c *careful) begin(ctx context.Context, tx *sql.Tx) error {
 	c.done, c.dropped, c.reported, c.current = 0, 0, nil, c.insert
+	c.open = map[string]openRefusal{}
 	if !c.immediate {
 		return nil
 	}
@@ -97,6 +125,7 @@ func (c *careful) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 	switch {
 	case err == nil:
 		c.done += uint64(len(rows))
+		c.supersede(rows)
 		return nil
 	case !c.pool.refusesRow(err) && !c.pool.fault(err).lasts():
 		return err
@@ -107,19 +136,64 @@ func (c *careful) some(ctx context.Context, tx *sql.Tx, rows [][]any) error {
 		return c.some(ctx, tx, rows[len(rows)/2:])
 	case !c.pool.refusesRow(err):
 		return err
-	case c.reordered && c.current.deletes && c.pool.cause(err) == dialect.Value:
-		return nil // the table can't have a row with this key
 	}
 	c.done++
-	refused := &rowError{c.name(ctx, tx, rows[0], err), err}
-	c.pool.rt.Log.Warn("the table refuses a row", "table", c.table, "batch", c.batch.ID, "error", singleLine{refused}, "values", c.show(rows[0]))
-	if !c.pool.rt.AcceptLoss {
+	if c.current.deletes && c.pool.cause(err) == dialect.Value && c.impossible(ctx, tx, rows) {
+		c.supersede(rows)
+		return nil
+	}
+	return c.refuse(ctx, tx, rows[0], err)
+}
+
+// impossible reports whether the table can't have a row with the one key in rows, whose delete it has refused
+// because of a value. A query tells that from the error of a trigger, which no table of a replacement has.
+func (c *careful) impossible(ctx context.Context, tx *sql.Tx, rows [][]any) bool {
+	if c.reordered {
+		return true
+	}
+	query := *c.remove
+	query.head = "SELECT 1 FROM " + query.table + " WHERE "
+	probe := careful{target: c.target, current: &query}
+	return c.pool.cause(probe.try(ctx, tx, rows)) == dialect.Value
+}
+
+// refuse decides what becomes of a row that the table has refused with err.
+func (c *careful) refuse(ctx context.Context, tx *sql.Tx, row []any, err error) error {
+	refused := &rowError{c.name(ctx, tx, row, err), err}
+	c.pool.rt.Log.Warn("the table refuses a row", "table", c.table, "batch", c.batch.ID, "error", singleLine{refused}, "values", c.show(row))
+	if c.pool.rt.AcceptLoss || c.reloads && !c.current.deletes {
+		if c.dropped++; len(c.reported) < maxReported {
+			c.reported = append(c.reported, refused)
+		}
+		return nil
+	}
+	key, keyed := c.insert.appendKeys(nil, row)
+	if !keyed || c.reordered { // a replacement has only the last change of each key
 		return finalError{refused}
 	}
-	if c.dropped++; len(c.reported) < maxReported {
-		c.reported = append(c.reported, refused)
+	c.open[string(key)] = openRefusal{c.done, refused}
+	if len(c.open) > maxOpen {
+		return c.firstOpen()
 	}
 	return nil
+}
+
+// supersede forgets the refusals for the keys of rows, which have been applied.
+func (c *careful) supersede(rows [][]any) {
+	for i := 0; len(c.open) > 0 && i < len(rows); i++ {
+		if key, keyed := c.insert.appendKeys(nil, rows[i]); keyed {
+			delete(c.open, string(key))
+		}
+	}
+}
+
+// firstOpen returns the error for the first refused row that is not superseded, or nil.
+func (c *careful) firstOpen() error {
+	if len(c.open) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(slices.Collect(maps.Values(c.open)), func(a, b openRefusal) int { return cmp.Compare(a.number, b.number) })
+	return finalError{first.err}
 }
 
 // arguments checks the values of rows, and converts them for the current statement.
@@ -130,7 +204,7 @@ func (c *careful) arguments(rows [][]any) ([]any, error) {
 			column := &c.insert.described[i]
 			err := column.check(reflect.ValueOf(v))
 			if err == nil && c.reordered && column.key {
-				err = column.checkSpelling(v, c.insert.zone)
+				err = column.checkSpelling(c.table, v)
 			}
 			if err != nil {
 				return nil, err

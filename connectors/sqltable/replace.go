@@ -25,8 +25,9 @@ type replacement struct {
 	group     *group
 	batch     wal.Batch
 	records   iter.Seq2[Row, error]
-	cached    []Row // all records, or nil
-	carefully bool  // see careful
+	cached    []Row          // all records, or nil
+	carefully bool           // see careful
+	layouts   map[int64]bool // the values of Row.Layout in the batch
 
 	// The following fields belong to one try.
 	tx      *sql.Tx
@@ -55,12 +56,11 @@ func (m *member) only() string {
 func (g *group) makeStatements(m *member) {
 	insert := newInsertion(g.pool.database, m.catalog.Name, m.columns, nil)
 	insert.head += "OVERRIDING SYSTEM VALUE "
-	insert.zone = g.sink.config.zone
+	insert.setZones(&g.sink.config, m.table)
 	if m.target != nil {
 		insert.described = m.target.insert.described
 	}
 	remove := insert.removalOf(len(m.keys))
-	remove.zone = insert.zone
 	var nulls, equal []string
 	for i, name := range remove.names {
 		insert.keys = append(insert.keys, i)
@@ -181,6 +181,7 @@ func (r *replacement) findLast(ctx context.Context) (map[string]effect, error) {
 			r.removed[row.Table]++
 			return nil
 		}
+		r.layouts[row.Layout] = true
 		deleted, err := l.decode(row.Change)
 		if err != nil {
 			return err
@@ -273,6 +274,7 @@ func (r *replacement) flush(ctx context.Context, p *part) (err error) {
 func (r *replacement) report() {
 	for _, p := range r.parts {
 		p.report()
+		p.warnOfMovedDates()
 	}
 	p := r.group.pool
 	for _, table := range slices.Sorted(maps.Keys(r.removed)) {

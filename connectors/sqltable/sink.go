@@ -14,6 +14,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -25,6 +26,7 @@ type sinkConfig struct {
 	fence    string
 	patience time.Duration
 	zone     *time.Location
+	zones    []columnZone
 	targets  []func(Database, *codec.Types) (mapping, error) // see Into
 }
 
@@ -61,10 +63,18 @@ func FenceTable(name string) SinkOption {
 // UTC. But a time loses its zone when it is sent to another worker or kept in state, so local days
 // need this option unless Sink directly follows the operator that makes them.
 //
-// The zone applies to all DATE columns of the sink. A scanned DATE is a midnight in UTC, and would
-// be the day before in a zone to the west, so make it a midnight of that zone first.
+// The zone applies to all DATE columns of the sink that ZoneOf does not name. A DATE from a source is a
+// midnight in UTC, and becomes the day before in a zone to the west. The sink warns of such a column.
 func Zone(zone *time.Location) SinkOption {
 	return sinkOption(func(c *sinkConfig) { c.zone = zone })
+}
+
+// ZoneOf is Zone for one column of one of the sink's tables, and overrides Zone there. With time.UTC, a
+// DATE from a source stays its date beside local days:
+//
+//	sqltable.Transactions(db, bills, daily, sqltable.Zone(newYork), sqltable.ZoneOf("bills", "due", time.UTC))
+func ZoneOf(table, column string, zone *time.Location) SinkOption {
+	return sinkOption(func(c *sinkConfig) { c.zones = append(c.zones, columnZone{table, column, zone}) })
 }
 
 // Sink returns a sink that writes each record as a row of table. T is a struct. A field UserID is
@@ -140,7 +150,7 @@ func checkDestination(d destination, columnsErr error) error {
 			return fmt.Errorf("sqltable.Upsert names the column %s, which the records do not have", k)
 		}
 	}
-	return nil
+	return d.config.checkZones(map[string][]string{d.table: d.columns})
 }
 
 // newFence returns the fence of the attempt that p belongs to.
@@ -213,9 +223,8 @@ func openTarget(d destination, setup *operator.Setup, accepted, waiting []wal.Ba
 		insert: newInsertion(d.database, name(d.database, d.table), d.columns, d.config.keys),
 		fence:  newFence(p, d.config, d.table),
 	}
-	if fields == nil { // other records have their dates when they enter the log
-		t.insert.zone = d.config.zone
-	}
+	t.insert.dated = fields != nil
+	t.insert.setZones(&d.config, d.table)
 	if watch != nil {
 		t.remove = t.insert.removalOf(len(t.insert.keys))
 	}
@@ -273,7 +282,7 @@ func (t *target) describe(ctx context.Context) error {
 		return err
 	}
 	for i, c := range all {
-		t.insert.described[i] = column{Column: c, name: t.columns[i], key: t.remove != nil && i < t.remove.columns}
+		t.insert.described[i] = column{Column: c, name: t.columns[i], key: t.remove != nil && i < t.remove.columns, zone: t.insert.described[i].zone}
 		t.insert.described[i].raw = t.remove != nil && c.Kind == dialect.Bytes && !c.Array
 		if c.Escapes {
 			t.insert.described[i].escaped = func() {
@@ -299,6 +308,7 @@ func (t *target) writeBatch(ctx context.Context, b wal.Batch, records batchRecor
 		}
 	}
 	if err == nil {
+		t.warnOfMovedDates()
 		return nil
 	}
 	const kept = "the rows are kept in the job's last checkpoint: change the table, its triggers or its permissions so that it accepts them"
@@ -307,6 +317,9 @@ func (t *target) writeBatch(ctx context.Context, b wal.Batch, records batchRecor
 		err = fmt.Errorf("%w; if the job repeats results, as after a recovery, keep the table's key, and upgrade the job with --mode last-state "+
 			"to a program that names the key in sqltable.Upsert. Otherwise %s, and start the job again. There is another way, but %v",
 			err, kept, advice.DropRefusedRows(job))
+	case t.pool.refusesRow(err) && operator.IsFatal(err) && t.remove != nil:
+		err = fmt.Errorf("%w; %s, and start the job again. Or correct the row at the source; then, %s\n%v",
+			err, kept, connector.AdviseRefillOfFailed(t.pool.rt, t.pool.uid), advice.DropRefusedRows(job))
 	case t.pool.refusesRow(err) && operator.IsFatal(err):
 		err = fmt.Errorf("%w; %s, and start the job again. There is another way, but %v", err, kept, advice.DropRefusedRows(job))
 	case t.pool.refusesRow(err):

@@ -16,7 +16,7 @@ import (
 
 // Transactions returns a sink that takes several tables of a PostgreSQL database from one committed
 // state of the job's source to another, each time in one transaction. targets has the results of Into,
-// and may have the options FenceTable, Patience and Zone.
+// and may have the options FenceTable, Patience, Zone and ZoneOf.
 //
 //	sales := sqltable.Into[int64, Sale]("sales", "id")
 //	view.Changes().Map("sales-rows", sales.Write).Union(…).To("copy", sqltable.Transactions(db, sales, revenue))
@@ -68,6 +68,7 @@ func (s *transactionSink) newGroup(setup *operator.Setup) (*group, error) {
 		return nil, errors.New("sqltable.Transactions takes the keys from sqltable.Into; remove the option sqltable.Upsert")
 	}
 	g := &group{sink: s, setup: setup, byName: map[string]*member{}}
+	columns := map[string][]string{}
 	for _, target := range s.config.targets {
 		m, err := target(s.database, setup.Types())
 		if err != nil {
@@ -77,6 +78,10 @@ func (s *transactionSink) newGroup(setup *operator.Setup) (*group, error) {
 			return nil, errTwice(m.table)
 		}
 		g.byName[m.table] = &member{mapping: m}
+		columns[m.table] = m.columns
+	}
+	if err := s.config.checkZones(columns); err != nil {
+		return nil, err
 	}
 	tables := slices.Sorted(maps.Keys(g.byName))
 	for _, table := range tables {
@@ -99,7 +104,8 @@ type transactionWriter struct {
 	log      operator.Writer[Row]
 	marker   connector.CommitMarker
 	group    *group
-	atCommit bool // the next Prepare ends a batch
+	atCommit bool // the source is at a commit at the next Prepare
+	ended    bool // the input has ended
 
 	accepted, waiting []wal.Batch // the restored batches
 }
@@ -123,9 +129,12 @@ func (w *transactionWriter) Write(r Row) error {
 }
 
 // MarkSourceCommit implements connector.CommitMarker.
-func (w *transactionWriter) MarkSourceCommit() {
-	w.atCommit = true
-	w.marker.MarkSourceCommit()
+func (w *transactionWriter) MarkSourceCommit() { w.atCommit = true }
+
+// EndOfInput implements operator.Ender.
+func (w *transactionWriter) EndOfInput() error {
+	w.ended = true
+	return w.logHooks.EndOfInput()
 }
 
 var errNoCommit = errors.New("the source is loading tables or is inside a large transaction, and the sink's tables stay as they are until that ends")
@@ -133,11 +142,14 @@ var errNoCommit = errors.New("the source is loading tables or is inside a large 
 // Prepare implements operator.Preparer. It also tells weir describe why nothing is published.
 func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	p := w.group.pool
-	if w.atCommit {
+	if w.atCommit && (w.ended || !w.group.pauses()) {
+		w.marker.MarkSourceCommit()
 		w.group.finishBatch()
 	}
 	switch {
 	case p.failing: // the error of the server is shown
+	case w.atCommit && w.group.postponed != nil:
+		p.rt.Waiting(p.uid, "the correction of a row", w.group.postponed.refusal) // api.Wait knows this text
 	case w.atCommit:
 		p.rt.Waiting(p.uid, p.server, nil)
 	default:

@@ -16,62 +16,6 @@ var (
 	scannerType = reflect.TypeFor[sql.Scanner]()
 )
 
-// dayOf returns the date of t as a midnight in UTC; see Zone. zone may be nil.
-func dayOf(t time.Time, zone *time.Location) time.Time {
-	switch {
-	case zone != nil && !t.IsZero():
-		t = t.In(zone)
-	case t.Add(-1).Day() == t.Day(): // not a test of the clock: some days begin at 1:00
-		t = t.UTC()
-	}
-	year, month, day := t.Date()
-	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
-}
-
-// setDays replaces the times in v by their dates. It copies what v shares with other values.
-func setDays(v reflect.Value, zone *time.Location) {
-	switch v.Kind() {
-	case reflect.Struct:
-		if t, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
-			*t = dayOf(*t, zone)
-			return
-		}
-		for i := range v.NumField() { // such as sql.NullTime
-			if f := v.Field(i); f.CanSet() {
-				setDays(f, zone)
-			}
-		}
-	case reflect.Pointer:
-		if !v.IsNil() {
-			own := reflect.New(v.Type().Elem())
-			own.Elem().Set(v.Elem())
-			setDays(own.Elem(), zone)
-			v.Set(own)
-		}
-	case reflect.Slice:
-		if v.Len() > 0 {
-			v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
-			for i := range v.Len() {
-				setDays(v.Index(i), zone)
-			}
-		}
-	}
-}
-
-// withDays is setDays for a value that can't be changed.
-func withDays(v any, zone *time.Location) any {
-	switch t := v.(type) {
-	case nil:
-		return nil
-	case time.Time:
-		return dayOf(t, zone)
-	}
-	own := reflect.New(reflect.TypeOf(v)).Elem()
-	own.Set(reflect.ValueOf(v))
-	setDays(own, zone)
-	return own.Interface()
-}
-
 // filler returns a function that replaces the nil slices and maps in a value of type t by empty
 // ones, or nil if there can't be any. The drivers write nil as NULL, and checkpoints do not
 // distinguish it from empty. Types that convert themselves, such as net.IP, are left alone.
@@ -134,11 +78,14 @@ func structFiller(t reflect.Type, depth int) func(reflect.Value) {
 	}
 }
 
-// forColumn converts what depends on the type of the column.
-func forColumn(c *column, v any, zone *time.Location) any {
+// forColumn converts what depends on the type of the column. See insertion.dated.
+func forColumn(c *column, v any, dated bool) any {
 	switch c.Kind {
 	case dialect.Date:
-		return withDays(v, zone)
+		if dated {
+			return withDays(v, nil)
+		}
+		return withDays(v, c.zone)
 	case dialect.Bytes:
 		if !c.raw {
 			break
@@ -163,16 +110,23 @@ func forColumn(c *column, v any, zone *time.Location) any {
 
 // given converts v for the driver. Times are converted to UTC: the driver of PostgreSQL would write
 // the local time of v into a column without a zone.
-func given(d Database, v any) (any, error) {
+func (c *column) given(d Database, v any) (any, error) {
 	if n, ok := v.(sql.Null[time.Duration]); ok && n.Valid { // its method Value returns an int64
 		v = n.V
 	}
 	plain, err := driver.DefaultParameterConverter.ConvertValue(v)
-	t, is := plain.(time.Time)
-	if err != nil || !is {
-		return d.Value(v), nil
+	if t, is := plain.(time.Time); is && err == nil {
+		if err := c.checkYear(t); err != nil {
+			return nil, err
+		}
+		v = t.UTC()
+	} else {
+		v = d.Value(v)
 	}
-	return t.UTC(), checkYear(t)
+	if c.Time != nil {
+		v = c.Time(v)
+	}
+	return v, nil
 }
 
 // duration reads a time.Duration from an interval, or from a number of nanoseconds.

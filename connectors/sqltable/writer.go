@@ -78,11 +78,11 @@ func (w *writer[T]) Write(v T) error {
 // check checks w.record. The log does not keep the zones of times, so check also replaces the times
 // for DATE columns by their dates.
 func (w *writer[T]) check() error {
-	columns, zone := w.typed.statement(w.record, w.typed.target.insert).described, w.sink.config.zone
+	columns := w.typed.statement(w.record, w.typed.target.insert).described
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
 		if c.Kind == dialect.Date {
-			setDays(f, zone)
+			setDays(f, c.zone)
 		}
 		if err := c.check(f); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (w *writer[T]) check() error {
 	for i, v := range w.row {
 		c := &columns[i]
 		err := c.check(reflect.ValueOf(v))
-		if err == nil && c.Kind == dialect.Date && zone == nil {
+		if err == nil && c.Kind == dialect.Date && c.zone == nil {
 			err = w.keepsDay(i)
 		}
 		if err != nil {
@@ -112,7 +112,7 @@ func (w *writer[T]) check() error {
 // when it gets the record from the log.
 func (w *writer[T]) keepsDay(i int) error {
 	day := withDays(w.row[i], nil)
-	if reflect.DeepEqual(day, withDays(w.row[i], time.UTC)) {
+	if reflect.DeepEqual(day, withDays(w.row[i], &dateZone{time.UTC, settled})) {
 		return nil
 	}
 	logged, _, err := w.codec.Decode(w.codec.Append(nil, w.record))

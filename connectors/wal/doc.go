@@ -40,7 +40,7 @@ package wal
 // They are deleted after a checkpoint has completed that does not contain them. inline.go limits
 // the bytes in the state over all batches that wait.
 //
-// Each writer uploads at most one file at a time, in a goroutine that ends with the writer. The
-// package maintains I24 (only the batches of completed checkpoints are written to the target).
+// Each writer uploads at most one file in the background, in a goroutine that ends with the writer.
+// The package maintains I24 (only the batches of completed checkpoints are written to the target).
 //
 // The layout of a file is in batch.go. Read sink.go first, then core.go.

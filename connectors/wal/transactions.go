@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -105,5 +107,46 @@ func (w *transactionCore) Prepare(id stream.CheckpointID) error {
 		w.setup.Runtime().Warn(uid, fmt.Sprintf("the input of sink %q has ended before its tables were loaded, so %d changes are not published; "+
 			"they stay in the last snapshot", uid, w.records))
 	}
+	return nil
+}
+
+// Commit implements operator.Committer. It also handles connector.ErrPostponed.
+func (w *transactionCore) Commit(id stream.CheckpointID) error {
+	err := w.core.Commit(id)
+	if !errors.Is(err, connector.ErrPostponed) {
+		return err
+	}
+	for _, p := range slices.Backward(w.pending.Get()) {
+		if err := w.prepend(p); err != nil {
+			return fmt.Errorf("postpone batch %s: %w", p.ID, err)
+		}
+	}
+	w.pending.Set(nil)
+	return w.tidy(id)
+}
+
+// prepend puts the records of p before those of the present batch. Snapshots so far still have p, which
+// is safe: the present batch is written only after a later checkpoint has completed.
+func (w *transactionCore) prepend(p promise) error {
+	var files []string
+	for _, name := range p.Files {
+		var err error
+		switch {
+		case name != inlineName:
+			name, err = w.adopt(name)
+		case len(w.files) == 0 && w.going == nil && bytes.HasPrefix(p.Inline, w.head):
+			// A batch may be postponed at each checkpoint, and must not get another file each time.
+			w.buffer = slices.Concat(p.Inline, bytes.TrimPrefix(w.buffer, w.head))
+			continue
+		default:
+			name, err = w.owned.Put(p.Inline).Wait()
+		}
+		if err != nil {
+			return err
+		}
+		files = append(files, name)
+	}
+	w.files = append(files, w.files...)
+	w.records += p.Records
 	return nil
 }

@@ -40,6 +40,8 @@ func sqlErrorHas(t *testing.T, err error, wants ...string) {
 	}
 }
 
+func year(n int) time.Time { return time.Date(n, 1, 1, 0, 0, 0, 0, time.UTC) }
+
 // testRefusedAtWrite checks that a value that its column can't hold is refused before a checkpoint
 // has it, and that the nearest value that fits is written.
 func (s *server) testRefusedAtWrite(t *testing.T) {
@@ -55,10 +57,13 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 		{"SMALLINT", -32769, -32768},
 		{"BIGINT", 1e19, int64(math.MaxInt64)},
 		{"DECIMAL(4,2)", 100.5, 99.99},
-		{"DATE", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)},
 	}
 	if s.Name == "postgres" {
 		all = append(all, []values{
+			{"DATE", year(5874898), year(5874897)},
+			{"DATE", year(-4714), year(-4712)},
+			{"TIMESTAMP", year(294277), year(294276)},
+			{"TIMESTAMPTZ[]", []time.Time{year(586000)}, []time.Time{year(20226)}}, // the driver would write the year 1445
 			{"TEXT", "b\x00c", "bc"},
 			{"TEXT[]", []string{"a", "\x00"}, []string{"a"}},
 			{"JSONB", map[string]string{"a": "\x00"}, map[string]string{"a": `\u0000`}},
@@ -69,6 +74,10 @@ func (s *server) testRefusedAtWrite(t *testing.T) {
 		}...)
 	} else {
 		all = append(all, []values{
+			{"DATE", year(10000), year(9999)},
+			{"DATE", year(-1), year(0)},
+			{"DATETIME", year(-1), year(0)},
+			{"DATETIME", year(10000), year(1)},
 			{"DOUBLE", math.NaN(), 1e300},
 			{"TINYINT UNSIGNED", -1, 255},
 			{"VARBINARY(2)", []byte("abc"), "\xff\x00"},

@@ -68,6 +68,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("changes in random order", s.testRandomChanges)
 	t.Run("changes with odd keys", s.testKeysOfChanges)
 	t.Run("changes that are refused", s.testRefusedChanges)
+	t.Run("changes that are superseded", s.testSupersededChanges)
 	t.Run("risks of changes", s.testRisksOfChanges)
 	t.Run("parent first", s.testParentFirst)
 	t.Run("freed value", s.testFreedValue)
@@ -80,6 +81,8 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("waiting", s.testWaiting)
 	t.Run("denied reads", s.testDeniedReads)
 	t.Run("dates", s.testDates)
+	t.Run("copied dates", s.testCopiedDates)
+	t.Run("odd dates", s.testOddDates)
 	t.Run("impossible keys", s.testImpossibleKeys)
 	t.Run("planned types", s.testPlannedTypes)
 	t.Run("composite key", s.testCompositeKey)
@@ -92,6 +95,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 		t.Run("transactions", s.testTransactions)
 	}
 	if s.Name != "postgres" {
+		t.Run("dates with loc", s.testDatesWithLoc)
 		t.Run("key zero", s.testKeyZero)
 		t.Run("padded key", s.testPaddedKey)
 		t.Run("lookup of another type", s.testLookupOfAnotherType)
@@ -469,7 +473,7 @@ func (s *server) testFatalErrors(t *testing.T) {
 		{"other key", d, "twofold", []string{"id", "name"}, []option{sqltable.Upsert("id")}, []any{int64(2), "one"},
 			[]string{"write to table twofold: ", "uplicate"}},
 		{"year", d, "strict", []string{"id", "name"}, nil, []any{id, time.UnixMilli(1 << 62)},
-			[]string{"write to table strict: ", "years from 1 to 9999"}},
+			[]string{"write to table strict: ", "outside of the column's years"}},
 	}
 	s.create(t, "twofold", "id BIGINT NOT NULL PRIMARY KEY, name VARCHAR(40) UNIQUE")
 	s.exec(t, "INSERT INTO strict (id, name) VALUES (1, 'one')", "INSERT INTO twofold (id, name) VALUES (1, 'one')")

@@ -24,6 +24,9 @@ func (s *server) testTransactions(t *testing.T) {
 	t.Run("obstacles", s.testWholeObstacles)
 	t.Run("large", s.testWholeLarge)
 	t.Run("keys", s.testWholeKeys)
+	t.Run("corrections", s.testWholeCorrections)
+	t.Run("postponed", s.testWholePostponed)
+	t.Run("zones", s.testWholeZones)
 	t.Run("spellings", s.testWholeSpellings)
 	t.Run("snapshots", s.testWholeSnapshots)
 	t.Run("upgrades", s.testWholeUpgrades)
@@ -282,6 +285,7 @@ func (s *server) testWholeSpellings(t *testing.T) {
 	checkSpellings(t, s, "CHAR(2)", "a ", "a")
 	checkSpellings(t, s, "INT", "7", "07")
 	checkSpellings(t, s, "NUMERIC(5, 2)", "0.50", "0.5")
+	checkSpellings(t, s, "NUMERIC(5, 2)", "NaN", "nan")
 	checkSpellings(t, s, "DATE", time.Unix(0, 0), time.Unix(1, 0))
 }
 

@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"errors"
 	"reflect"
 
 	"github.com/weirstream/weir/stream"
@@ -83,6 +84,10 @@ type (
 
 // CommitMarker is a writer that publishes whole transactions of its source; see operator.Writer.
 type CommitMarker interface{ MarkSourceCommit() }
+
+// ErrPostponed is returned by the Write of a wal.Target of whole transactions that has written nothing. The
+// records of that batch and of all later ones then become the beginning of the next batch.
+var ErrPostponed = errors.New("the batch waits for later changes")
 
 // DrillHandler is a writer that tells whether it obeys operator.Runtime.Drill. The runtime names each
 // other sink before a drill, and withholds the results in its restored state.

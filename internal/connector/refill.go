@@ -49,6 +49,15 @@ func Refills(rt *operator.Runtime, sink string) bool {
 
 // AdviseRefill says how the sink with this uid gets all its rows again. The job must be running.
 func AdviseRefill(rt *operator.Runtime, sink string) string {
+	return adviseRefill(rt, sink, endingOf(notesOf(rt).settings))
+}
+
+// AdviseRefillOfFailed is AdviseRefill for a job that has failed.
+func AdviseRefillOfFailed(rt *operator.Runtime, sink string) string {
+	return adviseRefill(rt, sink, advice.HasEnded)
+}
+
+func adviseRefill(rt *operator.Runtime, sink string, ending advice.Ending) string {
 	n := notesOf(rt)
 	origins, sources := originsOf(n.plan, sink)
 	if len(origins) == 0 {
@@ -66,7 +75,7 @@ func AdviseRefill(rt *operator.Runtime, sink string) string {
 	if err != nil {
 		return advice.NoReload(err)
 	}
-	return advice.RestartWithReload(rt.JobID, endingOf(n.settings), uids...).String()
+	return advice.RestartWithReload(rt.JobID, ending, uids...).String()
 }
 
 // endingOf prefers a stop. Without a folder for its savepoint it chooses a cancel, unless that would

@@ -118,6 +118,12 @@ type Column struct {
 	Rounds bool
 	Digits int
 
+	// FirstYear and LastYear bound the times that the driver writes exactly, or that the column holds.
+	FirstYear, LastYear int
+	// Time replaces a time in UTC, or a text, that the driver or the server would misread. It returns
+	// other values as they are.
+	Time func(v any) any
+
 	// Escapes is set if the server takes a string for the text form of bytes.
 	Escapes bool
 

@@ -217,7 +217,7 @@ func (c *copier) testValue(table string, column []string, id int) {
 		all[name] = goTypes[name](c, table, id)
 	}
 	for _, p := range paths {
-		if !all["*string"][p].exact && !all["*[]byte"][p].exact && p.source != "Debezium" && !strings.HasSuffix(value, " BC") {
+		if !all["*string"][p].exact && !all["*[]byte"][p].exact && p.source != "Debezium" {
 			c.t.Errorf("%s through %v: no type is exact: %+v", value, p, all["*string"][p])
 		}
 		for name := range goTypes {

@@ -196,8 +196,8 @@ func (d *decoder) fill(to any, texts [][]byte, first, end int) error {
 			v = whole.Field(t.field)
 		}
 		if err := t.set(v, texts[i]); err != nil {
-			return fmt.Errorf("column %s of the row with the key %v: %w; give the field a type that fits the column's values: a pointer or sql.Null if the column may be NULL",
-				d.columns[i].name, userdata.Of(fmt.Sprint(keyOf(texts[:d.keys]))), userdata.Of(err))
+			return fmt.Errorf("column %s of the row with the key %v: %w; %s",
+				d.columns[i].name, userdata.Of(fmt.Sprint(keyOf(texts[:d.keys]))), userdata.Of(err), exact.AdviseMisfit(v.Type(), texts[i]))
 		}
 		if t.watch != nil {
 			t.watch.Check(texts[i], v)

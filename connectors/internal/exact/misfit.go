@@ -1,0 +1,33 @@
+package exact
+
+import (
+	"bytes"
+	"reflect"
+	"regexp"
+)
+
+// Misfit is the advice for a value that a field can't take, if nothing more is known.
+const Misfit = "give the field a type that fits the column's values: a pointer or sql.Null if the column may be NULL"
+
+// notFinite matches the texts of PostgreSQL and Go for infinities and NaN, also as elements of an array.
+var notFinite = regexp.MustCompile(`(?:^|[{,])([+-]?Inf|-?[Ii]nfinity|NaN)(?:$|[,}])`)
+
+// AdviseMisfit returns the advice for a value that a field of the type t has refused. text is nil for NULL.
+func AdviseMisfit(t reflect.Type, text []byte) string {
+	found := notFinite.FindSubmatch(text)
+	if found == nil {
+		return Misfit
+	}
+	nullable := t.Kind() == reflect.Pointer || t.Kind() == reflect.Struct && scans(t) // such as sql.NullTime
+	array := bytes.ContainsRune(text, '{')
+	pointer := ""
+	if nullable || array { // a slice takes NULL without a pointer
+		pointer = "*"
+	}
+	advised := pointer + "string"
+	if k := ShapeOf(t, scans).Leaf.Kind(); !array && k >= reflect.Int && k <= reflect.Uint64 && !bytes.Contains(text, []byte("inf")) { // not an interval
+		advised = pointer + "float64, or for more than 15 digits as " + advised
+	}
+	return "a " + Name(t) + " can't hold " + string(found[1]) + ": " + Use(advised) + ", which SQL sinks write back as it was; " +
+		"if the job has rows of the old type, upgrade it with a reload (execution.state-recovery.reload)"
+}

@@ -1,0 +1,174 @@
+package sqltable
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// This file decides which date a time has in a DATE column.
+
+// columnZone has the arguments of ZoneOf.
+type columnZone struct {
+	table, column string
+	zone          *time.Location
+}
+
+// checkZones returns an error if ZoneOf names a column that the sink does not write. columns has
+// those of each table.
+func (c *sinkConfig) checkZones(columns map[string][]string) error {
+	for _, z := range c.zones {
+		if !slices.Contains(columns[z.table], z.column) {
+			return fmt.Errorf("sqltable.ZoneOf names column %q of table %q, which the sink does not write; spell both as the sink does", z.column, z.table)
+		}
+	}
+	return nil
+}
+
+// setZones gives the columns of a table their zones.
+func (s *insertion) setZones(c *sinkConfig, table string) {
+	for i := range s.described {
+		s.described[i].zone = c.zoneOf(table, s.described[i].name)
+	}
+}
+
+// zoneOf returns the zone of a column, or nil.
+func (c *sinkConfig) zoneOf(table, column string) *dateZone {
+	zone, evidence := c.zone, noEvidence
+	for _, z := range c.zones {
+		if z.table == table && z.column == column {
+			zone, evidence = z.zone, settled
+		}
+	}
+	if zone == nil {
+		return nil
+	}
+	return &dateZone{zone, evidence}
+}
+
+// dateZone is the zone of one column. It notices if the values are dates already, which it moves. nil
+// stands for a column without a zone.
+type dateZone struct {
+	zone     *time.Location
+	evidence evidence
+}
+
+// evidence is what the values of a column have shown so far.
+//
+//	noEvidence → (a midnight in UTC is moved) → movedDates → (the warning) → settled
+//
+// A time that is a midnight neither in UTC nor in the zone leads to settled too. The column then gets
+// instants, of which some fall on a midnight in UTC by chance.
+type evidence uint8
+
+const (
+	noEvidence evidence = iota
+	movedDates
+	settled
+)
+
+// location returns the argument of dayOf.
+func (z *dateZone) location() *time.Location {
+	if z == nil {
+		return nil
+	}
+	return z.zone
+}
+
+// dayOf returns the date of t.
+func (z *dateZone) dayOf(t time.Time) time.Time {
+	day := dayOf(t, z.location())
+	switch {
+	case z == nil || z.evidence == settled || day.Equal(t) || beginsDay(t.In(z.zone)):
+	case beginsDay(t.UTC()):
+		z.evidence = movedDates
+	default:
+		z.evidence = settled
+	}
+	return day
+}
+
+// keepDates returns the advice for a column whose dates Zone must leave alone.
+func keepDates(table, column string) string {
+	return fmt.Sprintf("add the option sqltable.ZoneOf(%q, %q, time.UTC) to the sink", table, column)
+}
+
+// warnOfMovedDates is called after a batch, so that it judges by more than the first value.
+func (t *target) warnOfMovedDates() {
+	for _, c := range t.insert.described {
+		if c.zone == nil || c.zone.evidence != movedDates {
+			continue
+		}
+		c.zone.evidence = settled
+		again := "correct the rows that are written"
+		switch {
+		case c.key:
+			again = "empty the table while the job is stopped, and upgrade it with a reload (execution.state-recovery.reload)"
+		case t.remove != nil:
+			again = "upgrade the job with a reload (execution.state-recovery.reload)"
+		}
+		t.pool.rt.Warn(t.pool.uid, fmt.Sprintf("table %s: column %s gets midnights in UTC, as sources return a DATE, and sqltable.Zone moves them "+
+			"to the day before; to keep the dates, %s, and %s. If the day before is right, give that option the sink's zone instead",
+			t.table, c.name, keepDates(t.table, c.name), again))
+	}
+}
+
+// dayOf returns the date of t as a midnight in UTC; see Zone. zone may be nil.
+func dayOf(t time.Time, zone *time.Location) time.Time {
+	switch {
+	case zone != nil && !t.IsZero():
+		t = t.In(zone)
+	case !beginsDay(t):
+		t = t.UTC()
+	}
+	year, month, day := t.Date()
+	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
+}
+
+// beginsDay reports whether t is the first instant of a day in its zone. Some days begin at 1:00.
+func beginsDay(t time.Time) bool { return t.Add(-1).Day() != t.Day() }
+
+// setDays replaces the times in v by their dates. It copies what v shares with other values.
+func setDays(v reflect.Value, zone *dateZone) {
+	switch v.Kind() {
+	case reflect.Struct:
+		if t, ok := reflect.TypeAssert[*time.Time](v.Addr()); ok {
+			*t = zone.dayOf(*t)
+			return
+		}
+		for i := range v.NumField() { // such as sql.NullTime
+			if f := v.Field(i); f.CanSet() {
+				setDays(f, zone)
+			}
+		}
+	case reflect.Pointer:
+		if !v.IsNil() {
+			own := reflect.New(v.Type().Elem())
+			own.Elem().Set(v.Elem())
+			setDays(own.Elem(), zone)
+			v.Set(own)
+		}
+	case reflect.Slice:
+		if v.Len() > 0 {
+			v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
+			for i := range v.Len() {
+				setDays(v.Index(i), zone)
+			}
+		}
+	}
+}
+
+// withDays is setDays for a value that can't be changed.
+func withDays(v any, zone *dateZone) any {
+	switch t := v.(type) {
+	case nil:
+		return nil
+	case time.Time:
+		return zone.dayOf(t)
+	}
+	own := reflect.New(reflect.TypeOf(v)).Elem()
+	own.Set(reflect.ValueOf(v))
+	setDays(own, zone)
+	return own.Interface()
+}
