@@ -129,7 +129,7 @@ func (w *Wait) explain() (what, hint string) {
 		return what, "The sink publishes when the job has processed the load or the transaction."
 	}
 	if w.Server == "the correction of a row" {
-		return what, "Correct the row at the source, or else the table. The sink then publishes all changes together."
+		return what, "Correct the row at the source, or let the table accept it. The sink then publishes all changes together."
 	}
 	if w.Call != "" && w.Call != "Request" {
 		hint = fmt.Sprintf("The call of %s in subtask %d has not returned, and no checkpoint completes until it does. ", w.Call, w.Subtask)

@@ -34,6 +34,7 @@
 //   - The server rounds a fraction in a column of integers: 1.5 becomes 2 in a BIGINT.
 //   - Slices, maps and structs need the methods of driver.Valuer and sql.Scanner, except for []byte
 //     and time.Time.
+//   - The zero time.Time is 0000-00-00. If sql_mode forbids that date, it is written as 0001-01-01.
 //   - A time.Duration is a number of nanoseconds for a BIGINT. A TIME column refuses it.
 //   - A lookup of the number 12 finds the texts "12" and "012", but not "12ab". The server can't
 //     use the index of a text column for a number, so use a string key there.

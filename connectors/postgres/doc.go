@@ -25,6 +25,7 @@
 //
 //   - Names are case-sensitive: a column that was created as "UserID" needs the tag sql:"UserID".
 //   - A column of integers refuses a fraction. Texts and jsonb can't contain \u0000.
+//   - A time.Time has all years of the server; its year 0 is 1 BC. Only a string holds infinity.
 //   - A slice is an array. Slices, maps and structs can be written to json and jsonb.
 //   - A time.Duration is an interval, or nanoseconds in a bigint, unless default_query_exec_mode is
 //     exec or simple_protocol. A day is read as 24 hours, and an interval with months is refused.

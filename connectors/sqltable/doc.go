@@ -71,7 +71,9 @@ package sqltable
 //
 // A value that its column can't hold is refused when the record arrives, so no checkpoint contains
 // it. If the server refuses a row at the commit, the error names it, and the batch stays in the
-// checkpoint. With operator.Runtime.AcceptLoss the other rows are written.
+// checkpoint. With operator.Runtime.AcceptLoss the other rows are written. A refused row does not
+// count if the batch has a later row with its key, or if a reload follows the batch of a ChangeSink.
+// Unlike Transactions, that sink can't wait for a correction: after a rescale another subtask would get it.
 //
 // After a deadlock, a subtask begins its transactions by locking a row of the fence table that
 // stands for the table. So subtasks that write the same rows take turns, and others do not wait.
@@ -90,7 +92,7 @@ package sqltable
 // only at such a state (wal.WholeTransactions), and is one transaction with the fence above. The sink
 // deletes the rows of all changed keys and inserts those that remain, with foreign keys deferred or
 // off. The fence table also has the last batch of each table, whichever job has written it, so a state
-// that does not know that batch is refused.
+// that does not know that batch is refused. A restored batch with a refused row is merged with later ones.
 //
 // # Why there is no sink with prepared transactions
 //
@@ -126,5 +128,6 @@ package sqltable
 // Read database.go, then sink.go, fence.go, insert.go, stage.go and changes.go; writer.go, check.go
 // and refused.go; then scan.go, enumerator.go and reader.go; then lookup.go. copy.go and drill.go
 // have the checks for a recovery at another site. For Transactions, read into.go, transactions.go,
-// group.go and replace.go; then net.go, constraints.go, versions.go and layouts.go. counts.go and
-// losses.go find emptied tables, and risks.go has the warnings at the start.
+// group.go and replace.go; then net.go, constraints.go, versions.go, layouts.go and postpone.go.
+// counts.go and losses.go find emptied tables, risks.go has the warnings at the start, and date.go the
+// zones of dates.

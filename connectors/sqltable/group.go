@@ -137,7 +137,7 @@ func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, e
 		err = g.write(ctx, r)
 	}
 	const kept = "the rows are kept in the job's last checkpoint: "
-	const correct = kept + "correct the row at the source, or else the table"
+	const correct = kept + "correct the row at the source, or let the table accept it"
 	_, named := errors.AsType[*rowError](err)
 	switch job := g.pool.rt.JobID; {
 	case err == nil || errors.Is(err, wal.ErrWritten):
@@ -146,9 +146,9 @@ func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, e
 	case g.pool.refusesRow(err) && g.mayPostpone(b):
 		return g.postpone(r, err, begun)
 	case named:
-		return operator.Fatal(fmt.Errorf("%w; %s, and %v\n%v", err, correct, advice.StartAgain(job), advice.DropRefusedRows(job)))
+		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v\n%v", err, correct, advice.StartAgain(job), advice.DropRefusedRows(job)))
 	case g.pool.refusesRow(err):
-		return operator.Fatal(fmt.Errorf("%w; %s, and %v", err, correct, advice.StartAgain(job)))
+		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v", err, correct, advice.StartAgain(job)))
 	case g.pool.fault(err).lasts() && operator.IsFatal(err):
 		return operator.Fatal(fmt.Errorf("%w; %schange the table or its permissions so that it accepts them, and %v", err, kept, advice.StartAgain(job)))
 	}

@@ -94,8 +94,8 @@ func (c *careful) report() {
 		return
 	}
 	if c.reloads && !c.pool.rt.AcceptLoss {
-		c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("table %s refuses %d rows from before the reload, which the reload replaces; the first is %v",
-			c.table, c.dropped, singleLine{c.reported[0]}))
+		c.pool.rt.Warn(c.pool.uid, fmt.Sprintf("table %s refuses %d of the rows from before the reload; they are left out, because the reload "+
+			"replaces them. The first is %v", c.table, c.dropped, singleLine{c.reported[0]}))
 		return
 	}
 	for _, e := range c.reported {

@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -66,13 +67,24 @@ func (w *writer[T]) Write(v T) error {
 		err = w.check()
 	}
 	if err != nil {
-		return poison.OfRecord(operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
-			"or correct the table and, once the job is FAILED, %v", w.sink.table, err, advice.StartAgain(w.typed.target.pool.rt.JobID))))
+		return w.typed.target.refuseRecord(err)
 	}
 	if w.sink.trim != nil {
 		w.sink.trim(&w.record)
 	}
 	return w.log.Write(w.record)
+}
+
+// refuseRecord returns the error for a record that must not enter the log. A change may come from an
+// operator with state, after which no record can be skipped.
+func (t *target) refuseRecord(cause error) error {
+	rt := t.pool.rt
+	err := fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
+		"or correct the table and, once the job is FAILED, %v", t.table, cause, advice.StartAgain(rt.JobID))
+	if t.remove != nil {
+		err = fmt.Errorf("%w\nor correct the row at the source; then, %s", err, connector.AdviseRefillOfFailed(rt, t.pool.uid))
+	}
+	return poison.OfRecord(operator.Fatal(err))
 }
 
 // check checks w.record. The log does not keep the zones of times, so check also replaces the times
