@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -69,6 +70,13 @@ func (g *group) restore() {
 		if !m.added {
 			*m.state = restored[at]
 		}
+		if g.neverWritten(m) && connector.Refills(g.pool.rt, g.pool.uid) {
+			// The reload replaces the waiting rows, so a field can get another type after a first load has failed.
+			m.state.Layouts = slices.DeleteFunc(m.state.Layouts, func(l storedLayout) bool {
+				_, err := m.from(l.Schema)
+				return err != nil
+			})
+		}
 		at = slices.IndexFunc(m.state.Layouts, func(l storedLayout) bool { return bytes.Equal(l.Schema, m.schema) })
 		if at < 0 {
 			at = len(m.state.Layouts)
@@ -80,6 +88,11 @@ func (g *group) restore() {
 			g.layouts[l.ID] = &loggedLayout{member: m, schema: l.Schema, absent: addedColumns(l.Columns, m.columns)}
 		}
 	}
+}
+
+// neverWritten reports whether the table is certain to be empty according to the restored state.
+func (g *group) neverWritten(m *member) bool {
+	return m.state.Version.Checkpoint == 0 && len(g.waiting) == 0
 }
 
 // addedColumns returns the indices of the columns that old lacks, or nil if one of them may be renamed.
@@ -103,7 +116,11 @@ func (g *group) checkUnfinished() error {
 			if !l.Unfinished {
 				continue
 			}
-			if err := g.layouts[l.ID].check(); err != nil {
+			err := g.layouts[l.ID].check()
+			if err != nil && g.neverWritten(m) {
+				err = fmt.Errorf("%w\nthe table has no rows yet, so rows of another type need no conversion after a reload of all tables before the sink", err)
+			}
+			if err != nil {
 				return operator.Fatal(err)
 			}
 		}

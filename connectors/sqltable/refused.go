@@ -151,6 +151,11 @@ func (c *careful) impossible(ctx context.Context, tx *sql.Tx, rows [][]any) bool
 	if c.reordered {
 		return true
 	}
+	for i, v := range rows[0] {
+		if c.remove.described[i].check(reflect.ValueOf(v)) != nil { // the column was altered, and may have rounded the key
+			return false
+		}
+	}
 	query := *c.remove
 	query.head = "SELECT 1 FROM " + query.table + " WHERE "
 	probe := careful{target: c.target, current: &query}

@@ -278,6 +278,10 @@ func (r *replacement) report() {
 	}
 	p := r.group.pool
 	for _, table := range slices.Sorted(maps.Keys(r.removed)) {
-		p.rt.Warn(p.uid, fmt.Sprintf("table %s was removed from the sink, so %d changes that waited for it are dropped", table, r.removed[table]))
+		cause := "was removed from the sink"
+		if r.group.byName[table] != nil {
+			cause = "was removed from the sink or is loaded again"
+		}
+		p.rt.Warn(p.uid, fmt.Sprintf("table %s %s, so %d changes that waited for it are dropped", table, cause, r.removed[table]))
 	}
 }

@@ -171,3 +171,20 @@ func (s *server) testSupersededChanges(t *testing.T) {
 		"CREATE TRIGGER divide BEFORE DELETE ON kept FOR EACH ROW EXECUTE FUNCTION divide()")
 	sqlErrorHas(t, applyChanges(t, s, "kept", upserted(1, 1), deleted(1)), "the delete of row 2", "division by zero")
 }
+
+// testWholeFailedLoad changes the type of a field while the sink has a part of the first load, as for a source
+// that has met an infinity. Once the table has rows, the waiting changes may be deletes, and must be kept.
+func (s *server) testWholeFailedLoad(t *testing.T) {
+	type text struct{ V string }
+	w := s.newWhole(t, "CREATE TABLE w.a (k INT PRIMARY KEY, v NUMERIC)")
+	numbers, texts := cells("a"), sqltable.Into[int, text]("w.a", "k")
+	w.ok(w.start("1", nil, numbers))
+	from := w.barrier(false, numbers.Write(upserted(1, 1)))
+	sqlErrorHas(t, w.start("2", from, texts), "can't be read", "a reload of all tables")
+	w.adjust = func(rt *operator.Runtime) { rt.Reload = []string{"a"} }
+	w.ok(w.start("2", from, texts))
+	w.ok(w.apply(texts.Write(stream.Change[int, text]{Key: 2, Row: text{"Infinity"}})))
+	w.has("w.a", "(2,Infinity)")
+	from = w.barrier(false, texts.Write(stream.Change[int, text]{Kind: stream.Delete, Key: 2}))
+	sqlErrorHas(t, w.start("3", from, numbers), "can't be read")
+}

@@ -31,6 +31,7 @@ func (s *server) testTransactions(t *testing.T) {
 	t.Run("snapshots", s.testWholeSnapshots)
 	t.Run("upgrades", s.testWholeUpgrades)
 	t.Run("changed type", s.testWholeChangedType)
+	t.Run("changed type in the first load", s.testWholeFailedLoad)
 	t.Run("drill", s.testWholeDrill)
 }
 
