@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"reflect"
 	"regexp"
+	"time"
 )
 
 // Misfit is the advice for a value that a field can't take, if nothing more is known.
@@ -25,9 +26,11 @@ func AdviseMisfit(t reflect.Type, text []byte) string {
 		pointer = "*"
 	}
 	advised := pointer + "string"
-	if k := ShapeOf(t, scans).Leaf.Kind(); !array && k >= reflect.Int && k <= reflect.Uint64 && !bytes.Contains(text, []byte("inf")) { // not an interval
+	leaf := ShapeOf(t, scans).Leaf
+	integer := leaf.Kind() >= reflect.Int && leaf.Kind() <= reflect.Uint64 && leaf != reflect.TypeFor[time.Duration]()
+	if integer && !array {
 		advised = pointer + "float64, or for more than 15 digits as " + advised
 	}
-	return "a " + Name(t) + " can't hold " + string(found[1]) + ": " + Use(advised) + ", which SQL sinks write back as it was; " +
+	return "the type " + Name(t) + " can't hold " + string(found[1]) + ": " + Use(advised) + ", which SQL sinks write back as it was; " +
 		"if the job has rows of the old type, upgrade it with a reload (execution.state-recovery.reload)"
 }
