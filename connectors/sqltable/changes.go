@@ -22,8 +22,9 @@ import (
 // subtask gets them. An Insert and an Update upsert the row, and a Delete removes it.
 //
 // The option Upsert names the columns of the key. Their values always come from Change.Key, which is
-// the value of the one column, or a struct with a field for each. The other columns come from the
-// struct V, which need not have the key. The database user also needs DELETE, and SELECT on the key.
+// the value of the one column, or a struct with a field for each. For a weir.Pair, name the columns
+// of its left key and then those of its right key. The other columns come from the struct V, which need
+// not have the key, and may be struct{}. The database user also needs DELETE, and SELECT on the key.
 //
 // At its start the sink warns of constraints, collations and policies that can lose, block or keep rows.
 //
@@ -48,11 +49,7 @@ func newChangeSink[K comparable, V any](db Database, table, namer string, opts [
 		}
 	}
 	row := func(dst []any, c stream.Change[K, V]) []any {
-		if key.fields == nil {
-			dst = append(dst, c.Key)
-		} else {
-			dst = key.values(dst, reflect.ValueOf(&c.Key).Elem())
-		}
+		dst = key.values(dst, reflect.ValueOf(&c.Key).Elem())
 		if c.Kind == stream.Delete {
 			return dst
 		}
@@ -60,48 +57,11 @@ func newChangeSink[K comparable, V any](db Database, table, namer string, opts [
 	}
 	s := newSink(db, table, slices.Concat(key.names, rest.names), row, errors.Join(keyErr, err), opts)
 	s.fields = func(c *stream.Change[K, V]) []reflect.Value {
-		k := []reflect.Value{reflect.ValueOf(&c.Key).Elem()}
-		if key.fields != nil {
-			k = key.in(k[0])
-		}
-		return append(k, rest.in(reflect.ValueOf(&c.Row).Elem())...)
+		return append(key.in(reflect.ValueOf(&c.Key).Elem()), rest.in(reflect.ValueOf(&c.Row).Elem())...)
 	}
 	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
 	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
 	return s
-}
-
-// keyColumns returns the columns named in namer for the key t. They have no fields if t is the
-// value of the only one.
-func keyColumns(db Database, t reflect.Type, namer string, named []string) (c columns, err error) {
-	if len(named) == 0 {
-		return c, errors.New(`changes need the columns of their key: add the option sqltable.Upsert("id"), with the table's primary key`)
-	}
-	types := []reflect.Type{t}
-	if t.Kind() != reflect.Struct || t.ConvertibleTo(timeType) || t.Implements(valuerType) {
-		if c.names = named; len(named) > 1 {
-			return c, fmt.Errorf("%s names %d columns, and the key is one %v: make the key a struct with a field for each", namer, len(named), t)
-		}
-	} else {
-		if c, err = columnsOf(t); err != nil {
-			return c, err
-		}
-		if len(c.names) != t.NumField() || !slices.Equal(slices.Sorted(slices.Values(c.names)), slices.Sorted(slices.Values(named))) {
-			return c, fmt.Errorf("the key %v has %d fields and the columns %s, and %s names %s: each field must be one of the named columns, "+
-				"or different keys would share a row", t, t.NumField(), strings.Join(c.names, ", "), namer, strings.Join(named, ", "))
-		}
-		types = nil
-		for f := range t.Fields() {
-			types = append(types, f.Type)
-		}
-	}
-	for i, t := range types {
-		inexact := []reflect.Kind{reflect.Float32, reflect.Float64, reflect.Pointer, reflect.Interface}
-		if slices.Contains(inexact, t.Kind()) || !convertible(t, valuerType, dialectOf(db).Composites()) {
-			return c, fmt.Errorf("a delete can't find its row by a %v in column %s: use an integer, a string, a time or a driver.Valuer in the key", t, c.names[i])
-		}
-	}
-	return c, nil
 }
 
 // removalOf returns the DELETE statement for a key that consists of the first n columns of s.
