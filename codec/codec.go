@@ -53,21 +53,17 @@ var (
 func For[T any]() (Codec[T], error) { return In[T](nil) }
 
 // In is For with the registered types of a program. types may be nil.
+//
+//go:noinline
 func In[T any](types *Types) (Codec[T], error) {
-	t := reflect.TypeFor[T]()
-	p, err := planOf[T](types)
-	if err != nil {
+	c := new(typedCodec[T])
+	if err := describe(&c.described, reflect.TypeFor[T](), types); err != nil {
 		return nil, err
 	}
-	l := described{types: types, schema: encodeSchema(valueSchema, typeName(t), 0, p.desc)}
-	if p.memory(t.Size()) {
-		return &memoryCodec[T]{l}, nil
-	}
-	return &planCodec[T]{described: l, plan: p}, nil
+	return c, nil
 }
 
-func planOf[T any](types *Types) (*plan, error) {
-	t := reflect.TypeFor[T]()
+func planOf(t reflect.Type, types *Types) (*plan, error) {
 	p, err := planner{path: typeName(t), types: types}.value(t)
 	if err != nil {
 		return nil, fmt.Errorf("codec of %v: %w", t, err)
@@ -75,10 +71,25 @@ func planOf[T any](types *Types) (*plan, error) {
 	return p, nil
 }
 
-// described is embedded in all codecs of values. It implements Schema and From.
+// described is the part of a codec that needs no type parameter. It has only methods of Codec,
+// because jobs compile each promoted method for each type.
 type described struct {
+	plan *plan
+	size int // of a value in memory
+	// memory means that values are copied as they are in memory. They have no padding and no
+	// pointers, and every byte pattern is valid. The host is little-endian.
+	memory bool
 	schema Schema
 	types  *Types
+}
+
+func describe(c *described, t reflect.Type, types *Types) error {
+	p, err := planOf(t, types)
+	if err != nil {
+		return err
+	}
+	*c = described{p, int(t.Size()), p.memory(t.Size()), encodeSchema(valueSchema, typeName(t), 0, p.desc), types}
+	return nil
 }
 
 // Schema implements Codec.
@@ -87,31 +98,42 @@ func (c *described) Schema() Schema { return c.schema }
 // From implements Codec.
 func (c *described) From(writer Schema) (Mover, error) { return moverOf(writer, c.schema, c.types) }
 
-// planCodec encodes and decodes with the plan of T.
-type planCodec[T any] struct {
-	described
-	plan *plan
-}
+// Fixed implements Codec.
+func (c *described) Fixed() int { return c.plan.fixed }
 
-func (c *planCodec[T]) Append(dst []byte, v T) []byte {
-	return c.plan.append(dst, noescape(unsafe.Pointer(&v)))
-}
+// typedCodec implements Codec. It passes the addresses of values to functions without type parameters.
+type typedCodec[T any] struct{ described }
 
-func (c *planCodec[T]) AppendBatch(dst []byte, vs []T) []byte {
-	dst = slices.Grow(dst, c.plan.minimum*len(vs))
-	for i := range vs {
-		dst = c.plan.append(dst, noescape(unsafe.Pointer(&vs[i])))
+func (c *typedCodec[T]) Append(dst []byte, v T) []byte {
+	p := noescape(unsafe.Pointer(&v))
+	if !c.memory {
+		return c.plan.append(dst, p)
 	}
-	return dst
+	switch unsafe.Sizeof(v) { // the most common sizes, without a call
+	case 8:
+		return binary.LittleEndian.AppendUint64(dst, *(*uint64)(p))
+	case 16:
+		w := (*[2]uint64)(p)
+		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, w[0]), w[1])
+	}
+	return append(dst, unsafe.Slice((*byte)(p), unsafe.Sizeof(v))...)
 }
 
-func (c *planCodec[T]) Decode(src []byte) (v T, n int, err error) {
-	d := decoder{src: src, maps: true}
-	if err := c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), noescape(unsafe.Pointer(&v))); err != nil {
+func (c *typedCodec[T]) Decode(src []byte) (v T, n int, err error) {
+	p := noescape(unsafe.Pointer(&v))
+	if size := int(unsafe.Sizeof(v)); c.memory && len(src) >= size {
+		copy(unsafe.Slice((*byte)(p), size), src[:size])
+		return v, size, nil
+	}
+	if n, err = decodeValue(&c.described, src, p); err != nil {
 		var zero T
 		return zero, 0, err
 	}
-	return v, d.pos, nil
+	return v, n, nil
+}
+
+func (c *typedCodec[T]) AppendBatch(dst []byte, vs []T) []byte {
+	return appendValues(&c.described, dst, unsafe.Pointer(unsafe.SliceData(vs)), len(vs))
 }
 
 // batchStep is the number of values for which DecodeBatch makes room at a time. It is the
@@ -119,29 +141,70 @@ func (c *planCodec[T]) Decode(src []byte) (v T, n int, err error) {
 // allocate.
 const batchStep = 512
 
-func (c *planCodec[T]) DecodeBatch(dst []T, src []byte, n int) ([]T, int, error) {
+func (c *typedCodec[T]) DecodeBatch(dst []T, src []byte, n int) ([]T, int, error) {
+	d, err := batchDecoder(&c.described, src, n)
+	for n > 0 && err == nil {
+		room, from := min(n, batchStep), len(dst)
+		dst = slices.Grow(dst, room)[:from+room]
+		if !c.memory {
+			clear(dst[from:])
+		}
+		room, err = decodeValues(&c.described, &d, unsafe.Pointer(&dst[from]), room)
+		dst, n = dst[:from+room], n-room
+	}
+	return dst, d.pos, err
+}
+
+// appendValues appends the encodings of the array of n values at p.
+func appendValues(c *described, dst []byte, p unsafe.Pointer, n int) []byte {
+	if c.memory {
+		return append(dst, unsafe.Slice((*byte)(p), n*c.size)...)
+	}
+	dst = slices.Grow(dst, c.plan.minimum*n)
+	for i := range n {
+		dst = c.plan.append(dst, noescape(unsafe.Add(p, i*c.size)))
+	}
+	return dst
+}
+
+// decodeValue decodes one value into the zero value at p.
+func decodeValue(c *described, src []byte, p unsafe.Pointer) (n int, err error) {
+	if c.memory && len(src) < c.size {
+		return 0, fmt.Errorf("%w: %d bytes of %d", ErrShort, len(src), c.size)
+	}
+	d := decoder{src: src, maps: true}
+	err = c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), p)
+	return d.pos, err
+}
+
+// batchDecoder returns the decoder for n values in src, or an error if src can't have as many.
+func batchDecoder(c *described, src []byte, n int) (decoder, error) {
 	switch minSize := c.plan.minimum; {
 	case n < 0 || minSize > 0 && n > len(src)/minSize:
-		return dst, 0, fmt.Errorf("%w: %d bytes for %d values of %d or more", ErrShort, len(src), n, minSize)
+		return decoder{}, fmt.Errorf("%w: %d bytes for %d values of %d or more", ErrShort, len(src), n, minSize)
 	case minSize == 0 && n > maxEmpty:
-		return dst, 0, fmt.Errorf("%w: %d values without bytes", ErrMalformed, n)
+		return decoder{}, fmt.Errorf("%w: %d values without bytes", ErrMalformed, n)
 	}
 	d := decoder{src: src}
 	if c.plan.strings && n > 0 {
 		d.text = heapString(src)
 	}
-	for n > 0 {
-		room, from := min(n, batchStep), len(dst)
-		dst = slices.Grow(dst, room)[:from+room]
-		clear(dst[from:])
-		for i := range room {
-			if err := c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), noescape(unsafe.Pointer(&dst[from+i]))); err != nil {
-				return dst[:from+i], d.pos, err
-			}
-		}
-		n -= room
+	return d, nil
+}
+
+// decodeValues decodes n values into the array at p, and returns how many it has decoded. The array
+// must be zero unless c.memory is set.
+func decodeValues(c *described, d *decoder, p unsafe.Pointer, n int) (int, error) {
+	if c.memory {
+		d.pos += copy(unsafe.Slice((*byte)(p), n*c.size), d.src[d.pos:])
+		return n, nil
 	}
-	return dst, d.pos, nil
+	for i := range n {
+		if err := c.plan.decode((*decoder)(noescape(unsafe.Pointer(d))), noescape(unsafe.Add(p, i*c.size))); err != nil {
+			return i, err
+		}
+	}
+	return n, nil
 }
 
 // heapString copies b. It must not be inlined: noescape hides the decoder from escape
@@ -154,62 +217,6 @@ func heapString(b []byte) string { return string(b) }
 // maxEmpty is the highest number of values in a batch of a type that takes no bytes. The
 // length of the input can't limit their number.
 const maxEmpty = 1 << 16
-
-func (c *planCodec[T]) Fixed() int { return c.plan.fixed }
-
-// memoryCodec copies T as it is in memory. It is used for types without padding and
-// pointers for which every byte pattern is valid. The host is little-endian.
-type memoryCodec[T any] struct{ described }
-
-func (c *memoryCodec[T]) Append(dst []byte, v T) []byte {
-	switch p := unsafe.Pointer(&v); unsafe.Sizeof(v) { // the most common sizes, without a call
-	case 8:
-		return binary.LittleEndian.AppendUint64(dst, *(*uint64)(p))
-	case 16:
-		w := (*[2]uint64)(p)
-		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, w[0]), w[1])
-	}
-	return append(dst, unsafe.Slice((*byte)(unsafe.Pointer(&v)), unsafe.Sizeof(v))...)
-}
-
-func (c *memoryCodec[T]) AppendBatch(dst []byte, vs []T) []byte {
-	if len(vs) == 0 {
-		return dst
-	}
-	return append(dst, unsafe.Slice((*byte)(unsafe.Pointer(&vs[0])), uintptr(len(vs))*unsafe.Sizeof(vs[0]))...)
-}
-
-func (c *memoryCodec[T]) Decode(src []byte) (v T, n int, err error) {
-	size := int(unsafe.Sizeof(v))
-	if len(src) < size {
-		return v, 0, fmt.Errorf("%w: %d bytes of %d", ErrShort, len(src), size)
-	}
-	switch p := unsafe.Pointer(&v); size {
-	case 8:
-		*(*[8]byte)(p) = [8]byte(src)
-	case 16:
-		*(*[16]byte)(p) = [16]byte(src)
-	default:
-		copy(unsafe.Slice((*byte)(p), size), src)
-	}
-	return v, size, nil
-}
-
-func (c *memoryCodec[T]) DecodeBatch(dst []T, src []byte, n int) ([]T, int, error) {
-	size := int(unsafe.Sizeof(*new(T)))
-	if n < 0 || len(src)/size < n {
-		return dst, 0, fmt.Errorf("%w: %d bytes for %d values of %d", ErrShort, len(src), n, size)
-	}
-	if n == 0 {
-		return dst, 0, nil
-	}
-	from := len(dst)
-	dst = slices.Grow(dst, n)[:from+n]
-	copy(unsafe.Slice((*byte)(unsafe.Pointer(&dst[from])), n*size), src)
-	return dst, n * size, nil
-}
-
-func (c *memoryCodec[T]) Fixed() int { return int(unsafe.Sizeof(*new(T))) }
 
 func typeName(t reflect.Type) string {
 	if t.Name() != "" {

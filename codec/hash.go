@@ -31,6 +31,8 @@ func HashWord(w uint64, width int) uint64 {
 
 // HashBy returns a function that returns keys.Hash(key(v)). For strings and integers of eight
 // bytes it does not call through the interface.
+//
+//go:noinline
 func HashBy[K, T any](keys Key[K], key func(T) K) func(T) uint64 {
 	switch c := keys.(type) {
 	case *word8Key[K]:

@@ -196,7 +196,7 @@ func Up[O, T any](from uint64, f func(O) T) Upgrade[T] {
 		if reflect.TypeFor[O]() == reflect.TypeFor[T]() {
 			return nil, fmt.Errorf("codec.Up from %v to itself: give the older version a type of its own", reflect.TypeFor[O]())
 		}
-		old, err := planOf[O](t)
+		old, err := planOf(reflect.TypeFor[O](), t)
 		if err != nil {
 			return nil, err
 		}

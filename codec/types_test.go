@@ -105,7 +105,7 @@ func TestRoundTripTypes(t *testing.T) {
 // TestMemoryIsCopiedOnlyWhereItIsTheEncoding: padding must not be copied into the encoding,
 // and bools must be checked.
 func TestMemoryIsCopiedOnlyWhereItIsTheEncoding(t *testing.T) {
-	copies := func(c any) bool { return reflect.ValueOf(c).Elem().NumField() == 1 } // memoryCodec has only its schema
+	copies := func(c any) bool { return reflect.ValueOf(c).Elem().FieldByName("memory").Bool() }
 	for _, c := range []struct {
 		codec any
 		want  bool
