@@ -21,10 +21,22 @@ func replaceWith(value []byte) Converter {
 }
 
 // ConvertValue returns the function that makes Converters for payloads with one value.
+//
+//go:noinline
 func ConvertValue[T any](c codec.Codec[T]) func(writer []byte) (Converter, error) {
+	return convertValue(c, func() []byte { return c.Append(nil, *new(T)) })
+}
+
+// convertValue is ConvertValue without a type parameter. zero returns the encoded zero value.
+//
+//go:noinline
+func convertValue(c interface {
+	From(codec.Schema) (codec.Mover, error)
+}, zero func() []byte,
+) func(writer []byte) (Converter, error) {
 	return func(writer []byte) (Converter, error) {
 		if bytes.Equal(writer, discarded) {
-			return replaceWith(c.Append(nil, *new(T))), nil
+			return replaceWith(zero()), nil
 		}
 		convert, err := c.From(writer)
 		if err != nil || convert == nil {

@@ -49,6 +49,8 @@ func NewValue[V any](s *Store, d statebackend.Descriptor, c codec.Codec[V]) (v *
 const maxInline = 64
 
 // inline describes V for a table that stores it in slots; nil if that is not possible.
+//
+//go:noinline
 func inline[V any](c codec.Codec[V]) *Inline {
 	t := reflect.TypeFor[V]()
 	if t.Size() > maxInline || host.HasPointers(t) {
