@@ -2,7 +2,6 @@ package host
 
 import (
 	"reflect"
-	"sync/atomic"
 	"unsafe"
 
 	"github.com/weirstream/weir/internal/invariants"
@@ -63,29 +62,6 @@ func HasPointers(t reflect.Type) bool {
 		return false
 	}
 	return true
-}
-
-// Pointers caches the result of HasPointers for one type.
-type Pointers struct{ known atomic.Int32 }
-
-// Values of Pointers.known.
-const (
-	unknown int32 = iota
-	none
-	some
-)
-
-// In reports whether values of t contain pointers. Each call must have the same t.
-func (p *Pointers) In(t reflect.Type) bool {
-	known := p.known.Load()
-	if known == unknown {
-		known = none
-		if HasPointers(t) {
-			known = some
-		}
-		p.known.Store(known)
-	}
-	return known == some
 }
 
 // Mangle overwrites values that were returned to a pool, so that code which still uses them fails in tests.

@@ -5,6 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/stream"
 )
 
@@ -19,9 +20,18 @@ func viewOf(batch any) *batchView { return (*batchView)(reflect.ValueOf(batch).U
 // batchOf is the inverse of viewOf. The records of b must be of type T.
 func batchOf[T any](b *batchView) *stream.Batch[T] { return (*stream.Batch[T])(unsafe.Pointer(b)) }
 
+// valuesField is the index of the field Values of a stream.Batch.
+const valuesField = 0
+
+// valuesOf returns the field Values of batch, which is a *stream.Batch. Reflection serves the work that
+// is done once for a batch, so that jobs need not compile it for each record type.
+func valuesOf(batch any) reflect.Value { return reflect.ValueOf(batch).Elem().Field(valuesField) }
+
 // newBatch returns an empty *stream.Batch of the edge's records.
 func (e *edgeCore) newBatch(capacity int) any {
-	batch := e.typed.allocate(capacity)
+	batch := reflect.New(e.batchType).Interface()
+	values := valuesOf(batch)
+	values.Set(reflect.MakeSlice(values.Type(), 0, capacity))
 	b := viewOf(batch)
 	if e.keyed {
 		b.Hashes = make([]uint64, 0, capacity)
@@ -34,8 +44,12 @@ func (e *edgeCore) newBatch(capacity int) any {
 
 // recycle empties a batch for its next records.
 func (e *edgeCore) recycle(batch any) {
-	e.typed.clearValues(batch)
 	b := viewOf(batch)
+	if e.pointers {
+		valuesOf(batch).Clear() // for the garbage collector
+	} else if invariants.Enabled {
+		invariants.Mangle(unsafe.Slice((*byte)(valuesOf(batch).UnsafePointer()), len(b.Values)*int(e.recordType.Size())))
+	}
 	host.Mangle(b.Hashes)
 	host.Mangle(b.Times)
 	b.Values, b.Hashes, b.Times, b.Origin = b.Values[:0], b.Hashes[:0], b.Times[:0], ""
@@ -45,7 +59,7 @@ func (e *edgeCore) recycle(batch any) {
 // clip removes the records of other key groups from a batch that has hashes.
 func (e *edgeCore) clip(batch any, groups stream.KeyGroupRange) {
 	b := viewOf(batch)
-	e.typed.clipValues(batch, groups)
+	clipValues(valuesOf(batch), b.Hashes, groups)
 	b.Times = clipColumn(b.Times, b.Hashes, groups)
 	b.Traces = clipColumn(b.Traces, b.Hashes, groups)
 	b.Hashes = clipColumn(b.Hashes, b.Hashes, groups)
@@ -62,4 +76,25 @@ func clipColumn[E any](column []E, hashes []uint64, groups stream.KeyGroupRange)
 	}
 	clear(column[n:])
 	return column[:n]
+}
+
+// clipValues is clipColumn for the result of valuesOf.
+func clipValues(values reflect.Value, hashes []uint64, groups stream.KeyGroupRange) {
+	n := 0
+	for i := range values.Len() {
+		if groups.Contains(stream.GroupOf(hashes[i])) {
+			values.Index(n).Set(values.Index(i))
+			n++
+		}
+	}
+	values.Slice(n, values.Len()).Clear()
+	values.SetLen(n)
+}
+
+// copyValues copies the records of the batch src to the empty batch dst.
+func copyValues(dst, src any) {
+	to, from := valuesOf(dst), valuesOf(src)
+	to.Grow(from.Len())
+	to.SetLen(from.Len())
+	reflect.Copy(to, from)
 }

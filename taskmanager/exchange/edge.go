@@ -6,7 +6,6 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/invariants"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -24,8 +23,6 @@ type Edge[T any] struct {
 	Target func(v T, subtasks int) int
 	// HasTimes: the records have event times.
 	HasTimes bool
-
-	pointers host.Pointers // whether T contains pointers
 }
 
 // AnyEdge is an *Edge[T] of some T. Jobs compile its methods for each record type, so they do only
@@ -34,36 +31,39 @@ type AnyEdge interface {
 	core() *edgeCore
 	// newReceiver returns the operator.Receiver[T] of an output, and its sender, which needs init.
 	newReceiver(d metapb.Distribution) (any, *sender)
-	// newRunner returns the loop that passes records to receiver; see NewConsumer.
-	newRunner(rt *operator.Runtime, receiver any) (runner, error)
-	// allocate returns a batch that has room for records, but no hashes or times.
-	allocate(capacity int) (batch any)
-	// clearValues clears the records of batch if they hold pointers, for the garbage collector.
-	clearValues(batch any)
-	// clipValues removes the records of other key groups from batch, but not their hashes or times.
-	clipValues(batch any, groups stream.KeyGroupRange)
-	// copyValues appends the records of src to those of dst.
-	copyValues(dst, src any)
+	// newRunner returns the loop that passes records to receiver, or nil if that takes none; see NewConsumer.
+	newRunner(rt *operator.Runtime, receiver any) runner
 	// encodeValues appends the records of batch from index from on and before to.
 	encodeValues(dst []byte, batch any, from, to int) []byte
 	// decodeValues decodes n records into the empty batch, and returns their size in bytes.
 	decodeValues(batch any, in []byte, n int) (used int, err error)
 	// hashValues appends the hashes of the keys of batch.
 	hashValues(dst []uint64, batch any) []uint64
-	// pickValue makes record i of batch the only one of the batch one, and returns it.
-	pickValue(one, batch any, i int) any
 }
 
 // edgeCore is an Edge without its type parameter.
 type edgeCore struct {
 	typed      AnyEdge
+	batchType  reflect.Type // stream.Batch[T]
 	recordType reflect.Type
-	codec      interface {
-		From(codec.Schema) (codec.Mover, error)
+	codec      converter
+	pointers   bool // records contain pointers
+	keyed      bool // batches have hashes
+	timed      bool // batches have times
+	hasTarget  bool
+}
+
+// converter is the part of a codec.Codec that needs no record type.
+type converter interface {
+	From(codec.Schema) (codec.Mover, error)
+}
+
+func newEdgeCore(typed AnyEdge, batchType reflect.Type, c converter, keyed, timed, hasTarget bool) *edgeCore {
+	recordType := batchType.Field(valuesField).Type.Elem()
+	return &edgeCore{
+		typed: typed, batchType: batchType, recordType: recordType, codec: c,
+		pointers: host.HasPointers(recordType), keyed: keyed, timed: timed, hasTarget: hasTarget,
 	}
-	keyed     bool // batches have hashes
-	timed     bool // batches have times
-	hasTarget bool
 }
 
 func (e *edgeCore) validate(d metapb.Distribution) error {
@@ -82,34 +82,7 @@ func (e *Edge[T]) core() *edgeCore {
 	if e == nil {
 		return &edgeCore{} // validate refuses it
 	}
-	return &edgeCore{
-		typed: e, recordType: reflect.TypeFor[T](), codec: e.Codec,
-		keyed: e.Hash != nil, timed: e.HasTimes, hasTarget: e.Target != nil,
-	}
-}
-
-func (e *Edge[T]) allocate(capacity int) any {
-	return &stream.Batch[T]{Values: make([]T, 0, capacity)}
-}
-
-func (e *Edge[T]) clearValues(batch any) {
-	values := batch.(*stream.Batch[T]).Values
-	if invariants.Enabled {
-		host.Mangle(values)
-	}
-	if e.pointers.In(reflect.TypeFor[T]()) {
-		clear(values)
-	}
-}
-
-func (e *Edge[T]) clipValues(batch any, groups stream.KeyGroupRange) {
-	b := batch.(*stream.Batch[T])
-	b.Values = clipColumn(b.Values, b.Hashes, groups)
-}
-
-func (e *Edge[T]) copyValues(dst, src any) {
-	b := dst.(*stream.Batch[T])
-	b.Values = append(b.Values, src.(*stream.Batch[T]).Values...)
+	return newEdgeCore(e, reflect.TypeFor[stream.Batch[T]](), e.Codec, e.Hash != nil, e.HasTimes, e.Target != nil)
 }
 
 func (e *Edge[T]) encodeValues(dst []byte, batch any, from, to int) []byte {
@@ -127,10 +100,4 @@ func (e *Edge[T]) hashValues(dst []uint64, batch any) []uint64 {
 		dst = append(dst, e.Hash(v))
 	}
 	return dst
-}
-
-func (e *Edge[T]) pickValue(one, batch any, i int) any {
-	values := batch.(*stream.Batch[T]).Values
-	one.(*stream.Batch[T]).Values = values[i : i+1]
-	return values[i]
 }

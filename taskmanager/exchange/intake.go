@@ -1,9 +1,7 @@
 package exchange
 
 import (
-	"errors"
 	"fmt"
-	"reflect"
 	"unsafe"
 
 	"github.com/weirstream/weir/internal/host"
@@ -31,11 +29,15 @@ type Consumer interface {
 // NewConsumer returns a Consumer that passes the records of e to receiver: a SomeReceiver[T]
 // (e must be a hash edge), or an operator.Receiver[T].
 func NewConsumer(e AnyEdge, rt *operator.Runtime, receiver any) (Consumer, error) {
-	r, err := e.newRunner(rt, receiver)
-	if err != nil {
-		return nil, fmt.Errorf("connect edge of %v: %w", e.core().recordType, err)
+	core := e.core()
+	r := e.newRunner(rt, receiver)
+	if r == nil {
+		return nil, fmt.Errorf("connect edge of %v: %T receives no %[1]v", core.recordType, receiver)
 	}
-	return &batchConsumer{runner: r, edge: e, one: e.allocate(0)}, nil
+	if _, keyed := r.(warmer); keyed && !core.keyed {
+		return nil, fmt.Errorf("connect edge of %v: the receiver is keyed, the edge is not", core.recordType)
+	}
+	return &batchConsumer{runner: r, one: core.newBatch(0)}, nil
 }
 
 // runner is the part of a Consumer that depends on the record type.
@@ -43,36 +45,37 @@ type runner interface {
 	Run(batch any, from int) (next int)
 }
 
+// warmer is the runner of a keyed receiver.
+type warmer interface {
+	warm(batch any, from, to int)
+}
+
 // batchConsumer implements Consumer.
 type batchConsumer struct {
 	runner
-	edge AnyEdge
-	one  any // the batch that Pick returns
+	one any // the batch that Pick returns
 }
 
 func (*batchConsumer) Len(batch any) int       { return viewOf(batch).Len() }
 func (*batchConsumer) Origin(batch any) string { return viewOf(batch).Origin }
 
 func (c *batchConsumer) Warm(batch any) {
-	w, ok := c.runner.(interface{ warm(batch any, from, to int) })
+	w, ok := c.runner.(warmer)
 	for at, n := 0, c.Len(batch); ok && at < n; at += operator.MaxWarm {
 		w.warm(batch, at, min(at+operator.MaxWarm, n))
 	}
 }
 
-func (e *Edge[T]) newRunner(rt *operator.Runtime, receiver any) (runner, error) {
-	w, _ := receiver.(operator.Warmer[T])
-	p, _ := receiver.(prefetcher)
+func (e *Edge[T]) newRunner(rt *operator.Runtime, receiver any) runner {
 	switch r := receiver.(type) {
 	case SomeReceiver[T]:
-		if e.Hash == nil {
-			return nil, errors.New("the receiver is keyed, the edge is not")
-		}
-		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w, prefetcher: p}, nil
+		w, _ := receiver.(operator.Warmer[T])
+		p, _ := receiver.(prefetcher)
+		return &keyedConsumer[T]{rt: rt, receiver: r, warmer: w, prefetcher: p}
 	case operator.Receiver[T]:
-		return &plainConsumer[T]{rt: rt, receiver: r}, nil
+		return &plainConsumer[T]{rt: rt, receiver: r}
 	}
-	return nil, fmt.Errorf("%T receives no %v", receiver, reflect.TypeFor[T]())
+	return nil
 }
 
 type plainConsumer[T any] struct {
@@ -145,7 +148,7 @@ func (c *keyedConsumer[T]) Run(batch any, from int) int {
 			c.warm(batch, at, min(at+operator.MaxWarm, n))
 		}
 		if ahead := at + 4*prefetchStep; ahead < n {
-			c.prefetchRecords(b, ahead)
+			prefetchRecords(&c.lines, &b.Hashes[ahead], unsafe.Pointer(&b.Values[ahead]), unsafe.Sizeof(b.Values[0]))
 		}
 		if next := receiver.ReceiveSome(b, at, min(at+prefetchStep, n)); rt.Attention.Load() {
 			return next
@@ -154,17 +157,17 @@ func (c *keyedConsumer[T]) Run(batch any, from int) int {
 	return n
 }
 
-// prefetchRecords prefetches a step of records from index at on. Another core has written them, or this one long ago:
+// prefetchRecords prefetches a step of records of that size, and their hashes. Another core has written them, or this one long ago:
 // without it, waiting for them takes 6 % of the time of count.
-func (c *keyedConsumer[T]) prefetchRecords(b *stream.Batch[T], at int) {
+func prefetchRecords(lines *[64]uintptr, hashes *uint64, records unsafe.Pointer, size uintptr) {
 	const line = 64
-	c.lines[0] = uintptr(unsafe.Pointer(&b.Hashes[at])) + line
-	n, first := 1, uintptr(unsafe.Pointer(&b.Values[at]))
-	for p := first; p < first+prefetchStep*unsafe.Sizeof(b.Values[0]) && n < len(c.lines); p += line {
-		c.lines[n] = p
+	lines[0] = uintptr(unsafe.Pointer(hashes)) + line
+	n, first := 1, uintptr(records)
+	for p := first; p < first+prefetchStep*size && n < len(lines); p += line {
+		lines[n] = p
 		n++
 	}
-	host.Prefetch(&c.lines, n)
+	host.Prefetch(lines, n)
 }
 
 func (c *keyedConsumer[T]) warm(batch any, from, to int) {

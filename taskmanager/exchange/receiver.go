@@ -43,9 +43,24 @@ func (r *hashReceiver[T]) Receive(v T) {
 	}
 }
 
+// AllReceiver takes many records with one call.
+type AllReceiver[T any] interface{ ReceiveAll(values []T) (taken int) }
+
+// AsAllReceiver returns r as an AllReceiver, or nil if it takes only single records.
+func AsAllReceiver[T any](r operator.Receiver[T]) AllReceiver[T] {
+	if hashing, ok := r.(*hashReceiver[T]); ok {
+		return (*allHashReceiver[T])(hashing)
+	}
+	all, _ := r.(AllReceiver[T])
+	return all
+}
+
+// allHashReceiver is a type of its own, so that jobs compile ReceiveAll only for the records of sources.
+type allHashReceiver[T any] hashReceiver[T]
+
 // ReceiveAll is Receive for the records of a source that has no other receiver. It stops when a hand-over
 // raises Attention, and returns the number of records taken.
-func (r *hashReceiver[T]) ReceiveAll(values []T) int {
+func (r *allHashReceiver[T]) ReceiveAll(values []T) int {
 	s := &r.sender
 	for i := range values {
 		hash := r.hash(values[i])

@@ -88,5 +88,7 @@ func (c *batchConsumer) Pick(batch any, i int) (one, value any, trace string) {
 	if len(b.Traces) == len(b.Values) {
 		trace = b.Traces[i]
 	}
-	return c.one, c.edge.pickValue(c.one, batch, i), trace
+	values := valuesOf(batch)
+	valuesOf(c.one).Set(values.Slice(i, i+1))
+	return c.one, values.Index(i).Interface(), trace
 }

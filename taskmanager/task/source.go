@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
 
@@ -36,16 +37,13 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	}
 	Next(l, func(next operator.Receiver[T]) {
 		h.out = operator.NewCollector(t.rt, 0, next)
-		h.all, _ = next.(allReceiver[T])
+		h.all = exchange.AsAllReceiver(next)
 	})
 	if t.careful != nil {
 		t.careful.relink = append(t.careful.relink, screener.install)
 	}
 	return nil
 }
-
-// allReceiver takes many records with one call.
-type allReceiver[T any] interface{ ReceiveAll(values []T) (taken int) }
 
 // batchesInTarget is the number of batches in which a source reads the records of the debloat target.
 const batchesInTarget = 4
@@ -242,7 +240,7 @@ type typedBatch[T any] struct {
 	t        *Task
 	r        operator.Reader[T]
 	out      *operator.Collector[T]
-	all      allReceiver[T] // the receiver of out, if it is one
+	all      exchange.AllReceiver[T] // the receiver of out, if it is one
 	screener *screener
 
 	b      stream.Batch[T]
