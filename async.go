@@ -95,7 +95,7 @@ func async[T, U any](s *Stream[T], uid, verb string, given bool, opts []Option, 
 	}
 	e.fail(setup.Err())
 	return e.streamOf[U](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(),
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: inputsOf[T](s.from),
 		planned: planned{states: setup.Declared(), sides: setup.Sides()}, async: true,
 		link: func(l *task.Linker) error {
 			ask, setup := ask, l.Setup(operator.KeyInfo{})

@@ -26,7 +26,7 @@ func (committedNumbers) ReportsCommits() bool   { return true }
 func (s committedNumbers) UnwrapConnector() any { return s.Source }
 
 // keyTransactions is a sink of whole transactions, and its writer.
-type keyTransactions struct{ discardSink[int64] }
+type keyTransactions struct{ nullSink[int64] }
 
 func (s keyTransactions) NewWriter(*Setup) (Writer[int64], error) { return s, nil }
 func (keyTransactions) MarkSourceCommit()                         {}
@@ -68,16 +68,16 @@ func TestFilterOfChanges(t *testing.T) {
 		"AsTable":         {true, func(s partChanges) { AsTable("end", s).Changes().Print() }},
 		"WithOldRows":     {true, func(s partChanges) { WithOldRows("end", s.Map("same", Self)).Print() }},
 		"table of a join": {true, func(s partChanges) { join(changesOf[int64](s.env, "other"), s) }},
-		"sink":            {true, func(s partChanges) { s.To("end", printSink[partChange]{}) }},
+		"sink":            {true, func(s partChanges) { s.To("end", nullSink[partChange]{}) }},
 		"transactions":    {true, func(s partChanges) { s.Map("keys", key).To("end", keyTransactions{}) }},
 		"one of two ends": {true, func(s partChanges) {
 			s.Print()
-			s.To("end", printSink[partChange]{})
+			s.To("end", nullSink[partChange]{})
 		}},
 		"stream of a join": {false, func(s partChanges) { join(s, changesOf[int64](s.env, "other")) }},
 		"Print":            {false, func(s partChanges) { s.Print() }},
 		"Discard":          {false, func(s partChanges) { s.Discard("end") }},
-		"other records":    {false, func(s partChanges) { s.Map("keys", key).To("end", printSink[int64]{}) }},
+		"other records":    {false, func(s partChanges) { s.Map("keys", key).To("end", nullSink[int64]{}) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var want []string
@@ -118,13 +118,13 @@ func TestKeyByOfChanges(t *testing.T) {
 		"swapped":            keyedBy(func(c Change[pair, part]) pair { return pair{c.Key.To, c.Key.From, c.Key.At, c.Key.Digest} }),
 		"join": func(env *Env) {
 			join := changesOf[int64](env, "parts").KeyBy(owner).JoinTable(changesOf[int64](env, "owners"))
-			join.Apply("last", func(c partChange, _ part) partChange { return c }).To("end", printSink[partChange]{})
+			join.Apply("last", func(c partChange, _ part) partChange { return c }).To("end", nullSink[partChange]{})
 		},
 		"window": func(env *Env) {
 			timed := changesOf[int64](env, "parts").EventTime(func(partChange) time.Time { return time.Time{} }, 0)
 			windows := timed.KeyBy(owner).Window(window.Tumbling(time.Minute))
 			last := windows.Reduce("last", func(_, c partChange) partChange { return c })
-			last.To("end", printSink[partChange]{})
+			last.To("end", nullSink[partChange]{})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestKeyByOfChanges(t *testing.T) {
 	checkWarning(t, func(env *Env) {
 		byOwner := changesOf[int64](env, "parts").KeyBy(owner)
 		counts := byOwner.Fold("count", 0, func(n int, _ partChange) int { return n + 1 }, func(_ int64, n int) int { return n })
-		counts.To("end", printSink[int]{})
+		counts.To("end", nullSink[int]{})
 	})
 }
 
@@ -150,7 +150,7 @@ func TestViewsGetNoWarning(t *testing.T) {
 		parts.Filter("some", func(int64, part) bool { return true }).
 			Join("owners", parts, func(_ int64, p part) (int64, bool) { return p.Owner, true }, func(_, p part) part { return p }).
 			GroupBy("counts", func(_ int64, p part) (int64, count) { return p.ID, count{} }).
-			Changes().To("end", printSink[Change[int64, count]]{})
+			Changes().To("end", nullSink[Change[int64, count]]{})
 	}, "does not commit")
 }
 

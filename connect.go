@@ -60,12 +60,13 @@ func (k *Keyed[K, T]) Connect[R, B any, P CoProcessor[K, T, R, B]](uid string, o
 func declareConnected[K comparable, L, R, B any](left *Keyed[K, L], right *Keyed[K, R], id identity, o options,
 	factory func(*Setup) CoProcessor[K, L, R, B],
 ) *Stream[B] {
-	return declareTwo(left, id, o, func(keys codec.Key[K]) []input { return atPort(1, right.inputs(keys)) }, factory,
+	return declareTwo(left, id, o, func(keys codec.Key[K]) []input { return atPort(1, keyedInputs(right.from, keys, right.key)) }, factory,
 		func(p CoProcessor[K, L, R, B], r *twoInputs[K, B], l *task.Linker) {
 			in := &keyedInput[K, L, B]{r, left.key, p.ProcessLeft, nil}
 			other := &keyedInput[K, R, B]{r, right.key, p.ProcessRight, nil}
 			if w, ok := p.(paneWarmers[L, R]); ok {
-				in.panes, other.panes = w.PaneWarmers()
+				first, second := w.PaneWarmers()
+				in.panes, other.panes = first.WarmPanes, second.WarmPanes
 			}
 			task.InSome(l, in)
 			task.InPort(l, 1, other)
@@ -85,7 +86,7 @@ func (k *Keyed[K, T]) ConnectBroadcast[R, B any, P BroadcastProcessor[K, T, R, B
 		}
 		return e.streamOf[B](e.declare(declaration{identity: id, opts: o}))
 	}
-	return declareTwo(k, id, o, func(codec.Key[K]) []input { return atPort(1, other.s.inputs()) },
+	return declareTwo(k, id, o, func(codec.Key[K]) []input { return atPort(1, inputsOf[R](other.s.from)) },
 		func(s *Setup) BroadcastProcessor[K, T, R, B] {
 			e.noteTime(s, k.from, other.s.from)
 			return factory(s)
@@ -149,7 +150,7 @@ func declareUnkeyedTwo[L, R, B, P any](left *Stream[L], right *Stream[R], uid st
 		func(_ *Setup, p P) error { return checkHooks[string, B](p, false) })
 	return e.streamOf[B](e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o,
-		inputs: append(left.inputs(), atPort(1, right.inputs())...), planned: planned,
+		inputs: append(inputsOf[L](left.from), atPort(1, inputsOf[R](right.from))...), planned: planned,
 		link: func(l *task.Linker) error {
 			setup := l.Setup(operator.KeyInfo{})
 			p, out := factory(setup), task.Out[B](l)
@@ -177,42 +178,26 @@ func declareTwo[K comparable, T, B, P any](k *Keyed[K, T], id identity, o option
 	e := k.env
 	keys := keyCodec[K](e)
 	if keys == nil {
-		return e.streamOf[B](e.declare(declaration{identity: id, opts: o}))
+		return &Stream[B]{e, e.refuse(id, o, nil)}
 	}
-	info := operator.KeyInfoOf(keys)
-	planned := planStates(e, id, info,
-		func(s *Setup) (P, error) { return factory(s), nil },
-		func(s *Setup, p P) error {
-			if _, ok := any(p).(timerHook[K, B]); ok {
-				s.Timers()
-				s.EventTimers()
-			}
-			return checkHooks[K, B](p, true)
-		})
-	first := k.inputs(keys)
+	first := keyedInputs(k.from, keys, k.key)
 	if o.keepsTable { // the sources of the first stream wait for the table of the second
 		first = markHeld(first)
 	}
-	return e.streamOf[B](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o,
-		inputs: append(first, second(keys)...), planned: planned, key: keys.Schema(),
-		link: func(l *task.Linker) error {
-			setup := l.Setup(info)
+	return &Stream[B]{e, e.declareWithKeys(id, o, operator.KeyInfoOf(keys), append(first, second(keys)...), keyedCode{
+		factory: func(s *Setup) any { return factory(s) },
+		check:   planHooks[K, B],
+		link: func(l *task.Linker, setup *Setup) {
 			p := factory(setup)
-			hook, timed := any(p).(timerHook[K, B])
+			_, timed := any(p).(timerHook[K, B])
 			r := &twoInputs[K, B]{chained: chainedIn(l), setup: setup, cursor: operator.NewKeyCursor(setup, keys, timed), out: task.Out[B](l)}
 			connect(p, r, l)
 			if o.joins {
 				l.Joins()
 			}
-			if timed {
-				onTimer(l, r.cursor, r.chained, hook, r.out)
-			}
-			linkTable(l, p, r.cursor, r.out)
-			lifecycle(l, p, r.out)
-			return nil
+			linkHooks(l, p, r.cursor, r.out)
 		},
-	}))
+	})}
 }
 
 // onTimer registers hook to be called for each timer that is due.
@@ -221,7 +206,7 @@ func onTimer[K comparable, B any](l *task.Linker, cursor *operator.KeyCursor[K],
 		if err := cursor.SetTimer(t, d); err != nil {
 			return err
 		}
-		r.enter()
+		enter(&r)
 		defer cursor.EndTimer()
 		return hook.OnTimer(cursor.Ctx(), out)
 	})
@@ -240,7 +225,7 @@ type keyedInput[K comparable, T, B any] struct {
 	*twoInputs[K, B]
 	key     func(T) K
 	process func(*Ctx[K], T, *operator.Collector[B]) error
-	panes   operator.PaneWarmer[T] // or nil
+	panes   func(hashes []uint64, times []int64, values []T) // see operator.PaneWarmer; may be nil
 }
 
 // paneWarmers is a CoProcessor that can prefetch the state of windows for its two inputs.
@@ -255,7 +240,7 @@ func (s *keyedInput[K, T, B]) Prefetch(later, soon []uint64) { s.cursor.Prefetch
 func (s *keyedInput[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 	warm(s.chained, s.cursor, s.key, hashes, values)
 	if s.panes != nil {
-		s.panes.WarmPanes(hashes, times, values)
+		s.panes(hashes, times, values)
 	}
 }
 
@@ -263,7 +248,7 @@ func (s *keyedInput[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 func (s *keyedInput[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) int {
 	rt, ctx := s.rt, s.cursor.Ctx()
 	for i := from; i < to; i++ {
-		s.enter()
+		enter(&s.chained)
 		if b.Times != nil {
 			rt.Time = b.Times[i]
 		}
@@ -288,7 +273,7 @@ type plainInput[T, B any] struct {
 
 // Receive implements operator.Receiver.
 func (in *plainInput[T, B]) Receive(v T) {
-	in.enter()
+	enter(&in.chained)
 	if err := in.process(v, in.out); err != nil {
 		in.rt.Fail(err)
 	}
@@ -304,7 +289,7 @@ type fromBroadcast[R, B any] struct {
 
 // Receive implements operator.Receiver.
 func (b *fromBroadcast[R, B]) Receive(v R) {
-	b.enter()
+	enter(&b.chained)
 	b.setup.Broadcasting(true)
 	if err := b.on(v, b.out); err != nil {
 		b.rt.Fail(err)

@@ -13,7 +13,6 @@ import (
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -29,7 +28,7 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 	}
 	uid := id.uid
 	declared := connector.ResolveSource(src)
-	src = standIn(e, id, src, metapb.OperatorKind_OPERATOR_KIND_SOURCE)
+	src = e.standIn(id, src, metapb.OperatorKind_OPERATOR_KIND_SOURCE, reflect.TypeFor[operator.Source[T]]()).(operator.Source[T])
 	splits := operator.PlanSetup(uid, operator.KeyInfo{})
 	splits.Splits()
 	d := declaration{identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_SOURCE, opts: o, states: splits.Declared()}
@@ -63,17 +62,19 @@ func declareSource[T any](e *Env, id identity, src operator.Source[T], o options
 				return nil
 			},
 		})
-		d.inputs = []input{{
-			upstream:   upstream{from: from, dist: metapb.Distribution_DISTRIBUTION_DIRECT},
-			recordType: reflect.TypeFor[operator.Assignment](),
-			edge: func() (exchange.AnyEdge, []byte, error) {
-				return edgeOf(e, &exchange.Edge[operator.Assignment]{Target: func(a operator.Assignment, _ int) int { return a.Reader }})
-			},
-		}}
+		d.inputs = assignmentsFrom(from)
 	}
 	d.link = func(l *task.Linker) error { return task.FromReader(l, src) }
 	index = e.declare(d)
 	return e.streamOf[T](index)
+}
+
+// assignmentsFrom returns the input of a source from its enumerator, which has the given index.
+//
+//go:noinline
+func assignmentsFrom(enumerator int) []input {
+	toReader := func(a operator.Assignment, _ int) int { return a.Reader }
+	return inputsOf[operator.Assignment]([]upstream{{from: enumerator, dist: metapb.Distribution_DISTRIBUTION_DIRECT, partition: toReader}})
 }
 
 // sources returns the sources of the program.
@@ -94,74 +95,128 @@ func planContext(uid string) *operator.SourceContext {
 	}}
 }
 
-// declareSink declares the end of a stream.
-func declareSink[T any](s *Stream[T], id identity, sink operator.Sink[T], o options) {
-	e := s.env
+// sinkCode has the parts of a sink that depend on its record type T.
+type sinkCode struct {
+	sinkType  reflect.Type // Sink[T]
+	inputs    func([]upstream) []input
+	newWriter func(sink any, s *Setup) (any, error) // of a Sink[T]
+	link      func(l *task.Linker, w any, written *int64)
+}
+
+//go:noinline
+func sinkCodeOf[T any]() sinkCode {
+	return sinkCode{
+		sinkType:  reflect.TypeFor[Sink[T]](),
+		inputs:    inputsOf[T],
+		newWriter: func(sink any, s *Setup) (any, error) { return sink.(Sink[T]).NewWriter(s) },
+		link: func(l *task.Linker, w any, written *int64) {
+			typed, _ := w.(Writer[T])
+			untyped, _ := w.(untypedWriter)
+			task.In(l, &writer[T]{chained: chainedIn(l), typed: typed, untyped: untyped, written: written})
+		},
+	}
+}
+
+// untypedSink is a sink of this package. It takes records of any type, so that jobs need not compile it.
+// Its writer is an untypedWriter, unless it drops the records.
+type untypedSink interface {
+	newWriter(s *Setup) any
+}
+
+type untypedWriter interface {
+	write(pointer any) error
+}
+
+// to implements Stream.To.
+func (e *Env) to(uid string, from []upstream, sink any, opts []Option, code sinkCode) {
+	id := e.identify(uid, "sink", from)
+	e.declareSink(id, e.options(id, opts), from, sink, code)
+}
+
+// print implements Stream.Print.
+func (e *Env) print(from []upstream, code sinkCode) {
+	e.declareSink(e.identify("", "print", from), options{keepsNothing: true}, from, printSink{}, code)
+}
+
+// discard implements Stream.Discard.
+func (e *Env) discard(uid string, from []upstream, opts []Option, code sinkCode) {
+	id := e.identify(uid, "sink", from)
+	o := e.options(id, opts)
+	o.keepsNothing = true
+	e.declareSink(id, o, from, discardSink{}, code)
+}
+
+// declareSink declares the end of a stream. sink is a Sink of its records, or an untypedSink.
+func (e *Env) declareSink(id identity, o options, from []upstream, sink any, code sinkCode) {
 	if err := notNil(sink); err != nil {
 		e.fail(fmt.Errorf("%v: %w", id, err))
 		return
 	}
-	sink = standIn(e, id, sink, metapb.OperatorKind_OPERATOR_KIND_SINK)
-	if e.instrument != nil && e.instrument.Record {
-		sink = &recordingSink[T]{e.instrument, id.uid}
+	sink = e.standIn(id, sink, metapb.OperatorKind_OPERATOR_KIND_SINK, code.sinkType)
+	var written *int64
+	if e.instrument != nil {
+		written = &e.instrument.Written
+		if e.instrument.Record {
+			sink = recordingSink{e.instrument, id.uid}
+		}
 	}
-	planned := planStates(e, id, operator.KeyInfo{}, sink.NewWriter,
-		func(_ *Setup, w operator.Writer[T]) error { return checkWriterHooks(w) })
+	newWriter := func(s *Setup) (any, error) {
+		if untyped, ok := sink.(untypedSink); ok {
+			return untyped.newWriter(s), nil
+		}
+		return code.newWriter(sink, s)
+	}
+	planned := planStates(e, id, operator.KeyInfo{}, newWriter, func(_ *Setup, w any) error { return checkWriterHooks(w) })
 	if planned.transactions {
 		o = e.transactionOptions(id, o)
 	}
 	e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_SINK, opts: o, inputs: s.inputs(), planned: planned,
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_SINK, opts: o, inputs: code.inputs(from), planned: planned,
 		link: func(l *task.Linker) error {
-			w, err := task.NewWriter(l, sink)
+			w, err := task.NewWriter(l, newWriter)
 			if err != nil {
 				return err
 			}
-			if e.instrument != nil {
-				w = &countingWriter[T]{e.instrument, w}
+			if w == nil { // a writer that is neither typed nor untyped would drop the records
+				return operator.Fatal(fmt.Errorf("%v: its writer is nil", id))
 			}
-			task.In(l, &writer[T]{chained: chainedIn(l), w: w})
+			code.link(l, w, written)
 			return nil
 		},
 	})
 }
 
 // discardSink is the sink of Stream.Discard, and its writer.
-type discardSink[T any] struct{}
+type discardSink struct{}
 
-// NewWriter implements Sink.
-func (d discardSink[T]) NewWriter(*Setup) (Writer[T], error) { return d, nil }
-
-// Write implements Writer.
-func (discardSink[T]) Write(T) error { return nil }
+func (d discardSink) newWriter(*Setup) any { return d }
 
 // HandlesDrills implements connector.DrillHandler. The sink has no target.
-func (discardSink[T]) HandlesDrills() bool { return true }
+func (discardSink) HandlesDrills() bool { return true }
 
 // printSink is the sink of Stream.Print.
-type printSink[T any] struct{}
+type printSink struct{}
 
-// NewWriter implements Sink.
-func (printSink[T]) NewWriter(s *Setup) (Writer[T], error) {
-	w := &printWriter[T]{}
+func (printSink) newWriter(s *Setup) any {
+	w := &printWriter{}
 	if s.Parallelism() > 1 {
 		w.prefix = fmt.Sprintf("%d> ", s.Subtask()+1)
 	}
-	return w, nil
+	return w
 }
 
-type printWriter[T any] struct {
+type printWriter struct {
 	prefix string
 	line   []byte
 }
 
 // HandlesDrills implements connector.DrillHandler. The lines go to the output of the drill's own worker.
-func (*printWriter[T]) HandlesDrills() bool { return true }
+func (*printWriter) HandlesDrills() bool { return true }
 
-// Write writes each line with one call, so that lines of several subtasks don't mix.
-func (w *printWriter[T]) Write(v T) error {
+// write writes each line with one call, so that lines of several subtasks don't mix.
+func (w *printWriter) write(pointer any) error {
 	w.line = append(w.line[:0], w.prefix...)
-	w.line = fmt.Append(w.line, v)
+	w.line = fmt.Append(w.line, reflect.ValueOf(pointer).Elem().Interface())
 	w.line = append(w.line, '\n')
 	_, err := os.Stdout.Write(w.line)
 	return err

@@ -270,6 +270,8 @@ type upstream struct {
 	partition any
 	// key is the function of Stream.KeyBy, a func(T) K, or nil.
 	key any
+	// hash returns the hash of a record's key. It is a func(T) uint64 in the inputs of keyed operators.
+	hash any
 }
 
 // input is one input of an operator, with the edge that carries its records between
@@ -279,7 +281,7 @@ type input struct {
 	port       uint32
 	held       bool // see metapb.Input
 	recordType reflect.Type
-	edge       func() (exchange.AnyEdge, []byte, error) // the edge and its record schema
+	newEdge    edgeFactory
 }
 
 // declaration describes an operator for declare.
@@ -369,6 +371,13 @@ func (e *Env) declare(d declaration) int {
 		}
 	}
 	return index
+}
+
+// refuse notes the mistake of an operator, and declares it without code, so that build can run on. err is
+// nil if the mistake is noted already.
+func (e *Env) refuse(id identity, o options, err error) []upstream {
+	e.fail(wrapMistake(id, err))
+	return outputOf(e.declare(declaration{identity: id, opts: o}))
 }
 
 // autoUID makes an id from the uid of the producer and the verb, with a number if that is

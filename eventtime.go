@@ -2,6 +2,7 @@ package weir
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -41,7 +42,7 @@ type WatermarkGenerator[T any] interface {
 
 // OutOfOrder returns watermarks for splits in which a record is at most bound older than
 // the newest record before it. EventTime uses it.
-func OutOfOrder[T any](bound time.Duration) Watermarks[T] { return outOfOrder[T]{bound} }
+func OutOfOrder[T any](bound time.Duration) Watermarks[T] { return outOfOrder[T]{delay(bound)} }
 
 // Monotonous returns watermarks for splits in which event times never decrease.
 func Monotonous[T any]() Watermarks[T] { return outOfOrder[T]{0} }
@@ -52,11 +53,16 @@ func Punctuated[T any](f func(v T, at int64) (watermark int64, ok bool)) Waterma
 	return punctuated[T]{f}
 }
 
-type outOfOrder[T any] struct{ bound time.Duration }
+// delay is the bound of OutOfOrder. A timeKeeper computes these watermarks itself.
+type delay time.Duration
+
+func (d delay) bound() time.Duration { return time.Duration(d) }
+
+type outOfOrder[T any] struct{ delay }
 
 // NewGenerator implements Watermarks.
 func (o outOfOrder[T]) NewGenerator() WatermarkGenerator[T] {
-	return &boundedGenerator[T]{bound: o.bound.Milliseconds(), latest: watermark.Min}
+	return &boundedGenerator[T]{bound: o.bound().Milliseconds(), latest: watermark.Min}
 }
 
 // boundedGenerator keeps the watermark bound+1 ms behind the latest record. The 1 ms is
@@ -185,7 +191,7 @@ var NoProbing Option = optionFunc{Name: optNoProbing, Apply: func(o *options) { 
 // each through these operators in advance, and discards the results, to read the earliest file first.
 // Options: Named, Idleness, FollowClock, MaxAhead, AlignTime, NoProbing.
 func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ...Option) *Stream[T] {
-	return declareTime(s, "", timeOf[T]{instant: at}, OutOfOrder[T](bound), opts)
+	return &Stream[T]{s.env, s.env.declareTime("", s.from, delay(bound), opts, timeCodeOf(timeOf[T]{instant: at}, nil))}
 }
 
 // Watermarks sets the event time of each record to at(record), in ms since 1970, and takes
@@ -193,7 +199,7 @@ func (s *Stream[T]) EventTime(at func(T) time.Time, bound time.Duration, opts ..
 // It runs where EventTime does.
 // Options: Named, Idleness, FollowClock, MaxAhead, AlignTime, NoProbing.
 func (s *Stream[T]) Watermarks(uid string, at func(T) int64, w Watermarks[T], opts ...Option) *Stream[T] {
-	return declareTime(s, uid, timeOf[T]{millis: at}, w, opts)
+	return &Stream[T]{s.env, s.env.declareTime(uid, s.from, w, opts, timeCodeOf(timeOf[T]{millis: at}, w))}
 }
 
 // timeOf has the function that returns the time of a record. At most one is set; without one,
@@ -203,44 +209,49 @@ type timeOf[T any] struct {
 	millis  func(T) int64
 }
 
-// declareTime declares the operator of EventTime and Watermarks.
-func declareTime[T any](s *Stream[T], uid string, at timeOf[T], w Watermarks[T], opts []Option) *Stream[T] {
-	id := s.env.identify(uid, "time", s.from)
-	o := s.env.options(id, opts, optIdleness, optFollowClock, optMaxAhead, optAlignTime, optNoProbing)
-	switch b, bounded := w.(outOfOrder[T]); {
-	case w == nil:
-		s.env.fail(fmt.Errorf("%v: its watermarks are nil", id))
-		w = Monotonous[T]()
-	case bounded && b.bound < 0:
-		s.env.fail(fmt.Errorf("%v: event time %v behind the latest record is not possible", id, b.bound))
-	}
+// declareTime declares the operator of EventTime and Watermarks. watermarks is a Watermarks or a delay.
+func (e *Env) declareTime(uid string, from []upstream, watermarks any, opts []Option, code timeCode) []upstream {
+	id := e.identify(uid, "time", from)
+	o := e.options(id, opts, optIdleness, optFollowClock, optMaxAhead, optAlignTime, optNoProbing)
+	bound, err := boundOf(watermarks)
+	e.fail(wrapMistake(id, err))
 	d := declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), timed: true,
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: code.inputs(from), timed: true,
 		idleness: *cmp.Or(o.idleness, new(defaultIdleness)),
-		probe:    probeTime(at, w, *cmp.Or(o.maxAhead, new(defaultMaxAhead))),
+		probe:    probeTime(code, bound, o),
 		link: func(l *task.Linker) error {
-			k := newTimeKeeper(l, at, w, o)
-			task.Next(l, func(next operator.Receiver[T]) {
-				k.out = operator.NewCollector(l.Runtime(), l.Number(), next)
-				k.byRef = refReceivers(next)
-			})
-			task.In(l, k)
-			l.Lifecycle(k)
+			k := newTimeKeeper(chainedIn(l), bound, o)
+			k.link(l)
+			code.link(l, k)
 			return nil
 		},
 	}
-	if !s.env.fromDistinctSources(s.from) {
-		return s.env.streamOf[T](s.env.declare(d))
+	if !e.fromDistinctSources(from) {
+		return outputOf(e.declare(d))
 	}
 	// Each source of a union gets an operator of its own, so that the union follows the watermarks.
-	timed := &Stream[T]{env: s.env}
-	for i, in := range s.inputs() {
+	var timed []upstream
+	for i, in := range d.inputs {
 		if d.inputs = []input{in}; i > 0 {
 			d.uid = fmt.Sprintf("%s#%d", id.uid, i+1)
 		}
-		timed.from = append(timed.from, s.env.streamOf[T](s.env.declare(d)).from...)
+		timed = append(timed, outputOf(e.declare(d))...)
 	}
 	return timed
+}
+
+// boundOf returns timeKeeper.bound for the watermarks of declareTime.
+func boundOf(watermarks any) (ms int64, err error) {
+	switch w, bounded := watermarks.(interface{ bound() time.Duration }); {
+	case watermarks == nil:
+		return 0, errors.New("its watermarks are nil")
+	case !bounded:
+		return -1, nil
+	case w.bound() < 0:
+		return 0, fmt.Errorf("event time %v behind the latest record is not possible", w.bound())
+	default:
+		return w.bound().Milliseconds(), nil
+	}
 }
 
 // untimedOrigin returns an operator whose records have no event time and reach the output of the

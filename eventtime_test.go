@@ -12,18 +12,21 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
+// keeping is a timeAssigner with its keeper.
+type keeping struct {
+	*timeAssigner[int64]
+	*timeKeeper
+}
+
 // keeper returns a timeKeeper without a subtask. Its records are their own event times, in
 // ms.
-func keeper(w Watermarks[int64], o options) *timeKeeper[int64] {
-	rt := &operator.Runtime{Turn: time.UnixMilli(0), Time: operator.NoTime}
-	k := &timeKeeper[int64]{
-		chained: chained{rt: rt}, at: timeOf[int64]{millis: func(v int64) int64 { return v }}, watermarks: w, bound: -1,
-		idleness: defaultIdleness, maxAhead: defaultMaxAhead, ahead: &operator.Counter{}, generated: &operator.Counter{},
-		out: operator.NewCollector[int64](rt, 0, operator.Discard[int64]{}), resumed: func(int64, time.Time) {},
-	}
-	k.configure(o)
+func keeper(w Watermarks[int64], o options) keeping {
+	bound, _ := boundOf(w)
+	k := newTimeKeeper(chained{rt: &operator.Runtime{Turn: time.UnixMilli(0), Time: operator.NoTime}}, bound, o)
+	a := newTimeAssigner(k, timeOf[int64]{millis: Self[int64]}, w)
+	a.out = operator.NewCollector[int64](k.rt, 0, operator.Discard[int64]{})
 	k.Resume(math.MinInt64)
-	return k
+	return keeping{a, k}
 }
 
 // TestTimeKeeper reads records and compares watermarks. In steps, "a5" is a record of split
@@ -70,7 +73,7 @@ func TestTimeKeeper(t *testing.T) {
 	}
 }
 
-func read(t *testing.T, k *timeKeeper[int64], step string) {
+func read(t *testing.T, k keeping, step string) {
 	t.Helper()
 	k.rt.Split = int32(step[0] - 'a')
 	switch step[1:] {
@@ -87,7 +90,7 @@ func read(t *testing.T, k *timeKeeper[int64], step string) {
 	}
 }
 
-func ask(t *testing.T, k *timeKeeper[int64], at, splits string) string {
+func ask(t *testing.T, k keeping, at, splits string) string {
 	t.Helper()
 	at, stalled := strings.CutSuffix(at, "!")
 	now, err := time.ParseDuration(at)
@@ -276,7 +279,7 @@ func FuzzTimeKeeperBatches(f *testing.F) {
 			OutOfOrder[int64](time.Second), Punctuated(func(v, at int64) (int64, bool) { return at, v%3 == 0 }),
 		}[seed%2]
 		at := []timeOf[int64]{{instant: time.UnixMilli}, {millis: Self[int64]}, {}}[seed%3]
-		open := func() (*timeKeeper[int64], *stamps) {
+		open := func() (keeping, *stamps) {
 			k := keeper(w, options{})
 			s := &stamps{rt: k.rt}
 			k.at, k.out = at, operator.NewCollector[int64](k.rt, 0, s)
@@ -285,7 +288,7 @@ func FuzzTimeKeeperBatches(f *testing.F) {
 		single, want := open()
 		batched, got := open()
 		if seed/6%2 == 0 {
-			batched.byRef = refReceivers[int64](got)
+			batched.byRef = refReceivers([]operator.Receiver[int64]{got})
 		}
 		for step := range int64(50) {
 			values := make([]int64, r.IntN(20))

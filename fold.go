@@ -3,17 +3,12 @@ package weir
 import (
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/taskmanager/task"
 )
 
-// keyWalker is implemented by Fold and Reduce, which go through all their keys at the end
-// of the input. They do so in steps, so that their output can wait for free buffers in
-// between.
-type keyWalker[K comparable, B any] interface {
-	WalkAtEnd(cursor *operator.KeyCursor[K], out *Collector[B]) (done bool, err error)
-	walkOf() *walk
-}
-
-// walk is a position in the keys of a state. Each step handles one bundle of key groups.
+// walk is a position in the keys of a state. Each step handles one bundle of key groups. Fold and Reduce
+// go through all their keys at the end of the input. They do so in steps, so that their output can wait for
+// free buffers in between.
 type walk struct {
 	bundle int
 	skips  func(hash uint64) bool // of keys that are left out; may be nil
@@ -68,7 +63,10 @@ func (r *reducer[K, T]) WalkAtEnd(_ *operator.KeyCursor[K], out *Collector[T]) (
 	})
 }
 
-func (r *reducer[K, T]) walkOf() *walk { return &r.walk }
+// link implements linking.
+func (r *reducer[K, T]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[T]) {
+	r.walk.skips = l.AtEnd(func() (bool, error) { return r.WalkAtEnd(cursor, out) })
+}
 
 // folder runs Keyed.Fold in a subtask.
 type folder[K comparable, T, A, U any] struct {
@@ -108,4 +106,7 @@ func (f *folder[K, T, A, U]) WalkAtEnd(cursor *operator.KeyCursor[K], out *Colle
 	})
 }
 
-func (f *folder[K, T, A, U]) walkOf() *walk { return &f.walk }
+// link implements linking.
+func (f *folder[K, T, A, U]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[U]) {
+	f.walk.skips = l.AtEnd(func() (bool, error) { return f.WalkAtEnd(cursor, out) })
+}

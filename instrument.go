@@ -39,32 +39,18 @@ func (e *Env) yieldSettings() {
 }
 
 // recordingSink replaces a sink of an instrumented program.
-type recordingSink[T any] struct {
+type recordingSink struct {
 	subtask *instrument.Subtask
 	uid     string
 }
 
-// NewWriter implements Sink.
-func (r *recordingSink[T]) NewWriter(s *Setup) (Writer[T], error) {
-	return &recordingWriter[T]{r.subtask.NewRecorder(r.uid, s)}, nil
+func (r recordingSink) newWriter(s *Setup) any {
+	return &recordingWriter{r.subtask.NewRecorder(r.uid, s)}
 }
 
-type recordingWriter[T any] struct{ recorder *instrument.Recorder }
+type recordingWriter struct{ recorder *instrument.Recorder }
 
 // UnwrapConnector gives the runtime the hooks of the recorder.
-func (w *recordingWriter[T]) UnwrapConnector() any { return w.recorder }
+func (w *recordingWriter) UnwrapConnector() any { return w.recorder }
 
-// Write implements Writer.
-func (w *recordingWriter[T]) Write(v T) error { return w.recorder.Record(&v) }
-
-// countingWriter counts the records of a sink in an instrumented program.
-type countingWriter[T any] struct {
-	subtask *instrument.Subtask
-	next    Writer[T]
-}
-
-// Write implements Writer.
-func (w *countingWriter[T]) Write(v T) error {
-	w.subtask.Written++
-	return w.next.Write(v)
-}
+func (w *recordingWriter) write(pointer any) error { return w.recorder.Record(pointer) }

@@ -1,11 +1,6 @@
 package weir
 
-import (
-	"reflect"
-
-	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/taskmanager/exchange"
-)
+import "github.com/weirstream/weir/codec"
 
 // Keyed is a stream whose records are grouped by a key. One subtask processes all records
 // of a key, in order, and keeps state for that key.
@@ -55,19 +50,6 @@ func (k *Keyed[K, T]) Fold[A, U any](uid string, init A, f func(A, T) A, result 
 	})
 }
 
-// inputs returns the inputs of an operator on k. Their edges distribute records by the hash
-// of their key.
-func (k *Keyed[K, T]) inputs(keys codec.Key[K]) []input {
-	hash := codec.HashBy(keys, k.key)
-	all := make([]input, len(k.from))
-	for i, u := range k.from {
-		all[i] = input{upstream: u, recordType: reflect.TypeFor[T](), edge: func() (exchange.AnyEdge, []byte, error) {
-			return edgeOf(k.env, &exchange.Edge[T]{Hash: hash, HasTimes: k.env.timed[u.from]})
-		}}
-	}
-	return all
-}
-
 // keyCodec returns the codec of K. If K can't be a key, it notes the mistake and returns
 // nil.
 func keyCodec[K any](e *Env) codec.Key[K] {
@@ -77,14 +59,4 @@ func keyCodec[K any](e *Env) codec.Key[K] {
 		return nil
 	}
 	return c
-}
-
-// edgeOf adds the codec of the records to an edge.
-func edgeOf[T any](env *Env, e *exchange.Edge[T]) (exchange.AnyEdge, []byte, error) {
-	c, err := codec.In[T](&env.types)
-	if err != nil {
-		return nil, nil, err
-	}
-	e.Codec = c
-	return e, c.Schema(), nil
 }

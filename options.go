@@ -33,7 +33,7 @@ type options struct {
 	merge         any           // func(a, b A) A
 	direct        bool          // send every record through the shuffle, without pre-aggregation
 	joins         bool          // the operator is a join; see task.Linker.Joins
-	keepsTable    bool          // the processor embeds keptRows
+	keepsTable    bool          // the processor has keptRows
 	keepsNothing  bool          // the sink is that of Print or Discard
 	view          string        // see metapb.Operator
 	state         []StateOption // of the state with the operator's results

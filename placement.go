@@ -91,7 +91,7 @@ func (e *Env) beforeEventTime() []bool {
 // addEdge creates the edge of input n of an operator.
 func (e *Env) addEdge(index, n int) error {
 	op, in := e.plan.Operators[index], e.declared[index].inputs[n]
-	edge, schema, err := in.edge()
+	edge, schema, err := in.newEdge(e, &in.upstream)
 	if err != nil {
 		return fmt.Errorf("operator %q: its records of type %v can't travel between subtasks: %w", op.Uid, in.recordType, err)
 	}

@@ -89,7 +89,7 @@ func (e *Env) probedChainOf(source int) (c *probedChain, timed bool) {
 func (c *probedChain) outputOf(p *probe, index int) func(any) {
 	var all operator.FanOut[any]
 	for _, i := range c.next[index] {
-		all = append(all, receiverFunc[any](c.declared[i].probe(p, c.outputOf(p, i))))
+		all = append(all, &receiverFunc[any]{c.declared[i].probe(p, c.outputOf(p, i))})
 	}
 	return all.Receive
 }
@@ -193,26 +193,21 @@ func (p *probe) result() (floor int64, done bool) {
 }
 
 // probeTime returns the probeLink of an operator that assigns event time.
-func probeTime[T any](of timeOf[T], w Watermarks[T], maxAhead time.Duration) probeLink {
-	if of.instant == nil && of.millis == nil {
+func probeTime(code timeCode, bound int64, o options) probeLink {
+	if code.probe == nil {
 		return nil
 	}
 	return func(p *probe, next func(any)) func(any) {
-		k, g := &probedTime{watermark.Max, watermark.Min}, w.NewGenerator()
-		p.keepers = append(p.keepers, k)
-		farthest := farthestTime(time.Now(), maxAhead)
+		probed := &probedTime{watermark.Max, watermark.Min}
+		p.keepers = append(p.keepers, probed)
+		k := newTimeKeeper(chained{rt: &operator.Runtime{Turn: time.Now()}}, bound, o)
+		k.Resume(watermark.Min)
+		stamp := code.probe(k)
 		return func(record any) {
 			p.arrived = append(p.arrived, record)
-			v := record.(T)
-			var at int64
-			if of.instant != nil {
-				at = operator.EventMillis(of.instant(v))
-			} else {
-				at = max(of.millis(v), operator.NoTime+1)
-			}
-			if at <= farthest {
-				g.OnRecord(v, at)
-				k.earliest, k.at = min(k.earliest, at), max(k.at, g.Watermark())
+			stamp(record)
+			if at := k.rt.Time; at <= k.farthest {
+				probed.earliest, probed.at = min(probed.earliest, at), max(probed.at, k.watermarkOf(&k.splits[0]))
 			}
 			next(record)
 		}
@@ -220,9 +215,11 @@ func probeTime[T any](of timeOf[T], w Watermarks[T], maxAhead time.Duration) pro
 }
 
 // probeOperator returns the probeLink of an operator without state.
+//
+//go:noinline
 func probeOperator[T, U any](receiver func(chained, *Collector[U]) operator.Receiver[T]) probeLink {
 	return func(p *probe, next func(any)) func(any) {
-		r := receiver(chained{rt: &p.rt}, operator.NewCollector[U](&p.rt, 0, receiverFunc[U](next)))
+		r := receiver(chained{rt: &p.rt}, operator.NewCollector[U](&p.rt, 0, &receiverFunc[U]{next}))
 		return func(record any) { r.Receive(record.(T)) }
 	}
 }
@@ -239,10 +236,10 @@ func probeLetters[T any](rt *operator.Runtime, given bool) *letters[T] {
 }
 
 // receiverFunc adapts a function to operator.Receiver.
-type receiverFunc[T any] func(any)
+type receiverFunc[T any] struct{ f func(any) }
 
 // Receive implements operator.Receiver.
-func (f receiverFunc[T]) Receive(v T) { f(v) }
+func (r *receiverFunc[T]) Receive(v T) { r.f(v) }
 
 // mayProbe reports whether another instance of the operator p can process a few records and be
 // dropped: it has no state, needs no resources, and holds no records back.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
@@ -21,7 +20,7 @@ func planStates[P any](e *Env, id identity, k operator.KeyInfo, factory func(*Se
 	if err == nil {
 		err = notNil(p)
 	}
-	if err == nil {
+	if err == nil && check != nil {
 		err = check(setup, p)
 	}
 	return e.plannedBy(id, setup, p, err)
@@ -82,7 +81,7 @@ func declareProcess[T, B any](s *Stream[T], id identity, o options, factory func
 			return checkHooks[string, B](p, false)
 		})
 	return e.streamOf[B](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), planned: planned,
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: inputsOf[T](s.from), planned: planned,
 		probe: probe,
 		link: func(l *task.Linker) error {
 			setup := l.Setup(operator.KeyInfo{})
@@ -95,69 +94,96 @@ func declareProcess[T, B any](s *Stream[T], id identity, o options, factory func
 	}))
 }
 
-// declareKeyed declares an operator on a keyed stream.
+// declareKeyed declares an operator on a keyed stream. It may have dead letters and the optional methods
+// of Processor.
 func declareKeyed[K comparable, T, B any](k *Keyed[K, T], id identity, o options,
 	factory func(*Setup) Processor[K, T, B],
 ) *Stream[B] {
-	return declareKeyedOn(k.env, id, o, k.key, k.inputs, factory)
+	return &Stream[B]{k.env, declareKeyedOn(k.env, id, o, k.from, k.key, factory)}
 }
 
-// declareKeyedOn declares a keyed operator on inputs that carry the hash of their key.
-func declareKeyedOn[K comparable, T, B any](e *Env, id identity, o options, key func(T) K, inputs func(codec.Key[K]) []input,
+// declareKeyedOn is declareKeyed for records that are not those of a stream.
+func declareKeyedOn[K comparable, T, B any](e *Env, id identity, o options, from []upstream, key func(T) K,
 	factory func(*Setup) Processor[K, T, B],
-) *Stream[B] {
+) []upstream {
 	keys := keyCodec[K](e)
-	if keys == nil { // a mistake, noted by keyCodec; build runs on
-		return e.streamOf[B](e.declare(declaration{identity: id, opts: o}))
+	if keys == nil {
+		return e.refuse(id, o, nil)
 	}
-	info := operator.KeyInfoOf(keys)
 	tag, hasLetters := deadLetters[T](e, id, o)
-	planned := planStates(e, id, info,
-		func(s *Setup) (Processor[K, T, B], error) { return factory(s), nil },
-		func(s *Setup, p Processor[K, T, B]) error {
+	return e.declareWithKeys(id, o, operator.KeyInfoOf(keys), keyedInputs(from, keys, key), keyedCode{
+		factory: func(s *Setup) any { return factory(s) },
+		check: func(s *Setup, p any) error {
 			if hasLetters {
 				s.Side(tag)
 			}
-			if _, ok := p.(timerHook[K, B]); ok {
-				s.Timers()
-				s.EventTimers()
+			return planHooks[K, B](s, p)
+		},
+		link: func(l *task.Linker, s *Setup) {
+			p := factory(s)
+			_, timed := p.(timerHook[K, B])
+			r := &keyedProcessor[K, T, B]{chained: chainedIn(l), key: key, p: p, out: task.Out[B](l)}
+			if hasLetters {
+				r.p = &guardedProcessor[K, T, B]{l.Runtime(), p, linkLetters(l, s, tag, true)}
 			}
-			return checkHooks[K, B](p, true)
-		})
-	return e.streamOf[B](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o,
-		inputs: inputs(keys), planned: planned, key: keys.Schema(),
+			r.cursor = operator.NewKeyCursor(s, keys, timed)
+			r.ctx = r.cursor.Ctx()
+			if w, ok := p.(operator.PaneWarmer[T]); ok {
+				r.panes = w.WarmPanes
+			}
+			task.InSome(l, r)
+			linkHooks(l, p, r.cursor, r.out)
+		},
+	})
+}
+
+// keyedCode has the parts of a keyed operator that depend on its types.
+type keyedCode struct {
+	factory func(*Setup) any
+	check   func(s *Setup, p any) error // of the result of factory, when the job is planned; may be nil
+	link    func(*task.Linker, *Setup)
+}
+
+// declareWithKeys declares a keyed operator of any kind.
+func (e *Env) declareWithKeys(id identity, o options, keys operator.KeyInfo, inputs []input, code keyedCode) []upstream {
+	planned := planStates(e, id, keys, func(s *Setup) (any, error) { return code.factory(s), nil }, code.check)
+	return outputOf(e.declare(declaration{
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: inputs, planned: planned, key: keys.Schema,
 		link: func(l *task.Linker) error {
 			if o.view != "" {
 				if err := l.NeedExactlyOnce("a restart could make the views of a table permanently wrong"); err != nil {
 					return err
 				}
 			}
-			setup := l.Setup(info)
-			p := factory(setup)
-			out := task.Out[B](l)
-			dead := linkLetters(l, setup, tag, hasLetters)
-			linkKeyed(l, setup, keys, &keyedProcessor[K, T, B]{chained: chainedIn(l), key: key, p: p, out: out, dead: dead})
+			code.link(l, l.Setup(keys))
 			return nil
 		},
 	}))
 }
 
-// linkKeyed connects r with its state, its timers and the linker.
-func linkKeyed[K comparable, T, B any](l *task.Linker, setup *Setup, keys codec.Key[K], r *keyedProcessor[K, T, B]) {
-	hook, timed := r.p.(timerHook[K, B])
-	r.cursor = operator.NewKeyCursor(setup, keys, timed)
-	r.ctx = r.cursor.Ctx()
-	r.panes, _ = r.p.(operator.PaneWarmer[T])
-	task.InSome(l, r)
-	if timed {
-		onTimer(l, r.cursor, r.chained, hook, r.out)
+// planHooks checks the optional methods of a keyed operator, and declares the timers that they need.
+func planHooks[K comparable, B any](s *Setup, p any) error {
+	if _, ok := p.(timerHook[K, B]); ok {
+		s.Timers()
+		s.EventTimers()
 	}
-	if w, ok := r.p.(keyWalker[K, B]); ok {
-		w.walkOf().skips = l.AtEnd(func() (bool, error) { return w.WalkAtEnd(r.cursor, r.out) })
+	return checkHooks[K, B](p, true)
+}
+
+// linkHooks registers the optional methods of a keyed operator.
+func linkHooks[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyCursor[K], out *Collector[B]) {
+	if hook, ok := p.(timerHook[K, B]); ok {
+		onTimer(l, cursor, chainedIn(l), hook, out)
 	}
-	linkTable(l, r.p, r.cursor, r.out)
-	lifecycle(l, r.p, r.out)
+	if own, ok := p.(linking[K, B]); ok {
+		own.link(l, cursor, out)
+	}
+	lifecycle(l, p, out)
+}
+
+// linking is a keyed operator of this package that registers further work with the linker.
+type linking[K comparable, B any] interface {
+	link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[B])
 }
 
 // lifecycle registers the optional methods of p. EndOfInput gets the output as its
@@ -185,9 +211,8 @@ type keyedProcessor[K comparable, T, B any] struct {
 	cursor *operator.KeyCursor[K]
 	ctx    *operator.Ctx[K]
 	p      Processor[K, T, B]
-	panes  operator.PaneWarmer[T] // p if it implements PaneWarmer, or nil
+	panes  func(hashes []uint64, times []int64, values []T) // of p if it is an operator.PaneWarmer, or nil
 	out    *operator.Collector[B]
-	dead   *letters[T]
 }
 
 // Prefetch is called by the exchange; see operator.KeyCursor.Prefetch.
@@ -197,7 +222,7 @@ func (r *keyedProcessor[K, T, B]) Prefetch(later, soon []uint64) { r.cursor.Pref
 func (r *keyedProcessor[K, T, B]) Warm(hashes []uint64, times []int64, values []T) {
 	warm(r.chained, r.cursor, r.key, hashes, values)
 	if r.panes != nil {
-		r.panes.WarmPanes(hashes, times, values)
+		r.panes(hashes, times, values)
 	}
 }
 
@@ -206,7 +231,7 @@ func warm[K comparable, T any](r chained, cursor *operator.KeyCursor[K], key fun
 	if !cursor.Warm(hashes) {
 		return
 	}
-	r.enter() // a panic in key is reported with this operator
+	enter(&r) // a panic in key is reported with this operator
 	for i, v := range values {
 		cursor.Ahead(hashes[i], key(v))
 	}
@@ -216,14 +241,11 @@ func warm[K comparable, T any](r chained, cursor *operator.KeyCursor[K], key fun
 // ReceiveSome implements exchange.SomeReceiver.
 func (r *keyedProcessor[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) int {
 	for i := from; i < to; i++ {
-		if r.enter(); b.Times != nil {
+		enter(&r.chained)
+		if b.Times != nil {
 			r.rt.Time = b.Times[i]
 		}
-		switch v := &b.Values[i]; {
-		case !r.cursor.Set(b.Hashes[i], r.key(*v)):
-		case r.dead != nil:
-			r.dead.handle(r.rt, *v, r.safely(*v))
-		default:
+		if v := &b.Values[i]; r.cursor.Set(b.Hashes[i], r.key(*v)) {
 			if err := r.p.Process(r.ctx, *v, r.out); err != nil {
 				r.rt.Fail(err)
 			}
@@ -235,7 +257,20 @@ func (r *keyedProcessor[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) 
 	return to
 }
 
-func (r *keyedProcessor[K, T, B]) safely(v T) (err error) {
+// guardedProcessor is a Processor with the option DeadLetters.
+type guardedProcessor[K comparable, T, B any] struct {
+	rt   *operator.Runtime
+	p    Processor[K, T, B]
+	dead *letters[T]
+}
+
+// Process implements Processor.
+func (g *guardedProcessor[K, T, B]) Process(c *Ctx[K], v T, out *Collector[B]) error {
+	g.dead.handle(g.rt, v, g.safely(c, v, out))
+	return nil
+}
+
+func (g *guardedProcessor[K, T, B]) safely(c *Ctx[K], v T, out *Collector[B]) (err error) {
 	defer recoverAs(&err)
-	return r.p.Process(r.ctx, v, r.out)
+	return g.p.Process(c, v, out)
 }

@@ -14,8 +14,9 @@ type chained struct {
 
 func chainedIn(l *task.Linker) chained { return chained{l.Runtime(), l.Number()} }
 
-// enter records that the operator's code runs now, for the report of a panic.
-func (r *chained) enter() { r.rt.Operator = r.op }
+// enter records that the operator's code runs now, for the report of a panic. It is no method,
+// because jobs would compile it for each type that embeds chained.
+func enter(r *chained) { r.rt.Operator = r.op }
 
 // mapper runs Map in a subtask.
 type mapper[T, U any] struct {
@@ -26,13 +27,13 @@ type mapper[T, U any] struct {
 
 // Receive implements operator.Receiver.
 func (m *mapper[T, U]) Receive(v T) {
-	m.enter()
+	enter(&m.chained)
 	m.out.Emit(m.f(v))
 }
 
 // ReceiveRef implements refReceiver.
 func (m *mapper[T, U]) ReceiveRef(v *T) {
-	m.enter()
+	enter(&m.chained)
 	m.out.Emit(m.f(*v))
 }
 
@@ -45,7 +46,7 @@ type filter[T any] struct {
 
 // Receive implements operator.Receiver.
 func (f *filter[T]) Receive(v T) {
-	f.enter()
+	enter(&f.chained)
 	if f.keep(v) {
 		f.out.Emit(v)
 	}
@@ -53,7 +54,7 @@ func (f *filter[T]) Receive(v T) {
 
 // ReceiveRef implements refReceiver.
 func (f *filter[T]) ReceiveRef(v *T) {
-	f.enter()
+	enter(&f.chained)
 	if f.keep(*v) {
 		f.out.Emit(*v)
 	}
@@ -69,7 +70,7 @@ type flatMapper[T, U any] struct {
 
 // Receive implements operator.Receiver.
 func (m *flatMapper[T, U]) Receive(v T) {
-	m.enter()
+	enter(&m.chained)
 	if m.dead != nil {
 		m.dead.handle(m.rt, v, m.safely(v))
 		return
@@ -81,7 +82,7 @@ func (m *flatMapper[T, U]) Receive(v T) {
 
 // ReceiveRef implements refReceiver.
 func (m *flatMapper[T, U]) ReceiveRef(v *T) {
-	m.enter()
+	enter(&m.chained)
 	if m.dead != nil {
 		m.dead.handle(m.rt, *v, m.safely(*v))
 		return
@@ -106,7 +107,7 @@ type processor[T, B any] struct {
 
 // Receive implements operator.Receiver.
 func (r *processor[T, B]) Receive(v T) {
-	r.enter()
+	enter(&r.chained)
 	if r.dead != nil {
 		r.dead.handle(r.rt, v, r.safely(v))
 		return
@@ -121,11 +122,13 @@ func (r *processor[T, B]) safely(v T) (err error) {
 	return r.p.Process(v, r.out)
 }
 
-// writer runs the Writer of a sink in a subtask.
+// writer runs the writer of a sink in a subtask. It drops the records if both typed and untyped are nil.
 type writer[T any] struct {
 	chained
-	w      operator.Writer[T]
-	worked bool
+	typed   operator.Writer[T]
+	untyped untypedWriter
+	written *int64 // counts the records in an instrumented program, and is nil in others
+	worked  bool
 }
 
 // Worked reports whether the sink has taken a record.
@@ -133,8 +136,17 @@ func (r *writer[T]) Worked() bool { return r.worked }
 
 // Receive implements operator.Receiver.
 func (r *writer[T]) Receive(v T) {
-	r.enter()
-	if err := r.w.Write(v); err != nil {
+	enter(&r.chained)
+	if r.written != nil {
+		*r.written++
+	}
+	var err error
+	if r.typed != nil {
+		err = r.typed.Write(v)
+	} else if r.untyped != nil {
+		err = r.untyped.write(new(v))
+	}
+	if err != nil {
 		r.rt.Fail(err)
 		return
 	}

@@ -19,19 +19,18 @@ func Replaced(set *minicluster.Replacements) Option {
 	return optionFunc{Name: optReplaced, Apply: func(o *options) { o.replaced = set }}
 }
 
-// standIn returns the replacement of the source or sink id, or declared if there is none. S
-// is operator.Source[T] or operator.Sink[T].
-func standIn[S any](e *Env, id identity, declared S, kind metapb.OperatorKind) S {
+// standIn returns the replacement of the source or sink id, or declared if there is none. want
+// is the type operator.Source[T] or operator.Sink[T].
+func (e *Env) standIn(id identity, declared any, kind metapb.OperatorKind, want reflect.Type) any {
 	other, ok := e.standIns(kind)[id.uid]
 	if !ok {
 		return declared
 	}
-	s, ok := other.(S)
-	if !ok {
-		e.fail(fmt.Errorf("%v can't be replaced by a %T: its type must be %v", id, other, reflect.TypeFor[S]()))
+	if other == nil || !reflect.TypeOf(other).Implements(want) {
+		e.fail(fmt.Errorf("%v can't be replaced by a %T: its type must be %v", id, other, want))
 		return declared
 	}
-	return s
+	return other
 }
 
 // standIns returns the replacements for operators of a kind, by uid.

@@ -109,29 +109,18 @@ func (t *keptRows[K, V]) isStale() bool {
 	return has
 }
 
-// tableKeeper is a processor that embeds keptRows.
-type tableKeeper[K comparable, B any] interface {
-	restore(reloads bool) bool
-	sweep(cursor *operator.KeyCursor[K], rt *operator.Runtime, swept func(K)) (bool, error)
-	// swept is called before the row of the current key is deleted, because the new load lacks it.
-	swept(key K, out *Collector[B])
-}
-
-// linkTable registers p as the table of its subtask, if it is one.
-func linkTable[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyCursor[K], out *Collector[B]) {
-	t, ok := p.(tableKeeper[K, B])
-	if !ok {
-		return
-	}
+// link registers t as the table of its subtask. swept is called before the row of the current key is
+// deleted, because the new load lacks it.
+func (t *keptRows[K, V]) link(l *task.Linker, cursor *operator.KeyCursor[K], swept func(K)) {
 	keepTable(l, t, func(deleted *int) (bool, error) {
 		return t.sweep(cursor, l.Runtime(), func(key K) {
 			*deleted++
-			t.swept(key, out)
+			swept(key)
 		})
 	})
 }
 
-// keepTable is the part of linkTable that needs no types. sweep counts the rows that it deletes.
+// keepTable is the part of keptRows.link that needs no types. sweep counts the rows that it deletes.
 func keepTable(l *task.Linker, t interface{ restore(reloads bool) bool }, sweep func(deleted *int) (bool, error)) {
 	rt := l.Runtime()
 	deleted := 0

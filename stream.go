@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"reflect"
+	"slices"
 
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
-	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -27,17 +26,16 @@ type Stream[T any] struct {
 
 // Map emits f(record) for each record.
 func (s *Stream[T]) Map[U any](uid string, f func(T) U, opts ...Option) *Stream[U] {
-	return transform[T, U](s, uid, "map", f != nil, opts, func(c chained, out *operator.Collector[U]) operator.Receiver[T] {
+	code := stateless(func(c chained, out *operator.Collector[U]) operator.Receiver[T] {
 		return &mapper[T, U]{chained: c, f: f, out: out}
 	})
+	return &Stream[U]{s.env, s.env.transform(uid, "map", s.from, f != nil, opts, code)}
 }
 
 // Filter keeps the records for which keep returns true. To filter the rows of a stream of [Change], use
 // [AsTable] and [Table.Filter].
 func (s *Stream[T]) Filter(uid string, keep func(T) bool, opts ...Option) *Stream[T] {
-	return transform[T, T](s, uid, "filter", keep != nil, opts, func(c chained, out *operator.Collector[T]) operator.Receiver[T] {
-		return &filter[T]{chained: c, keep: keep, out: out}
-	})
+	return &Stream[T]{s.env, s.env.transform(uid, "filter", s.from, keep != nil, opts, filtering(keep))}
 }
 
 // FlatMap calls f for each record, which emits any number of records. An error of f fails
@@ -54,7 +52,7 @@ func (s *Stream[T]) FlatMap[U any](uid string, f func(T, *Collector[U]) error, o
 		e.fail(setup.Err())
 	}
 	return e.streamOf[U](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(), planned: planned{sides: setup.Sides()},
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: inputsOf[T](s.from), planned: planned{sides: setup.Sides()},
 		probe: probeOperator(func(c chained, out *Collector[U]) operator.Receiver[T] {
 			return &flatMapper[T, U]{chained: c, f: f, out: out, dead: probeLetters[T](c.rt, hasLetters)}
 		}),
@@ -98,15 +96,20 @@ func (s *Stream[T]) Process[B any, P StreamProcessor[T, B]](uid string, factory 
 
 // Union merges s and others into one stream, in no particular order.
 func (s *Stream[T]) Union(others ...*Stream[T]) *Stream[T] {
-	all := &Stream[T]{env: s.env, from: append([]upstream(nil), s.from...)}
+	from := s.from
 	for _, o := range others {
-		if o.env != s.env {
-			s.env.fail(errors.New("union of streams of two different programs: a stream was kept from another call of build"))
-			continue
-		}
-		all.from = append(all.from, o.from...)
+		from = s.env.unite(from, o.env, o.from)
 	}
-	return all
+	return &Stream[T]{s.env, from}
+}
+
+// unite returns the outputs of two streams, of which the second belongs to the program other.
+func (e *Env) unite(first []upstream, other *Env, second []upstream) []upstream {
+	if other != e {
+		e.fail(errors.New("union of streams of two different programs: a stream was kept from another call of build"))
+		return first
+	}
+	return slices.Concat(first, second)
 }
 
 // Rebalance distributes batches of records in turn over the subtasks of the next operator,
@@ -120,14 +123,19 @@ func (s *Stream[T]) Rebalance() *Stream[T] {
 // records to their new subtask; use KeyBy for that. Barriers do not overtake these records, so
 // checkpoints take longer under back pressure.
 func (s *Stream[T]) Partition(f func(v T, subtasks int) int) *Stream[T] {
-	if f == nil {
-		s.env.fail(fmt.Errorf("Partition after %q: its function is nil", s.env.plan.Operators[s.from[0].from].Uid))
+	return &Stream[T]{s.env, s.env.partitioned(s.from, f, f != nil)}
+}
+
+// partitioned returns the same outputs, distributed by the function of Partition.
+func (e *Env) partitioned(from []upstream, f any, given bool) []upstream {
+	if !given {
+		e.fail(fmt.Errorf("Partition after %q: its function is nil", e.plan.Operators[from[0].from].Uid))
 	}
-	from := distributed(s.from, metapb.Distribution_DISTRIBUTION_DIRECT)
+	from = distributed(from, metapb.Distribution_DISTRIBUTION_DIRECT)
 	for i := range from {
 		from[i].partition = f
 	}
-	return &Stream[T]{env: s.env, from: from}
+	return from
 }
 
 // KeyBy groups the records by key. One subtask processes all records of a key, in order,
@@ -140,75 +148,65 @@ func (s *Stream[T]) KeyBy[K comparable](key func(T) K) *Keyed[K, T] {
 	if key == nil {
 		s.env.fail(fmt.Errorf("KeyBy after %q: the function of the key is nil", s.env.plan.Operators[s.from[0].from].Uid))
 	}
-	from := distributed(s.from, metapb.Distribution_DISTRIBUTION_HASH)
-	for i := range from {
-		from[i].key = key
-	}
-	return &Keyed[K, T]{env: s.env, key: key, from: from}
+	return &Keyed[K, T]{env: s.env, key: key, from: s.from}
 }
 
 // To writes the stream to sink.
 // Options: Named, Parallelism.
 func (s *Stream[T]) To(uid string, sink operator.Sink[T], opts ...Option) {
-	id := s.env.identify(uid, "sink", s.from)
-	declareSink(s, id, sink, s.env.options(id, opts))
+	s.env.to(uid, s.from, sink, opts, sinkCodeOf[T]())
 }
 
 // Print writes each record to standard output, on a line of its own, formatted with %v. If
 // there are several subtasks, each line begins with the subtask's number. After a failure,
 // records may be printed again.
 func (s *Stream[T]) Print() {
-	declareSink(s, s.env.identify("", "print", s.from), printSink[T]{}, options{keepsNothing: true})
+	s.env.print(s.from, sinkCodeOf[T]())
 }
 
 // Discard ends the stream with a sink that drops its records. A test can replace that sink by uid.
 // Options: Named, Parallelism.
 func (s *Stream[T]) Discard(uid string, opts ...Option) {
-	id := s.env.identify(uid, "sink", s.from)
-	o := s.env.options(id, opts)
-	o.keepsNothing = true
-	declareSink(s, id, discardSink[T]{}, o)
+	s.env.discard(uid, s.from, opts, sinkCodeOf[T]())
 }
 
-func distributed(from []upstream, dist metapb.Distribution) []upstream {
-	all := make([]upstream, len(from))
-	for i, u := range from {
-		all[i] = upstream{from: u.from, dist: dist, side: u.side}
-	}
-	return all
+// statelessCode has the parts of an operator without state that depend on its record types.
+type statelessCode struct {
+	inputs func([]upstream) []input
+	probe  probeLink
+	link   func(*task.Linker) error
 }
 
-// inputs returns the inputs of an operator on s.
-func (s *Stream[T]) inputs() []input {
-	all := make([]input, len(s.from))
-	for i, u := range s.from {
-		all[i] = input{upstream: u, recordType: reflect.TypeFor[T](), edge: func() (exchange.AnyEdge, []byte, error) {
-			target, _ := u.partition.(func(T, int) int)
-			return edgeOf(s.env, &exchange.Edge[T]{Target: target, HasTimes: s.env.timed[u.from]})
-		}}
-	}
-	return all
+// stateless returns the code of an operator that consists of its receiver.
+//
+//go:noinline
+func stateless[T, U any](receiver func(chained, *operator.Collector[U]) operator.Receiver[T]) statelessCode {
+	return statelessCode{inputsOf[T], probeOperator(receiver), func(l *task.Linker) error {
+		task.In(l, receiver(chainedIn(l), task.Out[U](l)))
+		return nil
+	}}
 }
 
-// transform declares an operator without state.
-func transform[T, U any](s *Stream[T], uid, verb string, given bool, opts []Option,
-	receiver func(chained, *operator.Collector[U]) operator.Receiver[T],
-) *Stream[U] {
-	id := s.env.identify(uid, verb, s.from)
-	s.env.given(id, given)
-	index := s.env.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
-		opts: s.env.options(id, opts), inputs: s.inputs(),
-		probe: probeOperator(receiver),
-		link: func(l *task.Linker) error {
-			task.In(l, receiver(chainedIn(l), task.Out[U](l)))
-			return nil
-		},
+// filtering returns the code of a filter.
+//
+//go:noinline
+func filtering[T any](keep func(T) bool) statelessCode {
+	return stateless(func(c chained, out *operator.Collector[T]) operator.Receiver[T] {
+		return &filter[T]{chained: c, keep: keep, out: out}
 	})
-	return s.env.streamOf[U](index)
+}
+
+// transform declares an operator without state. given says whether its function is.
+func (e *Env) transform(uid, verb string, from []upstream, given bool, opts []Option, code statelessCode) []upstream {
+	id := e.identify(uid, verb, from)
+	e.given(id, given)
+	return outputOf(e.declare(declaration{
+		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM,
+		opts: e.options(id, opts), inputs: code.inputs(from), probe: code.probe, link: code.link,
+	}))
 }
 
 // streamOf returns the output of the operator with the given index.
 func (e *Env) streamOf[T any](index int) *Stream[T] {
-	return &Stream[T]{env: e, from: []upstream{{from: index, dist: metapb.Distribution_DISTRIBUTION_FORWARD}}}
+	return &Stream[T]{e, outputOf(index)}
 }

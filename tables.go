@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -65,7 +66,7 @@ func joinTable[K comparable, L, R, U any](j *TableJoin[K, L, R], uid string, out
 	}
 	o.keepsTable = true
 	return declareConnected(j.left, rows, id, o, func(s *Setup) CoProcessor[K, L, Change[K, R], U] {
-		p := &tableJoiner[K, L, R, U]{keptRows: keepRows[K, R](s, o), f: f}
+		p := &tableJoiner[K, L, R, U]{table: keepRows[K, R](s, o), f: f}
 		if !outer {
 			p.dropped = s.Counter(joining.NoVersionCounter)
 		}
@@ -77,14 +78,14 @@ func keyOfChange[K comparable, V any](c Change[K, V]) K { return c.Key }
 
 // tableJoiner runs a TableJoin in a subtask.
 type tableJoiner[K comparable, L, R, U any] struct {
-	*keptRows[K, R]
+	table   *keptRows[K, R]
 	f       func(L, R, bool) U
 	dropped *Counter // nil for a left join
 }
 
 // ProcessLeft implements CoProcessor.
 func (j *tableJoiner[K, L, R, U]) ProcessLeft(_ *Ctx[K], v L, out *Collector[U]) error {
-	if row, met := j.rows.Get(); met || j.dropped == nil {
+	if row, met := j.table.rows.Get(); met || j.dropped == nil {
 		out.Emit(j.f(v, row, met))
 	} else {
 		j.dropped.Add(1)
@@ -95,15 +96,17 @@ func (j *tableJoiner[K, L, R, U]) ProcessLeft(_ *Ctx[K], v L, out *Collector[U])
 // ProcessRight implements CoProcessor.
 func (j *tableJoiner[K, L, R, U]) ProcessRight(_ *Ctx[K], c Change[K, R], _ *Collector[U]) error {
 	if c.Kind == Delete {
-		j.remove()
+		j.table.remove()
 	} else {
-		j.put(c.Row)
+		j.table.put(c.Row)
 	}
 	return nil
 }
 
-// swept implements tableKeeper.
-func (*tableJoiner[K, L, R, U]) swept(K, *Collector[U]) {}
+// link implements linking.
+func (j *tableJoiner[K, L, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[K], _ *Collector[U]) {
+	j.table.link(l, cursor, func(K) {})
+}
 
 // WithOldRows keeps the table of changes in keyed state, and emits each change with the row that it
 // replaces: an Insert has none, and an Update or a Delete always has one. It drops a Delete without a
@@ -117,7 +120,7 @@ func WithOldRows[K comparable, V any](uid string, changes *Stream[Change[K, V]],
 	o.keepsTable = true
 	return declareKeyed(k, id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
 		k.env.noteTime(s, k.from)
-		return &rowKeeper[K, V]{keptRows: keepRows[K, V](s, o), addsOld: true}
+		return &rowKeeper[K, V]{table: keepRows[K, V](s, o), addsOld: true}
 	})
 }
 
@@ -127,19 +130,21 @@ func WithOldRows[K comparable, V any](uid string, changes *Stream[Change[K, V]],
 // NB: without addsOld it must use only the keys of its rows, because a reload may discard their
 // values; see job.NeedsStoredRows.
 type rowKeeper[K comparable, V any] struct {
-	*keptRows[K, V]
+	table   *keptRows[K, V]
 	addsOld bool
 }
 
-// swept implements tableKeeper.
-func (p *rowKeeper[K, V]) swept(key K, out *Collector[Change[K, V]]) {
-	old, _ := p.old()
-	out.Emit(Change[K, V]{Kind: Delete, Key: key, Old: old})
+// link implements linking.
+func (p *rowKeeper[K, V]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[Change[K, V]]) {
+	p.table.link(l, cursor, func(key K) {
+		old, _ := p.old()
+		out.Emit(Change[K, V]{Kind: Delete, Key: key, Old: old})
+	})
 }
 
 // old returns Change.Old for the current key, and whether that has a row.
 func (p *rowKeeper[K, V]) old() (*V, bool) {
-	row, had := p.rows.Get()
+	row, had := p.table.rows.Get()
 	if had && p.addsOld {
 		return new(row), true
 	}
@@ -154,13 +159,13 @@ func (p *rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Chan
 	case c.Kind == Delete && !had:
 		return nil
 	case c.Kind == Delete:
-		p.remove()
+		p.table.remove()
 	case had:
 		c.Kind = Update
-		p.put(c.Row)
+		p.table.put(c.Row)
 	default:
 		c.Kind = Insert
-		p.put(c.Row)
+		p.table.put(c.Row)
 	}
 	out.Emit(c)
 	return nil
@@ -171,20 +176,23 @@ func (p *rowKeeper[K, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Chan
 // time advances with s, and then with next. Assign it to each of the two, directly after its source.
 // Options: Named, Parallelism.
 func (s *Stream[T]) Then(uid string, next *Stream[T], opts ...Option) *Stream[T] {
-	e := s.env
-	id := e.identify(uid, "then", s.from)
-	o := e.options(id, opts)
-	if next == nil || next.env != e {
-		e.fail(wrapMistake(id, errOtherProgram))
-		return e.streamOf[T](e.declare(declaration{identity: id, opts: o}))
+	var second []upstream
+	if next != nil && next.env == s.env {
+		second = next.from
 	}
-	return e.streamOf[T](e.declare(declaration{
+	return &Stream[T]{s.env, s.env.then(uid, s.from, second, opts, filtering(func(T) bool { return true }))}
+}
+
+// then declares the operator of Then, which runs pass. second is nil if that stream is not of this program.
+func (e *Env) then(uid string, first, second []upstream, opts []Option, pass statelessCode) []upstream {
+	id := e.identify(uid, "then", first)
+	o := e.options(id, opts)
+	if second == nil {
+		return e.refuse(id, o, errOtherProgram)
+	}
+	return outputOf(e.declare(declaration{
 		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o,
-		inputs: append(s.inputs(), markHeld(next.inputs())...),
-		link: func(l *task.Linker) error {
-			task.In(l, &mapper[T, T]{chained: chainedIn(l), f: func(v T) T { return v }, out: task.Out[T](l)})
-			return nil
-		},
+		inputs: append(pass.inputs(first), markHeld(pass.inputs(second))...), link: pass.link,
 	}))
 }
 

@@ -1,6 +1,7 @@
 package weir
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -9,59 +10,41 @@ import (
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
-// timeKeeper runs Stream.Watermarks in a subtask.
-type timeKeeper[T any] struct {
+// timeKeeper computes the watermark of a subtask from the times that its timeAssigner notes.
+type timeKeeper struct {
 	chained
-	out        *operator.Collector[T]
-	byRef      []refReceiver[T] // the receivers of out, if all are such
-	at         timeOf[T]
-	watermarks Watermarks[T]
-	bound      int64 // of an outOfOrder, which is computed here without its generator; -1: use generators
-	idleness   time.Duration
-	maxAhead   time.Duration
-	distance   *time.Duration                  // of FollowClock, or nil
-	resumed    func(at int64, since time.Time) // see task.Linker.Resumer
-	group      string
-	maxDrift   int64             // in ms, of group
-	earliest   int64             // event time of the group's earliest subtask
-	ahead      *operator.Counter // records too far ahead to advance event time
-	generated  *operator.Counter // watermarks of generators that were too far ahead, counted at ticks
+	bound int64 // of an outOfOrder, which is computed here without its generator; -1: use generators
+	// newGenerator makes the generator of the split with that id, if bound is not used.
+	newGenerator func(id int) anyGenerator
+	idleness     time.Duration
+	maxAhead     time.Duration
+	distance     *time.Duration                  // of FollowClock, or nil
+	resumed      func(at int64, since time.Time) // see task.Linker.Resumer
+	group        string
+	maxDrift     int64             // in ms, of group
+	earliest     int64             // event time of the group's earliest subtask
+	ahead        *operator.Counter // records too far ahead to advance event time
+	generated    *operator.Counter // watermarks of generators that were too far ahead, counted at ticks
 
 	farthest int64            // the latest time that may advance event time, as of the last tick
 	reached  int64            // the highest watermark that Tick has returned
 	report   watermark.Report // as of the last tick
-	splits   []splitTime[T]   // by ActiveSplit.ID
+	splits   []splitTime      // by ActiveSplit.ID
 	empty    time.Time        // since when there has been no split; zero: there is one
 	paused   time.Time        // when all splits were first found waiting after the last record, or zero
 	ticked   time.Time        // of the last tick
 	warned   bool             // that the source does not support FollowClock
 }
 
-// refReceiver takes a record by its address, and does not keep that. A call of a generic Receive
-// copies the record up to three times, which for a hundred bytes takes longer than most operators.
-type refReceiver[T any] interface{ ReceiveRef(v *T) }
-
-// refReceivers returns the receivers behind next, or nil unless all take records by address.
-func refReceivers[T any](next operator.Receiver[T]) []refReceiver[T] {
-	all, ok := next.(operator.FanOut[T])
-	if !ok {
-		all = operator.FanOut[T]{next}
-	}
-	refs := make([]refReceiver[T], len(all))
-	for i, r := range all {
-		if refs[i], ok = r.(refReceiver[T]); !ok {
-			return nil
-		}
-	}
-	return refs
-}
+// anyGenerator is a WatermarkGenerator of any record type.
+type anyGenerator interface{ Watermark() int64 }
 
 // splitTime is the event time of a split.
-type splitTime[T any] struct {
+type splitTime struct {
 	latest    int64
 	records   uint64
-	quiet     bool                  // its next record may end an idleness or a pause, and so must call wake
-	generator WatermarkGenerator[T] // nil if timeKeeper.bound is used
+	quiet     bool         // its next record may end an idleness or a pause, and so must call wake
+	generator anyGenerator // nil if timeKeeper.bound is used
 
 	// As of the last tick:
 	at      int64           // the split's watermark
@@ -72,39 +55,31 @@ type splitTime[T any] struct {
 	listed  bool      // scratch of Tick
 }
 
-func newTimeKeeper[T any](l *task.Linker, at timeOf[T], w Watermarks[T], o options) *timeKeeper[T] {
-	k := &timeKeeper[T]{
-		chained: chainedIn(l), at: at, watermarks: w, bound: -1, idleness: defaultIdleness, maxAhead: defaultMaxAhead,
-		resumed: l.Resumer(),
+// newTimeKeeper returns a keeper that reports nothing to a subtask until link is called.
+func newTimeKeeper(c chained, bound int64, o options) *timeKeeper {
+	return &timeKeeper{
+		chained: c, bound: bound, distance: o.clockDistance,
+		idleness: *cmp.Or(o.idleness, new(defaultIdleness)), maxAhead: *cmp.Or(o.maxAhead, new(defaultMaxAhead)),
+		group: o.timeGroup, maxDrift: o.maxDrift.Milliseconds(), earliest: watermark.Max,
+		ahead: &operator.Counter{}, generated: &operator.Counter{}, resumed: func(int64, time.Time) {},
 	}
-	setup := l.Setup(operator.KeyInfo{})
-	k.ahead, k.generated = setup.Counter("weir.records-ahead"), setup.Counter("weir.watermarks-ahead")
-	k.configure(o)
-	return k
 }
 
-func (k *timeKeeper[T]) configure(o options) {
-	if b, ok := k.watermarks.(outOfOrder[T]); ok {
-		k.bound = b.bound.Milliseconds()
-	}
-	if o.idleness != nil {
-		k.idleness = *o.idleness
-	}
-	if o.maxAhead != nil {
-		k.maxAhead = *o.maxAhead
-	}
-	k.distance = o.clockDistance
-	k.group, k.maxDrift, k.earliest = o.timeGroup, o.maxDrift.Milliseconds(), watermark.Max
+func (k *timeKeeper) link(l *task.Linker) {
+	k.resumed = l.Resumer()
+	setup := l.Setup(operator.KeyInfo{})
+	k.ahead, k.generated = setup.Counter("weir.records-ahead"), setup.Counter("weir.watermarks-ahead")
+	l.Lifecycle(k)
 }
 
 // TimeGroup implements operator.TimeAligner.
-func (k *timeKeeper[T]) TimeGroup() string { return k.group }
+func (k *timeKeeper) TimeGroup() string { return k.group }
 
 // AlignTo implements operator.TimeAligner.
-func (k *timeKeeper[T]) AlignTo(at int64) { k.earliest = at }
+func (k *timeKeeper) AlignTo(at int64) { k.earliest = at }
 
 // Ahead implements operator.TimeAligner.
-func (k *timeKeeper[T]) Ahead(dst []int32) (splits []int32, all bool) {
+func (k *timeKeeper) Ahead(dst []int32) (splits []int32, all bool) {
 	if k.group == "" {
 		return dst, false
 	}
@@ -118,24 +93,24 @@ func (k *timeKeeper[T]) Ahead(dst []int32) (splits []int32, all bool) {
 
 // aheadAt reports whether the watermark at is too far ahead of the group's earliest
 // subtask.
-func (k *timeKeeper[T]) aheadAt(at int64) bool {
+func (k *timeKeeper) aheadAt(at int64) bool {
 	return at > watermark.Min && behind(at, k.maxDrift) > k.earliest
 }
 
 // Resume implements operator.TimeKeeper.
-func (k *timeKeeper[T]) Resume(at int64) {
+func (k *timeKeeper) Resume(at int64) {
 	k.reached, k.report = at, watermark.Report{Low: watermark.Min, High: at}
 	k.farthest = farthestTime(k.rt.Turn, k.maxAhead)
 }
 
 // SplitTime returns the watermark of a split as of the last Tick, for a snapshot.
-func (k *timeKeeper[T]) SplitTime(id int32) int64 {
+func (k *timeKeeper) SplitTime(id int32) int64 {
 	k.grow(id)
 	return k.splits[id].at
 }
 
 // ResumeSplit sets the watermark that a split has in the restored snapshot.
-func (k *timeKeeper[T]) ResumeSplit(id int32, at int64) {
+func (k *timeKeeper) ResumeSplit(id int32, at int64) {
 	k.grow(id)
 	s := &k.splits[id]
 	s.at, s.active = max(s.at, at), true // Tick resets an active split that has ended
@@ -149,69 +124,9 @@ func farthestTime(now time.Time, maxAhead time.Duration) int64 {
 	return operator.EventMillis(now.Add(maxAhead))
 }
 
-// Receive implements operator.Receiver.
-func (k *timeKeeper[T]) Receive(v T) {
-	given := k.rt.Time
-	k.stamp(&v)
-	k.out.Emit(v)
-	k.rt.Time = given // other consumers may get the same record, and the operator before may emit more
-}
-
-// ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
-// after a record that has raised Runtime.Attention, and returns how many it has taken.
-func (k *timeKeeper[T]) ReceiveAll(values []T) (taken int) {
-	rt := k.rt
-	given, caller := rt.Time, rt.Operator
-	for i := range values {
-		v := &values[i]
-		k.stamp(v)
-		if k.byRef == nil {
-			k.out.Emit(*v)
-		}
-		for _, r := range k.byRef {
-			r.ReceiveRef(v)
-		}
-		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
-			return i + 1
-		}
-	}
-	return len(values)
-}
-
-// stamp sets Runtime.Time to the time of v, and notes that for the watermark of the split.
-func (k *timeKeeper[T]) stamp(v *T) {
-	k.enter()
-	at := k.rt.Time
-	switch {
-	case k.at.instant != nil:
-		at = operator.EventMillis(k.at.instant(*v))
-	case k.at.millis != nil:
-		at = max(k.at.millis(*v), operator.NoTime+1)
-	}
-	k.rt.Time = at
-	if int(k.rt.Split) >= len(k.splits) {
-		k.grow(k.rt.Split)
-	}
-	s := &k.splits[k.rt.Split]
-	s.records++
-	if s.quiet {
-		k.wake(s)
-	}
-	switch {
-	case at > k.farthest:
-		k.ahead.Add(1)
-	case k.bound >= 0:
-		if at > s.latest {
-			s.latest = at
-		}
-	default:
-		s.generator.OnRecord(*v, at)
-	}
-}
-
 // wake is called before a record of a quiet split is emitted. It announces the end of the split's
 // idleness, or of a pause of all splits, and gives the other splits their grace.
-func (k *timeKeeper[T]) wake(s *splitTime[T]) {
+func (k *timeKeeper) wake(s *splitTime) {
 	now := k.rt.Turn
 	endsPause := !k.paused.IsZero() && now.Sub(k.paused) >= watermark.MinPause(k.idleness)
 	if endsPause {
@@ -232,7 +147,7 @@ func (k *timeKeeper[T]) wake(s *splitTime[T]) {
 }
 
 // notePause notes the beginning of a pause, if all splits wait for records.
-func (k *timeKeeper[T]) notePause(now time.Time, active []operator.ActiveSplit) {
+func (k *timeKeeper) notePause(now time.Time, active []operator.ActiveSplit) {
 	reads := func(a operator.ActiveSplit) bool { return !a.Waiting }
 	if k.idleness == 0 || !k.paused.IsZero() || slices.ContainsFunc(active, reads) {
 		return
@@ -244,23 +159,25 @@ func (k *timeKeeper[T]) notePause(now time.Time, active []operator.ActiveSplit) 
 }
 
 // grow makes room for the split numbered id.
-func (k *timeKeeper[T]) grow(id int32) {
+//
+//go:noinline
+func (k *timeKeeper) grow(id int32) {
 	for int(id) >= len(k.splits) {
-		k.splits = append(k.splits, k.newSplit())
+		k.splits = append(k.splits, k.newSplit(len(k.splits)))
 	}
 }
 
-func (k *timeKeeper[T]) newSplit() splitTime[T] {
-	s := splitTime[T]{latest: watermark.Min, at: watermark.Min, quiet: true}
+func (k *timeKeeper) newSplit(id int) splitTime {
+	s := splitTime{latest: watermark.Min, at: watermark.Min, quiet: true}
 	if k.bound < 0 {
-		s.generator = k.watermarks.NewGenerator()
+		s.generator = k.newGenerator(id)
 	}
 	return s
 }
 
 // Tick implements operator.TimeKeeper.
-func (k *timeKeeper[T]) Tick(now time.Time, active []operator.ActiveSplit, stalled bool) (t operator.Tick) {
-	k.enter()
+func (k *timeKeeper) Tick(now time.Time, active []operator.ActiveSplit, stalled bool) (t operator.Tick) {
+	enter(&k.chained)
 	k.farthest = farthestTime(now, k.maxAhead)
 	r := &k.report
 	*r = watermark.Report{Low: watermark.Max, High: r.High, Idle: true, EmptyAt: watermark.Min}
@@ -299,7 +216,7 @@ func (k *timeKeeper[T]) Tick(now time.Time, active []operator.ActiveSplit, stall
 		s := &k.splits[i]
 		if (s.active || s.records > 0) && !s.listed { // the split has been read to its end
 			k.updateAt(s) // includes the records since the last tick, perhaps all of the split
-			*s, k.empty = k.newSplit(), time.Time{}
+			*s, k.empty = k.newSplit(i), time.Time{}
 		}
 		s.listed = false
 	}
@@ -323,10 +240,10 @@ func (k *timeKeeper[T]) Tick(now time.Time, active []operator.ActiveSplit, stall
 }
 
 // Report returns the times of the splits as of the last Tick.
-func (k *timeKeeper[T]) Report() watermark.Report { return k.report }
+func (k *timeKeeper) Report() watermark.Report { return k.report }
 
 // emptyAt returns the watermark.Report.EmptyAt of the splits.
-func (k *timeKeeper[T]) emptyAt(active []operator.ActiveSplit) int64 {
+func (k *timeKeeper) emptyAt(active []operator.ActiveSplit) int64 {
 	at := watermark.Max
 	for _, a := range active {
 		if a.Waiting && a.EmptyAt.IsZero() && !k.warned {
@@ -343,7 +260,7 @@ func (k *timeKeeper[T]) emptyAt(active []operator.ActiveSplit) int64 {
 
 // discount keeps a time under back pressure from counting towards the idleness of any split. The
 // count does not begin again, because each small burst of another split may fill a channel briefly.
-func (k *timeKeeper[T]) discount(d time.Duration) {
+func (k *timeKeeper) discount(d time.Duration) {
 	for i := range k.splits {
 		s := &k.splits[i]
 		if !s.waiting.IsZero() && !s.grace.Idle() {
@@ -353,7 +270,7 @@ func (k *timeKeeper[T]) discount(d time.Duration) {
 }
 
 // updateIdle notes whether a split has nothing to read. wait is the time until it would be idle.
-func (k *timeKeeper[T]) updateIdle(s *splitTime[T], now time.Time, waiting bool) (wait time.Duration) {
+func (k *timeKeeper) updateIdle(s *splitTime, now time.Time, waiting bool) (wait time.Duration) {
 	if s.grace.Idle() {
 		return 0
 	}
@@ -371,21 +288,27 @@ func (k *timeKeeper[T]) updateIdle(s *splitTime[T], now time.Time, waiting bool)
 }
 
 // updateAt updates the watermark of a split.
-func (k *timeKeeper[T]) updateAt(s *splitTime[T]) {
-	at := behind(s.latest, k.bound+1)
-	if s.generator != nil {
-		if at = s.generator.Watermark(); at > k.farthest {
-			k.generated.Add(1)
-			at = s.at // one wrong watermark must not close all windows
-		}
+func (k *timeKeeper) updateAt(s *splitTime) {
+	at := k.watermarkOf(s)
+	if s.generator != nil && at > k.farthest {
+		k.generated.Add(1)
+		at = s.at // one wrong watermark must not close all windows
 	}
 	s.at = max(s.at, at)
 	k.report.High = max(k.report.High, s.at)
 }
 
+// watermarkOf returns the watermark that the records of a split imply.
+func (k *timeKeeper) watermarkOf(s *splitTime) int64 {
+	if s.generator != nil {
+		return s.generator.Watermark()
+	}
+	return behind(s.latest, k.bound+1)
+}
+
 // idleFor returns how long it takes until a split that has had nothing to read since a time
 // is idle. A negative result means that it is idle, 0 that it never will be.
-func (k *timeKeeper[T]) idleFor(since *time.Time, now time.Time) time.Duration {
+func (k *timeKeeper) idleFor(since *time.Time, now time.Time) time.Duration {
 	if since.IsZero() {
 		*since = now
 	}

@@ -31,14 +31,19 @@ type Table[K comparable, V any] struct {
 // an upgrade with a reload may change V in any way.
 // Options: Named, Parallelism, Queryable.
 func AsTable[K comparable, V any](uid string, changes *Stream[Change[K, V]], opts ...Option) *Table[K, V] {
-	k := changes.KeyBy(keyOfChange[K, V])
-	id := k.env.identify(uid, "table", k.from)
-	o := k.env.options(id, opts, optQueryable)
+	e := changes.env
+	id := e.identify(uid, "table", changes.from)
+	o := e.options(id, opts, optQueryable)
 	o.keepsTable = true
 	o.view = job.ViewTable
-	return &Table[K, V]{declareKeyed(k, id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
-		return &rowKeeper[K, V]{keptRows: keepRows[K, V](s, o)}
-	})}
+	return tableOf[K, V](e, declareStage(e, id, o, changes.from, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], Change[K, V]] {
+		return &rowKeeper[K, V]{table: keepRows[K, V](s, o)}
+	}))
+}
+
+// tableOf returns the table whose changes are the given output.
+func tableOf[K comparable, V any](e *Env, output []upstream) *Table[K, V] {
+	return &Table[K, V]{&Stream[Change[K, V]]{e, output}}
 }
 
 // Changes returns the changes of t, for a sink or for JoinTable. They have no Old; WithOldRows adds it.
@@ -47,21 +52,23 @@ func (t *Table[K, V]) Changes() *Stream[Change[K, V]] { return t.changes }
 
 // Filter returns the rows of t for which keep returns true, like WHERE.
 func (t *Table[K, V]) Filter(uid string, keep func(K, V) bool, opts ...Option) *Table[K, V] {
-	id, o := t.operator(uid, job.ViewFilter, keep != nil, opts)
-	return &Table[K, V]{project(t.changes, id, o, func(k K, row V) (V, bool) { return row, keep(k, row) })}
+	return project(t, uid, job.ViewFilter, "", keep != nil, opts, func(k K, row V) (V, bool) { return row, keep(k, row) })
 }
 
 // Map returns a table with the keys of t and the rows f(key, row), like SELECT.
 func (t *Table[K, V]) Map[U any](uid string, f func(K, V) U, opts ...Option) *Table[K, U] {
-	id, o := t.operator(uid, job.ViewMap, f != nil, opts)
-	o.view += columnsOf[U](t.changes.env)
-	return &Table[K, U]{project(t.changes, id, o, func(k K, row V) (U, bool) { return f(k, row), true })}
+	columns := columnsOf[U](t.changes.env)
+	return project(t, uid, job.ViewMap, columns, f != nil, opts, func(k K, row V) (U, bool) { return f(k, row), true })
 }
 
-// operator checks the arguments that all methods have. given says whether the functions are.
+// operator is Env.view for a method of t.
 func (t *Table[K, V]) operator(uid, view string, given bool, opts []Option) (identity, options) {
-	e := t.changes.env
-	id := e.identify(uid, view, t.changes.from)
+	return t.changes.env.view(uid, view, t.changes.from, given, opts)
+}
+
+// view checks the arguments that all methods of Table have. given says whether the functions are.
+func (e *Env) view(uid, view string, from []upstream, given bool, opts []Option) (identity, options) {
+	id := e.identify(uid, view, from)
 	if id.auto {
 		e.fail(fmt.Errorf("the %s of a table needs a uid, by which upgrades know the view", view))
 	}
@@ -71,22 +78,17 @@ func (t *Table[K, V]) operator(uid, view string, given bool, opts []Option) (ide
 	return id, o
 }
 
-// stage returns the identity and the options of an operator that runs before that of a view.
-func stage(id identity, o options, name string) (identity, options) {
-	id.uid += "#" + name
-	if o.name != "" {
-		o.name += "#" + name
-	}
-	return id, o
-}
-
 // columnsOf returns a digest of the fields of V for metapb.Operator.View, or "" if V has no codec.
 func columnsOf[V any](e *Env) string {
 	c, err := codec.In[V](&e.types)
 	if err != nil {
 		return ""
 	}
-	info, err := c.Schema().Parse()
+	return digestOf(c.Schema())
+}
+
+func digestOf(schema codec.Schema) string {
+	info, err := schema.Parse()
 	if err != nil {
 		return ""
 	}
@@ -96,41 +98,55 @@ func columnsOf[V any](e *Env) string {
 }
 
 // project declares a Filter or a Map. It runs in the subtasks of its table, and without state, unless
-// its options need a keyed operator.
-func project[K comparable, V, U any](s *Stream[Change[K, V]], id identity, o options, f func(K, V) (U, bool)) *Stream[Change[K, U]] {
-	e := s.env
+// its options need a keyed operator. columns completes metapb.Operator.View.
+func project[K comparable, V, U any](t *Table[K, V], uid, view, columns string, given bool, opts []Option, f func(K, V) (U, bool)) *Table[K, U] {
+	e, from := t.changes.env, t.changes.from
+	id, o := e.view(uid, view, from, given, opts)
+	o.view += columns
 	if o.state != nil || o.parallelism != 0 {
-		return declareKeyed(s.KeyBy(keyOfChange[K, V]), id, o, func(s *Setup) Processor[K, Change[K, V], Change[K, U]] {
+		return tableOf[K, U](e, declareStage(e, id, o, from, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], Change[K, U]] {
 			p := &projection[K, V, U]{f: f}
 			if o.state != nil {
 				p.rows = s.Value[U](rowsState, o.state...)
 			}
 			return p
-		})
+		}))
 	}
-	o.parallelism = e.declared[s.from[0].from].opts.parallelism
-	return e.streamOf[Change[K, U]](e.declare(declaration{
-		identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: s.inputs(),
-		link: func(l *task.Linker) error {
-			p := &projection[K, V, U]{f: f}
-			task.In(l, &plainInput[Change[K, V], Change[K, U]]{chainedIn(l), p.apply, task.Out[Change[K, U]](l)})
-			return nil
-		},
+	return tableOf[K, U](e, e.declareProjection(id, o, inputsOf[Change[K, V]](from), func(l *task.Linker) error {
+		task.In(l, &projection[K, V, U]{f: f, chained: chainedIn(l), out: task.Out[Change[K, U]](l)})
+		return nil
 	}))
+}
+
+// declareProjection declares a Filter or a Map without state.
+func (e *Env) declareProjection(id identity, o options, inputs []input, link func(*task.Linker) error) []upstream {
+	o.parallelism = e.declared[inputs[0].from].opts.parallelism
+	return outputOf(e.declare(declaration{identity: id, kind: metapb.OperatorKind_OPERATOR_KIND_TRANSFORM, opts: o, inputs: inputs, link: link}))
 }
 
 // projection runs a Filter or a Map in a subtask.
 type projection[K comparable, V, U any] struct {
 	f    func(K, V) (U, bool)
 	rows *Value[U] // nil unless it is queryable
+
+	// For Receive, if it is not keyed:
+	chained
+	out *Collector[Change[K, U]]
+}
+
+// Receive implements operator.Receiver.
+func (p *projection[K, V, U]) Receive(c Change[K, V]) {
+	enter(&p.chained)
+	p.apply(&c, p.out)
 }
 
 // Process implements Processor.
 func (p *projection[K, V, U]) Process(_ *Ctx[K], c Change[K, V], out *Collector[Change[K, U]]) error {
-	return p.apply(c, out)
+	p.apply(&c, out)
+	return nil
 }
 
-func (p *projection[K, V, U]) apply(c Change[K, V], out *Collector[Change[K, U]]) error {
+func (p *projection[K, V, U]) apply(c *Change[K, V], out *Collector[Change[K, U]]) {
 	var row U
 	var keep bool
 	if c.Kind != Delete {
@@ -148,7 +164,6 @@ func (p *projection[K, V, U]) apply(c Change[K, V], out *Collector[Change[K, U]]
 		}
 		out.Emit(Change[K, U]{Kind: Delete, Key: c.Key})
 	}
-	return nil
 }
 
 // upsert returns the change that sets the row of a key, which has had one or not.
@@ -161,6 +176,8 @@ func upsert[K comparable, V any](key K, row V, had bool) Change[K, V] {
 
 // sameKeys returns a function that compares keys as keyed state does. The operator == tells the zones
 // of equal times apart.
+//
+//go:noinline
 func sameKeys[K comparable](e *Env) func(a, b K) bool {
 	keys := keyCodec[K](e)
 	var first, second []byte

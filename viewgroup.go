@@ -33,31 +33,26 @@ import (
 // compared by its bytes. A nil pointer to one of these is NULL: it is ignored, and is the result if
 // there is no other value. Floats are summed exactly, and rounded once. A sum that overflows fails the job.
 func (t *Table[K, V]) GroupBy[G comparable, A any](uid string, f func(K, V) (G, A), opts ...Option) *Table[G, A] {
-	id, o := t.operator(uid, job.ViewGroup, f != nil, opts)
-	return &Table[G, A]{group(t.changes, id, o, f)}
-}
-
-func group[K, G comparable, V, A any](rows *Stream[Change[K, V]], id identity, o options, f func(K, V) (G, A)) *Stream[Change[G, A]] {
-	e := rows.env
+	e, rows := t.changes.env, t.changes.from
+	id, o := e.view(uid, job.ViewGroup, rows, f != nil, opts)
 	aggregates, err := aggregate.Describe(reflect.TypeFor[A]())
 	if err != nil {
-		e.fail(wrapMistake(id, err))
-		return e.streamOf[Change[G, A]](e.declare(declaration{identity: id, opts: o}))
+		return tableOf[G, A](e, e.refuse(id, o, err))
 	}
 	e.checkUnused(id.uid)
 	o.view += " " + aggregates
 
 	route, routeOptions := stage(id, o, "route")
-	updates := declareKeyed(rows.KeyBy(keyOfChange[K, V]), route, routeOptions, func(s *Setup) Processor[K, Change[K, V], groupUpdate[G, A]] {
+	updates := declareStage(e, route, routeOptions, rows, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], groupUpdate[G, A]] {
 		return &groupRouter[K, G, V, A]{generations: countGenerations(s, aggregates), sent: s.Value[membership[G, A]]("terms"), same: sameKeys[G](e), f: f}
 	})
 
-	byGroup := updates.KeyBy(func(u groupUpdate[G, A]) G { return u.Group })
-	return declareKeyed(byGroup, id, o, func(s *Setup) Processor[G, groupUpdate[G, A], Change[G, A]] {
+	byGroup := func(u groupUpdate[G, A]) G { return u.Group }
+	return tableOf[G, A](e, declareStage(e, id, o, updates, byGroup, func(s *Setup) Processor[G, groupUpdate[G, A], Change[G, A]] {
 		g := &grouper[G, A]{generations: countGenerations(s, aggregates), rows: s.Value[A](rowsState, o.state...), sizes: s.Value[groupSize]("sizes")}
 		g.aggregator = aggregate.New(s, &g.result, &g.update.Removed.Values, &g.update.Added.Values)
 		return g
-	})
+	}))
 }
 
 // generation counts the upgrades that have changed the aggregates. Such an upgrade loads the tables

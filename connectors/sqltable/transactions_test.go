@@ -37,7 +37,7 @@ func TestPlanTransactions(t *testing.T) {
 		}
 	}
 	for want, sink := range map[bool]operator.Sink[Row]{true: Transactions(db, sales), false: Sink[Row](db, "sales")} {
-		_, hooks, err := connector.NewWriter(sink, operator.PlanSetup("out", operator.KeyInfo{}))
+		_, hooks, err := connector.NewWriter(sink.NewWriter, operator.PlanSetup("out", operator.KeyInfo{}))
 		if err != nil || len(hooks.Warnings) > 0 || (hooks.Marker != nil) != want {
 			t.Errorf("%T has the hooks %+v (%v), want a marker: %v", sink, hooks, err, want)
 		}

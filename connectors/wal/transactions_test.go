@@ -63,7 +63,7 @@ func testWholeTransactions(t *testing.T, fileSize int) {
 		}
 	}
 	plan := operator.PlanSetup("out", operator.KeyInfo{})
-	w, hooks, err := connector.NewWriter(sink, plan)
+	w, hooks, err := connector.NewWriter(sink.NewWriter, plan)
 	must(err)
 	var setup *operator.Setup
 	last := &metapb.SubtaskSnapshot{}
@@ -72,7 +72,7 @@ func testWholeTransactions(t *testing.T, fileSize int) {
 		setup = operator.NewSetup(operator.SetupOptions{
 			UID: "out", Declared: plan.Declared(), Runtime: rt, OwnedStore: files, States: last.OperatorStates, Owned: last.Owned,
 		})
-		w, hooks, err = connector.NewWriter(sink, setup)
+		w, hooks, err = connector.NewWriter(sink.NewWriter, setup)
 		must(err)
 		must(hooks.Opener.Open())
 	}

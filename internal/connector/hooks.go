@@ -31,11 +31,11 @@ type Hooks struct {
 // ResolveHooks returns the hooks of a writer or an operator.
 func ResolveHooks(v any) Hooks { return resolveHooks(v, nil) }
 
-// NewWriter makes and resolves a writer of a sink.
-func NewWriter[T any](sink operator.Sink[T], setup *operator.Setup) (operator.Writer[T], Hooks, error) {
-	w, made, err := construct(setup.Runtime(), sink.NewWriter, setup)
+// NewWriter makes a writer with newWriter, the method of its sink, and resolves it.
+func NewWriter[W any](newWriter func(*operator.Setup) (W, error), setup *operator.Setup) (W, Hooks, error) {
+	w, made, err := construct(setup.Runtime(), newWriter, setup)
 	if err != nil {
-		return nil, Hooks{}, err
+		return w, Hooks{}, err
 	}
 	h := resolveHooks(w, made.parts)
 	if h.Committer == nil && len(made.parts) == 0 && marksResults(setup) {

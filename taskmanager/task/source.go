@@ -35,9 +35,11 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if err := head.link(l); err != nil {
 		return err
 	}
-	Next(l, func(next operator.Receiver[T]) {
-		h.out = operator.NewCollector(t.rt, 0, next)
-		h.all = exchange.AsAllReceiver(next)
+	Next(l, func(out *operator.Collector[T], next []operator.Receiver[T]) {
+		h.out, h.all = out, nil
+		if len(next) == 1 {
+			h.all = exchange.AsAllReceiver(next[0])
+		}
 	})
 	if t.careful != nil {
 		t.careful.relink = append(t.careful.relink, screener.install)
