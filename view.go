@@ -61,11 +61,6 @@ func (t *Table[K, V]) Map[U any](uid string, f func(K, V) U, opts ...Option) *Ta
 	return project(t, uid, job.ViewMap, columns, f != nil, opts, func(k K, row V) (U, bool) { return f(k, row), true })
 }
 
-// operator is Env.view for a method of t.
-func (t *Table[K, V]) operator(uid, view string, given bool, opts []Option) (identity, options) {
-	return t.changes.env.view(uid, view, t.changes.from, given, opts)
-}
-
 // view checks the arguments that all methods of Table have. given says whether the functions are.
 func (e *Env) view(uid, view string, from []upstream, given bool, opts []Option) (identity, options) {
 	id := e.identify(uid, view, from)

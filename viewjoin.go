@@ -3,14 +3,18 @@ package weir
 import (
 	"slices"
 
+	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/operator"
+	"github.com/weirstream/weir/operator/joining"
+	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/taskmanager/task"
 )
 
 // This file has the join of tables by a foreign key. It takes three keyed operators:
 //
 //  1. joinRouter, by the left key, sends each row to its foreign key, and removes it from the one before.
-//  2. matcher, by the foreign key, joins the left rows with the right row.
+//  2. matcher, by the foreign key, joins the left rows with the right row, in steps if they are many.
 //  3. settler, by the left key, chooses among the results. When a foreign key changes, two matchers send
 //     results for the same row, and these arrive in any order.
 //
@@ -18,55 +22,68 @@ import (
 
 // Join joins each row of t with the row of right that has the key on(key, row), like JOIN. The result
 // has the keys of t. If on returns false, the foreign key is NULL, and matches no row.
-//
-// A change of a right row joins all its left rows in one call, so these must fit into memory, and
-// checkpoints wait for them.
+// JoinOn joins tables on any other key.
 func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(V, R) U, opts ...Option,
 ) *Table[K, U] {
-	id, o := t.operator(uid, job.ViewJoin, on != nil && f != nil, opts)
-	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, always(f))}
+	return joinByKey(uid, job.ViewJoin, t, right, on, always(f), opts)
 }
 
 // LeftJoin is Join that also has the rows without a match, with met false, like LEFT JOIN.
 func (t *Table[K, V]) LeftJoin[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(left V, right R, met bool) U, opts ...Option,
 ) *Table[K, U] {
-	id, o := t.operator(uid, job.ViewLeftJoin, on != nil && f != nil, opts)
-	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, f)}
+	return joinByKey(uid, job.ViewLeftJoin, t, right, on, f, opts)
 }
 
-func joinByKey[K, F comparable, V, R, U any](left *Stream[Change[K, V]], right *Table[F, R], id identity, o options,
-	on func(K, V) (F, bool), f func(V, R, bool) U,
-) *Stream[Change[K, U]] {
-	e := left.env
-	if right == nil || right.changes == nil || right.changes.env != e {
-		e.fail(wrapMistake(id, errOtherProgram))
-		return e.streamOf[Change[K, U]](e.declare(declaration{identity: id, opts: o}))
+func joinByKey[K, F comparable, V, R, U any](uid, view string, left *Table[K, V], right *Table[F, R],
+	on func(K, V) (F, bool), f func(V, R, bool) U, opts []Option,
+) *Table[K, U] {
+	e := left.changes.env
+	id, o := e.view(uid, view, left.changes.from, on != nil && f != nil, opts)
+	if !belongsTo(right, e) {
+		return tableOf[K, U](e, e.refuse(id, o, errOtherProgram))
 	}
 	e.checkUnused(id.uid)
-	outer := o.view == job.ViewLeftJoin
+	outer := view == job.ViewLeftJoin
 	o.view += columnsOf[U](e)
 
-	route, routeOptions := stage(id, o, "route")
-	references := declareKeyed(left.KeyBy(keyOfChange[K, V]), route, routeOptions, func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
-		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](e), on: on, outer: outer}
-	})
-
+	lefts := routeRows(left, id, o, "route", on, outer)
 	match, matchOptions := stage(id, o, "match")
-	lefts := references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
-	rights := right.changes.KeyBy(keyOfChange[F, R])
-	results := declareConnected(lefts, rights, match, matchOptions, func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
-		return &matcher[K, F, V, R, U]{rt: s.Runtime(), lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), f: f, outer: outer}
-	})
+	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[K, F, V], right.changes.from, keyOfChange[F, R],
+		func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
+			return &matcher[K, F, V, R, U]{
+				lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
+			}
+		})
+	return settleRows[K, F, U](e, results, id, o)
+}
 
-	byKey := results.KeyBy(func(r reference[K, F, U]) K { return r.Key })
-	return declareKeyed(byKey, id, o, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
-		return &settler[K, F, U]{rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e)}
+// belongsTo reports whether t is a table of e.
+func belongsTo[K comparable, V any](t *Table[K, V], e *Env) bool {
+	return t != nil && t.changes != nil && t.changes.env == e
+}
+
+// routeRows declares a joinRouter as the stage of a join with that name. It emits references.
+func routeRows[K, F comparable, V any](rows *Table[K, V], id identity, o options, name string, on func(K, V) (F, bool), outer bool) []upstream {
+	e := rows.changes.env
+	id, o = stage(id, o, name)
+	return declareStage(e, id, o, rows.changes.from, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
+		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](e), on: on, outer: outer}
 	})
 }
 
-// reference is a left row, or its result, under a foreign key.
+// settleRows declares the settler of a join, which gets the references that its matcher emits.
+func settleRows[K, F comparable, U any](e *Env, results []upstream, id identity, o options) *Table[K, U] {
+	byKey := func(r reference[K, F, U]) K { return r.Key }
+	return tableOf[K, U](e, declareStage(e, id, o, results, byKey, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
+		return &settler[K, F, U]{
+			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e),
+		}
+	}))
+}
+
+// reference is a row, or its result, under a foreign key or another join key.
 type reference[K, F comparable, V any] struct {
 	Key     K
 	Foreign F // the zero value if Null is set
@@ -74,6 +91,8 @@ type reference[K, F comparable, V any] struct {
 	Removed bool
 	Null    bool
 }
+
+func foreignKeyOf[K, F comparable, V any](r reference[K, F, V]) F { return r.Foreign }
 
 // joinRouter is the first operator of a join.
 type joinRouter[K, F comparable, V any] struct {
@@ -114,11 +133,12 @@ func (r *joinRouter[K, F, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[
 
 // matcher is the second operator of a join.
 type matcher[K, F comparable, V, R, U any] struct {
-	rt    *operator.Runtime
-	lefts *Map[K, V]
-	right *Value[R]
-	f     func(V, R, bool) U
-	outer bool
+	lefts   *Map[K, V]
+	right   *Value[R]
+	backlog *joining.Backlog
+	keys    codec.Key[F]
+	f       func(V, R, bool) U
+	outer   bool
 }
 
 // ProcessLeft implements CoProcessor.
@@ -146,13 +166,29 @@ func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Co
 	} else {
 		return nil
 	}
-	for key, row := range m.lefts.All() {
-		if m.rt.Attention.Load() && m.rt.Context.Err() != nil { // or else the change would be blamed for a function that hangs
-			return m.rt.Context.Err()
-		}
-		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: c.Key, Row: row}, c.Row, met))
+	if !m.joinLefts(c.Key, c.Row, met, m.backlog.Begin(m.lefts.Count()), out) {
+		m.backlog.Add(backlogRow(m.keys, c.Key))
 	}
 	return nil
+}
+
+// link implements linking.
+func (m *matcher[K, F, V, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[K, F, U]]) {
+	linkBacklog(l, m.backlog, m.keys, cursor, func(foreign F, _ joining.Row, step *joining.Step) (bool, error) {
+		right, met := m.right.Get()
+		return m.joinLefts(foreign, right, met, step, out), nil
+	})
+}
+
+func (m *matcher[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *joining.Step, out *Collector[reference[K, F, U]]) (done bool) {
+	for step.More() {
+		key, row, ok := table.NextEntry(m.lefts, &step.Cursor)
+		if !ok {
+			return true
+		}
+		out.Emit(m.join(reference[K, F, V]{Key: key, Foreign: foreign, Row: row}, right, met))
+	}
+	return false
 }
 
 func (m *matcher[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool) reference[K, F, U] {
