@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -66,8 +67,7 @@ func (w *writer[T]) Write(v T) error {
 		err = w.check()
 	}
 	if err != nil {
-		return poison.OfRecord(operator.Fatal(fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
-			"or correct the table and, once the job is FAILED, %v", w.sink.table, err, advice.StartAgain(w.typed.target.pool.rt.JobID))))
+		return w.typed.target.refuseRecord(err)
 	}
 	if w.sink.trim != nil {
 		w.sink.trim(&w.record)
@@ -75,14 +75,26 @@ func (w *writer[T]) Write(v T) error {
 	return w.log.Write(w.record)
 }
 
+// refuseRecord returns the error for a record that must not enter the log. A change may come from an
+// operator with state, after which no record can be skipped.
+func (t *target) refuseRecord(cause error) error {
+	rt := t.pool.rt
+	err := fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
+		"or correct the table and, once the job is FAILED, %v", t.table, cause, advice.StartAgain(rt.JobID))
+	if t.remove != nil {
+		err = fmt.Errorf("%w\nor correct the row at the source; then, %s", err, connector.AdviseRefillOfFailed(rt, t.pool.uid))
+	}
+	return poison.OfRecord(operator.Fatal(err))
+}
+
 // check checks w.record. The log does not keep the zones of times, so check also replaces the times
 // for DATE columns by their dates.
 func (w *writer[T]) check() error {
-	columns, zone := w.typed.statement(w.record, w.typed.target.insert).described, w.sink.config.zone
+	columns := w.typed.statement(w.record, w.typed.target.insert).described
 	for i, f := range w.fields[:min(len(w.fields), len(columns))] {
 		c := &columns[i]
 		if c.Kind == dialect.Date {
-			setDays(f, zone)
+			setDays(f, c.zone)
 		}
 		if err := c.check(f); err != nil {
 			return err
@@ -98,7 +110,7 @@ func (w *writer[T]) check() error {
 	for i, v := range w.row {
 		c := &columns[i]
 		err := c.check(reflect.ValueOf(v))
-		if err == nil && c.Kind == dialect.Date && zone == nil {
+		if err == nil && c.Kind == dialect.Date && c.zone == nil {
 			err = w.keepsDay(i)
 		}
 		if err != nil {
@@ -112,7 +124,7 @@ func (w *writer[T]) check() error {
 // when it gets the record from the log.
 func (w *writer[T]) keepsDay(i int) error {
 	day := withDays(w.row[i], nil)
-	if reflect.DeepEqual(day, withDays(w.row[i], time.UTC)) {
+	if reflect.DeepEqual(day, withDays(w.row[i], &dateZone{time.UTC, settled})) {
 		return nil
 	}
 	logged, _, err := w.codec.Decode(w.codec.Append(nil, w.record))
