@@ -27,24 +27,16 @@ type TableOf[K comparable, V any] struct{ config config }
 // or struct{} if only the key is needed. K is the type of the primary key: a struct like V if that has several columns. Changes have their
 // old rows if the table has REPLICA IDENTITY FULL.
 func Of[K comparable, V any](table string, opts ...Option) *TableOf[K, V] {
-	c := config{name: table, chunkRows: defaultChunkRows, decode: decodeChange[K, V]}
-	for _, o := range opts {
-		o(&c)
-	}
-	c.mapping, c.err = mappingOf(reflect.TypeFor[K](), reflect.TypeFor[V]())
-	return &TableOf[K, V]{c}
+	t := new(TableOf[K, V])
+	t.config.init(table, opts, reflect.TypeFor[K](), reflect.TypeFor[V](), decodeChange[K, V])
+	return t
 }
 
 func (t *TableOf[K, V]) configured() config { return t.config }
 
 // TableIn implements weir.Picker.
 func (t *TableOf[K, V]) TableIn(source operator.Source[Record]) (string, error) {
-	for _, layer := range connector.Layers(source) {
-		if s, ok := layer.(anySource); ok && s.given().named(t.config.name) == nil {
-			return "", fmt.Errorf("the source does not read table %s; add it to the arguments of cdc.Tables", t.config.name)
-		}
-	}
-	return t.config.name, nil
+	return t.config.tableIn(source)
 }
 
 // Pick implements weir.Picker.
@@ -76,4 +68,22 @@ type config struct {
 	mapping   mapping
 	err       error // of mapping
 	decode    func(*decoder, rawChange) (change any, err error)
+}
+
+func (c *config) init(table string, opts []Option, key, row reflect.Type, decode func(*decoder, rawChange) (any, error)) {
+	*c = config{name: table, chunkRows: defaultChunkRows, decode: decode}
+	for _, o := range opts {
+		o(c)
+	}
+	c.mapping, c.err = mappingOf(key, row)
+}
+
+// tableIn implements TableOf.TableIn.
+func (c *config) tableIn(source operator.Source[Record]) (string, error) {
+	for _, layer := range connector.Layers(source) {
+		if s, ok := layer.(anySource); ok && s.given().named(c.name) == nil {
+			return "", fmt.Errorf("the source does not read table %s; add it to the arguments of cdc.Tables", c.name)
+		}
+	}
+	return c.name, nil
 }
