@@ -16,25 +16,38 @@ import (
 var textSymbol = regexp.MustCompile(`(?m)^ *[0-9a-f]+ T (.+)$`)
 
 // TestCompiledFunctions bounds the work of a rebuild after an edit. Nearly all functions in the
-// package of the README's job are instances of Weir's generic code.
+// package of a job are instances of Weir's generic code.
 func TestCompiledFunctions(t *testing.T) {
-	const limit = 1550
-	job := quote.FindStringSubmatch(read(t, "../README.md"))[2]
-	functions := compiledFunctions(t, job)
-	if !slices.Contains(functions, "main.build") {
-		t.Fatalf("main.build is not among the %d functions of the job", len(functions))
-	}
-	t.Logf("the job compiles %d functions", len(functions))
-	if len(functions) > limit {
-		t.Errorf("the limit is %d; CONTRIBUTING.md has the rule for generic code", limit)
-	}
-	for part, cause := range map[string]string{
-		"table.(*tbl[": "a field or method of table.Store leads to the tables",
-		"Keyed[uint8":  "a field or method of WindowedAll leads to a keyed stream",
+	for _, job := range []struct {
+		name, program string
+		limit         int
+		unwanted      map[string]string // parts of the names of functions, with their usual cause
+	}{
+		{"README", quote.FindStringSubmatch(read(t, "../README.md"))[2], 1150, map[string]string{
+			"table.(*tbl[": "a field or method of table.Store leads to the tables",
+			"Keyed[uint8":  "a field or method of WindowedAll leads to a keyed stream",
+		}},
+		{"views", read(t, "testdata/rentals/main.go"), 12500, map[string]string{
+			"weir.(*Keyed[": "a stage of a view is declared on a keyed stream, not with declareStage",
+			"weir.(*Stream[github.com/weirstream/weir.reference[": "the records between two stages have a Stream",
+			"weir.onTimer[": "a stage of a view is linked with linkHooks",
+		}},
 	} {
-		if i := slices.IndexFunc(functions, func(f string) bool { return strings.Contains(f, part) }); i >= 0 {
-			t.Errorf("the job compiles %s: %s", functions[i], cause)
-		}
+		t.Run(job.name, func(t *testing.T) {
+			functions := compiledFunctions(t, job.program)
+			if !slices.Contains(functions, "main.build") {
+				t.Fatalf("main.build is not among the %d functions of the job", len(functions))
+			}
+			t.Logf("the job compiles %d functions", len(functions))
+			if len(functions) > job.limit {
+				t.Errorf("the limit is %d; CONTRIBUTING.md has the rule for generic code", job.limit)
+			}
+			for part, cause := range job.unwanted {
+				if i := slices.IndexFunc(functions, func(f string) bool { return strings.Contains(f, part) }); i >= 0 {
+					t.Errorf("the job compiles %s: %s", functions[i], cause)
+				}
+			}
+		})
 	}
 }
 
