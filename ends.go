@@ -110,9 +110,12 @@ func sinkCodeOf[T any]() sinkCode {
 		inputs:    inputsOf[T],
 		newWriter: func(sink any, s *Setup) (any, error) { return sink.(Sink[T]).NewWriter(s) },
 		link: func(l *task.Linker, w any, written *int64) {
-			typed, _ := w.(Writer[T])
-			untyped, _ := w.(untypedWriter)
-			task.In(l, &writer[T]{chained: chainedIn(l), typed: typed, untyped: untyped, written: written})
+			typed, ok := w.(Writer[T])
+			if !ok || written != nil {
+				untyped, _ := w.(untypedWriter)
+				typed = &adaptedWriter[T]{typed, untyped, written}
+			}
+			task.In(l, &writer[T]{chained: chainedIn(l), w: typed})
 		},
 	}
 }
@@ -125,6 +128,28 @@ type untypedSink interface {
 
 type untypedWriter interface {
 	write(pointer any) error
+}
+
+// adaptedWriter is the Writer of an untypedSink, and of each sink of an instrumented program. It drops
+// the records if both typed and untyped are nil.
+type adaptedWriter[T any] struct {
+	typed   Writer[T]
+	untyped untypedWriter
+	written *int64 // counts the records in an instrumented program, and is nil in others
+}
+
+// Write implements Writer.
+func (w *adaptedWriter[T]) Write(v T) error {
+	if w.written != nil {
+		*w.written++
+	}
+	switch {
+	case w.typed != nil:
+		return w.typed.Write(v)
+	case w.untyped != nil:
+		return w.untyped.write(new(v))
+	}
+	return nil
 }
 
 // to implements Stream.To.

@@ -122,13 +122,11 @@ func (r *processor[T, B]) safely(v T) (err error) {
 	return r.p.Process(v, r.out)
 }
 
-// writer runs the writer of a sink in a subtask. It drops the records if both typed and untyped are nil.
+// writer runs the Writer of a sink in a subtask.
 type writer[T any] struct {
 	chained
-	typed   operator.Writer[T]
-	untyped untypedWriter
-	written *int64 // counts the records in an instrumented program, and is nil in others
-	worked  bool
+	w      operator.Writer[T]
+	worked bool
 }
 
 // Worked reports whether the sink has taken a record.
@@ -137,16 +135,7 @@ func (r *writer[T]) Worked() bool { return r.worked }
 // Receive implements operator.Receiver.
 func (r *writer[T]) Receive(v T) {
 	enter(&r.chained)
-	if r.written != nil {
-		*r.written++
-	}
-	var err error
-	if r.typed != nil {
-		err = r.typed.Write(v)
-	} else if r.untyped != nil {
-		err = r.untyped.write(new(v))
-	}
-	if err != nil {
+	if err := r.w.Write(v); err != nil {
 		r.rt.Fail(err)
 		return
 	}

@@ -74,8 +74,9 @@ func planOf(t reflect.Type, types *Types) (*plan, error) {
 // described is the part of a codec that needs no type parameter. It has only methods of Codec,
 // because jobs compile each promoted method for each type.
 type described struct {
-	plan *plan
-	size int // of a value in memory
+	plan    *plan
+	encoder encoder // plan, or a memoryEncoder
+	size    int     // of a value in memory
 	// memory means that values are copied as they are in memory. They have no padding and no
 	// pointers, and every byte pattern is valid. The host is little-endian.
 	memory bool
@@ -88,7 +89,13 @@ func describe(c *described, t reflect.Type, types *Types) error {
 	if err != nil {
 		return err
 	}
-	*c = described{p, int(t.Size()), p.memory(t.Size()), encodeSchema(valueSchema, typeName(t), 0, p.desc), types}
+	*c = described{
+		plan: p, encoder: p, size: int(t.Size()), memory: p.memory(t.Size()),
+		schema: encodeSchema(valueSchema, typeName(t), 0, p.desc), types: types,
+	}
+	if c.memory {
+		c.encoder = &memoryEncoder{c.size}
+	}
 	return nil
 }
 
@@ -105,18 +112,7 @@ func (c *described) Fixed() int { return c.plan.fixed }
 type typedCodec[T any] struct{ described }
 
 func (c *typedCodec[T]) Append(dst []byte, v T) []byte {
-	p := noescape(unsafe.Pointer(&v))
-	if !c.memory {
-		return c.plan.append(dst, p)
-	}
-	switch unsafe.Sizeof(v) { // the most common sizes, without a call
-	case 8:
-		return binary.LittleEndian.AppendUint64(dst, *(*uint64)(p))
-	case 16:
-		w := (*[2]uint64)(p)
-		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, w[0]), w[1])
-	}
-	return append(dst, unsafe.Slice((*byte)(p), unsafe.Sizeof(v))...)
+	return c.encoder.append(dst, noescape(unsafe.Pointer(&v)))
 }
 
 func (c *typedCodec[T]) Decode(src []byte) (v T, n int, err error) {
@@ -125,11 +121,12 @@ func (c *typedCodec[T]) Decode(src []byte) (v T, n int, err error) {
 		copy(unsafe.Slice((*byte)(p), size), src[:size])
 		return v, size, nil
 	}
-	if n, err = decodeValue(&c.described, src, p); err != nil {
+	d := decoder{src: src, maps: true}
+	if err := c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), p); err != nil {
 		var zero T
 		return zero, 0, err
 	}
-	return v, n, nil
+	return v, d.pos, nil
 }
 
 func (c *typedCodec[T]) AppendBatch(dst []byte, vs []T) []byte {
@@ -155,6 +152,24 @@ func (c *typedCodec[T]) DecodeBatch(dst []T, src []byte, n int) ([]T, int, error
 	return dst, d.pos, err
 }
 
+type encoder interface {
+	append(dst []byte, v unsafe.Pointer) []byte
+}
+
+// memoryEncoder copies values of that size as they are in memory.
+type memoryEncoder struct{ size int }
+
+func (m *memoryEncoder) append(dst []byte, v unsafe.Pointer) []byte {
+	switch m.size { // the most common sizes, without a call
+	case 8:
+		return binary.LittleEndian.AppendUint64(dst, *(*uint64)(v))
+	case 16:
+		w := (*[2]uint64)(v)
+		return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, w[0]), w[1])
+	}
+	return append(dst, unsafe.Slice((*byte)(v), m.size)...)
+}
+
 // appendValues appends the encodings of the array of n values at p.
 func appendValues(c *described, dst []byte, p unsafe.Pointer, n int) []byte {
 	if c.memory {
@@ -165,16 +180,6 @@ func appendValues(c *described, dst []byte, p unsafe.Pointer, n int) []byte {
 		dst = c.plan.append(dst, noescape(unsafe.Add(p, i*c.size)))
 	}
 	return dst
-}
-
-// decodeValue decodes one value into the zero value at p.
-func decodeValue(c *described, src []byte, p unsafe.Pointer) (n int, err error) {
-	if c.memory && len(src) < c.size {
-		return 0, fmt.Errorf("%w: %d bytes of %d", ErrShort, len(src), c.size)
-	}
-	d := decoder{src: src, maps: true}
-	err = c.plan.decode((*decoder)(noescape(unsafe.Pointer(&d))), p)
-	return d.pos, err
 }
 
 // batchDecoder returns the decoder for n values in src, or an error if src can't have as many.
