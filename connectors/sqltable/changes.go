@@ -30,45 +30,65 @@ import (
 // Consecutive upserts share a statement, and so do consecutive deletes, so a stream that alternates
 // between them is slower.
 func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOption) operator.Sink[stream.Change[K, V]] {
-	return newChangeSink[K, V](db, table, "sqltable.Upsert", opts)
+	columns, err := changeColumnsOf(db, reflect.TypeFor[K](), reflect.TypeFor[V](), "sqltable.Upsert", newSinkConfig(opts).keys)
+	row := func(dst []any, c stream.Change[K, V]) []any {
+		dst = columns.keyValues(dst, reflect.ValueOf(&c.Key).Elem())
+		if c.Kind == stream.Delete {
+			return dst
+		}
+		return columns.rest.values(dst, reflect.ValueOf(&c.Row).Elem())
+	}
+	s := newSink(db, table, columns.names(), row, err, opts)
+	s.fields = func(c *stream.Change[K, V]) []reflect.Value {
+		return columns.in(reflect.ValueOf(&c.Key).Elem(), reflect.ValueOf(&c.Row).Elem())
+	}
+	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
+	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
+	return s
 }
 
-// newChangeSink returns a ChangeSink. namer is the function with which the program has named the key.
-func newChangeSink[K comparable, V any](db Database, table, namer string, opts []SinkOption) *sink[stream.Change[K, V]] {
-	key, keyErr := keyColumns(db, reflect.TypeFor[K](), namer, newSinkConfig(opts).keys)
+// changeColumns maps the key and the row of a change to the columns of its table.
+type changeColumns struct {
+	key  columns
+	rest columns // those of the row that are not in the key
+}
+
+// changeColumnsOf returns the columns for keys and rows of these types. namer is the function with which
+// the program has named the columns of the key.
+func changeColumnsOf(db Database, keyType, rowType reflect.Type, namer string, named []string) (*changeColumns, error) {
+	key, keyErr := keyColumns(db, keyType, namer, named)
 	var rest columns
 	var err error
-	rest.names, rest.fields, err = rowtype.ColumnsBesideKey(reflect.TypeFor[V]())
+	rest.names, rest.fields, err = rowtype.ColumnsBesideKey(rowType)
 	if err == nil {
-		err = rest.supported(db, reflect.TypeFor[V](), valuerType)
+		err = rest.supported(db, rowType, valuerType)
 	}
 	for i, c := range slices.Backward(rest.names) {
 		if slices.Contains(key.names, c) {
 			rest.names, rest.fields = slices.Delete(rest.names, i, i+1), slices.Delete(rest.fields, i, i+1)
 		}
 	}
-	row := func(dst []any, c stream.Change[K, V]) []any {
-		if key.fields == nil {
-			dst = append(dst, c.Key)
-		} else {
-			dst = key.values(dst, reflect.ValueOf(&c.Key).Elem())
-		}
-		if c.Kind == stream.Delete {
-			return dst
-		}
-		return rest.values(dst, reflect.ValueOf(&c.Row).Elem())
+	return &changeColumns{key, rest}, errors.Join(keyErr, err)
+}
+
+// names returns the names of all columns. The key comes first.
+func (c *changeColumns) names() []string { return slices.Concat(c.key.names, c.rest.names) }
+
+// keyValues appends the values of the columns of a key.
+func (c *changeColumns) keyValues(dst []any, key reflect.Value) []any {
+	if c.key.fields == nil {
+		return append(dst, key.Interface())
 	}
-	s := newSink(db, table, slices.Concat(key.names, rest.names), row, errors.Join(keyErr, err), opts)
-	s.fields = func(c *stream.Change[K, V]) []reflect.Value {
-		k := []reflect.Value{reflect.ValueOf(&c.Key).Elem()}
-		if key.fields != nil {
-			k = key.in(k[0])
-		}
-		return append(k, rest.in(reflect.ValueOf(&c.Row).Elem())...)
+	return c.key.values(dst, key)
+}
+
+// in returns the fields of a key and a row by column.
+func (c *changeColumns) in(key, row reflect.Value) []reflect.Value {
+	fields := []reflect.Value{key}
+	if c.key.fields != nil {
+		fields = c.key.in(key)
 	}
-	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
-	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
-	return s
+	return append(fields, c.rest.in(row)...)
 }
 
 // keyColumns returns the columns named in namer for the key t. They have no fields if t is the

@@ -37,7 +37,7 @@ type Target[K comparable, V any] struct {
 
 // rowCoder encodes the changes of a Target.
 type rowCoder[K comparable, V any] struct {
-	codec.Codec[rowChange[K, V]]
+	codec  codec.Codec[rowChange[K, V]]
 	layout int64
 }
 
@@ -61,7 +61,7 @@ func (t *Target[K, V]) Write(c stream.Change[K, V]) Row {
 		change.Row = &c.Row
 	}
 	const usualSize = 64
-	return Row{t.table, coder.layout, coder.Append(make([]byte, 0, usualSize), change)}
+	return Row{t.table, coder.layout, coder.codec.Append(make([]byte, 0, usualSize), change)}
 }
 
 func (t *Target[K, V]) useTypes(types *codec.Types) (*rowCoder[K, V], error) {
@@ -95,12 +95,9 @@ type mapping struct {
 // mapping sets the name of the table also if it returns an error.
 func (t *Target[K, V]) mapping(db Database, types *codec.Types) (mapping, error) {
 	m := mapping{table: t.table}
-	if len(t.keys) == 0 {
-		return m, errors.New(`sqltable.Into needs the columns of the key after the name of the table, such as "id"`)
-	}
-	s := newChangeSink[K, V](db, t.table, "sqltable.Into", []SinkOption{Upsert(t.keys...)})
-	if s.err != nil {
-		return m, s.err
+	columns, err := intoColumns(db, t.table, t.keys, reflect.TypeFor[K](), reflect.TypeFor[V]())
+	if err != nil {
+		return m, err
 	}
 	coder, err := t.useTypes(types)
 	if err != nil {
@@ -110,24 +107,36 @@ func (t *Target[K, V]) mapping(db Database, types *codec.Types) (mapping, error)
 	if err != nil {
 		return m, err
 	}
-	m.columns, m.keys = s.columns, s.columns[:len(t.keys)]
-	m.schema, m.layout, m.from = coder.Schema(), coder.layout, coder.From
+	m.columns = columns.names()
+	m.keys = m.columns[:len(t.keys)]
+	m.schema, m.layout, m.from = coder.codec.Schema(), coder.layout, coder.codec.From
 
 	var c rowChange[K, V]
 	fill := filler(reflect.TypeFor[V](), 0)
 	m.decode = func(b []byte) (_ bool, err error) {
-		c, _, err = coder.Decode(b)
+		c, _, err = coder.codec.Decode(b)
 		return c.Row == nil, err
 	}
 	m.key = func(dst []byte) []byte { return keys.Append(dst, c.Key) }
 	m.values = func(dst []any) []any {
+		dst = columns.keyValues(dst, reflect.ValueOf(&c.Key).Elem())
 		if c.Row == nil {
-			return s.row(dst, stream.Change[K, V]{Kind: stream.Delete, Key: c.Key})
+			return dst
 		}
+		row := reflect.ValueOf(c.Row).Elem()
 		if fill != nil {
-			fill(reflect.ValueOf(c.Row).Elem())
+			fill(row)
 		}
-		return s.row(dst, stream.Change[K, V]{Kind: stream.Insert, Key: c.Key, Row: *c.Row})
+		return columns.rest.values(dst, row)
 	}
 	return m, nil
+}
+
+// intoColumns checks the arguments of Into, and returns the columns of its table.
+func intoColumns(db Database, table string, keys []string, keyType, rowType reflect.Type) (*changeColumns, error) {
+	if len(keys) == 0 {
+		return nil, errors.New(`sqltable.Into needs the columns of the key after the name of the table, such as "id"`)
+	}
+	columns, err := changeColumnsOf(db, keyType, rowType, "sqltable.Into", keys)
+	return columns, checkDestination(destination{sinkConfig{keys: keys}, db, table, columns.names()}, err)
 }

@@ -148,7 +148,7 @@ func TestPostponedBatches(t *testing.T) {
 		open := func(*operator.Setup) (wal.Target[int], error) { return to, nil }
 		sink := wal.Sink(open, wal.WholeTransactions(), wal.FileSize([]int{1, 24, 8 << 10, 4 << 20}[seed%4]))
 		plan := operator.PlanSetup("out", operator.KeyInfo{})
-		w, hooks, err := connector.NewWriter(sink, plan)
+		w, hooks, err := connector.NewWriter(sink.NewWriter, plan)
 		must(err)
 		var setup *operator.Setup
 		var files *jobFiles
@@ -165,7 +165,7 @@ func TestPostponedBatches(t *testing.T) {
 				setup = operator.NewSetup(operator.SetupOptions{
 					UID: "out", Declared: plan.Declared(), Runtime: rt, OwnedStore: files, States: last.OperatorStates, Owned: last.Owned,
 				})
-				w, hooks, err = connector.NewWriter(sink, setup)
+				w, hooks, err = connector.NewWriter(sink.NewWriter, setup)
 				must(err)
 				must(hooks.Opener.Open())
 				must(hooks.Committer.Commit(id - 1))
