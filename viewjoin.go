@@ -5,8 +5,10 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/taskmanager/task"
 )
 
 // This file has the join of tables by a foreign key. It takes three keyed operators:
@@ -24,68 +26,61 @@ import (
 func (t *Table[K, V]) Join[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(V, R) U, opts ...Option,
 ) *Table[K, U] {
-	id, o := t.operator(uid, job.ViewJoin, on != nil && f != nil, opts)
-	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, always(f))}
+	return joinByKey(uid, job.ViewJoin, t, right, on, always(f), opts)
 }
 
 // LeftJoin is Join that also has the rows without a match, with met false, like LEFT JOIN.
 func (t *Table[K, V]) LeftJoin[F comparable, R, U any](uid string, right *Table[F, R], on func(K, V) (F, bool),
 	f func(left V, right R, met bool) U, opts ...Option,
 ) *Table[K, U] {
-	id, o := t.operator(uid, job.ViewLeftJoin, on != nil && f != nil, opts)
-	return &Table[K, U]{joinByKey(t.changes, right, id, o, on, f)}
+	return joinByKey(uid, job.ViewLeftJoin, t, right, on, f, opts)
 }
 
-func joinByKey[K, F comparable, V, R, U any](left *Stream[Change[K, V]], right *Table[F, R], id identity, o options,
-	on func(K, V) (F, bool), f func(V, R, bool) U,
-) *Stream[Change[K, U]] {
-	e := left.env
-	if !right.belongsTo(e, id) {
-		return e.streamOf[Change[K, U]](e.declare(declaration{identity: id, opts: o}))
+func joinByKey[K, F comparable, V, R, U any](uid, view string, left *Table[K, V], right *Table[F, R],
+	on func(K, V) (F, bool), f func(V, R, bool) U, opts []Option,
+) *Table[K, U] {
+	e := left.changes.env
+	id, o := e.view(uid, view, left.changes.from, on != nil && f != nil, opts)
+	if !belongsTo(right, e) {
+		return tableOf[K, U](e, e.refuse(id, o, errOtherProgram))
 	}
 	e.checkUnused(id.uid)
-	outer := o.view == job.ViewLeftJoin
+	outer := view == job.ViewLeftJoin
 	o.view += columnsOf[U](e)
 
 	lefts := routeRows(left, id, o, "route", on, outer)
-	rights := right.changes.KeyBy(keyOfChange[F, R])
 	match, matchOptions := stage(id, o, "match")
-	results := declareConnected(lefts, rights, match, matchOptions, func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
-		return &matcher[K, F, V, R, U]{
-			lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
-		}
-	})
-	return settleRows(results, id, o)
+	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[K, F, V], right.changes.from, keyOfChange[F, R],
+		func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
+			return &matcher[K, F, V, R, U]{
+				lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
+			}
+		})
+	return settleRows[K, F, U](e, results, id, o)
 }
 
-// belongsTo reports whether t is a table of e. If not, it notes a mistake of the join id.
-func (t *Table[K, V]) belongsTo(e *Env, id identity) bool {
-	ok := t != nil && t.changes != nil && t.changes.env == e
-	if !ok {
-		e.fail(wrapMistake(id, errOtherProgram))
-	}
-	return ok
+// belongsTo reports whether t is a table of e.
+func belongsTo[K comparable, V any](t *Table[K, V], e *Env) bool {
+	return t != nil && t.changes != nil && t.changes.env == e
 }
 
-// routeRows declares a joinRouter as the stage of a join with that name.
-func routeRows[K, F comparable, V any](rows *Stream[Change[K, V]], id identity, o options, name string,
-	on func(K, V) (F, bool), outer bool,
-) *Keyed[F, reference[K, F, V]] {
+// routeRows declares a joinRouter as the stage of a join with that name. It emits references.
+func routeRows[K, F comparable, V any](rows *Table[K, V], id identity, o options, name string, on func(K, V) (F, bool), outer bool) []upstream {
+	e := rows.changes.env
 	id, o = stage(id, o, name)
-	references := declareKeyed(rows.KeyBy(keyOfChange[K, V]), id, o, func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
-		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](rows.env), on: on, outer: outer}
+	return declareStage(e, id, o, rows.changes.from, keyOfChange[K, V], func(s *Setup) Processor[K, Change[K, V], reference[K, F, V]] {
+		return &joinRouter[K, F, V]{sent: s.Value[F]("foreign-keys"), same: sameKeys[F](e), on: on, outer: outer}
 	})
-	return references.KeyBy(func(r reference[K, F, V]) F { return r.Foreign })
 }
 
-// settleRows declares the settler of a join.
-func settleRows[K, F comparable, U any](results *Stream[reference[K, F, U]], id identity, o options) *Stream[Change[K, U]] {
-	byKey := results.KeyBy(func(r reference[K, F, U]) K { return r.Key })
-	return declareKeyed(byKey, id, o, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
+// settleRows declares the settler of a join, which gets the references that its matcher emits.
+func settleRows[K, F comparable, U any](e *Env, results []upstream, id identity, o options) *Table[K, U] {
+	byKey := func(r reference[K, F, U]) K { return r.Key }
+	return tableOf[K, U](e, declareStage(e, id, o, results, byKey, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
 		return &settler[K, F, U]{
-			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](results.env),
+			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e),
 		}
-	})
+	}))
 }
 
 // reference is a row, or its result, under a foreign key or another join key.
@@ -96,6 +91,8 @@ type reference[K, F comparable, V any] struct {
 	Removed bool
 	Null    bool
 }
+
+func foreignKeyOf[K, F comparable, V any](r reference[K, F, V]) F { return r.Foreign }
 
 // joinRouter is the first operator of a join.
 type joinRouter[K, F comparable, V any] struct {
@@ -175,11 +172,12 @@ func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Co
 	return nil
 }
 
-func (m *matcher[K, F, V, R, U]) backlogOf() *joining.Backlog { return m.backlog }
-
-func (m *matcher[K, F, V, R, U]) resume(foreign F, _ joining.Row, step *joining.Step, out *Collector[reference[K, F, U]]) (bool, error) {
-	right, met := m.right.Get()
-	return m.joinLefts(foreign, right, met, step, out), nil
+// link implements linking.
+func (m *matcher[K, F, V, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[K, F, U]]) {
+	linkBacklog(l, m.backlog, m.keys, cursor, func(foreign F, _ joining.Row, step *joining.Step) (bool, error) {
+		right, met := m.right.Get()
+		return m.joinLefts(foreign, right, met, step, out), nil
+	})
 }
 
 func (m *matcher[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *joining.Step, out *Collector[reference[K, F, U]]) (done bool) {

@@ -3,9 +3,11 @@ package weir
 import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/task"
 )
 
 // This file has the join of tables on any key. It takes the stages of viewjoin.go: a joinRouter for each
@@ -31,21 +33,21 @@ func JoinOn[KL, KR, F comparable, L, R, U any](uid string, left *Table[KL, L], r
 	leftOn func(KL, L) (F, bool), rightOn func(KR, R) (F, bool), f func(L, R) U, opts ...Option,
 ) *Table[Pair[KL, KR], U] {
 	e := left.changes.env
-	id, o := left.operator(uid, job.ViewJoinOn, leftOn != nil && rightOn != nil && f != nil, opts)
-	if !right.belongsTo(e, id) {
-		return &Table[Pair[KL, KR], U]{e.streamOf[Change[Pair[KL, KR], U]](e.declare(declaration{identity: id, opts: o}))}
+	id, o := e.view(uid, job.ViewJoinOn, left.changes.from, leftOn != nil && rightOn != nil && f != nil, opts)
+	if !belongsTo(right, e) {
+		return tableOf[Pair[KL, KR], U](e, e.refuse(id, o, errOtherProgram))
 	}
 	e.checkUnused(id.uid)
 	o.view += columnsOf[U](e)
 
-	lefts := routeRows(left.changes, id, o, "left", leftOn, false)
-	rights := routeRows(right.changes, id, o, "right", rightOn, false)
+	lefts := routeRows(left, id, o, "left", leftOn, false)
+	rights := routeRows(right, id, o, "right", rightOn, false)
 	match, matchOptions := stage(id, o, "match")
-	results := declareConnected(lefts, rights, match, matchOptions,
+	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[KL, F, L], rights, foreignKeyOf[KR, F, R],
 		func(s *Setup) CoProcessor[F, reference[KL, F, L], reference[KR, F, R], reference[Pair[KL, KR], F, U]] {
 			return newPairMatcher[KL, KR, F](e, s, f)
 		})
-	return &Table[Pair[KL, KR], U]{settleRows(results, id, o)}
+	return settleRows[Pair[KL, KR], F, U](e, results, id, o)
 }
 
 // pairMatcher is the operator of a JoinOn that has the rows of both tables.
@@ -88,13 +90,14 @@ func (m *pairMatcher[KL, KR, F, L, R, U]) ProcessRight(_ *Ctx[F], right referenc
 	return nil
 }
 
-func (m *pairMatcher[KL, KR, F, L, R, U]) backlogOf() *joining.Backlog { return m.lefts.backlog }
-
-func (m *pairMatcher[KL, KR, F, L, R, U]) resume(on F, row joining.Row, step *joining.Step, out *Collector[reference[Pair[KL, KR], F, U]]) (bool, error) {
-	if row.Right {
-		return m.rights.resume(on, row, step, out)
-	}
-	return m.lefts.resume(on, row, step, out)
+// link implements linking.
+func (m *pairMatcher[KL, KR, F, L, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[Pair[KL, KR], F, U]]) {
+	linkBacklog(l, m.lefts.backlog, m.lefts.joinKeys, cursor, func(on F, row joining.Row, step *joining.Step) (bool, error) {
+		if row.Right {
+			return m.rights.resume(on, row, step, out)
+		}
+		return m.lefts.resume(on, row, step, out)
+	})
 }
 
 // joinedRow is a row in a pairMatcher. A removed row stays until its removal has reached all its partners.

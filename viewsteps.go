@@ -11,23 +11,19 @@ import (
 
 // This file connects the matchers of both joins of tables with their joining.Backlog.
 
-// stepwiseMatcher is a matcher, which joins a row with its partners in steps. F is the type of the join key.
-type stepwiseMatcher[F comparable, B any] interface {
-	backlogOf() *joining.Backlog
-	// resume does the next step for a row of the backlog, and reports whether that was the last.
-	// on is the current key.
-	resume(on F, row joining.Row, step *joining.Step, out *Collector[B]) (done bool, err error)
-}
-
-func linkBacklog[F comparable, B any](l *task.Linker, m stepwiseMatcher[F, B], keys codec.Key[F], cursor *operator.KeyCursor[F], out *Collector[B]) {
-	resume := func(row joining.Row, step *joining.Step) (bool, error) {
+// linkBacklog lets a matcher join its rows in steps. F is the type of the join key. resume does the next
+// step for a row of the backlog, and reports whether that was the last. on is the current key.
+func linkBacklog[F comparable](l *task.Linker, backlog *joining.Backlog, keys codec.Key[F], cursor *operator.KeyCursor[F],
+	resume func(on F, row joining.Row, step *joining.Step) (done bool, err error),
+) {
+	resumeRow := func(row joining.Row, step *joining.Step) (bool, error) {
 		on, err := decodeKey(keys, row.JoinKey)
 		if err != nil || !cursor.Set(row.Hash, on) {
 			return false, err
 		}
-		return m.resume(on, row, step, out)
+		return resume(on, row, step)
 	}
-	m.backlogOf().Link(resume, l.HasBacklog(m.backlogOf()))
+	backlog.Link(resumeRow, l.HasBacklog(backlog))
 }
 
 // backlogRow returns the row of a backlog that has the join key on.

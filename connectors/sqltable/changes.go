@@ -31,37 +31,53 @@ import (
 // Consecutive upserts share a statement, and so do consecutive deletes, so a stream that alternates
 // between them is slower.
 func ChangeSink[K comparable, V any](db Database, table string, opts ...SinkOption) operator.Sink[stream.Change[K, V]] {
-	return newChangeSink[K, V](db, table, "sqltable.Upsert", opts)
+	columns, err := changeColumnsOf(db, reflect.TypeFor[K](), reflect.TypeFor[V](), "sqltable.Upsert", newSinkConfig(opts).keys)
+	row := func(dst []any, c stream.Change[K, V]) []any {
+		dst = columns.key.values(dst, reflect.ValueOf(&c.Key).Elem())
+		if c.Kind == stream.Delete {
+			return dst
+		}
+		return columns.rest.values(dst, reflect.ValueOf(&c.Row).Elem())
+	}
+	s := newSink(db, table, columns.names(), row, err, opts)
+	s.fields = func(c *stream.Change[K, V]) []reflect.Value {
+		return columns.in(reflect.ValueOf(&c.Key).Elem(), reflect.ValueOf(&c.Row).Elem())
+	}
+	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
+	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
+	return s
 }
 
-// newChangeSink returns a ChangeSink. namer is the function with which the program has named the key.
-func newChangeSink[K comparable, V any](db Database, table, namer string, opts []SinkOption) *sink[stream.Change[K, V]] {
-	key, keyErr := keyColumns(db, reflect.TypeFor[K](), namer, newSinkConfig(opts).keys)
+// changeColumns maps the key and the row of a change to the columns of its table.
+type changeColumns struct {
+	key  keyMapping
+	rest columns // those of the row that are not in the key
+}
+
+// changeColumnsOf returns the columns for keys and rows of these types. namer is the function with which
+// the program has named the columns of the key.
+func changeColumnsOf(db Database, keyType, rowType reflect.Type, namer string, named []string) (*changeColumns, error) {
+	key, keyErr := keyColumns(db, keyType, namer, named)
 	var rest columns
 	var err error
-	rest.names, rest.fields, err = rowtype.ColumnsBesideKey(reflect.TypeFor[V]())
+	rest.names, rest.fields, err = rowtype.ColumnsBesideKey(rowType)
 	if err == nil {
-		err = rest.supported(db, reflect.TypeFor[V](), valuerType)
+		err = rest.supported(db, rowType, valuerType)
 	}
 	for i, c := range slices.Backward(rest.names) {
 		if slices.Contains(key.names, c) {
 			rest.names, rest.fields = slices.Delete(rest.names, i, i+1), slices.Delete(rest.fields, i, i+1)
 		}
 	}
-	row := func(dst []any, c stream.Change[K, V]) []any {
-		dst = key.values(dst, reflect.ValueOf(&c.Key).Elem())
-		if c.Kind == stream.Delete {
-			return dst
-		}
-		return rest.values(dst, reflect.ValueOf(&c.Row).Elem())
-	}
-	s := newSink(db, table, slices.Concat(key.names, rest.names), row, errors.Join(keyErr, err), opts)
-	s.fields = func(c *stream.Change[K, V]) []reflect.Value {
-		return append(key.in(reflect.ValueOf(&c.Key).Elem()), rest.in(reflect.ValueOf(&c.Row).Elem())...)
-	}
-	s.deletes = func(c stream.Change[K, V]) bool { return c.Kind == stream.Delete }
-	s.trim = func(c *stream.Change[K, V]) { c.Old = nil }
-	return s
+	return &changeColumns{key, rest}, errors.Join(keyErr, err)
+}
+
+// names returns the names of all columns. The key comes first.
+func (c *changeColumns) names() []string { return slices.Concat(c.key.names, c.rest.names) }
+
+// in returns the fields of a key and a row by column.
+func (c *changeColumns) in(key, row reflect.Value) []reflect.Value {
+	return append(c.key.in(key), c.rest.in(row)...)
 }
 
 // removalOf returns the DELETE statement for a key that consists of the first n columns of s.

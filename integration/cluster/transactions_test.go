@@ -85,10 +85,14 @@ func TestManyPartners(t *testing.T) {
 	const memoryMiB = 256
 	b := newBank(t, 1, harness.Layout{TaskManagers: 1, Slots: 2, Memory: fmt.Sprint(memoryMiB, "m")})
 	b.exec(fmt.Sprintf("INSERT INTO accounts VALUES (101, 1, 0); INSERT INTO deposits SELECT 1000 + i, 101, 0 FROM generate_series(1, %d) i", *transactionsPartners))
-	awaitPublished := func() { // it may take longer than a test waits for one event
+	awaitPublished := func() (checkpoints []int64) { // it may take longer than a test waits for one event
 		for want := b.number("SELECT count(*) FROM history"); b.version.Load() <= want && !t.Failed(); {
-			b.AwaitCheckpoints(b.id, 1)
+			history := b.AwaitCheckpoints(b.id, 1).Checkpoints.History // the newest first
+			last := slices.IndexFunc(history, func(c api.Checkpoint) bool { return c.Status == api.CheckpointCompleted })
+			checkpoints = append(checkpoints, history[last].DurationMS)
 		}
+		slices.Sort(checkpoints)
+		return checkpoints
 	}
 	b.startPgbench(20)
 	b.submit("-p", "2", "-D", "execution.checkpointing.interval=1s")
@@ -97,17 +101,11 @@ func TestManyPartners(t *testing.T) {
 		before := b.Describe(b.id)
 		b.exec(statement)
 		committed := time.Now()
-		awaitPublished()
+		took := awaitPublished()
 		b.CheckUnharmed(before, statement)
-		var durations []int64
-		for _, c := range b.Describe(b.id).Checkpoints.Recent {
-			if c.TriggeredAt.After(committed) {
-				durations = append(durations, c.DurationMS)
-			}
-		}
 		peak := memoryPeak(t, harness.WorkerPID(t, before)) >> 20
-		t.Logf("%s: published after %v, with checkpoints of %v ms; the worker has %d MiB, and its peak RSS is %d MiB",
-			statement, time.Since(committed).Round(time.Second), durations, memoryMiB, peak)
+		t.Logf("%s: published after %v, with %d checkpoints of %d ms (median) to %d ms; the worker has %d MiB, and its peak RSS is %d MiB",
+			statement, time.Since(committed).Round(time.Second), len(took), took[len(took)/2], took[len(took)-1], memoryMiB, peak)
 		if peak > 2*memoryMiB {
 			t.Error("the worker has taken more than twice its memory")
 		}

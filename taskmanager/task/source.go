@@ -12,6 +12,7 @@ import (
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
+	"github.com/weirstream/weir/taskmanager/exchange"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )
 
@@ -34,18 +35,17 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 	if err := head.link(l); err != nil {
 		return err
 	}
-	Next(l, func(next operator.Receiver[T]) {
-		h.out = operator.NewCollector(t.rt, 0, next)
-		h.all, _ = next.(allReceiver[T])
+	Next(l, func(out *operator.Collector[T], next []operator.Receiver[T]) {
+		h.out, h.all = out, nil
+		if len(next) == 1 {
+			h.all = exchange.AsAllReceiver(next[0])
+		}
 	})
 	if t.careful != nil {
 		t.careful.relink = append(t.careful.relink, screener.install)
 	}
 	return nil
 }
-
-// allReceiver takes many records with one call.
-type allReceiver[T any] interface{ ReceiveAll(values []T) (taken int) }
 
 // batchesInTarget is the number of batches in which a source reads the records of the debloat target.
 const batchesInTarget = 4
@@ -242,7 +242,7 @@ type typedBatch[T any] struct {
 	t        *Task
 	r        operator.Reader[T]
 	out      *operator.Collector[T]
-	all      allReceiver[T] // the receiver of out, if it is one
+	all      exchange.AllReceiver[T] // the receiver of out, if it is one
 	screener *screener
 
 	b      stream.Batch[T]
