@@ -82,7 +82,7 @@ func (t *target) refuseRecord(cause error) error {
 	err := fmt.Errorf("write to table %s: %w; no checkpoint contains the record: skip it, or correct the program, "+
 		"or correct the table and, once the job is FAILED, %v", t.table, cause, advice.StartAgain(rt.JobID))
 	if t.remove != nil {
-		err = fmt.Errorf("%w\nor correct the row at the source; then, %s", err, connector.AdviseRefillOfFailed(rt, t.pool.uid))
+		err = fmt.Errorf("%w\nor correct the row at the source; then, %s", err, connector.AdviseCorrection(rt, t.pool.uid))
 	}
 	return poison.OfRecord(operator.Fatal(err))
 }

@@ -2,6 +2,7 @@ package connector
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/weirstream/weir/internal/advice"
@@ -14,6 +15,9 @@ import (
 
 // maxReloadBytes keeps a command with many Picks within the length of a warning.
 const maxReloadBytes = 400
+
+// maxListedTables limits the commands in an error.
+const maxListedTables = 12
 
 // NoteJob is called with the job's plan and settings before a subtask makes its operators.
 func NoteJob(rt *operator.Runtime, plan *metapb.Plan, settings map[string]string) {
@@ -57,9 +61,31 @@ func AdviseRefillOfFailed(rt *operator.Runtime, sink string) string {
 	return adviseRefill(rt, sink, advice.HasEnded)
 }
 
+// AdviseCorrection says how a failed job gets past a row that is corrected at the source. It names each table
+// before the sink alone: if a join got another table first, it would repeat the old row from its state.
+func AdviseCorrection(rt *operator.Runtime, sink string) string {
+	origins, sources := originsOf(notesOf(rt).plan, sink)
+	if len(origins) < 2 {
+		return AdviseRefillOfFailed(rt, sink)
+	}
+	text := "reload only the table of that row"
+	if len(origins) > maxListedTables {
+		return fmt.Sprintf("%s; with the uid of its Pick or source as UID, %v", text, advice.ReloadTable(rt.JobID, "UID"))
+	}
+	for i, origin := range origins {
+		text += fmt.Sprintf("\nfor a row of %q, %s", origin, adviseReload(rt, origins[i:i+1], sources[i:i+1], advice.HasEnded))
+	}
+	return text
+}
+
 func adviseRefill(rt *operator.Runtime, sink string, ending advice.Ending) string {
+	origins, sources := originsOf(notesOf(rt).plan, sink)
+	return adviseReload(rt, origins, sources, ending)
+}
+
+// adviseReload takes results of originsOf.
+func adviseReload(rt *operator.Runtime, origins, sources []string, ending advice.Ending) string {
 	n := notesOf(rt)
-	origins, sources := originsOf(n.plan, sink)
 	if len(origins) == 0 {
 		return "start the job again with its sources in execution.state-recovery.reload"
 	}

@@ -65,3 +65,16 @@ func TestRefill(t *testing.T) {
 		t.Errorf("the source can't reload, and the advice is: %s", got)
 	}
 }
+
+func TestAdviseCorrection(t *testing.T) {
+	for tables, uids := range map[int][]string{1: {"t0"}, 2: {"t0", "t1"}, 200: {"UID"}} {
+		rt := &operator.Runtime{Context: WithNotes(t.Context()), JobID: "j"}
+		NoteJob(rt, copyPlan(tables), nil)
+		got := AdviseCorrection(rt, "all")
+		for _, uid := range uids {
+			if !strings.Contains(got, advice.ReloadTable("j", uid).String()) || strings.Count(got, "weir start") != len(uids) {
+				t.Errorf("%d tables: want a reload of only %s: %s", tables, uid, got)
+			}
+		}
+	}
+}
