@@ -67,6 +67,8 @@ func (database) Cause(err error) dialect.Cause {
 		return dialect.Duplicate
 	case e.Code == "42501":
 		return dialect.Denied
+	case strings.HasPrefix(e.Code, "42") && parameter.MatchString(e.Where): // a syntax error in a tsvector or an ltree
+		return dialect.Value
 	}
 	return dialect.CauseOfState(e.Code)
 }
