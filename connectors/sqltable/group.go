@@ -11,6 +11,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -124,8 +125,17 @@ func (g *group) Verify(ctx context.Context, last wal.Batch) error { return g.fen
 // RememberEarlierJobs is a marker for package wal; see target.RememberEarlierJobs.
 func (g *group) RememberEarlierJobs() {}
 
+// These are parts of the errors of a batch that is not written.
+const (
+	keptRows           = "the rows are kept in the job's last checkpoint: "
+	keptUntilCorrected = keptRows + "correct the row at the source, or let the table accept it"
+)
+
 // Write implements wal.Target. It writes all tables and the fence table in one transaction.
 func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, error]) error {
+	if g.pauses() {
+		return connector.ErrPostponed
+	}
 	begun := g.pool.rt.Now()
 	r := &replacement{group: g, batch: b, records: records, layouts: map[int64]bool{}}
 	err := g.write(ctx, r)
@@ -136,8 +146,6 @@ func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, e
 		r.carefully = true
 		err = g.write(ctx, r)
 	}
-	const kept = "the rows are kept in the job's last checkpoint: "
-	const correct = kept + "correct the row at the source, or let the table accept it"
 	_, named := errors.AsType[*rowError](err)
 	switch job := g.pool.rt.JobID; {
 	case err == nil || errors.Is(err, wal.ErrWritten):
@@ -146,11 +154,11 @@ func (g *group) Write(ctx context.Context, b wal.Batch, records iter.Seq2[Row, e
 	case g.pool.refusesRow(err) && g.mayPostpone(b):
 		return g.postpone(r, err, begun)
 	case named:
-		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v\n%v", err, correct, advice.StartAgain(job), advice.DropRefusedRows(job)))
+		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v\n%v", err, keptUntilCorrected, advice.StartAgain(job), advice.DropRefusedRows(job)))
 	case g.pool.refusesRow(err):
-		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v", err, correct, advice.StartAgain(job)))
+		return operator.Fatal(fmt.Errorf("%w; %s, and once the job is FAILED, %v", err, keptUntilCorrected, advice.StartAgain(job)))
 	case g.pool.fault(err).lasts() && operator.IsFatal(err):
-		return operator.Fatal(fmt.Errorf("%w; %schange the table or its permissions so that it accepts them, and %v", err, kept, advice.StartAgain(job)))
+		return operator.Fatal(fmt.Errorf("%w; %schange the table or its permissions so that it accepts them, and %v", err, keptRows, advice.StartAgain(job)))
 	}
 	return err
 }

@@ -105,7 +105,6 @@ type transactionWriter struct {
 	marker   connector.CommitMarker
 	group    *group
 	atCommit bool // the source is at a commit at the next Prepare
-	ended    bool // the input has ended
 
 	accepted, waiting []wal.Batch // the restored batches
 }
@@ -133,7 +132,9 @@ func (w *transactionWriter) MarkSourceCommit() { w.atCommit = true }
 
 // EndOfInput implements operator.Ender.
 func (w *transactionWriter) EndOfInput() error {
-	w.ended = true
+	if err := w.group.refuseDrain(); err != nil {
+		return err
+	}
 	return w.logHooks.EndOfInput()
 }
 
@@ -142,13 +143,16 @@ var errNoCommit = errors.New("the source is loading tables or is inside a large 
 // Prepare implements operator.Preparer. It also tells weir describe why nothing is published.
 func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	p := w.group.pool
-	if w.atCommit && (w.ended || !w.group.pauses()) {
+	waits := w.group.postponed != nil
+	if w.atCommit && !(waits && p.rt.Stopping) { // a refusal would fail the stop
 		w.marker.MarkSourceCommit()
+	}
+	if w.atCommit && !waits { // a postponed batch becomes unfinished again
 		w.group.finishBatch()
 	}
 	switch {
 	case p.failing: // the error of the server is shown
-	case w.atCommit && w.group.postponed != nil:
+	case w.atCommit && waits:
 		p.rt.Waiting(p.uid, "the correction of a row", w.group.postponed.refusal) // api.Wait knows this text
 	case w.atCommit:
 		p.rt.Waiting(p.uid, p.server, nil)

@@ -24,11 +24,12 @@ type bill struct {
 	State  string
 	Amount string
 	Pad    string
+	Words  string
 }
 
 // randomBill returns a row, which the table refuses if bad is set.
 func randomBill(r *rand.Rand, bad bool) bill {
-	b := bill{year(1 + r.IntN(30000)), new("ok"), "open", fmt.Sprint(r.IntN(99)), strings.Repeat("x", r.IntN(2)*9000)}
+	b := bill{year(1 + r.IntN(30000)), new("ok"), "open", fmt.Sprint(r.IntN(99)), strings.Repeat("x", r.IntN(2)*9000), "a & b"}
 	if bad {
 		[]func(){
 			func() { b.Due = year(6_000_000) },
@@ -38,7 +39,8 @@ func randomBill(r *rand.Rand, bad bool) bill {
 			func() { b.State = "lost" },
 			func() { b.Amount = "-1" },
 			func() { b.Amount = "1000" },
-		}[r.IntN(7)]()
+			func() { b.Words = "a &" }, // a syntax error, by its SQLSTATE
+		}[r.IntN(8)]()
 	}
 	return b
 }
@@ -48,8 +50,10 @@ func randomBill(r *rand.Rand, bad bool) bill {
 func (s *server) testWholeCorrections(t *testing.T) {
 	for seed := range uint64(2) {
 		w := s.newWhole(t, "CREATE TYPE w.state AS ENUM ('open')", `CREATE TABLE w.a (k INT PRIMARY KEY, due DATE, note VARCHAR(2) NOT NULL,
-			state w.state, amount NUMERIC(2) CHECK (amount >= 0), pad TEXT)`)
+			state w.state, amount NUMERIC(2) CHECK (amount >= 0), pad TEXT, words TSQUERY)`)
 		a := sqltable.Into[int, bill]("w.a", "k")
+		now := time.Now()
+		w.adjust = func(rt *operator.Runtime) { rt.Now = func() time.Time { return now } } // no try is slow
 		w.ok(w.start("job", nil, a))
 		r := rand.New(rand.NewPCG(seed, 0))
 		source, refused := map[int]string{}, map[int]bool{}
@@ -104,7 +108,7 @@ func (s *server) testWholeCorrections(t *testing.T) {
 	}
 }
 
-// testWholePostponed takes a refused batch through a stop, a slow try, a change of the table, and the end of the input.
+// testWholePostponed takes a refused batch through a stop, pauses, a restart, a drain, and a change of the table.
 func (s *server) testWholePostponed(t *testing.T) {
 	w := s.newWhole(t, "CREATE TABLE w.a (k INT PRIMARY KEY, v INT CONSTRAINT positive CHECK (v > 0))")
 	a := cells("a")
@@ -129,21 +133,39 @@ func (s *server) testWholePostponed(t *testing.T) {
 	from = w.barrier(true)
 	sqlErrorHas(t, w.commit(w.checkpoint), "positive")
 
-	// Each reading of the clock takes a minute, so the sink pauses for some checkpoints.
+	// Each reading of the clock takes a tenth of a second, so the tries are quick, but add up.
 	now := time.Now()
 	w.adjust = func(rt *operator.Runtime) {
-		rt.Now = func() time.Time { now = now.Add(time.Minute); return now }
+		rt.Now = func() time.Time { now = now.Add(time.Second / 10); return now }
+	}
+	s.exec(t, "CREATE SEQUENCE w.tries", "ALTER TABLE w.a ADD CONSTRAINT counted CHECK (k > 1 OR nextval('w.tries') > 0)")
+	tries := func() []string { return s.read(t, "SELECT last_value FROM w.tries") }
+	pause := func() {
+		for range 15 {
+			w.ok(w.apply())
+		}
+		before := tries()
+		w.ok(w.apply())
+		if after := tries(); !slices.Equal(after, before) {
+			t.Errorf("the sink does not pause: the count of its tries goes from %v to %v", before, after)
+		}
 	}
 	w.ok(w.start("4", from, a))
+	pause()
+	w.ok(w.start("4", w.barrier(true), a))
+	pause()
+	sqlErrorHas(t, w.writer.(operator.Ender).EndOfInput(), "can't be drained", "positive", "weir start")
+
 	s.exec(t, "ALTER TABLE w.a DROP CONSTRAINT positive")
 	w.ok(w.apply())
 	w.has("w.a", "")
 	sqlErrorHas(t, w.monitor.err, "positive")
-	w.ok(w.writer.(operator.Ender).EndOfInput())
+	now = now.Add(time.Minute)
 	w.ok(w.apply())
 	w.has("w.a", "(1,1) (2,-2) (3,3)")
 	w.ok(w.apply())
 	w.ok(w.monitor.err)
+	w.ok(w.writer.(operator.Ender).EndOfInput())
 }
 
 // testSupersededChanges checks that only the last change of a key must fit the table.
