@@ -277,6 +277,7 @@ type History struct {
 	attempts map[job.SubtaskID][]api.Subtask     // ended attempts, newest first
 	late     map[job.VertexID]uint64             // late records that ended attempts have dropped
 	losses   map[job.VertexID][]api.Loss         // of ended attempts
+	backlogs map[job.SubtaskID]job.Attempt       // the subtasks whose newest barrier has passed the backlog of a join
 	older    []checkpoint                        // per class, the newest entry that has dropped out of checkpoints
 	sizes    []*metapb.CheckpointRecord          // the completed checkpoints in the summary
 	summary  *api.CheckpointSummary              // computed from sizes; nil if stale

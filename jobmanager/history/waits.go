@@ -57,6 +57,9 @@ func (h *History) Waits(now time.Time, g *execgraph.Graph, recent *stats.Recent,
 			f.inspect(&x)
 		}
 	}
+	for i := range f.operators {
+		h.blameBacklog(g, &f.operators[i])
+	}
 	byTaskManager := func(w api.Wait) string { return w.TaskManager }
 	operators := oneEach(f.operators, func(w api.Wait) string { return w.UID })
 	slices.SortStableFunc(operators, func(a, b api.Wait) int { return trueFirst(a.Kind == api.KindSink, b.Kind == api.KindSink) })

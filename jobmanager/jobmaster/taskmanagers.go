@@ -262,6 +262,7 @@ func (m *Master) handleAck(tm *session.TaskManager, a *weirpb.CheckpointAck, inc
 		m.worked[uid] = true
 	}
 	m.replay.Acked(m.graph.Job(), id, x.Subtask, a.RecordsIn)
+	m.history.NoteBacklog(x, a.Backlog)
 	m.core.Send(coordinator.Acked{
 		ID: id, Execution: x,
 		Operators: a.Operators, StillReads: a.StillReads, NewBytes: a.NewBytes, Unverified: a.Unverified,
