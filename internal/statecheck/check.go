@@ -188,7 +188,7 @@ func (c *checker) inProgram() Operator {
 		if op.Verdict == Incompatible && c.lacksArchive() {
 			continue // dropping the archive would not help
 		}
-		op.States = append(op.States, c.undeclared(old))
+		op.States = append(op.States, c.checkBacklog(old, c.undeclared(old)))
 	}
 	slices.SortFunc(op.States, func(a, b State) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range op.States {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/file"
+	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/internal/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
@@ -27,6 +28,36 @@ func TestProgramWithoutArchive(t *testing.T) {
 	r := statecheck.Check(m, plan, statecheck.Options{})
 	if r.Restorable || !strings.Contains(text(r), "only a file source of Weir 0.4 or later") {
 		t.Errorf("restorable: %v\n%s", r.Restorable, text(r))
+	}
+}
+
+// TestProgramWithoutBacklog checks that a program which joins a row with all its partners at once takes
+// a snapshot only between two such rows.
+func TestProgramWithoutBacklog(t *testing.T) {
+	plan := program(t, func(env *weir.Env) error {
+		rows := weir.AsTable("rows", env.From("in", file.Lines(t.TempDir()), weir.Parallelism(1)).
+			Map("changes", func(s string) weir.Change[string, string] { return weir.Change[string, string]{Key: s} }, weir.Parallelism(1)))
+		rows.Join("joined", rows, func(_, row string) (string, bool) { return row, true }, func(a, _ string) string { return a }).
+			Changes().Map("keys", func(c weir.Change[string, string]) string { return c.Key }).To("out", discardText{})
+		return nil
+	})
+	m := snapshotOf(t, plan)
+	for i, op := range plan.Operators {
+		m.Operators[i].ViewInputs = job.ViewInputs(plan, i)
+		op.States = slices.DeleteFunc(op.States, func(s *metapb.State) bool { return s.Name == "backlog" })
+	}
+	for _, drop := range []bool{false, true} {
+		r := statecheck.Check(m, plan, statecheck.Options{AllowNonRestored: drop})
+		if hints := r.Hints(); r.Restorable || len(hints) != 1 || !strings.Contains(hints[0], "later snapshot") {
+			t.Errorf("with -n %v: restorable: %v, hints: %q\n%s", drop, r.Restorable, hints, text(r))
+		}
+	}
+	at := slices.IndexFunc(m.Operators, func(op *metapb.OperatorSnapshot) bool { return op.Uid == "joined#match" })
+	for _, sub := range m.Operators[at].Subtasks {
+		sub.OperatorStates[0].Entries = nil
+	}
+	if err := statecheck.Check(m, plan, statecheck.Options{}).Err(); err != nil {
+		t.Errorf("with an empty backlog: %v", err)
 	}
 }
 
