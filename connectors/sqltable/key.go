@@ -97,16 +97,19 @@ func (k *keyMapping) add(t reflect.Type, path []int) error {
 // same name, so those names only serve to detect a wrong order.
 func (k *keyMapping) namePair(t reflect.Type, namer string, named []string) error {
 	own := make([]string, len(k.names))
-	misplaced := false
+	misplaced := ""
 	for i, name := range k.names {
 		own[i] = cmp.Or(name, "one "+k.types[i].String())
 		if at := slices.Index(named, name); at >= 0 && at < len(k.names) && k.names[at] != name {
-			misplaced = true
+			misplaced = fmt.Sprintf("; column %s is not at the place of the field with that name, so move it, or rename the column if that is meant", name)
 		}
 	}
-	if len(named) != len(own) || misplaced {
-		return fmt.Errorf("%s names %s, and the key %v has %s: name a column for each of these, in this order",
-			namer, strings.Join(named, ", "), t, strings.Join(own, ", "))
+	if len(named) != len(own) || misplaced != "" {
+		return fmt.Errorf("%s names %s, and the key %v has %s: name a column for each of these, in this order%s",
+			namer, strings.Join(named, ", "), t, strings.Join(own, ", "), misplaced)
+	}
+	if err := different(named); err != nil {
+		return fmt.Errorf("%w in %s: each value of the key %v needs a column of its own, even if two are always equal", err, namer, t)
 	}
 	k.names = named
 	return nil

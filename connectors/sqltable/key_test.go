@@ -28,6 +28,8 @@ func TestPairKeys(t *testing.T) {
 		{sale, "id category_id", "has one int, film_id, category_id: name a column for each"},
 		{sale, "id category_id film_id", "in this order"},
 		{sale, "film_id category_id id", "in this order"},
+		{sale, "film_id link_film_id category_id", "column film_id is not at the place of the field with that name"},
+		{stream.Pair[link, link]{}, "film_id category_id film_id other_id", "column film_id is named twice"},
 		{stream.Pair[int, partial]{}, "id a", "different keys would share a row"},
 		{stream.Pair[int, float64]{}, "a b", "by a float64 in column b"},
 	} {
