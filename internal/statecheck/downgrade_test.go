@@ -31,7 +31,7 @@ func TestProgramWithoutArchive(t *testing.T) {
 	}
 }
 
-// TestProgramWithoutBacklog checks that a program which joins a row with all its partners at once takes
+// TestProgramWithoutBacklog checks that a program which joins a row with all its partners in one step takes
 // a snapshot only between two such rows.
 func TestProgramWithoutBacklog(t *testing.T) {
 	plan := program(t, func(env *weir.Env) error {
