@@ -61,4 +61,8 @@ package weir
 // allocation. No method returns a wrapper of a type built from the receiver's own T: Go
 // 1.27 rejects that as an instantiation cycle.
 //
+// A job compiles each method of Stream for each of its record types. So these methods only collect
+// the functions that need the type (statelessCode, sinkCode, timeCode), and pass them to a method of
+// Env. Set-up code has go:noinline where the compiler would otherwise copy it into each generic caller.
+//
 // Read env.go first, then stream.go and keyed.go, then program.go and main.go.

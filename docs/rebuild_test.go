@@ -27,7 +27,7 @@ func TestCompiledFunctions(t *testing.T) {
 			"table.(*tbl[": "a field or method of table.Store leads to the tables",
 			"Keyed[uint8":  "a field or method of WindowedAll leads to a keyed stream",
 		}},
-		{"views", read(t, "testdata/rentals/main.go"), 12500, map[string]string{
+		{"views", read(t, "testdata/rentals/main.go"), 12000, map[string]string{
 			"weir.(*Keyed[": "a stage of a view is declared on a keyed stream, not with declareStage",
 			"weir.(*Stream[github.com/weirstream/weir.reference[": "the records between two stages have a Stream",
 			"weir.onTimer[": "a stage of a view is linked with linkHooks",
