@@ -149,6 +149,10 @@ func (f *Flow) limitedBy(l *OperatorLoad, causesBackpressure bool) Limit {
 		v.Detail = fmt.Sprintf("Subtask %d on host %s has taken no records in the last seconds, so it is inside one long call "+
 			"or a batch of slow ones. The profile shows which.", l.stuck.Index, l.stuck.Host)
 		v.Command = advice.Profile(f.ID).Command
+	case l.ReadRate == 0 && l.WriteRate > 0 && l.Kind != KindSource:
+		v.Subtask = &l.Busiest
+		v.Detail = "It takes no records and still emits results: it fires timers, or joins a changed row with its many partners."
+		v.Command = advice.Profile(f.ID).Command
 	case l.Running > 1 && l.Share > skewFactor*fair && (outlier && skewFactor*l.largestBusy > l.MostBusy || l.Largest == l.Busiest):
 		v.Cause, v.Subtask = CauseSkew, &l.Largest
 		v.Detail = fmt.Sprintf("Subtask %d gets %s of its records; a fair share is %s. A few keys have most of the records, "+

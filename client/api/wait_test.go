@@ -78,7 +78,20 @@ func TestLongCallIsNoSkew(t *testing.T) {
 	}
 }
 
-// Neither is a slow host, whose subtask gets through fewer records than the other one.
+// A subtask that only emits is not on a slow host.
+func TestStepsAreNoSlowHost(t *testing.T) {
+	emits := loadMetrics(1, 0, 0)
+	emits.WriteRate = 1000
+	j := Job{State: StateRunning, Vertices: []Vertex{
+		runningVertex(1, "a", KindSource, 0, loadMetrics(0, 0, 0)),
+		runningVertex(2, "b", KindTransform, 1, loadMetrics(0, 0, 0), emits),
+	}}
+	if v := j.Flow(time.Now()).Limit; v.Cause != CauseCode || !strings.Contains(v.Detail, "many partners") {
+		t.Errorf("%+v", v)
+	}
+}
+
+// A slow host is no skew, although its subtask gets through fewer records than the other one.
 func TestSlowHostIsNoSkew(t *testing.T) {
 	j := Job{State: StateRunning, Vertices: []Vertex{
 		runningVertex(1, "a", KindSource, 0, loadMetrics(.1, .9, 10)),
