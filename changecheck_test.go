@@ -94,6 +94,17 @@ func TestFilterOfChanges(t *testing.T) {
 	}
 }
 
+// TestWindowAllOfChanges: one subtask gets all changes, and the program has no KeyBy to replace.
+func TestWindowAllOfChanges(t *testing.T) {
+	for _, opts := range [][]Option{nil, {NoPreAggregation}} {
+		checkWarning(t, func(env *Env) {
+			timed := changesOf[int64](env, "parts").EventTime(func(partChange) time.Time { return time.Time{} }, 0)
+			last := timed.WindowAll(window.Tumbling(time.Minute)).Reduce("last", func(_, c partChange) partChange { return c }, opts...)
+			last.To("end", nullSink[partChange]{})
+		})
+	}
+}
+
 // keyedBy returns a program that copies a table through a KeyBy.
 func keyedBy[K, B comparable](key func(Change[K, part]) B) func(*Env) {
 	return func(env *Env) {

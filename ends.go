@@ -126,6 +126,7 @@ type untypedSink interface {
 	newWriter(s *Setup) any
 }
 
+// untypedWriter is the writer of an untypedSink. pointer is the address of a copy of the record.
 type untypedWriter interface {
 	write(pointer any) error
 }

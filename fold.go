@@ -52,7 +52,7 @@ func (r *reducer[K, T]) Process(_ *Ctx[K], v T, out *Collector[T]) error {
 	return nil
 }
 
-// WalkAtEnd emits the value of each key, if AtEnd was given.
+// WalkAtEnd emits the value of each key, if AtEnd was given. It is exported for weirtest.
 func (r *reducer[K, T]) WalkAtEnd(_ *operator.KeyCursor[K], out *Collector[T]) (bool, error) {
 	if !r.atEnd {
 		return true, nil
@@ -92,7 +92,7 @@ func (f *folder[K, T, A, U]) Process(c *Ctx[K], v T, out *Collector[U]) error {
 	return nil
 }
 
-// WalkAtEnd emits the result of each key, if AtEnd was given.
+// WalkAtEnd emits the result of each key, if AtEnd was given. It is exported for weirtest.
 func (f *folder[K, T, A, U]) WalkAtEnd(cursor *operator.KeyCursor[K], out *Collector[U]) (bool, error) {
 	if !f.atEnd {
 		return true, nil

@@ -9,7 +9,7 @@ import (
 )
 
 // This file connects an operator with those before it. It works on lists of upstream and not on
-// streams, because a job compiles all methods of Stream and Keyed for each record type that they have.
+// streams, because a job compiles all methods of Stream and Keyed for each record type used with them.
 
 // outputOf returns the main output of the operator with the given index.
 //
@@ -29,13 +29,24 @@ func distributed(from []upstream, dist metapb.Distribution) []upstream {
 	return all
 }
 
-// hashed returns the same outputs, distributed by the hash of a key; see upstream for the functions.
+// withKey returns the same outputs as those of a Keyed. key is the function of Stream.KeyBy, or nil.
 //
 //go:noinline
-func hashed(from []upstream, key, hash any) []upstream {
+func withKey(from []upstream, key any) []upstream {
 	all := distributed(from, metapb.Distribution_DISTRIBUTION_HASH)
 	for i := range all {
-		all[i].key, all[i].hash = key, hash
+		all[i].key = key
+	}
+	return all
+}
+
+// hashed returns the same outputs, distributed by hash, which is a func(T) uint64.
+//
+//go:noinline
+func hashed(from []upstream, hash any) []upstream {
+	all := distributed(from, metapb.Distribution_DISTRIBUTION_HASH)
+	for i := range all {
+		all[i].key, all[i].hash = from[i].key, hash
 	}
 	return all
 }
@@ -49,7 +60,7 @@ func inputsOf[T any](from []upstream) []input {
 
 // keyedInputs is inputsOf for an operator whose records are distributed by their key.
 func keyedInputs[K comparable, T any](from []upstream, keys codec.Key[K], key func(T) K) []input {
-	return inputsOf[T](hashed(from, key, codec.HashBy(keys, key)))
+	return inputsOf[T](hashed(from, codec.HashBy(keys, key)))
 }
 
 //go:noinline

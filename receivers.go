@@ -14,7 +14,7 @@ type chained struct {
 
 func chainedIn(l *task.Linker) chained { return chained{l.Runtime(), l.Number()} }
 
-// enter records that the operator's code runs now, for the report of a panic. It is no method,
+// enter records that the operator's code runs now, for the report of a panic. It is not a method,
 // because jobs would compile it for each type that embeds chained.
 func enter(r *chained) { r.rt.Operator = r.op }
 

@@ -148,7 +148,7 @@ func (s *Stream[T]) KeyBy[K comparable](key func(T) K) *Keyed[K, T] {
 	if key == nil {
 		s.env.fail(fmt.Errorf("KeyBy after %q: the function of the key is nil", s.env.plan.Operators[s.from[0].from].Uid))
 	}
-	return &Keyed[K, T]{env: s.env, key: key, from: s.from}
+	return &Keyed[K, T]{env: s.env, key: key, from: withKey(s.from, key)}
 }
 
 // To writes the stream to sink.
@@ -196,7 +196,7 @@ func filtering[T any](keep func(T) bool) statelessCode {
 	})
 }
 
-// transform declares an operator without state. given says whether its function is.
+// transform declares an operator without state. given is false if its function is nil.
 func (e *Env) transform(uid, verb string, from []upstream, given bool, opts []Option, code statelessCode) []upstream {
 	id := e.identify(uid, verb, from)
 	e.given(id, given)

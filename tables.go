@@ -183,7 +183,8 @@ func (s *Stream[T]) Then(uid string, next *Stream[T], opts ...Option) *Stream[T]
 	return &Stream[T]{s.env, s.env.then(uid, s.from, second, opts, filtering(func(T) bool { return true }))}
 }
 
-// then declares the operator of Then, which runs pass. second is nil if that stream is not of this program.
+// then declares the operator of Then. pass is the code of a filter that keeps all records. second is nil
+// if that stream is nil or belongs to another program.
 func (e *Env) then(uid string, first, second []upstream, opts []Option, pass statelessCode) []upstream {
 	id := e.identify(uid, "then", first)
 	o := e.options(id, opts)

@@ -61,7 +61,7 @@ func (t *Table[K, V]) Map[U any](uid string, f func(K, V) U, opts ...Option) *Ta
 	return project(t, uid, job.ViewMap, columns, f != nil, opts, func(k K, row V) (U, bool) { return f(k, row), true })
 }
 
-// view checks the arguments that all methods of Table have. given says whether the functions are.
+// view checks the arguments that all methods of Table have. given is false if a function is nil.
 func (e *Env) view(uid, view string, from []upstream, given bool, opts []Option) (identity, options) {
 	id := e.identify(uid, view, from)
 	if id.auto {

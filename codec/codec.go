@@ -152,6 +152,7 @@ func (c *typedCodec[T]) DecodeBatch(dst []T, src []byte, n int) ([]T, int, error
 	return dst, d.pos, err
 }
 
+// encoder appends the encoding of the value at v.
 type encoder interface {
 	append(dst []byte, v unsafe.Pointer) []byte
 }

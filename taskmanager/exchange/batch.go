@@ -23,8 +23,8 @@ func batchOf[T any](b *batchView) *stream.Batch[T] { return (*stream.Batch[T])(u
 // valuesField is the index of the field Values of a stream.Batch.
 const valuesField = 0
 
-// valuesOf returns the field Values of batch, which is a *stream.Batch. Reflection serves the work that
-// is done once for a batch, so that jobs need not compile it for each record type.
+// valuesOf returns the field Values of batch, which is a *stream.Batch. Work that is done once for a
+// batch, or only after a restore, uses reflection, so that jobs need not compile it for each record type.
 func valuesOf(batch any) reflect.Value { return reflect.ValueOf(batch).Elem().Field(valuesField) }
 
 // newBatch returns an empty *stream.Batch of the edge's records.

@@ -31,7 +31,7 @@ type AnyEdge interface {
 	core() *edgeCore
 	// newReceiver returns the operator.Receiver[T] of an output, and its sender, which needs init.
 	newReceiver(d metapb.Distribution) (any, *sender)
-	// newRunner returns the loop that passes records to receiver, or nil if that takes none; see NewConsumer.
+	// newRunner returns the loop that passes records to receiver, or nil if that takes another type; see NewConsumer.
 	newRunner(rt *operator.Runtime, receiver any) runner
 	// encodeValues appends the records of batch from index from on and before to.
 	encodeValues(dst []byte, batch any, from, to int) []byte
