@@ -100,7 +100,7 @@ func TestWindowAllOfChanges(t *testing.T) {
 		checkWarning(t, func(env *Env) {
 			timed := changesOf[int64](env, "parts").EventTime(func(partChange) time.Time { return time.Time{} }, 0)
 			last := timed.WindowAll(window.Tumbling(time.Minute)).Reduce("last", func(_, c partChange) partChange { return c }, opts...)
-			last.To("end", nullSink[partChange]{})
+			WithOldRows("end", last).Print()
 		})
 	}
 }
