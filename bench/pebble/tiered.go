@@ -105,8 +105,8 @@ func (t *tiered) GetMany(keys [][]byte, f func(i int, value []byte, ok bool) err
 	return err
 }
 
-func (t *tiered) Scan(prefix []byte, f func(key, value []byte) bool) error {
-	return t.Walk(prefix, nil, func(key, value []byte) bool { return bytes.HasPrefix(key, prefix) && f(key, value) })
+func (t *tiered) Scan(prefix, from []byte, f func(key, value []byte) bool) error {
+	return t.Walk(from, nil, func(key, value []byte) bool { return bytes.HasPrefix(key, prefix) && f(key, value) })
 }
 
 func (t *tiered) Walk(from, to []byte, f func(key, value []byte) bool) error {
