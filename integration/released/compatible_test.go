@@ -17,9 +17,13 @@ import (
 // accepted lists the incompatible API changes that cannot affect users' programs. It maps a release
 // to its accepted changes, and each change to the reason. A change that is accepted for one release
 // is also accepted for all earlier releases.
-var accepted = map[string]map[string]string{"65fb166": since65fb166, "9f1c307": since9f1c307, "437ba44": since437ba44}
+var accepted = map[string]map[string]string{"65fb166": since65fb166, "9f1c307": since9f1c307, "437ba44": since437ba44, "fb66def": sinceFb66def}
 
 const unreachable = "it exists, but only unexported methods of exchange.AnyEdge led to it"
+
+var sinceFb66def = map[string]string{
+	"taskmanager/exchange: AnyEdge.newRunner: changed from func(*Runtime, any)(runner, error) to func(*Runtime, any)(runner)": "a method that is not exported",
+}
 
 var since437ba44 = map[string]string{
 	"taskmanager/exchange: Consumer: removed":     unreachable,

@@ -35,6 +35,9 @@ var differences = []difference{
 	// A small batch needs no file, so a test of a failing store must ask for one.
 	{"*/connectors/wal/wal_test.go", `(newTable\(\)\.open)(\)\.NewWriter)`, "${1}, wal.FileSize(256)${2}"},
 
+	// The test counts the fields of a codec that are not exported, to see whether it copies memory.
+	{"*/codec/types_test.go", `NumField\(\) == 1`, `FieldByName("memory").Bool()`},
+
 	// The text of messages is not promised.
 	{"*/client/client_test.go", `JobManager answers at`, "JobManager responds at"},
 	{"*/client/client_test.go", `it answers HTTP`, "it responds with HTTP"},
