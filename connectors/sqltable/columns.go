@@ -81,6 +81,7 @@ func (c *columns) watch(d dialect.Dialect, row reflect.Type, types []*sql.Column
 }
 
 // scanWatched is like scanRow, and checks the last targets with those of watched that have a Watch.
+// It leaves the targets as they were, so that scanError finds the types of the fields.
 func scanWatched(d dialect.Dialect, rows *sql.Rows, targets []any, watched []exact.Target) error {
 	last := targets[len(targets)-len(watched):]
 	for i := range watched {
@@ -93,7 +94,7 @@ func scanWatched(d dialect.Dialect, rows *sql.Rows, targets []any, watched []exa
 	err := scanRow(d, rows, targets)
 	for i := range watched {
 		if w := &watched[i]; w.Watch != nil {
-			last[i] = w.To
+			last[i] = w.Field.Addr().Interface() // not w.To, which may wrap the pointer
 		}
 	}
 	return err
