@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
@@ -271,6 +273,14 @@ func TestPanicIsSkippedAutomatically(t *testing.T) {
 // TestBadStateCostsOneRecord has a function that fails for what an earlier record has left in the
 // state of its key, so that each later record of the key is named.
 func TestBadStateCostsOneRecord(t *testing.T) {
+	t.Run("quick store", func(t *testing.T) { testBadState(t, 0) })
+	// The job fails while its skip is being written. The cause mentions the skip, so the job must show it.
+	t.Run("slow store", func(t *testing.T) { testBadState(t, 10*time.Second) })
+}
+
+// testBadState runs a job whose state makes all further records of a key fail. The HA store takes the
+// given time to accept the skip.
+func testBadState(t *testing.T, delay time.Duration) {
 	withJob(t, func(env *weir.Env) error {
 		env.From("in", generator.Range(inputs, func(i uint64) uint64 { return i }, generator.Rate(100)), weir.Parallelism(1)).
 			KeyBy(func(v uint64) uint64 { return v % 7 }).
@@ -289,6 +299,14 @@ func TestBadStateCostsOneRecord(t *testing.T) {
 		return nil
 	}, map[string]string{"restart-strategy.type": "none", "restart-strategy.skip-records.max-per-hour": "9"},
 		func(c *cluster) {
+			acceptsAt := sync.OnceValue(func() time.Time { return time.Now().Add(delay) })
+			c.store.SetFault(func(txn ha.Txn) (bool, error) {
+				isSkip := slices.ContainsFunc(txn.Puts, func(e ha.Entry) bool { return strings.Contains(e.Key, "skips/") })
+				if isSkip && acceptsAt().After(time.Now()) {
+					return false, ha.ErrUnknown
+				}
+				return false, nil
+			})
 			c.ends(api.StateFailed)
 			j := c.view()
 			if j.Skipped != 1 || !c.named().Stateful || !strings.Contains(j.LastFailure.Cause, "the key's state") {

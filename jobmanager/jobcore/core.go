@@ -65,7 +65,7 @@ type Core struct {
 
 	takeover   takeoverPhase
 	promotions []Promote // they wait for the takeover or for an earlier one
-	ending     string    // the terminal state once its write has begun, or ""
+	ending     string    // the terminal state once it is decided, or ""
 	releasing  bool      // the release of source is being persisted
 	// cleanedUp is set when the coordinator has finished its clean-up; see maybeCleanUp.
 	cleanedUp  *coordinator.CleanedUp
@@ -84,8 +84,8 @@ type Core struct {
 	distribution distribution
 
 	diagnosed  *metapb.Diagnosis // the state of the diagnosis that was written last
-	skipWrites int               // writes of skips in progress
-	afterSkips []Event           // they wait for these writes
+	skipWrites []*metapb.Skip    // the skips that are being written
+	afterSkips []func()          // they wait for these writes
 
 	hosts hostHealth
 

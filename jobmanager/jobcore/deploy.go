@@ -152,7 +152,7 @@ func (c *Core) persistIncarnation(f execgraph.PersistIncarnation) {
 		} else {
 			c.state.Incarnation = inc
 		}
-		c.sendAfterSkips(e)
+		c.whenSkipsWritten(func() { c.Send(e) })
 	})
 }
 

@@ -49,6 +49,11 @@ func (c *Core) diagnose(e diagnosis.Event) (v verdict) {
 			if !f.Tried {
 				v.notes = append(v.notes, c.skipNote())
 			}
+			// The diagnosis repeats its request until the skip is persisted. With a slow store, the
+			// repeated writes would pile up, and delay the next deployment or the job's end.
+			if c.isWritingSkip(f.Poison) {
+				continue
+			}
 			c.persistSkip(&metapb.Skip{Poison: f.Poison, Automatic: true, Unproven: f.Unproven}, func(err error) {
 				if err != nil {
 					c.emit(diagnosis.Report{Text: err.Error()})
@@ -245,23 +250,35 @@ func (c *Core) diagnoseCheckpoint(info coordinator.Info) {
 // for this write. Otherwise its attempts would fail at the record again.
 func (c *Core) persistSkip(k *metapb.Skip, then func(error)) {
 	k.JobId, k.SkippedAtMs, k.Folder = string(c.state.ID), c.now.UnixMilli(), c.cfg.SkippedDir
-	c.skipWrites++
+	c.skipWrites = append(c.skipWrites, k)
 	c.hosts.blamed, c.hosts.skipped = true, true
 	c.write(k, func(err error) {
-		if c.skipWrites--; c.skipWrites == 0 {
-			c.queue, c.afterSkips = append(c.queue, c.afterSkips...), nil
+		c.skipWrites = slices.DeleteFunc(c.skipWrites, func(other *metapb.Skip) bool { return other == k })
+		if len(c.skipWrites) == 0 {
+			for _, f := range c.afterSkips {
+				f()
+			}
+			c.afterSkips = nil
 		}
 		then(err)
 	})
 }
 
-// sendAfterSkips queues e once no skip is being written.
-func (c *Core) sendAfterSkips(e Event) {
-	if c.skipWrites > 0 {
-		c.afterSkips = append(c.afterSkips, e)
+// whenSkipsWritten calls f once no skip is being written.
+func (c *Core) whenSkipsWritten(f func()) {
+	if len(c.skipWrites) > 0 {
+		c.afterSkips = append(c.afterSkips, f)
 		return
 	}
-	c.Send(e)
+	f()
+}
+
+// isWritingSkip reports whether a skip of the record that p names is being written.
+func (c *Core) isWritingSkip(p *metapb.Poison) bool {
+	id := poison.ID(p.GetRecord().GetSource())
+	return slices.ContainsFunc(c.skipWrites, func(k *metapb.Skip) bool {
+		return poison.ID(k.GetPoison().GetRecord().GetSource()) == id
+	})
 }
 
 // isSkipped reports whether the skip of the record with this id is persisted.

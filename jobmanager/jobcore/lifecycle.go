@@ -38,7 +38,7 @@ func (c *Core) Loading() bool { return c.takeover == takeoverReading }
 // TakenOver reports whether it is known which executions of an earlier leader continue.
 func (c *Core) TakenOver() bool { return c.takeover == takeoverDone }
 
-// Ending returns the job's terminal state once its write has begun, and "" before.
+// Ending returns the job's terminal state once it is decided, and "" before.
 func (c *Core) Ending() string { return c.ending }
 
 // Cancelled reports whether the job must be cancelled. That is the case if a request to cancel it
@@ -297,6 +297,18 @@ func (c *Core) persistResult(r *metapb.JobResult) {
 				"because sink %q has not published its results yet, which the next job does; %v", uid, advice.StartAgain(string(c.state.ID)))}})
 		}
 	}
+	if r.State == api.StateFailed {
+		// The failure that ends the job may also have caused a skip, which its cause mentions. The
+		// write of that skip may be slower than that of the result. A job that is started again in
+		// between would then fail at the record once more.
+		c.whenSkipsWritten(func() { c.writeResult(r) })
+		return
+	}
+	c.writeResult(r)
+}
+
+// writeResult writes the job's result, and then announces it.
+func (c *Core) writeResult(r *metapb.JobResult) {
 	c.write(r, func(err error) {
 		if err != nil { // another process leads
 			return
