@@ -51,7 +51,7 @@ func (c *Core) diagnose(e diagnosis.Event) (v verdict) {
 			}
 			// The diagnosis repeats its request until the skip is persisted. With a slow store, the
 			// repeated writes would pile up, and delay the next deployment or the job's end.
-			if c.isWritingSkip(f.Poison) {
+			if containsSkip(c.skipWrites, poison.ID(f.Poison.GetRecord().GetSource())) {
 				continue
 			}
 			c.persistSkip(&metapb.Skip{Poison: f.Poison, Automatic: true, Unproven: f.Unproven}, func(err error) {
@@ -273,17 +273,12 @@ func (c *Core) whenSkipsWritten(f func()) {
 	f()
 }
 
-// isWritingSkip reports whether a skip of the record that p names is being written.
-func (c *Core) isWritingSkip(p *metapb.Poison) bool {
-	id := poison.ID(p.GetRecord().GetSource())
-	return slices.ContainsFunc(c.skipWrites, func(k *metapb.Skip) bool {
-		return poison.ID(k.GetPoison().GetRecord().GetSource()) == id
-	})
-}
-
 // isSkipped reports whether the skip of the record with this id is persisted.
-func (c *Core) isSkipped(id string) bool {
-	return slices.ContainsFunc(c.cfg.Skips(), func(k *metapb.Skip) bool {
+func (c *Core) isSkipped(id string) bool { return containsSkip(c.cfg.Skips(), id) }
+
+// containsSkip reports whether one of the skips is for the record with this id.
+func containsSkip(skips []*metapb.Skip, id string) bool {
+	return slices.ContainsFunc(skips, func(k *metapb.Skip) bool {
 		return poison.ID(k.GetPoison().GetRecord().GetSource()) == id
 	})
 }

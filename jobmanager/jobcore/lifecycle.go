@@ -300,7 +300,8 @@ func (c *Core) persistResult(r *metapb.JobResult) {
 	if r.State == api.StateFailed {
 		// The failure that ends the job may also have caused a skip, which its cause mentions. The
 		// write of that skip may be slower than that of the result. A job that is started again in
-		// between would then fail at the record once more.
+		// between would then fail at the record once more. Only a failure waits, because a slow store
+		// must not delay a cancellation.
 		c.whenSkipsWritten(func() { c.writeResult(r) })
 		return
 	}
