@@ -144,7 +144,7 @@ func (d *browser) start() {
 var navigated = regexp.MustCompile(`target navigated or closed|context was destroyed|Cannot find (default execution )?context`)
 
 // evaluate calls a JavaScript function in the page with one argument, and returns its result. The
-// web UI navigates by itself when JobManagers come or go; the call is then repeated in the new page.
+// web UI navigates by itself when its JobManager is gone; the call is then repeated in the new page.
 func evaluate[T any](t testing.TB, d *browser, function string, argument any) (result T) {
 	t.Helper()
 	b, err := json.Marshal(argument)
@@ -233,6 +233,20 @@ func (d *browser) open(t testing.TB, path string) {
 func (d *browser) currentPath(t testing.TB) string {
 	t.Helper()
 	return strings.TrimPrefix(evaluate[string](t, d, `() => location.hash`, nil), "#")
+}
+
+// watchReloads returns a function that fails the test if the current document has been replaced
+// since. A page must not reload itself, because it would stay blank if no server responded just then.
+func (d *browser) watchReloads(t testing.TB) (check func()) {
+	t.Helper()
+	const loadedAt = `() => performance.timeOrigin`
+	first := evaluate[float64](t, d, loadedAt, nil)
+	return func() {
+		t.Helper()
+		if evaluate[float64](t, d, loadedAt, nil) != first {
+			t.Errorf("the page was loaded again, from %s", evaluate[string](t, d, `() => location.href`, nil))
+		}
+	}
 }
 
 // visit runs a subtest that opens the page parent/name and calls checkPage.

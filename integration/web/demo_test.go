@@ -15,7 +15,7 @@ import (
 )
 
 // TestDemoPage opens the address that `weir demo` prints on a terminal. The page must work without a
-// login, and must stay at that address while each JobManager is killed.
+// login, and must neither leave that address nor reload while each JobManager is killed.
 func TestDemoPage(t *testing.T) {
 	t.Parallel()
 	dir := harness.Folder(t)
@@ -44,6 +44,7 @@ func TestDemoPage(t *testing.T) {
 	address := regexp.MustCompile(`web UI: (\S+)`).FindStringSubmatch(awaitPrinted("q ends the job", 1))[1]
 	d := &browser{t: t, address: address}
 	d.start()
+	checkNoReload := d.watchReloads(t)
 	for kills := range 2 {
 		d.awaitShown(t, expectation{"main", 1, []string{"demo", "running", "2 of 3 in use"}})
 		press('j')
@@ -52,9 +53,7 @@ func TestDemoPage(t *testing.T) {
 	d.awaitShown(t, expectation{"header", 1, []string{"leads", "live"}})
 	d.open(t, "/cluster")
 	d.awaitShown(t, expectation{".plainlist li", 1, []string{"127.0.0.1:"}})
-	if at := evaluate[string](t, d, `() => location.href`, nil); !strings.HasPrefix(at, address) {
-		t.Errorf("the page has left %s for %s", address, at)
-	}
+	checkNoReload()
 	d.clearProblems() // requests fail while there is no leader
 	press('q')
 	if r := demo.Await(); r.Code != 0 || !strings.Contains(r.Stdout, "lost=0 duplicated=0") {

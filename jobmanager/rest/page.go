@@ -7,7 +7,6 @@ import (
 	"embed"
 	"encoding/hex"
 	"fmt"
-	"html/template"
 	"io"
 	"mime"
 	"net/http"
@@ -30,16 +29,6 @@ import (
 //go:embed page/dist/*.gz
 var pageFiles embed.FS
 
-// pageIndex is the template of the page's HTML document.
-var pageIndex = template.Must(template.New("page.html").Parse(string(must(readPageFile("page.html")))))
-
-func must(b []byte, err error) []byte {
-	if err != nil {
-		panic(fmt.Sprintf("weir: BUG: the page is not linked into the program: %v", err))
-	}
-	return b
-}
-
 // readPageFile returns the decompressed content of a file of the page.
 func readPageFile(name string) ([]byte, error) {
 	compressed, err := pageFiles.ReadFile("page/dist/" + name + ".gz")
@@ -53,16 +42,13 @@ func readPageFile(name string) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-// servePageIndex writes the page's HTML document. Its content security policy allows requests to
-// its own origin and to the origins in jobManagers.
-func servePageIndex(w http.ResponseWriter, jobManagers []string) error {
-	h := w.Header()
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Security-Policy",
+// setPagePolicy sets a content security policy that allows requests to the response's own origin and
+// to the given ones.
+func setPagePolicy(w http.ResponseWriter, origins ...string) {
+	w.Header().Set("Content-Security-Policy",
 		fmt.Sprintf("default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; "+
 			"img-src 'self' data:; connect-src %s; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-			strings.Join(append([]string{"'self'"}, jobManagers...), " ")))
-	return pageIndex.Execute(w, strings.Join(jobManagers, " "))
+			strings.Join(append([]string{"'self'"}, origins...), " ")))
 }
 
 // servePageFile responds with a file of the page, compressed if the client accepts gzip.
@@ -92,14 +78,23 @@ func servePageFile(w http.ResponseWriter, r *http.Request, name string) error {
 
 // page responds with the HTML document of the web page, which loads its data from the other routes.
 func (s *Server) page(w http.ResponseWriter, r *http.Request) error {
-	var others []string
-	for _, at := range s.opts.Cluster.JobManagers() {
-		others = append(others, s.scheme()+at)
+	document, err := readPageFile("page.html")
+	if err != nil {
+		return err
 	}
-	return servePageIndex(w, others)
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	setPagePolicy(w)
+	_, err = w.Write(document)
+	return err
 }
 
-// pageFile responds with a script or style sheet of the web page.
+// pageFile responds with a script or style sheet of the web page. The script of a web worker has its
+// own policy, which lets the worker probe the current JobManagers; see page/src/failover.ts.
 func (s *Server) pageFile(w http.ResponseWriter, r *http.Request) error {
+	var origins []string
+	for _, address := range s.opts.Cluster.JobManagers() {
+		origins = append(origins, s.scheme()+address)
+	}
+	setPagePolicy(w, origins...)
 	return servePageFile(w, r, r.PathValue("asset"))
 }

@@ -19,10 +19,14 @@ func TestPage(t *testing.T) {
 		!strings.HasPrefix(policy, "default-src 'none'; script-src 'self';") {
 		t.Errorf("%d %q %.80s", w.Code, policy, w.Body)
 	}
-	if !strings.Contains(policy, "connect-src 'self' http://10.0.0.7:8081 http://10.0.0.8:8081;") {
-		t.Errorf("the page may not ask other JobManagers: %s", policy)
+	if !strings.Contains(policy, "connect-src 'self';") {
+		t.Errorf("the page may send requests to other origins: %s", policy)
 	}
-	for _, path := range []string{"/page/page.js", "/page/page.css", "/page/layout.js"} {
+	policy = do(s, "GET", "/page/probe.js", nil).Header().Get("Content-Security-Policy")
+	if !strings.Contains(policy, "connect-src 'self' http://10.0.0.7:8081 http://10.0.0.8:8081;") {
+		t.Errorf("the web worker may not probe the other JobManagers: %s", policy)
+	}
+	for _, path := range []string{"/page/page.js", "/page/page.css", "/page/layout.js", "/page/probe.js"} {
 		plain := do(s, "GET", path, nil)
 		compressed := do(s, "GET", path, func(r *http.Request) { r.Header.Set("Accept-Encoding", "gzip, br") })
 		z, err := gzip.NewReader(compressed.Body)

@@ -72,11 +72,15 @@ func write(path string, content []byte) error {
 func bundle(dir string) (map[string][]byte, error) {
 	library := func(path string) string { return filepath.Join(dir, "libraries", path) }
 	r := api.Build(api.BuildOptions{
-		EntryPointsAdvanced: []api.EntryPoint{{InputPath: "src/main.tsx", OutputPath: "page"}, {InputPath: "src/layout.ts", OutputPath: "layout"}},
-		AbsWorkingDir:       dir,
-		Outdir:              "dist",
-		Bundle:              true,
-		MinifyWhitespace:    true, MinifyIdentifiers: true, MinifySyntax: true,
+		EntryPointsAdvanced: []api.EntryPoint{
+			{InputPath: "src/main.tsx", OutputPath: "page"},
+			{InputPath: "src/layout.ts", OutputPath: "layout"},
+			{InputPath: "src/probe.ts", OutputPath: "probe"},
+		},
+		AbsWorkingDir:    dir,
+		Outdir:           "dist",
+		Bundle:           true,
+		MinifyWhitespace: true, MinifyIdentifiers: true, MinifySyntax: true,
 		Charset:         api.CharsetUTF8,
 		Target:          api.ES2022,
 		Format:          api.FormatESModule,

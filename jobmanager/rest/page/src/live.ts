@@ -3,7 +3,8 @@
  * Responses are cached, so that a view can show the last known data while it loads, and while there is no leader.
  */
 import { useEffect, useReducer, useState } from "preact/hooks";
-import { asProblem, hasToken, jobManagers, Problem, problemOf, request } from "./rest";
+import { failOver, updateProber } from "./failover";
+import { asProblem, Problem, problemOf, request } from "./rest";
 
 /** Known is the cached state of a path: the last successful response, and the error of the latest request if that failed. */
 export interface Known<T> {
@@ -96,7 +97,7 @@ async function watch(paths: string[], signal: AbortSignal): Promise<void> {
       }
       turn("lost", asProblem(e).message);
       if (!(e instanceof Problem) && tries > 1) {
-        await elsewhere();
+        failOver(() => connection.state === "lost");
       }
     }
     if (paused) {
@@ -115,7 +116,7 @@ async function read(paths: string[], signal: AbortSignal): Promise<void> {
   try {
     const query = new URLSearchParams(paths.map((p) => ["get", p]));
     const response = await request("GET", `/live?${query}`, { signal: own.signal });
-    keepReach();
+    updateProber();
     const missing = new Set(paths);
     let rest = "";
     for await (const chunk of chunks(response)) {
@@ -170,36 +171,6 @@ function take(text: string): string {
     known.set(e.get, { ...known.get(e.get), problem });
   }
   return e.get;
-}
-
-/**
- * keepReach reloads the page when the cluster has JobManagers that the page's content security policy does not allow.
- * No state is lost, because it is all in the URL. The page reloads at most once for each list of JobManagers.
- */
-function keepReach(): void {
-  const may = document.documentElement.dataset.jobmanagers?.split(" ") ?? [];
-  const all = jobManagers.join(" ");
-  const missing = jobManagers.some((at) => `${location.protocol}//${at}` !== location.origin && !may.includes(`${location.protocol}//${at}`));
-  if (missing && !hasToken() && sessionStorage.getItem("weir-reach") !== all && !document.querySelector("dialog")) {
-    sessionStorage.setItem("weir-reach", all);
-    location.reload();
-  }
-}
-
-/** elsewhere opens the page at another JobManager that responds. That is impossible with a token, which is stored per origin. */
-async function elsewhere(): Promise<void> {
-  for (const at of hasToken() ? [] : jobManagers) {
-    const base = `${location.protocol}//${at}`;
-    if (base !== location.origin) {
-      try {
-        await fetch(`${base}/livez`, { mode: "no-cors", signal: AbortSignal.timeout(2000) });
-        location.replace(`${base}/${location.hash}`);
-        return;
-      } catch {
-        // the next one
-      }
-    }
-  }
 }
 
 /** useLive returns the cached state of a path, and keeps it current. With null it watches nothing. */
