@@ -5,7 +5,11 @@ package web
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
@@ -13,7 +17,7 @@ import (
 )
 
 // TestPageFailover checks that the web UI moves to a JobManager that was started after the page was
-// opened, and that the page does not reload itself to learn of that JobManager.
+// opened. The page must learn of that JobManager without a reload, and while it stays on one view.
 func TestPageFailover(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, harness.Layout{JobManagers: 2, Etcd: true, Late: true})
@@ -21,10 +25,10 @@ func TestPageFailover(t *testing.T) {
 	d := openPage(t, c.REST[0])
 	checkNoReload := d.watchReloads(t)
 	d.awaitShown(t, expectation{".live", 1, []string{c.REST[0] + " leads", "live"}})
+	d.open(t, "/taskmanagers")
 	d.awaitProbers(t, 1)
 
 	startJobManager(t, c, 1)
-	d.open(t, "/taskmanagers")
 	d.awaitProbers(t, 2)
 	checkNoReload()
 
@@ -34,6 +38,47 @@ func TestPageFailover(t *testing.T) {
 		t.Errorf("the page is at %s, want %s", at, want)
 	}
 	d.clearProblems() // requests fail while there is no leader
+}
+
+// TestPageFailoverWithoutLeader checks that the web UI also moves if it has never seen a leader.
+func TestPageFailoverWithoutLeader(t *testing.T) {
+	t.Parallel()
+	f := newFront(t)
+	f.noLeader.Store(true)
+	d := openPage(t, f.Listener.Addr().String())
+	d.awaitShown(t, expectation{".stale", 1, []string{"503"}})
+	d.awaitProbers(t, 1)
+	f.Close()
+	d.awaitShown(t, expectation{".live", 1, []string{"leads", "live"}})
+}
+
+// front is a reverse proxy to a JobManager. It stands for a standby that forwards the page's requests.
+type front struct {
+	*httptest.Server
+	noLeader atomic.Bool  // if set, /live is refused
+	streams  atomic.Int32 // the number of requests for /live so far
+}
+
+// newFront starts a JobManager, and a front for it.
+func newFront(t *testing.T) *front {
+	t.Helper()
+	c := harness.NewCluster(t, harness.Layout{Etcd: true, Late: true})
+	startJobManager(t, c, 0)
+	f := &front{}
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.REST[0]})
+	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/live" {
+			f.streams.Add(1)
+			if f.noLeader.Load() {
+				w.Header().Set(api.JobManagersHeader, c.REST[0])
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(f.Close)
+	return f
 }
 
 // startJobManager starts JobManager i, and waits until the first JobManager lists it in its responses.

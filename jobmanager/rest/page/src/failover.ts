@@ -6,28 +6,41 @@
  * worker when they change. The page itself must not be reloaded for a new policy: JobManagers change during a failover, and a
  * reload to which no JobManager responds leaves the tab blank.
  */
-import { hasToken, jobManagers } from "./rest";
+import { hasToken, listedIn, request } from "./rest";
 
-let prober: Worker | undefined;
-/** The list of JobManagers for which the latest worker was requested. */
-let requested = "";
+/** pollInterval is the time in ms between two requests for the list of JobManagers. A JobManager refreshes its list as often. */
+const pollInterval = 5000;
 
-/** updateProber loads a new worker if the JobManagers have changed. The previous worker is used until that has succeeded. */
-export function updateProber(): void {
-  const all = jobManagers.join(" ");
-  if (all === requested) {
+/** prober is the current worker, with the origins that its policy allows. */
+let prober: { worker: Worker; origins: string[] } | undefined;
+
+/** followJobManagers keeps the worker up to date for as long as the page is open. */
+export async function followJobManagers(): Promise<void> {
+  for (;;) {
+    try {
+      await updateProber();
+    } catch {
+      // The JobManager does not respond, so the previous worker stays in use.
+    }
+    await new Promise((done) => setTimeout(done, pollInterval));
+  }
+}
+
+/** updateProber loads a new worker if a JobManager has joined. One that has left is no reason, because it may come back. */
+async function updateProber(): Promise<void> {
+  // The list must be the one from which the worker's policy is made. /live has that of the leader, and only as of its start.
+  const response = await request("HEAD", "/livez", { signal: AbortSignal.timeout(pollInterval) });
+  const origins = listedIn(response)?.map((at) => `${location.protocol}//${at}`) ?? [];
+  if (origins.every((origin) => prober?.origins.includes(origin))) {
     return;
   }
-  requested = all;
   const worker = new Worker(new URL("page/probe.js", document.baseURI), { type: "module" });
-  worker.onerror = () => {
-    requested = "";
-  };
-  worker.onmessage = () => {
-    worker.onmessage = null;
-    prober?.terminate();
-    prober = worker;
-  };
+  await new Promise((loaded, failed) => {
+    worker.onmessage = loaded;
+    worker.onerror = failed;
+  });
+  prober?.worker.terminate();
+  prober = { worker, origins };
 }
 
 /**
@@ -38,11 +51,10 @@ export function failOver(stillLost: () => boolean): void {
   if (prober === undefined || hasToken()) {
     return;
   }
-  prober.onmessage = (e: MessageEvent<string>) => {
+  prober.worker.onmessage = (e: MessageEvent<string>) => {
     if (stillLost()) {
       location.replace(`${e.data}/${location.hash}`);
     }
   };
-  const origins = jobManagers.map((at) => `${location.protocol}//${at}`);
-  prober.postMessage(origins.filter((origin) => origin !== location.origin));
+  prober.worker.postMessage(prober.origins.filter((origin) => origin !== location.origin));
 }

@@ -3,7 +3,7 @@
  * Responses are cached, so that a view can show the last known data while it loads, and while there is no leader.
  */
 import { useEffect, useReducer, useState } from "preact/hooks";
-import { failOver, updateProber } from "./failover";
+import { failOver } from "./failover";
 import { asProblem, Problem, problemOf, request } from "./rest";
 
 /** Known is the cached state of a path: the last successful response, and the error of the latest request if that failed. */
@@ -116,7 +116,6 @@ async function read(paths: string[], signal: AbortSignal): Promise<void> {
   try {
     const query = new URLSearchParams(paths.map((p) => ["get", p]));
     const response = await request("GET", `/live?${query}`, { signal: own.signal });
-    updateProber();
     const missing = new Set(paths);
     let rest = "";
     for await (const chunk of chunks(response)) {

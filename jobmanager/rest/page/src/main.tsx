@@ -3,6 +3,7 @@ import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { ClusterSummary } from "./api";
 import { ClusterView } from "./cluster";
+import { followJobManagers } from "./failover";
 import { clock } from "./format";
 import { JobView } from "./job";
 import { JobsView } from "./jobs";
@@ -225,3 +226,4 @@ if (theme) {
   document.documentElement.dataset.theme = theme;
 }
 render(<App />, document.body);
+void followJobManagers();

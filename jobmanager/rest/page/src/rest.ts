@@ -36,6 +36,11 @@ export function hasToken(): boolean {
 /** jobManagers holds the addresses of all JobManagers, as listed in the last response. */
 export let jobManagers: string[] = [];
 
+/** listedIn returns the addresses of the JobManagers that a response lists, if it does. */
+export function listedIn(response: Response): string[] | undefined {
+  return response.headers.get("Weir-Jobmanagers")?.split(", ");
+}
+
 /** request sends a request and returns the response. It throws a Problem for an error status. */
 export async function request(method: string, path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
@@ -45,7 +50,7 @@ export async function request(method: string, path: string, init: RequestInit = 
     headers.set("Authorization", `Bearer ${token}`);
   }
   const response = await fetch(path.replace(/^\//, ""), { ...init, method, headers });
-  jobManagers = response.headers.get("Weir-Jobmanagers")?.split(", ") ?? jobManagers;
+  jobManagers = listedIn(response) ?? jobManagers;
   if (response.ok) {
     return response;
   }
