@@ -81,6 +81,25 @@ func newFront(t *testing.T) *front {
 	return f
 }
 
+// TestPageStays checks that the web UI does not leave a standby or a proxy that still responds, however
+// often the death of a leader breaks the stream of events.
+func TestPageStays(t *testing.T) {
+	t.Parallel()
+	f := newFront(t)
+	d := openPage(t, f.Listener.Addr().String())
+	d.awaitProbers(t, 1)
+	stays := func() bool { return evaluate[string](t, d, `() => location.origin`, nil) == f.URL }
+	for broken := 1; broken <= 4; broken++ {
+		d.awaitShown(t, expectation{".live", 1, []string{"leads", "live"}})
+		before := f.streams.Load()
+		f.CloseClientConnections()
+		harness.Until(t, "the page opens a new stream", func() bool { return f.streams.Load() > before || !stays() })
+		if !stays() {
+			t.Fatalf("the page has moved after %d broken streams", broken)
+		}
+	}
+}
+
 // startJobManager starts JobManager i, and waits until the first JobManager lists it in its responses.
 func startJobManager(t *testing.T, c *harness.Cluster, i int) {
 	t.Helper()

@@ -83,10 +83,11 @@ export function pause(yes: boolean): void {
 }
 
 async function watch(paths: string[], signal: AbortSignal): Promise<void> {
-  for (let tries = 0; !signal.aborted; tries++) {
+  let unanswered = 0; // requests in a row that got no response
+  while (!signal.aborted) {
     try {
       await read(paths, signal);
-      tries = 0;
+      unanswered = 0;
     } catch (e) {
       if (signal.aborted) {
         return;
@@ -95,8 +96,10 @@ async function watch(paths: string[], signal: AbortSignal): Promise<void> {
         turn("locked", e.message);
         return;
       }
+      // A stream also breaks when the leader dies behind a standby or a proxy, which is no reason to leave that one.
+      unanswered = e instanceof Problem || connection.state === "live" ? 0 : unanswered + 1;
       turn("lost", asProblem(e).message);
-      if (!(e instanceof Problem) && tries > 1) {
+      if (unanswered > 1) {
         failOver(() => connection.state === "lost");
       }
     }
