@@ -100,6 +100,22 @@ func TestPageStays(t *testing.T) {
 	}
 }
 
+// TestPagePausedAndLost checks that a paused page resumes by itself, as it says, after it could not
+// load a view.
+func TestPagePausedAndLost(t *testing.T) {
+	t.Parallel()
+	f := newFront(t)
+	d := openPage(t, f.Listener.Addr().String())
+	d.awaitShown(t, expectation{".live", 1, []string{"leads", "live"}})
+	d.click(t, ".live button", "Pause")
+	d.awaitShown(t, expectation{".live", 1, []string{"paused"}})
+	f.noLeader.Store(true)
+	d.open(t, "/taskmanagers")
+	d.awaitShown(t, expectation{".stale", 1, []string{"resumes by itself"}})
+	f.noLeader.Store(false)
+	d.awaitShown(t, expectation{".live", 1, []string{"leads", "live"}})
+}
+
 // startJobManager starts JobManager i, and waits until the first JobManager lists it in its responses.
 func startJobManager(t *testing.T, c *harness.Cluster, i int) {
 	t.Helper()

@@ -23,7 +23,6 @@ const wanted = new Map<string, number>();
 /** The listeners for changes, by path; "" stands for the connection itself. */
 const listeners = new Map<string, Set<() => void>>();
 export let connection: Connection = { state: "connecting", since: Date.now(), text: "" };
-let paused = false;
 let stream = new AbortController();
 let due = 0;
 
@@ -59,6 +58,11 @@ function turn(state: Connection["state"], text = ""): void {
   }
 }
 
+/** isPaused reports whether updates are paused. A lost connection or a refused token ends the pause, as the page then shows. */
+function isPaused(): boolean {
+  return connection.state === "paused";
+}
+
 /** restart opens a new stream after a short delay, so that all components can register their paths first. */
 export function restart(): void {
   clearTimeout(due);
@@ -77,7 +81,6 @@ export function unlock(): void {
 }
 
 export function pause(yes: boolean): void {
-  paused = yes;
   turn(yes ? "paused" : "connecting");
   restart();
 }
@@ -103,7 +106,7 @@ async function watch(paths: string[], signal: AbortSignal): Promise<void> {
         failOver(() => connection.state === "lost");
       }
     }
-    if (paused) {
+    if (isPaused()) {
       return;
     }
     await new Promise((done) => setTimeout(done, 1000));
@@ -131,7 +134,7 @@ async function read(paths: string[], signal: AbortSignal): Promise<void> {
         missing.delete(path);
         tell(path);
       }
-      if (paused && missing.size === 0) {
+      if (isPaused() && missing.size === 0) {
         return;
       }
     }
@@ -159,7 +162,7 @@ function take(text: string): string {
   const e: { get: string; status: number; answer: unknown } = JSON.parse(text);
   if (e.status < 400) {
     known.set(e.get, { value: e.answer });
-    if (!paused) {
+    if (!isPaused()) {
       turn("live");
     }
     return e.get;
