@@ -5,6 +5,7 @@ package web
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -32,9 +33,13 @@ func shop(t testing.TB) string { return harness.Binary(t, "./integration/web/job
 // now returns the current Unix time, for the -begin flag of the shop job.
 func now() string { return fmt.Sprint(time.Now().Unix()) }
 
-// openPage opens the web page of a JobManager.
+// openPage opens the web page of a JobManager, which may still be starting.
 func openPage(t testing.TB, rest string) *browser {
 	t.Helper()
+	harness.Until(t, "a JobManager listens at "+rest, func() bool {
+		conn, err := net.Dial("tcp", rest)
+		return err == nil && conn.Close() == nil
+	})
 	d := &browser{t: t, address: "http://" + rest + "/"}
 	d.start()
 	if err := chromedp.Do(d.tab, chromedp.EmulateViewport(1280, 860)); err != nil {
@@ -159,14 +164,23 @@ func TestPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.open(t, "/jobs/"+again)
+		d.awaitShown(t, expectation{".head", 1, []string{"orders", "running"}})
+		// The warning may last only a second, so the page records it. A cookie survives the move to another port.
+		evaluate[chromedp.Void](t, d, `() => {
+			new MutationObserver((_, observer) => {
+				if (document.querySelector(".stale")?.textContent.includes("What you see is from")) {
+					document.cookie = "stale=" + document.querySelector("h1")?.textContent
+					observer.disconnect()
+				}
+			}).observe(document.body, {childList: true, subtree: true})
+		}`, nil)
 		c.JobManagers[slices.Index(c.REST, lead.RESTAddress)].Kill(t)
-		d.awaitShown(t, expectation{".stale", 1, []string{"What you see is from"}})
-		if at := d.texts(t, "h1"); len(at) != 1 || at[0] != "orders" {
-			t.Errorf("without a leader the page shows %q", at)
-		}
 		other := c.REST[1-slices.Index(c.REST, lead.RESTAddress)]
 		d.awaitShown(t, expectation{".live", 1, []string{other + " leads", "live"}})
 		d.awaitShown(t, expectation{".head", 1, []string{"orders", "running"}})
+		if got := evaluate[string](t, d, `() => document.cookie`, nil); got != "stale=orders" {
+			t.Errorf("without a leader the page must show a warning and the job's name, but has recorded %q", got)
+		}
 		d.clearProblems()
 	})
 }
