@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
+	"github.com/weirstream/weir/internal/loop"
 	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/proto/metapb"
@@ -138,14 +139,16 @@ func (s *Skips) describe(ctx context.Context, id string, k *metapb.Skip) error {
 	if err != nil {
 		return err
 	}
-	store, err := s.stores(k.Folder)
-	if err != nil {
-		return err
-	}
-	if err = objstore.Put(ctx, store, id+skipSuffix, bytes.NewReader(b)); errors.Is(err, objstore.ErrExists) {
-		err = nil // an earlier request has got this far
-	}
-	return errors.Join(err, objstore.Close(store))
+	return loop.Detach(ctx, func() error { // a call that hangs in a mount ignores ctx
+		store, err := s.stores(k.Folder)
+		if err != nil {
+			return err
+		}
+		if err = objstore.Put(ctx, store, id+skipSuffix, bytes.NewReader(b)); errors.Is(err, objstore.ErrExists) {
+			err = nil // an earlier request has got this far
+		}
+		return errors.Join(err, objstore.Close(store))
+	})
 }
 
 // eachFolder calls f for each existing folder of skipped records, beginning with the current one.

@@ -1,9 +1,11 @@
 package jobmaster_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
@@ -107,4 +109,25 @@ func TestDiagnosisKnowsAllRegions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSkipInHungFolder checks that a skip fails if its folder is in a mount that hangs. The result of a
+// failed job waits for that skip.
+func TestSkipInHungFolder(t *testing.T) {
+	inWorld(t, func(w *world) {
+		responds := make(chan struct{})
+		defer close(responds)
+		s := jobmaster.NewSkips(jobmaster.Options{Jobs: w.jobs, Stores: func(string) (objstore.Store, error) {
+			select {
+			case <-responds:
+			case <-time.After(time.Hour):
+			}
+			return nil, errors.New("the mount has responded")
+		}}, "lineage", nil)
+		began := time.Now()
+		_, added, err := s.Add(w.t.Context(), skipAt(1, s.Folder(w.dir)))
+		if took := time.Since(began); added || !errors.Is(err, api.ErrUnavailable) || took > time.Minute {
+			t.Errorf("after %v: added %v, %v", took, added, err)
+		}
+	})
 }
