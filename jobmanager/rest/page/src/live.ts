@@ -2,7 +2,7 @@
  * The page gets its data as server-sent events: one GET /live stream watches all paths that the mounted components need.
  * Responses are cached, so that a view can show the last known data while it loads, and while there is no leader.
  */
-import { useEffect, useReducer, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useReducer, useState } from "preact/hooks";
 import { failOver } from "./failover";
 import { asProblem, Problem, problemOf, request } from "./rest";
 
@@ -38,7 +38,8 @@ function tell(path: string): void {
 /** useChanges renders a component again when the data of path changes. With null it watches nothing. */
 function useChanges(path: string | null): void {
   const [, again] = useReducer((n: number) => n + 1, 0);
-  useEffect(() => {
+  // useEffect would subscribe only after the next paint, and miss a change that arrives before it.
+  useLayoutEffect(() => {
     if (path === null) {
       return;
     }
