@@ -223,10 +223,16 @@ func (d *browser) clickAt(t testing.TB, selector string, x, y float64) {
 	}
 }
 
-// open navigates to a page by setting the URL fragment to path.
+// open navigates to a page by setting the URL fragment to path. It returns when the page has handled
+// the change, so that the previous view can't meet the next expectation.
 func (d *browser) open(t testing.TB, path string) {
 	t.Helper()
-	evaluate[chromedp.Void](t, d, `path => { location.hash = path }`, path)
+	evaluate[chromedp.Void](t, d, `path => new Promise(done => {
+		const before = location.hash
+		addEventListener("hashchange", () => setTimeout(done), {once: true})
+		location.hash = path
+		if (location.hash === before) done()
+	})`, path)
 }
 
 // currentPath returns the URL fragment of the current page, in the form that open accepts.
