@@ -8,10 +8,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// The hash of a key is xxh3-64, seed 0, of its encoded bytes. Most keys have 1 to 16 bytes.
+// The hash of a key is xxh3-64, seed 0, of its encoded bytes. Most keys have 1 to 64 bytes.
 // Their hash is computed here without writing the bytes to memory, with the algorithm of Y.
-// Collet, xxHash 0.8 (XXH3_len_1to3_64b, XXH3_len_4to8_64b and XXH3_len_9to16_64b). The
-// tests compare the results with the library.
+// Collet, xxHash 0.8 (XXH3_len_1to3_64b, XXH3_len_4to8_64b, XXH3_len_9to16_64b and
+// XXH3_len_17to128_64b). The tests compare the results with the library.
 
 // HashBytes returns the hash of an encoded key.
 func HashBytes(enc []byte) uint64 { return xxh3.Hash(enc) }
@@ -93,6 +93,46 @@ func hash9to16(first, last uint64, n int) uint64 {
 	return h ^ h>>32
 }
 
+// mix16 returns what 16 bytes of a longer key add to its hash. low and high are the bytes, and
+// secretLow and secretHigh are the part of the algorithm's secret for their position.
+func mix16(low, high, secretLow, secretHigh uint64) uint64 {
+	hi, lo := bits.Mul64(low^secretLow, high^secretHigh)
+	return hi ^ lo
+}
+
+// hashMediumString is hashString for 15 to 62 bytes, whose encoding has 17 to 64. The algorithm
+// mixes the first and the last 16 bytes of the encoding, and beyond 32 bytes also their neighbours.
+func hashMediumString(s string) uint64 {
+	n := len(s)
+	p := unsafe.Pointer(unsafe.StringData(s))
+	end := load64(unsafe.Add(p, n-8))
+	first, second, beforeLast := load64(p), wordBeforeEnd(p, 8, n), load64(unsafe.Add(p, n-14))
+	zeros := zeroBytes(first) | zeroBytes(load64(unsafe.Add(p, min(8, n-8)))) | zeroBytes(beforeLast) | zeroBytes(end)
+	h := uint64(n+2) * 0x9e3779b185ebca87
+	h += mix16(first, second, 0xbe4ba423396cfeb8, 0x1cad21f72c81017c)
+	h += mix16(beforeLast, end>>16|1<<56, 0xdb979083e96dd4de, 0x1f67b3b7a4a44072)
+	if n > 30 {
+		third, fourth := load64(unsafe.Add(p, 16)), wordBeforeEnd(p, 24, n)
+		low, high := load64(unsafe.Add(p, n-30)), load64(unsafe.Add(p, n-22))
+		zeros |= zeroBytes(third) | zeroBytes(load64(unsafe.Add(p, min(24, n-8)))) | zeroBytes(low) | zeroBytes(high)
+		h += mix16(third, fourth, 0x78e5c0cc4ee679cb, 0x2172ffcc7dd05a82)
+		h += mix16(low, high, 0x8e2443f7744608b8, 0x4c263a81e69035e0)
+	}
+	if zeros != 0 {
+		return hashShortString(s)
+	}
+	h ^= h >> 37
+	h *= 0x165667919e3779f9
+	return h ^ h>>32
+}
+
+// wordBeforeEnd returns the word at offset at of the encoding of the n bytes at p. The last byte
+// of the word may be the first of the terminator, which is 0.
+func wordBeforeEnd(p unsafe.Pointer, at, n int) uint64 {
+	from := min(at, n-8)
+	return load64(unsafe.Add(p, from)) >> (8 * (at - from) & 63)
+}
+
 // hashString returns the hash of the encoding of s as a key, see appendEscaped.
 func hashString(s string) uint64 {
 	n := len(s)
@@ -103,6 +143,8 @@ func hashString(s string) uint64 {
 		if !hasZero(first) && !hasZero(last) {
 			return hash9to16(first, last>>16|1<<56, n+2)
 		}
+	case n >= 15 && n <= 62:
+		return hashMediumString(s)
 	case n == 7:
 		all := uint64(load32(p)) | uint64(load32(unsafe.Add(p, 3)))<<24
 		if !hasZero(all | 1<<56) {
@@ -153,7 +195,12 @@ func load64(p unsafe.Pointer) uint64 { return binary.LittleEndian.Uint64((*[8]by
 func load32(p unsafe.Pointer) uint32 { return binary.LittleEndian.Uint32((*[4]byte)(p)[:]) }
 
 // hasZero reports whether one of the bytes of w is 0.
-func hasZero(w uint64) bool {
+func hasZero(w uint64) bool { return zeroBytes(w) != 0 }
+
+// zeroBytes returns a word that is 0 only if none of the bytes of w is.
+func zeroBytes(w uint64) uint64 {
 	const ones, tops = 0x0101010101010101, 0x8080808080808080
-	return (w-ones)&^w&tops != 0
+	return (w - ones) &^ w & tops
 }
+
+func store64(p unsafe.Pointer, w uint64) { binary.LittleEndian.PutUint64((*[8]byte)(p)[:], w) }

@@ -139,32 +139,33 @@ func (c *stringKey[K]) Append(dst []byte, k K) []byte {
 	return appendEscaped(dst, *(*string)(unsafe.Pointer(&k)))
 }
 
-// appendEscaped appends the encoding of s as a key. A short string is copied word by word, with
-// a check for zero bytes on the way: the calls that search and copy take longer.
+// appendEscaped appends the encoding of s as a key. A short string is copied in pairs of words,
+// which may overlap, with a check for zero bytes on the way: the calls that search and copy take
+// longer, and a loop over the bytes that are left would be mispredicted if lengths vary.
 func appendEscaped(dst []byte, s string) []byte {
 	n := len(s)
 	if n < 4 || n > scratch || cap(dst)-len(dst) < n+2 {
 		return appendEscapedSlow(dst, s)
 	}
-	p, to := unsafe.Pointer(unsafe.StringData(s)), dst[len(dst):][:n+2]
+	from, to := unsafe.Pointer(unsafe.StringData(s)), unsafe.Add(unsafe.Pointer(unsafe.SliceData(dst)), len(dst))
+	var zeros uint64
 	if n < 8 {
-		first, last := load32(p), load32(unsafe.Add(p, n-4))
-		if hasZero(uint64(first) | uint64(last)<<32) {
-			return appendEscapedSlow(dst, s)
-		}
-		binary.LittleEndian.PutUint32(to, first)
-		binary.LittleEndian.PutUint32(to[n-4:], last)
+		first, last := load32(from), load32(unsafe.Add(from, n-4))
+		zeros = zeroBytes(uint64(first) | uint64(last)<<32)
+		binary.LittleEndian.PutUint32((*[4]byte)(to)[:], first)
+		binary.LittleEndian.PutUint32((*[4]byte)(unsafe.Add(to, n-4))[:], last)
 	} else {
-		for i := 0; i < n; i += 8 {
-			at := min(i, n-8)
-			w := load64(unsafe.Add(p, at))
-			if hasZero(w) {
-				return appendEscapedSlow(dst, s)
-			}
-			binary.LittleEndian.PutUint64(to[at:], w)
+		for low, high := 0, n-8; low < high+8; low, high = low+8, high-8 {
+			first, last := load64(unsafe.Add(from, low)), load64(unsafe.Add(from, high))
+			zeros |= zeroBytes(first) | zeroBytes(last)
+			store64(unsafe.Add(to, low), first)
+			store64(unsafe.Add(to, high), last)
 		}
 	}
-	to[n], to[n+1] = 0, 1
+	if zeros != 0 {
+		return appendEscapedSlow(dst, s)
+	}
+	*(*[2]byte)(unsafe.Add(to, n)) = [2]byte{0, 1}
 	return dst[:len(dst)+n+2]
 }
 
