@@ -1,8 +1,12 @@
 package weir
 
 import (
+	"reflect"
+	"unsafe"
+
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
@@ -76,6 +80,7 @@ type folder[K comparable, T, A, U any] struct {
 	result func(K, A) U
 	atEnd  bool
 	walk   walk
+	find   func(hash uint64, key string) unsafe.Pointer // of value; see table.InPlace
 }
 
 // Process implements Processor.
@@ -90,6 +95,45 @@ func (f *folder[K, T, A, U]) Process(c *Ctx[K], v T, out *Collector[U]) error {
 		out.Emit(f.result(c.Key(), a))
 	}
 	return nil
+}
+
+// updatesInPlace implements inPlaceUpdater. It is true for keys that are strings and accumulators
+// without pointers.
+func (f *folder[K, T, A, U]) updatesInPlace() bool {
+	if reflect.TypeFor[K]().Kind() == reflect.String {
+		f.find = table.InPlace(f.value)
+	}
+	return f.find != nil
+}
+
+// updateInPlace implements inPlaceUpdater.
+func (f *folder[K, T, A, U]) updateInPlace(r *keyedProcessor[K, T, U], b *stream.Batch[T], from, to int) int {
+	if unsafe.Sizeof(*new(K)) != unsafe.Sizeof("") {
+		return from // the compiler then leaves the rest out for most other keys
+	}
+	for i := from; i < to; i++ {
+		enter(&r.chained)
+		if b.Times != nil {
+			r.rt.Time = b.Times[i]
+		}
+		v, hash := &b.Values[i], b.Hashes[i]
+		k := r.key(*v)
+		if !r.cursor.Note(hash, k) {
+			return i
+		}
+		a := (*A)(f.find(hash, *(*string)(unsafe.Pointer(&k))))
+		if a == nil {
+			return i
+		}
+		*a = f.f(*a, *v)
+		if !f.atEnd {
+			r.out.Emit(f.result(k, *a))
+		}
+		if r.rt.Attention.Load() {
+			return i + 1
+		}
+	}
+	return to
 }
 
 // WalkAtEnd emits the result of each key, if AtEnd was given. It is exported for weirtest.

@@ -1,8 +1,10 @@
 package weir
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,5 +87,51 @@ func TestFoldEmptiesMap(t *testing.T) {
 	}, []int{2}, nil)
 	if all := got.sorted(); !slices.Equal(all, slices.Repeat([]int{1}, 10)) {
 		t.Errorf("got %v, want ten times 1", all)
+	}
+}
+
+// TestFoldWithStringKeys: a Fold that changes most accumulators in place emits each running sum once,
+// with its own key, also across restores and rescales.
+func TestFoldWithStringKeys(t *testing.T) {
+	const n, keys = 20_000, 50
+	type name string
+	keyOf := func(i uint64) name { return name(strings.Repeat("k", int(i%keys)) + "\x00"[:i%keys%3/2]) }
+	for scenario, sc := range scenarios {
+		var got basket[string]
+		runJob(t, func(env *Env) error {
+			env.From("numbers", held[uint64]{numbers(n), len(sc.checkpoints)}).KeyBy(keyOf).
+				Fold("count", 0, func(count int, _ uint64) int { return count + 1 },
+					func(k name, count int) string { return fmt.Sprintf("%q %d", k, count) }).
+				To("basket", &got)
+			return nil
+		}, sc.parallelism, sc.checkpoints)
+		var want []string
+		for i := range uint64(n) {
+			want = append(want, fmt.Sprintf("%q %d", keyOf(i), i/keys+1))
+		}
+		if slices.Sort(want); !slices.Equal(got.sorted(), want) {
+			t.Errorf("%s: the %d results differ from the %d running counts", scenario, len(got.sorted()), n)
+		}
+	}
+}
+
+// TestFoldReportsKey: a panic in a Fold names the key of its record, also if the accumulator is
+// changed in place.
+func TestFoldReportsKey(t *testing.T) {
+	build := func(env *Env) error {
+		env.Set("restart-strategy.type", "none")
+		env.From("numbers", numbers(100), Parallelism(1)).KeyBy(func(i uint64) string { return fmt.Sprint("customer-", i%10) }).
+			Fold("sum", 0, func(sum int, i uint64) int {
+				if i == 53 {
+					panic("hot")
+				}
+				return sum + 1
+			}, func(_ string, sum int) int { return sum }, AtEnd).Print()
+		return nil
+	}
+	var stdout, stderr strings.Builder
+	run(t.Context(), build, nil, nil, func(string) string { return "" }, &stdout, &stderr)
+	if text := stderr.String(); !strings.Contains(text, `operator "sum"`) || !strings.Contains(text, "key customer-3 ") {
+		t.Errorf("stderr is %q", text)
 	}
 }

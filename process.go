@@ -131,6 +131,9 @@ func declareKeyedOn[K comparable, T, B any](e *Env, id identity, o options, from
 			if w, ok := p.(operator.PaneWarmer[T]); ok {
 				r.panes = w.WarmPanes
 			}
+			if f, ok := p.(inPlaceUpdater[K, T, B]); ok && f.updatesInPlace() {
+				r.inPlace = f
+			}
 			task.InSome(l, r)
 			linkHooks(l, p, r.cursor, r.out)
 		},
@@ -213,6 +216,16 @@ type keyedProcessor[K comparable, T, B any] struct {
 	p      Processor[K, T, B]
 	panes  func(hashes []uint64, times []int64, values []T) // of p if it is an operator.PaneWarmer, or nil
 	out    *operator.Collector[B]
+
+	inPlace inPlaceUpdater[K, T, B] // p, if it has a faster way for most records, or nil
+}
+
+// inPlaceUpdater is a Processor that can take most records without a call of Process.
+type inPlaceUpdater[K comparable, T, B any] interface {
+	// updatesInPlace prepares updateInPlace, and reports whether the operator's types allow it.
+	updatesInPlace() bool
+	// updateInPlace is ReceiveSome, but also stops before a record that needs Process.
+	updateInPlace(r *keyedProcessor[K, T, B], b *stream.Batch[T], from, to int) (next int)
 }
 
 // Prefetch is called by the exchange; see operator.KeyCursor.Prefetch.
@@ -241,6 +254,13 @@ func warm[K comparable, T any](r chained, cursor *operator.KeyCursor[K], key fun
 // ReceiveSome implements exchange.SomeReceiver.
 func (r *keyedProcessor[K, T, B]) ReceiveSome(b *stream.Batch[T], from, to int) int {
 	for i := from; i < to; i++ {
+		if r.inPlace != nil {
+			next := r.inPlace.updateInPlace(r, b, i, to)
+			if next == to || next > i && r.rt.Attention.Load() {
+				return next
+			}
+			i = next
+		}
 		enter(&r.chained)
 		if b.Times != nil {
 			r.rt.Time = b.Times[i]

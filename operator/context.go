@@ -244,6 +244,15 @@ func (c *KeyCursor[K]) Set(hash uint64, k K) bool {
 	return true
 }
 
+// Note makes k the key of Ctx and of the report of a failure, for a caller that finds the key's state
+// without the store's current key. If it returns false, the key is due for a check, and the caller
+// must use Set.
+func (c *KeyCursor[K]) Note(hash uint64, k K) bool {
+	c.ctx.key, c.hash = k, hash
+	c.left--
+	return c.left >= 0
+}
+
 func (c *KeyCursor[K]) check(hash uint64, k K) bool {
 	uid := c.ctx.setup.o.UID
 	if t := c.ctx.rt.Tracer; t != nil {

@@ -1,7 +1,9 @@
 package table
 
 import (
+	"encoding/binary"
 	"fmt"
+	"strings"
 	"unsafe"
 
 	"github.com/weirstream/weir/statebackend"
@@ -103,15 +105,68 @@ func (t *tbl[V]) bytesGetter() func() unsafe.Pointer {
 	return func() unsafe.Pointer {
 		hash := s.hash
 		if segs := t.dirs[s.bundleOf(hash)].segs; len(segs) > 0 {
-			g, want := segs[int(hash>>dirShift)&(len(segs)-1)], hash&hashMask|flagUsed
-			for i := hash & g.mask; g.slots[i].meta != 0; i = (i + 1) & g.mask {
-				if sl := &g.slots[i]; sl.meta&(hashMask|flagUsed|flagGone) == want && string(g.keyOf(sl)) == string(s.enc) {
-					return t.found(g, int(i), sl)
-				}
+			g := segs[int(hash>>dirShift)&(len(segs)-1)]
+			at := g.seek(hash, t.takeDistance(hash))
+			if sl := &g.slots[at]; sl.meta != 0 && string(g.keyOf(sl)) == string(s.enc) {
+				return t.found(g, at, sl)
 			}
 		}
 		return t.get()
 	}
+}
+
+// Finder implements Cells. Its function finds only dirty slots: a clean one may be frozen, so that
+// its value must be copied before it changes.
+//
+//go:noinline
+func (t *tbl[V]) Finder() func(hash uint64, key string) unsafe.Pointer {
+	if t.ttl > 0 {
+		return nil
+	}
+	s := t.s
+	return func(hash uint64, key string) unsafe.Pointer {
+		b := s.bundleOf(hash)
+		if uint(b) >= uint(len(t.dirs)) || len(t.dirs[b].segs) == 0 {
+			return nil
+		}
+		segs := t.dirs[b].segs
+		g := segs[int(hash>>dirShift)&(len(segs)-1)]
+		at := g.seek(hash, t.takeDistance(hash))
+		sl := &g.slots[at]
+		if sl.meta == 0 || !hasBit(g.dirty, at) || int(uint32(sl.key)) != len(key)+stringEnd {
+			return nil
+		}
+		if s.evicts {
+			sl.meta |= flagRef
+		}
+		t.unused = 0 // the table is in use, although the current key does not show it
+		if !encodes(unsafe.Pointer(&g.slab[sl.key>>32]), key) {
+			return nil
+		}
+		return unsafe.Pointer(&sl.val)
+	}
+}
+
+// stringEnd is the number of bytes that end the encoding of a string key.
+const stringEnd = 2
+
+// encodes reports whether the len(key) bytes at enc are the encoding of key without its end. It
+// returns false for a key with a zero byte, which is escaped in the encoding. The usual lengths are
+// compared as three words that may overlap, because a loop would be mispredicted if lengths vary.
+func encodes(enc unsafe.Pointer, key string) bool {
+	n := len(key)
+	if n < 8 || n > 24 {
+		return unsafe.String((*byte)(enc), n) == key && strings.IndexByte(key, 0) < 0
+	}
+	const ones, tops = 0x0101010101010101, 0x8080808080808080
+	p := unsafe.Pointer(unsafe.StringData(key))
+	first, middle, last := wordAt(p, 0), wordAt(p, n>>1-4), wordAt(p, n-8)
+	zeros := ((first-ones)&^first | (middle-ones)&^middle | (last-ones)&^last) & tops
+	return zeros|(first^wordAt(enc, 0))|(middle^wordAt(enc, n>>1-4))|(last^wordAt(enc, n-8)) == 0
+}
+
+func wordAt(p unsafe.Pointer, at int) uint64 {
+	return binary.LittleEndian.Uint64((*[8]byte)(unsafe.Add(p, at))[:])
 }
 
 // found makes slot at of g, which has a value, the located one.

@@ -15,6 +15,8 @@ type Cells interface {
 	// Access returns a function that returns the current key's value, or nil: a method of a generic type
 	// would take two calls. w is where that function notes a value that may be written without Set.
 	Access() (get func() unsafe.Pointer, w *writable)
+	// Finder returns the function of InPlace, or nil.
+	Finder() func(hash uint64, key string) unsafe.Pointer
 	// Set returns the place of the current key's value. The caller must write the value immediately.
 	Set() unsafe.Pointer
 	// Clear removes the current key's value.

@@ -31,6 +31,7 @@
 //	slots of timers       the next one's load while a timer fires      q5: 1.1                          timerwarm.go
 //	values in slots       small values need no encoding                count: 1.7                       cells.go
 //	getters, writable     Get and Set take three calls, not six        count: 1.1; words: none          cells.go
+//	InPlace               Fold neither encodes nor selects a string    orders by customer: 1.15         cells.go
 //	small maps            a map is one value, which Prefetch can load  maps: 1.6, in 0.6 of the memory  smallmap.go
 //	Ahead, FetchAhead     slow reads of cold keys overlap              ColdInSlowStore: 2.3; none if    ahead.go
 //	                                                                   the files are in the OS's cache

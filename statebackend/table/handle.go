@@ -45,6 +45,19 @@ func NewValue[V any](s *Store, d statebackend.Descriptor, c codec.Codec[V]) (v *
 	return v, err
 }
 
+// InPlace returns a function that finds the value of a string key in v, for a caller that changes the
+// value where it is. That saves encoding the key, making it the current key, and the calls of Get and
+// Set. The value may be used until any other use of the store. The function returns nil if a change
+// needs more than that, and the caller must then use Get and Set.
+//
+// The keys of the store must be strings. InPlace returns nil if values are not in slots, or expire.
+func InPlace[V any](v *Value[V]) func(hash uint64, key string) unsafe.Pointer {
+	if v.cells == nil {
+		return nil
+	}
+	return v.cells.Finder()
+}
+
 // maxInline is the size of the largest value kept in a slot: one cache line.
 const maxInline = 64
 

@@ -145,6 +145,17 @@ func (g *segment[V]) findBytes(hash uint64, key []byte, kind uint64) (at int, ok
 	}
 }
 
+// seek returns the first slot that has a value and the hash, or an empty slot. It begins that distance
+// after the hash's first slot, so an empty slot does not prove that the key is missing.
+func (g *segment[V]) seek(hash, distance uint64) int {
+	want := hash&hashMask | flagUsed
+	for i := hash + distance; ; i++ {
+		if meta := g.slots[i&g.mask].meta; meta&(hashMask|flagUsed|flagGone) == want || meta == 0 {
+			return int(i & g.mask)
+		}
+	}
+}
+
 // vacant returns the empty slot for a key that is not in the segment.
 func (g *segment[V]) vacant(hash uint64) int {
 	i := g.home(hash)

@@ -31,6 +31,9 @@ type tbl[V any] struct {
 	writable writable // of Cells
 
 	unused int // moving average of how many records do not use the table; see warm.go
+	// distances has, by the low byte of a hash, how far from its first slot Prefetch has found the hash.
+	// It saves the record a second search, whose end the CPU can't predict.
+	distances [256]uint8
 
 	loops int // number of running loops over lists or keys, whose bytes must not be overwritten
 

@@ -84,37 +84,81 @@ func (t *tbl[V]) prefetch(later, soon []uint64, at []int64) {
 		}
 	}
 	t.prefetchSlots(later, at)
-	if !t.words || t.hooks.ref != nil {
+	switch {
+	case t.hooks.ref != nil || !t.words && at != nil:
 		t.prefetchSlabs(soon, at)
+	case !t.words:
+		t.prefetchKeys(soon)
 	}
 }
 
 // prefetchSlots loads, for each hash, the line in which its search begins, the next line, and the dirty bit.
 func (t *tbl[V]) prefetchSlots(hashes []uint64, at []int64) {
-	l, n := &t.s.lines.at, 0
-	dirs, shift, first := t.dirs, 48+t.s.shift&15, t.s.first
-	for i, h := range hashes {
-		b := int(h>>shift) - first
-		if uint(b) >= uint(len(dirs)) || len(dirs[b].segs) == 0 {
-			continue
+	const linesOfHash = 4
+	l := &t.s.lines.at
+	for from := 0; from < len(hashes); from += len(l) / linesOfHash {
+		// The inner loop has no call, so that its variables stay in registers.
+		dirs, shift, first, n := t.dirs, 48+t.s.shift&15, t.s.first, 0
+		for i, to := from, min(len(hashes), from+len(l)/linesOfHash); i < to; i++ {
+			h := hashes[i]
+			b := int(h>>shift) - first
+			if uint(b) >= uint(len(dirs)) || len(dirs[b].segs) == 0 {
+				continue
+			}
+			if at != nil {
+				h = mixHash(h, mixTime(at[i]))
+			}
+			segs := dirs[b].segs
+			g := segs[int(h>>dirShift)&(len(segs)-1)]
+			place := uintptr(h & g.mask)
+			next := (*[linesOfHash]uintptr)(unsafe.Pointer(&l[n&(len(l)-1)]))
+			next[0] = addressOf(g.slots) + place*unsafe.Sizeof(slot[V]{})
+			next[1] = next[0] + cacheLine
+			next[2] = addressOf(g.dirty) + place/8
+			if n += 3; t.ttl > 0 {
+				next[3] = addressOf(g.written) + place*8
+				n++
+			}
 		}
-		if at != nil {
-			h = mixHash(h, mixTime(at[i]))
-		}
-		g := dirs[b].segment(h)
-		if n > len(l)-4 {
-			host.Prefetch(l, n)
-			n = 0
-		}
-		i := h & g.mask
-		sl, next := uintptr(unsafe.Pointer(&g.slots[i])), (*[4]uintptr)(l[n:])
-		next[0], next[1], next[2] = sl, sl+cacheLine, uintptr(unsafe.Pointer(&g.dirty[i>>6]))
-		if n += 3; t.ttl > 0 {
-			next[3] = uintptr(unsafe.Pointer(&g.written[i]))
-			n++
-		}
+		host.Prefetch(l, n)
 	}
-	host.Prefetch(l, n)
+}
+
+// addressOf returns the address of the first element of s.
+func addressOf[E any](s []E) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(s))) }
+
+// prefetchKeys is prefetchSlabs for a table whose slab has only keys. It loads the first and the last
+// line of each, and notes the distance of its slot for takeDistance.
+func (t *tbl[V]) prefetchKeys(hashes []uint64) {
+	const linesOfHash = 2
+	l := &t.s.lines.at
+	for ; len(hashes) > 0; hashes = hashes[min(len(hashes), len(l)/linesOfHash):] {
+		dirs, shift, first, n := t.dirs, 48+t.s.shift&15, t.s.first, 0
+		for _, h := range hashes[:min(len(hashes), len(l)/linesOfHash)] {
+			b := int(h>>shift) - first
+			if uint(b) >= uint(len(dirs)) || len(dirs[b].segs) == 0 {
+				continue
+			}
+			segs := dirs[b].segs
+			g := segs[int(h>>dirShift)&(len(segs)-1)]
+			at := g.seek(h, 0)
+			sl := &g.slots[at]
+			t.distances[uint8(h)] = uint8((uint64(at) - h) & g.mask)
+			key := addressOf(g.slab) + uintptr(sl.key>>32)
+			l[n&(len(l)-1)], l[(n+1)&(len(l)-1)] = key, key+uintptr(uint32(sl.key))-1
+			n += linesOfHash
+		}
+		host.Prefetch(l, n)
+	}
+}
+
+// takeDistance returns the distance that prefetchKeys has noted for a hash, or 0. The distance may be
+// that of another hash, or from before the slots have moved. A search then fails, and the caller
+// repeats it from the first slot.
+func (t *tbl[V]) takeDistance(hash uint64) uint64 {
+	distance := t.distances[uint8(hash)]
+	t.distances[uint8(hash)] = 0
+	return uint64(distance)
 }
 
 func (t *tbl[V]) prefetchSlabs(hashes []uint64, at []int64) {
