@@ -88,16 +88,35 @@ func (a *timeAssigner[T]) Receive(v T) {
 // ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
 // after a record that has raised Runtime.Attention, and returns how many it has taken.
 func (a *timeAssigner[T]) ReceiveAll(values []T) (taken int) {
-	rt := a.keeper.rt
+	k := a.keeper
+	rt := k.rt
 	given, caller := rt.Time, rt.Operator
+	// The records of a batch are of one split. So after stamp has found and woken that split for the first
+	// record, the loop stamps the others itself, unless they need a generator or have another kind of time.
+	var split *splitTime
 	for i := range values {
 		v := &values[i]
-		a.stamp(v)
-		if a.byRef == nil {
-			a.out.Emit(*v)
+		if split != nil {
+			rt.Operator = k.op
+			rt.Time = operator.EventMillis(a.at.instant(*v))
+			split.records++
+			if rt.Time > k.farthest {
+				k.ahead.Add(1)
+			} else {
+				split.latest = max(split.latest, rt.Time)
+			}
+		} else if a.stamp(v); a.at.instant != nil && k.bound >= 0 {
+			split = &k.splits[rt.Split]
 		}
-		for _, r := range a.byRef {
-			r.ReceiveRef(v)
+		switch len(a.byRef) {
+		case 0:
+			a.out.Emit(*v)
+		case 1:
+			a.byRef[0].ReceiveRef(v)
+		default:
+			for _, r := range a.byRef {
+				r.ReceiveRef(v)
+			}
 		}
 		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
 			return i + 1

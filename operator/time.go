@@ -14,13 +14,14 @@ func EventTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 // million years) become its lowest or highest value.
 func EventMillis(at time.Time) int64 {
 	const limit = math.MaxInt64 / 1000
-	switch s := at.Unix(); {
+	s := at.Unix()
+	switch {
 	case s >= limit:
 		return math.MaxInt64
 	case s <= -limit:
 		return NoTime + 1
 	}
-	return at.UnixMilli()
+	return s*1000 + int64(uint32(at.Nanosecond())/1e6)
 }
 
 // ActiveSplit is a split that a reader has not yet read to its end.

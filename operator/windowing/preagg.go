@@ -1,6 +1,7 @@
 package windowing
 
 import (
+	"encoding/binary"
 	"hash/maphash"
 	"math"
 	"math/bits"
@@ -57,7 +58,9 @@ type PreAggregator[K comparable, T, A any] struct {
 	seed maphash.Seed
 	out  *operator.Collector[Partial[K, A]]
 
-	integers bool // the keys are integers
+	integers bool      // the keys are integers
+	strings  bool      // the keys are strings
+	salt     [2]uint64 // random, so that nobody can choose short strings whose hashes collide
 
 	watermark int64 // last watermark that was sent to consumers
 	slice     window.Span
@@ -84,6 +87,7 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 	}
 	kind := reflect.TypeFor[K]().Kind()
 	o.integers = kind >= reflect.Int && kind <= reflect.Uint64
+	o.strings, o.salt = kind == reflect.String, [2]uint64{maphash.String(o.seed, "0"), maphash.String(o.seed, "1")}
 	if rt.Careful { // each partial has one record, until Flush finds that the replay has ended
 		o.resting = math.MaxInt
 	}
@@ -156,11 +160,30 @@ func (o *PreAggregator[K, T, A]) hash(key K, end int64) uint32 {
 		h = uint64(*(*uint8)(p))
 	case unsafe.Sizeof(key) == 8 && o.integers:
 		h = *(*uint64)(p)
+	case unsafe.Sizeof(key) == unsafe.Sizeof("") && o.strings && len(*(*string)(p)) <= 16:
+		h = hashShort(*(*string)(p), o.salt[0], o.salt[1])
 	default:
 		h = maphash.Comparable(o.seed, key)
 	}
 	high, low := bits.Mul64(h^uint64(end)*odd, odd)
 	return uint32((high ^ low) * odd >> 32)
+}
+
+// hashShort returns a hash of s, which has at most 16 bytes. It spares the three calls that
+// maphash needs for a key of any type.
+func hashShort(s string, salt0, salt1 uint64) uint64 {
+	b, n := unsafe.Slice(unsafe.StringData(s), len(s)), len(s)
+	var first, last uint64 // together they have all bytes of s
+	switch {
+	case n >= 8:
+		first, last = binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[n-8:])
+	case n >= 4:
+		first, last = uint64(binary.LittleEndian.Uint32(b)), uint64(binary.LittleEndian.Uint32(b[n-4:]))
+	case n > 0:
+		first, last = uint64(b[0])|uint64(b[n/2])<<8, uint64(b[n-1])
+	}
+	high, low := bits.Mul64(first^salt0, last^salt1)
+	return high ^ low + uint64(n)
 }
 
 // full makes room in the table: it enlarges the index or, at the largest size, emits all

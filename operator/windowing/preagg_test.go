@@ -226,6 +226,30 @@ type kept[K, A any] struct{ out []windowing.Partial[K, A] }
 
 func (k *kept[K, A]) Receive(v windowing.Partial[K, A]) { k.out = append(k.out, v) }
 
+// TestStringKeys: strings of each length get one partial each, also if they differ in only one byte.
+func TestStringKeys(t *testing.T) {
+	rt, to := &operator.Runtime{Time: 5}, &kept[string, int]{}
+	count := windowing.Aggregate[string, int]{First: func(string) int { return 1 }, Add: func(n int, _ string) int { return n + 1 }}
+	o := windowing.NewPreAggregator(rt, 0, plan(window.Tumbling(10*ms)), count, weir.Self[string],
+		func(k string) int { return len(k) }, operator.NewCollector[windowing.Partial[string, int]](rt, 0, to))
+	var keys []string
+	for n := range 40 {
+		keys = append(keys, strings.Repeat("a", n))
+		for i := range n {
+			keys = append(keys, strings.Repeat("a", i)+"b"+strings.Repeat("a", n-i-1))
+		}
+	}
+	for _, k := range slices.Concat(keys, keys, keys) {
+		o.Receive(strings.Clone(k))
+	}
+	if err := o.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.EqualFunc(to.out, keys, func(p windowing.Partial[string, int], k string) bool { return p.Key == k && p.Acc == 3 }) {
+		t.Errorf("%d partials are not those of %d keys with three records each", len(to.out), len(keys))
+	}
+}
+
 // TestLargeKeys: the table holds only a few large keys.
 func TestLargeKeys(t *testing.T) {
 	rt, to := &operator.Runtime{Time: 5}, &kept[string, int]{}
