@@ -15,6 +15,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weirstream/weir/connectors/internal/rowtype"
+	"github.com/weirstream/weir/internal/parquetcheck"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -116,9 +117,8 @@ func (k *footer) open(r *reading) (f *parquet.File, err error) {
 			return nil, err
 		}
 	}
-	seeks := *r.place() > 0 // the page index only helps to find a row within a row group
-	if f = last.file; f == nil || seeks || last.of != k.of || !bytes.Equal(last.tail, k.tail) {
-		f, err = parquet.OpenFile(k, cur.size, parquet.SkipBloomFilters(true), parquet.SkipPageIndex(!seeks))
+	if f = last.file; f == nil || last.of != k.of || !bytes.Equal(last.tail, k.tail) {
+		f, err = parquetcheck.Open(k, cur.size)
 	}
 	if cur.end < cur.size {
 		k.file = f

@@ -126,7 +126,7 @@ const policy = `
 	# The import writes the state of joins, and hands the positions of sources to their enumerators.
 	operator/joining < internal/flink/convert;
 	internal/dynamic, internal/snapshot/position, savepoint, operator/windowing < internal/snapshot/tables < cmd/weir;
-	NONE < internal/parquetcheck < connectors, internal/snapshot/tables;
+	NONE < internal/snappy < internal/parquetcheck < connectors, internal/snapshot/tables;
 	NONE < internal/snapshot/handover < connectors, internal/flink/convert;
 	# The formats of splits, so that snapshots are shown and edited without the connectors' clients.
 	NONE < connectors/persisted < internal/snapshot/position;

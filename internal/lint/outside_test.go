@@ -36,7 +36,7 @@ var outside = map[string][]string{
 	"github.com/bufbuild/protocompile": {"connectors"}, // schema registries return .proto files as text
 	"github.com/jszwec/csvutil":        {"connectors"},
 	"github.com/parquet-go/parquet-go": {"connectors", "internal/snapshot/tables", "internal/parquetcheck"},
-	"github.com/klauspost/compress":    {"connectors", "internal/snapshot/extsort", "internal/flink/sst"},
+	"github.com/klauspost/compress":    {"connectors", "internal/snapshot/extsort", "internal/flink/sst", "internal/snappy"},
 	"golang.org/x/text":                {"connectors"}, // files in UTF-16 and code pages
 
 	// Object stores: each client is used by its store.

@@ -6,12 +6,29 @@ package parquetcheck
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/parquet-go/parquet-go"
+	codec "github.com/parquet-go/parquet-go/compress/snappy"
 	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/weirstream/weir/internal/snappy"
 )
+
+// Open opens a file, and reads only its footer. The library reads the offset index of a column chunk
+// when it is needed.
+func Open(r io.ReaderAt, size int64) (*parquet.File, error) {
+	return parquet.OpenFile(r, size, parquet.SkipBloomFilters(true), parquet.SkipPageIndex(true),
+		parquet.FileCompressionCodecs(&snappyCodec{}))
+}
+
+// snappyCodec is the library's codec with a faster decoder.
+type snappyCodec struct{ codec.Codec }
+
+// Decode implements compress.Codec.
+func (*snappyCodec) Decode(dst, src []byte) ([]byte, error) { return snappy.Decode(dst, src) }
 
 // Columns returns an error if one of the columns of f that are in read can't be decoded exactly.
 //
