@@ -188,7 +188,7 @@ type fillerFor[F any] struct {
 func (f *fillerFor[F]) setDictionary(d parquet.Dictionary) bool {
 	clear(f.dictionary)
 	f.dictionary = slices.Grow(f.dictionary[:0], d.Len())[:d.Len()]
-	return d.Len() == 0 || f.convert(f.dictionary, d.Page().Data(), 0)
+	return d.Len() == 0 || f.convert(cellsOf(f.dictionary), d.Page().Data(), 0)
 }
 
 func (f *fillerFor[F]) fill(dst cells, levels []byte, page parquet.Page, from, to int) bool {
@@ -196,35 +196,31 @@ func (f *fillerFor[F]) fill(dst cells, levels []byte, page parquet.Page, from, t
 		return true
 	}
 	data := page.Data()
-	f.values = slices.Grow(f.values[:0], to-from)
-	values := f.values[:to-from]
-	switch {
-	case page.Dictionary() == nil:
-		if !f.convert(values, data, from) {
-			return false
-		}
-	case levels == nil && !f.pointer:
-		for i, index := range data.Int32()[from:to] {
-			*cell[F](dst, i) = f.dictionary[index]
-		}
-		return true
-	default:
-		for i, index := range data.Int32()[from:to] {
-			values[i] = f.dictionary[index]
-		}
+	if levels == nil && !f.pointer {
+		return f.set(dst, page, data, from)
 	}
-	f.spread(dst, levels, values)
+	f.values = slices.Grow(f.values[:0], to-from)[:to-from]
+	if !f.set(cellsOf(f.values), page, data, from) {
+		return false
+	}
+	f.spread(dst, levels, f.values)
+	return true
+}
+
+// set sets dst, whose cells have the memory layout of F, to the values of page from index from on.
+func (f *fillerFor[F]) set(dst cells, page parquet.Page, data encoding.Values, from int) bool {
+	if page.Dictionary() == nil {
+		return f.convert(dst, data, from)
+	}
+	dictionary := f.dictionary
+	for i, index := range data.Int32()[from:][:dst.len] {
+		*cell[F](dst, i) = dictionary[index]
+	}
 	return true
 }
 
 // spread sets the cells that are not null to values.
 func (f *fillerFor[F]) spread(dst cells, levels []byte, values []F) {
-	if levels == nil && !f.pointer {
-		for i, v := range values {
-			*cell[F](dst, i) = v
-		}
-		return
-	}
 	next := 0
 	for i := range dst.len {
 		if levels != nil && levels[i] != 1 {

@@ -10,9 +10,9 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// converter sets dst to the values of src that begin at index from, as a setter would. It returns
-// false if the setter may refuse one of them.
-type converter[F any] func(dst []F, src encoding.Values, from int) bool
+// converter sets dst, whose cells have the memory layout of F, to the values of src that begin at
+// index from, as a setter would. It returns false if the setter may refuse one of them.
+type converter[F any] func(dst cells, src encoding.Values, from int) bool
 
 // fillerOf returns the filler for a column and a field for which setterOf has a setter. The field has
 // the type goType, or points to it. It returns nil for rare types and conversions.
@@ -25,9 +25,9 @@ func fillerOf(field, column parquet.Type, goType reflect.Type, pointer bool) fil
 	case goType == timeType:
 		return newFiller(converterOfTimes(unitOf(field), column), pointer)
 	case to == reflect.String && from == parquet.ByteArray && text:
-		return newFiller(convertStrings, pointer)
+		return newFiller[string](convertStrings, pointer)
 	case to == reflect.Bool && from == parquet.Boolean:
-		return newFiller(convertBooleans, pointer)
+		return newFiller[bool](convertBooleans, pointer)
 	case to == reflect.Float64 && from == parquet.Double:
 		return newFiller(converterOfFloats[float64]((*encoding.Values).Double), pointer)
 	case to == reflect.Float64 && from == parquet.Float:
@@ -76,35 +76,38 @@ func newFiller[F any](convert converter[F], pointer bool) filler {
 // own. An operator that keeps one of them keeps all in memory.
 const sharedText = 512
 
-func convertStrings(dst []string, src encoding.Values, from int) bool {
+func convertStrings(dst cells, src encoding.Values, from int) bool {
 	data, offsets := src.ByteArray()
-	offsets = offsets[from : from+len(dst)+1]
-	for i := 0; i < len(dst); {
-		begin, end := offsets[i], i+1
-		for end < len(dst) && offsets[end+1]-begin <= sharedText {
+	offsets = offsets[from : from+dst.len+1]
+	for i := 0; i < dst.len; {
+		// The block has at least one string, however long.
+		begin, end := offsets[i], i+2
+		for end < len(offsets) && offsets[end]-begin <= sharedText {
 			end++
 		}
-		text := string(data[begin:offsets[end]])
-		for ; i < end; i++ {
-			dst[i] = text[offsets[i]-begin : offsets[i+1]-begin]
+		text, at := string(data[begin:offsets[end-1]]), uint32(0)
+		for _, next := range offsets[i+1 : end] {
+			*cell[string](dst, i) = text[at : next-begin]
+			at = next - begin
+			i++
 		}
 	}
 	return true
 }
 
-func convertBooleans(dst []bool, src encoding.Values, from int) bool {
+func convertBooleans(dst cells, src encoding.Values, from int) bool {
 	bits := src.Boolean()
-	for i := range dst {
+	for i := range dst.len {
 		at := uint(from + i)
-		dst[i] = bits[at/8]>>(at%8)&1 != 0
+		*cell[bool](dst, i) = bits[at/8]>>(at%8)&1 != 0
 	}
 	return true
 }
 
 func converterOfFloats[F, V float32 | float64](values func(*encoding.Values) []V) converter[F] {
-	return func(dst []F, src encoding.Values, from int) bool {
-		for i, v := range values(&src)[from:][:len(dst)] {
-			dst[i] = F(v)
+	return func(dst cells, src encoding.Values, from int) bool {
+		for i, v := range values(&src)[from:][:dst.len] {
+			*cell[F](dst, i) = F(v)
 		}
 		return true
 	}
@@ -126,9 +129,9 @@ func converterOfSigned[F signedInteger](field, column parquet.Type) converter[F]
 	switch {
 	case !integerOf(column).signed && !sameUnit && !decimal:
 	case column.Kind() == parquet.Int32:
-		return func(dst []F, src encoding.Values, from int) bool { return narrow(dst, src.Int32()[from:]) }
+		return func(dst cells, src encoding.Values, from int) bool { return narrow[F](dst, src.Int32()[from:]) }
 	case column.Kind() == parquet.Int64:
-		return func(dst []F, src encoding.Values, from int) bool { return narrow(dst, src.Int64()[from:]) }
+		return func(dst cells, src encoding.Values, from int) bool { return narrow[F](dst, src.Int64()[from:]) }
 	case column.Kind() == parquet.FixedLenByteArray && decimal:
 		return convertDecimals[F]
 	}
@@ -139,29 +142,29 @@ func converterOfUnsigned[F unsignedInteger](column parquet.Type) converter[F] {
 	switch c := integerOf(column); {
 	case c.bits == 0 || c.signed:
 	case column.Kind() == parquet.Int32:
-		return func(dst []F, src encoding.Values, from int) bool { return narrow(dst, src.Uint32()[from:]) }
+		return func(dst cells, src encoding.Values, from int) bool { return narrow[F](dst, src.Uint32()[from:]) }
 	case column.Kind() == parquet.Int64:
-		return func(dst []F, src encoding.Values, from int) bool { return narrow(dst, src.Uint64()[from:]) }
+		return func(dst cells, src encoding.Values, from int) bool { return narrow[F](dst, src.Uint64()[from:]) }
 	}
 	return nil
 }
 
 // narrow sets dst to the first values of src, and reports whether all fit. Either both types are
 // signed, or neither.
-func narrow[F, V signedInteger | unsignedInteger](dst []F, src []V) bool {
-	for i, v := range src[:len(dst)] {
-		if dst[i] = F(v); V(F(v)) != v {
+func narrow[F, V signedInteger | unsignedInteger](dst cells, src []V) bool {
+	for i, v := range src[:dst.len] {
+		if *cell[F](dst, i) = F(v); V(F(v)) != v {
 			return false
 		}
 	}
 	return true
 }
 
-func convertDecimals[F signedInteger](dst []F, src encoding.Values, from int) bool {
+func convertDecimals[F signedInteger](dst cells, src encoding.Values, from int) bool {
 	data, size := src.FixedLenByteArray()
-	for i := range dst {
+	for i := range dst.len {
 		n, ok := decimalOf(data[(from+i)*size:][:size])
-		if dst[i] = F(n); !ok || int64(F(n)) != n {
+		if *cell[F](dst, i) = F(n); !ok || int64(F(n)) != n {
 			return false
 		}
 	}
@@ -178,11 +181,11 @@ func converterOfTimes(to time.Duration, column parquet.Type) converter[time.Time
 	case kind == parquet.Int96 && logical(column) == nil && to > 0:
 		return convertInt96
 	case kind == parquet.Int64 && unit > 0:
-		return func(dst []time.Time, src encoding.Values, from int) bool {
+		return func(dst cells, src encoding.Values, from int) bool {
 			return timesIn(dst, src.Int64()[from:], unit, limit)
 		}
 	case kind == parquet.Int32 && unit > 0:
-		return func(dst []time.Time, src encoding.Values, from int) bool {
+		return func(dst cells, src encoding.Values, from int) bool {
 			return timesIn(dst, src.Int32()[from:], unit, limit)
 		}
 	}
@@ -191,20 +194,35 @@ func converterOfTimes(to time.Duration, column parquet.Type) converter[time.Time
 
 // timesIn sets dst to the first times of src, and reports whether all are within limit units of
 // the beginning of 1970.
-func timesIn[V int32 | int64](dst []time.Time, src []V, unit time.Duration, limit int64) bool {
-	for i, v := range src[:len(dst)] {
+func timesIn[V int32 | int64](dst cells, src []V, unit time.Duration, limit int64) bool {
+	src = src[:dst.len]
+	for _, v := range src {
 		if int64(v) > limit || int64(v) < -limit {
 			return false
 		}
-		dst[i] = timeIn(int64(v), unit)
+	}
+	// The compiler does not inline timeIn, so the usual units have their own loops.
+	switch unit {
+	case time.Millisecond:
+		for i, v := range src {
+			*cell[time.Time](dst, i) = time.UnixMilli(int64(v)).UTC()
+		}
+	case time.Microsecond:
+		for i, v := range src {
+			*cell[time.Time](dst, i) = time.UnixMicro(int64(v)).UTC()
+		}
+	default:
+		for i, v := range src {
+			*cell[time.Time](dst, i) = timeIn(int64(v), unit)
+		}
 	}
 	return true
 }
 
-func convertInt96(dst []time.Time, src encoding.Values, from int) bool {
-	for i, v := range src.Int96()[from:][:len(dst)] {
+func convertInt96(dst cells, src encoding.Values, from int) bool {
+	for i, v := range src.Int96()[from:][:dst.len] {
 		var err error
-		if dst[i], err = timeOfInt96(v); err != nil {
+		if *cell[time.Time](dst, i), err = timeOfInt96(v); err != nil {
 			return false
 		}
 	}
