@@ -65,6 +65,7 @@ type parquetRows[T any] struct {
 // groupAt is a row group with the rows [first, end) of its file.
 type groupAt struct {
 	parquet.RowGroup
+	index      int // among the file's row groups
 	first, end int64
 	sum        checksum // of the range's row groups up to this one
 }
@@ -144,7 +145,7 @@ func groupsOf(f *parquet.File, r *fileRange) ([]groupAt, error) {
 		case total+n < total, n == 0 && slices.ContainsFunc(f.Metadata().RowGroups[i].Columns, hasValues):
 			return nil, fmt.Errorf("row group %d can't have %d rows", i, n)
 		case n > 0:
-			all, stored = append(all, groupAt{RowGroup: g, first: total, end: total + n}), append(stored, &f.Metadata().RowGroups[i])
+			all, stored = append(all, groupAt{RowGroup: g, index: i, first: total, end: total + n}), append(stored, &f.Metadata().RowGroups[i])
 			total += n
 		}
 	}
@@ -187,21 +188,19 @@ func (p *parquetRows[T]) readGroup(dst []T) (n int, err error) {
 		err = p.open(g, true)
 	}
 	if err == nil {
-		n, err = p.records.read(cellsOf(dst))
+		n, err = p.readRows(g, cellsOf(dst))
 	}
 	if errors.Is(err, errUnfit) {
 		clear(dst)
+		n = 0
 		if err = p.open(g, false); err == nil {
-			n, err = p.records.read(cellsOf(dst))
+			n, err = p.readRows(g, cellsOf(dst))
 		}
 	}
 	if err != nil {
 		clear(dst[n:])
 	}
 	p.next += int64(n)
-	if p.next == g.end && (err == nil || errors.Is(err, io.EOF)) {
-		err = p.checkEnd(g)
-	}
 	switch {
 	case err == nil:
 		return n, nil
@@ -217,20 +216,23 @@ func (p *parquetRows[T]) readGroup(dst []T) (n int, err error) {
 
 // open begins to read g at the next row; see recordReader.open.
 func (p *parquetRows[T]) open(g groupAt, fast bool) error {
-	if err := p.records.open(g.RowGroup, p.next-g.first, fast); err != nil {
+	if err := p.records.open(g.index, p.next-g.first, fast); err != nil {
 		return fmt.Errorf("go to row %d: %w", p.next, err)
 	}
 	return nil
 }
 
-// checkEnd is called after the last row that the footer gives to g. It returns io.EOF if no other
-// follows. Such a row would have no number, so a restore would lose it.
-func (p *parquetRows[T]) checkEnd(g groupAt) error {
-	err := p.records.atEnd()
-	if err == nil {
-		return fmt.Errorf("the row group of rows %d to %d has more rows", g.first, g.end)
+// readRows reads the next rows of g, which is open. With the last row that the footer gives to g, it
+// returns io.EOF if no other follows. Such a row would have no number, so a restore would lose it.
+func (p *parquetRows[T]) readRows(g groupAt, dst cells) (int, error) {
+	n, err := p.records.read(dst)
+	if p.next+int64(n) < g.end || err != nil && !errors.Is(err, io.EOF) {
+		return n, err
 	}
-	return err
+	if err = p.records.atEnd(); err == nil {
+		err = fmt.Errorf("the row group of rows %d to %d has more rows", g.first, g.end)
+	}
+	return n, err
 }
 
 // panicked converts a panic into an error. The library panics for some damaged files. t is the

@@ -3,7 +3,6 @@ package file
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"sort"
 	"unsafe"
@@ -18,29 +17,34 @@ import (
 // decoding their pages. This file copies the values of plain columns from decoded pages to the
 // fields of a batch of records. All other columns are left to assemblers.
 
-// errUnfit means that a column has a value that may not fit into its field. Assemblers then read
-// the rest of the row group, so that the error is the setter's and is that of the first such row.
+// errUnfit means that a column has a value that may not fit into its field, or an irregular page.
+// Assemblers then read the rest of the row group, so that the error is the setter's or the
+// library's, and is that of the first such row.
 var errUnfit = errors.New("a value may not fit into its field")
 
 // flatColumn reads a column that is neither nested nor repeated into a field, one page at a time.
 type flatColumn struct {
-	name   string
-	index  int     // among the columns of a row group
+	column *parquet.Column
 	offset uintptr // of the field in a record
 	filler filler
 
-	pages      parquet.Pages      // of the row group that is being read
-	dictionary parquet.Dictionary // the one that filler has converted
-	skip       int64              // rows that come before the first one to read
-	page       parquet.Page
-	left       int    // rows of page that are not read yet
-	levels     []byte // for each of them 1 if it has a value; nil if all have one
-	next       int    // index of the next value of page; nulls have none
+	pages parquetcheck.FlatPages // of the row group that is being read
+	skip  int64                  // rows that come before the first one to read
+	page  parquetcheck.FlatPage
+	left  int // rows of page that are not read yet
+	next  int // index of the next value of page; nulls have none
 }
 
-// open begins to read a row group at one of its rows.
-func (c *flatColumn) open(g parquet.RowGroup, row int64) (err error) {
-	c.pages, c.skip, err = parquetcheck.PagesAt(g.ColumnChunks()[c.index], row)
+// open begins to read a row group of f at one of its rows.
+func (c *flatColumn) open(f *parquet.File, group int, row int64) (err error) {
+	c.skip, err = c.pages.Open(f, group, c.column, row)
+	return unfitIfIrregular(err)
+}
+
+func unfitIfIrregular(err error) error {
+	if errors.Is(err, parquetcheck.ErrIrregular) {
+		return errUnfit
+	}
 	return err
 }
 
@@ -50,7 +54,7 @@ func (c *flatColumn) limit(rows int) (int, error) {
 	if err := c.load(); err != nil {
 		return 0, err
 	}
-	data := c.page.Data()
+	data := &c.page.Values
 	if data.Kind() != encoding.ByteArray {
 		return rows, nil
 	}
@@ -74,7 +78,7 @@ func (c *flatColumn) read(records cells) (n int, err error) {
 		}
 		rows := min(records.len-n, c.left)
 		levels, from, to := c.take(rows)
-		if !c.filler.fill(records.field(c.offset, n, rows), levels, c.page, from, to) {
+		if !c.filler.fill(records.field(c.offset, n, rows), levels, &c.page, from, to) {
 			return n, errUnfit
 		}
 		n += rows
@@ -85,8 +89,8 @@ func (c *flatColumn) read(records cells) (n int, err error) {
 // take moves past rows of the page. It returns their levels, and which values they have.
 func (c *flatColumn) take(rows int) (levels []byte, from, to int) {
 	from, to = c.next, c.next+rows
-	if c.levels != nil {
-		levels, c.levels = c.levels[:rows], c.levels[rows:]
+	if c.page.Levels != nil {
+		levels = c.page.Levels[c.page.Len-c.left:][:rows]
 		to = from + bytes.Count(levels, []byte{1})
 	}
 	c.left, c.next = c.left-rows, to
@@ -96,22 +100,16 @@ func (c *flatColumn) take(rows int) (levels []byte, from, to int) {
 // load reads pages until there is a row to read. It returns io.EOF after the last one.
 func (c *flatColumn) load() (err error) {
 	for c.left == 0 {
-		if err := parquetcheck.NextPage(c.pages, &c.page); err != nil {
-			return err
+		if c.page, err = c.pages.Next(); err != nil {
+			return unfitIfIrregular(err)
 		}
-		c.left, c.levels, c.next = int(c.page.NumRows()), nil, 0
-		nulls := int(c.page.NumNulls())
-		if nulls > 0 {
-			c.levels = c.page.DefinitionLevels()
-		}
-		if have := countValues(c.page.Data()); have < c.left-nulls {
-			return fmt.Errorf("a page of column %q has %d of %d values: %w", c.name, have, c.left-nulls, parquet.ErrCorrupted)
-		}
-		if d := c.page.Dictionary(); d != nil && d != c.dictionary {
-			if c.dictionary = d; !c.filler.setDictionary(d) {
+		if c.page.Dictionary {
+			if !c.filler.setDictionary(&c.page) {
 				return errUnfit
 			}
+			continue
 		}
+		c.left, c.next = c.page.Len, 0
 		skipped := min(c.skip, int64(c.left))
 		c.take(int(skipped))
 		c.skip -= skipped
@@ -119,31 +117,9 @@ func (c *flatColumn) load() (err error) {
 	return nil
 }
 
-// countValues returns the number of values, or for booleans the next multiple of 8.
-func countValues(v encoding.Values) int {
-	data, offsets := v.Data()
-	switch v.Kind() {
-	case encoding.Boolean:
-		return len(data) * 8
-	case encoding.Int32, encoding.Float:
-		return len(data) / 4
-	case encoding.Int64, encoding.Double:
-		return len(data) / 8
-	case encoding.Int96:
-		return len(data) / 12
-	case encoding.FixedLenByteArray:
-		_, size := v.FixedLenByteArray()
-		return len(data) / size
-	}
-	return max(0, len(offsets)-1) // a page of only nulls may have no offset
-}
-
 func (c *flatColumn) close() {
-	if c.pages != nil {
-		parquet.Release(c.page)
-		_ = c.pages.Close() // the file was only read
-		c.pages, c.dictionary, c.page, c.left = nil, nil, nil, 0
-	}
+	c.pages.Close()
+	c.page, c.left = parquetcheck.FlatPage{}, 0
 }
 
 // cells are values at equal distances in memory: the records of a slice, or one field of each.
@@ -171,10 +147,10 @@ func cell[F any](c cells, i int) *F { return (*F)(unsafe.Add(c.first, uintptr(i)
 // may not fit.
 type filler interface {
 	// setDictionary converts the dictionary of the following pages.
-	setDictionary(d parquet.Dictionary) bool
+	setDictionary(d *parquetcheck.FlatPage) bool
 	// fill sets dst, which is zero before, to the values [from, to) of a page. Unless levels is
 	// nil, it leaves out the cells whose level is not 1.
-	fill(dst cells, levels []byte, page parquet.Page, from, to int) bool
+	fill(dst cells, levels []byte, page *parquetcheck.FlatPage, from, to int) bool
 }
 
 // fillerFor is the filler of fields with the memory layout of F, or of pointers to F.
@@ -185,22 +161,21 @@ type fillerFor[F any] struct {
 	values     []F // of one call of fill
 }
 
-func (f *fillerFor[F]) setDictionary(d parquet.Dictionary) bool {
+func (f *fillerFor[F]) setDictionary(d *parquetcheck.FlatPage) bool {
 	clear(f.dictionary)
-	f.dictionary = slices.Grow(f.dictionary[:0], d.Len())[:d.Len()]
-	return d.Len() == 0 || f.convert(cellsOf(f.dictionary), d.Page().Data(), 0)
+	f.dictionary = slices.Grow(f.dictionary[:0], d.Len)[:d.Len]
+	return d.Len == 0 || f.convert(cellsOf(f.dictionary), d.Values, 0)
 }
 
-func (f *fillerFor[F]) fill(dst cells, levels []byte, page parquet.Page, from, to int) bool {
+func (f *fillerFor[F]) fill(dst cells, levels []byte, page *parquetcheck.FlatPage, from, to int) bool {
 	if from == to {
 		return true
 	}
-	data := page.Data()
 	if levels == nil && !f.pointer {
-		return f.set(dst, page, data, from)
+		return f.set(dst, page, from)
 	}
 	f.values = slices.Grow(f.values[:0], to-from)[:to-from]
-	if !f.set(cellsOf(f.values), page, data, from) {
+	if !f.set(cellsOf(f.values), page, from) {
 		return false
 	}
 	f.spread(dst, levels, f.values)
@@ -208,12 +183,12 @@ func (f *fillerFor[F]) fill(dst cells, levels []byte, page parquet.Page, from, t
 }
 
 // set sets dst, whose cells have the memory layout of F, to the values of page from index from on.
-func (f *fillerFor[F]) set(dst cells, page parquet.Page, data encoding.Values, from int) bool {
-	if page.Dictionary() == nil {
-		return f.convert(dst, data, from)
+func (f *fillerFor[F]) set(dst cells, page *parquetcheck.FlatPage, from int) bool {
+	if page.Indexes == nil {
+		return f.convert(dst, page.Values, from)
 	}
 	dictionary := f.dictionary
-	for i, index := range data.Int32()[from:][:dst.len] {
+	for i, index := range page.Indexes[from:][:dst.len] {
 		*cell[F](dst, i) = dictionary[index]
 	}
 	return true

@@ -20,6 +20,7 @@ import (
 	"github.com/parquet-go/parquet-go/compress"
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
 
 	"github.com/weirstream/weir/operator"
 )
@@ -200,8 +201,8 @@ func readValues(t reflect.Type, file []byte, fast bool) (reflect.Value, error) {
 		return all, err
 	}
 	defer r.close()
-	for _, g := range f.RowGroups() {
-		err = r.open(g, 0, fast)
+	for i, g := range f.RowGroups() {
+		err = r.open(i, 0, fast)
 		for left := int(g.NumRows()); left > 0 && err == nil; {
 			rows, n := reflect.MakeSlice(all.Type(), 16, 16), 0
 			n, err = r.read(cells{rows.UnsafePointer(), t.Size(), min(left, 16)})
@@ -332,5 +333,77 @@ func TestDamagedColumns(t *testing.T) {
 		if len(got) != 120 || err == nil && !reflect.DeepEqual(got, want) {
 			t.Errorf("byte %d: %d rows differ from the assemblers' %d", at, len(got), len(want))
 		}
+	}
+}
+
+// TestUnreadColumns: the pages, indexes and filter of a column without a field are not used, not
+// even after a restore.
+func TestUnreadColumns(t *testing.T) {
+	type used struct{ Cents int64 }
+	type stored struct {
+		Agent string
+		Cents int64
+	}
+	var b bytes.Buffer
+	var want []used
+	w := parquet.NewGenericWriter[stored](&b, parquet.PageBufferSize(64), parquet.MaxRowsPerRowGroup(200),
+		parquet.BloomFilters(parquet.SplitBlockFilter(10, "Agent")))
+	for i := range int64(500) {
+		want = append(want, used{i})
+		if _, err := w.Write([]stored{{fmt.Sprint("agent ", i), i}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	file := b.Bytes()
+	f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range f.Metadata().RowGroups {
+		c := &g.Columns[0]
+		for _, part := range [][2]int64{
+			{c.MetaData.DataPageOffset, c.MetaData.TotalCompressedSize}, {c.MetaData.BloomFilterOffset, 16},
+			{c.ColumnIndexOffset, int64(c.ColumnIndexLength)}, {c.OffsetIndexOffset, int64(c.OffsetIndexLength)},
+		} {
+			copy(file[part[0]:], bytes.Repeat([]byte{0xff}, int(part[1])))
+		}
+	}
+	path := filepath.Join(t.TempDir(), "a.parquet")
+	write(t, path, file)
+	if got, err := readAll(t, Parquet[used](path), 3); err != nil || !slices.Equal(got, want) {
+		t.Errorf("read %v with the error %v", got, err)
+	}
+	if _, err := readAll(t, Parquet[stored](path), 3); !operator.IsFatal(err) {
+		t.Errorf("the damaged column has the error %v", err)
+	}
+}
+
+// TestDamageAfterLastRow: bytes that follow the last page of a column may have been more rows.
+func TestDamageAfterLastRow(t *testing.T) {
+	type row struct{ A, B int64 }
+	var b bytes.Buffer
+	if err := parquet.Write(&b, []row{{1, 2}, {3, 4}}); err != nil {
+		t.Fatal(err)
+	}
+	f, err := parquet.OpenFile(bytes.NewReader(b.Bytes()), int64(b.Len()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := f.Metadata()
+	last := &m.RowGroups[0].Columns[1].MetaData
+	file := append(b.Bytes()[:last.DataPageOffset+last.TotalCompressedSize], 0xff, 0xff)
+	last.TotalCompressedSize += 2
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file = binary.LittleEndian.AppendUint32(append(file, footer...), uint32(len(footer)))
+	path := filepath.Join(t.TempDir(), "a.parquet")
+	write(t, path, append(file, "PAR1"...))
+	if got, err := readAll(t, Parquet[row](path), 1<<30); !operator.IsFatal(err) || errors.Is(err, errUnfit) {
+		t.Errorf("read %v with the error %v", got, err)
 	}
 }

@@ -17,6 +17,7 @@ const bytesPerRead = 1 << 20
 
 // recordReader reads the row groups of a file into records.
 type recordReader struct {
+	file    *parquet.File
 	row     *shape
 	fields  []fieldReader // those that have a column
 	fromDir []assembler   // set the fields that have their value in the path; they get the record
@@ -42,7 +43,7 @@ func newRecordReader(row *shape, f *parquet.File, path string) (*recordReader, e
 	if err != nil {
 		return nil, err
 	}
-	r, read := &recordReader{row: row}, parquet.Group{}
+	r, read := &recordReader{file: f, row: row}, parquet.Group{}
 	a := assembly{units: units}
 	folders := partitionsOf(path)
 	columns, err := a.match(row, f.Root(), folders.columns)
@@ -64,7 +65,7 @@ func newRecordReader(row *shape, f *parquet.File, path string) (*recordReader, e
 		}
 		if !row.pointer && m.kind == leafShape && (m.typ != durationType || units[c.Index()] == 0) {
 			if fill := fillerOf(m.node.Type(), c.Type(), m.typ, m.pointer); fill != nil {
-				field.flat = &flatColumn{name: c.Name(), index: c.Index(), offset: m.offset, filler: fill}
+				field.flat = &flatColumn{column: c, offset: m.offset, filler: fill}
 			}
 		}
 		field.cursors, read[c.Name()] = a.cursors, c
@@ -77,21 +78,22 @@ func newRecordReader(row *shape, f *parquet.File, path string) (*recordReader, e
 	return r, parquetcheck.Columns(f, parquet.NewSchema("row", read))
 }
 
-// open begins to read g at one of its rows. With fast, it reads flat columns in batches.
-func (r *recordReader) open(g parquet.RowGroup, row int64, fast bool) error {
+// open begins to read the row group with an index at one of its rows. With fast, it reads flat
+// columns in batches, and may return errUnfit like read.
+func (r *recordReader) open(group int, row int64, fast bool) error {
 	r.close()
 	for i := range r.fields {
 		f := &r.fields[i]
 		if fast && f.flat != nil {
 			r.flat = append(r.flat, f.flat)
-			if err := f.flat.open(g, row); err != nil {
+			if err := f.flat.open(r.file, group, row); err != nil {
 				return err
 			}
 			continue
 		}
 		r.other = append(r.other, f)
 		for _, c := range f.cursors {
-			if err := c.Open(g, row); err != nil {
+			if err := c.Open(r.file.RowGroups()[group], row); err != nil {
 				return err
 			}
 		}
@@ -151,7 +153,8 @@ func (r *recordReader) assemble(dst cells) (n int, err error) {
 	return n, nil
 }
 
-// atEnd returns io.EOF if no column has another value, and nil if one has.
+// atEnd returns io.EOF if no column has another value, and nil if one has. It may return
+// errUnfit like read.
 func (r *recordReader) atEnd() error {
 	for _, c := range r.flat {
 		if err := c.load(); !errors.Is(err, io.EOF) {

@@ -117,7 +117,7 @@ func TestLargeRows(t *testing.T) {
 	}
 	defer r.close()
 	for _, fast := range []bool{true, false} {
-		if err := r.open(f.RowGroups()[0], 0, fast); err != nil {
+		if err := r.open(0, 0, fast); err != nil {
 			t.Fatal(err)
 		}
 		dst := make([]of[string], 20)

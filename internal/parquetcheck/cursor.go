@@ -27,7 +27,7 @@ type Cursor struct {
 // Open begins to read a row group at one of its rows. The cursor must be new or closed, and needs
 // Close even after an error.
 func (c *Cursor) Open(g parquet.RowGroup, row int64) (err error) {
-	c.pages, row, err = PagesAt(g.ColumnChunks()[c.Column], row)
+	c.pages, row, err = pagesAt(g.ColumnChunks()[c.Column], row)
 	if err != nil || row == 0 {
 		return err
 	}
@@ -60,7 +60,7 @@ func (c *Cursor) fill() (*parquet.Value, error) {
 	c.next = 0
 	for len(c.buffer) == 0 {
 		if c.reader == nil {
-			if err := NextPage(c.pages, &c.page); err != nil {
+			if err := nextPage(c.pages, &c.page); err != nil {
 				return nil, err
 			}
 			c.reader = c.page.Values()
@@ -105,31 +105,41 @@ func (c *Cursor) Close() {
 	}
 }
 
-// PagesAt returns the pages of a column from that of a row on, or from an earlier one, and how many
+// pagesAt returns the pages of a column from that of a row on, or from an earlier one, and how many
 // rows they have before that row. It seeks to the beginning of a page only, because a page of
 // booleans that the library has cut does not show where its bits begin.
-func PagesAt(chunk parquet.ColumnChunk, row int64) (pages parquet.Pages, skip int64, err error) {
+func pagesAt(chunk parquet.ColumnChunk, row int64) (pages parquet.Pages, skip int64, err error) {
 	pages = chunk.Pages()
+	firstRow, _, err := findPage(chunk, row)
+	if firstRow == 0 {
+		return pages, row, err
+	}
+	return pages, row - firstRow, pages.SeekToRow(firstRow)
+}
+
+// findPage returns the first row of the page that has row, and the page's offset in the file. It
+// returns zeros if the chunk must be read from its beginning, and after an error.
+func findPage(chunk parquet.ColumnChunk, row int64) (firstRow, offset int64, err error) {
 	if row == 0 {
-		return pages, 0, nil
+		return 0, 0, nil
 	}
 	index, err := chunk.OffsetIndex()
 	if errors.Is(err, parquet.ErrMissingOffsetIndex) {
-		return pages, row, nil
+		return 0, 0, nil
 	}
 	if err != nil {
-		return pages, 0, err
+		return 0, 0, err
 	}
 	page := sort.Search(index.NumPages(), func(i int) bool { return index.FirstRowIndex(i) > row }) - 1
 	if page <= 0 {
-		return pages, row, nil
+		return 0, 0, nil
 	}
-	return pages, row - index.FirstRowIndex(page), pages.SeekToRow(index.FirstRowIndex(page))
+	return index.FirstRowIndex(page), index.Offset(page), nil
 }
 
-// NextPage releases a page and replaces it with the next one. The page is nil if the library panics,
+// nextPage releases a page and replaces it with the next one. The page is nil if the library panics,
 // so that it is not released twice.
-func NextPage(pages parquet.Pages, page *parquet.Page) (err error) {
+func nextPage(pages parquet.Pages, page *parquet.Page) (err error) {
 	parquet.Release(*page)
 	*page = nil
 	*page, err = pages.ReadPage()
