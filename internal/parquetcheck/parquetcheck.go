@@ -1,17 +1,36 @@
 // Package parquetcheck reads the columns of Parquet files without the pitfalls of the library.
 // Columns finds those that the library would decode to other values without an error, and a Cursor
-// reads the values of the others. The package has no global state and starts no goroutine.
+// reads the values of the others. FlatPages reads whole pages, which is faster, and leaves all that
+// are damaged to a Cursor. The package starts no goroutine, and its only global state is a pool of
+// buffers.
 package parquetcheck
 
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/parquet-go/parquet-go"
+	codec "github.com/parquet-go/parquet-go/compress/snappy"
 	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/weirstream/weir/internal/snappy"
 )
+
+// Open opens a file, and reads only its footer. The library reads the offset index of a column chunk
+// when it is needed.
+func Open(r io.ReaderAt, size int64) (*parquet.File, error) {
+	return parquet.OpenFile(r, size, parquet.SkipBloomFilters(true), parquet.SkipPageIndex(true),
+		parquet.FileCompressionCodecs(&snappyCodec{}))
+}
+
+// snappyCodec is the library's codec with a faster decoder.
+type snappyCodec struct{ codec.Codec }
+
+// Decode implements compress.Codec.
+func (*snappyCodec) Decode(dst, src []byte) ([]byte, error) { return snappy.Decode(dst, src) }
 
 // Columns returns an error if one of the columns of f that are in read can't be decoded exactly.
 //
