@@ -2,9 +2,7 @@ package jsonplan
 
 import (
 	"encoding"
-	"encoding/binary"
 	"encoding/json/v2"
-	"math/bits"
 	"reflect"
 	"slices"
 	"time"
@@ -74,7 +72,7 @@ func (s *scanner) decode(n *node, p unsafe.Pointer, text string) bool {
 // value reads a value into p.
 func (s *scanner) value(n *node, p unsafe.Pointer, i int) int {
 	if s.in[i] == 'n' && n.kind != kindUnmarshaler && n.kind != kindLibrary {
-		return s.skip(i) // null stands for the zero value
+		return s.skip(nil, i) // null stands for the zero value
 	}
 	switch n.kind {
 	case kindString:
@@ -108,7 +106,7 @@ func (s *scanner) value(n *node, p unsafe.Pointer, i int) int {
 		}
 		return i + 1
 	case kindStruct:
-		return s.object(n, p, i)
+		return s.object(s.layoutOf(n), p, i)
 	case kindPointer:
 		elem := n.elem.allocate()
 		*(*unsafe.Pointer)(p) = elem
@@ -173,88 +171,84 @@ func store(p unsafe.Pointer, size uintptr, v uint64) {
 	}
 }
 
-// begins reports whether the 24 bytes of b begin with the field's key.
-func (f *field) begins(b []byte) bool {
-	return (binary.LittleEndian.Uint64(b)&f.masks[0]^f.words[0])|
-		(binary.LittleEndian.Uint64(b[8:])&f.masks[1]^f.words[1])|
-		(binary.LittleEndian.Uint64(b[16:])&f.masks[2]^f.words[2]) == 0
-}
+// safeDigits is the number of digits that fit into an int64, whichever they are.
+const safeDigits = 18
 
-// object reads a struct. It expects the fields in the order of their declaration, and otherwise
-// looks them up.
-func (s *scanner) object(n *node, p unsafe.Pointer, i int) int {
-	b, base, expected := s.in, len(s.names), n.fields[0]
-	var seen uint64
-	i, more := s.open(i, '{')
-	for ; more; i, more = comma(b, i) {
-		f, start := expected, i
-		if f.begins(b[i : i+24 : i+24]) {
-			i += len(f.key)
-		} else if f, i = s.lookUp(n, i); f == nil {
+// object reads an object into the struct at p, or only validates it if l.node is skipped. It expects
+// the members in an order that it has seen before, and otherwise looks them up. The most common
+// values are read in its loop, because a call would take about as long as reading them.
+func (s *scanner) object(l *layout, p unsafe.Pointer, i int) int {
+	b, base := s.in, len(s.names)
+	if s.depth++; b[i] != '{' || s.depth > maxDepth {
+		return s.bad
+	}
+	l.objects++
+	fields := 0
+	for m := &l.start; ; {
+		start, text := i, b.at(i)
+		if next := &m.next[0]; next.matches(text) {
+			m, i = next.member, i+next.length
+		} else if text[0] == '}' {
+			break
+		} else if next = m.miss(); !m.revises() && next.matches(text) {
+			m, i = next.member, i+next.length
+		} else if m, i = s.lookUp(l, m, i); m == nil {
+			break
+		}
+		if m.seen == l.objects {
+			return s.bad
+		}
+		m.seen = l.objects
+		switch c := b[i]; {
+		case m.action == skipValue && c == '"':
+			if j := plainEnd(b, i+1); b[j] == '"' {
+				i = j + 1
+			} else {
+				_, i = s.unescape(i+1, j)
+			}
+		case m.action == skipValue:
+			i = s.skip(m, space(b, i))
+		case m.action == readString && c == '"':
+			fields++
+			*(*string)(unsafe.Add(p, m.field.offset)), i = s.string(i)
+		case m.action == readInt64 && '1' <= c && c <= '9' && s.lenient == nil:
+			fields++
+			q := unsafe.Add(p, m.field.offset)
+			if v, j := digits(b, i, 0); j-i <= safeDigits {
+				*(*uint64)(q), i = v, j
+			} else {
+				i = s.integer(m.field.node, q, i)
+			}
+		case m.action == keepInRest:
 			value := space(b, i)
-			if i = s.skip(value); n.rest != nil && i != s.bad {
-				s.addRest(n.rest, p, start, b[value:i])
+			if i = s.skip(m, value); i != s.bad {
+				s.addRest(l.node.rest, p, start, b[value:i])
 			}
-			continue
-		}
-		if seen&f.bit != 0 {
-			return s.bad
-		}
-		if seen |= f.bit; f.bit == 0 {
-			if slices.Contains(s.names[base:], f.hash) { // now, because the field must be zero
-				return s.bad
+		default:
+			fields++
+			f, q := m.field, p
+			if f.via != nil {
+				q = f.follow(p, true)
 			}
-			s.names = append(s.names, f.hash)
-		}
-		expected = f.next
-		q := p
-		if f.via != nil {
-			q = f.follow(p, true)
-		}
-		q = unsafe.Add(q, f.offset)
-		if i = space(b, i); f.node.kind == kindString && b[i] == '"' {
-			*(*string)(q), i = s.string(i)
-		} else {
-			i = s.value(f.node, q, i)
+			i = s.value(f.node, unsafe.Add(q, f.offset), space(b, i))
 		}
 	}
-	if len(s.names) > base {
-		if s.watch != nil && bits.OnesCount64(seen) < len(n.fields) {
-			s.watch.notice(n, s.names[base:])
-		}
-		if !s.unique(base) {
-			return s.bad
-		}
+	if fields < len(l.fields) && s.watch != nil {
+		l.notice(s.watch, s.names[base:])
 	}
-	if seen == 0 && s.depth == 1 {
+	if len(s.names) > base && !s.unique(base) {
+		return s.bad
+	}
+	if fields == 0 && s.depth == 1 {
 		return s.bad
 	}
 	return s.close(i, '}')
 }
 
-// lookUp reads a name and returns its field. If there is none, it adds the name to s.names.
-func (s *scanner) lookUp(n *node, i int) (*field, int) {
-	name, hash, i := s.name(i)
-	if i == s.bad {
-		return nil, i
-	}
-	f := n.find(name, hash)
-	if f == nil && n.folded != nil {
-		var buf [64]byte
-		folded, ok := fold(buf[:0], name)
-		if !ok {
-			return nil, s.bad
-		}
-		f = n.folded[string(folded)]
-	}
-	if f == nil {
-		s.names = append(s.names, hash)
-	}
-	return f, i
-}
-
-// addRest adds a member to the object in rest, a field of the struct at p. Its name is at i.
+// addRest adds a member to the object in rest, a field of the struct at p. The comma or brace
+// before its name is the next token at i.
 func (s *scanner) addRest(rest *field, p unsafe.Pointer, i int, value []byte) {
+	i = space(s.in, space(s.in, i)+1)
 	_, end := s.text(i)
 	object := (*[]byte)(unsafe.Add(rest.follow(p, true), rest.offset))
 	b := slices.Grow(*object, end-i+len(value)+len("{:}"))
@@ -379,7 +373,7 @@ func (s *scanner) any(i int) (any, int) {
 	case 't', 'f':
 		return s.bool(i)
 	case 'n':
-		return nil, s.skip(i)
+		return nil, s.skip(nil, i)
 	}
 	return s.float(i, 8)
 }
@@ -392,7 +386,7 @@ func (s *scanner) delegate(n *node, p unsafe.Pointer, i int) int {
 	if n.kind == kindText {
 		text, next = s.text(i)
 	} else {
-		next = s.skip(i)
+		next = s.skip(nil, i)
 		text = s.in[i:max(i, next)]
 	}
 	if next == s.bad {

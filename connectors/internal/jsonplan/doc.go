@@ -4,6 +4,11 @@
 // A Plan is made once for each type, by reflection: a tree of nodes with the names and offsets of
 // the fields. Read plan.go first, then decode.go or encode.go.
 //
+// Records of one source mostly have their members in the same order. So a decoder learns which name
+// follows which, also of members that the type lacks, and compares the next name by words instead of
+// scanning and hashing it (layout.go). What it has learned belongs to the Decoder, is bounded, and
+// changes only its speed.
+//
 // The package has no errors. It gives up on input that is invalid or that it is unsure of, and the
 // caller then passes the record to the library, which has the last word. Giving up is therefore
 // always correct, and only accepting has to be proved. The tests compare the two on generated types

@@ -2,7 +2,6 @@ package jsonplan
 
 import (
 	"encoding/json/jsontext"
-	"math/bits"
 	"reflect"
 	"slices"
 	"strings"
@@ -15,9 +14,6 @@ import (
 // members has the fields of a struct's node.
 type members struct {
 	fields []*field // in the order in which they are written
-	// table finds a field by the upper bits of its hash, with linear probing.
-	table []*field
-	shift uint8
 	// folded has the fields with the option "case:ignore" by their folded names, or is nil.
 	folded map[string]*field
 	rest   *field // the jsontext.Value with the option "embed", which gets unknown members, or nil
@@ -26,16 +22,13 @@ type members struct {
 
 // field is a member of an object.
 type field struct {
-	// The input begins with key if its first words, masked, equal words. They never do if key is
-	// too long.
-	words, masks [3]uint64
-	key          string // the quoted name and a colon
+	key   string    // the quoted name and a colon
+	words [3]uint64 // the bytes of key, unless it is too long
 
 	node   *node
 	offset uintptr    // in the innermost struct of via, or else in the node's struct
 	via    []embedded // the embedded pointers that lead to the field
-	next   *field     // the field that most likely follows
-	bit    uint64     // marks the field as seen; 0 after the first 64 fields
+	index  int        // in members.fields
 	hash   uint64
 	tag
 
@@ -148,16 +141,14 @@ func (c *compiler) members(n *node) bool {
 		}
 	}
 	n.salt = mix(0, uint64(len(c.nodes)))
-	width := bits.Len(uint(len(n.fields))) + 2 // at most a quarter is full, so that few names collide
-	n.table, n.shift = make([]*field, 1<<width), uint8(64-width)
 	for i, f := range n.fields {
 		if f.node = c.node(f.typ); f.quoted {
 			f.node = quote(f.node)
 		}
-		if f.node == nil || !n.index(f) {
+		if f.node == nil || !n.enter(f) {
 			return false
 		}
-		f.next, f.bit = n.fields[(i+1)%len(n.fields)], 1<<i
+		f.index = i
 		zeroer := reflect.TypeFor[isZeroer]()
 		f.hasIsZero = f.omitZero && (f.typ.Implements(zeroer) || implements(f.typ, zeroer))
 		c.foreign = c.foreign || c.writes && f.hasIsZero && f.node.kind != kindTime && f.node.kind != kindPointer
@@ -179,23 +170,15 @@ func quote(n *node) *node {
 	return &node{kind: kindQuoted, size: n.size, typ: n.typ, elem: n}
 }
 
-// index enters f into the tables. It reports false if a folded name is ambiguous or not ASCII.
-func (m *members) index(f *field) bool {
+// enter derives the forms of the name of f. It reports false if a folded name is ambiguous or not ASCII.
+func (m *members) enter(f *field) bool {
 	key, _ := jsontext.AppendQuote(nil, f.name) // parseTag has checked the UTF-8
 	f.key, f.hash = string(key)+":", hashName([]byte(f.name))
-	if len(f.key) > 8*len(f.words) {
-		f.words[0] = 1
-	} else {
+	if len(f.key) <= 8*len(f.words) {
 		for i, c := range []byte(f.key) {
 			f.words[i/8] |= uint64(c) << (i % 8 * 8)
-			f.masks[i/8] |= 0xff << (i % 8 * 8)
 		}
 	}
-	slot := int(f.hash >> m.shift)
-	for m.table[slot] != nil {
-		slot = (slot + 1) & (len(m.table) - 1)
-	}
-	m.table[slot] = f
 	if f.ignoreCase {
 		name, ok := fold(nil, []byte(f.name))
 		if !ok || m.folded[string(name)] != nil {
@@ -207,15 +190,6 @@ func (m *members) index(f *field) bool {
 		m.folded[string(name)] = f
 	}
 	return true
-}
-
-// find returns the field with exactly this name, or nil.
-func (m *members) find(name []byte, hash uint64) *field {
-	for slot := int(hash >> (m.shift & 63)); ; slot = (slot + 1) & (len(m.table) - 1) {
-		if f := m.table[slot]; f == nil || f.hash == hash && f.name == string(name) {
-			return f
-		}
-	}
 }
 
 // fold appends name in upper case and without dashes and underscores. It reports false unless name

@@ -135,7 +135,7 @@ func (l *Lenient) time(text []byte) (time.Time, bool) {
 	if len(text) < date || len(text) > longest {
 		return time.Time{}, false
 	}
-	var room [2*longest + padding]byte
+	var room [2*longest + padding + reach]byte
 	b := append(room[:0], '"')
 	b = append(b, text[:date]...)
 	b = append(b, 'T')
@@ -154,7 +154,7 @@ func (l *Lenient) time(text []byte) (time.Time, bool) {
 		return time.Time{}, false
 	}
 	b = append(appendOffset(b, offset), '"')
-	s := scanner{in: room[:], bad: len(b) + 1}
+	s := scanner{in: room[:len(b)+padding], bad: len(b) + 1}
 	t, end := s.time(0)
 	if end != len(b) {
 		return time.Time{}, false

@@ -117,11 +117,11 @@ func TestLenientTimes(t *testing.T) {
 // TestLenientOnlyAdds: plan and library agree, and what is read without Lenient keeps its value.
 func TestLenientOnlyAdds(t *testing.T) {
 	setLocal(t)
-	s := scanner{lenient: NewLenient(time.FixedZone("home", 7200))}
+	lenient := NewLenient(time.FixedZone("home", 7200))
 	for seed := range *seeds {
 		g, typ := rootType(seed)
 		plan := compile(typ, reading)
-		s.watch = NewWatch(typ, nil)
+		s := scanner{lenient: lenient, watch: NewWatch(typ, nil)}
 		for range 6 {
 			text := g.json(typ, 4)
 			checkDecode(t, &s, plan, typ, text)

@@ -87,10 +87,11 @@ const (
 
 // node is the plan of one type.
 type node struct {
-	kind kind
-	size uintptr
-	typ  reflect.Type
-	elem *node // of a pointer, slice, array, map or quoted number
+	kind  kind
+	index int // tells the structs of a tree apart
+	size  uintptr
+	typ   reflect.Type
+	elem  *node // of a pointer, slice, array, map or quoted number
 	members
 }
 
@@ -164,7 +165,7 @@ func (c *compiler) node(t reflect.Type) *node {
 	if n := c.nodes[t]; n != nil {
 		return n
 	}
-	n := &node{kind: c.kindOf(t), size: t.Size(), typ: t}
+	n := &node{kind: c.kindOf(t), index: len(c.nodes), size: t.Size(), typ: t}
 	c.nodes[t] = n
 	switch n.kind {
 	case kindPointer, kindSlice, kindArray, kindMap:

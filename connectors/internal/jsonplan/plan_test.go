@@ -109,8 +109,8 @@ var seeds = flag.Uint64("seeds", 600, "the number of generated types")
 // TestDecode also checks that usual types and input take the fast path.
 func TestDecode(t *testing.T) {
 	setLocal(t)
-	var s scanner
 	for seed := range *seeds {
+		var s scanner
 		g, typ := rootType(seed)
 		plan, usual := compile(typ, reading), !g.wild && indirect(typ) != reflect.TypeFor[upper]()
 		for round := range 12 {
@@ -204,7 +204,7 @@ func TestDepth(t *testing.T) {
 	}
 }
 
-// TestWide checks duplicate names for the fields that don't have a bit.
+// TestWide checks duplicate names in a struct with many fields.
 func TestWide(t *testing.T) {
 	fields := make([]reflect.StructField, 66)
 	for i := range fields {
@@ -277,6 +277,12 @@ type order struct {
 	Gift     bool      `json:"gift"`
 }
 
+// sale has two fields of an order.
+type sale struct {
+	Customer string `json:"customer"`
+	Cents    int64  `json:"cents"`
+}
+
 const orderText = `{"id":"order-19076358352","customer":"customer-15569","country":"US","cents":15569,"at":"2026-01-01T00:00:00.001Z",` +
 	`"channel":"shop","agent":"Mozilla/5.0 (X11; Linux x86_64) build 147","gift":false}`
 
@@ -285,12 +291,23 @@ func TestAllocations(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { d.Decode(o, orderText) }); n != 0 || o.Cents != 15569 {
 		t.Errorf("%v allocations for %v; the average is less than one, as records share blocks", n, o)
 	}
+	narrow, s := For[sale]().NewDecoder(), new(sale)
+	if n := testing.AllocsPerRun(100, func() { narrow.Decode(s, orderText) }); n != 0 || s.Cents != 15569 {
+		t.Errorf("%v allocations for %v", n, s)
+	}
 }
 
 func BenchmarkDecode(b *testing.B) {
 	plan, text := For[order](), []byte(orderText)
 	for b.Loop() {
 		plan.Decode(text)
+	}
+}
+
+func BenchmarkDecodeNarrow(b *testing.B) {
+	d, v := For[sale]().NewDecoder(), new(sale)
+	for b.Loop() {
+		d.Decode(v, orderText)
 	}
 }
 

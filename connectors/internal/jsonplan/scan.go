@@ -14,6 +14,9 @@ const (
 	// padding is the number of zero bytes after the input. A zero byte is invalid everywhere in
 	// JSON, so loops need no test for the end, and they can load whole words.
 	padding = 40
+	// reach is the number of bytes that can be loaded at any index of a padded record: the three
+	// words of a prediction.
+	reach = 3 * 8
 	// blockSize is the size of the memory that consecutive strings share, and so what a string that
 	// is kept can pin.
 	blockSize = 512 // bytes
@@ -30,7 +33,7 @@ const (
 // up they return bad, which is an index in the padding. The caller need not check for it: it finds
 // a zero byte there, and gives up in turn.
 type scanner struct {
-	in    []byte // a copy of the record, and the padding
+	in    padded // a copy of the record, and the padding
 	bad   int
 	depth int
 	names []uint64 // hashes of the names in the open objects, to detect duplicates
@@ -39,6 +42,9 @@ type scanner struct {
 	// block is the memory for strings. Its first used bytes belong to strings and never change.
 	block *[blockSize]byte
 	used  int
+
+	layouts            [][]*layout // of the structs, by node.index and depth
+	learned, unlearned int         // see maxLearned and maxUnlearned
 
 	lenient *Lenient // may be nil
 	watch   *Watch   // may be nil
@@ -49,16 +55,34 @@ func (s *scanner) reset(text string) {
 	if cap(s.in) > maxKept && len(text) < maxKept/2 {
 		s.in, s.names, s.plain = nil, nil, nil
 	}
+	if s.unlearned > maxUnlearned {
+		s.layouts, s.learned, s.unlearned = nil, 0, 0
+	}
 	if s.block == nil {
 		s.block = new([blockSize]byte)
 	}
-	s.in = slices.Grow(s.in[:0], len(text)+padding)[:len(text)+padding]
+	if cap(s.in) < len(text)+padding+reach {
+		s.in = slices.Grow(s.in[:0], len(text)+padding+reach)
+	}
+	s.in = s.in[:len(text)+padding]
 	*(*[padding]byte)(s.in[copy(s.in, text):]) = [padding]byte{}
 	s.bad, s.depth, s.names = len(text)+1, 0, s.names[:0]
 }
 
 // word returns the 8 bytes at b[i], the first in the lowest bits.
 func word(b []byte, i int) uint64 { return binary.LittleEndian.Uint64(b[i : i+8 : i+8]) }
+
+// padded is a record and its padding. Its capacity exceeds its length by at least reach, so that a
+// load of several bytes needs to check only the index of the first.
+type padded []byte
+
+// at returns the bytes that begin at b[i].
+func (b padded) at(i int) *[reach]byte { return (*[reach]byte)(unsafe.Pointer(&b[i])) }
+
+// word returns the 8 bytes at b[i], the first in the lowest bits.
+func (b padded) word(i int) uint64 {
+	return binary.LittleEndian.Uint64((*[8]byte)(unsafe.Pointer(&b[i]))[:])
+}
 
 // special marks the first byte of w that is a quote, a backslash, a control character or not ASCII,
 // by its upper bit. Later bytes may be marked wrongly. Flipping bit 1 turns a quote into 0x20, next
@@ -81,21 +105,29 @@ func space(b []byte, i int) int {
 // is reports whether b[i:] begins with the four bytes of literal.
 func is(b []byte, i int, literal string) bool { return string(b[i:i+4]) == literal }
 
+// borrow returns b as a string that is valid until b changes.
+func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// plainEnd returns the index of the first special byte from b[i] on.
+func plainEnd(b padded, i int) int {
+	for ; ; i += 8 {
+		if marks := special(b.word(i)); marks != 0 {
+			return i + first(marks)
+		}
+	}
+}
+
 // text reads a string. The result is valid until the next one is read.
 func (s *scanner) text(i int) ([]byte, int) {
 	b := s.in
 	if b[i] != '"' {
 		return nil, s.bad
 	}
-	i++
-	for j := i; ; j += 8 {
-		if marks := special(word(b, j)); marks != 0 {
-			if j += first(marks); b[j] == '"' {
-				return b[i:j], j + 1
-			}
-			return s.unescape(i, j)
-		}
+	j := plainEnd(b, i+1)
+	if b[j] == '"' {
+		return b[i+1 : j], j + 1
 	}
+	return s.unescape(i+1, j)
 }
 
 // unescape continues text at j, for a string whose content begins at start.
@@ -103,7 +135,7 @@ func (s *scanner) unescape(start, j int) ([]byte, int) {
 	b, plain, from := s.in, s.plain[:0], start
 	var all uint64 // has the upper bits of the string's bytes
 	for {
-		w := word(b, j)
+		w := b.word(j)
 		marks := special(w) &^ w
 		if marks == 0 {
 			all |= w
@@ -175,7 +207,7 @@ func (s *scanner) string(i int) (string, int) {
 	}
 	j := i + 1
 	for k := s.used; uint(k) <= blockSize-8; j, k = j+8, k+8 {
-		w := word(b, j)
+		w := b.word(j)
 		binary.LittleEndian.PutUint64(block[k:k+8], w)
 		if marks := special(w); marks != 0 {
 			if j += first(marks); b[j] != '"' {
@@ -188,7 +220,7 @@ func (s *scanner) string(i int) (string, int) {
 	}
 	text, j := s.unescape(i+1, j)
 	text = s.keep(text)
-	return unsafe.String(unsafe.SliceData(text), len(text)), j
+	return borrow(text), j
 }
 
 // keep returns a copy of text that the scanner does not touch again.
@@ -225,8 +257,8 @@ func (s *scanner) name(i int) (name []byte, hash uint64, next int) {
 	}
 	i++
 	j := i
-	w := word(b, j)
-	for ; special(w) == 0; w = word(b, j) {
+	w := b.word(j)
+	for ; special(w) == 0; w = b.word(j) {
 		hash = mix(hash, w)
 		j += 8
 	}
@@ -297,9 +329,9 @@ func (s *scanner) close(i int, c byte) int {
 var powers = [...]uint64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9}
 
 // digits appends the digits at b[i] to the number v, which may overflow. It converts 8 at a time.
-func digits(b []byte, i int, v uint64) (uint64, int) {
+func digits(b padded, i int, v uint64) (uint64, int) {
 	for {
-		w := word(b, i) ^ '0'*ones
+		w := b.word(i) ^ '0'*ones
 		n := first((w + 0x76*ones | w) & highs)
 		w <<= uint(64 - 8*n)
 		w = (w * (10<<8 + 1) >> 8) & 0x00ff00ff00ff00ff
@@ -349,6 +381,37 @@ func (s *scanner) number(i int) (mantissa uint64, scale int, short bool, next in
 	return 0, 0, false, next
 }
 
+// skipNumber validates a number, and converts no digits unless it has an exponent.
+func (s *scanner) skipNumber(start int) int {
+	b, i := s.in, start
+	if b[i] == '-' {
+		i++
+	}
+	j := digitsEnd(b, i)
+	if j == i || j > i+1 && b[i] == '0' {
+		return s.bad
+	}
+	if point := j; b[point] == '.' {
+		if j = digitsEnd(b, point+1); j == point+1 {
+			return s.bad
+		}
+	}
+	if b[j]|0x20 == 'e' {
+		_, _, _, j = s.number(start)
+	}
+	return j
+}
+
+// digitsEnd returns the index after the digits at b[i].
+func digitsEnd(b padded, i int) int {
+	for ; ; i += 8 {
+		w := b.word(i) ^ '0'*ones
+		if w = (w + 0x76*ones | w) & highs; w != 0 {
+			return i + first(w)
+		}
+	}
+}
+
 var floatPowers = [...]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17}
 
 // float reads a number and rounds it to a float of size bytes.
@@ -377,7 +440,7 @@ func (s *scanner) float(i int, size uintptr) (v float64, next int) {
 
 // bool reads true or false.
 func (s *scanner) bool(i int) (bool, int) {
-	switch w := word(s.in, i); {
+	switch w := s.in.word(i); {
 	case uint32(w) == 't'|'r'<<8|'u'<<16|'e'<<24:
 		return true, i + 4
 	case w<<24 == ('f'|'a'<<8|'l'<<16|'s'<<24|'e'<<32)<<24:
@@ -386,26 +449,30 @@ func (s *scanner) bool(i int) (bool, int) {
 	return false, s.bad
 }
 
-// skip validates a value.
-func (s *scanner) skip(i int) int {
+// skip validates a value. m is the unknown member that it belongs to, or nil. Without a layout, the
+// names of an object are only hashed.
+func (s *scanner) skip(m *member, i int) int {
 	b := s.in
 	var more bool
 	switch b[i] {
 	case '"':
 		_, i = s.text(i)
 	case '{':
+		if l := s.innerOf(m); l != nil {
+			return s.object(l, nil, i)
+		}
 		base := len(s.names)
 		for i, more = s.open(i, '{'); more; i, more = comma(b, i) {
 			_, hash, j := s.name(i)
 			s.names = append(s.names, hash)
-			i = s.skip(space(b, j))
+			i = s.skip(nil, space(b, j))
 		}
 		if i = s.close(i, '}'); !s.unique(base) {
 			return s.bad
 		}
 	case '[':
 		for i, more = s.open(i, '['); more; i, more = comma(b, i) {
-			i = s.skip(i)
+			i = s.skip(m, i)
 		}
 		i = s.close(i, ']')
 	case 't', 'f':
@@ -416,7 +483,7 @@ func (s *scanner) skip(i int) int {
 		}
 		i += 4
 	default:
-		_, _, _, i = s.number(i)
+		i = s.skipNumber(i)
 	}
 	return i
 }

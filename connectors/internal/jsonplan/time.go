@@ -18,9 +18,9 @@ func pairs(w uint64, pattern string, separators uint64) (uint64, bool) {
 // time reads a string in the strict form of RFC 3339, with the result of time.Time.UnmarshalText.
 func (s *scanner) time(i int) (time.Time, int) {
 	b := s.in
-	date, ok1 := pairs(word(b, i+1), "0000-00-", 0xff0000ff00000000)
-	middle, ok2 := pairs(word(b, i+9), "00T00:00", 0x0000ff0000ff0000)
-	clock, ok3 := pairs(word(b, i+12), "00:00:00", 0x0000ff0000ff0000)
+	date, ok1 := pairs(b.word(i+1), "0000-00-", 0xff0000ff00000000)
+	middle, ok2 := pairs(b.word(i+9), "00T00:00", 0x0000ff0000ff0000)
+	clock, ok3 := pairs(b.word(i+12), "00:00:00", 0x0000ff0000ff0000)
 	year, month, day := uint32(byte(date))*100+uint32(byte(date>>16)), uint32(byte(date>>40)), uint32(byte(middle))
 	hour, minute, second := int64(byte(clock)), int64(byte(clock>>24)), int64(byte(clock>>48))
 	if b[i] != '"' || !ok1 || !ok2 || !ok3 || month-1 > 11 || day == 0 || hour > 23 || minute > 59 || second > 59 ||
@@ -39,7 +39,7 @@ func (s *scanner) time(i int) (time.Time, int) {
 	if b[i] == 'Z' && b[i+1] == '"' {
 		return time.Unix(seconds, int64(nanos)).UTC(), i + 2
 	}
-	zone, ok := pairs(word(b, i+1)<<16>>16, "00:00\"\x00\x00", 0xffffff0000ff0000)
+	zone, ok := pairs(b.word(i+1)<<16>>16, "00:00\"\x00\x00", 0xffffff0000ff0000)
 	if hour, minute = int64(byte(zone)), int64(byte(zone>>24)); !ok || b[i] != '+' && b[i] != '-' || hour > 23 || minute > 59 {
 		return time.Time{}, s.bad
 	}

@@ -38,14 +38,12 @@ func NewWatch(t reflect.Type, warnings *rowtype.Warnings) *Watch {
 	return &Watch{typ: t, warnings: warnings, fields: map[reflect.Type][]rowtype.Field{}}
 }
 
-// notice gets the hashes of the unknown names in an object that lacks a field of n.
-func (w *Watch) notice(n *node, names []uint64) {
-	for _, hash := range names {
-		i := (hash ^ n.salt) >> (64 - noticeBits)
-		if w.noticed[i/64]&(1<<(i%64)) == 0 {
-			w.noticed[i/64] |= 1 << (i % 64)
-			w.wait = 0
-		}
+// notice gets the hash of an unknown name in an object that lacks a field of n.
+func (w *Watch) notice(n *node, hash uint64) {
+	i := (hash ^ n.salt) >> (64 - noticeBits)
+	if w.noticed[i/64]&(1<<(i%64)) == 0 {
+		w.noticed[i/64] |= 1 << (i % 64)
+		w.wait = 0
 	}
 }
 
