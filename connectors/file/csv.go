@@ -356,28 +356,15 @@ func (c *csvRows[T]) readRows(dst []T) (n int, err error) {
 
 // readOrdinary reads rows from the buffer until one is left to the library, and returns their
 // number.
-func (c *csvRows[T]) readOrdinary(dst []T, screen operator.Screen) (n int) {
-	text, left := c.table.buffered(), c.end-c.place()
-	at, lines := 0, 0
-	var first operator.Position
+func (c *csvRows[T]) readOrdinary(dst []T, screen operator.Screen) int {
+	var skip func(at int, row []byte) bool
 	if screen != nil {
-		first = positionIn(&c.file.ranges[0], "byte", c.place())
+		first := positionIn(&c.file.ranges[0], "byte", c.place())
+		skip = func(at int, row []byte) bool { return screen.Skip(after(first, at), row) }
 	}
-	for n < len(dst) && int64(at) < left {
-		row := c.plan.scan(text[at:])
-		if row == nil || screen != nil && lineBreaks(withoutLineEnd(text[at:at+len(row)])) > 0 {
-			break
-		}
-		if screen == nil || !screen.Skip(after(first, at), withoutLineEnd(text[at:at+len(row)])) {
-			if !c.plan.decode(csvRecordOf(&dst[n]), row) {
-				clear(dst[n : n+1])
-				break
-			}
-			n++
-		}
-		at, lines = at+len(row), lines+c.plan.lines
-	}
-	c.bypass(at, lines)
+	n, dirty, length, lines := c.plan.read(csvRecordsOf(dst), c.table.buffered(), c.end-c.place(), skip)
+	clear(dst[n : n+dirty])
+	c.bypass(length, lines)
 	return n
 }
 

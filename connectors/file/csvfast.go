@@ -6,6 +6,15 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/weirstream/weir/connectors/internal/csvindex"
+)
+
+// maxScanRows and maxScanBytes limit a scan, so that its text, its index and its records stay in the
+// L1 cache while one column after the other is decoded. A single row may be longer.
+const (
+	maxScanRows  = 64
+	maxScanBytes = 16 << 10
 )
 
 // csvScanner finds the values of ordinary rows in the buffer of a csvTable, without copying them.
@@ -15,33 +24,32 @@ import (
 type csvScanner struct {
 	table *csvTable
 	comma byte
-	plain [256]bool // a first value that begins with the byte is no blank, name or title
+	// A first value that begins or ends with such a byte is no blank, name or title.
+	plainFirst, plainLast [256]bool
 
-	// The last row.
-	values    []csvSpan
-	lines     int
-	escaped   bool   // a value contains "" or "\r\n"
-	unescaped []byte // a copy of the row, if escaped
+	index     csvindex.Index // of the last scan
+	rowLength int            // the mean in the last scan that has found rows
+	values    [maxScanRows]csvindex.Span
 }
-
-// csvSpan is the place of a value in its row. Unlike a slice, it is stored without a write barrier.
-type csvSpan struct{ from, to int }
-
-func (v csvSpan) of(row []byte) []byte { return row[v.from:v.to] }
 
 // newCSVScanner returns a scanner for the rows of t, or nil if none of them is ordinary.
 func newCSVScanner(t *csvTable) *csvScanner {
 	if t.Comma >= utf8.RuneSelf || t.TrimLeadingSpace {
 		return nil
 	}
-	s := &csvScanner{table: t, comma: byte(t.Comma), values: make([]csvSpan, len(t.columns))}
+	s := &csvScanner{table: t, comma: byte(t.Comma), rowLength: 1}
 	first, _ := utf8.DecodeRuneInString(t.first)
+	last, _ := utf8.DecodeLastRuneInString(t.first)
 	for b := '!'; b <= '~'; b++ {
-		s.plain[b] = b != t.Comma && !strings.EqualFold(string(b), string(first))
+		if b != t.Comma && b != '"' {
+			s.plainFirst[b] = !strings.EqualFold(string(b), string(first))
+			s.plainLast[b] = !strings.EqualFold(string(b), string(last))
+		}
 	}
 	exclude := func(value string) {
 		if value != "" {
-			s.plain[value[0]] = false
+			s.plainFirst[value[0]] = false
+			s.plainLast[value[len(value)-1]] = false
 		}
 	}
 	for name := range t.names {
@@ -53,118 +61,80 @@ func newCSVScanner(t *csvTable) *csvScanner {
 	return s
 }
 
-// scan returns the row at the beginning of text, or nil if it is not ordinary. The row is as long
-// as its text, and s.values are its values. It is valid until the next scan or read.
-func (s *csvScanner) scan(text []byte) []byte {
-	row := text[:s.split(text)]
-	if len(row) == 0 || s.table.ends.odd && !s.table.bytes && !utf8.Valid(row) {
-		return nil
+// scan indexes up to want ordinary rows at the beginning of text that begin before limit, and returns
+// their number. It may find fewer than there are, but at least one. s.index is valid until the next
+// scan or read.
+func (s *csvScanner) scan(text []byte, want int, limit int64) int {
+	rows := s.build(text, min(want, maxScanRows))
+	for rows > 0 && int64(s.index.Offset(rows-1)) >= limit {
+		rows--
 	}
-	if s.escaped {
-		row = s.unescape(row)
+	if s.table.ends.odd && !s.table.bytes {
+		rows = s.validRows(text, rows)
 	}
-	first := s.values[0].of(row)
-	if len(first) > 0 && s.plain[first[0]] {
-		return row
+	first := s.values[:rows]
+	s.index.Column(first, 0, 0)
+	text = s.index.Text()
+	for row, v := range first {
+		plain := v.From < v.To && (s.plainFirst[text[v.From]] || s.plainLast[text[v.To-1]])
+		if !plain && (s.table.mayRepeat(sharedString(v.Of(text))) || s.isBlank(row)) {
+			return row
+		}
 	}
-	hasText := func(v csvSpan) bool { return len(bytes.TrimSpace(v.of(row))) > 0 }
-	if s.table.mayRepeat(sharedString(first)) || !slices.ContainsFunc(s.values, hasText) {
-		return nil
+	return rows
+}
+
+// build indexes about as much of text as want rows need, and returns the number of well-formed rows,
+// up to want.
+func (s *csvScanner) build(text []byte, want int) int {
+	const spare = 48 // bytes; it usually suffices for a single row that is longer than the last
+	size := max(s.rowLength, min(want*s.rowLength, maxScanBytes)) + spare
+	for ; ; size *= 2 {
+		rows := s.index.Build(text[:min(size, len(text))], s.comma, len(s.table.columns))
+		if rows > 0 {
+			s.rowLength = s.index.Offset(rows)/rows + 1
+		}
+		if !s.index.Short() || size >= len(text) {
+			return min(rows, want)
+		}
+	}
+}
+
+// validRows returns how many of the first rows of the index are valid UTF-8.
+func (s *csvScanner) validRows(text []byte, rows int) int {
+	if utf8.Valid(text[:s.index.Offset(rows)]) {
+		return rows
+	}
+	row := 0
+	for utf8.Valid(text[s.index.Offset(row):s.index.Offset(row+1)]) {
+		row++
 	}
 	return row
 }
 
-// split sets the values of the row at the beginning of text, and returns its length. It returns 0
-// if the row is incomplete or malformed, or has too few or too many values.
-func (s *csvScanner) split(text []byte) int {
-	end := bytes.IndexByte(text, '\n')
-	if end <= 0 {
-		return 0
+// isBlank reports whether all values of a row of the index are empty or spaces.
+func (s *csvScanner) isBlank(row int) bool {
+	var v [1]csvindex.Span
+	for column := range s.table.columns {
+		s.index.Column(v[:], row, column)
+		if len(bytes.TrimSpace(v[0].Of(s.index.Text()))) > 0 {
+			return false
+		}
 	}
-	s.lines, s.escaped = 1, false
-	quotes := bytes.IndexByte(text[:end], '"') >= 0
-	values, at := s.values, 0
-	for i := range values {
-		to := end // where the separator or the line end is
-		if text[at] == '"' {
-			if to, end = s.quoted(&values[i], text, at+1, end); to == 0 {
-				return 0
-			}
-		} else {
-			if n := bytes.IndexByte(text[at:end], s.comma); n >= 0 {
-				to = at + n
-			} else if to > at && text[to-1] == '\r' {
-				to--
-			}
-			if quotes && bytes.IndexByte(text[at:to], '"') >= 0 {
-				return 0
-			}
-			values[i] = csvSpan{at, to}
-		}
-		if text[to] != s.comma {
-			if i == len(values)-1 && (to == end || to == end-1 && text[to] == '\r') {
-				return end + 1
-			}
-			return 0
-		}
-		at = to + 1
-	}
-	return 0
-}
-
-// quoted sets v to the value that begins at from, after its opening quote. end is the next newline.
-// It returns the offset after the closing quote and the next newline from there, or zeros if text
-// ends before them.
-func (s *csvScanner) quoted(v *csvSpan, text []byte, from, end int) (int, int) {
-	to := from
-	for {
-		n := bytes.IndexByte(text[to:], '"')
-		if to += n; n < 0 || to+1 == len(text) {
-			return 0, 0
-		}
-		if text[to+1] != '"' {
-			break
-		}
-		to, s.escaped = to+2, true
-	}
-	for end < to {
-		s.escaped = s.escaped || text[end-1] == '\r'
-		n := bytes.IndexByte(text[end+1:], '\n')
-		if n < 0 {
-			return 0, 0
-		}
-		end += 1 + n
-		s.lines++
-	}
-	*v = csvSpan{from, to}
-	return to + 1, end
-}
-
-// unescape returns a copy of row in whose values "" is one quote and "\r\n" a newline. The text
-// itself stays unchanged, because the library may still have to read it.
-func (s *csvScanner) unescape(row []byte) []byte {
-	s.unescaped = append(s.unescaped[:0], row...)
-	for column, v := range s.values {
-		if v.from == 0 || row[v.from-1] != '"' {
-			continue
-		}
-		to := v.from
-		for i := v.from; i < v.to; i, to = i+1, to+1 {
-			if row[i] == '"' || row[i] == '\r' && row[i+1] == '\n' {
-				i++
-			}
-			s.unescaped[to] = row[i]
-		}
-		s.values[column].to = to
-	}
-	return s.unescaped
+	return true
 }
 
 // csvPlan decodes ordinary rows into records, with the same results as the library.
 type csvPlan struct {
 	*csvScanner
-	strings []csvColumn // ordered by index; they share one allocation
-	others  []csvColumn
+	columns []csvColumn
+	// custom means that a field has a method of the user. Such methods are called in the order of the
+	// rows, and not for rows after one that fails.
+	custom bool
+	// ahead is how many rows the next scan asks for. It is low after a row that was left to the
+	// library, so that little is decoded in vain if there are many of them.
+	ahead   int
+	strings stringBlock
 	decimal rune   // as in csvRows
 	number  []byte // a number whose decimal comma is replaced
 }
@@ -173,11 +143,12 @@ type csvPlan struct {
 type csvColumn struct {
 	csvField
 	index int
+	times utcParser
 }
 
 // newCSVPlan returns the plan for the rows of t, or nil if they are all left to the library.
 func newCSVPlan(t *csvTable, fields []csvField, decimal rune) *csvPlan {
-	p := &csvPlan{csvScanner: newCSVScanner(t), decimal: decimal}
+	p := &csvPlan{csvScanner: newCSVScanner(t), ahead: 1, decimal: decimal}
 	if p.csvScanner == nil || fields == nil {
 		return nil
 	}
@@ -185,46 +156,114 @@ func newCSVPlan(t *csvTable, fields []csvField, decimal rune) *csvPlan {
 	for i, name := range t.columns {
 		indexes[name] = i
 	}
+	var texts []csvColumn
 	for _, f := range fields {
 		switch i, ok := indexes[f.name]; {
 		case !ok:
 			return nil
 		case f.kind == reflect.String && !f.pointer:
-			p.strings = append(p.strings, csvColumn{f, i})
+			texts = append(texts, csvColumn{csvField: f, index: i})
 		default:
-			p.others = append(p.others, csvColumn{f, i})
+			p.columns = append(p.columns, csvColumn{csvField: f, index: i})
 		}
+		p.custom = p.custom || f.kind == csvCustom
 	}
-	slices.SortFunc(p.strings, func(a, b csvColumn) int { return a.index - b.index })
+	p.columns = append(p.columns, texts...) // they can't fail, so they are not copied in vain
 	return p
 }
 
-// decode sets r, which is zero, to the row that scan has returned. If it returns false, r may be
-// partly set, and the library has to decode the row.
-func (p *csvPlan) decode(r csvRecord, row []byte) bool {
-	for i := range p.others {
-		c := &p.others[i]
-		value, ok := p.values[c.index].of(row), true
-		if p.decimal != 0 && (c.kind == reflect.Float64 || c.kind == reflect.Float32) {
-			value, ok = p.withPoint(value)
+// read decodes ordinary rows at the beginning of text that begin before limit, except those whose
+// offset and text skip accepts; skip may be nil. It returns the number of records, and the length
+// of their text in bytes and in lines. dst is zero. Up to dirty records after the last one are not.
+func (p *csvPlan) read(dst csvRecords, text []byte, limit int64, skip func(at int, row []byte) bool) (n, dirty, length, lines int) {
+	for n < dst.len && int64(length) < limit {
+		found := p.scan(text[length:], min(p.ahead, dst.len-n), limit-int64(length))
+		var rows, records int
+		if skip == nil && !p.custom {
+			rows = p.decode(dst.slice(n, n+found), 0)
+			records = rows
+		} else {
+			rows, records = p.decodeEach(dst.slice(n, n+found), text, length, skip)
 		}
-		if !ok || !c.set(r, value) {
-			return false
+		n += records
+		length += p.index.Offset(rows)
+		lines += p.index.Lines(rows)
+		if rows == 0 || rows < found {
+			p.ahead = max(1, p.ahead/4)
+			return n, found - rows, length, lines
+		}
+		p.ahead = min(p.ahead+rows, maxScanRows)
+	}
+	return n, 0, length, lines
+}
+
+// decodeEach is decode for one row after the other. The rows of the index begin at text[first]. It
+// returns how many of them it has decoded or skipped, and the number of records.
+func (p *csvPlan) decodeEach(dst csvRecords, text []byte, first int, skip func(at int, row []byte) bool) (rows, records int) {
+	for ; rows < dst.len; rows++ {
+		if skip != nil {
+			at := first + p.index.Offset(rows)
+			row := withoutLineEnd(text[at : first+p.index.Offset(rows+1)])
+			if lineBreaks(row) > 0 {
+				break
+			}
+			if skip(at, row) {
+				continue
+			}
+		}
+		if p.decode(dst.slice(records, records+1), rows) == 0 {
+			break
+		}
+		records++
+	}
+	return rows, records
+}
+
+// decode sets dst to the rows of the index from first on, column by column, up to a row that the
+// library has to decode. It returns the number of rows. The other records may be partly set.
+func (p *csvPlan) decode(dst csvRecords, first int) int {
+	values, text := p.values[:dst.len], p.index.Text()
+	for i := range p.columns {
+		c := &p.columns[i]
+		p.index.Column(values, first, c.index)
+		for row := 0; row < len(values); row++ {
+			row += p.setUsual(c, dst.slice(row, len(values)), text, values[row:])
+			if row < len(values) && !p.set(c, dst.at(row), values[row].Of(text)) {
+				values = values[:row]
+			}
 		}
 	}
-	if len(p.strings) == 0 {
-		return true
+	return len(values)
+}
+
+// setUsual sets the field c of dst to values, as long as they have the usual spelling for its type.
+// It returns their number.
+func (p *csvPlan) setUsual(c *csvColumn, dst csvRecords, text []byte, values []csvindex.Span) int {
+	if c.pointer {
+		return 0
 	}
-	// One copy, with the values between the strings, is faster than a copy of each.
-	from, to := p.values[p.strings[0].index].from, p.values[p.strings[len(p.strings)-1].index].to
-	all := string(row[from:to])
-	for i := range p.strings {
-		c := &p.strings[i]
-		if v := p.values[c.index]; v.from < v.to {
-			c.setString(r, all[v.from-from:v.to-from])
-		}
+	switch c.kind {
+	case reflect.String:
+		return c.setStrings(dst, text, values, &p.strings)
+	case reflect.Bool:
+		return c.setBools(dst, text, values)
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
+		return c.setIntegers(dst, text, values, true)
+	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+		return c.setIntegers(dst, text, values, false)
+	case csvTime:
+		return c.setTimes(dst, text, values, &c.times)
 	}
-	return true
+	return 0
+}
+
+// set sets the field c of r to a value of any spelling. It returns false if the library has to decide.
+func (p *csvPlan) set(c *csvColumn, r csvRecord, value []byte) bool {
+	ok := true
+	if p.decimal != 0 && (c.kind == reflect.Float64 || c.kind == reflect.Float32) {
+		value, ok = p.withPoint(value)
+	}
+	return ok && c.set(r, value)
 }
 
 // withPoint returns a number with a decimal point, or false if its point may separate thousands.

@@ -223,14 +223,20 @@ func FuzzCSVFastPath(f *testing.F) {
 	})
 }
 
-// TestParseUTC: parseUTC returns what package time does, or leaves the text to it.
+// TestParseUTC: utcParser returns what package time does, or leaves the text to it.
 func TestParseUTC(t *testing.T) {
 	rnd, parsed := rand.New(rand.NewPCG(1, 0)), 0
+	var p utcParser
+	var year, day int
 	for range 100_000 {
-		at := time.Date(rnd.IntN(10_000), 1, 1+rnd.IntN(366), 0, 0, rnd.IntN(24*60*60), rnd.IntN(1e9), time.UTC)
+		if rnd.IntN(3) == 0 { // otherwise the parser may know the date
+			year, day = rnd.IntN(10_000), 1+rnd.IntN(366)
+		}
+		at := time.Date(year, 1, day, 0, 0, rnd.IntN(24*60*60), rnd.IntN(1e9), time.UTC)
 		text := at.AppendFormat(nil, "2006-01-02T15:04:05"+".0000000000"[:rnd.IntN(12)]+"Z")
 		text[rnd.IntN(len(text))] = pickOne(rnd, []byte("0123456789/:.-Z")...)
-		if got, ok := parseUTC(text); ok {
+		if seconds, ns, ok := p.parse(text); ok {
+			got := time.Unix(seconds, ns).UTC()
 			parsed++
 			if err := at.UnmarshalText(text); err != nil || got != at {
 				t.Fatalf("%s is %v, want %v, %v", text, got, at, err)
@@ -307,8 +313,8 @@ func csvOrders(n int, quote, end string) string {
 	return string(b)
 }
 
-// TestCSVAllocations: ordinary rows take the fast paths. Reading one allocates only its strings,
-// and writing one nothing.
+// TestCSVAllocations: ordinary rows take the fast paths. Several rows share a block for their strings,
+// and writing allocates nothing.
 func TestCSVAllocations(t *testing.T) {
 	var row [1]csvOrder
 	for _, text := range []string{csvOrders(200, "", "\n"), strings.ReplaceAll(csvOrders(200, `"`, "\r\n"), "X11", "\"\"X\"\",\r\n")} {
@@ -316,7 +322,7 @@ func TestCSVAllocations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := testing.AllocsPerRun(100, func() { _, err = c.read(row[:]) }); n != 1 || err != nil {
+		if n := testing.AllocsPerRun(100, func() { _, err = c.read(row[:]) }); n != 0 || err != nil {
 			t.Errorf("%v allocations to read a row of %.200q, %v", n, text, err)
 		}
 	}

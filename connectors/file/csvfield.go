@@ -10,6 +10,7 @@ import (
 
 	"github.com/jszwec/csvutil"
 
+	"github.com/weirstream/weir/connectors/internal/csvindex"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 )
 
@@ -83,11 +84,126 @@ type csvRecord struct{ p unsafe.Pointer }
 
 func csvRecordOf[T any](v *T) csvRecord { return csvRecord{unsafe.Pointer(v)} }
 
+// csvRecords is a slice of such structs.
+type csvRecords struct {
+	first unsafe.Pointer
+	size  uintptr // of a struct
+	len   int
+}
+
+func csvRecordsOf[T any](s []T) csvRecords {
+	return csvRecords{unsafe.Pointer(unsafe.SliceData(s)), unsafe.Sizeof(s[0]), len(s)}
+}
+
+func (s csvRecords) at(i int) csvRecord {
+	if uint(i) >= uint(s.len) {
+		panic("weir: BUG: a CSV row has no record")
+	}
+	return csvRecord{unsafe.Add(s.first, uintptr(i)*s.size)}
+}
+
+func (s csvRecords) slice(from, to int) csvRecords {
+	if from >= to {
+		return csvRecords{}
+	}
+	s.at(to - 1) // checks the bound
+	return csvRecords{s.at(from).p, s.size, to - from}
+}
+
+// in returns the address of the field in r.
+func (f *csvField) in(r csvRecord) unsafe.Pointer { return unsafe.Add(r.p, f.offset) }
+
 // sharedString returns b as a string without a copy. b must not change while the string is in use.
 func sharedString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// setString sets a field of kind String that is no pointer.
-func (f *csvField) setString(r csvRecord, s string) { *(*string)(unsafe.Add(r.p, f.offset)) = s }
+// stringBlockSize is the size of the memory that consecutive strings share, and so what a string that
+// is kept can pin.
+const stringBlockSize = 1 << 10 // bytes
+
+// stringBlock is memory for strings. Its first used bytes belong to strings and never change.
+type stringBlock struct {
+	bytes *[stringBlockSize]byte
+	used  int
+}
+
+// setStrings sets a field of kind String that is no pointer, and returns the number of values.
+func (f *csvField) setStrings(dst csvRecords, text []byte, values []csvindex.Span, b *stringBlock) int {
+	const (
+		short = 32                  // bytes that are copied without a call, even if the value has fewer
+		long  = stringBlockSize / 4 // bytes; longer values would leave too much of a block unused
+	)
+	block, used := b.bytes, b.used
+	for i, v := range values {
+		field, value := (*string)(f.in(dst.at(i))), v.Of(text)
+		if len(value) == 0 || len(value) > long {
+			*field = string(value)
+			continue
+		}
+		if block == nil || used+max(len(value), short) > len(block) {
+			block, used = new([stringBlockSize]byte), 0
+		}
+		if len(value) <= short && int(v.From)+short <= len(text) {
+			word := *(*[short]byte)(value[:short])
+			*(*[short]byte)(block[used:]) = word
+		} else {
+			copy(block[used:], value)
+		}
+		*field = unsafe.String(&block[used], len(value))
+		used += len(value)
+	}
+	b.bytes, b.used = block, used
+	return len(values)
+}
+
+// setBools sets a field of kind Bool that is no pointer, up to a value other than true and false. It
+// returns the number of values.
+func (f *csvField) setBools(dst csvRecords, text []byte, values []csvindex.Span) int {
+	for i, v := range values {
+		b, ok := parseBool(text, v)
+		if !ok {
+			return i
+		}
+		*(*bool)(f.in(dst.at(i))) = b
+	}
+	return len(values)
+}
+
+// setIntegers sets a field of integers that is no pointer, up to a value that is not just digits
+// after an optional minus sign, or does not fit. It returns the number of values.
+func (f *csvField) setIntegers(dst csvRecords, text []byte, values []csvindex.Span, signed bool) int {
+	highest := ^uint64(0) >> (64 - f.bits)
+	if signed {
+		highest /= 2
+	}
+	for i, v := range values {
+		negative := signed && text[v.From] == '-'
+		if negative {
+			v.From++
+		}
+		n, ok := parseDigits(text, v)
+		if !ok || n > highest {
+			return i
+		}
+		if negative {
+			n = -n
+		}
+		storeInteger(f.in(dst.at(i)), f.bits, n)
+	}
+	return len(values)
+}
+
+// setTimes sets a field of kind csvTime that is no pointer, up to a value that p does not parse. It
+// returns the number of values.
+func (f *csvField) setTimes(dst csvRecords, text []byte, values []csvindex.Span, p *utcParser) int {
+	for i, v := range values {
+		seconds, ns, ok := p.parse(v.Of(text))
+		if !ok {
+			return i
+		}
+		*(*time.Time)(f.in(dst.at(i))) = time.Unix(seconds, ns).UTC()
+	}
+	return len(values)
+}
 
 // set sets the field, which is zero, as the library does. It returns false if the library has to
 // decide. The record does not refer to text afterwards.
@@ -95,7 +211,7 @@ func (f *csvField) set(r csvRecord, text []byte) bool {
 	if len(text) == 0 && (f.omitEmpty || f.pointer) {
 		return true
 	}
-	p := unsafe.Add(r.p, f.offset)
+	p := f.in(r)
 	if f.pointer {
 		value := reflect.New(f.typ).UnsafePointer()
 		*(*unsafe.Pointer)(p), p = value, value
@@ -121,8 +237,8 @@ func (f *csvField) set(r csvRecord, text []byte) bool {
 	case reflect.Float64:
 		*(*float64)(p), err = strconv.ParseFloat(s, 64)
 	case csvTime:
-		if at, ok := parseUTC(text); ok {
-			*(*time.Time)(p) = at
+		if seconds, ns, ok := new(utcParser).parse(text); ok {
+			*(*time.Time)(p) = time.Unix(seconds, ns).UTC()
 		} else {
 			err = (*time.Time)(p).UnmarshalText(text)
 		}
@@ -136,48 +252,6 @@ func (f *csvField) set(r csvRecord, text []byte) bool {
 	}
 	return err == nil
 }
-
-// parseUTC parses a time such as 2006-01-02T15:04:05.999Z, several times as fast as package time.
-// It returns false for all other text, and for 29 February.
-func parseUTC(b []byte) (time.Time, bool) {
-	const seconds = len("2006-01-02T15:04:05")
-	if len(b) <= seconds || b[4] != '-' || b[7] != '-' || b[10] != 'T' || b[13] != ':' || b[16] != ':' || b[len(b)-1] != 'Z' {
-		return time.Time{}, false
-	}
-	var highest byte // of all digits; other characters wrap around to more than 9
-	two := func(tens, ones byte) uint {
-		highest = max(highest, tens-'0', ones-'0')
-		return uint(tens-'0')*10 + uint(ones-'0')
-	}
-	year, month, day := two(b[0], b[1])*100+two(b[2], b[3]), two(b[5], b[6]), two(b[8], b[9])
-	hour, minute, second := two(b[11], b[12]), two(b[14], b[15]), two(b[17], b[18])
-	if highest > 9 || year == 0 || month-1 >= 12 || day-1 >= daysBefore[month]-daysBefore[month-1] || hour > 23 || minute > 59 || second > 59 {
-		return time.Time{}, false
-	}
-	var ns uint
-	if fraction := b[seconds : len(b)-1]; len(fraction) > 0 {
-		if fraction[0] != '.' || len(fraction) == 1 || len(fraction) > len(".123456789") {
-			return time.Time{}, false
-		}
-		for _, c := range fraction[1:] {
-			if c-'0' > 9 {
-				return time.Time{}, false
-			}
-			ns = ns*10 + uint(c-'0')
-		}
-		ns *= [...]uint{1e8, 1e7, 1e6, 1e5, 1e4, 1e3, 100, 10, 1}[len(fraction)-2]
-	}
-	leap := year // the last year whose leap day, if it has one, has passed
-	if month <= 2 {
-		leap--
-	}
-	const epoch = 719_162 // days from the year 1 to 1970
-	days := (year-1)*365 + leap/4 - leap/100 + leap/400 + daysBefore[month-1] + day - 1
-	return time.Unix((int64(days)-epoch)*24*60*60+int64(hour*60*60+minute*60+second), int64(ns)).UTC(), true
-}
-
-// daysBefore has the days of a common year before each month, and in the whole year.
-var daysBefore = [...]uint{0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365}
 
 func storeInteger(p unsafe.Pointer, bits int, n uint64) {
 	switch bits {
@@ -207,7 +281,7 @@ func loadInteger(p unsafe.Pointer, bits int) uint64 {
 // appendTo appends the field's value as the library writes it. comma is one of separators, so only
 // strings may need quotes. It returns false if the library has to decide.
 func (f *csvField) appendTo(dst []byte, r csvRecord, comma byte) (_ []byte, ok bool) {
-	p, keepZero := unsafe.Add(r.p, f.offset), !f.omitEmpty
+	p, keepZero := f.in(r), !f.omitEmpty
 	if f.pointer {
 		if p, keepZero = *(*unsafe.Pointer)(p), true; p == nil {
 			return dst, true

@@ -63,13 +63,30 @@ func csvRangeEnd[T any](config *sourceConfig, ctx *operator.SourceContext, rest 
 // limit or is left to csvTable.Read. It does not count the values of rows without quotes.
 func (s *csvScanner) skip(text []byte, limit int64) (at int) {
 	for int64(at) < limit {
-		line := text[at : at+bytes.IndexByte(text[at:], '\n')+1]
-		if len(line) == 0 || !s.plain[line[0]] || bytes.IndexByte(line, '"') >= 0 {
-			if line = s.scan(text[at:]); line == nil {
-				break
-			}
+		at += s.skipBare(text[at:], limit-int64(at))
+		rows := s.scan(text[at:], maxScanRows, limit-int64(at))
+		if rows == 0 {
+			break
 		}
-		at += len(line)
+		at += s.index.Offset(rows)
+	}
+	return at
+}
+
+// skipBare is skip for rows without quotes whose first byte shows that they are records.
+func (s *csvScanner) skipBare(text []byte, limit int64) (at int) {
+	if len(text) == 0 || !s.plainFirst[text[0]] {
+		return 0
+	}
+	if quote := bytes.IndexByte(text, '"'); quote >= 0 {
+		text = text[:quote]
+	}
+	for int64(at) < limit {
+		end := bytes.IndexByte(text[at:], '\n')
+		if end < 0 || !s.plainFirst[text[at]] {
+			break
+		}
+		at += end + 1
 	}
 	return at
 }

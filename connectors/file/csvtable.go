@@ -12,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/weirstream/weir/connectors/internal/csvindex"
 	"github.com/weirstream/weir/internal/userdata"
 )
 
@@ -51,27 +52,38 @@ func (e *rowEnds) Read(p []byte) (int, error) {
 	if e.left > 0 {
 		e.left = max(0, e.left-n)
 	}
-	e.odd = e.odd || !utf8.Valid(p[:n])
-	for b := p[:n]; len(b) > 0; {
-		i := bytes.IndexByte(b, '\r')
-		if i < 0 {
-			e.quoted = e.quoted != (bytes.Count(b, []byte{'"'})%2 == 1)
-			break
+	summary := csvindex.Summarize(p[:n])
+	e.odd = e.odd || !summary.ASCII && !utf8.Valid(p[:n])
+	if summary.LoneReturn {
+		e.replaceReturns(p[:n])
+	} else {
+		e.quoted = e.quoted != summary.OddQuotes
+	}
+	if n > 0 && p[n-1] == '\r' && !e.quoted {
+		if next, _ := e.r.Peek(1); string(next) != "\n" { // the next read returns an error again
+			p[n-1] = '\n'
 		}
-		e.quoted = e.quoted != (bytes.Count(b[:i], []byte{'"'})%2 == 1)
-		rest := b[i+1:]
-		if len(rest) == 0 {
-			rest, _ = e.r.Peek(1) // the next read returns an error again
-		}
-		if !e.quoted && (len(rest) == 0 || rest[0] != '\n') {
-			b[i] = '\n'
-		}
-		b = b[i+1:]
 	}
 	if e.kept != nil {
 		e.kept = append(e.kept, p[:n]...)
 	}
 	return n, err
+}
+
+// replaceReturns replaces the carriage returns in b that end a row, except for its last byte.
+func (e *rowEnds) replaceReturns(b []byte) {
+	for {
+		i := bytes.IndexByte(b, '\r')
+		if i < 0 || i+1 == len(b) {
+			e.quoted = e.quoted != (bytes.Count(b, []byte{'"'})%2 == 1)
+			return
+		}
+		e.quoted = e.quoted != (bytes.Count(b[:i], []byte{'"'})%2 == 1)
+		if !e.quoted && b[i+1] != '\n' {
+			b[i] = '\n'
+		}
+		b = b[i+1:]
+	}
 }
 
 // csvTable reads the rows of a CSV file. Each row gets a value for every column.
