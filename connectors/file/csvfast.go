@@ -25,7 +25,7 @@ type csvScanner struct {
 	table *csvTable
 	comma byte
 	// A first value that begins or ends with such a byte is no blank, name or title.
-	plainFirst, plainLast [256]bool
+	plainFirst, plainLast csvindex.Set
 
 	index     csvindex.Index // of the last scan
 	rowLength int            // the mean in the last scan that has found rows
@@ -42,14 +42,14 @@ func newCSVScanner(t *csvTable) *csvScanner {
 	last, _ := utf8.DecodeLastRuneInString(t.first)
 	for b := '!'; b <= '~'; b++ {
 		if b != t.Comma && b != '"' {
-			s.plainFirst[b] = !strings.EqualFold(string(b), string(first))
-			s.plainLast[b] = !strings.EqualFold(string(b), string(last))
+			s.plainFirst.Put(byte(b), !strings.EqualFold(string(b), string(first)))
+			s.plainLast.Put(byte(b), !strings.EqualFold(string(b), string(last)))
 		}
 	}
 	exclude := func(value string) {
 		if value != "" {
-			s.plainFirst[value[0]] = false
-			s.plainLast[value[len(value)-1]] = false
+			s.plainFirst.Put(value[0], false)
+			s.plainLast.Put(value[len(value)-1], false)
 		}
 	}
 	for name := range t.names {
@@ -62,8 +62,8 @@ func newCSVScanner(t *csvTable) *csvScanner {
 }
 
 // scan indexes up to want ordinary rows at the beginning of text that begin before limit, and returns
-// their number. It may find fewer than there are, but at least one. s.index is valid until the next
-// scan or read.
+// their number. It may find fewer than there are, but none only if there is none. s.index is valid
+// until the next scan or read.
 func (s *csvScanner) scan(text []byte, want int, limit int64) int {
 	rows := s.build(text, min(want, maxScanRows))
 	for rows > 0 && int64(s.index.Offset(rows-1)) >= limit {
@@ -76,7 +76,7 @@ func (s *csvScanner) scan(text []byte, want int, limit int64) int {
 	s.index.Column(first, 0, 0)
 	text = s.index.Text()
 	for row, v := range first {
-		plain := v.From < v.To && (s.plainFirst[text[v.From]] || s.plainLast[text[v.To-1]])
+		plain := v.From < v.To && (s.plainFirst.Has(text[v.From]) || s.plainLast.Has(text[v.To-1]))
 		if !plain && (s.table.mayRepeat(sharedString(v.Of(text))) || s.isBlank(row)) {
 			return row
 		}
@@ -246,13 +246,13 @@ func (p *csvPlan) setUsual(c *csvColumn, dst csvRecords, text []byte, values []c
 	case reflect.String:
 		return c.setStrings(dst, text, values, &p.strings)
 	case reflect.Bool:
-		return c.setBools(dst, text, values)
+		return setBools(c.column(dst), text, values)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return c.setIntegers(dst, text, values, true)
+		return setIntegers(c.column(dst), text, values, c.bits, true)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return c.setIntegers(dst, text, values, false)
+		return setIntegers(c.column(dst), text, values, c.bits, false)
 	case csvTime:
-		return c.setTimes(dst, text, values, &c.times)
+		return setTimes(c.column(dst), text, values, &c.times)
 	}
 	return 0
 }

@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -136,7 +137,7 @@ var csvReaders = []struct {
 // csvValues has for each kind of column some usual values, and some that are rare or wrong.
 var csvValues = map[byte][2][]string{
 	's': {
-		{"north", "order-17", "a,b;c", `5" disk`, "two\nlines", "1,2,3\r\n4,5,6\r\n", "\r", "", "é", " y", `"`, "and"},
+		{"north", "order-17", "a,b;c", `5" disk`, "two\nlines", "1,2,3\r\n4,5,6\r\n", "\r", "", "é", " y", `"`, "and", strings.Repeat("long ", 7), strings.Repeat("longer ", 37)},
 		{"a", "A", " a ", "b", "\ufeffa", "Title", " Title", "\xe9", "\x00\xff", "x", " ", "\u00a0", `\.`, "\r\r\n", "\t"},
 	},
 	'i': {{"0", "7", "42", "127"}, {"", "-1", "+5", "-128", "128", "65536", "007", "1.0", "1e2", "1.000", "1,000", " 3", "1_0", "9223372036854775808", "\u22121", "-"}},
@@ -221,6 +222,55 @@ func FuzzCSVFastPath(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, reader, option uint8) {
 		csvReaders[int(reader)%len(csvReaders)].same(t, text, 3, options[int(option)%len(options)]...)
 	})
+}
+
+// TestCSVSpellings: values of each length, some with a wrong character, are decoded as by the library.
+func TestCSVSpellings(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for range 600 {
+		number := fmt.Sprintf("%s%0*d", pickOne(rnd, "", "-"), rnd.IntN(18), rnd.Uint64()>>rnd.IntN(64))
+		if rnd.IntN(4) == 0 {
+			number = fmt.Sprint(pickOne(rnd, int64(1), -1)<<pickOne(rnd, 7, 8, 15, 16, 31, 32) + rnd.Int64N(3) - 1)
+		}
+		row := []byte(number + "," + pickOne(rnd, "true", "false"))
+		if rnd.IntN(3) == 0 {
+			row[rnd.IntN(len(row))] = pickOne(rnd, []byte("/:-+ e\xb1")...)
+		}
+		text := "a,b,c\n1,true,first\n" + string(row) + ",x\n2,false,last\n"
+		sameAsLibrary[abc[int64, bool, string]](t, text, 3)
+		sameAsLibrary[abc[uint64, bool, string]](t, text, 3)
+		sameAsLibrary[abc[int32, bool, string]](t, text, 3)
+		sameAsLibrary[abc[uint16, bool, string]](t, text, 3)
+		sameAsLibrary[abc[int8, bool, string]](t, text, 3)
+	}
+}
+
+// TestRowEnds: wherever reads end, exactly the carriage returns that end a row alone are replaced.
+func TestRowEnds(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for range 1000 {
+		var text string
+		for range rnd.IntN(60) {
+			text += pickOne(rnd, `"`, "\r\n", "\n", "some text", pickOne(rnd, "\r", "x", "y"))
+		}
+		want, quoted := []byte(text), false
+		for i, c := range want {
+			quoted = quoted != (c == '"')
+			if c == '\r' && !quoted && !strings.HasPrefix(text[i:], "\r\n") {
+				want[i] = '\n'
+			}
+		}
+		e := &rowEnds{r: bufio.NewReader(strings.NewReader(text)), left: -1}
+		var got []byte
+		for err := error(nil); err == nil; {
+			b, n := make([]byte, 1+rnd.IntN(100)), 0
+			n, err = e.Read(b)
+			got = append(got, b[:n]...)
+		}
+		if !bytes.Equal(got, want) {
+			t.Fatalf("%q became %q, want %q", text, got, want)
+		}
+	}
 }
 
 // TestParseUTC: utcParser returns what package time does, or leaves the text to it.

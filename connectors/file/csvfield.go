@@ -110,15 +110,32 @@ func (s csvRecords) slice(from, to int) csvRecords {
 	return csvRecords{s.at(from).p, s.size, to - from}
 }
 
+// csvCells are the addresses of one field in consecutive records. Their user checks the bounds.
+type csvCells struct {
+	first  unsafe.Pointer
+	stride uintptr
+}
+
+func (c csvCells) at(i int) unsafe.Pointer { return unsafe.Add(c.first, uintptr(i)*c.stride) }
+
+// column returns the addresses of the field in s, which is not empty.
+func (f *csvField) column(s csvRecords) csvCells { return csvCells{f.in(s.at(0)), s.size} }
+
 // in returns the address of the field in r.
 func (f *csvField) in(r csvRecord) unsafe.Pointer { return unsafe.Add(r.p, f.offset) }
 
 // sharedString returns b as a string without a copy. b must not change while the string is in use.
 func sharedString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// stringBlockSize is the size of the memory that consecutive strings share, and so what a string that
-// is kept can pin.
-const stringBlockSize = 1 << 10 // bytes
+const (
+	// stringBlockSize is the size of the memory that consecutive strings share, and so what a string
+	// that is kept can pin.
+	stringBlockSize = 1 << 10 // bytes
+	// maxSharedString limits the part of a block that stays unused because the next string is too long.
+	maxSharedString = stringBlockSize / 4 // bytes
+	// copyStep is how much of a string is copied at a time, even if it is shorter.
+	copyStep = 32 // bytes
+)
 
 // stringBlock is memory for strings. Its first used bytes belong to strings and never change.
 type stringBlock struct {
@@ -126,81 +143,100 @@ type stringBlock struct {
 	used  int
 }
 
-// setStrings sets a field of kind String that is no pointer, and returns the number of values.
-func (f *csvField) setStrings(dst csvRecords, text []byte, values []csvindex.Span, b *stringBlock) int {
-	const (
-		short = 32                  // bytes that are copied without a call, even if the value has fewer
-		long  = stringBlockSize / 4 // bytes; longer values would leave too much of a block unused
-	)
-	block, used := b.bytes, b.used
-	for i, v := range values {
-		field, value := (*string)(f.in(dst.at(i))), v.Of(text)
-		if len(value) == 0 || len(value) > long {
-			*field = string(value)
-			continue
+// setStrings sets a field of kind String that is no pointer, up to a value that is long or near the
+// end of text. It returns the number of values.
+func (f *csvField) setStrings(dst csvRecords, text []byte, values []csvindex.Span, b *stringBlock) (n int) {
+	for n < len(values) {
+		v := values[n]
+		length := int(v.To - v.From)
+		if length > maxSharedString || int(v.To)+copyStep > len(text) {
+			break
 		}
-		if block == nil || used+max(len(value), short) > len(block) {
-			block, used = new([stringBlockSize]byte), 0
+		if b.bytes == nil || b.used+length+copyStep > stringBlockSize {
+			*b = stringBlock{bytes: new([stringBlockSize]byte)}
 		}
-		if len(value) <= short && int(v.From)+short <= len(text) {
-			word := *(*[short]byte)(value[:short])
-			*(*[short]byte)(block[used:]) = word
-		} else {
-			copy(block[used:], value)
-		}
-		*field = unsafe.String(&block[used], len(value))
-		used += len(value)
+		n += b.fill(f.column(dst.slice(n, len(values))), text, values[n:])
 	}
-	b.bytes, b.used = block, used
-	return len(values)
+	return n
 }
 
-// setBools sets a field of kind Bool that is no pointer, up to a value other than true and false. It
-// returns the number of values.
-func (f *csvField) setBools(dst csvRecords, text []byte, values []csvindex.Span) int {
+// fill sets the strings of dst to copies of values, as long as both the block and text have copyStep
+// bytes to spare. It returns their number. It makes no calls, so its variables stay in registers.
+func (b *stringBlock) fill(dst csvCells, text []byte, values []csvindex.Span) (n int) {
+	type half = [copyStep / 2]byte // the compiler copies it with one load and one store
+	block, used := unsafe.Pointer(b.bytes), uint(b.used)
+	for ; n < len(values); n++ {
+		from := uint(uint32(values[n].From))
+		length := uint(uint32(values[n].To - values[n].From))
+		if used+length+copyStep > stringBlockSize || from+length+copyStep > uint(len(text)) {
+			break
+		}
+		if length == 0 {
+			continue
+		}
+		to, value := unsafe.Add(block, used), unsafe.Add(unsafe.Pointer(unsafe.SliceData(text)), from)
+		for i := uint(0); i < length; i += copyStep {
+			*(*half)(unsafe.Add(to, i)) = *(*half)(unsafe.Add(value, i))
+			*(*half)(unsafe.Add(to, i+copyStep/2)) = *(*half)(unsafe.Add(value, i+copyStep/2))
+		}
+		*(*string)(dst.at(n)) = unsafe.String((*byte)(to), length)
+		used += length
+	}
+	b.used = int(used)
+	return n
+}
+
+// setBools sets booleans up to a value other than true and false, and returns their number.
+func setBools(dst csvCells, text []byte, values []csvindex.Span) int {
 	for i, v := range values {
-		b, ok := parseBool(text, v)
+		b, ok := parseBool(v.Of(text))
 		if !ok {
 			return i
 		}
-		*(*bool)(f.in(dst.at(i))) = b
+		*(*bool)(dst.at(i)) = b
 	}
 	return len(values)
 }
 
-// setIntegers sets a field of integers that is no pointer, up to a value that is not just digits
-// after an optional minus sign, or does not fit. It returns the number of values.
-func (f *csvField) setIntegers(dst csvRecords, text []byte, values []csvindex.Span, signed bool) int {
-	highest := ^uint64(0) >> (64 - f.bits)
+// setIntegers sets integers of that many bits, and returns their number. It stops at a value that is
+// not 1 to 16 digits after an optional minus sign, does not fit, or is near the end of text.
+func setIntegers(dst csvCells, text []byte, values []csvindex.Span, bits int, signed bool) int {
+	highest := ^uint64(0) >> (64 - bits)
 	if signed {
 		highest /= 2
 	}
 	for i, v := range values {
-		negative := signed && text[v.From] == '-'
-		if negative {
-			v.From++
+		from, to, sign := int(v.From), int(v.To), uint64(1)
+		if signed && text[from] == '-' {
+			from++
+			sign = -sign
 		}
-		n, ok := parseDigits(text, v)
+		length := to - from
+		if length <= 0 || length > 2*wordSize || from+wordSize > len(text) {
+			return i
+		}
+		digits := firstDigits(wordAt(text, from), length)
+		n, ok := numberOf(digits), areDigits(digits)
+		if length > wordSize {
+			digits = wordAt(text, to-wordSize) ^ zeroDigits
+			n, ok = n*1e8+numberOf(digits), ok && areDigits(digits)
+		}
 		if !ok || n > highest {
 			return i
 		}
-		if negative {
-			n = -n
-		}
-		storeInteger(f.in(dst.at(i)), f.bits, n)
+		storeInteger(dst.at(i), bits, n*sign)
 	}
 	return len(values)
 }
 
-// setTimes sets a field of kind csvTime that is no pointer, up to a value that p does not parse. It
-// returns the number of values.
-func (f *csvField) setTimes(dst csvRecords, text []byte, values []csvindex.Span, p *utcParser) int {
+// setTimes sets times up to a value that p does not parse, and returns their number.
+func setTimes(dst csvCells, text []byte, values []csvindex.Span, p *utcParser) int {
 	for i, v := range values {
 		seconds, ns, ok := p.parse(v.Of(text))
 		if !ok {
 			return i
 		}
-		*(*time.Time)(f.in(dst.at(i))) = time.Unix(seconds, ns).UTC()
+		*(*time.Time)(dst.at(i)) = time.Unix(seconds, ns).UTC()
 	}
 	return len(values)
 }

@@ -1,10 +1,6 @@
 package file
 
-import (
-	"encoding/binary"
-
-	"github.com/weirstream/weir/connectors/internal/csvindex"
-)
+import "encoding/binary"
 
 // The parsers of this file know only the usual spellings, and leave all others to the standard
 // library. They work on words of eight bytes, because a loop over the characters of a value ends
@@ -28,32 +24,17 @@ func numberOf(w uint64) uint64 {
 	return (w*10_000 + w>>32) & 0xffffffff
 }
 
-// parseDigits parses a value of 1 to 16 digits. It returns false for all other values, and for one
-// that is near the end of text.
-func parseDigits(text []byte, v csvindex.Span) (n uint64, ok bool) {
-	from, length := int(v.From), int(v.To-v.From)
-	if length <= 0 || length > 2*wordSize || from+wordSize > len(text) {
-		return 0, false
-	}
-	// The shift drops the bytes after the leading digits, and puts zeros before them.
-	leading := (wordAt(text, from) ^ zeroDigits) << (-length * 8 & 63)
-	if length <= wordSize {
-		return numberOf(leading), areDigits(leading)
-	}
-	rest := wordAt(text, from+length-wordSize) ^ zeroDigits
-	return numberOf(leading)*1e8 + numberOf(rest), areDigits(leading) && areDigits(rest)
-}
+// firstDigits returns the digits of the first n modulo 8 characters of w, or of all 8, after leading zeros.
+func firstDigits(w uint64, n int) uint64 { return (w ^ zeroDigits) << (-n * 8 & 63) }
 
-// parseBool parses true and false. It returns false for all other values.
-func parseBool(text []byte, v csvindex.Span) (b, ok bool) {
-	length := uint(v.To-v.From) - uint(len("true"))
-	if length > 1 {
+// parseBool parses true and false. ok is false for all other values.
+func parseBool(b []byte) (value, ok bool) {
+	if len(b) < len("true") || len(b) > len("false") {
 		return false, false
 	}
 	// Both end with an e, so the first four letters and the last one decide.
-	const tru, fals = 't' | 'r'<<8 | 'u'<<16 | 'e'<<24, 'f' | 'a'<<8 | 'l'<<16 | 's'<<24
-	want := tru ^ (tru^fals)*uint32(length)
-	return length == 0, binary.LittleEndian.Uint32(text[v.From:]) == want && text[v.To-1] == 'e'
+	want := [2]uint32{'t' | 'r'<<8 | 'u'<<16 | 'e'<<24, 'f' | 'a'<<8 | 'l'<<16 | 's'<<24}[len(b)%2]
+	return len(b) == len("true"), binary.LittleEndian.Uint32(b) == want && b[len(b)-1] == 'e'
 }
 
 // utcParser parses times such as 2006-01-02T15:04:05.999Z, several times as fast as package time.
@@ -83,19 +64,22 @@ func (p *utcParser) parse(b []byte) (seconds, ns int64, ok bool) {
 	if !areDigits(clock) || clock&colons != 0 || hour > 23 || minute > 59 || second > 59 {
 		return 0, 0, false
 	}
-	if fraction := b[clockEnd : len(b)-1]; len(fraction) > 0 {
-		if fraction[0] != '.' || len(fraction) == 1 || len(fraction) > len(".123456789") {
-			return 0, 0, false
-		}
-		for _, c := range fraction[1:] {
-			if c-'0' > 9 {
-				return 0, 0, false
-			}
-			ns = ns*10 + int64(c-'0')
-		}
-		ns *= lastDigitNanos[len(fraction)-2]
+	seconds = p.midnight + int64(hour*60*60+minute*60+second)
+	places := len(b) - clockEnd - len(".Z")
+	if places < 0 {
+		return seconds, 0, true
 	}
-	return p.midnight + int64(hour*60*60+minute*60+second), ns, true
+	if b[clockEnd] != '.' || places == 0 || places > len(lastDigitNanos) {
+		return 0, 0, false
+	}
+	// The word ends before the Z. The mask clears those of its bytes that precede the fraction.
+	digits := (wordAt(b, len(b)-1-wordSize) ^ zeroDigits) &^ (^uint64(0) >> (uint(places) * 8))
+	fraction, ok := numberOf(digits), areDigits(digits)
+	if places > wordSize {
+		first := uint64(b[clockEnd+1] - '0')
+		fraction, ok = first*1e8+fraction, ok && first <= 9
+	}
+	return seconds, int64(fraction) * lastDigitNanos[places-1], ok
 }
 
 // lastDigitNanos has the nanoseconds that each digit of a fraction of a second stands for.

@@ -1,9 +1,9 @@
 package file
 
 import (
-	"bytes"
 	"cmp"
 
+	"github.com/weirstream/weir/connectors/internal/csvindex"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -17,11 +17,46 @@ import (
 
 const (
 	// maxCSVRange limits the length of a range, so that barriers don't wait long for the enumerator.
-	// Skipping it takes some 3 ms, and reading it 20 ms.
+	// Skipping it takes some 2 ms, and reading it 10 ms.
 	maxCSVRange = 8 << 20 // bytes
 	// maxCSVOverhang limits how far the enumerator reads beyond that for the end of a row.
 	maxCSVOverhang = 1 << 20 // bytes
 )
+
+// lookahead is the search for the end of the next range. It begins when the previous range is cut
+// off, because a reader asks for a range only when it has nothing left to read. It is not persisted.
+type lookahead struct {
+	rest fileRange
+	end  chan int64 // gets the result of rangeEnd for rest; nil if there is no search
+}
+
+// cutRange cuts the first range off e.left[0], which is the rest of a file with sourceConfig.rangeEnd.
+func (e *enumerator) cutRange() fileRange {
+	rest := &e.left[0]
+	piece := *rest
+	piece.end = e.rangeEnd(*rest)
+	if rest.next = piece.end; rest.next == rest.end {
+		e.left = e.left[1:]
+		return piece
+	}
+	ahead := lookahead{*rest, make(chan int64, 1)}
+	e.done.Go(func() { ahead.end <- e.config.rangeEnd(e.config, e.c, ahead.rest) })
+	e.ahead = ahead
+	return piece
+}
+
+// rangeEnd returns the end of the first range of rest. It searches again if the file may have changed
+// since the lookahead.
+func (e *enumerator) rangeEnd(rest fileRange) int64 {
+	if ahead := e.ahead; ahead.end != nil {
+		e.ahead = lookahead{}
+		end := <-ahead.end
+		if now, err := statFile(rest.path); err == nil && ahead.rest == rest && now.foundFile == rest.listed() {
+			return end
+		}
+	}
+	return e.config.rangeEnd(e.config, e.c, rest)
+}
 
 // csvRangeEnd returns the end of the first range of rest, which is the end of a row. If the file
 // can't be divided there, for whatever reason, it returns rest.end: one reader then reads all of
@@ -63,30 +98,12 @@ func csvRangeEnd[T any](config *sourceConfig, ctx *operator.SourceContext, rest 
 // limit or is left to csvTable.Read. It does not count the values of rows without quotes.
 func (s *csvScanner) skip(text []byte, limit int64) (at int) {
 	for int64(at) < limit {
-		at += s.skipBare(text[at:], limit-int64(at))
+		at += csvindex.SkipLines(text[at:min(int64(len(text)), limit)], &s.plainFirst)
 		rows := s.scan(text[at:], maxScanRows, limit-int64(at))
 		if rows == 0 {
 			break
 		}
 		at += s.index.Offset(rows)
-	}
-	return at
-}
-
-// skipBare is skip for rows without quotes whose first byte shows that they are records.
-func (s *csvScanner) skipBare(text []byte, limit int64) (at int) {
-	if len(text) == 0 || !s.plainFirst[text[0]] {
-		return 0
-	}
-	if quote := bytes.IndexByte(text, '"'); quote >= 0 {
-		text = text[:quote]
-	}
-	for int64(at) < limit {
-		end := bytes.IndexByte(text[at:], '\n')
-		if end < 0 || !s.plainFirst[text[at]] {
-			break
-		}
-		at += end + 1
 	}
 	return at
 }

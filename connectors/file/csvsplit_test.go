@@ -163,6 +163,25 @@ func TestNoRangeAfterDoubt(t *testing.T) {
 	}
 }
 
+// TestLookaheadInChangedFile: an end that was found before the file changed is not used.
+func TestLookaheadInChangedFile(t *testing.T) {
+	const head = "a,b,c\nx,1,y\nx,2,y\n"
+	path := filepath.Join(t.TempDir(), "a.csv")
+	write(t, path, []byte(head+strings.Repeat("x,3,y\n", 10)))
+	e := newEnumerator(sourceContext(t, false), &CSV[note](path, SplitSize(10)).config)
+	if err := e.Start(nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	e.cutRange()
+	e.done.Wait()
+	text := head + strings.Repeat("x,3,yy\n", 10)
+	write(t, path, []byte(text))
+	if r := e.cutRange(); r.next != int64(len(head)) || text[r.end-1] != '\n' {
+		t.Errorf("the range has %q", text[r.next:r.end])
+	}
+}
+
 // TestWhichCSVIsDivided tests the conditions that the documentation lists.
 func TestWhichCSVIsDivided(t *testing.T) {
 	text := []byte("a,b,c\n" + strings.Repeat("x,1,y\n", 100))

@@ -44,7 +44,8 @@ package file
 // A large Parquet file is divided without opening it. Each row group belongs to one of its ranges
 // (groupsOf), and the position in a range is a row number.
 //
-// The enumerator divides a large CSV file step by step, while it skips its rows (csvsplit.go).
+// The enumerator divides a large CSV file step by step, while it skips its rows. It looks for the
+// end of the next range in the background (csvsplit.go).
 //
 // A compressed file is a single range. After a restore the reader starts at the beginning of the
 // file and skips the part that was already read.
@@ -141,7 +142,7 @@ package file
 // # Bounds
 //
 // An enumerator with Watch has one goroutine that lists files. Up to eight probe ranges, as many
-// measure them, and as many take fingerprints.
+// measure them, and as many take fingerprints. One looks for the end of a range of a CSV file.
 // A sink that holds back results has at most one that writes them.
 //
 // The package uses the runtime only through
@@ -153,8 +154,9 @@ package file
 // (sink.go), batch (compact.go), ledger (ledger.go) and history (history.go).
 //
 // Read source.go, enumerator.go, memory.go, reading.go and reader.go first. For charsets and rows
-// read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go and
-// csvfield.go are the fast path for ordinary rows) and parquet.go (with columns.go, which maps a type
+// read charset.go, rows.go, csv.go (with csvtable.go, layout.go and spelling.go; csvfast.go, csvfield.go,
+// csvparse.go and package csvindex are the fast path for ordinary rows)
+// and parquet.go (with columns.go, which maps a type
 // to columns, parquetrecord.go, fieldcolumn.go and setter.go, which read them into fields, and
 // parquetcolumn.go and parquetconvert.go, which read flat columns in batches). For the sink read
 // sink.go, output.go, place.go, folder.go, bucket.go, compact.go, csvsink.go and parquetsink.go

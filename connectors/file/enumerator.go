@@ -25,6 +25,7 @@ type enumerator struct {
 	known    memory      // the files found so far, with Watch
 	listedAt time.Time   // when the listing began that take has seen last; zero if it has failed
 	backlog  *backlog    // nil without event time
+	ahead    lookahead   // see csvsplit.go
 
 	// See steps.go.
 	unknown    []*watchedFile // new files of the last listing that are not admitted yet
@@ -356,12 +357,7 @@ func (e *enumerator) Next(reader, readers, want int) (splits [][]byte, none bool
 		first := &e.left[0]
 		divisible := first.rows && !first.begun()
 		if divisible && e.config.rangeEnd != nil {
-			piece := *first
-			piece.end = e.config.rangeEnd(e.config, e.c, piece)
-			if first.next = piece.end; first.next == first.end {
-				e.left = e.left[1:]
-			}
-			splits = append(splits, e.assign(reader, piece))
+			splits = append(splits, e.assign(reader, e.cutRange()))
 			continue
 		}
 		if divisible && readers > 1 {

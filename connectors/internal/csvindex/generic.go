@@ -65,13 +65,6 @@ func flattenGeneric(ends, newlines []int32, blocks []block) (nEnds, nNewlines in
 	return nEnds, nNewlines
 }
 
-// Summary describes a text that need not begin with a row.
-type Summary struct {
-	OddQuotes  bool // the number of quotes is odd
-	LoneReturn bool // a carriage return is followed by something other than a newline
-	ASCII      bool // all bytes are characters of ASCII
-}
-
 // summarizeGeneric is Summarize in plain Go.
 func summarizeGeneric(text []byte) Summary {
 	s := Summary{OddQuotes: bytes.Count(text, []byte{'"'})%2 == 1, ASCII: isASCII(text)}
@@ -96,4 +89,15 @@ func isASCII(text []byte) bool {
 		all |= uint64(c)
 	}
 	return all&highs == 0
+}
+
+// skipLinesGeneric is SkipLines in plain Go.
+func skipLinesGeneric(text []byte, first *Set) (at int) {
+	for {
+		line := text[at : at+bytes.IndexByte(text[at:], '\n')+1]
+		if len(line) == 0 || !first.Has(line[0]) || bytes.IndexByte(line, '"') >= 0 {
+			return at
+		}
+		at += len(line)
+	}
 }

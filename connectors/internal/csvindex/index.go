@@ -5,6 +5,8 @@
 // and checks the place of each quote. flatten turns the remaining bits into offsets. So a value that
 // nobody asks for costs one offset. The first and the last step use AVX2 if the processor has it.
 //
+// [Summarize] and [SkipLines] answer simpler questions about a text in one pass, without an index.
+//
 // The package reports no errors. An index ends before the first row that is incomplete or
 // malformed, which the caller leaves to package csv.
 package csvindex

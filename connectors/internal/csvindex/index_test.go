@@ -39,8 +39,9 @@ func libraryRows(text []byte, comma byte, columns int) (rows []row) {
 }
 
 var (
-	quotedText = regexp.MustCompile(`"[^"]*"`)
-	loneReturn = regexp.MustCompile(`\r[^\n]`)
+	quotedText   = regexp.MustCompile(`"[^"]*"`)
+	skippedLines = regexp.MustCompile(`^([xy,\x00][^"\n]*\n)*`)
+	loneReturn   = regexp.MustCompile(`\r[^\n]`)
 )
 
 // indexedRows returns the rows that x finds in text.
@@ -67,6 +68,11 @@ func check(t *testing.T, x *Index, text []byte, comma byte, columns int) int {
 		LoneReturn: loneReturn.Match(text),
 		ASCII:      !slices.ContainsFunc(text, func(c byte) bool { return c > 127 }),
 	}
+	var first Set
+	for _, c := range []byte("xyz,\"\x00\xac") {
+		first.Put(c, true)
+	}
+	first.Put('z', false)
 	same := func(a, b row) bool { return slices.Equal(a.values, b.values) && a.end == b.end && a.lines == b.lines }
 	withEach(func(version string) {
 		if got := indexedRows(x, text, comma, columns); !slices.EqualFunc(got, want, same) || !bytes.Equal(text, before) {
@@ -74,6 +80,9 @@ func check(t *testing.T, x *Index, text []byte, comma byte, columns int) int {
 		}
 		if got := Summarize(text); got != summary {
 			t.Fatalf("%s, %q: %+v, want %+v", version, text, got, summary)
+		}
+		if got, want := SkipLines(text, &first), len(skippedLines.Find(text)); got != want {
+			t.Fatalf("%s, %q: %d bytes are skipped, want %d", version, text, got, want)
 		}
 	})
 	return len(want)

@@ -1,10 +1,14 @@
 package csvindex
 
 import (
+	"bytes"
 	"math/bits"
 
 	"golang.org/x/sys/cpu"
 )
+
+// vectorSize is the size of a register of AVX2.
+const vectorSize = 32 // bytes
 
 var useAVX2 = cpu.X86.HasAVX2 && cpu.X86.HasBMI1 && cpu.X86.HasPOPCNT
 
@@ -25,13 +29,12 @@ func flatten(ends, newlines []int32, blocks []block) (nEnds, nNewlines int) {
 	return flattenAVX2(ends[:room], newlines[:room], blocks)
 }
 
-// Summarize returns the summary of text.
-func Summarize(text []byte) Summary {
+// summarize is summarizeGeneric for this processor.
+func summarize(text []byte) Summary {
 	if !useAVX2 || len(text) == 0 {
 		return summarizeGeneric(text)
 	}
-	const vector = 32                          // bytes
-	whole := (len(text) - 1) / vector * vector // one byte has to follow
+	whole := (len(text) - 1) / vectorSize * vectorSize // one byte has to follow
 	quotes, loneReturns, high := summarizeAVX2(text[:whole+1])
 	s := summarizeGeneric(text[whole:])
 	s.OddQuotes = s.OddQuotes != (bits.OnesCount32(quotes)%2 == 1)
@@ -40,14 +43,29 @@ func Summarize(text []byte) Summary {
 	return s
 }
 
+// skipLines is skipLinesGeneric for this processor.
+func skipLines(text []byte, first *Set) int {
+	if !useAVX2 || len(text) == 0 || !first.Has(text[0]) {
+		return skipLinesGeneric(text, first)
+	}
+	at := bytes.LastIndexByte(text[:skipAVX2(text, first)], '\n') + 1
+	return at + skipLinesGeneric(text[at:], first)
+}
+
 //go:noescape
 func classifyAVX2(blocks []block, text []byte, comma byte) (bare bool)
 
 //go:noescape
 func flattenAVX2(ends, newlines []int32, blocks []block) (nEnds, nNewlines int)
 
-// summarizeAVX2 examines all of text but its last byte, in vectors of 32 bytes. It combines their
+// summarizeAVX2 examines all of text but its last byte, vector by vector. It combines their
 // bitmaps: those of quotes by XOR, and the others by OR.
 //
 //go:noescape
 func summarizeAVX2(text []byte) (quotes, loneReturns, high uint32)
+
+// skipAVX2 returns the length of the vectors at the beginning of text in which there is no quote, and
+// each newline is followed by a character of first.
+//
+//go:noescape
+func skipAVX2(text []byte, first *Set) int

@@ -145,10 +145,10 @@ next:
 	VPCMPEQB 1(SI), Y9, Y2
 	VPANDN   Y1, Y2, Y1
 	VPOR     Y1, Y5, Y5
-	ADDQ     $32, SI
+	ADDQ     $const_vectorSize, SI
 
 check:
-	SUBQ      $32, CX
+	SUBQ      $const_vectorSize, CX
 	JGT       next
 	VPMOVMSKB Y4, AX
 	MOVL      AX, quotes+24(FP)
@@ -156,5 +156,48 @@ check:
 	MOVL      AX, loneReturns+28(FP)
 	VPMOVMSKB Y6, AX
 	MOVL      AX, high+32(FP)
+	VZEROUPPER
+	RET
+
+// func skipAVX2(text []byte, first *Set) int
+TEXT ·skipAVX2(SB), NOSPLIT, $0-40
+	MOVQ           text_base+0(FP), SI
+	MOVQ           text_len+8(FP), CX
+	MOVQ           first+24(FP), AX
+	VBROADCASTI128 (AX), Y8
+	SPLAT($0x0a, X9, Y9)
+	SPLAT($0x22, X10, Y10)
+	SPLAT($0x07, X11, Y11)
+	MOVQ           $0x8040201008040201, AX
+	VMOVQ          AX, X12
+	VPBROADCASTQ   X12, Y12 // byte h is 1<<h
+	VPXOR          Y13, Y13, Y13
+	JMP            check
+
+next:
+	VMOVDQU   (SI), Y0
+	VMOVDQU   1(SI), Y1   // the byte after each
+	VPSHUFB   Y1, Y8, Y2  // its element of the set; zero if it is not ASCII
+	VPSRLW    $4, Y1, Y1
+	VPAND     Y11, Y1, Y1
+	VPSHUFB   Y1, Y12, Y1 // its bit
+	VPAND     Y1, Y2, Y2
+	VPCMPEQB  Y2, Y13, Y2 // it is not in the set
+	VPCMPEQB  Y0, Y9, Y1
+	VPAND     Y1, Y2, Y2
+	VPCMPEQB  Y0, Y10, Y1
+	VPOR      Y1, Y2, Y2
+	VPMOVMSKB Y2, AX
+	TESTL     AX, AX
+	JNE       done
+	ADDQ      $const_vectorSize, SI
+
+check:
+	SUBQ $const_vectorSize, CX
+	JGT  next
+
+done:
+	SUBQ text_base+0(FP), SI
+	MOVQ SI, ret+32(FP)
 	VZEROUPPER
 	RET

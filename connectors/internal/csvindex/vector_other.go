@@ -10,5 +10,6 @@ func flatten(ends, newlines []int32, blocks []block) (nEnds, nNewlines int) {
 	return flattenGeneric(ends, newlines, blocks)
 }
 
-// Summarize returns the summary of text.
-func Summarize(text []byte) Summary { return summarizeGeneric(text) }
+func summarize(text []byte) Summary { return summarizeGeneric(text) }
+
+func skipLines(text []byte, first *Set) int { return skipLinesGeneric(text, first) }
