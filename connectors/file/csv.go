@@ -32,9 +32,9 @@ import (
 // CSV has no null: an empty value makes a pointer to a string nil. Line breaks within a value
 // become "\n", also from "\r\n".
 //
-// A column without a field is checked, but not decoded, so a struct with fewer fields is read faster.
-// The strings of neighbouring rows share blocks of 1 KiB; a function that keeps few of many strings in
-// its own memory should use strings.Clone.
+// A column without a field is checked, but not decoded, so a struct with fewer fields is read
+// faster. Strings share blocks of 1 KiB, so a function that keeps a few of many should use
+// strings.Clone.
 //
 // Files are found as with Lines. If there is only one, and it is longer than SplitSize, several
 // readers share it, and rows from different parts of it come in any order. Otherwise, and with

@@ -10,8 +10,8 @@ import (
 	"github.com/weirstream/weir/connectors/internal/csvindex"
 )
 
-// maxScanRows and maxScanBytes limit a scan, so that its text, its index and its records stay in the
-// L1 cache while one column after the other is decoded. A single row may be longer.
+// maxScanRows and maxScanBytes limit a scan, so that its text, its index and its records stay in
+// the L1 cache while one column after the other is decoded. A single row may be longer.
 const (
 	maxScanRows  = 64
 	maxScanBytes = 16 << 10
@@ -61,9 +61,9 @@ func newCSVScanner(t *csvTable) *csvScanner {
 	return s
 }
 
-// scan indexes up to want ordinary rows at the beginning of text that begin before limit, and returns
-// their number. It may find fewer than there are, but none only if there is none. s.index is valid
-// until the next scan or read.
+// scan indexes up to want ordinary rows at the beginning of text that begin before limit, and
+// returns their number. It may find fewer than there are, but none only if there is none. s.index
+// is valid until the next scan or read.
 func (s *csvScanner) scan(text []byte, want int, limit int64) int {
 	rows := s.build(text, min(want, maxScanRows))
 	for rows > 0 && int64(s.index.Offset(rows-1)) >= limit {
@@ -84,8 +84,8 @@ func (s *csvScanner) scan(text []byte, want int, limit int64) int {
 	return rows
 }
 
-// build indexes about as much of text as want rows need, and returns the number of well-formed rows,
-// up to want.
+// build indexes about as much of text as want rows need, and returns the number of well-formed
+// rows, up to want.
 func (s *csvScanner) build(text []byte, want int) int {
 	const spare = 48 // bytes; it usually suffices for a single row that is longer than the last
 	size := max(s.rowLength, min(want*s.rowLength, maxScanBytes)) + spare
@@ -128,8 +128,8 @@ func (s *csvScanner) isBlank(row int) bool {
 type csvPlan struct {
 	*csvScanner
 	columns []csvColumn
-	// custom means that a field has a method of the user. Such methods are called in the order of the
-	// rows, and not for rows after one that fails.
+	// custom means that a field has a method of the user. Such methods are called in the order of
+	// the rows, and not for rows after one that fails.
 	custom bool
 	// ahead is how many rows the next scan asks for. It is low after a row that was left to the
 	// library, so that little is decoded in vain if there are many of them.
@@ -174,7 +174,8 @@ func newCSVPlan(t *csvTable, fields []csvField, decimal rune) *csvPlan {
 
 // read decodes ordinary rows at the beginning of text that begin before limit, except those whose
 // offset and text skip accepts; skip may be nil. It returns the number of records, and the length
-// of their text in bytes and in lines. dst is zero. Up to dirty records after the last one are not.
+// of their text in bytes and in lines. dst is zero. Afterwards the dirty records that follow the
+// last one may be partly set.
 func (p *csvPlan) read(dst csvRecords, text []byte, limit int64, skip func(at int, row []byte) bool) (n, dirty, length, lines int) {
 	for n < dst.len && int64(length) < limit {
 		found := p.scan(text[length:], min(p.ahead, dst.len-n), limit-int64(length))
@@ -257,7 +258,8 @@ func (p *csvPlan) setUsual(c *csvColumn, dst csvRecords, text []byte, values []c
 	return 0
 }
 
-// set sets the field c of r to a value of any spelling. It returns false if the library has to decide.
+// set sets the field c of r to a value of any spelling. It returns false if the library has to
+// decide.
 func (p *csvPlan) set(c *csvColumn, r csvRecord, value []byte) bool {
 	ok := true
 	if p.decimal != 0 && (c.kind == reflect.Float64 || c.kind == reflect.Float32) {

@@ -224,7 +224,8 @@ func FuzzCSVFastPath(f *testing.F) {
 	})
 }
 
-// TestCSVSpellings: values of each length, some with a wrong character, are decoded as by the library.
+// TestCSVSpellings: values of each length, some with a wrong character, are decoded as by the
+// library.
 func TestCSVSpellings(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 0))
 	for range 600 {
@@ -363,8 +364,8 @@ func csvOrders(n int, quote, end string) string {
 	return string(b)
 }
 
-// TestCSVAllocations: ordinary rows take the fast paths. Several rows share a block for their strings,
-// and writing allocates nothing.
+// TestCSVAllocations: ordinary rows take the fast paths. Several rows share a block for their
+// strings, and writing allocates nothing.
 func TestCSVAllocations(t *testing.T) {
 	var row [1]csvOrder
 	for _, text := range []string{csvOrders(200, "", "\n"), strings.ReplaceAll(csvOrders(200, `"`, "\r\n"), "X11", "\"\"X\"\",\r\n")} {

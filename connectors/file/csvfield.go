@@ -102,11 +102,12 @@ func (s csvRecords) at(i int) csvRecord {
 	return csvRecord{unsafe.Add(s.first, uintptr(i)*s.size)}
 }
 
+// slice returns s[from:to]. An empty result has no address, which might be past the end of s.
 func (s csvRecords) slice(from, to int) csvRecords {
 	if from >= to {
 		return csvRecords{}
 	}
-	s.at(to - 1) // checks the bound
+	s.at(to - 1) // It checks the bound.
 	return csvRecords{s.at(from).p, s.size, to - from}
 }
 
@@ -128,10 +129,11 @@ func (f *csvField) in(r csvRecord) unsafe.Pointer { return unsafe.Add(r.p, f.off
 func sharedString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 const (
-	// stringBlockSize is the size of the memory that consecutive strings share, and so what a string
-	// that is kept can pin.
+	// stringBlockSize is the size of the memory that consecutive strings share, and so what a
+	// string that is kept can pin.
 	stringBlockSize = 1 << 10 // bytes
-	// maxSharedString limits the part of a block that stays unused because the next string is too long.
+	// maxSharedString limits the part of a block that stays unused because the next string is too
+	// long.
 	maxSharedString = stringBlockSize / 4 // bytes
 	// copyStep is how much of a string is copied at a time, even if it is shorter.
 	copyStep = 32 // bytes
@@ -143,8 +145,8 @@ type stringBlock struct {
 	used  int
 }
 
-// setStrings sets a field of kind String that is no pointer, up to a value that is long or near the
-// end of text. It returns the number of values.
+// setStrings sets a field of kind String that is no pointer, up to a value that exceeds
+// maxSharedString or is near the end of text. It returns the number of values.
 func (f *csvField) setStrings(dst csvRecords, text []byte, values []csvindex.Span, b *stringBlock) (n int) {
 	for n < len(values) {
 		v := values[n]
@@ -160,8 +162,9 @@ func (f *csvField) setStrings(dst csvRecords, text []byte, values []csvindex.Spa
 	return n
 }
 
-// fill sets the strings of dst to copies of values, as long as both the block and text have copyStep
-// bytes to spare. It returns their number. It makes no calls, so its variables stay in registers.
+// fill sets the strings of dst to copies of values, as long as both the block and text have
+// copyStep bytes to spare. It returns their number. It makes no calls, so its variables stay in
+// registers.
 func (b *stringBlock) fill(dst csvCells, text []byte, values []csvindex.Span) (n int) {
 	type half = [copyStep / 2]byte // the compiler copies it with one load and one store
 	block, used := unsafe.Pointer(b.bytes), uint(b.used)
@@ -198,8 +201,8 @@ func setBools(dst csvCells, text []byte, values []csvindex.Span) int {
 	return len(values)
 }
 
-// setIntegers sets integers of that many bits, and returns their number. It stops at a value that is
-// not 1 to 16 digits after an optional minus sign, does not fit, or is near the end of text.
+// setIntegers sets integers of that many bits, and returns their number. It stops at a value that
+// is not 1 to 16 digits after an optional minus sign, does not fit, or is near the end of text.
 func setIntegers(dst csvCells, text []byte, values []csvindex.Span, bits int, signed bool) int {
 	highest := ^uint64(0) >> (64 - bits)
 	if signed {

@@ -24,7 +24,8 @@ func numberOf(w uint64) uint64 {
 	return (w*10_000 + w>>32) & 0xffffffff
 }
 
-// firstDigits returns the digits of the first n modulo 8 characters of w, or of all 8, after leading zeros.
+// firstDigits returns the digits of the first n modulo 8 characters of w, or of all 8, after
+// leading zeros.
 func firstDigits(w uint64, n int) uint64 { return (w ^ zeroDigits) << (-n * 8 & 63) }
 
 // parseBool parses true and false. ok is false for all other values.

@@ -24,13 +24,15 @@ const (
 )
 
 // lookahead is the search for the end of the next range. It begins when the previous range is cut
-// off, because a reader asks for a range only when it has nothing left to read. It is not persisted.
+// off, because a reader asks for a range only when it has nothing left to read. It is not
+// persisted.
 type lookahead struct {
 	rest fileRange
 	end  chan int64 // gets the result of rangeEnd for rest; nil if there is no search
 }
 
-// cutRange cuts the first range off e.left[0], which is the rest of a file with sourceConfig.rangeEnd.
+// cutRange cuts the first range off e.left[0], which is the rest of a file with
+// sourceConfig.rangeEnd.
 func (e *enumerator) cutRange() fileRange {
 	rest := &e.left[0]
 	piece := *rest
@@ -45,8 +47,8 @@ func (e *enumerator) cutRange() fileRange {
 	return piece
 }
 
-// rangeEnd returns the end of the first range of rest. It searches again if the file may have changed
-// since the lookahead.
+// rangeEnd returns the end of the first range of rest. It searches again if the file may have
+// changed since the lookahead.
 func (e *enumerator) rangeEnd(rest fileRange) int64 {
 	if ahead := e.ahead; ahead.end != nil {
 		e.ahead = lookahead{}

@@ -2,8 +2,9 @@
 //
 // An [Index] is built in three steps, each for the whole text. classify turns every 64 bytes into
 // bitmaps of the special characters. resolveQuotes removes the separators within quotes from them,
-// and checks the place of each quote. flatten turns the remaining bits into offsets. So a value that
-// nobody asks for costs one offset. The first and the last step use AVX2 if the processor has it.
+// and checks the place of each quote. flatten turns the remaining bits into offsets. So a value
+// that nobody asks for costs one offset. The first and the last step use AVX2 if the processor has
+// it.
 //
 // [Summarize] and [SkipLines] answer simpler questions about a text in one pass, without an index.
 //
@@ -53,8 +54,8 @@ type Index struct {
 
 // Build indexes text, which begins with a row and is shorter than 2 GiB. It returns the number of
 // rows at its beginning that end with a newline, are well-formed, and have that many columns. An
-// empty line counts as a row with one value. comma is a character of ASCII that package csv accepts.
-// text must not change while the index is in use.
+// empty line counts as a row with one value. comma is a character of ASCII that package csv
+// accepts. text must not change while the index is in use.
 func (x *Index) Build(text []byte, comma byte, columns int) (rows int) {
 	x.text, x.columns = text, columns
 	x.malformed, x.multiline, x.escaped = false, false, false
@@ -90,7 +91,8 @@ func (x *Index) classify(comma byte) {
 // resolveQuotes clears the bits of separators and newlines that are within quotes. It cuts x.blocks
 // off at the first misplaced quote, and at a carriage return outside of quotes without a newline.
 func (x *Index) resolveQuotes() {
-	// These describe the last byte of the previous block: open in all bits, the others in the lowest.
+	// These describe the last byte of the previous block: open in all bits, the others in the
+	// lowest.
 	var open, wasClosing, wasReturn uint64
 	wasEnd := uint64(1)
 	var quotedNewlines, escapes uint64
@@ -207,8 +209,9 @@ func (x *Index) hasEscapes(v Span) bool {
 	return false
 }
 
-// unescape writes a value to x.unescaped with one quote for "" and a newline for "\r\n", and returns
-// its new end. The text itself stays unchanged, because package csv may still have to read it.
+// unescape writes a value to x.unescaped with one quote for "" and a newline for "\r\n", and
+// returns its new end. The text itself stays unchanged, because package csv may still have to read
+// it.
 func (x *Index) unescape(v Span) int32 {
 	text, unescaped, to := x.text, x.unescaped, v.From
 	for i := v.From; i < v.To; i++ {

@@ -25,6 +25,6 @@ func (s *Set) Put(c byte, member bool) {
 // Has reports whether c is in the set.
 func (s *Set) Has(c byte) bool { return s[c%16]>>(c/16)&1 != 0 }
 
-// SkipLines returns the length of the complete lines at the beginning of text that have no quotes and
-// begin with a character of first. It is several times as fast as an Index.
+// SkipLines returns the length of the complete lines at the beginning of text that have no quotes
+// and begin with a character of first. It is several times as fast as an Index.
 func SkipLines(text []byte, first *Set) int { return skipLines(text, first) }

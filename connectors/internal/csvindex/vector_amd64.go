@@ -64,8 +64,8 @@ func flattenAVX2(ends, newlines []int32, blocks []block) (nEnds, nNewlines int)
 //go:noescape
 func summarizeAVX2(text []byte) (quotes, loneReturns, high uint32)
 
-// skipAVX2 returns the length of the vectors at the beginning of text in which there is no quote, and
-// each newline is followed by a character of first.
+// skipAVX2 returns the length of the vectors at the beginning of text in which there is no quote,
+// and each newline is followed by a character of first.
 //
 //go:noescape
 func skipAVX2(text []byte, first *Set) int
