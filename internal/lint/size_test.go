@@ -18,6 +18,7 @@ const (
 // manyImports are packages that may import more than maxFanOut others of this module, with the reason.
 var manyImports = map[string]string{
 	"cmd/weir":               "the verbs of the command, which call most parts of Weir",
+	"connectors/file":        "reads lines, JSON, CSV and Parquet, whose decoders are packages of their own",
 	"internal/daemon":        "assembles both daemons",
 	"internal/flink/convert": "knows the states of both Flink's operators and ours",
 	"internal/minicluster":   "runs a whole cluster in one process",
@@ -56,7 +57,7 @@ func TestSizes(t *testing.T) {
 				ours++
 			}
 		}
-		if ours > maxFanOut && manyImports[node(p.dir)] == "" {
+		if ours > maxFanOut && manyImports[p.dir] == "" && manyImports[node(p.dir)] == "" {
 			t.Errorf("package %s imports %d packages of this module, limit %d", p.dir, ours, maxFanOut)
 		}
 	}
