@@ -1,6 +1,7 @@
 package file
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -136,7 +137,7 @@ var csvReaders = []struct {
 // csvValues has for each kind of column some usual values, and some that are rare or wrong.
 var csvValues = map[byte][2][]string{
 	's': {
-		{"north", "order-17", "a,b;c", `5" disk`, "two\nlines", "1,2,3\r\n4,5,6\r\n", "\r", "", "é", " y", `"`, "and"},
+		{"north", "order-17", "a,b;c", `5" disk`, "two\nlines", "1,2,3\r\n4,5,6\r\n", "\r", "", "é", " y", `"`, "and", strings.Repeat("long ", 7), strings.Repeat("longer ", 37)},
 		{"a", "A", " a ", "b", "\ufeffa", "Title", " Title", "\xe9", "\x00\xff", "x", " ", "\u00a0", `\.`, "\r\r\n", "\t"},
 	},
 	'i': {{"0", "7", "42", "127"}, {"", "-1", "+5", "-128", "128", "65536", "007", "1.0", "1e2", "1.000", "1,000", " 3", "1_0", "9223372036854775808", "\u22121", "-"}},
@@ -223,14 +224,70 @@ func FuzzCSVFastPath(f *testing.F) {
 	})
 }
 
-// TestParseUTC: parseUTC returns what package time does, or leaves the text to it.
+// TestCSVSpellings: values of each length, some with a wrong character, are decoded as by the
+// library.
+func TestCSVSpellings(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for range 600 {
+		number := fmt.Sprintf("%s%0*d", pickOne(rnd, "", "-"), rnd.IntN(18), rnd.Uint64()>>rnd.IntN(64))
+		if rnd.IntN(4) == 0 {
+			number = fmt.Sprint(pickOne(rnd, int64(1), -1)<<pickOne(rnd, 7, 8, 15, 16, 31, 32) + rnd.Int64N(3) - 1)
+		}
+		row := []byte(number + "," + pickOne(rnd, "true", "false"))
+		if rnd.IntN(3) == 0 {
+			row[rnd.IntN(len(row))] = pickOne(rnd, []byte("/:-+ e\xb1")...)
+		}
+		text := "a,b,c\n1,true,first\n" + string(row) + ",x\n2,false,last\n"
+		sameAsLibrary[abc[int64, bool, string]](t, text, 3)
+		sameAsLibrary[abc[uint64, bool, string]](t, text, 3)
+		sameAsLibrary[abc[int32, bool, string]](t, text, 3)
+		sameAsLibrary[abc[uint16, bool, string]](t, text, 3)
+		sameAsLibrary[abc[int8, bool, string]](t, text, 3)
+	}
+}
+
+// TestRowEnds: wherever reads end, exactly the carriage returns that end a row alone are replaced.
+func TestRowEnds(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for range 1000 {
+		var text string
+		for range rnd.IntN(60) {
+			text += pickOne(rnd, `"`, "\r\n", "\n", "some text", pickOne(rnd, "\r", "x", "y"))
+		}
+		want, quoted := []byte(text), false
+		for i, c := range want {
+			quoted = quoted != (c == '"')
+			if c == '\r' && !quoted && !strings.HasPrefix(text[i:], "\r\n") {
+				want[i] = '\n'
+			}
+		}
+		e := &rowEnds{r: bufio.NewReader(strings.NewReader(text)), left: -1}
+		var got []byte
+		for err := error(nil); err == nil; {
+			b, n := make([]byte, 1+rnd.IntN(100)), 0
+			n, err = e.Read(b)
+			got = append(got, b[:n]...)
+		}
+		if !bytes.Equal(got, want) {
+			t.Fatalf("%q became %q, want %q", text, got, want)
+		}
+	}
+}
+
+// TestParseUTC: utcParser returns what package time does, or leaves the text to it.
 func TestParseUTC(t *testing.T) {
 	rnd, parsed := rand.New(rand.NewPCG(1, 0)), 0
+	var p utcParser
+	var year, day int
 	for range 100_000 {
-		at := time.Date(rnd.IntN(10_000), 1, 1+rnd.IntN(366), 0, 0, rnd.IntN(24*60*60), rnd.IntN(1e9), time.UTC)
+		if rnd.IntN(3) == 0 { // otherwise the parser may know the date
+			year, day = rnd.IntN(10_000), 1+rnd.IntN(366)
+		}
+		at := time.Date(year, 1, day, 0, 0, rnd.IntN(24*60*60), rnd.IntN(1e9), time.UTC)
 		text := at.AppendFormat(nil, "2006-01-02T15:04:05"+".0000000000"[:rnd.IntN(12)]+"Z")
 		text[rnd.IntN(len(text))] = pickOne(rnd, []byte("0123456789/:.-Z")...)
-		if got, ok := parseUTC(text); ok {
+		if seconds, ns, ok := p.parse(text); ok {
+			got := time.Unix(seconds, ns).UTC()
 			parsed++
 			if err := at.UnmarshalText(text); err != nil || got != at {
 				t.Fatalf("%s is %v, want %v, %v", text, got, at, err)
@@ -307,8 +364,8 @@ func csvOrders(n int, quote, end string) string {
 	return string(b)
 }
 
-// TestCSVAllocations: ordinary rows take the fast paths. Reading one allocates only its strings,
-// and writing one nothing.
+// TestCSVAllocations: ordinary rows take the fast paths. Several rows share a block for their
+// strings, and writing allocates nothing.
 func TestCSVAllocations(t *testing.T) {
 	var row [1]csvOrder
 	for _, text := range []string{csvOrders(200, "", "\n"), strings.ReplaceAll(csvOrders(200, `"`, "\r\n"), "X11", "\"\"X\"\",\r\n")} {
@@ -316,7 +373,7 @@ func TestCSVAllocations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := testing.AllocsPerRun(100, func() { _, err = c.read(row[:]) }); n != 1 || err != nil {
+		if n := testing.AllocsPerRun(100, func() { _, err = c.read(row[:]) }); n != 0 || err != nil {
 			t.Errorf("%v allocations to read a row of %.200q, %v", n, text, err)
 		}
 	}

@@ -1,9 +1,9 @@
 package file
 
 import (
-	"bytes"
 	"cmp"
 
+	"github.com/weirstream/weir/connectors/internal/csvindex"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -17,11 +17,48 @@ import (
 
 const (
 	// maxCSVRange limits the length of a range, so that barriers don't wait long for the enumerator.
-	// Skipping it takes some 3 ms, and reading it 20 ms.
+	// Skipping it takes some 2 ms, and reading it 10 ms.
 	maxCSVRange = 8 << 20 // bytes
 	// maxCSVOverhang limits how far the enumerator reads beyond that for the end of a row.
 	maxCSVOverhang = 1 << 20 // bytes
 )
+
+// lookahead is the search for the end of the next range. It begins when the previous range is cut
+// off, because a reader asks for a range only when it has nothing left to read. It is not
+// persisted.
+type lookahead struct {
+	rest fileRange
+	end  chan int64 // gets the result of rangeEnd for rest; nil if there is no search
+}
+
+// cutRange cuts the first range off e.left[0], which is the rest of a file with
+// sourceConfig.rangeEnd.
+func (e *enumerator) cutRange() fileRange {
+	rest := &e.left[0]
+	piece := *rest
+	piece.end = e.rangeEnd(*rest)
+	if rest.next = piece.end; rest.next == rest.end {
+		e.left = e.left[1:]
+		return piece
+	}
+	ahead := lookahead{*rest, make(chan int64, 1)}
+	e.done.Go(func() { ahead.end <- e.config.rangeEnd(e.config, e.c, ahead.rest) })
+	e.ahead = ahead
+	return piece
+}
+
+// rangeEnd returns the end of the first range of rest. It searches again if the file may have
+// changed since the lookahead.
+func (e *enumerator) rangeEnd(rest fileRange) int64 {
+	if ahead := e.ahead; ahead.end != nil {
+		e.ahead = lookahead{}
+		end := <-ahead.end
+		if now, err := statFile(rest.path); err == nil && ahead.rest == rest && now.foundFile == rest.listed() {
+			return end
+		}
+	}
+	return e.config.rangeEnd(e.config, e.c, rest)
+}
 
 // csvRangeEnd returns the end of the first range of rest, which is the end of a row. If the file
 // can't be divided there, for whatever reason, it returns rest.end: one reader then reads all of
@@ -63,13 +100,12 @@ func csvRangeEnd[T any](config *sourceConfig, ctx *operator.SourceContext, rest 
 // limit or is left to csvTable.Read. It does not count the values of rows without quotes.
 func (s *csvScanner) skip(text []byte, limit int64) (at int) {
 	for int64(at) < limit {
-		line := text[at : at+bytes.IndexByte(text[at:], '\n')+1]
-		if len(line) == 0 || !s.plain[line[0]] || bytes.IndexByte(line, '"') >= 0 {
-			if line = s.scan(text[at:]); line == nil {
-				break
-			}
+		at += csvindex.SkipLines(text[at:min(int64(len(text)), limit)], &s.plainFirst)
+		rows := s.scan(text[at:], maxScanRows, limit-int64(at))
+		if rows == 0 {
+			break
 		}
-		at += len(line)
+		at += s.index.Offset(rows)
 	}
 	return at
 }
