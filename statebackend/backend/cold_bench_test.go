@@ -122,7 +122,7 @@ func fillPad(pad []byte, s uint64) string {
 	return string(pad)
 }
 
-func coldBackend(b *testing.B, store objstore.Store, attempt string, budget int64) (*backend.Backend, *table.Value[int64], *table.Value[string]) {
+func coldBackend(b testing.TB, store objstore.Store, attempt string, budget int64) (*backend.Backend, *table.Value[int64], *table.Value[string]) {
 	dir := b.TempDir()
 	be, err := backend.New(backend.Options{
 		Table: table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { b.Error(err) }},

@@ -3,3 +3,6 @@
 package backend_test
 
 const eachSeeds = enoughSeeds
+
+// mostAllocated is the bound of TestFewHits.
+const mostAllocated = 5

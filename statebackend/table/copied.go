@@ -44,6 +44,10 @@ func (t *tbl[V]) copyOut(g *segment[V], at int) {
 	if t.ttl > 0 {
 		t.part.NoteTime(g.written[at])
 	}
+	if t.part.last.shared {
+		t.part.NoteShared(t.sizeOf(sl))
+		return
+	}
 	if !t.words {
 		key := g.keyOf(sl)
 		e.Key = uint64(t.part.Push(key))<<32 | uint64(len(key))

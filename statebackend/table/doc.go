@@ -13,7 +13,8 @@
 // entries are not evicted, and its tombstones are kept; Failed makes its keys dirty again.
 //
 // If there is a cold tier, entries leave memory by eviction (evict.go), and come back when a record
-// needs them or by LoadSpilled (reload.go). Evicted timers also go to a queue in temporary files,
+// needs them or by LoadSpilled (reload.go). The cut of an eviction is encoded immediately, so it refers to
+// the slabs instead of copying them. Evicted timers also go to a queue in temporary files,
 // sorted by time, and fire from there (timerevict.go, timerspill.go). After a restore, those that are due are loaded
 // first (timerload.go). While the cold tier reads a remote store, it is told the keys of the next records and timers
 // (ahead.go, timerahead.go).

@@ -62,12 +62,15 @@ func (s *Store) Bundles() int { return s.bundles }
 // Busy reports whether a cut is neither durable nor failed.
 func (s *Store) Busy() bool { return s.open.Any() }
 
-// evictBytes ends an eviction run of large values early, because its copies are not in the budget.
+// evictBytes ends an eviction run of large values early, because records wait for it, and because the
+// copies of lists are not in the budget.
 const evictBytes = 2 << 20
 
 // CutBundles copies the dirty entries of bundle first and of the following bundles (in a ring),
 // except recently used ones, until there are limit of them or evictBytes. It returns the number of
 // bundles. No other cut may be open. Afterwards the entries are clean, unless the cut fails.
+//
+// The cut refers to keys and values in the table, so it must be encoded before the store is changed.
 func (s *Store) CutBundles(first, limit int) (c *Cut, n int) {
 	if s.open.Any() || s.cut != nil {
 		panic("weir: BUG: eviction of dirty entries while a cut is being written (I38)")
@@ -130,7 +133,12 @@ func (t *tbl[V]) cutBundle(b int) {
 	if m := t.hooks.timers; m != nil && !m.evicts() {
 		return
 	}
+	// Lists and small maps are rearranged while they are copied. Other entries stay in their slab.
+	shares := t.hooks.tails == nil && t.hooks.small == nil
 	t.segments(b, func(g *segment[V]) {
+		if n := countBits(g.dirty); shares && n > 0 {
+			t.part.Share(b, g.slab, n)
+		}
 		for w := range g.dirty {
 			for m := g.dirty[w]; m != 0; m &= m - 1 {
 				at := w<<6 + bits.TrailingZeros64(m)
@@ -141,6 +149,13 @@ func (t *tbl[V]) cutBundle(b int) {
 			}
 		}
 	})
+}
+
+func countBits(words []uint64) (n int) {
+	for _, w := range words {
+		n += bits.OnesCount64(w)
+	}
+	return n
 }
 
 // inUse reports whether a slot stays in memory for one more round. Appends do not keep a long list

@@ -44,6 +44,7 @@ type partChunk[V any] struct {
 	entries []copiedSlot[V]
 	bytes   []byte
 	written []int64 // by entry; nil: the state has no TTL
+	shared  bool    // bytes is the slab of a segment; see Share
 }
 
 const (
@@ -57,26 +58,44 @@ const (
 
 // full reports whether the next entry needs a new chunk.
 func (c *partChunk[V]) full() bool {
-	return len(c.entries) == cap(c.entries) || len(c.bytes) >= maxBytes
+	return len(c.entries) == cap(c.entries) || !c.shared && len(c.bytes) >= maxBytes
 }
 
 // next returns the chunk after c. It is a quarter larger, up to the limits, so that little of a cut's
 // memory is unused. It has some more room for bytes, because entries differ in size.
 func (c *partChunk[V]) next() partChunk[V] {
 	entries := min(maxChunk, len(c.entries)+len(c.entries)/4+1)
+	if c.shared {
+		return partChunk[V]{entries: make([]copiedSlot[V], 0, entries), bytes: c.bytes, shared: true}
+	}
 	n := min(maxBytes, len(c.bytes)*entries/len(c.entries))
 	return partChunk[V]{entries: make([]copiedSlot[V], 0, entries), bytes: make([]byte, 0, n+n/8)}
 }
 
 // size returns the memory of c, with its unused room.
 func (c *partChunk[V]) size() int64 {
-	return int64(cap(c.entries))*int64(unsafe.Sizeof(copiedSlot[V]{})) + int64(cap(c.bytes))
+	size := int64(cap(c.entries)) * int64(unsafe.Sizeof(copiedSlot[V]{}))
+	if c.shared {
+		return size
+	}
+	return size + int64(cap(c.bytes))
 }
 
 // newCutPart returns an empty part.
 func newCutPart[V any](bundles int, l partLayout[V]) *cutPart[V] {
 	return &cutPart[V]{layout: l, bundles: make([][]partChunk[V], bundles)}
 }
+
+// Share makes the next entries of bundle b, about n of them, refer to slab, so that they need no
+// Push. The slab must not change until the part has been encoded.
+func (p *cutPart[V]) Share(b int, slab []byte, n int) {
+	c := partChunk[V]{entries: make([]copiedSlot[V], 0, min(n, maxChunk)), bytes: slab, shared: true}
+	p.bundles[b] = append(p.bundles[b], c)
+	p.size += c.size()
+}
+
+// NoteShared counts the n bytes that the last entry has in a shared slab.
+func (p *cutPart[V]) NoteShared(n int) { p.size += int64(n) }
 
 // Add adds an entry of bundle b, with gone as a tombstone, and returns its place, which is valid
 // until the next Add. The entry's bytes are added with Push.
@@ -140,7 +159,8 @@ func (p *cutPart[V]) Live() int { return p.n - p.gone }
 // Operands returns the number of operands.
 func (p *cutPart[V]) Operands() int { return p.tails }
 
-// Bytes returns the memory of the entries, with the unused room of their chunks.
+// Bytes returns the memory of the entries, with the unused room of their chunks, and with their bytes
+// in shared slabs.
 func (p *cutPart[V]) Bytes() int64 { return p.size }
 
 // Each calls f for each entry; key is the encoded key, if keys are bytes.

@@ -92,6 +92,8 @@ func (t *tbl[V]) resize(g *segment[V], size, bytes, extra int) {
 	// rebuild copy them.
 	used := bytes - extra
 	sameSlab := used > size<<10 && used > 64<<10 && used >= len(old.slab)/4*3
+	// A segment that is filling up again after an eviction has no unused bytes to leave out.
+	sameSlab = sameSlab || t.s.turnover.high && used > 0 && used == len(old.slab)
 	if sameSlab {
 		g.slab, g.dead = old.slab, len(old.slab)-used
 	} else if bytes > 0 {

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/weirstream/weir/internal/host"
@@ -8,11 +9,12 @@ import (
 
 // A slab is replaced when it grows, is compacted, or its segment is rebuilt. Where values come and
 // go, as in windows, that would allocate and clear ten times the bytes of the values. So a store
-// keeps a few replaced slabs, and uses them again.
+// keeps a few replaced slabs, and uses them again. In a table with few hits all entries come and go:
+// an eviction empties a slab, which then grows through the sizes that the others have left behind.
 
 const (
 	// maxSpares is the number of slabs that a store keeps.
-	maxSpares = 32
+	maxSpares = 64
 	// minSpare is the capacity below which an allocation is faster than a search of the spares.
 	minSpare = 1 << 10
 	// maxSpareBytes bounds the spares of a store, and so does its share divided by sharesOfSpares.
@@ -43,9 +45,14 @@ func (p *spareSlabs) remove(i int) []byte {
 // newSlab returns an empty slab with a capacity of at least size, and at most about twice that.
 // Its memory need not be zero.
 func (s *Store) newSlab(size int) []byte {
+	most := 2 * size
+	if s.turnover.high && size >= minSpare && size <= maxSlab {
+		size = sizeClass(size)
+		most = size
+	}
 	if size >= minSpare {
 		for i, spare := range slices.Backward(s.spares.slabs) { // the newest may be in the CPU's cache
-			if c := cap(spare.slab); c >= size && c <= 2*size && spare.gen != s.gen {
+			if c := cap(spare.slab); c >= size && c <= most && spare.gen != s.gen {
 				return s.spares.remove(i)
 			}
 		}
@@ -53,21 +60,34 @@ func (s *Store) newSlab(size int) []byte {
 	return host.HugePages(slices.Grow([]byte(nil), size))
 }
 
+// sizeClass rounds size up to 2 or 3 times a power of two. Slabs that grow through the same sizes
+// can take each other's place without wasting room.
+func sizeClass(size int) int {
+	step := 1 << (bits.Len(uint(size)) - 2)
+	return (size + step - 1) &^ (step - 1)
+}
+
+// spareLimit returns the most bytes of spares. A table with few hits may use the part of its budget
+// that it leaves to garbage; see Store.Limit.
+func (s *Store) spareLimit() int64 {
+	budget := s.Budget()
+	if budget == 0 {
+		return maxSpareBytes
+	}
+	limit := min(maxSpareBytes, budget/(1+s.others.Load())/sharesOfSpares)
+	return max(limit, min(s.claim(), budget)-s.memory)
+}
+
 // keepSpare adds a slab to the spares.
 func (s *Store) keepSpare(slab []byte) {
-	limit := int64(maxSpareBytes)
-	if budget := s.Budget(); budget > 0 {
-		limit = min(limit, budget/(1+s.others.Load())/sharesOfSpares)
+	p, size, limit := &s.spares, int64(cap(slab)), s.spareLimit()
+	if size >= minSpare && size <= limit/2 {
+		p.slabs = append(p.slabs, spareSlab{slab[:0], s.gen})
+		p.bytes += size
 	}
-	p, size := &s.spares, int64(cap(slab))
-	if size < minSpare || size > limit/2 {
-		return
-	}
-	for len(p.slabs) == maxSpares || p.bytes+size > limit {
+	for len(p.slabs) > maxSpares || p.bytes > limit {
 		p.remove(0)
 	}
-	p.slabs = append(p.slabs, spareSlab{slab[:0], s.gen})
-	p.bytes += size
 }
 
 // retire is called for a slab that has been replaced. A running loop may still read it.
