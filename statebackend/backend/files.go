@@ -116,10 +116,14 @@ func (l *List) each(ctx context.Context, entries []*entry, drop bool, f func(e r
 
 // merged returns the entries of the runs in some key groups, as each does.
 func (l *List) merged(ctx context.Context, entries []*entry, groups stream.KeyGroupRange, drop bool) *run.Merged {
-	sources := make([]run.Source, len(entries))
-	for i, e := range entries {
+	var sources []run.Source
+	var last *run.Iter
+	for _, e := range entries {
 		e = cmp.Or(e.copy.Load(), e)
-		sources[i] = run.NewIter(ctx, e.run, l.opener(e), groups)
+		if last == nil || !last.Chain(e.run, l.opener(e)) {
+			last = run.NewIter(ctx, e.run, l.opener(e), groups)
+			sources = append(sources, last)
+		}
 	}
 	return run.Merge(sources, drop)
 }

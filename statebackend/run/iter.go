@@ -67,6 +67,9 @@ type Iter struct {
 	open   Opener
 	lo, hi []byte // bounds: [lo, hi)
 
+	groups stream.KeyGroupRange // of NewIter
+	later  []chainedRun         // to be read after run; see Chain
+
 	next    int    // file to open next
 	table   *Table // open file; nil: none
 	entries cursor // of the open file
@@ -143,15 +146,41 @@ func (c *tableCursor) close() error { return c.entries.Close() }
 
 // NewIter returns an Iter over the visible entries of r within groups.
 func NewIter(ctx context.Context, r Run, open Opener, groups stream.KeyGroupRange) *Iter {
-	it := &Iter{ctx: ctx, run: r, open: open}
+	it := &Iter{ctx: ctx, groups: groups}
 	it.buffers.Init(4) // the index, a data block, and one to decompress it
-	visible, ok := r.Visible.Intersect(groups)
+	it.begin(r, open)
+	return it
+}
+
+// begin makes r the run that is read.
+func (it *Iter) begin(r Run, open Opener) {
+	it.run, it.open, it.next = r, open, 0
+	visible, ok := r.Visible.Intersect(it.groups)
 	if !ok {
 		it.next = it.files()
-		return it
+		return
 	}
 	it.lo, it.hi = statebackend.GroupStart(visible.First), statebackend.GroupEnd(visible.Last)
-	return it
+}
+
+type chainedRun struct {
+	run  Run
+	open Opener
+}
+
+// Chain makes the Iter continue with r, if all key groups of r come after those of its other runs,
+// and reports whether they do. It must be called before Next. A merge needs buffers and an open file
+// for each Iter, and the runs of consecutive evictions can share one.
+func (it *Iter) Chain(r Run, open Opener) bool {
+	last := it.run
+	if n := len(it.later); n > 0 {
+		last = it.later[n-1].run
+	}
+	if r.Visible.First <= last.Visible.Last {
+		return false
+	}
+	it.later = append(it.later, chainedRun{r, open})
+	return true
 }
 
 // files returns the number of files; an inline run counts as one.
@@ -165,7 +194,12 @@ func (it *Iter) files() int {
 // advance opens the next file that may have entries within the bounds. After the last one
 // it.table stays nil.
 func (it *Iter) advance() {
-	for it.err == nil && it.next < it.files() {
+	for it.err == nil && (it.next < it.files() || len(it.later) > 0) {
+		if it.next == it.files() {
+			it.begin(it.later[0].run, it.later[0].open)
+			it.later = it.later[1:]
+			continue
+		}
 		n := it.next
 		it.next++
 		var f File
@@ -289,7 +323,7 @@ func (it *Iter) Close() error {
 	before := it.err
 	it.closeTable()
 	it.buffers.Release()
-	it.next = it.files()
+	it.next, it.later = it.files(), nil
 	if before == nil {
 		return it.err
 	}
