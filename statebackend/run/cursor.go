@@ -8,15 +8,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
-	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 
 	"github.com/weirstream/weir/statebackend/objstore"
 )
-
-// keySchema is the layout of keys in data blocks: Pebble's default.
-var keySchema = colblk.DefaultKeySchema(sstable.DefaultComparer, 16)
 
 // blockBuffer has one block of an SSTable. Pebble's decoders need blocks that begin at a multiple of 8, as
 // allocations do.
@@ -67,8 +62,7 @@ type Cursor struct {
 	buffer  blockBuffer
 	ahead   []byte // bytes of the file from aheadAt on
 	aheadAt uint64
-	decoder colblk.DataBlockDecoder
-	entries colblk.DataBlockIter
+	entries dataBlock
 
 	plain   plainCursor // decodes the blocks of a plain file
 	content []byte      // of the loaded block of a plain file
@@ -134,8 +128,8 @@ func (c *Cursor) next() (e Entry, ok bool, err error) {
 		if c.block, err = c.x.find(lo); err != nil {
 			return Entry{}, false, err
 		}
-	} else if kv := c.entries.Next(); kv != nil {
-		return c.entry(kv.K, kv.InPlaceValue())
+	} else if c.entries.next() {
+		return c.entry()
 	} else {
 		c.block++
 		more, err = c.needs(c.block)
@@ -144,18 +138,18 @@ func (c *Cursor) next() (e Entry, ok bool, err error) {
 		if err := c.load(); err != nil {
 			return Entry{}, false, err
 		}
-		if kv := c.entries.SeekGE(lo, 0); kv != nil { // all keys are at least nil
-			return c.entry(kv.K, kv.InPlaceValue())
+		if c.entries.seek(lo) { // all keys are at least nil
+			return c.entry()
 		}
 		c.block++
 	}
-	c.entries.Invalidate()
+	c.entries.clear()
 	c.loaded = noBlock
 	return Entry{}, false, err
 }
 
-func (c *Cursor) entry(key sstable.InternalKey, value []byte) (e Entry, ok bool, err error) {
-	if e, ok, err = tableEntry(key, value); err != nil {
+func (c *Cursor) entry() (e Entry, ok bool, err error) {
+	if e, ok, err = c.entries.entry(); err != nil {
 		err = c.corrupt(err)
 	}
 	return e, ok, err
@@ -195,9 +189,8 @@ func (c *Cursor) read(h block.Handle) error {
 	if err != nil {
 		return err
 	}
-	c.decoder.Init(&keySchema, data)
-	c.entries.InitOnce(&keySchema, sstable.DefaultComparer, nil) // runs have no values outside of data blocks
-	return c.entries.Init(&c.decoder, sstable.NoTransforms)
+	c.entries.init(data)
+	return nil
 }
 
 // readBlock returns the content of a data block, which is valid until the next call.
