@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
-
 	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/statebackend"
 )
@@ -61,22 +59,19 @@ func roomFor(b []byte, size int64) []byte { return slices.Grow(b, int(min(size, 
 // addChunks writes a value of kind, or the next part of one, in chunks. rest bytes of it follow in
 // later calls.
 func (w *Writer) addChunks(kind Kind, key, value []byte, rest int64) error {
-	t, ok := w.f.w.(tableWriter)
+	t, ok := w.f.w.(*tableWriter)
 	if !ok || len(value) == 0 {
 		return w.bug("key %x: an empty chunk, or one for a plain file", key)
 	}
 	for chunk := range slices.Chunk(value, chunkSize) {
-		k := sstable.InternalKey{UserKey: key}
-		stored := sstable.InternalKeyKindSet
+		common := w.common
 		if w.rest > 0 {
 			w.f.prop.Chunks++
-		} else if kind == KindMerge {
-			stored = sstable.InternalKeyKindMerge
+			kind, common = KindSet, len(key)
 		}
 		value = value[len(chunk):]
 		w.rest = int64(len(value)) + rest
-		assign(&k.Trailer, uint64(w.rest)<<8|uint64(stored)) // the sequence number and the kind
-		if err := t.w.Raw().Add(k, chunk, false); err != nil {
+		if err := t.addChunk(kind, key, chunk, common, w.rest); err != nil {
 			return w.keep(err)
 		}
 		w.yield()

@@ -19,14 +19,13 @@
 // returned as they are, so that an unreadable disk is not taken for a damaged snapshot. A read through an
 // Index that fails at an unverified copy of a file is repeated at the original (discard.go).
 //
-// Iter reads a run in order. Cursor reads from any key of a file, through its Index (cursor.go,
+// Iter reads a run, or several disjoint ones, in order. Cursor reads from any key of a file, through its Index (cursor.go,
 // plainseek.go, index.go), which may be mapped from the local disk (mapping.go). A Probe asks the Bloom
 // filters of indexes (filter.go). A TimerIndex says in which key groups a file has timers, and from when (timers.go).
 //
-// This package alone imports Pebble, which writes and decodes SSTables. It knows no schema
-// and no clock, and does not decide which runs to keep. It starts no goroutine; Pebble has one
-// for each SSTable that is being written, which ends with Finish or Abort. A Writer and an Iter
-// belong to one goroutine.
+// This package alone imports Pebble, which encodes and decodes the blocks of SSTables (tablewriter.go,
+// datablock.go), and opens and scans them. It knows no schema and no clock, and does not decide which
+// runs to keep. It starts no goroutine. A Writer and an Iter belong to one goroutine.
 //
 // Invariants: I37 (the run list is the truth; a rebase merges adjacent runs), I3 (durable before
 // it is acknowledged), I12 (one name, one content), I17 (restore ∘ snapshot = identity).

@@ -30,7 +30,7 @@ import (
 //
 // A value begins with an envelope. statebackend/envelope.go describes it; it has the same version.
 //
-// The table property "weir.run" (Pebble puts one byte of its own before it) is
+// The table property "weir.run" (after one byte, as Pebble has before each such property) is
 //
 //	byte       format version: 2
 //	string     id of the run (string: uvarint length, bytes)

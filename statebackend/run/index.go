@@ -114,7 +114,7 @@ func (x *Index) read(t *Table, withFilter bool) error {
 		return err
 	}
 	var filter []byte
-	if h, ok := layout.FilterByName("fullfilter." + filterPolicy.Name()); ok && withFilter {
+	if h, ok := layout.FilterByName(filterBlockName); ok && withFilter {
 		if filter, err = read(h); err != nil {
 			return err
 		}

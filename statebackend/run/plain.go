@@ -52,7 +52,7 @@ type fileWriter interface {
 // plainWriter writes a plain file.
 type plainWriter struct {
 	to       *sink
-	prop     *property
+	prop     *properties
 	target   int // size of a block
 	compress int // percent of a block that compression must save to be used; 0: it is not
 

@@ -11,7 +11,7 @@ import (
 )
 
 // sink receives the bytes of one file. It keeps them in memory up to a limit, then writes them
-// to a local file, and computes their digest. Pebble calls Write from one goroutine at a time.
+// to a local file, and computes their digest.
 type sink struct {
 	create func() (vfs.File, error)
 	limit  int // bytes that stay in memory before the file is created
@@ -94,7 +94,7 @@ func (s *sink) spill() error {
 	return s.err
 }
 
-// Abort implements objstorage.Writable. Pebble also calls it after Finish.
+// Abort implements objstorage.Writable. Writer.Abort removes the file.
 func (s *sink) Abort() {}
 
 // tail returns the last n bytes.

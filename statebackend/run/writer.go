@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path"
 	"runtime"
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/weirstream/weir/statebackend"
@@ -127,22 +125,6 @@ func (o *Options) minSaving() int {
 	return 50
 }
 
-// property is the block property collector that writes the table property "weir.run". It
-// collects nothing about single blocks.
-type property struct {
-	properties
-}
-
-func (p *property) Name() string                                           { return propertyName }
-func (p *property) AddPointKey(sstable.InternalKey, []byte) error          { return nil }
-func (p *property) AddRangeKeys(sstable.Span) error                        { return nil }
-func (p *property) FinishDataBlock(buf []byte) ([]byte, error)             { return buf[:0], nil }
-func (p *property) AddPrevDataBlockToIndexBlock()                          {}
-func (p *property) FinishIndexBlock(buf []byte) ([]byte, error)            { return buf[:0], nil }
-func (p *property) FinishTable(buf []byte) ([]byte, error)                 { return p.append(buf), nil }
-func (p *property) AddCollectedWithSuffixReplacement(_, _, _ []byte) error { return nil }
-func (p *property) SupportsSuffixReplacement() bool                        { return false }
-
 // Writer writes one run. Keys are added in strictly ascending order. Either Finish or Abort must
 // be called; Abort after Finish does nothing. After an error all calls return that error.
 type Writer struct {
@@ -166,7 +148,7 @@ type Writer struct {
 type openFile struct {
 	w        fileWriter
 	sink     *sink
-	prop     *property
+	prop     *properties
 	entries  int // since the file's size was last compared with the target
 	bounded  bool
 	smallest []byte
@@ -328,17 +310,6 @@ func (w *Writer) roll(key []byte) error {
 	return w.closeFile(key)
 }
 
-// snappyData compresses data blocks only. Opening a file reads its whole index, which takes 0.6 ms
-// for a file of 32 MiB with blocks of 4 KiB if the index is compressed, and a restore opens
-// hundreds of files. If compression does not help in a tenth of the blocks, the others are left
-// uncompressed.
-var snappyData = func() *sstable.CompressionProfile {
-	p := *sstable.SnappyCompression
-	p.Name, p.OtherBlocks = "SnappyData", sstable.NoCompression.OtherBlocks
-	p.AdaptiveReductionCutoffPercent = p.MinReductionPercent
-	return &p
-}()
-
 func (w *Writer) open() {
 	number := len(w.r.Files)
 	limit := 0
@@ -348,56 +319,13 @@ func (w *Writer) open() {
 	s := newSink(limit, &w.o, func() (vfs.File, error) {
 		return w.o.FS.Create(w.local(number), vfs.WriteCategoryUnspecified)
 	})
-	p := &property{properties{ID: w.o.ID, Number: number, Schemas: w.o.Schemas, Timers: newTimerIndex(w.o.Timers)}}
+	p := &properties{ID: w.o.ID, Number: number, Schemas: w.o.Schemas, Timers: newTimerIndex(w.o.Timers)}
+	w.f = &openFile{sink: s, prop: p, unindexed: true}
 	if w.o.Plain {
-		w.f = &openFile{sink: s, prop: p, unindexed: true, w: &plainWriter{to: s, prop: p, target: w.o.BlockSize, compress: w.o.minSaving()}}
-		return
+		w.f.w = &plainWriter{to: s, prop: p, target: w.o.BlockSize, compress: w.o.minSaving()}
+	} else {
+		w.f.w = newTableWriter(s, p, &w.o)
 	}
-	compression := snappyData
-	if w.o.Compression == NoCompression {
-		compression = sstable.NoCompression
-	}
-	filter := sstable.WriterOptions{}.FilterPolicy // none
-	if w.o.Filter {
-		filter = filterPolicy
-	}
-	w.f = &openFile{sink: s, prop: p, unindexed: true, w: tableWriter{sstable.NewWriter(s, sstable.WriterOptions{
-		TableFormat:  sstable.TableFormatPebblev7,
-		MergerName:   MergerName,
-		BlockSize:    w.o.BlockSize,
-		FilterPolicy: filter,
-		// One level of index: it is read as a whole with the tail anyway.
-		IndexBlockSize:          math.MaxInt32,
-		Compression:             compression,
-		DisableValueBlocks:      true,
-		BlockPropertyCollectors: []func() sstable.BlockPropertyCollector{func() sstable.BlockPropertyCollector { return p }},
-	})}}
-}
-
-// tableWriter writes an SSTable.
-type tableWriter struct{ w *sstable.Writer }
-
-func (t tableWriter) add(kind Kind, key, value []byte, _ int) error {
-	switch kind {
-	case KindMerge:
-		return t.w.Merge(key, value)
-	case KindDelete:
-		return t.w.Delete(key)
-	}
-	return t.w.Set(key, value)
-}
-
-func (t tableWriter) size() uint64 { return t.w.Raw().EstimatedSize() }
-
-func (t tableWriter) close() (data int64, err error) {
-	if err := t.w.Close(); err != nil {
-		return 0, err
-	}
-	meta, err := t.w.Metadata()
-	if err != nil {
-		return 0, err
-	}
-	return int64(meta.Properties.DataSize), nil
 }
 
 func (w *Writer) name(number int) string { return FileName(w.o.ID, number) }
@@ -490,10 +418,7 @@ func (w *Writer) Abort() error {
 	w.ended = true
 	files := len(w.r.Files)
 	if w.f != nil {
-		// Only Close ends the goroutine of Pebble's writer. The error does not matter, because the
-		// file is removed.
-		_, _ = w.f.w.close()
-		_ = w.f.sink.close()
+		_ = w.f.sink.close() // the error does not matter, because the file is removed
 		w.f = nil
 		files++
 	}
