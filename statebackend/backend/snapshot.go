@@ -186,6 +186,8 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	if s.Cut.Len() > 0 {
 		o := l.nextRun(l.o.InlineLimit)
 		o.Early = early
+		// Evictions wait for this run, and a sync would wait for their files. The upload syncs it.
+		o.Unsynced = l.spilled.Load()
 		if e, err = write(ctx, o, func(w *run.Writer) error { return s.Cut.Encode(w) }); err != nil {
 			return 0, err
 		}
