@@ -4,5 +4,5 @@ package backend_test
 
 const eachSeeds = enoughSeeds
 
-// mostAllocated is the bound of TestFewHits.
-const mostAllocated = 5
+// maxAllocated is the bound of TestFewHits.
+const maxAllocated = 5

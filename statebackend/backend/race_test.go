@@ -6,7 +6,7 @@ package backend_test
 // steps are taken by more than one goroutine.
 const eachSeeds = 1
 
-// mostAllocated is twice the usual bound of TestFewHits: with the race detector, slices.Grow allocates twice.
-const mostAllocated = 10
+// maxAllocated is twice the usual bound of TestFewHits: with the race detector, slices.Grow allocates twice.
+const maxAllocated = 10
 
 func init() { *preloadSeeds = 20 }

@@ -55,7 +55,7 @@ func TestFewHits(t *testing.T) {
 	}
 	times := float64(after.TotalAlloc-before.TotalAlloc) / float64(written)
 	t.Logf("%.1f times the bytes of the values were allocated", times)
-	if times > mostAllocated { // Get takes one of them
-		t.Errorf("want at most %d times", mostAllocated)
+	if times > maxAllocated { // Get takes one of them
+		t.Errorf("want at most %d times", maxAllocated)
 	}
 }
