@@ -3,3 +3,6 @@
 package backend_test
 
 const eachSeeds = enoughSeeds
+
+// maxAllocated is the bound of TestFewHits.
+const maxAllocated = 5
