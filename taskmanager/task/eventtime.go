@@ -69,6 +69,8 @@ type eventTime struct {
 	stalled  bool               // the outputs had no room since the last tick
 	reports  []watermark.Report // scratch of askKeepers
 	every    time.Duration      // time between two ticks
+
+	tickedInPause time.Time // of the last tick that a pause of the input has caused
 }
 
 // resumeTime sets the watermarks of all operators to those of the restored snapshot.
@@ -98,7 +100,7 @@ func (t *Task) resumeTime() {
 	if e.latest > watermark.Min {
 		e.latest -= e.lag
 	}
-	e.every, e.ticked = t.o.WatermarkInterval, t.begun
+	e.every, e.ticked, e.tickedInPause = t.o.WatermarkInterval, t.begun, t.begun
 	t.rt.Watermark, e.passed, e.merged = watermark.Min, watermark.Min, watermark.Min
 	if t.fed {
 		t.rt.Watermark = t.chain[0].reached

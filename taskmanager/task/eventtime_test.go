@@ -262,6 +262,30 @@ func TestWatermarksOfChannels(t *testing.T) {
 	})
 }
 
+// A record that follows a long pause is followed by its watermark immediately, so its source needs no second
+// wake-up. The watermark of a record right after it waits.
+func TestWatermarkAfterLongPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &feed{}
+		r, a, _ := alarmRig(t, f, 1)
+		r.deploy(0, nil)
+		check := func(what string, want int64) {
+			t.Helper()
+			if synctest.Wait(); a.sent != want {
+				t.Errorf("%s: watermark %d, want %d", what, a.sent, want)
+			}
+		}
+		time.Sleep(time.Second)
+		f.put(0, 10)
+		check("after a long pause", 10)
+		f.put(0, 20)
+		check("right after it", 10)
+		time.Sleep(defaultWatermarkInterval / pausesInInterval)
+		check("a little later", 20)
+		r.stop()
+	})
+}
+
 // All timers up to the watermark fire before a stop barrier, and none after it.
 func TestStopBetweenTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -60,9 +60,10 @@ func (t *Task) pause() (wait time.Duration, err error) {
 	if len(e.keepers) == 0 {
 		return 0, nil
 	}
-	if left := e.every/pausesInInterval - t.rt.Turn.Sub(e.ticked); left > 0 {
+	if left := e.every/pausesInInterval - t.rt.Turn.Sub(e.tickedInPause); left > 0 {
 		return left, nil
 	}
+	e.tickedInPause = t.rt.Turn
 	if err := t.tick(); err != nil {
 		return 0, err
 	}
