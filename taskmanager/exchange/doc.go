@@ -31,6 +31,7 @@
 //
 // Inside a worker, used batches go back to the producer. Batches and frames are only as large as their records
 // need, and wide shuffles limit their messages (pace.go, watermarks.go), so that costs follow the data rather than the channels.
+// Their outputs also prefetch the memory of their lanes (laneprefetch.go).
 //
 // Only Edge and the loops over records (receiver.go, intake.go) are generic. The code for each batch is not, and
 // sees batches without their records (batch.go).

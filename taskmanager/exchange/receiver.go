@@ -38,8 +38,8 @@ func (r *hashReceiver[T]) Receive(v T) {
 	if s.edge.timed {
 		b.Times = append(b.Times, s.rt.Time)
 	}
-	if len(b.Values) >= l.size || s.weights != nil && isHeavy(s, l, b) {
-		s.handOver(l)
+	if s.weights != nil && isHeavy(s, l, b) || len(b.Values) >= l.checkAt {
+		s.checkLane(l)
 	}
 }
 
@@ -71,8 +71,8 @@ func (r *allHashReceiver[T]) ReceiveAll(values []T) int {
 		if s.edge.timed {
 			b.Times = append(b.Times, s.rt.Time)
 		}
-		if len(b.Values) >= l.size || s.weights != nil && isHeavy(s, l, b) {
-			if s.handOver(l); s.rt.Attention.Load() {
+		if s.weights != nil && isHeavy(s, l, b) || len(b.Values) >= l.checkAt {
+			if s.checkLane(l); s.rt.Attention.Load() {
 				return i + 1
 			}
 		}
