@@ -60,7 +60,7 @@ type PreAggregator[K comparable, T, A any] struct {
 
 	integers bool      // the keys are integers
 	strings  bool      // the keys are strings
-	salt     [2]uint64 // random, so that nobody can choose short strings whose hashes collide
+	salt     [2]uint64 // random, so that nobody can choose keys whose hashes collide
 
 	watermark int64 // last watermark that was sent to consumers
 	slice     window.Span
@@ -151,39 +151,32 @@ func (o *PreAggregator[K, T, A]) ReceiveRef(ref *T) {
 }
 
 // hash returns the hash of a key and a slice. It never leaves the table, so it need not be that
-// of the encoded key, which takes longer.
+// of the encoded key, which takes longer. Integers and short strings spare the three calls that
+// maphash needs for a key of any type.
 func (o *PreAggregator[K, T, A]) hash(key K, end int64) uint32 {
-	const odd = 0x9E3779B97F4A7C15
-	var h uint64
+	var first, last uint64 // together they have all bits of the key, or of its hash
 	switch p := unsafe.Pointer(&key); {
 	case unsafe.Sizeof(key) == 1 && o.integers:
-		h = uint64(*(*uint8)(p))
+		first = uint64(*(*uint8)(p))
 	case unsafe.Sizeof(key) == 8 && o.integers:
-		h = *(*uint64)(p)
+		first = *(*uint64)(p)
 	case unsafe.Sizeof(key) == unsafe.Sizeof("") && o.strings && len(*(*string)(p)) <= 16:
-		h = hashShort(*(*string)(p), o.salt[0], o.salt[1])
+		s := *(*string)(p)
+		b, n := unsafe.Slice(unsafe.StringData(s), len(s)), len(s)
+		switch {
+		case n >= 8:
+			first, last = binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[n-8:])
+		case n >= 4:
+			first, last = uint64(binary.LittleEndian.Uint32(b)), uint64(binary.LittleEndian.Uint32(b[n-4:]))
+		case n > 0:
+			first, last = uint64(b[0])|uint64(b[n/2])<<8, uint64(b[n-1])
+		}
 	default:
-		h = maphash.Comparable(o.seed, key)
+		first = maphash.Comparable(o.seed, key)
 	}
-	high, low := bits.Mul64(h^uint64(end)*odd, odd)
+	const odd = 0x9E3779B97F4A7C15
+	high, low := bits.Mul64(first^o.salt[0], last^o.salt[1]^uint64(end)*odd)
 	return uint32((high ^ low) * odd >> 32)
-}
-
-// hashShort returns a hash of s, which has at most 16 bytes. It spares the three calls that
-// maphash needs for a key of any type.
-func hashShort(s string, salt0, salt1 uint64) uint64 {
-	b, n := unsafe.Slice(unsafe.StringData(s), len(s)), len(s)
-	var first, last uint64 // together they have all bytes of s
-	switch {
-	case n >= 8:
-		first, last = binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[n-8:])
-	case n >= 4:
-		first, last = uint64(binary.LittleEndian.Uint32(b)), uint64(binary.LittleEndian.Uint32(b[n-4:]))
-	case n > 0:
-		first, last = uint64(b[0])|uint64(b[n/2])<<8, uint64(b[n-1])
-	}
-	high, low := bits.Mul64(first^salt0, last^salt1)
-	return high ^ low + uint64(n)
 }
 
 // full makes room in the table: it enlarges the index or, at the largest size, emits all
