@@ -88,37 +88,46 @@ func (a *timeAssigner[T]) Receive(v T) {
 // ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
 // after a record that has raised Runtime.Attention, and returns how many it has taken.
 func (a *timeAssigner[T]) ReceiveAll(values []T) (taken int) {
-	k := a.keeper
-	rt := k.rt
+	rt := a.keeper.rt
 	given, caller := rt.Time, rt.Operator
-	// The records of a batch are of one split. So after stamp has found and woken that split for the first
-	// record, the loop stamps the others itself, unless they need a generator or have another kind of time.
-	var split *splitTime
 	for i := range values {
 		v := &values[i]
-		if split != nil {
-			rt.Operator = k.op
-			rt.Time = operator.EventMillis(a.at.instant(*v))
-			split.records++
-			if rt.Time > k.farthest {
-				k.ahead.Add(1)
-			} else {
-				split.latest = max(split.latest, rt.Time)
-			}
-		} else if a.stamp(v); a.at.instant != nil && k.bound >= 0 {
-			split = &k.splits[rt.Split]
-		}
-		switch len(a.byRef) {
-		case 0:
+		a.stamp(v)
+		if a.byRef == nil {
 			a.out.Emit(*v)
-		case 1:
-			a.byRef[0].ReceiveRef(v)
-		default:
-			for _, r := range a.byRef {
-				r.ReceiveRef(v)
-			}
+		}
+		for _, r := range a.byRef {
+			r.ReceiveRef(v)
 		}
 		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
+			return i + 1
+		}
+		if a.at.instant != nil && a.keeper.bound >= 0 && len(a.byRef) == 1 {
+			taken = 1 + a.receiveRest(values[1:])
+			rt.Time, rt.Operator = given, caller
+			return taken
+		}
+	}
+	return len(values)
+}
+
+// receiveRest is ReceiveAll for the usual operator of EventTime, after the first record. The records of
+// a batch are of one split, which stamp has found and woken for that record.
+func (a *timeAssigner[T]) receiveRest(values []T) (taken int) {
+	k := a.keeper
+	rt, split := k.rt, &k.splits[k.rt.Split]
+	for i := range values {
+		rt.Operator = k.op
+		at := operator.EventMillis(a.at.instant(values[i]))
+		rt.Time = at
+		split.records++
+		if at > k.farthest {
+			k.ahead.Add(1)
+		} else {
+			split.latest = max(split.latest, at)
+		}
+		a.byRef[0].ReceiveRef(&values[i])
+		if rt.Attention.Load() {
 			return i + 1
 		}
 	}
