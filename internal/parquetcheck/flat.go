@@ -154,6 +154,7 @@ func (p *FlatPages) decodeDictionary(h *format.DictionaryPageHeader, body []byte
 		return page, err
 	}
 	enc := h.Encoding
+	//lint:ignore SA1019 writers of format version 1 use it
 	if enc == format.PlainDictionary {
 		enc = format.Plain
 	}
@@ -247,6 +248,7 @@ func (p *FlatPages) decodeLevels(page *FlatPage, data []byte) (present int, err 
 // its levels need present.
 func (p *FlatPages) decodeData(page *FlatPage, enc format.Encoding, data []byte, stored, present int) (err error) {
 	have := stored
+	//lint:ignore SA1019 writers of format version 1 use it
 	if enc == format.PlainDictionary || enc == format.RLEDictionary {
 		page.Indexes, err = p.decodeIndexes(data, stored)
 	} else if page.Values, err = p.decodeValues(enc, data, stored); err == nil {

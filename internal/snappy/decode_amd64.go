@@ -34,6 +34,8 @@ const (
 
 // table describes, for each of some consecutive bytes of the input, the element that begins there if
 // the byte is a tag.
+//
+//lint:ignore U1000 only the assembly uses the fields
 type table struct {
 	size   [tableSize]uint8  // of the element in the input
 	length [tableSize]uint8  // of its output; 255 if it is rare or its offset is 0
