@@ -143,6 +143,7 @@ func (t *tbl[V]) Finder() func(hash uint64, key string) unsafe.Pointer {
 		if !encodes(unsafe.Pointer(&g.slab[sl.key>>32]), key) {
 			return nil
 		}
+		s.gen++ // noteTurnover counts the keys that are used
 		return unsafe.Pointer(&sl.val)
 	}
 }

@@ -9,7 +9,10 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"
+	"github.com/weirstream/weir/stream"
 )
 
 // TestSetAfterGet: Set writes through the pointer that Get has found only while that slot is dirty and in its
@@ -153,5 +156,47 @@ func TestInPlaceComparesKeys(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestInPlaceCountsAsHit: a table in which nine of ten records change a value in place keeps its whole
+// budget while the other records bring new keys.
+func TestInPlaceCountsAsHit(t *testing.T) {
+	const records, hot, budget = 600_000, 3000, 1 << 20
+	d := &disk{m: map[string][]byte{}}
+	s := table.New(table.Options{
+		Range: stream.AllKeyGroups, Cold: d, Budget: budget, KeyLen: codec.Length(stringKey{}), Fail: func(err error) { t.Fatal(err) },
+	})
+	v, err := table.NewValue(s, desc(1, "num", metapb.StateKind_STATE_KIND_VALUE), int64Codec{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	find, hand := table.InPlace(v), 0
+	for i := range records {
+		key := fmt.Sprint("hot", i%hot)
+		if i%10 == 0 {
+			key = fmt.Sprint("new", i)
+		}
+		enc := stringKey{}.Append(nil, key)
+		if p := (*int64)(find(xxh3.Hash(enc), key)); p != nil {
+			*p++
+			continue
+		}
+		s.SetKey(xxh3.Hash(enc), enc)
+		v.Update(func(x int64, _ bool) int64 { return x + 1 })
+		for ; s.Memory() > s.Limit(); hand = (hand + 1) % s.Bundles() {
+			cut, _ := s.CutBundles(hand, 0)
+			if err := cut.Encode(d); err != nil {
+				t.Fatal(err)
+			}
+			s.Durable(cut)
+			s.DropClean(hand)
+		}
+	}
+	if evicted := s.ColdTraffic().Evictions; evicted < 3*uint64(s.Entries()) {
+		t.Fatalf("the test did not take its path: only %d entries were evicted", evicted)
+	}
+	if s.Limit() != budget || s.ColdTraffic().Reads > records/100 {
+		t.Errorf("the limit is %d of %d bytes, after %d reads of the cold tier", s.Limit(), budget, s.ColdTraffic().Reads)
 	}
 }
