@@ -21,7 +21,8 @@ type damage struct {
 }
 
 func isDamage(err error) bool {
-	return errors.Is(err, run.ErrCorrupt) || errors.Is(err, run.ErrFormat) || errors.Is(err, objstore.ErrNotFound)
+	return errors.Is(err, run.ErrCorrupt) || errors.Is(err, run.ErrFormat) || errors.Is(err, objstore.ErrNotFound) ||
+		errors.Is(err, objstore.ErrNotSynced)
 }
 
 // runError adds the run to an error of reading or copying it. Damage makes the run suspect.

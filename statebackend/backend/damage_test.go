@@ -267,3 +267,32 @@ func TestFullCutAfterFailedCut(t *testing.T) {
 		}
 	})
 }
+
+// failingSync is a store whose next import fails to sync the local file, if fails is set.
+type failingSync struct {
+	objstore.Store
+	fails bool
+}
+
+func (s *failingSync) ImportFile(ctx context.Context, f objstore.LocalFile, name string) error {
+	if s.fails {
+		s.fails = false
+		return objstore.ErrNotSynced
+	}
+	return objstore.CopyFile(ctx, s.Store, f, name)
+}
+
+// TestFailedSync (I3): no checkpoint lists a file whose sync has failed once, because a second sync
+// succeeds without writing the lost pages.
+func TestFailedSync(t *testing.T) {
+	store := &failingSync{Store: objstore.NewMemory("test"), fails: true}
+	j := newJob(t, store, "e1.n1")
+	for id := 1; id <= 2; id++ {
+		if _, err := j.cut(t.Context(), restoredKeys); !errors.Is(err, objstore.ErrNotSynced) {
+			t.Errorf("checkpoint %d has the error %v", id, err)
+		}
+	}
+	if j.list.Damaged() == nil {
+		t.Error("the attempt does not fail")
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirstream/weir/proto/metapb"
@@ -184,6 +185,12 @@ func (l *List) storeFile(ctx context.Context, f run.File) error {
 	err := objstore.Import(ctx, l.o.Store, l.localFile(f), f.Name)
 	if errors.Is(err, objstore.ErrUnknown) || errors.Is(err, objstore.ErrExists) {
 		err = readBack(ctx, l.o.Store, f.Name, f.Size, err)
+	}
+	if errors.Is(err, objstore.ErrNotSynced) {
+		lacksFile := func(e *entry) bool {
+			return !slices.ContainsFunc(e.run.Files, func(own run.File) bool { return own.Name == f.Name })
+		}
+		l.noteDamage("upload", slices.DeleteFunc(l.copyEntries(), lacksFile), err)
 	}
 	l.noteUpload(f.Name) // even after an error the object may exist
 	return err

@@ -316,7 +316,7 @@ func (s *FS) linkIn(local, name string) error {
 		err = cerr
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", ErrNotSynced, err)
 	}
 	defer s.calls.end(s.calls.begin())
 	if _, err := s.root.Load().Lstat(name); err == nil {

@@ -22,6 +22,9 @@ var (
 	// ErrUnknown means that the operation has failed, but may have taken effect. Read the object
 	// before acting on it (I4).
 	ErrUnknown = errors.New("result unknown")
+	// ErrNotSynced means that a local file could not be synced for its import. Do not import it again:
+	// Linux reports a lost write only once, so the next sync would succeed.
+	ErrNotSynced = errors.New("the local disk may have lost a part of the file")
 	// ErrOverwrites means that a server or a file system can't be a Store, because it may replace
 	// objects.
 	ErrOverwrites = errors.New("the store must have conditional writes")
