@@ -315,17 +315,19 @@ func TestFromProtoRefuses(t *testing.T) {
 	}
 }
 
-// TestAway: with Options.Away, a file has the checksum of its bytes, which a store compares.
-func TestAway(t *testing.T) {
-	dir := t.TempDir()
-	r := write(t, Options{ID: "x", Dir: dir, Away: true, TargetSize: 4 << 10}, randomOps(rand.New(rand.NewPCG(8, 8))))
-	if len(r.Files) == 0 {
-		t.Fatal("no file")
-	}
-	for _, f := range r.Files {
-		b, err := os.ReadFile(filepath.Join(dir, f.Base()))
-		if err != nil || f.Sum == 0 || f.Sum != crc32.Checksum(b, castagnoli) {
-			t.Errorf("%s has sum %x: %v", f.Name, f.Sum, err)
+// TestSum: a file that is not synced has the checksum of its bytes, which a store compares if it copies the file.
+func TestSum(t *testing.T) {
+	for _, o := range []Options{{Away: true}, {Unsynced: true}} {
+		o.ID, o.Dir, o.TargetSize = "x", t.TempDir(), 4<<10
+		r := write(t, o, randomOps(rand.New(rand.NewPCG(8, 8))))
+		if len(r.Files) == 0 {
+			t.Fatal("no file")
+		}
+		for _, f := range r.Files {
+			b, err := os.ReadFile(filepath.Join(o.Dir, f.Base()))
+			if err != nil || f.Sum == 0 || f.Sum != crc32.Checksum(b, castagnoli) {
+				t.Errorf("away %v: %s has sum %x: %v", o.Away, f.Name, f.Sum, err)
+			}
 		}
 	}
 }

@@ -22,7 +22,7 @@ type sink struct {
 	out  *bufio.Writer // to file, until it is closed
 	size int64
 	hash xxh3.Hasher128
-	sum  uint32 // CRC32C, with Options.Away
+	sum  uint32 // CRC32C, with Options.Unsynced
 	err  error  // first error of the file; nothing is written after it
 }
 
@@ -44,7 +44,7 @@ func (s *sink) Write(p []byte) error {
 		return s.err
 	}
 	s.hash.Write(p)
-	if s.o.Away {
+	if s.o.Unsynced {
 		s.sum = crc32.Update(s.sum, castagnoli, p)
 	}
 	s.size += int64(len(p))

@@ -61,10 +61,10 @@ type Options struct {
 	// becoming a file.
 	InlineLimit int
 
-	// Unsynced leaves it to the store that imports the files to make them durable.
+	// Unsynced leaves it to the store that imports the files to make them durable. They get a Sum, so
+	// that a store which copies them notices if the local disk has lost a write.
 	Unsynced bool
-	// Away says that the files will be uploaded to a remote store. They are Unsynced, and get a Sum,
-	// with which the store checks the upload.
+	// Away says that the files will be uploaded to a remote store. They are Unsynced.
 	Away bool
 	// Hurry, if not nil, tells the writer not to yield to other goroutines while it is true.
 	Hurry *atomic.Bool
