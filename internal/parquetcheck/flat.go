@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"io"
 
@@ -232,6 +231,9 @@ func (p *FlatPages) decodeLevels(page *FlatPage, data []byte) (present int, err 
 	if !p.column.Optional() {
 		return page.Len, nil
 	}
+	if err := p.checkCount(measureRuns(data, 1).stored, page.Len); err != nil {
+		return 0, err
+	}
 	levels, err := (&rle.Encoding{BitWidth: 1}).DecodeLevels(p.buffers.get(page.Len), data)
 	if err != nil || len(levels) < page.Len {
 		return 0, ErrIrregular
@@ -246,21 +248,28 @@ func (p *FlatPages) decodeLevels(page *FlatPage, data []byte) (present int, err 
 // decodeData sets the values or indexes of page. Its header says that data has stored values, and
 // its levels need present.
 func (p *FlatPages) decodeData(page *FlatPage, enc format.Encoding, data []byte, stored, present int) (err error) {
+	if err := p.checkCount(claimedValues(enc, data), page.Len); err != nil {
+		return err
+	}
 	have := stored
 	if enc == format.PlainDictionary || enc == format.RLEDictionary {
-		page.Indexes, err = p.decodeIndexes(data, stored)
+		page.Indexes, err = p.decodeIndexes(data, stored, page.Len)
 	} else if page.Values, err = p.decodeValues(enc, data, stored); err == nil {
 		have = min(stored, countValues(page.Values))
 	}
 	if err == nil && have < present {
-		err = fmt.Errorf("a page of column %q has %d of %d values: %w", p.column.Name(), have, present, parquet.ErrCorrupted)
+		err = p.tooFewValues(have, present)
 	}
 	return err
 }
 
-// decodeIndexes returns n indexes in the dictionary. The result is not nil.
-func (p *FlatPages) decodeIndexes(data []byte, n int) ([]int32, error) {
-	const group = 8 // indexes are packed in groups of this many
+// decodeIndexes returns n indexes in the dictionary, for a page of that many rows. The result is
+// not nil.
+func (p *FlatPages) decodeIndexes(data []byte, n, rows int) ([]int32, error) {
+	data, err := p.completeIndexes(data, n, rows)
+	if err != nil {
+		return nil, err
+	}
 	room := encoding.Int32ValuesFromBytes(p.buffers.get(4 * (n + group)))
 	indexes, err := parquet.RLEDictionary.DecodeInt32(room.Int32(), data)
 	if err != nil || p.dictionary < 0 {

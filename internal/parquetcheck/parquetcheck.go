@@ -1,8 +1,8 @@
 // Package parquetcheck reads the columns of Parquet files without the pitfalls of the library.
 // Columns finds those that the library would decode to other values without an error, and a Cursor
-// reads the values of the others. FlatPages reads whole pages, which is faster, and leaves all that
-// are damaged to a Cursor. The package starts no goroutine, and its only global state is a pool of
-// buffers.
+// reads the values of the others. FlatPages reads whole pages, which is faster, and leaves those that
+// are damaged to a Cursor, unless they have too many or too few values. The package starts no
+// goroutine, and its only global state is a pool of buffers.
 package parquetcheck
 
 import (
