@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,11 +43,11 @@ type alarm struct {
 	out  *operator.Collector[int]
 	rt   *operator.Runtime
 	fire func(at int) // called for each timer, or nil
-	sent int64        // the last watermark that the operator has passed on
+	sent atomic.Int64 // the last watermark that the operator has passed on
 }
 
 func (a *alarm) OnWatermark(at int64) error {
-	a.sent = at
+	a.sent.Store(at)
 	return nil
 }
 
@@ -199,8 +200,9 @@ func TestRestoredWatermarkWaitsForTimers(t *testing.T) {
 		from := r.restoredFrom(1)
 		r.stop()
 		fired, late := 0, 0
-		a.sent, a.fire = 0, func(at int) {
-			if fired++; int64(at) <= a.sent {
+		a.sent.Store(0)
+		a.fire = func(at int) {
+			if fired++; int64(at) <= a.sent.Load() {
 				late++
 			}
 		}
@@ -208,8 +210,8 @@ func TestRestoredWatermarkWaitsForTimers(t *testing.T) {
 		r.inject(2, stream.CheckpointBarrier)
 		got := listOf(t, r.ackOf("alarm", 2), "sink")
 		r.stop()
-		if fired == 0 || late > 0 || a.sent != n || !slices.Equal(got, want) {
-			t.Errorf("%d timers fired after the restore, %d of them after watermark %d was sent; %d of %d in all", fired, late, a.sent, len(got), n)
+		if fired == 0 || late > 0 || a.sent.Load() != n || !slices.Equal(got, want) {
+			t.Errorf("%d timers fired after the restore, %d of them after watermark %d was sent; %d of %d in all", fired, late, a.sent.Load(), len(got), n)
 		}
 	})
 }
@@ -271,8 +273,8 @@ func TestWatermarkAfterLongPause(t *testing.T) {
 		r.deploy(0, nil)
 		check := func(what string, want int64) {
 			t.Helper()
-			if synctest.Wait(); a.sent != want {
-				t.Errorf("%s: watermark %d, want %d", what, a.sent, want)
+			if synctest.Wait(); a.sent.Load() != want {
+				t.Errorf("%s: watermark %d, want %d", what, a.sent.Load(), want)
 			}
 		}
 		time.Sleep(time.Second)

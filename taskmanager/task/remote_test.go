@@ -151,8 +151,8 @@ func TestTimersFireBeforeDownload(t *testing.T) {
 		<-time.After(time.Second)
 		synctest.Wait()
 		equal(t, "timers", fired, times[:100]...)
-		if s := r.task("alarm", 0).backend.Store(); a.sent != int64(times[99]) || !s.Remote() || s.TimersLoaded() {
-			t.Errorf("watermark %d has passed; the store is remote: %v, and has all timers: %v", a.sent, s.Remote(), s.TimersLoaded())
+		if s := r.task("alarm", 0).backend.Store(); a.sent.Load() != int64(times[99]) || !s.Remote() || s.TimersLoaded() {
+			t.Errorf("watermark %d has passed; the store is remote: %v, and has all timers: %v", a.sent.Load(), s.Remote(), s.TimersLoaded())
 		}
 		r.stop()
 	})
