@@ -1,7 +1,7 @@
 # Weir builds and tests with the go command alone. This file adds the flags of the shipped program
 # and names the slower tests, which are behind build tags. CONTRIBUTING.md describes each target.
 
-include internal/buildflags/flags.mk
+include internal/base/buildflags/flags.mk
 
 # All targets use the flags that `weir run` builds jobs with, so each library is compiled once.
 export GOTOOLCHAIN := auto
@@ -62,11 +62,11 @@ test-plain:
 # UNSAFE lists the other packages that need that. internal/lint checks that the lists are complete.
 RACE = . ./client ./cmd/weir ./connectors/file ./connectors/http ./connectors/kafka ./connectors/postgres/cdc \
 	./connectors/internal/pushed ./connectors/rabbitmq ./connectors/socket ./connectors/sqltable ./coordinator/ha/... ./integration/eventtime ./integration/local \
-	./internal/chaos ./internal/daemon ./internal/demo ./internal/inspect ./internal/localcluster ./internal/loop ./internal/minicluster ./internal/snapshot ./jobmanager ./jobmanager/history ./jobmanager/jobmaster \
+	./internal/app/chaos ./internal/app/daemon ./internal/app/demo ./internal/cluster/inspect ./internal/app/localcluster ./internal/base/loop ./internal/minicluster ./internal/snapshot ./jobmanager ./jobmanager/history ./jobmanager/jobmaster \
 	./jobmanager/profiles ./jobmanager/rest ./jobmanager/session ./jobmanager/submission ./operator ./operator/requests \
 	./savepoint ./statebackend/backend ./statebackend/objstore/... ./stores/azure ./taskmanager ./taskmanager/exchange \
 	./taskmanager/task ./taskmanager/worker ./weirtest
-UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/host ./internal/poison \
+UNSAFE = ./codec ./connectors/format ./connectors/internal/jsonplan ./internal/base/host ./internal/cluster/poison \
 	./operator/windowing ./statebackend/run ./statebackend/table
 CHECKPTR = '-gcflags=github.com/weirstream/weir/...=$(GCFLAGS) -d=checkptr'
 # Tests start their own binary as a job, and by default each such process would wait a second.
@@ -114,7 +114,7 @@ test-sample: tools
 	$(TEST),cluster -run '^Test(API|UserModule|ReleasedGraphs|ReleasedStored.*|ReleasedTests)$$' ./integration/released
 	$(TEST),servers -run '^TestWithServers$$/^(kafka|postgres)' ./integration/conformance
 	$(TEST),cluster,servers -run '^TestHosts$$' ./integration/deploy
-	$(MAKE) test-race RACE='./taskmanager/... ./jobmanager/jobmaster ./jobmanager/session ./operator ./operator/requests ./internal/loop'
+	$(MAKE) test-race RACE='./taskmanager/... ./jobmanager/jobmaster ./jobmanager/session ./operator ./operator/requests ./internal/base/loop'
 
 # Longer runs of tests that test-all runs with small counts
 

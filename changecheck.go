@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/proto/metapb"
 )

@@ -7,7 +7,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // ErrUsage marks errors in the command line, not in the program. Main exits with code 2.

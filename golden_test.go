@@ -3,7 +3,7 @@ package weir
 import (
 	"testing"
 
-	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 )
 
 // TestReloadGolden reads an element of the state "reload".

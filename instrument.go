@@ -5,8 +5,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/instrument"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/connector/instrument"
 )
 
 // loadInstrument instruments the program if `weir chaos` runs it.

@@ -13,7 +13,7 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 
-	"github.com/weirstream/weir/internal/jobtest"
+	"github.com/weirstream/weir/internal/testutil/jobtest"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/host"
+	"github.com/weirstream/weir/internal/base/secret"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/weirstream/weir/internal/base/option"
 	"github.com/weirstream/weir/internal/minicluster"
-	"github.com/weirstream/weir/internal/option"
 	"github.com/weirstream/weir/operator"
 )
 

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"

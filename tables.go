@@ -3,7 +3,7 @@ package weir
 import (
 	"fmt"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/proto/metapb"

@@ -5,7 +5,7 @@ import (
 	"hash/fnv"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/taskmanager/task"
 )

@@ -3,8 +3,8 @@ package weir
 import (
 	"reflect"
 
-	"github.com/weirstream/weir/internal/aggregate"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/operator/aggregate"
 )
 
 // This file has the grouping of a table. It takes two keyed operators:

@@ -2,7 +2,7 @@ package weir
 
 import (
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/statebackend/table"

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/jobtest"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/testutil/jobtest"
 )
 
 // plain computes the expected result of a workload in a loop over its records.

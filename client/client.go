@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // DefaultAddress is the address of a JobManager that runs with default settings.

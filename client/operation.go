@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 )
 
 // Operation identifies an operation of the cluster; see api.Operation. The operation continues even

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // tokenFileWait is how long a client waits for its token file and that of the JobManager to agree

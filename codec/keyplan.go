@@ -8,7 +8,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // keyPlan describes how to encode keys of one type: a list of steps at fixed offsets.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // mover reads a value of an older layout and appends it in the newer one. It checks lengths

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // ErrKeyText means that a text is not a key of the type.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // Schema describes the layout of values or keys in canonical bytes. It is stored in every

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // Show decodes the value or key at the front of b for display. It uses only the layout in

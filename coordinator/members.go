@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/invariants"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/invariants"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 var (

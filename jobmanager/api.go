@@ -5,7 +5,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // API implements rest.Cluster, the interface through which the REST server uses the JobManager. Its

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/logfile"
+	"github.com/weirstream/weir/internal/base/logfile"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/operations"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/lineage"

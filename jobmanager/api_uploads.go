@@ -14,9 +14,9 @@ import (
 	"unicode"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"

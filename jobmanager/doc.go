@@ -7,7 +7,7 @@
 //
 //   - Run campaigns, and starts and stops the Dispatcher. It ends a term without waiting for
 //     goroutines that hang in a mount. stall.go and stepdown.go decide when a leader gives way.
-//   - The Dispatcher's loop (internal/loop) owns the jobs, the registered TaskManagers and the slot
+//   - The Dispatcher's loop (internal/base/loop) owns the jobs, the registered TaskManagers and the slot
 //     pool. Other goroutines access them by posting closures to the loop.
 //   - Each upgrade in progress and each pass of the collector has a goroutine, which sends requests
 //     to the loop and waits for the responses.

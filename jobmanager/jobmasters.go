@@ -6,8 +6,8 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"

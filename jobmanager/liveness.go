@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 )

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/session"
 	"github.com/weirstream/weir/proto/weirpb"

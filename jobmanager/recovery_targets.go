@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )

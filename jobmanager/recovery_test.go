@@ -12,9 +12,9 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/manifest"
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/statebackend/objstore"

@@ -1,8 +1,8 @@
 package jobmanager
 
 import (
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/manifest"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 )
 
 // shownSetting returns key=value for a hint. No valid setting of a job has a password, but a hint may repeat

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -2,7 +2,7 @@ package jobmanager
 
 import (
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"

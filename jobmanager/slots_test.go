@@ -7,7 +7,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 const waitingJob = job.ID("00000000000000000000000000000001")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // takeoverReport tracks how a new leader takes over running jobs, for the log and the REST API. It

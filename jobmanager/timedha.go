@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // timedHA wraps an HA store and measures the latency and the failures of its requests.

@@ -27,9 +27,9 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"

@@ -10,8 +10,8 @@ import (
 	"unsafe"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/invariants"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/invariants"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/statebackend/table"
 	"github.com/weirstream/weir/stream"
 )

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"strings"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // ErrGoroutine means that user code emitted a record from another goroutine than the

@@ -14,7 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/invariants"
+	"github.com/weirstream/weir/internal/base/invariants"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

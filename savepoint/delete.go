@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/internal/snapshot"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/internal/snapshot/position"
-	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

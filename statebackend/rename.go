@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 )
 
 // Inherit returns the schema that a program lists for a state which it has restored with the schema

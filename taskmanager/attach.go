@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/base/network"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

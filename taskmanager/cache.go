@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // A worker keeps the files of its last checkpoint in a cache (backend.Cache). The TaskManager keeps

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // TestCacheOutlivesWorker checks that a cache stays while its worker runs, and for keepCacheFor after its end.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
 )
 
 // TestOneProbe checks that a TaskManager without a certificate probes the JobManager for TLS only

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/oldtext"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/oldtext"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/logfile"
+	"github.com/weirstream/weir/internal/base/logfile"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

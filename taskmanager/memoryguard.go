@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // Since Kubernetes 1.28 a container's cgroup has memory.oom.group set: when it reaches its limit,

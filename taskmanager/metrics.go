@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

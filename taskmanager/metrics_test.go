@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

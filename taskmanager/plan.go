@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

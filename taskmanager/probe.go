@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -17,9 +17,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/logfile"
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/logfile"
+	"github.com/weirstream/weir/internal/base/secret"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

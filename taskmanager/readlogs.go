@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/logfile"
+	"github.com/weirstream/weir/internal/base/logfile"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/secret"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/network"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -14,11 +14,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/base/host"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // testLog writes the runtime's log to the output of the test, which is shown if the test

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/stream"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/bench/nexmark"
-	"github.com/weirstream/weir/internal/jobtest"
+	"github.com/weirstream/weir/internal/testutil/jobtest"
 	"github.com/weirstream/weir/weirtest"
 )
 

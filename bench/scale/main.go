@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 func main() {

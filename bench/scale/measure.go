@@ -12,8 +12,8 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager"
 	"github.com/weirstream/weir/proto/metapb"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // Submission is a job that a client submits.

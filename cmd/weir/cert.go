@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // tokenFile is the name of the file in ~/.weir that holds the user's API token.

@@ -15,11 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/chaos"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/jobbinary"
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/chaos"
+	"github.com/weirstream/weir/internal/app/localcluster"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/jobbinary"
 )
 
 func (c *cli) chaosCommand() *cobra.Command {

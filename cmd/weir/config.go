@@ -7,7 +7,7 @@ import (
 	"github.com/knadh/koanf/parsers/yaml"
 	"github.com/spf13/cobra"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 func (c *cli) configCommand() *cobra.Command {

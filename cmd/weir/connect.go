@@ -7,8 +7,8 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/daemon"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/app/daemon"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // connect returns a client for the cluster that -m, -yid or WEIR_JOBMANAGER selects.

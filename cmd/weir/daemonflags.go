@@ -9,9 +9,9 @@ import (
 	"github.com/knadh/koanf/parsers/yaml"
 	"github.com/spf13/cobra"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/daemon"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/app/daemon"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // daemonFlags holds the flags of a command that reads the cluster's settings, such as `weir

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/weirstream/weir/internal/demo"
+	"github.com/weirstream/weir/internal/app/demo"
 )
 
 func (c *cli) demoCommand() *cobra.Command {

@@ -2,7 +2,7 @@ package main
 
 import (
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // locationRows returns table rows that say whether a job is held, which other folders it needs, and

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // scheduleRows returns table rows about the job's scheduled savepoints.

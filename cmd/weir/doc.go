@@ -2,8 +2,8 @@
 // daemons, the JobManager and the TaskManager.
 //
 // This package only parses flags, calls other packages and prints their results. Package client
-// talks to the cluster, internal/daemon runs the daemons, internal/jobbinary builds programs and
-// internal/yarn runs a cluster on YARN. Upgrades are performed by the JobManager.
+// talks to the cluster, internal/app/daemon runs the daemons, internal/cluster/jobbinary builds programs and
+// internal/app/yarn runs a cluster on YARN. Upgrades are performed by the JobManager.
 //
 // Each subcommand ("verb") is in a file named after it: `weir run` is in run.go. Several verbs
 // share these files:

@@ -21,9 +21,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 var hintSeeds = flag.Int("hint-seeds", 40, "number of seeds of TestOddNamesInHints")
@@ -527,7 +527,7 @@ func TestEachHintTakesOddNames(t *testing.T) {
 			}
 		}
 	}
-	files, err := filepath.Glob("../../internal/advice/*.go")
+	files, err := filepath.Glob("../../internal/base/advice/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("package advice is not found: %v", err)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/history"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/weirstream/weir"
-	"github.com/weirstream/weir/internal/demo"
+	"github.com/weirstream/weir/internal/app/demo"
 	_ "github.com/weirstream/weir/stores/azure"
 	_ "github.com/weirstream/weir/stores/gcs"
 )

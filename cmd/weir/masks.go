@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/manifest"
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 )
 
 // This file has the answers to a printed command that is typed with its masks.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 )
 
 func TestMaskedArgumentsAreRefused(t *testing.T) {

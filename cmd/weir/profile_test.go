@@ -12,7 +12,7 @@ import (
 	"github.com/google/pprof/profile"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/cluster/jobbinary"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

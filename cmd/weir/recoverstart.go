@@ -12,11 +12,11 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/oldtext"
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/oldtext"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/jobmanager/lineage"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client"
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 const (

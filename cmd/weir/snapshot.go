@@ -16,10 +16,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/internal/snapshot"
-	"github.com/weirstream/weir/internal/stores"
 	"github.com/weirstream/weir/jobmanager/history"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"

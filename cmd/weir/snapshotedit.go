@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/internal/snapshot/entries"
 	"github.com/weirstream/weir/internal/snapshot/position"

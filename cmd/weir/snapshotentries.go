@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/snapshot/entries"
 	"github.com/weirstream/weir/savepoint"
 )

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/flink/checkpoint"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/snapshot/flink/checkpoint"
 	"github.com/weirstream/weir/savepoint"
 )
 

@@ -13,7 +13,7 @@ import (
 // TestFlinkSnapshots runs describe, state and verify on the samples of package checkpoint, and
 // compares their output with a golden file.
 func TestFlinkSnapshots(t *testing.T) {
-	archive, err := zip.OpenReader("../../internal/flink/checkpoint/testdata/samples.zip")
+	archive, err := zip.OpenReader("../../internal/snapshot/flink/checkpoint/testdata/samples.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

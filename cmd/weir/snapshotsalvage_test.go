@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/savepoint"
 )
 

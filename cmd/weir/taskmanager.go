@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/daemon"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/app/daemon"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 func (c *cli) taskManagerCommand() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // TestTokenReplaced checks that the command says so when it revokes a token of the same name.

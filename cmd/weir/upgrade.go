@@ -15,9 +15,9 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/jobbinary"
 	"github.com/weirstream/weir/jobmanager/lineage"
 )
 

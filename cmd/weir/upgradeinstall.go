@@ -15,10 +15,10 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/buildflags"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/buildflags"
+	"github.com/weirstream/weir/internal/base/exit"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/jobmanager/lineage"
 )
 

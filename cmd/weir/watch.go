@@ -10,10 +10,10 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/daemon"
+	"github.com/weirstream/weir/internal/app/daemon"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // The interval at which a job is polled grows from minPollInterval to maxPollInterval.

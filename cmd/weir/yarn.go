@@ -10,9 +10,9 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/daemon"
-	"github.com/weirstream/weir/internal/yarn"
+	"github.com/weirstream/weir/internal/app/daemon"
+	"github.com/weirstream/weir/internal/app/yarn"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 const envHadoop = "HADOOP_CONF_DIR"

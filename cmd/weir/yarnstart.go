@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirstream/weir/client"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/yarn"
+	"github.com/weirstream/weir/internal/app/yarn"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // yarnStart holds the flags of `weir yarn start` and the Spec that is built from them.

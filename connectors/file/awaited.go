@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/persisted"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 )

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -19,7 +19,7 @@ import (
 
 	utf16 "golang.org/x/text/encoding/unicode"
 
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 )
 

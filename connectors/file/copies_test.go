@@ -18,8 +18,8 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"

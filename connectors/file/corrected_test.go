@@ -16,9 +16,9 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/format"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"

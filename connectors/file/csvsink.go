@@ -13,7 +13,7 @@ import (
 
 	"github.com/jszwec/csvutil"
 
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
 

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/connectors/internal/csvindex"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // rowEnds replaces carriage returns outside of quotes by newlines, so that both end a row. Offsets

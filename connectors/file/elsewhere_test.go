@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/statebackend/objstore"
 	_ "github.com/weirstream/weir/stores/gcs"

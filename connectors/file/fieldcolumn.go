@@ -13,7 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/parquetcheck"
+	"github.com/weirstream/weir/internal/base/parquetcheck"
 )
 
 // assembler reads the next value of some columns into the Go value at p, which is zero.

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 )
 
 // TestSinkStateGolden reads the elements of the states "pending", "held", "published" and "history".

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // layout describes a CSV file, as far as it can be detected from its first lines.

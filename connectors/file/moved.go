@@ -10,7 +10,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/operator"
 )
 

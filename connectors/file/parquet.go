@@ -15,7 +15,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/parquetcheck"
+	"github.com/weirstream/weir/internal/base/parquetcheck"
 	"github.com/weirstream/weir/operator"
 )
 

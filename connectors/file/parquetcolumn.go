@@ -10,7 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/encoding"
 
-	"github.com/weirstream/weir/internal/parquetcheck"
+	"github.com/weirstream/weir/internal/base/parquetcheck"
 )
 
 // An assembler reads rows value by value and with reflection, which takes ten times as long as

@@ -9,7 +9,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"github.com/weirstream/weir/internal/parquetcheck"
+	"github.com/weirstream/weir/internal/base/parquetcheck"
 )
 
 // bytesPerRead is about how much of a column is read into one batch of records.

@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 	"github.com/weirstream/weir/connectors/internal/screen"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 )
 
 // TestRepeatsInS3 provokes the warnings of records that a source or a sink in S3 repeats.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/file"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 )
 
 // TestObjectStores starts one object store of each kind for all tests that need one. readBucket leaves the

@@ -10,7 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // setter sets a field to a value of a column. The value is not null. The error says which value

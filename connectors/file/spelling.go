@@ -14,7 +14,7 @@ import (
 	"github.com/jszwec/csvutil"
 
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // Decimal sets the decimal separator of numbers in CSV files: ',' or '.'. Many countries use a

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/weirstream/weir/connectors/format/record"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/operator"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // Checker is a format whose options can be invalid. Connectors call Check when a job is built.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/keyed"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/stream"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/weirstream/weir/connectors/format/record"
 	"github.com/weirstream/weir/connectors/internal/jsonplan"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // Decoder decodes records: Decode(b []byte) (T, error).

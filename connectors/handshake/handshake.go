@@ -2,7 +2,7 @@
 // connectors that were written with it.
 package handshake
 
-import "github.com/weirstream/weir/internal/network"
+import "github.com/weirstream/weir/internal/base/network"
 
 // Refused reports whether TLS was not agreed on for a reason that a restart does not mend.
 func Refused(err error) bool { return network.TLSRefused(err) }

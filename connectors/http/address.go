@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/secret"
 )
 
 // hidden is shown in place of a credential.

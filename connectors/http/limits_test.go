@@ -15,7 +15,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/http"
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/secret"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

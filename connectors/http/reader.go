@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/pushed"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

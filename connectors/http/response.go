@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/network"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
 

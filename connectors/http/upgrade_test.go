@@ -20,7 +20,7 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/http"
-	"github.com/weirstream/weir/internal/secret"
+	"github.com/weirstream/weir/internal/base/secret"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/weirtest"

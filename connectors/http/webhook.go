@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/format"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -23,7 +23,7 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/kafka"
-	blame "github.com/weirstream/weir/internal/poison" // an example declares poison
+	blame "github.com/weirstream/weir/internal/cluster/poison" // an example declares poison
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/weirtest"
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/operator"
 )
 

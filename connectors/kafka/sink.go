@@ -17,9 +17,9 @@ import (
 
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/internal/keyed"
+	"github.com/weirstream/weir/internal/base/userdata"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/poison"
-	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

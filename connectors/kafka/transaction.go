@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"

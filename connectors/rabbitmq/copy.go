@@ -10,7 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"
 )

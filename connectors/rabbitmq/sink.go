@@ -10,9 +10,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weirstream/weir/connectors/format"
+	"github.com/weirstream/weir/internal/base/userdata"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/poison"
-	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // column finds values that a column of a sink is certain to refuse. It accepts a value if in doubt.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
-	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 )
 
 // TestFloors takes a table through batches of any size. Its own changes are never a loss, and emptying it always is.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/network"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // Dial connects to a server with keepalives, so that a statement fails within 30 s after the

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )

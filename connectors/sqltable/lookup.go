@@ -15,7 +15,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/exact"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
 

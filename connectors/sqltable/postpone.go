@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/connectors/wal"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 )

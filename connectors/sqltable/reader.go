@@ -14,7 +14,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/exact"
 	"github.com/weirstream/weir/connectors/internal/screen"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/internal/screen"
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/userdata"
 )
 
 // maxReported is how many refused rows of a batch become events. The log has all of them.

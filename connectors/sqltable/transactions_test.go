@@ -7,8 +7,8 @@ import (
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/wal"
-	"github.com/weirstream/weir/internal/codectest"
 	"github.com/weirstream/weir/internal/connector"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

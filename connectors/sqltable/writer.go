@@ -8,9 +8,9 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -3,7 +3,7 @@ package wal
 import (
 	"testing"
 
-	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 )
 
 // TestSinkStateGolden reads the elements of the states "pending", "taken" and "unfinished".

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 

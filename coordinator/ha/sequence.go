@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // A transaction whose client has timed out may still be applied, even after later transactions of

@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/chaos"
+	"github.com/weirstream/weir/internal/app/chaos"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 func TestMain(m *testing.M) { harness.Main(m, 3) }

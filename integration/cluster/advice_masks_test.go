@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 // TestAdviceWithMaskedPassword pastes a command that cancels a job, first with its mask and then with the password.

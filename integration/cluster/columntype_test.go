@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 // codeCopy is a cluster and a database for jobs/codes.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // TestEmptiedTarget follows the warning of an emptied copy, with a folder for savepoints and without one.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // fault describes a job that misbehaves in its worker, and the expected outcome.

@@ -18,7 +18,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // gatedCluster has a count job whose checkpoints are in a bucket. The test decides when downloads of

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 // checkShows checks that the output of a command has a text.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/exit"
 )
 
 // TestStartAfterImport types the commands that weir snapshot import ends with: for a savepoint that

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // startWithoutCheckpoint starts a count job from a savepoint of another, or from its retained checkpoint.

@@ -62,7 +62,7 @@ func testJobMistakes(t *testing.T, c *harness.Cluster) {
 		{"run " + copyProgram(t, "/bin/true", dir), 2, "is not a Weir job"},
 		{"run " + otherArchBinary(t, dir), 2, "is built for " + otherGOARCH() + "|GOARCH=" + runtime.GOARCH},
 		{"run ./integration/nothing", 2, "no such file"},
-		{"run ./internal/config", 2, "is not a program|package main"},
+		{"run ./internal/cluster/config", 2, "is not a program|package main"},
 		{"run TROUBLE -- -mode planpanic", 1, "build panicked: this plan can't be made"},
 		{"run TROUBLE -- -mode twice", 1, `uid "numbers" is used twice`},
 		{"run TROUBLE -- -mode unstable", 7, "step-"},

@@ -20,7 +20,7 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // TestReadToken lets jobs and an upgrade fail at keys and values. It then requests every GET route of

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // refuse runs a transaction with a code that the copy refuses, and returns the description of the failed job.

@@ -18,8 +18,8 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 // TestTablesTutorial runs the commands in the first section of docs/tables.md. A command with a

@@ -22,7 +22,7 @@ import (
 
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

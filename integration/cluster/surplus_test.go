@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/exit"
 )
 
 // TestOutputAhead loses a site that has published more than its replicas have, and takes the way back.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/manifest"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/taskmanager/task"

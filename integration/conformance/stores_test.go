@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/s3"
 )

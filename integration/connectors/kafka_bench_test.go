@@ -22,7 +22,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 var benchOrders = flag.Int("orders", 3_000_000, "`number` of orders in BenchmarkExactlyOnce")

@@ -14,7 +14,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/kafka"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/minicluster"
 )
 

@@ -19,8 +19,8 @@ import (
 
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/kafka"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/operator"

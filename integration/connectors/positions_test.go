@@ -17,8 +17,8 @@ import (
 	"github.com/weirstream/weir/connectors/rabbitmq"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/internal/snapshot/position"
 )
 

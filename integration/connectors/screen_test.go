@@ -23,7 +23,7 @@ import (
 	"github.com/weirstream/weir/connectors/format/record"
 	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/connectors/http"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 )
 

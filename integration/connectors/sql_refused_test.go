@@ -16,7 +16,7 @@ import (
 	"github.com/weirstream/weir/connectors/postgres"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

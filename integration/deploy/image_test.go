@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 // TestImage checks that containerd can import the container image, and run a JobManager, a

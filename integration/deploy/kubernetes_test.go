@@ -16,7 +16,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 var drains = flag.Int("drains", 2, "how often TestKubernetes drains a node")

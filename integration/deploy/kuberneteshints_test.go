@@ -5,8 +5,8 @@ package deploy
 import (
 	"strings"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 )
 
 // follow waits for a status condition of a WeirJob, and returns the command of the hint in it.

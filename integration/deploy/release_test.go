@@ -14,7 +14,7 @@ import (
 
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // apiServer is a Kubernetes without nodes, in which helm installs releases of the chart.

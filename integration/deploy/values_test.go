@@ -17,7 +17,7 @@ import (
 
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 )
 
 // manifests holds Kubernetes objects by "Kind/name". The Job that the operator gets as its template

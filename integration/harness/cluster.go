@@ -16,7 +16,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
 )
 
 // Layout describes the processes of a Cluster. If neither Etcd nor InStorage is set, the JobManager

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
 )
 
 // Result is the output and the exit code of a command.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/buildflags"
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 // Patience is the timeout for waiting on anything that takes seconds on an idle machine. It is long

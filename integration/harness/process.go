@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
 )
 
 // CleanEnv returns the environment of this process without the WEIR_ variables. It adds a dummy

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
+	"github.com/weirstream/weir/jobmanager/metrics"
 	"github.com/weirstream/weir/operator"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 // accepted lists the incompatible API changes that cannot affect users' programs. It maps a release
@@ -193,16 +193,20 @@ func TestChanges(t *testing.T) {
 func TestReleasedGraphs(t *testing.T) {
 	t.Parallel()
 	today, released := sourceDirs(t, Newest())
-	const test, golden = "internal/job/frozen_test.go", "internal/job/testdata/released"
-	text, err := os.ReadFile(filepath.Join(today, test))
-	if err = errors.Join(err, os.WriteFile(filepath.Join(released, test), text, 0o600),
-		os.RemoveAll(filepath.Join(released, golden)),
-		os.CopyFS(filepath.Join(released, golden), os.DirFS(filepath.Join(today, golden)))); err != nil {
+	const pkg, test, golden = "internal/cluster/job", "frozen_test.go", "testdata/released"
+	from, to := filepath.Join(today, pkg), filepath.Join(released, pkg)
+	if _, err := os.Stat(to); err != nil {
+		to = filepath.Join(released, "internal", "job") // the folder of the package up to fb66def3
+	}
+	text, err := os.ReadFile(filepath.Join(from, test))
+	if err = errors.Join(err, os.WriteFile(filepath.Join(to, test), text, 0o600),
+		os.RemoveAll(filepath.Join(to, golden)),
+		os.CopyFS(filepath.Join(to, golden), os.DirFS(filepath.Join(from, golden)))); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("go", slices.Concat([]string{"test"}, buildflags.Args(),
-		[]string{"-vet=off", "-v", "-run", "TestFrozenGraphs", "./internal/job"})...)
-	cmd.Dir, cmd.Env = released, buildflags.Env(os.Environ())
+		[]string{"-vet=off", "-v", "-run", "TestFrozenGraphs", "."})...)
+	cmd.Dir, cmd.Env = to, buildflags.Env(os.Environ())
 	if text, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(text), "--- PASS: TestFrozenGraphs") {
 		t.Errorf("%v\n%s", err, text)
 	}

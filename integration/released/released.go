@@ -30,7 +30,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 //go:embed commits.txt

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/savepoint"
 )
 

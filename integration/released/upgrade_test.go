@@ -13,7 +13,7 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/internal/cluster/jobbinary"
 )
 
 // A request applies a verb to one of the test's jobs. An outcome classifies the response.

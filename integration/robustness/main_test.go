@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
 )
 
 func TestMain(m *testing.M) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/localcluster"
+	"github.com/weirstream/weir/internal/app/localcluster"
 )
 
 // nemesis is a kind of fault.

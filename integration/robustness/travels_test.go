@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/manifest"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/savepoint"
 )
 

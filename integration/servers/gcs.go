@@ -23,7 +23,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 // fakeGCS is a Go module; neither Debian nor conda-forge packages it.

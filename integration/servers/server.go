@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // tagged reports whether the build has the tag servers or deploy. Without one, no server may start.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"

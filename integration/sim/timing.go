@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/jobmanager/taskmanagers"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/barriercore"

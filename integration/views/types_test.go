@@ -18,9 +18,9 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/weirtest"
 )

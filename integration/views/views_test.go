@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/operator/joining"
 	"github.com/weirstream/weir/savepoint"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/integration/harness"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/exit"
 )
 
 // TestDemoPage opens the address that `weir demo` prints on a terminal. The page must work without a

@@ -24,7 +24,7 @@ import (
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/integration/harness"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // These are users' data in TestPageRepair. The word "hush" occurs only in the poison record's content.

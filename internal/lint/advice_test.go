@@ -23,8 +23,8 @@ var mentions = []string{"end of the input:  ", "which weir snapshot import turns
 
 // helpOnly are the files and folders whose text is help or a manual, or is not the product's.
 var helpOnly = []string{
-	"bench/", "docs/", "examples/", "integration/", "internal/advice/", "internal/config/docs.go", "internal/config/keys.go",
-	"internal/demo/", "internal/lint/", "tools/",
+	"bench/", "docs/", "examples/", "integration/", "internal/base/advice/", "internal/cluster/config/docs.go", "internal/cluster/config/keys.go",
+	"internal/app/demo/", "internal/lint/", "tools/",
 }
 
 // TestAdvice checks that messages take their commands from package advice, and that a test follows
@@ -32,7 +32,7 @@ var helpOnly = []string{
 func TestAdvice(t *testing.T) {
 	r := repository(t)
 	untried := map[string]bool{}
-	for _, f := range r.packages["internal/advice"].files {
+	for _, f := range r.packages["internal/base/advice"].files {
 		for _, decl := range f.ast.Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok && fn.Recv == nil && fn.Name.IsExported() && returnsHint(fn) {
 				untried[fn.Name.Name] = true
@@ -48,7 +48,7 @@ func TestAdvice(t *testing.T) {
 			}
 		case !f.generated && !slices.ContainsFunc(helpOnly, func(p string) bool { return strings.HasPrefix(f.path, p) }):
 			for _, n := range ownCommands(f.ast) {
-				t.Errorf("%s: take the command from a function of internal/advice", r.fset.Position(n.Pos()))
+				t.Errorf("%s: take the command from a function of internal/base/advice", r.fset.Position(n.Pos()))
 			}
 		}
 	}

@@ -30,7 +30,7 @@ const noLonger = "no longer"
 // with the reason. A key that ends with a slash stands for all constants in and below a folder.
 var notStored = map[string]string{
 	"integration/":                             "versions of the servers that tests install",
-	"internal/flink/":                          "formats of Flink, which Weir only reads",
+	"internal/snapshot/flink/":                 "formats of Flink, which Weir only reads",
 	"internal/snapshot.flinkMagic":             "recognizes a snapshot of Flink",
 	"connectors/file.magic":                    "belongs to Parquet",
 	"internal/snapshot/tables.parquetMagic":    "belongs to Parquet",
@@ -353,16 +353,16 @@ var storedFormats = []storedFormat{
 		test:   "connectors/sqltable.TestFenceGolden", literal: "CREATE TABLE IF NOT EXISTS",
 	}}},
 	{name: "the plan of a job", versions: []formatVersion{{
-		number: "1", commit: "1bf3bec3", constants: []string{"internal/job.PlanFormat"},
-		test: "internal/job.TestFrozenGraphs", file: "testdata/released/wordcount.plan",
+		number: "1", commit: "1bf3bec3", constants: []string{"internal/cluster/job.PlanFormat"},
+		test: "internal/cluster/job.TestFrozenGraphs", file: "testdata/released/wordcount.plan",
 	}}},
 	{name: "the manifest of a job", versions: []formatVersion{{
-		number: "1", commit: "61befa03", constants: []string{"internal/manifest.version"},
-		test: "internal/manifest.TestFormat", file: "testdata/manifest-v1",
+		number: "1", commit: "61befa03", constants: []string{"internal/snapshot/manifest.version"},
+		test: "internal/snapshot/manifest.TestFormat", file: "testdata/manifest-v1",
 	}}},
 	{name: "a [skipped record](repair.md#a-record-crashes-the-job)", versions: []formatVersion{{
-		number: "1", commit: "da372b4d", constants: []string{"internal/poison.magic"},
-		test: "internal/poison.TestStoredForm", literal: `"77656972736b7001`,
+		number: "1", commit: "da372b4d", constants: []string{"internal/cluster/poison.magic"},
+		test: "internal/cluster/poison.TestStoredForm", literal: `"77656972736b7001`,
 	}}},
 	{name: "the event log of a job", versions: []formatVersion{{
 		commit: "1b383bb4",
@@ -424,7 +424,7 @@ var storedFormats = []storedFormat{
 	{name: "the owner of a storage folder", versions: []formatVersion{{
 		commit:  "1d193686",
 		written: "with `high-availability.owner`",
-		test:    "internal/daemon.TestOwnerGolden", literal: "owner-a=3Ab",
+		test:    "internal/app/daemon.TestOwnerGolden", literal: "owner-a=3Ab",
 	}}},
 	{name: "the saved status of a WeirJob", versions: []formatVersion{{
 		commit: "5721c0be",

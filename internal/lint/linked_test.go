@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/buildflags"
+	"github.com/weirstream/weir/internal/base/buildflags"
 )
 
 // jobLinks are the libraries that every job program links, by what wants them. Each user compiles them
@@ -67,7 +67,7 @@ func TestLightJob(t *testing.T) {
 // TestJobsLinkNoFlink checks that the readers of Flink's savepoints are only in the command. A job
 // program would link them through any public package that imports them.
 func TestJobsLinkNoFlink(t *testing.T) {
-	flink := []string{module + "/internal/flink/", module + "/internal/dynamic", module + "/savepoint/flink"}
+	flink := []string{module + "/internal/snapshot/flink/", module + "/internal/snapshot/dynamic", module + "/savepoint/flink"}
 	for program, want := range map[string]bool{"./cmd/weir": true, "./examples/quiet": false, "./connectors/...": false, "./weirtest": false} {
 		i := slices.IndexFunc(links(t, program), func(path string) bool { return within(flink, path) })
 		if got := i >= 0; got != want {

@@ -21,7 +21,7 @@ func TestRaceLists(t *testing.T) {
 			return dir == above || all && strings.HasPrefix(dir, above+"/")
 		})
 	}
-	support := regexp.MustCompile(`^(bench|deploy|integration|tools|internal/(jobtest|invariants))\b`)
+	support := regexp.MustCompile(`^(bench|deploy|integration|tools|internal/(testutil|base/invariants))\b`)
 	starts := regexp.MustCompile(`(?m)^\t+go |\.Go\(`)
 	for _, f := range r.files {
 		switch dir := filepath.Dir(f.path); {

@@ -21,10 +21,10 @@ var outside = map[string][]string{
 	// Only one package uses etcd. Its client returns gRPC codes and logs with zap.
 	"go.etcd.io/etcd":               {"coordinator/ha/etcdha"},
 	"go.uber.org/zap":               {"coordinator/ha/etcdha"},
-	"google.golang.org/grpc/codes":  {"internal/inspect", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
-	"google.golang.org/grpc/status": {"internal/inspect", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
+	"google.golang.org/grpc/codes":  {"internal/cluster/inspect", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
+	"google.golang.org/grpc/status": {"internal/cluster/inspect", "coordinator/ha/etcdha", "proto/weirpb", "jobmanager/session", "taskmanager", "taskmanager/worker"},
 	// gRPC is for control messages, never for records. etcdha intercepts the logins of etcd's client.
-	"google.golang.org/grpc": {"proto/weirpb", "internal/inspect", "jobmanager", "jobmanager/session", "taskmanager", "taskmanager/worker", "internal/minicluster", "cmd/weir", "weir", "integration", "bench", "coordinator/ha/etcdha"},
+	"google.golang.org/grpc": {"proto/weirpb", "internal/cluster/inspect", "jobmanager", "jobmanager/session", "taskmanager", "taskmanager/worker", "internal/minicluster", "cmd/weir", "weir", "integration", "bench", "coordinator/ha/etcdha"},
 
 	// External systems: each library is used by its connector.
 	"github.com/twmb/franz-go":         {"connectors", "integration"},
@@ -35,8 +35,8 @@ var outside = map[string][]string{
 	"github.com/twmb/avro":             {"connectors"},
 	"github.com/bufbuild/protocompile": {"connectors"}, // schema registries return .proto files as text
 	"github.com/jszwec/csvutil":        {"connectors"},
-	"github.com/parquet-go/parquet-go": {"connectors", "internal/snapshot/tables", "internal/parquetcheck"},
-	"github.com/klauspost/compress":    {"connectors", "internal/snapshot/extsort", "internal/flink/sst", "internal/snappy"},
+	"github.com/parquet-go/parquet-go": {"connectors", "internal/snapshot/tables", "internal/base/parquetcheck"},
+	"github.com/klauspost/compress":    {"connectors", "internal/snapshot/extsort", "internal/snapshot/flink/sst", "internal/base/snappy"},
 	"golang.org/x/text":                {"connectors"}, // files in UTF-16 and code pages
 
 	// Object stores: each client is used by its store.
@@ -49,31 +49,31 @@ var outside = map[string][]string{
 	"google.golang.org/api":        {"stores/gcs"},
 	"github.com/googleapis/gax-go": {"stores/gcs"},
 
-	"github.com/golang/snappy": {"statebackend/run", "internal/flink/checkpoint", "internal/flink/sst"}, // which Pebble uses too
+	"github.com/golang/snappy": {"statebackend/run", "internal/snapshot/flink/checkpoint", "internal/snapshot/flink/sst"}, // which Pebble uses too
 
 	// RocksDB's files in Flink's snapshots.
-	"github.com/cockroachdb/pebble/v2/record": {"internal/flink/sst"},
-	"github.com/cespare/xxhash/v2":            {"internal/flink/sst"},
-	"github.com/pierrec/lz4/v4":               {"internal/flink/sst"},
+	"github.com/cockroachdb/pebble/v2/record": {"internal/snapshot/flink/sst"},
+	"github.com/cespare/xxhash/v2":            {"internal/snapshot/flink/sst"},
+	"github.com/pierrec/lz4/v4":               {"internal/snapshot/flink/sst"},
 
 	"github.com/Azure/azure-sdk-for-go": {"stores/azure", "integration"},
 
 	"google.golang.org/protobuf": {everyone},
-	"github.com/zeebo/xxh3":      {"codec", "statebackend/table", "statebackend/run", "statebackend/backend", "stream", "internal/poison", "internal/flink/sst", "internal/snapshot/tables"}, // the hash of keys, and digests
-	"golang.org/x/sync":          {"internal/snapshot"},                                                                                                                                      // weighted semaphores
-	"golang.org/x/sys":           {everyone},                                                                                                                                                 // locks, process groups, fsync
+	"github.com/zeebo/xxh3":      {"codec", "statebackend/table", "statebackend/run", "statebackend/backend", "stream", "internal/cluster/poison", "internal/snapshot/flink/sst", "internal/snapshot/tables"}, // the hash of keys, and digests
+	"golang.org/x/sync":          {"internal/snapshot"},                                                                                                                                                       // weighted semaphores
+	"golang.org/x/sys":           {everyone},                                                                                                                                                                  // locks, process groups, fsync
 
 	"github.com/google/pprof": {"jobmanager/profiles", "jobmanager/rest", "cmd/weir"}, // profiles in the format of Go's tools
 
 	// Command line, configuration and metrics.
 	"github.com/spf13/cobra":              {"cmd/weir"},
-	"github.com/spf13/pflag":              {"cmd/weir", "weir", "internal/config"},
+	"github.com/spf13/pflag":              {"cmd/weir", "weir", "internal/cluster/config"},
 	"github.com/vbauerster/mpb/v8":        {"cmd/weir"},
 	"golang.org/x/term":                   {"cmd/weir", "weir"},
 	"github.com/knadh/koanf":              {"cmd/weir"},
-	"github.com/prometheus/client_golang": {"internal/metrics"},
-	"github.com/prometheus/client_model":  {"internal/metrics", "jobmanager/rest", "cmd/weir"},
-	"github.com/twmb/murmur3":             {"internal/metrics", "internal/flink/checkpoint"}, // ids of operators in Flink
+	"github.com/prometheus/client_golang": {"jobmanager/metrics"},
+	"github.com/prometheus/client_model":  {"jobmanager/metrics", "jobmanager/rest", "cmd/weir"},
+	"github.com/twmb/murmur3":             {"jobmanager/metrics", "internal/snapshot/flink/checkpoint"}, // ids of operators in Flink
 
 	// Packages that only tests import.
 	"github.com/cockroachdb/datadriven": {"coordinator/ha/hatest", "integration", "weirtest"},

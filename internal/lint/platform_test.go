@@ -30,7 +30,7 @@ func TestOtherSystems(t *testing.T) {
 		t.Errorf("for macOS: %v\n%s", err, out)
 	}
 	const name = "Weir_runs_on_Linux_and_macOS_on_Windows_use_WSL_2"
-	if out, err := typecheck(t, "windows", "./internal/host"); err == nil || !strings.Contains(out, "undefined: "+name) {
+	if out, err := typecheck(t, "windows", "./internal/base/host"); err == nil || !strings.Contains(out, "undefined: "+name) {
 		t.Errorf("for Windows: %v\n%s", err, out)
 	}
 }

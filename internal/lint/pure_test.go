@@ -13,7 +13,7 @@ import (
 
 // pure are packages and files of pure functions: the same events give the same effects, so the simulator can
 // replay them, and transcripts can test them. Time is an argument.
-var pure = []string{"taskmanager/align", "taskmanager/barriercore", "taskmanager/sourcecore", "stream/watermark", "coordinator", "coordinator/restore", "jobmanager/jobmaster/alignment.go", "jobmanager/jobmaster/advice.go", "jobmanager/jobmaster/autoscaler.go", "jobmanager/execgraph", "jobmanager/diagnosis", "jobmanager/jobcore", "jobmanager/storecheck", "jobmanager/preload", "jobmanager/history/history.go", "jobmanager/operations", "jobmanager/lineage", "jobmanager/retention", "jobmanager/taskmanagers", "internal/yarn/scaler.go", "deploy/kubernetes/operator/step.go", "deploy/kubernetes/operator/scale.go"}
+var pure = []string{"taskmanager/align", "taskmanager/barriercore", "taskmanager/sourcecore", "stream/watermark", "coordinator", "coordinator/restore", "jobmanager/jobmaster/alignment.go", "jobmanager/jobmaster/advice.go", "jobmanager/jobmaster/autoscaler.go", "jobmanager/execgraph", "jobmanager/diagnosis", "jobmanager/jobcore", "jobmanager/storecheck", "jobmanager/preload", "jobmanager/history/history.go", "jobmanager/operations", "jobmanager/lineage", "jobmanager/retention", "jobmanager/taskmanagers", "internal/app/yarn/scaler.go", "deploy/kubernetes/operator/step.go", "deploy/kubernetes/operator/scale.go"}
 
 // impureImports must not be imported, nor packages below them.
 var impureImports = []string{"net", "os", "sync", "context", "log", "io/fs", "io/ioutil", "math/rand", "crypto/rand", "runtime", "syscall", "unsafe", "path/filepath"}

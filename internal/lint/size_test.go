@@ -17,19 +17,19 @@ const (
 
 // manyImports are packages that may import more than maxFanOut others of this module, with the reason.
 var manyImports = map[string]string{
-	"cmd/weir":               "the verbs of the command, which call most parts of Weir",
-	"connectors/file":        "reads lines, JSON, CSV and Parquet, whose decoders are packages of their own",
-	"internal/daemon":        "assembles both daemons",
-	"internal/flink/convert": "knows the states of both Flink's operators and ours",
-	"internal/minicluster":   "runs a whole cluster in one process",
-	"integration":            "tests of several packages",
-	"weir":                   "the API: uses operators, runtime and local mode",
-	"jobmanager":             "connects sessions, slots, HA metadata and JobMasters",
-	"jobmanager/jobcore":     "connects all state machines of a job",
-	"jobmanager/jobmaster":   "executes the effects of all of them, on all stores",
-	"taskmanager/task":       "connects the cores of a subtask with operators, connectors, state and exchange",
-	"taskmanager/worker":     "connects a job's tasks with backends, exchange and control",
-	"weirtest":               "deploys the tasks of a harness, and runs whole jobs from savepoints",
+	"cmd/weir":                        "the verbs of the command, which call most parts of Weir",
+	"connectors/file":                 "reads lines, JSON, CSV and Parquet, whose decoders are packages of their own",
+	"internal/app/daemon":             "assembles both daemons",
+	"internal/snapshot/flink/convert": "knows the states of both Flink's operators and ours",
+	"internal/minicluster":            "runs a whole cluster in one process",
+	"integration":                     "tests of several packages",
+	"weir":                            "the API: uses operators, runtime and local mode",
+	"jobmanager":                      "connects sessions, slots, HA metadata and JobMasters",
+	"jobmanager/jobcore":              "connects all state machines of a job",
+	"jobmanager/jobmaster":            "executes the effects of all of them, on all stores",
+	"taskmanager/task":                "connects the cores of a subtask with operators, connectors, state and exchange",
+	"taskmanager/worker":              "connects a job's tasks with backends, exchange and control",
+	"weirtest":                        "deploys the tasks of a harness, and runs whole jobs from savepoints",
 }
 
 func TestSizes(t *testing.T) {
@@ -53,7 +53,7 @@ func TestSizes(t *testing.T) {
 	for _, p := range r.sorted() {
 		ours := 0
 		for _, imported := range p.imports {
-			if dir, ok := own(imported); ok && dir != "internal/advice" {
+			if dir, ok := own(imported); ok && dir != "internal/base/advice" {
 				ours++
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 )
 
 // printed appends a line to the log of a worker. Workers of this cluster are not processes, so they

@@ -18,7 +18,7 @@ import (
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/generator"
 	"github.com/weirstream/weir/connectors/http"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 const backlog = 6000 // the channels hold all of these records

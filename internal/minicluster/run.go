@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager"
 	"github.com/weirstream/weir/proto/metapb"
 )

@@ -8,8 +8,8 @@ import (
 	"os"
 	"sync"
 
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/taskmanager"
 	"github.com/weirstream/weir/taskmanager/task"
 	"github.com/weirstream/weir/taskmanager/worker"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend"
 )

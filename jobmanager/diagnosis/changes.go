@@ -3,8 +3,8 @@ package diagnosis
 import (
 	"slices"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

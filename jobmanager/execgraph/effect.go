@@ -3,7 +3,7 @@ package execgraph
 import (
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // Effect is an action that the JobMaster must execute. Effects are executed in order. The types in

@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // failRegions starts a failover of the regions. If fatal is set, a restart cannot help, and the job

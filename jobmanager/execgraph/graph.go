@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // JobState is the state of a job. The states are Flink's.

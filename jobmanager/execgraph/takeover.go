@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // takeover compares the deployments that an earlier leader persisted with the reports of the

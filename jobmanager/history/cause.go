@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // These patterns match the parts that task.Failure adds around the cause of a subtask's failure:

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 const id = job.ID("0123456789abcdef0123456789abcdef")

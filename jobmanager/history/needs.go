@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

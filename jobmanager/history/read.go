@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // ReadEvents returns a job's events, oldest first. It starts behind the sequence number given in

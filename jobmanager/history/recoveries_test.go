@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // parseRecoveries feeds events into a new Recoveries. Each line holds an event's time in

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"

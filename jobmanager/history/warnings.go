@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/preload"
 	"github.com/weirstream/weir/jobmanager/submission"

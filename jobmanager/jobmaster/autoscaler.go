@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // autoscaler is a state machine without I/O that decides when a job is measured and rescaled. Its

@@ -1,7 +1,7 @@
 package jobmaster
 
 import (
-	"github.com/weirstream/weir/internal/oldtext"
+	"github.com/weirstream/weir/internal/cluster/oldtext"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )

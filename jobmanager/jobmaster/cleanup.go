@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/manifest"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/jobmanager/jobcore"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/coordinator/restore"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"

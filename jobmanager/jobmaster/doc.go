@@ -9,7 +9,7 @@
 //
 // # Goroutines
 //
-// Each job has one loop goroutine (internal/loop), which owns the state machines. Other goroutines
+// Each job has one loop goroutine (internal/base/loop), which owns the state machines. Other goroutines
 // post closures to it. The loops of the JobMaster and the dispatcher post to each other, and
 // neither waits for the other.
 //

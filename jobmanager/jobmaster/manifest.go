@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/manifest"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // Metrics returns the job's metrics. If subtasks is set, it includes those of each subtask.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/jobcore"

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

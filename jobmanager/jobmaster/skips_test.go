@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/connectors/generator"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/jobmanager/jobmaster"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"

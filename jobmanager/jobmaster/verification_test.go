@@ -14,8 +14,8 @@ import (
 	"github.com/weirstream/weir"
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/connectors/generator"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/advice/advicetest"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/objstore"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // waits returns everything that the job waits for, for its view and its metrics. The first one is

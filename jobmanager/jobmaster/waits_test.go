@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // Only operators that wait for another system are in Waits, whose alert says so.

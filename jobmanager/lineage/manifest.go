@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

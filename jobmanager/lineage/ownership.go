@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -3,8 +3,8 @@ package lineage
 import (
 	"bytes"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

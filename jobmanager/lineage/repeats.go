@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirstream/weir/coordinator/ha"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

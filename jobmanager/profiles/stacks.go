@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 )
 
 // Dump builds a thread dump from the goroutine stacks of several processes, with one entry per

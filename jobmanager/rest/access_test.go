@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // tokenFile writes text to a temporary token file and returns the tokens in it.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/inspect"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
 )
 
 // Cluster is the interface through which the REST API calls the JobManager. All methods are safe

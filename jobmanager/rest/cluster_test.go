@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 const jobA, jobB = "0123456789abcdef0123456789abcdef", "fedcba98765432100123456789abcdef"

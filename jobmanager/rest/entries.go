@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // Entries is the part of Cluster that the routes for keys and values need. The server reads the

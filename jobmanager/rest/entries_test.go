@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 func (m *fakeCluster) LineageSnapshots(ctx context.Context, _ job.ID) (api.Snapshots, error) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/internal/snapshot/entries"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/savepoint"

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // Logs is the part of Cluster that reads logs. In its methods, an empty taskManager argument

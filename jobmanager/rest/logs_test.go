@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // logs holds the content of the log files of a fakeCluster, by name.

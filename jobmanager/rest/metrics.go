@@ -6,8 +6,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // metrics responds with the Prometheus metrics of this JobManager. With ?names=flink they have

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // readJSON decodes a small JSON body. As in Flink, an empty body is a request with all defaults.

@@ -7,8 +7,8 @@ import (
 	"net/http"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // Programs is the part of Cluster that manages stored programs: uploaded binaries, and the binaries

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirstream/weir/internal/identity"
+	"github.com/weirstream/weir/internal/base/identity"
 )
 
 // routing tells which JobManager serves a route.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/jobmanager/metrics"
 	"github.com/weirstream/weir/jobmanager/profiles"
 )
 

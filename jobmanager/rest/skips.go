@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // PoisonRecords is the part of Cluster that shows the record at which a job fails, and skips it.

@@ -8,7 +8,7 @@ import (
 	"unicode"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/savepoint"
 )
 

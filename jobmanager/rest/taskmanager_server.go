@@ -7,9 +7,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/metrics"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/cluster/stats"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // NewForTaskManager returns the server of a TaskManager, which serves /metrics, /livez and /readyz.

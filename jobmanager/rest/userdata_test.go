@@ -9,8 +9,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/identity"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/identity"
+	"github.com/weirstream/weir/internal/base/userdata"
 )
 
 // TestViews checks that errors, ranges of logs and labels of metrics are shown by the token's right.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/jobmanager/metrics"
 	"github.com/weirstream/weir/jobmanager/rest/flink"
 )
 

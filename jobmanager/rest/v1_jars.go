@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/exit"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/jobbinary"
+	"github.com/weirstream/weir/internal/base/exit"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/jobbinary"
 	"github.com/weirstream/weir/jobmanager/rest/flink"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/metrics"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // This file implements Flink's metric routes. Metric ids, values and errors are the same as in

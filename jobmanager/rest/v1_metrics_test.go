@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/metrics"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/cluster/stats"
+	"github.com/weirstream/weir/jobmanager/metrics"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
 )

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/inspect"
-	"github.com/weirstream/weir/internal/loop"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/host"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/jobmanager/submission"
 	"github.com/weirstream/weir/proto/weirpb"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/host"
+	"github.com/weirstream/weir/internal/base/loop"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/statebackend/objstore"

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirstream/weir/internal/manifest"
 	"github.com/weirstream/weir/internal/snapshot"
+	"github.com/weirstream/weir/internal/snapshot/manifest"
 	"github.com/weirstream/weir/jobmanager/retention"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

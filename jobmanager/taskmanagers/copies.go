@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // This file places the standby copies of jobs. A copy takes no slot, but it is of use only if its

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // copyCluster drives a Pool as jobs with standby copies do. A TaskManager's host is its name up to the dot.

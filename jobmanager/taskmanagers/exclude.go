@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

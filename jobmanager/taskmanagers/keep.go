@@ -3,7 +3,7 @@ package taskmanagers
 import (
 	"slices"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // Succession names the jobs that replace each other in one upgrade of a lineage.

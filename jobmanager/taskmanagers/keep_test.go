@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // countingPool is the oracle of TestKeepModel. It knows no TaskManagers, only numbers of slots.

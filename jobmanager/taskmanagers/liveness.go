@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 )
 
 // These constants bound the interval between checks of a disconnected TaskManager's port. The

@@ -3,7 +3,7 @@ package joining
 import (
 	"testing"
 
-	"github.com/weirstream/weir/internal/codectest"
+	"github.com/weirstream/weir/internal/testutil/codectest"
 )
 
 // integration/views tests the behaviour of a Backlog.

@@ -24,7 +24,7 @@ const (
 )
 
 // Manifest is what a cluster needs to continue a job without its HA metadata. Package
-// internal/manifest defines its framing and its place.
+// internal/snapshot/manifest defines its framing and its place.
 type Manifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The job's id, name, binary, settings, parallelism and the snapshot that it started from. It has no

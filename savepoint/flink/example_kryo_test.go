@@ -48,7 +48,7 @@ func ExampleConvertKryo() {
 	clicks := flink.ConvertKryo("Classes$Click", func(r *flink.KryoReader) (Click, error) {
 		return Click{First: r.Enum("VIEW", "BUY"), Last: r.Enum("VIEW", "BUY"), Took: r.Field[time.Duration]()}, nil
 	})
-	const from = "../../internal/flink/convert/testdata/kryo/flink-1.20"
+	const from = "../../internal/snapshot/flink/convert/testdata/kryo/flink-1.20"
 	result, err := flink.Import(ctx, from, to, plan, clicks, flink.Options{AllowNonRestored: true})
 	if err != nil {
 		log.Fatal(err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/flink/convert"
+	"github.com/weirstream/weir/internal/snapshot/flink/convert"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

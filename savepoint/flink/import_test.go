@@ -18,7 +18,7 @@ import (
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/generator"
-	"github.com/weirstream/weir/internal/statecheck"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"
 	"github.com/weirstream/weir/savepoint/flink"

@@ -1,6 +1,6 @@
 package flink
 
-import "github.com/weirstream/weir/internal/flink/convert"
+import "github.com/weirstream/weir/internal/snapshot/flink/convert"
 
 // ConvertKryo makes Import call f for each object of a Java class that Kryo has written, wherever it
 // is in the value of a state. The rest of the value is converted as usual. It is for what no struct

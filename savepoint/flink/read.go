@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/flink/checkpoint"
-	"github.com/weirstream/weir/internal/flink/serializer"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
+	"github.com/weirstream/weir/internal/snapshot/flink/checkpoint"
+	"github.com/weirstream/weir/internal/snapshot/flink/serializer"
 )
 
 // Snapshot is a savepoint or a retained checkpoint of Flink, opened for reading.

@@ -17,7 +17,7 @@ import (
 // openSample opens the canonical savepoint that the tests of package checkpoint describe.
 func openSample(t *testing.T) *flink.Snapshot {
 	t.Helper()
-	archive, err := zip.OpenReader("../../internal/flink/checkpoint/testdata/samples.zip")
+	archive, err := zip.OpenReader("../../internal/snapshot/flink/checkpoint/testdata/samples.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/weirstream/weir/internal/invariants"
+	"github.com/weirstream/weir/internal/base/invariants"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"

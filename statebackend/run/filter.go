@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/bloom"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // The filter block of an SSTable has the format of RocksDB's full filters: lines of 64 bytes, the

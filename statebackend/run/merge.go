@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/statebackend"
 )
 

@@ -5,7 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/stream"
 )

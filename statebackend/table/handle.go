@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 	"github.com/weirstream/weir/statebackend"
 )
 

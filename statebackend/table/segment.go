@@ -3,7 +3,7 @@ package table
 import (
 	"bytes"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // Bits of slot.meta. The flags replace bits 40 to 47 of the hash. The table needs only the key

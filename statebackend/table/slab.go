@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // A slab is replaced when it grows, is compacted, or its segment is rebuilt. Where values come and

@@ -3,7 +3,7 @@ package table
 import (
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // Prefetch begins to load state into the CPU's cache. The table of a million keys does not fit there. A

@@ -17,9 +17,9 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/network"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/blob"
 )

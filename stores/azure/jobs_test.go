@@ -13,7 +13,7 @@ import (
 	"github.com/weirstream/weir/connectors/file"
 	"github.com/weirstream/weir/coordinator/ha/hatest"
 	"github.com/weirstream/weir/coordinator/ha/storageha"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/weirtest"
 )
 

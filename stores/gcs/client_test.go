@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 

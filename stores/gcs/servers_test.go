@@ -10,7 +10,7 @@ import (
 	"github.com/weirstream/weir/coordinator/ha/hatest"
 	"github.com/weirstream/weir/coordinator/ha/storageha"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/stores"
+	"github.com/weirstream/weir/internal/cluster/stores"
 	"github.com/weirstream/weir/statebackend/objstore"
 	"github.com/weirstream/weir/statebackend/objstore/storetest"
 )

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/host"
-	"github.com/weirstream/weir/internal/invariants"
+	"github.com/weirstream/weir/internal/base/host"
+	"github.com/weirstream/weir/internal/base/invariants"
 	"github.com/weirstream/weir/stream"
 )
 

@@ -3,7 +3,7 @@ package exchange
 import (
 	"testing"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // BenchmarkCapture measures the capture of a full channel of a keyed edge, inside a worker and between two.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // backlog is an edge to one consumer whose producers always have records. The test's goroutine plays all subtasks.

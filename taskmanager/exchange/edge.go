@@ -5,7 +5,7 @@ import (
 	"reflect"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"

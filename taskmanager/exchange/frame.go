@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirstream/weir/internal/invariants"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/base/invariants"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // refusal is the reason for refusing a connection.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )

@@ -3,7 +3,7 @@ package exchange
 import (
 	"unsafe"
 
-	"github.com/weirstream/weir/internal/host"
+	"github.com/weirstream/weir/internal/base/host"
 )
 
 // laneAhead is the number of records for which a lane is prefetched in one step. With 8-byte hashes

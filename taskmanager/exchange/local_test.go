@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 func alone(from, to int) placement {

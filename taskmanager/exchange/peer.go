@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
+	"github.com/weirstream/weir/internal/cluster/job"
 )
 
 // peerState is the phase of a peer:

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/weirstream/weir/internal/loop"
+	"github.com/weirstream/weir/internal/base/loop"
 )
 
 // TCP is too slow to find a link that drops packets. It sends no keepalives while bytes are

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend/table"

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/taskmanager/exchange"
 )

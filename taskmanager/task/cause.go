@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/taskmanager/exchange"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"

@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/table"

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/taskmanager/sourcecore"
 )

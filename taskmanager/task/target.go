@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/weirstream/weir/internal/base/userdata"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/internal/connector"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/userdata"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

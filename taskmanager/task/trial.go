@@ -3,7 +3,7 @@ package task
 import (
 	"slices"
 
-	"github.com/weirstream/weir/internal/poison"
+	"github.com/weirstream/weir/internal/cluster/poison"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// Settings of package internal/config.
+// Settings of package internal/cluster/config.
 const (
 	keyStorage  = "execution.checkpointing.storage"
 	keyMaxState = "execution.checkpointing.jobmanager-storage.max-state-size"

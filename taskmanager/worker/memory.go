@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/statebackend/backend"
 	"github.com/weirstream/weir/statebackend/objstore"

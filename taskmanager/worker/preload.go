@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/statebackend"
 	"github.com/weirstream/weir/statebackend/backend"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weirstream/weir/internal/inspect"
+	"github.com/weirstream/weir/internal/cluster/inspect"
 	"github.com/weirstream/weir/proto/weirpb"
 	"github.com/weirstream/weir/taskmanager/task"
 )

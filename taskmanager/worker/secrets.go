@@ -8,8 +8,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weirstream/weir/internal/secret"
-	"github.com/weirstream/weir/internal/stats"
+	"github.com/weirstream/weir/internal/base/secret"
+	"github.com/weirstream/weir/internal/cluster/stats"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 )
 

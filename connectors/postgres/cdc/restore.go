@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirstream/weir/internal/advice"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/exit"
 )
 
 // restore decodes a split, and adapts it to the tables and columns that the program reads now.

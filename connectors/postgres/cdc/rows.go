@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/exact"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/internal/userdata"
+	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/stream"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/sqltable"
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/operator"
 )
 

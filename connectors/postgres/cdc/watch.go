@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 )
 
 // observation is what the source has last seen of the server, apart from its log. It is immutable.

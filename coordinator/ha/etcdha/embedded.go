@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/sys/unix"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // Raft timing of the embedded member. A single member needs no margin for network delays, and these

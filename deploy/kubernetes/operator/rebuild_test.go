@@ -28,8 +28,8 @@ import (
 
 	"github.com/weirstream/weir/client"
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/buildflags"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/buildflags"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // numbers is how many numbers each job writes. At the slow rate, that outlasts the test.

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/advice"
+	"github.com/weirstream/weir/internal/base/advice"
 )
 
 // A restore from a backup, such as Velero's, gives a WeirJob a new UID, starts its generation at 1

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirstream/weir/internal/config"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/config"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/config"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/lineage"
 	"github.com/weirstream/weir/proto/metapb"

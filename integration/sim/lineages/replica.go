@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weirstream/weir/internal/recovery"
+	"github.com/weirstream/weir/internal/snapshot/recovery"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

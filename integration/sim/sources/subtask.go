@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/coordinator"
-	"github.com/weirstream/weir/internal/job"
+	"github.com/weirstream/weir/internal/cluster/job"
 	"github.com/weirstream/weir/stream"
 	"github.com/weirstream/weir/taskmanager/align"
 	"github.com/weirstream/weir/taskmanager/barriercore"

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/exit"
+	"github.com/weirstream/weir/internal/base/exit"
 	"github.com/weirstream/weir/internal/snapshot"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 	"github.com/weirstream/weir/internal/snapshot/position"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/savepoint"

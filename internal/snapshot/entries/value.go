@@ -13,7 +13,7 @@ import (
 
 	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 	"github.com/weirstream/weir/internal/snapshot"
 	"github.com/weirstream/weir/statebackend"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/codec"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/operator/windowing"
 	"github.com/weirstream/weir/proto/metapb"

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 )
 
 // jsonWriter writes a table as JSON lines. A map is a list of pairs, because DuckDB would read an

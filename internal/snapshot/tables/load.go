@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weirstream/weir/internal/dynamic"
 	"github.com/weirstream/weir/internal/snapshot"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 	"github.com/weirstream/weir/proto/metapb"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/parquetcheck"
+	"github.com/weirstream/weir/internal/base/parquetcheck"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 )
 
 // parquetMagic is the beginning of a Parquet file.

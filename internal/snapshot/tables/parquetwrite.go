@@ -7,8 +7,8 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 )
 
 // Buffered rows are written to the Parquet writer after batchSize bytes of entries, and a row group

@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/weirstream/weir/internal/dynamic"
-	"github.com/weirstream/weir/internal/layout"
+	"github.com/weirstream/weir/internal/base/layout"
+	"github.com/weirstream/weir/internal/snapshot/dynamic"
 )
 
 // leaf summarizes the values seen in a scalar field. The summary determines the field's type in the

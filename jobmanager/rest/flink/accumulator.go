@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // accumulator is Flink's representation of a program's counter or named result. The value is always

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // stats is a distribution in Flink's format.

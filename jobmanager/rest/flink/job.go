@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // Flink has several job types and schedulers. Weir always reports these.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // Requirement holds the requested bounds for the parallelism of a vertex.

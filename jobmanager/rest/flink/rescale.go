@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/job"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 // slotGroup is the name of the slot sharing group that all vertices are in. It is Flink's default

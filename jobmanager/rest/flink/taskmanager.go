@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirstream/weir/client/api"
-	"github.com/weirstream/weir/internal/metrics"
+	"github.com/weirstream/weir/jobmanager/metrics"
 )
 
 type taskManager struct {

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 )
 
 // refusal is an error that a NameNode or DataNode has returned.

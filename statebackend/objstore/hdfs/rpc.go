@@ -16,7 +16,7 @@ import (
 	"github.com/colinmarc/hdfs/v2/hadoopconf"
 	krb "github.com/jcmturner/gokrb5/v8/client"
 
-	"github.com/weirstream/weir/internal/backoff"
+	"github.com/weirstream/weir/internal/base/backoff"
 )
 
 // rpc accesses a file system by the protocol of Hadoop's own clients, as far as the library

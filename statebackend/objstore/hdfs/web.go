@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // web accesses a file system by WebHDFS. Requests about names go to a NameNode. For reading and

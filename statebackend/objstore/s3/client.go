@@ -24,8 +24,8 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"github.com/weirstream/weir/internal/backoff"
-	"github.com/weirstream/weir/internal/network"
+	"github.com/weirstream/weir/internal/base/backoff"
+	"github.com/weirstream/weir/internal/base/network"
 )
 
 // Options are used for all buckets of a process. Zero values are defaults.

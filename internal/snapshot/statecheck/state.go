@@ -1,0 +1,225 @@
+package statecheck
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirstream/weir/codec"
+	"github.com/weirstream/weir/coordinator/restore"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
+)
+
+// storedState describes a state in the snapshot.
+type storedState struct {
+	name       string
+	kind       metapb.StateKind
+	namespaces []byte
+	schema     codec.Schema       // of the program that wrote the snapshot
+	id         uint32             // of keyed state
+	lists      [][]*metapb.Schema // of keyed state: the different lists of schemas that subtasks have
+	empty      bool               // operator state without elements
+	discarded  bool               // of keyed state: the reload of this start discards all values
+	noInline   bool               // see hasNoInline
+	ttl        int64              // time to live of its entries in ms; 0: they don't expire
+}
+
+// stored returns the operator's states in the snapshot, by name.
+func (c *checker) stored() map[string]*storedState {
+	all := map[string]*storedState{}
+	if c.old == nil {
+		return all
+	}
+	names := map[uint32]string{}
+	for _, id := range c.m.StateIds {
+		if id.Uid == c.old.Uid {
+			names[id.Id] = id.Name
+		}
+	}
+	for _, sub := range c.old.Subtasks {
+		for _, l := range sub.Schemas {
+			if name, ok := names[l.StateId]; ok && l.Ordinal == 0 { // a state without its first schema was dropped earlier
+				at(all, name, l.Kind).addKeyed(l, sub.Schemas)
+			}
+		}
+		for _, st := range sub.OperatorStates {
+			if restore.Disposable(st) && (c.now == nil || !declares(c.now, st.Name)) {
+				continue
+			}
+			s, known := all[st.Name]
+			if !known {
+				s = at(all, st.Name, st.Kind)
+				s.empty, s.noInline = true, true
+			}
+			s.noInline = s.noInline && hasNoInline(st)
+			if s.empty = s.empty && len(st.Entries) == 0; len(s.schema) == 0 {
+				s.schema = st.Schema
+			}
+		}
+		for _, r := range sub.Results {
+			at(all, r.Name, metapb.StateKind_STATE_KIND_RESULT).schema = resultSchema(r)
+		}
+	}
+	return all
+}
+
+func at(all map[string]*storedState, name string, kind metapb.StateKind) *storedState {
+	if all[name] == nil {
+		all[name] = &storedState{name: name, kind: kind}
+	}
+	return all[name]
+}
+
+// addKeyed adds the schemas that a subtask lists. first is the state's first one.
+func (s *storedState) addKeyed(first *metapb.Schema, listed []*metapb.Schema) {
+	same := func(a, b *metapb.Schema) bool { return proto.Equal(a, b) }
+	if slices.ContainsFunc(s.lists, func(l []*metapb.Schema) bool { return slices.EqualFunc(l, listed, same) }) {
+		return
+	}
+	s.id, s.namespaces, s.ttl, s.schema = first.StateId, first.NamespaceSchema, first.TtlMs, first.Schema
+	s.lists = append(s.lists, listed)
+	if h, err := statebackend.HistoryOf(listed, s.id, nil); err == nil { // writers reports the error
+		s.schema, s.discarded = h.Current.Schema, h.Current.Discarded()
+	}
+}
+
+// compare returns the report for a state that the snapshot and the program have.
+func (c *checker) compare(old *storedState, now *metapb.State) State {
+	s := State{
+		Name: now.Name, Kind: KindOf(now.Kind), Verdict: Mapped, Stored: typeOf(old.schema),
+		Program: typeOf(now.ValueSchema),
+	}
+	incompatible := func(why string) State {
+		s.Verdict, s.Detail, s.DroppedFields = Incompatible, why, nil
+		return s
+	}
+	if old.kind != now.Kind && old.kind != metapb.StateKind_STATE_KIND_UNSPECIFIED {
+		return incompatible(fmt.Sprintf("it was a %s and is a %s now", KindOf(old.kind), KindOf(now.Kind)))
+	}
+	if now.Kind == metapb.StateKind_STATE_KIND_RESULT {
+		if len(old.schema) > 0 && len(now.ValueSchema) > 0 && s.Stored != s.Program {
+			return incompatible(fmt.Sprintf("it was a %s and is a %s now", resultWord(s.Stored), resultWord(s.Program)))
+		}
+		return s
+	}
+	if !bytes.Equal(old.namespaces, now.NamespaceSchema) {
+		if v, why := codec.Compatible(old.namespaces, now.NamespaceSchema); v != codec.AsIs {
+			return incompatible("the keys of its map: " + why)
+		}
+	}
+	if why := c.checkDiscarded(old); why != "" {
+		return incompatible(why)
+	}
+	writers, err := c.writers(old, now.ValueSchema)
+	if err != nil {
+		return incompatible(err.Error())
+	}
+	var notes []string
+	if old.discarded {
+		s.Verdict, notes = Migrated, []string{discardNote(old, now.ValueSchema)}
+		c.r.drop("the stored rows of operator %q, which the reload replaces", c.now.Uid)
+	}
+	for _, writer := range writers {
+		if len(writer) == 0 || bytes.Equal(writer, now.ValueSchema) {
+			continue // there is no schema to compare; the reader of the state checks the bytes
+		}
+		switch v, why := codec.Compatible(writer, now.ValueSchema); v {
+		case codec.Incompatible:
+			return incompatible(why)
+		case codec.Migrate:
+			s.Verdict, notes = Migrated, appendNew(notes, why)
+			s.DroppedFields = appendNew(s.DroppedFields, lostFields(writer, now.ValueSchema, old.noInline)...)
+		}
+	}
+	s.Detail = strings.Join(notes, "; and from an older version: ")
+	if old.ttl != now.TtlMs {
+		s.Detail = strings.TrimPrefix(s.Detail+"; "+expiryNote(old.ttl, now.TtlMs), "; ")
+	}
+	return s
+}
+
+// writers returns the schemas that the program reads the stored values with, the newest first.
+func (c *checker) writers(old *storedState, program codec.Schema) (all []codec.Schema, _ error) {
+	if len(old.lists) == 0 {
+		return []codec.Schema{old.schema}, nil
+	}
+	for _, listed := range old.lists {
+		h, err := statebackend.HistoryOf(listed, old.id, program)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range slices.Backward(h.Schemas) {
+			switch {
+			case s.Discarded():
+			case c.plan.ReplaysSchemas:
+				all = append(all, h.Writer(s))
+			default:
+				all = append(all, direct(h, s))
+			}
+		}
+	}
+	return all, nil
+}
+
+// direct returns the schema with which a program of version 0.1 reads the values of s. Only the
+// current schema has its former names, so that checkRenames refuses to go back over a rename.
+func direct(h statebackend.History, s *metapb.Schema) codec.Schema {
+	if s == h.Current {
+		return s.Schema
+	}
+	return statebackend.WithoutFormerNames(s.Schema)
+}
+
+// checkOrder finds the conversions of a readable state that may not be exact, because the snapshot
+// or the program is of version 0.1. It refuses them, or warns if AllowNonRestored accepts them.
+func (c *checker) checkOrder(old *storedState, s *State, program codec.Schema) {
+	for _, listed := range old.lists {
+		h, err := statebackend.HistoryOf(listed, old.id, nil)
+		replays := c.plan.ReplaysSchemas
+		if err != nil || replays && !h.Guessed ||
+			!replays && !h.Ordered && statebackend.SameLayout(h.Current.Schema, program) {
+			continue // exact, or read as the program that wrote the snapshot did
+		}
+		fields, lost, err := h.Diverges(program)
+		if hash := job.PlanHash(c.plan); err == nil && len(fields) == 0 || bytes.Equal(hash[:], c.m.PlanSha256) {
+			continue
+		}
+		what := cmp.Or(strings.Join(fields, ", "), "some fields")
+		why := "the program was built with Weir 0.1, which skips the changes that earlier programs made to " + what +
+			" in values that they did not rewrite"
+		hint := "build the program with the current version of the module github.com/weirstream/weir"
+		if replays {
+			why = "the snapshot does not record the order in which earlier programs changed " + what
+			hint = "record the order: run the program that wrote the snapshot on this cluster, " +
+				"and start from a new snapshot of it"
+		}
+		switch {
+		case replays && len(lost) == 0:
+			c.r.warn("operator %q, state %q: %s; it is assumed that none of them was rolled back", c.now.Uid, s.Name,
+				why)
+		case c.o.AllowNonRestored:
+			c.r.warn("operator %q, state %q: %s; -n accepts that values may differ there", c.now.Uid, s.Name, why)
+			c.r.drop("the exact values of %s in the state %q of operator %q", what, s.Name, c.now.Uid)
+		default:
+			s.Verdict, s.Detail = Incompatible, why
+			c.hint(advice.Remedy(hint), advice.AcceptValues())
+		}
+	}
+}
+
+// appendNew appends the values that all does not contain yet.
+func appendNew[T comparable](all []T, values ...T) []T {
+	for _, v := range values {
+		if !slices.Contains(all, v) {
+			all = append(all, v)
+		}
+	}
+	return all
+}

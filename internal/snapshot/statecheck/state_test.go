@@ -1,0 +1,107 @@
+package statecheck_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirstream/weir"
+	"github.com/weirstream/weir/internal/base/advice"
+	"github.com/weirstream/weir/internal/base/advice/advicetest"
+	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/snapshot/statecheck"
+	"github.com/weirstream/weir/proto/metapb"
+	"github.com/weirstream/weir/statebackend"
+)
+
+func keeping[V any](t *testing.T) *metapb.Plan {
+	return program(t, func(env *weir.Env) error {
+		orders(env).KeyBy(user).Process("spent", keep[string, V](nil)).To("print", discard{})
+		return nil
+	})
+}
+
+// TestOrderOfSchemas checks that the report describes the change from the program that wrote the
+// snapshot. If the result of a conversion is unknown because the snapshot or the program is of
+// version 0.1, the conversion must be refused or cause a warning.
+func TestOrderOfSchemas(t *testing.T) {
+	var (
+		limit   = keeping[struct{ ID, Limit int8 }](t)
+		added   = keeping[struct{ ID, Limit, More int8 }](t)
+		dropped = keeping[struct{ ID int8 }](t)
+		renamed = keeping[struct {
+			ID    int8
+			Cents int8 `weir:"was=Limit"`
+		}](t)
+		untagged = keeping[struct{ ID, Cents int8 }](t)
+		reused   = keeping[struct{ ID, Cents, Limit int8 }](t)
+	)
+	const (
+		ordered = iota // by today's programs
+		marked         // by released programs on today's cluster
+		unknown        // by released programs on a released cluster
+	)
+	snapshot := func(written int, plans ...*metapb.Plan) *metapb.CheckpointMetadata {
+		m := snapshotOf(t, plans[0])
+		op := m.Operators[slices.IndexFunc(m.Operators, func(o *metapb.OperatorSnapshot) bool {
+			return o.Uid == "spent"
+		})]
+		for _, sub := range op.Subtasks {
+			first, last := sub.Schemas[0], plans[1].Operators[1].States[0].ValueSchema
+			sub.Schemas = append(sub.Schemas, &metapb.Schema{
+				StateId: first.StateId, Kind: first.Kind, Ordinal: 1, Schema: last,
+			})
+			if written != unknown {
+				sub.Schemas = statebackend.MarkCurrent(sub.Schemas, first.StateId, last)
+			}
+			if written == ordered {
+				sub.Schemas[0].Successor = new(uint32(1))
+			}
+		}
+		return m
+	}
+	const order, skips = "does not record the order", "built with Weir 0.1"
+	for name, c := range map[string]struct {
+		written          int
+		between, now     *metapb.Plan // after limit
+		released         bool         // now is a program of version 0.1
+		problem, warning string
+	}{
+		"a field was dropped earlier":     {ordered, dropped, dropped, false, "", ""},
+		"the tag is removed":              {ordered, renamed, untagged, false, "", ""},
+		"a rollback":                      {ordered, dropped, limit, false, "", ""},
+		"a rollback reverses the rename":  {ordered, renamed, limit, false, "", ""},
+		"marked":                          {marked, dropped, limit, false, "", ""},
+		"unknown, and a field comes back": {unknown, dropped, limit, false, order, ""},
+		"unknown, and a name comes back":  {unknown, renamed, reused, false, "", order},
+		"unknown, and irrelevant":         {unknown, added, added, false, "", ""},
+		"released, and a name comes back": {marked, renamed, reused, true, skips, ""},
+		"released, and a rollback":        {ordered, dropped, limit, true, skips, ""},
+		"released, and irrelevant":        {marked, added, added, true, "", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := snapshot(c.written, limit, c.between)
+			c.now.ReplaysSchemas = !c.released
+			expect(t, statecheck.Check(m, c.now, statecheck.Options{}), c.problem, c.warning)
+			if c.problem == "" {
+				return
+			}
+			hints := strings.Join(statecheck.Check(m, c.now, statecheck.Options{}).Hints(), "\n")
+			flag := advicetest.Command(t, hints, advice.AcceptValues())
+			expect(t, statecheck.Check(m, c.now, statecheck.Options{AllowNonRestored: flag == "-n"}), "", c.problem)
+			hash := job.PlanHash(c.now) // the program that wrote a snapshot can always continue
+			m.PlanSha256 = hash[:]
+			if err := statecheck.Check(m, c.now, statecheck.Options{}).Err(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestUnknownMappedUID(t *testing.T) {
+	plan := program(t, first)
+	r := statecheck.Check(snapshotOf(t, plan), plan, statecheck.Options{
+		AllowNonRestored: true, MapUIDs: map[string]string{"old": "spnet"},
+	})
+	expect(t, r, `the program has no operator "spnet"`, "")
+}
