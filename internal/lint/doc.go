@@ -5,6 +5,6 @@
 // while some package does not compile. Those with the tag lint need the programs of `make tools`.
 // An exception to a rule is a line in a table, with its reason. No package imports this one.
 //
-// Read deps_test.go for the imports and size_test.go for the limits. tree.go loads the source, dag.go has the
-// syntax of the import rules.
+// Read layers_test.go and deps_test.go for the imports, and size_test.go for the limits. tree.go loads the
+// source, and dag.go has the syntax of the import rules.
 package lint
