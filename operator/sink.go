@@ -10,27 +10,9 @@ type Sink[T any] interface {
 	NewWriter(setup *Setup) (Writer[T], error)
 }
 
-// Writer writes the records of one subtask of a sink. It may also implement Opener,
-// Preparer, Committer, Ender and Closer.
-//
-// A writer with a method MarkSourceCommit() publishes whole transactions. The method is called before
-// Prepare if the records so far amount to a committed state of the source. Such a sink has one subtask
-// and one source, which must report its commits; see Source. At other barriers the writer
-// keeps its results in a list that is marked with MarkResults.
-//
-// Flush() error is called before a barrier, a watermark or the end of the input passes, and when
-// the input pauses. Snapshot(stream.CheckpointID) error is called after Prepare. ResumeWatermark(at
-// int64) gets the restored watermark, and OnWatermark(at int64) error each later one.
-// EndOfInputStep() (done bool, err error) is an EndOfInput that is called until it is done.
-//
-// HandlesDrills() bool is called when the job is planned. It returns true if the writer obeys
-// Runtime.Drill. Otherwise a drill warns of the sink, and empties its restored lists that are marked
-// with MarkResults.
-//
-// Before a recovery at another site, CheckTarget() (lacks string, err error) is called instead of
-// all other methods, on subtask 0 of 1 with the operator state of all subtasks. It changes nothing,
-// makes and closes its own connections, and has 30 s. It returns "", or a clause such as "3 files
-// of checkpoint 811" for the results that the target lacks and a restore can't publish.
+// Writer writes the records of one subtask of a sink. It may also implement Opener, Flusher,
+// Preparer, Snapshotter, Committer, Ender, StepEnder and Closer; for event time, WatermarkResumer
+// and WatermarkListener; and TransactionWriter and RecoveryWriter. Snapshot is called after Prepare.
 type Writer[T any] interface {
 	Write(v T) error
 }

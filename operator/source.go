@@ -13,32 +13,10 @@ import (
 // A split is opaque to the runtime. The connector encodes its identity and the position
 // reached in it. Each split is in the state of exactly one subtask in a snapshot.
 //
-// A source that reads what exists and then ends, such as a table, may have a method Bounded() bool
-// that returns true. If its records have no event time, the timers and windows of a connected
-// stream then wait for its end.
-//
-// A source that does not end can be the table of Keyed.JoinTable if it has a method Loads() bool that
-// returns true. Its enumerator and its readers then each have a method Loaded() bool: the enumerator's
-// reports whether Next has returned all splits with the rows that the table had at the start. From then on a
-// reader's is called between polls, until it reports that Poll has returned its part of those rows.
-// This is repeated after each restore. If a start without state reads the whole table, a method Reloads() bool
-// that returns true allows the setting execution.state-recovery.reload.
-//
-// A source with a method ReportsCommits() bool that returns true can feed a sink of whole transactions.
-// Its readers have a method AtSourceCommit() bool, which is called between polls, and reports whether the
-// records so far end with a transaction. One reader must read all transactions, and end polls at commits.
-// The other readers return true.
-//
-// A method ReplicationSlot() string names the replication slot of PostgreSQL that the source
-// advances, for warnings.
-//
-// A source or its enumerator may have a method Connector() string that names the format of its
-// splits, such as "example.com/queue". Snapshots store the name, and a source with another one is
-// refused their splits. Names without a dot belong to Weir.
-//
-// A source, enumerator, reader or writer that wraps another one inherits its optional methods through a
-// method UnwrapConnector() any, which returns the wrapped value. docs/connectors/writing.md lists all
-// optional methods.
+// A source may also implement SourceInfo, TableSource and ChangeSource. The runtime looks for each
+// optional method by itself, so a source, enumerator, reader or writer may have only some methods
+// of such an interface. One that wraps another inherits its optional methods by being a Wrapper.
+// docs/connectors/writing.md lists all optional methods.
 type Source[T any] interface {
 	// NewReader makes the reader of one subtask.
 	NewReader(c *SourceContext) (Reader[T], error)
@@ -106,13 +84,8 @@ type Polled struct {
 // A Reader may also implement Preparer, which is called before Snapshot, and Committer.
 // These are for systems that need to know which records have been processed permanently.
 //
-// In a slow job, batches have room for few records, down to one, so that barriers do not wait long.
-// A reader gets such batches once it has filled one of stream.MaxBatch records. With a method
-// SmallBatches() bool it gets them from the start, or never.
-//
-// `weir chaos` reads the input several times, so it refuses a reader that is a Committer, and a source
-// whose method Bounded returns false. A reader overrides the first with a method ReadOnly() bool, and
-// the second with Ends() bool.
+// Its other optional methods are those of ReaderInfo, SplitReader, SplitNamer, SplitPauser,
+// TableLoader, PhasedReader and ChangeReader.
 type Reader[T any] interface {
 	// Start passes the splits restored for this subtask, none if the job starts without a
 	// snapshot. notify makes the runtime call Poll again; it may be called from any
@@ -138,32 +111,7 @@ type Reader[T any] interface {
 // source, with parallelism 1. Assignments travel through the channels between the subtasks,
 // as records do, so no snapshot contains a split twice.
 //
-// Event time must wait for splits that are found and not assigned yet. An enumerator tells whether
-// it has any with a method Unassigned() bool. Without that method, event time waits until Next
-// returns none if the source is Bounded, and otherwise only for the splits that Next has returned.
-//
-// An enumerator may divide its splits into phases, such as the rows of a table and then its log. All
-// operators of the job have processed the records of a phase before the next begins. It has these methods:
-//
-//	// PhaseAssigned reports whether Next has returned all splits of a phase that another follows.
-//	PhaseAssigned() bool
-//	// NextPhase begins the next phase, once each reader has returned PollIdle and the sinks have committed a checkpoint.
-//	NextPhase(results [][]byte) error
-//
-// The results, one for each reader, come from its optional methods:
-//
-//	// PhaseResult returns at most 8 MiB. It must follow from the reader's splits, because it is asked again after a restore.
-//	PhaseResult() []byte
-//	// NextPhase is called before the first split of the next phase. The reader may drop the splits of the last.
-//	NextPhase()
-//
-// A source whose records can vanish before they are read again, such as the rows of a table, says so with a method
-// Repeatable() bool of its enumerator, which is called after Start. If that returns false, the job is refused
-// the mode AT_LEAST_ONCE, and after a restore it warns of sinks that do not commit with checkpoints.
-// A reader that loads such records later has the same method, which is called after each poll with records.
-//
-// A method FollowClock() is called before Start if the job uses weir.FollowClock. The enumerator
-// should then look for new splits often.
+// An enumerator may also implement EventTimeEnumerator, TableLoader and PhasedEnumerator.
 type Enumerator interface {
 	// Start passes the state that Snapshot returned, nil if the job starts without a
 	// snapshot.

@@ -7,8 +7,7 @@ import (
 
 // The optional methods that the runtime looks for.
 var (
-	_ connector.Bounder = (*Source[int])(nil)
-	_ connector.Namer   = (*Source[int])(nil)
+	_ operator.SourceInfo = (*Source[int])(nil)
 
 	_ connector.BatchSizer  = (*reader[int])(nil)
 	_ connector.EndReporter = (*reader[int])(nil)

@@ -7,9 +7,8 @@ import (
 
 // The optional methods that the runtime looks for.
 var (
-	_ connector.Bounder  = (*SourceOf[int])(nil)
-	_ connector.Loader   = (*SourceOf[int])(nil)
-	_ connector.Reloader = (*SourceOf[int])(nil)
+	_ connector.Bounder    = (*SourceOf[int])(nil)
+	_ operator.TableSource = (*SourceOf[int])(nil)
 
 	_ connector.Namer         = (*enumerator)(nil)
 	_ connector.Backlogger    = (*enumerator)(nil)

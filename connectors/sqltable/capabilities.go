@@ -23,6 +23,6 @@ var (
 
 	_ connector.SurplusDescriber = (*writer[int])(nil)
 
-	_ connector.CommitMarker  = (*transactionWriter)(nil)
-	_ connector.TargetChecker = (*transactionWriter)(nil)
+	_ operator.TransactionWriter = (*transactionWriter)(nil)
+	_ connector.TargetChecker    = (*transactionWriter)(nil)
 )

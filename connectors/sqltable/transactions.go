@@ -9,7 +9,6 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
-	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -52,7 +51,7 @@ func (s *transactionSink) NewWriter(setup *operator.Setup) (operator.Writer[Row]
 		return nil, err
 	}
 	w.log, w.logHooks = log, log.(logHooks)
-	w.marker = log.(connector.CommitMarker)
+	w.marker = log.(operator.TransactionWriter)
 	return w, nil
 }
 
@@ -102,7 +101,7 @@ func errTwice(table string) error {
 type transactionWriter struct {
 	logHooks
 	log      operator.Writer[Row]
-	marker   connector.CommitMarker
+	marker   operator.TransactionWriter
 	group    *group
 	atCommit bool // the source is at a commit at the next Prepare
 
@@ -127,7 +126,7 @@ func (w *transactionWriter) Write(r Row) error {
 	return w.log.Write(r)
 }
 
-// MarkSourceCommit implements connector.CommitMarker.
+// MarkSourceCommit implements operator.TransactionWriter.
 func (w *transactionWriter) MarkSourceCommit() { w.atCommit = true }
 
 // EndOfInput implements operator.Ender.

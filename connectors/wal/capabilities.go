@@ -8,8 +8,8 @@ import (
 
 // The optional methods that the runtime looks for.
 var (
-	_ connector.TargetChecker = (*writer[int])(nil)
-	_ connector.CommitMarker  = (*transactionWriter[int])(nil)
+	_ connector.TargetChecker    = (*writer[int])(nil)
+	_ operator.TransactionWriter = (*transactionWriter[int])(nil)
 
 	_ operator.Opener    = (*writer[int])(nil)
 	_ operator.Preparer  = (*writer[int])(nil)

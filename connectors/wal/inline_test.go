@@ -143,7 +143,7 @@ func TestInlineIsBounded(t *testing.T) {
 		if most > c.limit || most < c.limit/2 {
 			t.Errorf("%s: the state had %d bytes of records, want nearly %d", name, most, c.limit)
 		}
-		if marker, ok := s.writer.(connector.CommitMarker); ok {
+		if marker, ok := s.writer.(operator.TransactionWriter); ok {
 			marker.MarkSourceCommit()
 		}
 		s.snapshot(101, nil)

@@ -12,7 +12,6 @@ import (
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/stream"
@@ -94,7 +93,7 @@ func (w *whole) barrier(atCommit bool, rows ...sqltable.Row) *metapb.SubtaskSnap
 		w.ok(w.writer.Write(r))
 	}
 	if atCommit {
-		w.writer.(connector.CommitMarker).MarkSourceCommit()
+		w.writer.(operator.TransactionWriter).MarkSourceCommit()
 	}
 	w.checkpoint++
 	return w.snapshot(w.checkpoint)

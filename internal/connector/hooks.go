@@ -20,7 +20,7 @@ type Hooks struct {
 	Resumer     operator.WatermarkResumer
 	Checker     TargetChecker
 	Describers  []SurplusDescriber
-	Marker      CommitMarker
+	Marker      operator.TransactionWriter
 	// End has EndOfInputStep, and EndOfInput as one step, in the order in which they are called.
 	End []func() (done bool, err error)
 
@@ -68,7 +68,7 @@ func resolveHooks(v any, builtIn []any) Hooks {
 		Resumer:     find[operator.WatermarkResumer](r, "ResumeWatermark(at int64)", riskResults),
 		Checker:     findChecker(r),
 		Describers:  findDescribers(r),
-		Marker:      find[CommitMarker](r, "MarkSourceCommit()", riskUnpublished),
+		Marker:      find[operator.TransactionWriter](r, "MarkSourceCommit()", riskUnpublished),
 	}
 	h.End = findEnd(r)
 	h.HandlesDrills = handlesDrills(r)

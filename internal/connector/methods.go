@@ -8,9 +8,8 @@ import (
 	"github.com/weirstream/weir/stream/watermark"
 )
 
-// Wrapper is a source, enumerator, reader or writer that wraps another one. It inherits the optional
-// methods that it does not define itself.
-type Wrapper interface{ UnwrapConnector() any }
+// Authors of connectors assert the interfaces of package operator, most of which group several
+// optional methods. The runtime looks for each method by itself, so each has an interface here.
 
 // Optional methods of sources.
 type (
@@ -20,7 +19,8 @@ type (
 	Loader interface{ Loads() bool }
 	// Reloader tells whether a start without state reads the whole table.
 	Reloader interface{ Reloads() bool }
-	// CommitSource tells whether the source reads transactions. Its readers must then be CommitReporters.
+	// CommitSource tells whether the source reads transactions. Its readers must then be
+	// operator.ChangeReaders.
 	CommitSource interface{ ReportsCommits() bool }
 	// Namer names the format of the splits. An enumerator may do so in place of its source.
 	Namer interface{ Connector() string }
@@ -52,12 +52,7 @@ type (
 	AssignmentRestorer interface{ Assigned(splits [][]byte) }
 	// Repeater tells whether a restore finds all records that the source has emitted before. A
 	// reader may tell that of its last poll.
-	Repeater interface{ Repeatable() bool }
-	// PhasedEnumerator divides its splits into phases.
-	PhasedEnumerator interface {
-		phaseAssigner
-		phaseOpener
-	}
+	Repeater      interface{ Repeatable() bool }
 	phaseAssigner interface{ PhaseAssigned() bool }
 	phaseOpener   interface{ NextPhase(results [][]byte) error }
 )
@@ -66,24 +61,14 @@ type (
 type (
 	// BatchSizer tells whether the reader accepts batches with room for few records.
 	BatchSizer interface{ SmallBatches() bool }
-	// CommitReporter tells whether the records of all polls so far end with a transaction.
-	CommitReporter interface{ AtSourceCommit() bool }
 	// EndReporter tells `weir chaos` whether the input ends.
 	EndReporter interface{ Ends() bool }
 	// ReadOnlyReporter tells whether reading leaves the other system unchanged.
 	ReadOnlyReporter interface{ ReadOnly() bool }
-	// PhasedReader passes a result of each phase to its PhasedEnumerator.
-	PhasedReader interface {
-		phaseFinisher
-		phaseFollower
-	}
-	phaseFinisher interface{ PhaseResult() []byte }
-	phaseFollower interface{ NextPhase() }
-	splitPauser   interface{ PauseSplits(paused []int32) }
+	phaseFinisher    interface{ PhaseResult() []byte }
+	phaseFollower    interface{ NextPhase() }
+	splitPauser      interface{ PauseSplits(paused []int32) }
 )
-
-// CommitMarker is a writer that publishes whole transactions of its source; see operator.Writer.
-type CommitMarker interface{ MarkSourceCommit() }
 
 // ErrPostponed is returned by the Write of a wal.Target of whole transactions that has written nothing. The
 // records of that batch and of all later ones then become the beginning of the next batch.

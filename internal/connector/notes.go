@@ -8,7 +8,7 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// A wrapper that is no Wrapper can't be looked through. It does pass its context on, so built-in
+// A wrapper without UnwrapConnector can't be looked through. It does pass its context on, so built-in
 // connectors note there what they have made, and the resolver compares that with what it has got.
 
 // made lists the built-in values that one call of a constructor has made or used.

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/weirstream/weir/operator"
 )
 
 // maxLayers ends the search in a wrapper that returns itself.
@@ -15,7 +17,7 @@ func Layers(v any) []any {
 	var layers []any
 	for v != nil && len(layers) < maxLayers {
 		layers = append(layers, v)
-		w, ok := v.(Wrapper)
+		w, ok := v.(operator.Wrapper)
 		if !ok {
 			break
 		}
@@ -73,7 +75,7 @@ type resolver struct {
 func newResolver(v any, builtIn []any) *resolver {
 	r := &resolver{layers: Layers(v), builtIn: builtIn}
 	if n := len(r.layers); n > 0 {
-		checkSignature[Wrapper](r, r.layers[n-1], "UnwrapConnector() any")
+		checkSignature[operator.Wrapper](r, r.layers[n-1], "UnwrapConnector() any")
 	}
 	return r
 }

@@ -230,7 +230,7 @@ func resolveReader(part any, s Source, made *made, uses Uses) *Reader {
 	if m := find[Repeater](r, "Repeatable() bool", noRisk); m != nil {
 		can.Repeatable = m.Repeatable
 	}
-	if m := find[CommitReporter](r, "AtSourceCommit() bool", noRisk); m != nil {
+	if m := find[operator.ChangeReader](r, "AtSourceCommit() bool", noRisk); m != nil {
 		can.AtSourceCommit = m.AtSourceCommit
 	}
 	switch m := find[BatchSizer](r, "SmallBatches() bool", noRisk); {

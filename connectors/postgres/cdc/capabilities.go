@@ -7,22 +7,18 @@ import (
 
 // The optional methods that the runtime looks for.
 var (
-	_ connector.Loader       = (*source[Record])(nil)
-	_ connector.Reloader     = (*source[Record])(nil)
-	_ connector.SlotReader   = (*source[Record])(nil)
-	_ connector.CommitSource = (*source[Record])(nil)
-	_ connector.Namer        = (*source[Record])(nil)
+	_ operator.TableSource  = (*source[Record])(nil)
+	_ operator.ChangeSource = (*source[Record])(nil)
+	_ connector.Namer       = (*source[Record])(nil)
 
-	_ connector.PhasedEnumerator   = (*enumerator)(nil)
-	_ connector.LoadReporter       = (*enumerator)(nil)
-	_ connector.Repeater           = (*enumerator)(nil)
+	_ operator.PhasedEnumerator    = (*enumerator)(nil)
+	_ operator.TableLoader         = (*enumerator)(nil)
 	_ connector.UnassignedReporter = (*enumerator)(nil)
 
-	_ connector.BatchSizer     = (*typedReader[Record])(nil)
-	_ connector.PhasedReader   = (*typedReader[Record])(nil)
-	_ connector.LoadReporter   = (*typedReader[Record])(nil)
-	_ connector.Repeater       = (*typedReader[Record])(nil)
-	_ connector.CommitReporter = (*typedReader[Record])(nil)
-	_ operator.Preparer        = (*typedReader[Record])(nil)
-	_ operator.Committer       = (*typedReader[Record])(nil)
+	_ connector.BatchSizer  = (*typedReader[Record])(nil)
+	_ operator.PhasedReader = (*typedReader[Record])(nil)
+	_ operator.TableLoader  = (*typedReader[Record])(nil)
+	_ operator.ChangeReader = (*typedReader[Record])(nil)
+	_ operator.Preparer     = (*typedReader[Record])(nil)
+	_ operator.Committer    = (*typedReader[Record])(nil)
 )

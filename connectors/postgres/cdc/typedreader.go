@@ -17,10 +17,9 @@ type typedReader[T any] struct {
 type readerMethods interface {
 	connector.UntypedReader
 	connector.BatchSizer
-	connector.PhasedReader
-	connector.LoadReporter
-	connector.Repeater
-	connector.CommitReporter
+	operator.PhasedReader
+	operator.TableLoader
+	operator.ChangeReader
 	operator.Preparer
 	operator.Committer
 }

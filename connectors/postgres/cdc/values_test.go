@@ -15,7 +15,6 @@ import (
 	"github.com/weirstream/weir/connectors/postgres/cdc"
 	"github.com/weirstream/weir/connectors/sqltable"
 	"github.com/weirstream/weir/integration/servers"
-	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -52,7 +51,7 @@ func copyEachWay[T any](c *copier, table string, id int) map[string]outcome {
 			return nil, err
 		}
 		return oneWriter{w.(committer), func() error {
-			w.(connector.CommitMarker).MarkSourceCommit()
+			w.(operator.TransactionWriter).MarkSourceCommit()
 			return w.Write(to.Write(change))
 		}}, nil
 	})
