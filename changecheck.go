@@ -113,9 +113,10 @@ func (e *Env) warnOfParallelFiles() {
 	}
 }
 
-// warnOfPassingRows adds a warning to each sink that writes the changes of a join before their checkpoint.
-// A restart may process the two sides in another order, and then neither repeats nor deletes a passing row.
-func (e *Env) warnOfPassingRows() {
+// warnOfTransientRows adds a warning to each sink that writes the changes of a join before their
+// checkpoint. A restart may process the two sides in another order, and then neither repeats nor
+// deletes a transient row, which only the first order has produced.
+func (e *Env) warnOfTransientRows() {
 	joins := make([]string, len(e.declared)) // the uid of a join that each operator's records come from
 	for i, op := range e.plan.Operators {
 		d := &e.declared[i]

@@ -48,20 +48,20 @@ type Env struct {
 	args   []string
 	lookup func(name string) string // returns an environment variable of the client; Param records it
 
-	plan      *metapb.Plan
-	operators []task.Operator    // parallel to plan.Operators
-	declared  []declaration      // parallel to plan.Operators
-	timed     []bool             // parallel to plan.Operators: its records have event times
-	untimed   []*metapb.Operator // parallel to plan.Operators: see untimedOrigin
-	places    []string           // parallel to plan.Operators: file and line of the declaration
-	params    map[string]string
-	secrets   sync.Map                  // by name: the first value that Secret has returned
-	settings  map[string]string         // Plan.config
-	defaults  map[string]string         // Plan.defaults
-	types     codec.Types               // types named by Use
-	replaced  *minicluster.Replacements // sources and sinks replaced by a test, or nil
-	origins   bool                      // an operator needs the positions of records in their source
-	err       error                     // the first mistake, or nil
+	plan        *metapb.Plan
+	operators   []task.Operator    // parallel to plan.Operators
+	declared    []declaration      // parallel to plan.Operators
+	timed       []bool             // parallel to plan.Operators: its records have event times
+	withoutTime []*metapb.Operator // parallel to plan.Operators: see originWithoutTime
+	places      []string           // parallel to plan.Operators: file and line of the declaration
+	params      map[string]string
+	secrets     sync.Map                  // by name: the first value that Secret has returned
+	settings    map[string]string         // Plan.config
+	defaults    map[string]string         // Plan.defaults
+	types       codec.Types               // types named by Use
+	replaced    *minicluster.Replacements // sources and sinks replaced by a test, or nil
+	origins     bool                      // an operator needs the positions of records in their source
+	err         error                     // the first mistake, or nil
 
 	instrument *instrument.Subtask // nil unless `weir chaos` runs the program
 }
@@ -241,7 +241,7 @@ func (e *Env) finish() (*task.Program, error) {
 	}
 	e.warnOfChanges()
 	e.warnOfParallelFiles()
-	e.warnOfPassingRows()
+	e.warnOfTransientRows()
 	p := &task.Program{
 		Plan: e.plan, Operators: e.operators, Types: &e.types, Origins: e.origins,
 		SecretsChanged: e.secretsChanged,
@@ -356,7 +356,7 @@ func (e *Env) declare(d declaration) int {
 	e.declared = append(e.declared, d)
 	joinsTable := len(d.key) > 0 && slices.ContainsFunc(d.inputs, func(in input) bool { return in.held })
 	e.timed = append(e.timed, d.timed || slices.ContainsFunc(d.inputs, func(in input) bool { return e.timed[in.from] && (in.held || !joinsTable) }))
-	e.untimed = append(e.untimed, e.untimedOrigin(index))
+	e.withoutTime = append(e.withoutTime, e.originWithoutTime(index))
 	if len(d.key) > 0 || d.timed {
 		op.EventTime = new(e.timed[index])
 	}

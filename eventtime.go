@@ -254,10 +254,10 @@ func boundOf(watermarks any) (ms int64, err error) {
 	}
 }
 
-// untimedOrigin returns an operator whose records have no event time and reach the output of the
-// operator with the given index, perhaps through a union; nil if there is none. One timed input is
-// enough for a keyed or connected operator, which may emit only for that input and for timers.
-func (e *Env) untimedOrigin(index int) *metapb.Operator {
+// originWithoutTime returns an operator whose records have no event time and reach the output of
+// the operator with the given index, perhaps through a union; nil if there is none. One timed input
+// is enough for a keyed or connected operator, which may emit only for that input and for timers.
+func (e *Env) originWithoutTime(index int) *metapb.Operator {
 	d := &e.declared[index]
 	switch {
 	case !e.timed[index]:
@@ -266,7 +266,7 @@ func (e *Env) untimedOrigin(index int) *metapb.Operator {
 		return nil
 	}
 	for _, in := range d.inputs {
-		if op := e.untimed[in.from]; op != nil {
+		if op := e.withoutTime[in.from]; op != nil {
 			return op
 		}
 	}

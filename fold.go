@@ -67,7 +67,7 @@ func (r *reducer[K, T]) WalkAtEnd(_ *operator.KeyCursor[K], out *Collector[T]) (
 	})
 }
 
-// link implements linking.
+// link implements linkExtender.
 func (r *reducer[K, T]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[T]) {
 	r.walk.skips = l.AtEnd(func() (bool, error) { return r.WalkAtEnd(cursor, out) })
 }
@@ -150,7 +150,7 @@ func (f *folder[K, T, A, U]) WalkAtEnd(cursor *operator.KeyCursor[K], out *Colle
 	})
 }
 
-// link implements linking.
+// link implements linkExtender.
 func (f *folder[K, T, A, U]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[U]) {
 	f.walk.skips = l.AtEnd(func() (bool, error) { return f.WalkAtEnd(cursor, out) })
 }

@@ -126,20 +126,20 @@ func (e *Env) fromDistinctSources(streams []upstream) bool {
 func (e *Env) splitsMixed(source int) bool {
 	const apart, mixed = 1, 2
 	ops := e.plan.Operators
-	untimed := make([]int, len(ops)) // how such records leave each operator; 0 if none do
-	untimed[source] = apart
+	withoutTime := make([]int, len(ops)) // how such records leave each operator; 0 if none do
+	withoutTime[source] = apart
 	for i := source + 1; i < len(ops); i++ {
 		for _, in := range ops[i].Inputs {
-			untimed[i] = max(untimed[i], untimed[in.From])
+			withoutTime[i] = max(withoutTime[i], withoutTime[in.From])
 		}
-		if from, ok := forwardedFrom(ops[i]); untimed[i] != 0 && (!ok || ops[from].Parallelism != ops[i].Parallelism) {
-			untimed[i] = mixed
+		if from, ok := forwardedFrom(ops[i]); withoutTime[i] != 0 && (!ok || ops[from].Parallelism != ops[i].Parallelism) {
+			withoutTime[i] = mixed
 		}
 		if e.declared[i].timed {
-			if untimed[i] == mixed {
+			if withoutTime[i] == mixed {
 				return true
 			}
-			untimed[i] = 0
+			withoutTime[i] = 0
 		}
 	}
 	return false

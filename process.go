@@ -178,14 +178,14 @@ func linkHooks[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyC
 	if hook, ok := p.(timerHook[K, B]); ok {
 		onTimer(l, cursor, chainedIn(l), hook, out)
 	}
-	if own, ok := p.(linking[K, B]); ok {
+	if own, ok := p.(linkExtender[K, B]); ok {
 		own.link(l, cursor, out)
 	}
 	lifecycle(l, p, out)
 }
 
-// linking is a keyed operator of this package that registers further work with the linker.
-type linking[K comparable, B any] interface {
+// linkExtender is a keyed operator of this package that registers further work with the linker.
+type linkExtender[K comparable, B any] interface {
 	link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[B])
 }
 

@@ -103,7 +103,7 @@ func (j *tableJoiner[K, L, R, U]) ProcessRight(_ *Ctx[K], c Change[K, R], _ *Col
 	return nil
 }
 
-// link implements linking.
+// link implements linkExtender.
 func (j *tableJoiner[K, L, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[K], _ *Collector[U]) {
 	j.table.link(l, cursor, func(K) {})
 }
@@ -134,7 +134,7 @@ type rowKeeper[K comparable, V any] struct {
 	addsOld bool
 }
 
-// link implements linking.
+// link implements linkExtender.
 func (p *rowKeeper[K, V]) link(l *task.Linker, cursor *operator.KeyCursor[K], out *Collector[Change[K, V]]) {
 	p.table.link(l, cursor, func(key K) {
 		old, _ := p.old()

@@ -53,7 +53,7 @@ func (e *Env) sourceOfTransactions(sink int) (source int, err error) {
 			return 0, fmt.Errorf("it gets records of both %q and %q; read all its tables with one cdc.Tables", d.uid, e.declared[source].uid)
 		case op.Kind == metapb.OperatorKind_OPERATOR_KIND_SOURCE:
 			source = i
-		case d.mayHoldResults():
+		case d.mayBufferResults():
 			return 0, fmt.Errorf("%v before it could delay results; use only the methods of weir.Table, and Map, Filter, FlatMap and Union", d.identity)
 		default:
 			for _, in := range d.inputs {
@@ -68,8 +68,9 @@ func (e *Env) sourceOfTransactions(sink int) (source int, err error) {
 	return source, nil
 }
 
-// mayHoldResults reports whether the operator may emit the results of a record after a later barrier.
-func (d *declaration) mayHoldResults() bool {
+// mayBufferResults reports whether the operator may emit the results of a record after a later
+// barrier.
+func (d *declaration) mayBufferResults() bool {
 	if d.opts.view != "" || d.opts.keepsTable {
 		return false
 	}

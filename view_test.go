@@ -55,7 +55,7 @@ type allAggregates struct {
 	Largest *int64        `aggregate:"max"`
 }
 
-func randomTerm(r *rand.Rand) allAggregates {
+func randomContribution(r *rand.Rand) allAggregates {
 	a := allAggregates{
 		Took: time.Duration(r.IntN(100) - 50), Weight: math.Ldexp(float64(r.IntN(7)-3), 53*r.IntN(3)+r.IntN(2)),
 		Least: r.NormFloat64(), Name: strings.Repeat("a", r.IntN(300)), Last: time.Unix(r.Int64N(99)-50, r.Int64N(3)).UTC(),
@@ -66,10 +66,10 @@ func randomTerm(r *rand.Rand) allAggregates {
 	return a
 }
 
-func aggregateAll(terms []allAggregates) allAggregates {
-	a := allAggregates{Rows: len(terms), Least: terms[0].Least, Name: terms[0].Name, Last: terms[0].Last}
+func aggregateAll(rows []allAggregates) allAggregates {
+	a := allAggregates{Rows: len(rows), Least: rows[0].Least, Name: rows[0].Name, Last: rows[0].Last}
 	weight := new(big.Float).SetPrec(200)
-	for _, t := range terms {
+	for _, t := range rows {
 		a.Took += t.Took
 		weight.Add(weight, big.NewFloat(t.Weight))
 		a.Least, a.Name = min(a.Least, t.Least), min(a.Name, t.Name)
@@ -104,7 +104,7 @@ func TestAggregates(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	var changes []weir.Change[int, allAggregates]
 	var want []allAggregates
-	rows := map[int]allAggregates{-1: randomTerm(r)}
+	rows := map[int]allAggregates{-1: randomContribution(r)}
 	note := func(c weir.Change[int, allAggregates]) {
 		changes = append(changes, c)
 		want = append(want, aggregateAll(slices.Collect(maps.Values(rows))))
@@ -116,7 +116,7 @@ func TestAggregates(t *testing.T) {
 			keys = 500
 		}
 		for _, key := range slices.Concat(r.Perm(keys), r.Perm(keys)) {
-			rows[key] = randomTerm(r)
+			rows[key] = randomContribution(r)
 			note(weir.Change[int, allAggregates]{Key: key, Row: rows[key]})
 		}
 		for _, key := range r.Perm(keys) {

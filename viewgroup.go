@@ -9,9 +9,9 @@ import (
 
 // This file has the grouping of a table. It takes two keyed operators:
 //
-//  1. groupRouter, by the row's key, remembers the term that it has sent to a group. So a group subtracts
-//     exactly what it has added, even if an upgrade has changed the function.
-//  2. grouper, by the group, aggregates the terms.
+//  1. groupRouter, by the row's key, remembers the contribution that it has sent to a group. So a
+//     group subtracts exactly what it has added, even if an upgrade has changed the function.
+//  2. grouper, by the group, aggregates the contributions.
 //
 // NB: the names of the states and the fields of the structs below are persisted.
 
@@ -56,7 +56,8 @@ func (t *Table[K, V]) GroupBy[G comparable, A any](uid string, f func(K, V) (G, 
 }
 
 // generation counts the upgrades that have changed the aggregates. Such an upgrade loads the tables
-// again. Each group then begins again, and the terms of earlier generations only keep it from being empty.
+// again. Each group then begins again, and the contributions of earlier generations only keep it
+// from being empty.
 type generation struct {
 	Number     uint32 // from 1
 	Aggregates string
@@ -84,20 +85,20 @@ func (g *generations) Open() error {
 	return nil
 }
 
-// term is what a row contributes to its group.
-type term[A any] struct {
-	Generation uint32 // 0: there is no term
+// contribution has the values that a row adds to the aggregates of its group.
+type contribution[A any] struct {
+	Generation uint32 // 0: there is no contribution
 	Values     A
 }
 
 type membership[G comparable, A any] struct {
 	Group G
-	Term  term[A]
+	Term  contribution[A]
 }
 
 type groupUpdate[G comparable, A any] struct {
 	Group          G
-	Removed, Added term[A]
+	Removed, Added contribution[A]
 }
 
 // groupRouter is the first operator of a GroupBy.
@@ -113,7 +114,7 @@ func (r *groupRouter[K, G, V, A]) Process(_ *Ctx[K], c Change[K, V], out *Collec
 	old, had := r.sent.Get()
 	if c.Kind != Delete {
 		group, values := r.f(c.Key, c.Row)
-		added := term[A]{r.current.Number, values}
+		added := contribution[A]{r.current.Number, values}
 		r.sent.Set(membership[G, A]{group, added})
 		if had && r.same(old.Group, group) {
 			out.Emit(groupUpdate[G, A]{group, old.Term, added})

@@ -14,9 +14,10 @@ import (
 // This file has the join of tables by a foreign key. It takes three keyed operators:
 //
 //  1. joinRouter, by the left key, sends each row to its foreign key, and removes it from the one before.
-//  2. matcher, by the foreign key, joins the left rows with the right row, in steps if they are many.
-//  3. settler, by the left key, chooses among the results. When a foreign key changes, two matchers send
-//     results for the same row, and these arrive in any order.
+//  2. foreignKeyJoiner, by the foreign key, joins the left rows with the right row, in steps if they
+//     are many.
+//  3. joinResolver, by the left key, chooses among the results. When a foreign key changes, the
+//     joiners of the old and the new key send results for the same row, which arrive in any order.
 //
 // NB: the names of the states and the fields of the structs below are persisted.
 
@@ -52,11 +53,11 @@ func joinByKey[K, F comparable, V, R, U any](uid, view string, left *Table[K, V]
 	match, matchOptions := stage(id, o, "match")
 	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[K, F, V], right.changes.from, keyOfChange[F, R],
 		func(s *Setup) CoProcessor[F, reference[K, F, V], Change[F, R], reference[K, F, U]] {
-			return &matcher[K, F, V, R, U]{
+			return &foreignKeyJoiner[K, F, V, R, U]{
 				lefts: s.Map[K, V]("left"), right: s.Value[R]("right"), backlog: joining.NewBacklog(s), keys: keyCodec[F](e), f: f, outer: outer,
 			}
 		})
-	return settleRows[K, F, U](e, results, id, o)
+	return resolveRows[K, F, U](e, results, id, o)
 }
 
 // belongsTo reports whether t is a table of e.
@@ -73,11 +74,11 @@ func routeRows[K, F comparable, V any](rows *Table[K, V], id identity, o options
 	})
 }
 
-// settleRows declares the settler of a join, which gets the references that its matcher emits.
-func settleRows[K, F comparable, U any](e *Env, results []upstream, id identity, o options) *Table[K, U] {
+// resolveRows declares the joinResolver of a join, which gets the references that its joiner emits.
+func resolveRows[K, F comparable, U any](e *Env, results []upstream, id identity, o options) *Table[K, U] {
 	byKey := func(r reference[K, F, U]) K { return r.Key }
 	return tableOf[K, U](e, declareStage(e, id, o, results, byKey, func(s *Setup) Processor[K, reference[K, F, U], Change[K, U]] {
-		return &settler[K, F, U]{
+		return &joinResolver[K, F, U]{
 			rows: s.Value[U](rowsState, o.state...), candidates: s.Value[candidates[F, U]]("candidates"), same: sameKeys[F](e),
 		}
 	}))
@@ -131,8 +132,8 @@ func (r *joinRouter[K, F, V]) Process(_ *Ctx[K], c Change[K, V], out *Collector[
 	return nil
 }
 
-// matcher is the second operator of a join.
-type matcher[K, F comparable, V, R, U any] struct {
+// foreignKeyJoiner is the second operator of a join.
+type foreignKeyJoiner[K, F comparable, V, R, U any] struct {
 	lefts   *Map[K, V]
 	right   *Value[R]
 	backlog *joining.Backlog
@@ -142,7 +143,7 @@ type matcher[K, F comparable, V, R, U any] struct {
 }
 
 // ProcessLeft implements CoProcessor.
-func (m *matcher[K, F, V, R, U]) ProcessLeft(_ *Ctx[F], left reference[K, F, V], out *Collector[reference[K, F, U]]) error {
+func (m *foreignKeyJoiner[K, F, V, R, U]) ProcessLeft(_ *Ctx[F], left reference[K, F, V], out *Collector[reference[K, F, U]]) error {
 	var right R
 	var met bool
 	if left.Removed || left.Null {
@@ -156,7 +157,7 @@ func (m *matcher[K, F, V, R, U]) ProcessLeft(_ *Ctx[F], left reference[K, F, V],
 }
 
 // ProcessRight implements CoProcessor.
-func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Collector[reference[K, F, U]]) error {
+func (m *foreignKeyJoiner[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Collector[reference[K, F, U]]) error {
 	met := c.Kind != Delete
 	if met {
 		m.right.Set(c.Row)
@@ -172,15 +173,15 @@ func (m *matcher[K, F, V, R, U]) ProcessRight(_ *Ctx[F], c Change[F, R], out *Co
 	return nil
 }
 
-// link implements linking.
-func (m *matcher[K, F, V, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[K, F, U]]) {
+// link implements linkExtender.
+func (m *foreignKeyJoiner[K, F, V, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[K, F, U]]) {
 	linkBacklog(l, m.backlog, m.keys, cursor, func(foreign F, _ joining.Row, step *joining.Step) (bool, error) {
 		right, met := m.right.Get()
 		return m.joinLefts(foreign, right, met, step, out), nil
 	})
 }
 
-func (m *matcher[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *joining.Step, out *Collector[reference[K, F, U]]) (done bool) {
+func (m *foreignKeyJoiner[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *joining.Step, out *Collector[reference[K, F, U]]) (done bool) {
 	for step.More() {
 		key, row, ok := table.NextEntry(m.lefts, &step.Cursor)
 		if !ok {
@@ -191,7 +192,7 @@ func (m *matcher[K, F, V, R, U]) joinLefts(foreign F, right R, met bool, step *j
 	return false
 }
 
-func (m *matcher[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool) reference[K, F, U] {
+func (m *foreignKeyJoiner[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool) reference[K, F, U] {
 	result := reference[K, F, U]{Key: left.Key, Foreign: left.Foreign, Removed: left.Removed || !met && !m.outer}
 	if !result.Removed {
 		result.Row = m.f(left.Row, right, met)
@@ -199,7 +200,8 @@ func (m *matcher[K, F, V, R, U]) join(left reference[K, F, V], right R, met bool
 	return result
 }
 
-// candidates has the results of a left key that no matcher has removed yet. In the end one is left, or none.
+// candidates has the results of a left key that no joiner has removed yet. In the end one is left,
+// or none.
 type candidates[F comparable, U any] struct {
 	Shown  F                 // the foreign key of the last to arrive, which is the key's row
 	Hidden []candidate[F, U] // in the order of their arrival
@@ -210,15 +212,15 @@ type candidate[F comparable, U any] struct {
 	Row     U
 }
 
-// settler is the third operator of a join.
-type settler[K, F comparable, U any] struct {
+// joinResolver is the third operator of a join.
+type joinResolver[K, F comparable, U any] struct {
 	rows       *Value[U]
 	candidates *Value[candidates[F, U]]
 	same       func(a, b F) bool
 }
 
 // Process implements Processor.
-func (s *settler[K, F, U]) Process(_ *Ctx[K], r reference[K, F, U], out *Collector[Change[K, U]]) error {
+func (s *joinResolver[K, F, U]) Process(_ *Ctx[K], r reference[K, F, U], out *Collector[Change[K, U]]) error {
 	all, had := s.candidates.Get()
 	shown := had && s.same(all.Shown, r.Foreign)
 	hidden := slices.DeleteFunc(all.Hidden, func(c candidate[F, U]) bool { return s.same(c.Foreign, r.Foreign) })

@@ -11,7 +11,7 @@ import (
 )
 
 // This file has the join of tables on any key. It takes the stages of viewjoin.go: a joinRouter for each
-// table, a pairMatcher by the join key, and a settler by the pair of the two rows' keys.
+// table, a pairJoiner by the join key, and a joinResolver by the pair of the two rows' keys.
 //
 // NB: the names of the states and the fields of the structs below are persisted.
 
@@ -45,18 +45,18 @@ func JoinOn[KL, KR, F comparable, L, R, U any](uid string, left *Table[KL, L], r
 	match, matchOptions := stage(id, o, "match")
 	results := declareMatch(e, match, matchOptions, lefts, foreignKeyOf[KL, F, L], rights, foreignKeyOf[KR, F, R],
 		func(s *Setup) CoProcessor[F, reference[KL, F, L], reference[KR, F, R], reference[Pair[KL, KR], F, U]] {
-			return newPairMatcher[KL, KR, F](e, s, f)
+			return newPairJoiner[KL, KR, F](e, s, f)
 		})
-	return settleRows[Pair[KL, KR], F, U](e, results, id, o)
+	return resolveRows[Pair[KL, KR], F, U](e, results, id, o)
 }
 
-// pairMatcher is the operator of a JoinOn that has the rows of both tables.
-type pairMatcher[KL, KR, F comparable, L, R, U any] struct {
+// pairJoiner is the operator of a JoinOn that has the rows of both tables.
+type pairJoiner[KL, KR, F comparable, L, R, U any] struct {
 	lefts  *joinSide[KL, KR, F, L, R, reference[Pair[KL, KR], F, U]]
 	rights *joinSide[KR, KL, F, R, L, reference[Pair[KL, KR], F, U]]
 }
 
-func newPairMatcher[KL, KR, F comparable, L, R, U any](e *Env, s *Setup, f func(L, R) U) *pairMatcher[KL, KR, F, L, R, U] {
+func newPairJoiner[KL, KR, F comparable, L, R, U any](e *Env, s *Setup, f func(L, R) U) *pairJoiner[KL, KR, F, L, R, U] {
 	type result = reference[Pair[KL, KR], F, U]
 	join := func(left reference[KL, F, L], right reference[KR, F, R]) result {
 		r := result{Key: Pair[KL, KR]{Left: left.Key, Right: right.Key}, Foreign: left.Foreign, Removed: left.Removed || right.Removed}
@@ -67,7 +67,7 @@ func newPairMatcher[KL, KR, F comparable, L, R, U any](e *Env, s *Setup, f func(
 	}
 	backlog, joinKeys := joining.NewBacklog(s), keyCodec[F](e)
 	lefts, rights := s.Map[KL, joinedRow[L]]("left"), s.Map[KR, joinedRow[R]]("right")
-	return &pairMatcher[KL, KR, F, L, R, U]{
+	return &pairJoiner[KL, KR, F, L, R, U]{
 		lefts: &joinSide[KL, KR, F, L, R, result]{
 			backlog: backlog, joinKeys: joinKeys, keys: keyCodec[KL](e), rows: lefts, partners: rights, join: join,
 		},
@@ -79,19 +79,19 @@ func newPairMatcher[KL, KR, F comparable, L, R, U any](e *Env, s *Setup, f func(
 }
 
 // ProcessLeft implements CoProcessor.
-func (m *pairMatcher[KL, KR, F, L, R, U]) ProcessLeft(_ *Ctx[F], left reference[KL, F, L], out *Collector[reference[Pair[KL, KR], F, U]]) error {
+func (m *pairJoiner[KL, KR, F, L, R, U]) ProcessLeft(_ *Ctx[F], left reference[KL, F, L], out *Collector[reference[Pair[KL, KR], F, U]]) error {
 	m.lefts.change(left, out)
 	return nil
 }
 
 // ProcessRight implements CoProcessor.
-func (m *pairMatcher[KL, KR, F, L, R, U]) ProcessRight(_ *Ctx[F], right reference[KR, F, R], out *Collector[reference[Pair[KL, KR], F, U]]) error {
+func (m *pairJoiner[KL, KR, F, L, R, U]) ProcessRight(_ *Ctx[F], right reference[KR, F, R], out *Collector[reference[Pair[KL, KR], F, U]]) error {
 	m.rights.change(right, out)
 	return nil
 }
 
-// link implements linking.
-func (m *pairMatcher[KL, KR, F, L, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[Pair[KL, KR], F, U]]) {
+// link implements linkExtender.
+func (m *pairJoiner[KL, KR, F, L, R, U]) link(l *task.Linker, cursor *operator.KeyCursor[F], out *Collector[reference[Pair[KL, KR], F, U]]) {
 	linkBacklog(l, m.lefts.backlog, m.lefts.joinKeys, cursor, func(on F, row joining.Row, step *joining.Step) (bool, error) {
 		if row.Right {
 			return m.rights.resume(on, row, step, out)
@@ -100,8 +100,8 @@ func (m *pairMatcher[KL, KR, F, L, R, U]) link(l *task.Linker, cursor *operator.
 	})
 }
 
-// joinedRow is a row in a pairMatcher. A removed row stays until its removal has reached all its partners.
-// A partner that is removed meanwhile still finds the row, and so removes their result.
+// joinedRow is a row in a pairJoiner. A removed row stays until its removal has reached all its
+// partners. A partner that is removed meanwhile still finds the row, and so removes their result.
 type joinedRow[V any] struct {
 	Row     V
 	Removed bool

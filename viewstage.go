@@ -60,7 +60,7 @@ func declareMatch[K comparable, L, R, B any](e *Env, id identity, o options, lef
 
 // linkStage is linkHooks for a stage.
 func linkStage[K comparable, B any](l *task.Linker, p any, cursor *operator.KeyCursor[K], out *Collector[B]) {
-	if own, ok := p.(linking[K, B]); ok {
+	if own, ok := p.(linkExtender[K, B]); ok {
 		own.link(l, cursor, out)
 	}
 	l.Lifecycle(p)

@@ -9,10 +9,10 @@ import (
 	"github.com/weirstream/weir/taskmanager/task"
 )
 
-// This file connects the matchers of both joins of tables with their joining.Backlog.
+// This file connects the joiners of both joins of tables with their joining.Backlog.
 
-// linkBacklog lets a matcher join its rows in steps. F is the type of the join key. resume does the next
-// step for a row of the backlog, and reports whether that was the last. on is the current key.
+// linkBacklog lets a joiner join its rows in steps. F is the type of the join key. resume does the
+// next step for a row of the backlog, and reports whether that was the last. on is the current key.
 func linkBacklog[F comparable](l *task.Linker, backlog *joining.Backlog, keys codec.Key[F], cursor *operator.KeyCursor[F],
 	resume func(on F, row joining.Row, step *joining.Step) (done bool, err error),
 ) {

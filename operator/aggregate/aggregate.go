@@ -1,8 +1,9 @@
 // Package aggregate computes the sums, counts, minima and maxima of weir.Table.GroupBy in keyed state.
 //
-// A struct is both the result of a group and the term that each row contributes to it. Its tags name
-// the aggregates. A term that is removed leaves no trace, so a result depends only on the terms that
-// are left. The package has no goroutine, and uses reflection only to bind the fields.
+// A struct is both the result of a group and the contribution of each row to it. Its tags name the
+// aggregates. A contribution that is removed leaves no trace, so a result depends only on the
+// contributions that are left. The package has no goroutine, and uses reflection only to bind the
+// fields.
 //
 // Read aggregate.go first, then field.go, sum.go and tree.go.
 //
@@ -83,8 +84,8 @@ func New(s *operator.Setup, result, removed, added any) *Aggregator {
 	return a
 }
 
-// Update removes a term from the result, adds one, or does both. The group then has that many rows.
-// The first result of a key must be the zero value.
+// Update removes a contribution from the result, adds one, or does both. The group then has that
+// many rows. The first result of a key must be the zero value.
 func (a *Aggregator) Update(removes, adds bool, rows int64) error {
 	for i := range a.columns {
 		c := &a.columns[i]
@@ -109,7 +110,7 @@ func (a *Aggregator) Update(removes, adds bool, rows int64) error {
 	return nil
 }
 
-// Clear removes the state of the current key. Removing all its terms does that too.
+// Clear removes the state of the current key. Removing all its contributions does that too.
 func (a *Aggregator) Clear() {
 	a.tallies.Clear()
 	a.nodes.Clear()
