@@ -21,14 +21,14 @@ type StoredChannel struct {
 	// All: every record in the source belongs to this subtask, so a new checkpoint can copy them without
 	// decoding.
 	All bool
-	// Screen, if not nil, sees each piece before it is delivered or copied to a new checkpoint.
-	Screen Screen
+	// SkipFilter, if not nil, sees each piece before it is delivered or copied to a new checkpoint.
+	SkipFilter SkipFilter
 }
 
-// Screen returns p without the records that the job skips, or nil if none is left. traces, unless it
-// is nil, has the trace of each remaining record. p is in the stored schema, and first is the number
-// of its first record in the source. A Screen is called from any goroutine.
-type Screen func(p Piece, first int64) (kept Piece, traces []string, err error)
+// SkipFilter returns p without the records that the job skips, or nil if none is left. traces,
+// unless it is nil, has the trace of each remaining record. p is in the stored schema, and first is
+// the number of its first record in the source. A SkipFilter is called from any goroutine.
+type SkipFilter func(p Piece, first int64) (kept Piece, traces []string, err error)
 
 // restored holds the records in flight that a gate delivers after a restore.
 type restored struct {
@@ -100,8 +100,8 @@ func (g *Gate) restoredBatch(i int, p Piece) (batch any, left int, err error) {
 	first := r.read[i]
 	r.read[i] += int64(p.Records())
 	var traces []string
-	if c.Screen != nil {
-		if p, traces, err = c.Screen(p, first); p == nil || err != nil {
+	if c.SkipFilter != nil {
+		if p, traces, err = c.SkipFilter(p, first); p == nil || err != nil {
 			return nil, 0, err
 		}
 	}
@@ -171,20 +171,20 @@ func (g *Gate) unreadRestored() (all []Captured) {
 		if g.restored.movers[i] != nil {
 			rest.keep = converting(e, schema, rest.keep)
 		}
-		if c.Screen != nil {
-			rest.keep = screening(c.Screen, g.restored.read[i], rest.keep)
+		if c.SkipFilter != nil {
+			rest.keep = filtering(c.SkipFilter, g.restored.read[i], rest.keep)
 		}
 		all = append(all, Captured{Input: c.Input, Size: int(left), unread: rest})
 	}
 	return all
 }
 
-// screening returns a function that screens consecutive pieces, of which the first begins with record
-// next, and passes the rest to keep unless that is nil. In the copy a skipped record would have
-// another position, so its skip would no longer apply.
-func screening(screen Screen, next int64, keep func(Piece) ([]byte, error)) func(Piece) ([]byte, error) {
+// filtering returns a function that filters consecutive pieces, of which the first begins with
+// record next, and passes the rest to keep unless that is nil. In the copy a skipped record would
+// have another position, so its skip would no longer apply.
+func filtering(filter SkipFilter, next int64, keep func(Piece) ([]byte, error)) func(Piece) ([]byte, error) {
 	return func(p Piece) ([]byte, error) {
-		kept, _, err := screen(p, next)
+		kept, _, err := filter(p, next)
 		if next += int64(p.Records()); kept == nil || err != nil || keep == nil {
 			return kept, err
 		}

@@ -25,7 +25,7 @@ const (
 	inPrepare   = "the operator was preparing a checkpoint"
 	inCommit    = "the operator was committing a checkpoint"
 	inEnd       = "the input had ended"
-	unscreened  = "its source does not tell the positions of single records"
+	noPositions = "its source does not tell the positions of single records"
 	inFlight    = "the record was in flight in the restored checkpoint"
 	combined    = "it was in flight in the restored checkpoint, and may be the aggregate of several records"
 	untracked   = "the record comes from a subtask that does not replay carefully"

@@ -56,9 +56,9 @@ func Probes(l *Linker, source string, e *connector.Enumerator, newProbe func() w
 		t.rt.Log.Warn("event time waits until all splits that were found are assigned, which needs more state: " +
 			"EventTime has NoProbing, or follows a side output, or a Process with state or optional methods")
 	}
-	screen := newScreener(t, &operator.SourceContext{UID: source})
+	filter := newSkipFilter(t, &operator.SourceContext{UID: source})
 	e.ProbeWith(func(split string) watermark.Probe {
-		if newProbe == nil || screen.Wants(split, 0, math.MaxInt64) {
+		if newProbe == nil || filter.Wants(split, 0, math.MaxInt64) {
 			return nil
 		}
 		return newProbe()

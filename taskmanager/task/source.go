@@ -24,14 +24,14 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		return fmt.Errorf("source %q is not the head of its chain", l.UID())
 	}
 	c := l.sourceContext()
-	screener := newScreener(t, c)
+	filter := newSkipFilter(t, c)
 	uses := t.usesOf(l.in.index)
 	r, can, err := connector.NewReader(s, c, uses)
 	if err != nil {
 		return fmt.Errorf("make reader: %w", err)
 	}
-	h := &typedBatch[T]{t: t, r: r, screener: screener, buffer: make([]T, 0, stream.MaxBatch)}
-	head := &readerHead{t: t, r: r, can: can, batch: h, screener: screener, load: loadOf(uses, can.Loaded)}
+	h := &typedBatch[T]{t: t, r: r, skipFilter: filter, buffer: make([]T, 0, stream.MaxBatch)}
+	head := &readerHead{t: t, r: r, can: can, batch: h, skipFilter: filter, load: loadOf(uses, can.Loaded)}
 	if err := head.link(l); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func FromReader[T any](l *Linker, s operator.Source[T]) error {
 		}
 	})
 	if t.careful != nil {
-		t.careful.relink = append(t.careful.relink, screener.install)
+		t.careful.relink = append(t.careful.relink, filter.install)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ type readerHead struct {
 	load   sourcecore.Load
 	splits *operator.OperatorList[[]byte]
 
-	screener *screener
+	skipFilter *skipFilter
 
 	batch readerBatch
 	needs int // the least size of the next batch; see noteNeed
@@ -80,7 +80,7 @@ func (h *readerHead) link(l *Linker) error {
 	}
 	h.splits = l.Setup(operator.KeyInfo{}).Splits()
 	t.fullBatches = can.Batches != connector.BatchesSmall
-	h.screener.polled = h.batch.size
+	h.skipFilter.polled = h.batch.size
 	t.head = h
 	t.shell = h
 	l.in.register(connector.Hooks{Preparer: can.Preparer, Committer: can.Committer})
@@ -151,7 +151,7 @@ func (h *readerHead) poll(size int) (bool, time.Duration, error) {
 			return false, 0, nil
 		}
 		size = 1
-		h.screener.beginPoll()
+		h.skipFilter.beginPoll()
 	}
 	t.doing(0, inPoll)
 	p, err := h.batch.poll(size)
@@ -162,7 +162,7 @@ func (h *readerHead) poll(size int) (bool, time.Duration, error) {
 		return false, 0, fmt.Errorf("read: %w", unreadable(err))
 	}
 	if t.careful != nil {
-		h.screener.assign()
+		h.skipFilter.assign()
 	}
 	n := h.batch.size()
 	if n > 0 && h.can.Repeatable != nil && !h.can.Repeatable() {
@@ -239,11 +239,11 @@ type readerBatch interface {
 
 // typedBatch implements readerBatch.
 type typedBatch[T any] struct {
-	t        *Task
-	r        operator.Reader[T]
-	out      *operator.Collector[T]
-	all      exchange.AllReceiver[T] // the receiver of out, if it is one
-	screener *screener
+	t          *Task
+	r          operator.Reader[T]
+	out        *operator.Collector[T]
+	all        exchange.AllReceiver[T] // the receiver of out, if it is one
+	skipFilter *skipFilter
 
 	b      stream.Batch[T]
 	buffer []T // of b.Values, whose capacity is the size of the batch
@@ -303,7 +303,7 @@ func (h *typedBatch[T]) pushCarefully(timed, all bool) {
 			t.rt.Time = h.b.Times[h.at]
 		}
 		v := h.b.Values[h.at]
-		t.careful.begin(v, h.screener.traces[h.at])
+		t.careful.begin(v, h.skipFilter.traces[h.at])
 		h.at++
 		h.out.Emit(v)
 	}

@@ -264,11 +264,11 @@ func TestRecordIsNamed(t *testing.T) {
 
 // A failure that one source record has not caused alone gets a reason, and no source.
 func TestRecordIsNotNamed(t *testing.T) {
-	const unscreened = `KIND_PANIC in f, key "", value "43": its source does not tell the positions of single records`
+	const noPositions = `KIND_PANIC in f, key "", value "43": its source does not tell the positions of single records`
 	first := func(a, _ int) int { return a }
 	for _, c := range []failureCase{
-		{name: "blind reader", source: numbers{style: "blind"}, build: mapPanics, want: unscreened},
-		{name: "bulk reader", source: numbers{style: "bulk"}, build: mapPanics, want: unscreened},
+		{name: "blind reader", source: numbers{style: "blind"}, build: mapPanics, want: noPositions},
+		{name: "bulk reader", source: numbers{style: "bulk"}, build: mapPanics, want: noPositions},
 		{name: "timer", build: func(in ints) ints {
 			return mapPanics(timed(in).Window(window.Tumbling(10*time.Millisecond)).Reduce("w", first))
 		}, want: `KIND_PANIC in f, key "3", value "": a timer or a window was firing`},

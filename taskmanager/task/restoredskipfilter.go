@@ -22,9 +22,9 @@ import (
 // Such a position holds for one checkpoint only. That is enough, because no barrier overtakes
 // between the naming of a record and its skip, and after the skip no checkpoint copies the record.
 
-// restoredScreen is the screener of one restored channel. It is immutable, because checkpoints use
-// it in the background.
-type restoredScreen struct {
+// restoredSkipFilter is the skip filter of one restored channel. It is immutable, because
+// checkpoints use it in the background.
+type restoredSkipFilter struct {
 	t        *Task
 	from, to string // uids
 	name     string
@@ -35,10 +35,10 @@ type restoredScreen struct {
 	combined bool     // a record may be the aggregate of many, so none is named
 }
 
-// screenOf returns the StoredChannel.Screen for c, which belongs to an input of the vertex.
-func (t *Task) screenOf(c *weirpb.RestoredChannel, input int) exchange.Screen {
+// skipFilterOf returns the StoredChannel.SkipFilter for c, which belongs to an input of the vertex.
+func (t *Task) skipFilterOf(c *weirpb.RestoredChannel, input int) exchange.SkipFilter {
 	producer := t.o.Graph.Edges[t.vertex.Inputs[input]].FromOperator
-	s := &restoredScreen{
+	s := &restoredSkipFilter{
 		t: t, from: c.State.FromUid, to: t.UID(), name: c.Name, schema: c.State.RecordSchema,
 		careful: t.careful != nil, combined: t.o.Program.Operators[producer].Combines,
 	}
@@ -56,11 +56,11 @@ func (t *Task) screenOf(c *weirpb.RestoredChannel, input int) exchange.Screen {
 	if c.Name == "" || !s.careful && len(s.skips) == 0 {
 		return nil
 	}
-	return s.screen
+	return s.filter
 }
 
-// screen implements exchange.Screen.
-func (s *restoredScreen) screen(p exchange.Piece, first int64) (_ exchange.Piece, traces []string, _ error) {
+// filter implements exchange.SkipFilter.
+func (s *restoredSkipFilter) filter(p exchange.Piece, first int64) (_ exchange.Piece, traces []string, _ error) {
 	if s.combined {
 		return p, slices.Repeat([]string{combined}, p.Records()), nil
 	}
@@ -98,7 +98,7 @@ func (s *restoredScreen) screen(p exchange.Piece, first int64) (_ exchange.Piece
 }
 
 // followsAt returns the ids of the records on trial that precede the record at offset.
-func (s *restoredScreen) followsAt(offset int64) []string {
+func (s *restoredSkipFilter) followsAt(offset int64) []string {
 	ids := slices.Clone(s.follows)
 	for _, r := range s.skips {
 		if id := poison.ID(r); r.Offset < offset && s.t.o.Replay.OnTrial[id] != "" {
@@ -125,7 +125,7 @@ func (c *careful) traceOfNext(b *openBatch, trace string) string {
 }
 
 // skip reports whether the job skips the record, and stores it if so.
-func (s *restoredScreen) skip(at operator.Position, content []byte) (bool, error) {
+func (s *restoredSkipFilter) skip(at operator.Position, content []byte) (bool, error) {
 	for _, want := range s.skips {
 		if want.Offset == at.Offset && want.Digest == poison.Digest(content) {
 			return true, s.t.keepSkipped(want, at, content)

@@ -16,8 +16,8 @@ func (skipsSecond) Wants(split string, first, last int64) bool {
 }
 func (skipsSecond) Skip(at operator.Position, _ []byte) bool { return at.String() == "slice, index 1" }
 
-// TestSliceScreen reads a slice with a restore after each record, and skips one.
-func TestSliceScreen(t *testing.T) {
+// TestSliceSkips reads a slice with a restore after each record, and skips one.
+func TestSliceSkips(t *testing.T) {
 	source := sliceSource[string]{[]string{"a", "b", "c"}, new(codec.Types)}
 	c := &operator.SourceContext{Runtime: &operator.Runtime{}}
 	c.Screen = skipsSecond{}

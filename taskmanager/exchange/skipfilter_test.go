@@ -9,10 +9,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// TestScreenOfRestored checks that records which a Screen drops are neither delivered nor copied to the
-// next checkpoint, and that the others keep their times and traces. Each record is its own number,
-// and a subtask owns every other one.
-func TestScreenOfRestored(t *testing.T) {
+// TestSkipFilterOfRestored checks that records which a SkipFilter drops are neither delivered nor
+// copied to the next checkpoint, and that the others keep their times and traces. Each record is
+// its own number, and a subtask owns every other one.
+func TestSkipFilterOfRestored(t *testing.T) {
 	p := alone(1, 2)
 	bubble(t, graphOf(1, 2, hashed), p, 0, func(t *testing.T, s map[string]*site) {
 		e := &Edge[int]{Codec: codecOf[int](t), Hash: func(v int) uint64 { return uint64(v) << 63 }, HasTimes: true}
@@ -27,7 +27,7 @@ func TestScreenOfRestored(t *testing.T) {
 		}
 		dropped := []int{1, 4, 5, 6, 7, 13, 16, 17, 18, 19}
 		channel := stored(pieces, nil, stream.RangeOf(1, 2))
-		channel.Screen = func(p Piece, first int64) (_ Piece, traces []string, _ error) {
+		channel.SkipFilter = func(p Piece, first int64) (_ Piece, traces []string, _ error) {
 			records, err := p.Split(func(src []byte) (int, error) { _, n, err := e.Codec.Decode(src); return n, err })
 			for i := range records {
 				if number := int(first) + i; slices.Contains(dropped, number) {

@@ -12,9 +12,9 @@ import (
 	"github.com/weirstream/weir/statebackend/objstore"
 )
 
-// screener implements operator.Screen. It drops the records that the job skips, and in a
+// skipFilter implements operator.Screen. It drops the records that the job skips, and in a
 // careful replay it finds the trace of each record of a poll.
-type screener struct {
+type skipFilter struct {
 	t      *Task
 	source *operator.SourceContext
 	skips  map[string][]*metapb.SourceRecord // by split, sorted by offset
@@ -28,8 +28,8 @@ type screener struct {
 	unused bool     // an earlier call of Skip has led to no record
 }
 
-func newScreener(t *Task, source *operator.SourceContext) *screener {
-	s := &screener{t: t, source: source, skips: map[string][]*metapb.SourceRecord{}}
+func newSkipFilter(t *Task, source *operator.SourceContext) *skipFilter {
+	s := &skipFilter{t: t, source: source, skips: map[string][]*metapb.SourceRecord{}}
 	for _, r := range t.o.Replay.GetSkips() {
 		if r.Source == source.UID && r.InFlightTo == "" {
 			split := t.o.Redact(r.Split) // an older program has named it with its secrets
@@ -44,7 +44,7 @@ func newScreener(t *Task, source *operator.SourceContext) *screener {
 }
 
 // install sets SourceContext.Screen for the present mode.
-func (s *screener) install() {
+func (s *skipFilter) install() {
 	s.source.Screen = nil
 	if s.t.careful != nil || len(s.skips) > 0 {
 		s.source.Screen = s
@@ -52,7 +52,7 @@ func (s *screener) install() {
 }
 
 // from returns the skips in a split from an offset on.
-func (s *screener) from(split string, offset int64) []*metapb.SourceRecord {
+func (s *skipFilter) from(split string, offset int64) []*metapb.SourceRecord {
 	if split != s.split {
 		s.split, s.shown = split, poison.Text(s.t.o.Redact(split))
 	}
@@ -64,7 +64,7 @@ func (s *screener) from(split string, offset int64) []*metapb.SourceRecord {
 }
 
 // Wants implements operator.Screen.
-func (s *screener) Wants(split string, first, last int64) bool {
+func (s *skipFilter) Wants(split string, first, last int64) bool {
 	skips := s.from(split, first)
 	return s.t.careful != nil || len(skips) > 0 && skips[0].Offset <= last
 }
@@ -89,7 +89,7 @@ func (t *Task) shownRecord(uid string, at operator.Position, raw []byte) *metapb
 
 // skip reports whether the job skips the record, and stores it if so. If that fails, so does the
 // attempt, before a snapshot can have the position behind the record.
-func (s *screener) skip(at operator.Position, raw []byte) bool {
+func (s *skipFilter) skip(at operator.Position, raw []byte) bool {
 	changed := false
 	for _, want := range s.from(at.Split, at.Offset) {
 		if want.Offset != at.Offset {
@@ -142,15 +142,15 @@ func (t *Task) storeSkipped(r *metapb.SourceRecord) error {
 }
 
 // beginPoll is called before each poll of a careful replay.
-func (s *screener) beginPoll() { s.traces, s.trace, s.unused = s.traces[:0], unscreened, false }
+func (s *skipFilter) beginPoll() { s.traces, s.trace, s.unused = s.traces[:0], noPositions, false }
 
 // Skip implements operator.Screen.
-func (s *screener) Skip(at operator.Position, raw []byte) bool {
+func (s *skipFilter) Skip(at operator.Position, raw []byte) bool {
 	if s.t.careful == nil {
 		return s.skip(at, raw)
 	}
 	s.assign()
-	if s.trace = unscreened; s.skip(at, raw) {
+	if s.trace = noPositions; s.skip(at, raw) {
 		return true
 	}
 	r := s.t.shownRecord(s.source.UID, at, raw)
@@ -165,11 +165,11 @@ func (s *screener) Skip(at operator.Position, raw []byte) bool {
 
 // assign gives the present trace to the records that the reader has appended since the last call. A
 // source record may lead to any number of them. But if several follow one that has led to none, the
-// reader may have screened all before it has decoded the first.
-func (s *screener) assign() {
+// reader may have called Skip for all records before it has decoded the first.
+func (s *skipFilter) assign() {
 	n, trace := s.polled(), s.trace
 	if s.unused && n > len(s.traces)+1 {
-		trace = unscreened
+		trace = noPositions
 	}
 	s.unused = s.unused || n == len(s.traces) && poison.Traced(trace)
 	for len(s.traces) < n {
