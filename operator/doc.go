@@ -19,7 +19,7 @@ package operator
 // step uses untyped values.
 //
 // The goroutine of a subtask is the mailbox loop of taskmanager/task. Runtime.Attention may be
-// raised from any goroutine. stray.go detects records from other goroutines.
+// raised from any goroutine. foreignemission.go detects records from other goroutines.
 //
 // The package never uses the network, files or the JobManager.
 //

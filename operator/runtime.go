@@ -131,10 +131,10 @@ type Runtime struct {
 	// goroutines. If it is set before the operators are linked, each emission and key is checked.
 	Enters func() bool
 
-	err      error
-	failedBy int32
-	owner    atomic.Uint64 // goroutine.ID of the loop's goroutine; 0: Strays checks nothing
-	stray    atomic.Pointer[stray]
+	err             error
+	failedBy        int32
+	owner           atomic.Uint64 // goroutine.ID of the loop's goroutine; 0: Strays checks nothing
+	foreignEmission atomic.Pointer[foreignEmission]
 	// emissions counts the emissions of the attempt; see emit_checked.go.
 	//lint:ignore U1000 it is used in test builds only
 	emissions atomic.Uint64
@@ -166,7 +166,7 @@ func (r *Runtime) Fail(err error) {
 // Err returns the first error given to Fail, or the error of an emission from another
 // goroutine, and the operator that caused it.
 func (r *Runtime) Err() (op int32, err error) {
-	if s := r.stray.Load(); s != nil && r.err == nil {
+	if s := r.foreignEmission.Load(); s != nil && r.err == nil {
 		return s.op, s.err
 	}
 	return r.failedBy, r.err

@@ -32,10 +32,10 @@ type engine struct {
 	step    task.StepOptions
 	onSide  func(*operator.Runtime, operator.Side) // gets the side outputs that no operator consumes
 
-	now      time.Time
-	cuts     stream.CheckpointID
-	attempts uint32                           // number of the last start
-	stray    atomic.Pointer[operator.Runtime] // of a subtask that may have emitted from another goroutine
+	now            time.Time
+	cuts           stream.CheckpointID
+	attempts       uint32                           // number of the last start
+	foreignEmitter atomic.Pointer[operator.Runtime] // of a subtask that may have emitted from another goroutine
 
 	// These fields are set by deploy.
 	parallelism int
@@ -270,19 +270,19 @@ func (e *engine) close() (errs []error) {
 	return errs
 }
 
-// watchStrays makes strayed report an emission from another goroutine even if the subtask has no
-// further turn, because it is replaced or the test ends.
-func (e *engine) watchStrays(rt *operator.Runtime) {
+// watchForeignEmissions makes takeForeignEmission report an emission from another goroutine even if
+// the subtask has no further turn, because it is replaced or the test ends.
+func (e *engine) watchForeignEmissions(rt *operator.Runtime) {
 	wake := rt.Wake
 	rt.Wake = func() {
-		e.stray.Store(rt)
+		e.foreignEmitter.Store(rt)
 		wake()
 	}
 }
 
-// strayed returns the error of such an emission, once.
-func (e *engine) strayed() (err error) {
-	if rt := e.stray.Swap(nil); rt != nil {
+// takeForeignEmission returns the error of such an emission, once.
+func (e *engine) takeForeignEmission() (err error) {
+	if rt := e.foreignEmitter.Swap(nil); rt != nil {
 		_, err = rt.Err()
 	}
 	return err
@@ -294,8 +294,8 @@ func (e *engine) check(err error) {
 	if err == nil {
 		return
 	}
-	e.stray.Store(nil) // the first error is enough
-	if e.step.Fed {    // tests of one operator may catch its errors with a TB that overrides only Fatalf
+	e.foreignEmitter.Store(nil) // the first error is enough
+	if e.step.Fed {             // tests of one operator may catch its errors with a TB that overrides only Fatalf
 		e.t.Fatalf("%v", err)
 	}
 	e.t.Fatal(err)

@@ -52,7 +52,7 @@ func (h *Harness[T, B]) begin(d driver[T], e *engine) *Harness[T, B] {
 	h.driver, h.engine, e.onSide = d, e, h.collectSide
 	h.t.Cleanup(func() {
 		d.close()
-		if err := e.strayed(); err != nil {
+		if err := e.takeForeignEmission(); err != nil {
 			h.t.Error(err)
 		}
 	})

@@ -79,7 +79,7 @@ func (o *single[T, B]) begin() *Harness[T, B] {
 // link creates the operator of a subtask.
 func (o *single[T, B]) link(l *task.Linker) error {
 	rt := l.Runtime()
-	o.watchStrays(rt)
+	o.watchForeignEmissions(rt)
 	in := &instance[T, B]{setup: l.Setup(o.info), out: operator.NewCollector[B](rt, 0, collect[T, B]{o.h, rt})}
 	if err := o.build(in); err != nil {
 		return err

@@ -70,7 +70,7 @@ func newHarness[T, B any](t testing.TB, opts []HarnessOption) *Harness[T, B] {
 // stepped is called between two steps and carries out the options.
 func (h *Harness[T, B]) stepped() {
 	h.t.Helper()
-	if err := h.engine.strayed(); err != nil {
+	if err := h.engine.takeForeignEmission(); err != nil {
 		h.t.Fatal(err)
 	}
 	if h.options.slot {

@@ -64,7 +64,7 @@ func (l *schemaList) Restore(listed []*metapb.Schema, states []evolvingState) ([
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(states[a].ID, states[b].ID) })
 	for _, i := range order {
 		var err error
-		if readers[i], err = l.admit(states[i]); err != nil {
+		if readers[i], err = l.register(states[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -109,9 +109,9 @@ func (l *schemaList) add(s *metapb.Schema) error {
 	return nil
 }
 
-// admit makes the converters from the listed schemas of t to the program's, and adds that one if
+// register makes the converters from the listed schemas of t to the program's, and adds that one if
 // it is not the current one.
-func (l *schemaList) admit(t evolvingState) (valueReader, error) {
+func (l *schemaList) register(t evolvingState) (valueReader, error) {
 	now := schemaOf(t.Descriptor)
 	h, err := statebackend.HistoryOf(l.schemas, now.StateId, now.Schema)
 	if err != nil {

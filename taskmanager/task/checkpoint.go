@@ -206,7 +206,7 @@ func (t *Task) written(c Command) error {
 	sub := s.ack.Operators[0].Subtasks[0]
 	sub.Runs, sub.Schemas = c.result.Runs, c.result.Schemas
 	if len(sub.Runs) == 0 && isEnumerator(t.chain[0].plan) {
-		sub.Schemas = nil // an unused archive must not keep a program without one from starting
+		sub.Schemas = nil // unused keyed state must not keep a program without it from starting
 	}
 	s.ack.NewBytes += uint64(c.result.NewBytes)
 	s.ack.Unverified, s.ack.Unrepaired = c.result.Unverified, c.result.Unrepaired

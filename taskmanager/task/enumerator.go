@@ -34,7 +34,7 @@ func FromEnumerator[T any](l *Linker, s operator.Source[T], splitsMixed bool) (*
 		return nil, operator.Fatal(fmt.Errorf("NewEnumerator of source %q returned nil, unlike when the job was planned; it must always return nil or never", c.UID))
 	}
 	t.warnOfConnector("source", c.UID, e.Warnings)
-	l.linkArchive(e)
+	l.linkEnumeratorState(e)
 	h := &enumeratorHead{
 		t: t, e: e, out: Out[operator.Assignment](l), splits: l.Setup(operator.KeyInfo{}).Splits(),
 		readers: t.o.Graph.Vertices[edge.To].Parallelism, load: loadOf(uses, e.Loaded),

@@ -96,8 +96,8 @@ type BackendConfig struct {
 	OnDamage func(error)
 	// Wake makes the loop call Advance. Any goroutine may call it.
 	Wake func()
-	// Archive is set for the state of an enumerator; see connector.Archive.
-	Archive bool
+	// Enumerator is set for the state of an enumerator; see connector.Archive.
+	Enumerator bool
 }
 
 // Reporter sends the messages of a subtask to the JobManager. The loop calls its methods, so they must not block.

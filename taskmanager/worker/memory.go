@@ -149,9 +149,9 @@ func (b *backends) standbyBudget(n int) int64 {
 	return b.budgetOf(n)
 }
 
-// archiveBudget returns the memory for the table of an enumerator; 0: no limit. Its entries are seldom
-// read and most enumerators have none, so it takes no share of the pool from the operators.
-func (b *backends) archiveBudget() int64 {
+// enumeratorBudget returns the memory for the table of an enumerator; 0: no limit. Its entries are
+// seldom read and most enumerators have none, so it takes no share of the pool from the operators.
+func (b *backends) enumeratorBudget() int64 {
 	if b.kind == "heap" {
 		return 0
 	}
@@ -231,7 +231,7 @@ func (b *backends) factory(
 	store objstore.Store, attempt job.Attempt, worker uint64, all *tables, inline int64,
 ) func(task.BackendConfig) (task.Backend, error) {
 	packer := backend.NewPacker(store, attempt.String(), worker)
-	archiveBudget := b.archiveBudget()
+	enumeratorBudget := b.enumeratorBudget()
 	return func(c task.BackendConfig) (task.Backend, error) {
 		store := store
 		dir := filepath.Join(b.folder(attempt), fmt.Sprintf("v%d-%d", int(c.Subtask.Vertex), c.Subtask.Index))
@@ -250,8 +250,8 @@ func (b *backends) factory(
 		if _, ok := store.(*inlineOnly); ok {
 			list.MemoryLimit, list.Packer = inline, nil
 		}
-		if c.Archive {
-			c.Table.Budget = archiveBudget
+		if c.Enumerator {
+			c.Table.Budget = enumeratorBudget
 		} else {
 			c.Table.Pool = &b.pool
 		}

@@ -116,8 +116,8 @@ type warnings struct {
 	last  int64 // Warning.time_ns
 }
 
-// admit reports whether m is within the limit, and gives it a time of its own.
-func (w *warnings) admit(m *weirpb.Warning) bool {
+// allow reports whether m is within the limit, and gives it a time of its own.
+func (w *warnings) allow(m *weirpb.Warning) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.last = max(w.last+1, m.TimeNs)
@@ -127,7 +127,7 @@ func (w *warnings) admit(m *weirpb.Warning) bool {
 
 // Warning sends m on the stream of the attempt's states, so that it arrives before the attempt's end.
 func (r subtaskReporter) Warning(m *weirpb.Warning) {
-	if m.Text = shown(m.Text); !r.w.warnings.admit(m) {
+	if m.Text = shown(m.Text); !r.w.warnings.allow(m) {
 		return
 	}
 	show := r.program.OnWarning

@@ -17,8 +17,8 @@ var ErrGoroutine = errors.New("an operator may only emit during its callbacks an
 // NoOperator is the value of Runtime.Operator while no operator's code is running.
 const NoOperator int32 = -1
 
-// stray is an emission from another goroutine, with the error that it causes.
-type stray struct {
+// foreignEmission is an emission from another goroutine, with the error that it causes.
+type foreignEmission struct {
 	op  int32
 	err error
 }
@@ -53,7 +53,7 @@ func (r *Runtime) Strays(op int32) bool {
 	if !r.Foreign() {
 		return false
 	}
-	r.strayed(op, emitter())
+	r.failForeignEmission(op, emitter())
 	return true
 }
 
@@ -82,13 +82,13 @@ func (r *Runtime) Strayed() bool {
 	if r.Operator == NoOperator {
 		return false
 	}
-	r.strayed(r.Operator, "")
+	r.failForeignEmission(r.Operator, "")
 	return true
 }
 
-func (r *Runtime) strayed(op int32, where string) {
+func (r *Runtime) failForeignEmission(op int32, where string) {
 	err := fmt.Errorf("a record is emitted from another goroutine than the subtask's%s: %w", where, ErrGoroutine)
-	if !r.stray.CompareAndSwap(nil, &stray{op, Fatal(err)}) {
+	if !r.foreignEmission.CompareAndSwap(nil, &foreignEmission{op, Fatal(err)}) {
 		return
 	}
 	r.Attention.Store(true)
