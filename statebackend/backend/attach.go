@@ -20,7 +20,7 @@ import (
 // list's folder, and so are copies in the cache, which are verified in the background. Others are checked (size and
 // digest of the tail), and read in their store until they have been copied in the background, whichever job has
 // written them. Files in packs, which are small, are copied immediately. Runs of the backend heap are rewritten as
-// SSTables, unless a standby has done that.
+// SSTables, unless a preloader has done that.
 //
 // The caller holds mu, so that the list does not change meanwhile.
 func (l *List) attachRestored(ctx context.Context) (err error) {

@@ -20,8 +20,8 @@ type Options struct {
 	// LoadLimit is the size of runs, in bytes, up to which Restore loads them into memory although
 	// there is a cold tier; 0: 8 MiB.
 	LoadLimit int64
-	// Standby has preloaded state for Restore, which closes it; nil: none.
-	Standby *Standby
+	// Preloader has preloaded state for Restore, which closes it; nil: none.
+	Preloader *Preloader
 }
 
 // Backend is the keyed state of one subtask.
@@ -31,7 +31,7 @@ type Backend struct {
 	cuts      *Cuts
 	cold      *Cold // nil: none
 	loadLimit int64
-	standby   *Standby // until Restore; nil: none
+	preloader *Preloader // until Restore; nil: none
 
 	hand int // next bundle to evict
 	// freedNothing is the number of bundles in a row whose eviction freed nothing. After two rounds of
@@ -50,7 +50,7 @@ func New(o Options) (*Backend, error) {
 	if err != nil {
 		return nil, fmt.Errorf("state backend: %w", err)
 	}
-	b := &Backend{list: list, loadLimit: o.LoadLimit, standby: o.Standby}
+	b := &Backend{list: list, loadLimit: o.LoadLimit, preloader: o.Preloader}
 	if o.Cold {
 		b.cold = list.Cold()
 		o.Table.Cold, o.Table.CreateTemp = b.cold, list.createTemp
@@ -74,16 +74,16 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 		return err
 	}
 	loaded := false
-	if s := b.standby; s != nil {
-		b.list.standby = s
-		defer b.releaseStandby()
+	if s := b.preloader; s != nil {
+		b.list.preloader = s
+		defer b.releasePreloader()
 		var err error
 		if loaded, err = s.handOver(ctx, b, schemasOf(from)); err != nil {
 			return err
 		}
 	}
 	switch {
-	case !b.loadsUpFront(b.list.Bytes()): // also if all entries are loaded: the standby's files are taken over now
+	case !b.loadsUpFront(b.list.Bytes()): // also if all entries are loaded: the preloader's files are taken over now
 		b.list.markUnverified()
 		if err := b.cold.Open(ctx); err != nil {
 			return err
@@ -108,10 +108,10 @@ func (b *Backend) Restore(ctx context.Context, from []statebackend.Restored) err
 	return nil
 }
 
-// releaseStandby closes the standby in the background: removing files takes time.
-func (b *Backend) releaseStandby() {
-	s := b.standby
-	b.standby, b.list.standby = nil, nil
+// releasePreloader closes the preloader in the background: removing files takes time.
+func (b *Backend) releasePreloader() {
+	s := b.preloader
+	b.preloader, b.list.preloader = nil, nil
 	b.list.background.Go(func() {
 		if err := s.Close(); err != nil {
 			s.o.Log.Warn("preloaded files stay until the worker ends", "cause", err)

@@ -13,19 +13,19 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale or
-// an upgrade does not download them. It also has the files that standbys have preloaded, and it limits
-// the worker's downloads and verifications. Any goroutine may use it.
+// Cache keeps the files of a worker's checkpoints on the local disk, so that a restart, a rescale
+// or an upgrade does not download them. It also has the files that preloaders have preloaded, and
+// it limits the worker's downloads and verifications. Any goroutine may use it.
 //
-// Its files are hard links of those in the folders of lists and standbys, named by digest and key
+// Its files are hard links of those in the folders of lists and preloaders, named by digest and key
 // groups, so they take space only once these have dropped them. A list verifies what it takes, and so
 // no failure of the cache has a worse effect than a download.
 type Cache struct {
 	dir       string        // "": no files are kept
 	downloads chan struct{} // a token for each file that a list is copying in the background
 	pieces    chan []byte   // a buffer, or nil for one, for each request in flight
-	preloads  chan struct{} // a token for each file of several pieces that a standby is downloading
-	fewPieces chan []byte   // like pieces, for standbys beside running subtasks
+	preloads  chan struct{} // a token for each file of several pieces that a preloader is downloading
+	fewPieces chan []byte   // like pieces, for preloaders beside running subtasks
 	verifying chan struct{} // a token for the one list that is verifying files in the background
 
 	prefetches chan struct{} // a token for each request of a cold tier in flight; see prefetch.go
@@ -44,11 +44,12 @@ type cachedCopy struct {
 	groups stream.KeyGroupRange
 }
 
-// keptCopy is a copy in the cache's folder. It stays while a restore may need it, or a standby holds it.
+// keptCopy is a copy in the cache's folder. It stays while a restore may need it, or a preloader
+// has a reference to it.
 type keptCopy struct {
 	cachedCopy
 	digest string
-	holds  int
+	refs   int
 	// needed says that a restore may need it. first and last are then the checkpoints whose acks have
 	// listed its file. A restored file begins at 0.
 	needed      bool
@@ -160,47 +161,48 @@ func (c *Cache) restored(k *keptCopy) {
 	k.needed, k.first, k.last = true, 0, max(k.last, c.newest, c.completed)
 }
 
-// hold keeps x until release is called with the result, whichever checkpoints complete. The result is
-// nil if x can't be kept.
-func (c *Cache) hold(digest []byte, x cachedCopy) *keptCopy {
+// acquire keeps x until release is called with the result, whichever checkpoints complete. The
+// result is nil if x can't be kept.
+func (c *Cache) acquire(digest []byte, x cachedCopy) *keptCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.link(digest, x)
 	if k != nil {
-		k.holds++
+		k.refs++
 	}
 	return k
 }
 
-// release ends a hold. k may be nil.
+// release drops a reference that acquire has returned. k may be nil.
 func (c *Cache) release(k *keptCopy) {
 	if k == nil {
 		return
 	}
 	var unused string
 	c.mu.Lock()
-	if k.holds--; k.holds == 0 && !k.needed {
+	if k.refs--; k.refs == 0 && !k.needed {
 		unused = c.drop(k)
 	}
 	c.mu.Unlock()
 	removeDropped(unused)
 }
 
-// has reports whether k is in the cache. One that is held leaves it only if it is damaged.
+// has reports whether k is in the cache. A copy with references leaves it only if it is damaged.
 func (c *Cache) has(k *keptCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Contains(c.own[k.digest], k)
 }
 
-// KeepPreloaded makes the files that standbys hold outlast these, as the files of a restore would. It
-// precedes a restore, which may have other key groups than any standby, and the end of the worker.
+// KeepPreloaded makes the files that preloaders have acquired outlast these, as the files of a
+// restore would. It precedes a restore, which may have other key groups than any preloader, and the
+// end of the worker.
 func (c *Cache) KeepPreloaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, copies := range c.own {
 		for _, k := range copies {
-			if k.holds > 0 {
+			if k.refs > 0 {
 				c.restored(k)
 			}
 		}
@@ -299,9 +301,9 @@ func sameFile(a, b string) bool {
 }
 
 // Trim removes the files that a restore is unlikely to need: all but those of the last completed
-// checkpoint and of the next few, and those that standbys hold. completed is a checkpoint that has just
-// completed; 0: one was aborted. If the disk is nearly full, only the files of the newest ack stay,
-// which the lists have anyway, and those of standbys.
+// checkpoint and of the next few, and those that preloaders have acquired. completed is a
+// checkpoint that has just completed; 0: one was aborted. If the disk is nearly full, only the
+// files of the newest ack stay, which the lists have anyway, and those of preloaders.
 func (c *Cache) Trim(completed stream.CheckpointID, nearlyFull bool) {
 	var unused []*keptCopy
 	var paths []string
@@ -311,7 +313,7 @@ func (c *Cache) Trim(completed stream.CheckpointID, nearlyFull bool) {
 		for _, k := range copies {
 			recent := k.last >= c.completed && (k.first <= c.completed || k.last+pendingAcks > c.newest)
 			k.needed = k.needed && recent && !(nearlyFull && k.last < c.newest)
-			if !k.needed && k.holds == 0 {
+			if !k.needed && k.refs == 0 {
 				unused = append(unused, k)
 			}
 		}

@@ -28,12 +28,12 @@ type host struct {
 	cold   bool
 	budget int64
 
-	attempt  int
-	id       stream.CheckpointID
-	subtasks []*backend.Backend
-	values   []*table.Value[string]
-	standbys []*backend.Standby // the next restore of that many subtasks takes them
-	oracle   map[uint64]string
+	attempt    int
+	id         stream.CheckpointID
+	subtasks   []*backend.Backend
+	values     []*table.Value[string]
+	preloaders []*backend.Preloader // the next restore of that many subtasks takes them
+	oracle     map[uint64]string
 
 	completed []statebackend.Restored
 	saved     map[uint64]string // the oracle at completed
@@ -79,18 +79,18 @@ func (h *host) start(n int, loadLimit int64) {
 	h.attempt++
 	h.cache.KeepPreloaded()
 	h.cache.Refresh()
-	if len(h.standbys) != n {
-		h.dropStandbys()
-		h.standbys = make([]*backend.Standby, n)
+	if len(h.preloaders) != n {
+		h.dropPreloaders()
+		h.preloaders = make([]*backend.Preloader, n)
 	}
-	for i, standby := range h.standbys {
+	for i, preloader := range h.preloaders {
 		b, err := backend.New(backend.Options{
 			Table: table.Options{Range: stream.RangeOf(i, n), KeyWidth: 8, Budget: h.budget, Fail: func(err error) { h.t.Error(err) }},
 			Runs: backend.ListOptions{
 				Dir: h.t.TempDir(), Store: h.store, Cache: h.cache, Attempt: fmt.Sprint("e1.n", h.attempt), Operator: "op", Subtask: i,
 				OnDamage: func(err error) { h.t.Error(err) },
 			},
-			Cold: h.cold, LoadLimit: loadLimit, Standby: standby,
+			Cold: h.cold, LoadLimit: loadLimit, Preloader: preloader,
 		})
 		h.check(err)
 		c, _ := codec.For[string]()
@@ -99,7 +99,7 @@ func (h *host) start(n int, loadLimit int64) {
 		h.subtasks, h.values = append(h.subtasks, b), append(h.values, v)
 		h.check(b.Restore(h.t.Context(), h.completed))
 	}
-	h.standbys = nil
+	h.preloaders = nil
 }
 
 func (h *host) waitCopied() {

@@ -62,7 +62,7 @@ func (c *Cold) Open(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.attachRestored(ctx); err != nil {
-		// The files that were attached may have a standby's mapped indexes.
+		// The files that were attached may have a preloader's mapped indexes.
 		return fmt.Errorf("open the cold tier: %w", errors.Join(err, closeCold(l.mu.entries)))
 	}
 	for (l.o.Range.Size()-1)>>c.shift >= len(c.buckets) {

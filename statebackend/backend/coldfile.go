@@ -31,7 +31,7 @@ type coldFile struct {
 	local openFile // at path
 	fetch *fetch   // brings the file to path; nil: it has been there from the start
 
-	timers      atomic.Pointer[run.TimerIndex] // that a standby has read; nil: none
+	timers      atomic.Pointer[run.TimerIndex] // that a preloader has read; nil: none
 	timersKnown bool                           // Cold.NextTimerIndex has returned its index
 
 	prefetched atomic.Pointer[prefetched] // of the tier; nil: nothing was ever requested

@@ -35,7 +35,7 @@ func (l *List) copyRemote(files []restoredFile) {
 	for _, f := range slices.Backward(files) { // the newest runs are the smallest; see downloadOrder
 		f.e.pinned = true
 		c.left[f.e]++
-		f.fetch.lacks = &lacking{total: &l.remaining}
+		f.fetch.remaining = &remainingBytes{total: &l.remaining}
 		switch {
 		case f.fetch.arrived:
 			arrived = append(arrived, f)
@@ -68,7 +68,7 @@ func (c *copying) enqueue(f restoredFile) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.downloads++
-	f.fetch.lacks.set(f.fetch.size())
+	f.fetch.remaining.set(f.fetch.size())
 	c.l.downloading.Store(true)
 	c.missing <- f
 }
@@ -83,7 +83,7 @@ func (c *copying) download() {
 				c.end()
 				return
 			}
-			f.fetch.lacks.set(0)
+			f.fetch.remaining.set(0)
 			c.downloaded()
 			c.arrived(f)
 		}

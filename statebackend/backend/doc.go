@@ -84,12 +84,12 @@
 // files. If these are damaged too, the run stays in the list and is left out of merges, so that the
 // attempt runs for as long as no record needs the damaged block.
 //
-// # Standbys
+// # Preloaders
 //
-// A Standby prepares the restore of a subtask that is going to start in this worker (preload.go). From
-// successive checkpoints it brings the files of its key groups to the Cache, and reads their indexes
-// (preloadfiles.go). Restore takes what has arrived, and does not wait for the rest. Its downloads give way
-// to more urgent ones (priority.go).
+// A Preloader prepares the restore of a subtask that is going to start in this worker (preload.go).
+// From successive checkpoints it brings the files of its key groups to the Cache, and reads their
+// indexes (preloadfiles.go). Restore takes what has arrived, and does not wait for the rest. Its
+// downloads give way to more urgent ones (priority.go).
 //
 // Before the switch of a blue/green upgrade it also loads the entries, from each checkpoint by its
 // difference to the one before (delta.go). Restore applies the last difference and adopts them. Where the

@@ -23,13 +23,13 @@ import (
 //	           ▲                 │ error
 //	           └─────────────────┘
 type fetch struct {
-	l      *List
-	part   run.Part
-	path   string
-	groups stream.KeyGroupRange // of the copy that a download makes
-	store  run.Opener
-	pieces chan []byte // the buffers for its requests
-	lacks  *lacking    // nil: its progress is not counted
+	l         *List
+	part      run.Part
+	path      string
+	groups    stream.KeyGroupRange // of the copy that a download makes
+	store     run.Opener
+	pieces    chan []byte     // the buffers for its requests
+	remaining *remainingBytes // nil: its progress is not counted
 
 	keep      func(digest []byte, x cachedCopy) // tells the cache about the copy at path
 	wasCached bool                              // the fetch has begun with a copy from the cache
@@ -183,7 +183,7 @@ func (f *fetch) download(ctx context.Context, remote objstore.Reader, file *os.F
 				err := f.part.Read(remote, buf[:end-off], off)
 				if err == nil {
 					_, err = file.WriteAt(buf[:end-off], off)
-					f.lacks.subtract(end - off)
+					f.remaining.subtract(end - off)
 				}
 				if err != nil {
 					cancel(err)

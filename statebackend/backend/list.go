@@ -85,10 +85,10 @@ type List struct {
 	hurry   func()
 	hurried chan struct{}
 
-	standby  *Standby // during Backend.Restore: it has indexes and rewritten runs; nil: none
-	cold     Cold
-	version  atomic.Uint64  // counts the changes of mu.entries
-	removing sync.WaitGroup // goroutines that remove files which the cold tier has read
+	preloader *Preloader // during Backend.Restore: it has indexes and rewritten runs; nil: none
+	cold      Cold
+	version   atomic.Uint64  // counts the changes of mu.entries
+	removing  sync.WaitGroup // goroutines that remove files which the cold tier has read
 
 	// foreign has the stores of other jobs' runs, by entry.base. They are opened by the first read
 	// and closed by Close. This mutex is locked last.

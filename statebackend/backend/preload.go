@@ -19,37 +19,38 @@ import (
 	"github.com/weirstream/weir/statebackend/table"
 )
 
-// StandbyOptions configures a Standby.
-type StandbyOptions struct {
-	// Runs has the Dir, Store, Cache, Range and Cold of the standby. Dir belongs to it alone, and must be on
-	// the file system of the backend's. Only a backend with the same Cache finds the preloaded files.
+// PreloaderOptions configures a Preloader.
+type PreloaderOptions struct {
+	// Runs has the Dir, Store, Cache, Range and Cold of the preloader. Dir belongs to it alone, and
+	// must be on the file system of the backend's. Only a backend with the same Cache finds the
+	// preloaded files.
 	Runs ListOptions
 	// Declare returns an empty store without a cold tier, with the states of the subtask; nil: the
-	// standby keeps only files.
+	// preloader keeps only files.
 	Declare func() (*table.Store, error)
-	// Background makes the standby's downloads give way to all other transfers of the worker. It is set
-	// for a standby copy, for which nothing waits.
+	// Background makes the preloader's downloads give way to all other transfers of the worker. It
+	// is set for a standby copy, for which nothing waits.
 	Background bool
 	// Log receives a line on how the state was restored at the switch; nil: no log.
 	Log *slog.Logger
 }
 
-// Standby is a cache for the restore of one subtask that is going to start in this worker: after a
-// move, a rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive checkpoints, and
-// Backend.Restore takes from it whatever gives the same state as a restore without it. Any goroutine
-// may call its methods.
+// Preloader is a cache for the restore of one subtask that is going to start in this worker: after
+// a move, a rescale, a blue/green upgrade or the loss of its host. Preload fills it from successive
+// checkpoints, and Backend.Restore takes from it whatever gives the same state as a restore without
+// it. Any goroutine may call its methods.
 //
 // It has local copies of the runs (preloadfiles.go), and for a cold tier their indexes. With
-// StandbyOptions.Declare it also has a table with the entries of the last checkpoint, which is brought
-// to the next one by the runs in which they differ (delta.go). If there is a cold tier, it has a table
-// only if that fits into memory.
-type Standby struct {
-	o         StandbyOptions
+// PreloaderOptions.Declare it also has a table with the entries of the last checkpoint, which is
+// brought to the next one by the runs in which they differ (delta.go). If there is a cold tier, it
+// has a table only if that fits into memory.
+type Preloader struct {
+	o         PreloaderOptions
 	remaining atomic.Int64  // see Remaining
 	unread    atomic.Int64  // see Unread
 	turn      chan struct{} // capacity 1: held while the fields below are used
 
-	list     *List      // opens runs; it has no entries. nil: the standby is closed
+	list     *List      // opens runs; it has no entries. nil: the preloader is closed
 	table    *preloaded // nil: none
 	tooLarge bool       // the table has exceeded its budget, and there is a cold tier
 	unmapped bool       // an index could not be mapped during this call of Preload
@@ -67,8 +68,8 @@ type preloaded struct {
 	schemas []*metapb.Schema
 }
 
-// NewStandby returns an empty standby.
-func NewStandby(o StandbyOptions) (*Standby, error) {
+// NewPreloader returns an empty preloader.
+func NewPreloader(o PreloaderOptions) (*Preloader, error) {
 	list, err := newList(o.Runs)
 	if err != nil {
 		return nil, fmt.Errorf("standby of keyed state: %w", err)
@@ -76,11 +77,11 @@ func NewStandby(o StandbyOptions) (*Standby, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Standby{o: o, turn: make(chan struct{}, 1), list: list, copies: map[copyID]*runCopy{}}, nil
+	return &Preloader{o: o, turn: make(chan struct{}, 1), list: list, copies: map[copyID]*runCopy{}}, nil
 }
 
-// lock waits until nobody else uses the standby.
-func (s *Standby) lock(ctx context.Context) error {
+// lock waits until nobody else uses the preloader.
+func (s *Preloader) lock(ctx context.Context) error {
 	select {
 	case s.turn <- struct{}{}:
 		return nil
@@ -89,13 +90,13 @@ func (s *Standby) lock(ctx context.Context) error {
 	}
 }
 
-func (s *Standby) unlock() { <-s.turn }
+func (s *Preloader) unlock() { <-s.turn }
 
-func (s *Standby) filesOnly() bool { return s.o.Declare == nil }
+func (s *Preloader) filesOnly() bool { return s.o.Declare == nil }
 
 // Prepare is the first step of Preload, and reads no file: it takes the files of the runs that are
-// on this host, after which Remaining is known. A standby without a table drops all others.
-func (s *Standby) Prepare(ctx context.Context, from []statebackend.Restored) error {
+// on this host, after which Remaining is known. A preloader without a table drops all others.
+func (s *Preloader) Prepare(ctx context.Context, from []statebackend.Restored) error {
 	if err := s.lock(ctx); err != nil {
 		return err
 	}
@@ -105,7 +106,7 @@ func (s *Standby) Prepare(ctx context.Context, from []statebackend.Restored) err
 }
 
 // prepare returns the runs of the subtask, and their files that must be downloaded or verified.
-func (s *Standby) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
+func (s *Preloader) prepare(from []statebackend.Restored) (runs []*entry, missing []*fileCopy, err error) {
 	if s.list == nil || s.taken {
 		return nil, nil, errors.New("the standby is closed")
 	}
@@ -122,10 +123,10 @@ func (s *Standby) prepare(from []statebackend.Restored) (runs []*entry, missing 
 	return runs, missing, nil
 }
 
-// Preload makes the standby hold the state that Backend.Restore would restore from the same runs.
+// Preload makes the preloader load the state that Backend.Restore would restore from the same runs.
 // budget is the memory for the table in bytes; 0: no limit. After an error it may have no table, but
 // it has the files that have arrived, and may be called again.
-func (s *Standby) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
+func (s *Preloader) Preload(ctx context.Context, from []statebackend.Restored, budget int64) error {
 	if err := s.lock(ctx); err != nil {
 		return err
 	}
@@ -152,7 +153,7 @@ func (s *Standby) Preload(ctx context.Context, from []statebackend.Restored, bud
 
 // load gives the table the entries of runs: by their difference to those that it has, or else by
 // reading them all.
-func (s *Standby) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
+func (s *Preloader) load(ctx context.Context, runs []*entry, schemas []*metapb.Schema, budget int64) error {
 	if s.table != nil {
 		s.table.store.SetBudget(budget)
 		if s.catchUp(ctx, runs, schemas, 0) == nil {
@@ -177,7 +178,7 @@ func (s *Standby) load(ctx context.Context, runs []*entry, schemas []*metapb.Sch
 
 // catchUp brings the table to the entries of runs, if that takes at most limit bytes of runs; 0: no
 // limit. After an error, or a panic of the program's codecs, there is no table any more.
-func (s *Standby) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
+func (s *Preloader) catchUp(ctx context.Context, runs []*entry, schemas []*metapb.Schema, limit int64) error {
 	t := s.table
 	if s.table = nil; t == nil {
 		return errors.New("no entries are in memory")
@@ -218,7 +219,7 @@ func containsAll(all, some []*metapb.Schema) bool {
 // handOver gives the table of b, whose run list has been restored, the entries of all its runs. It
 // reports false, and leaves that table empty, if it can't prove that it has them. It waits for a running
 // Preload only if that may load a table.
-func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
+func (s *Preloader) handOver(ctx context.Context, b *Backend, schemas []*metapb.Schema) (loaded bool, _ error) {
 	if s.filesOnly() {
 		s.o.Log.Info("keyed state is restored with the preloaded files", "remaining_bytes", s.Remaining())
 		return false, nil
@@ -249,7 +250,7 @@ func (s *Standby) handOver(ctx context.Context, b *Backend, schemas []*metapb.Sc
 
 // Close frees the memory and removes the folder, after a call of Preload that is running. It may be
 // called again.
-func (s *Standby) Close() error {
+func (s *Preloader) Close() error {
 	s.turn <- struct{}{}
 	defer s.unlock()
 	if s.list == nil {

@@ -33,11 +33,11 @@ import (
 
 var preloadSeeds = flag.Uint64("preload-seeds", 120, "seeds of TestPreloadEqualsColdRestore")
 
-// TestPreloadEqualsColdRestore: a standby preloads some checkpoints of an old job that merges runs,
-// takes full cuts, restarts, goes back to older checkpoints and is rescaled. The new program has
-// another backend, parallelism, schema and TTLs, and lacks some states. At the switch each of its
-// subtasks is restored twice, with its standby and without. The two must have the same state, and
-// must still have it after the same changes, a checkpoint and a restore from that.
+// TestPreloadEqualsColdRestore: a preloader preloads some checkpoints of an old job that merges
+// runs, takes full cuts, restarts, goes back to older checkpoints and is rescaled. The new program
+// has another backend, parallelism, schema and TTLs, and lacks some states. At the switch each of
+// its subtasks is restored twice, with its preloader and without. The two must have the same state,
+// and must still have it after the same changes, a checkpoint and a restore from that.
 func TestPreloadEqualsColdRestore(t *testing.T) {
 	paths := map[string]int{}
 	for seed := *first; seed < *first+*preloadSeeds; seed++ {
@@ -59,9 +59,9 @@ func TestPreloadEqualsColdRestore(t *testing.T) {
 	}
 }
 
-// TestPreloadOverMergeOfOldestRun: the old job merges its oldest run between the last preload and the
-// switch. The standby's entries are used without reading the merged run, unless the merge may have
-// dropped expired entries, which the new program, without a TTL, would still see.
+// TestPreloadOverMergeOfOldestRun: the old job merges its oldest run between the last preload and
+// the switch. The preloader's entries are used without reading the merged run, unless the merge may
+// have dropped expired entries, which the new program, without a TTL, would still see.
 func TestPreloadOverMergeOfOldestRun(t *testing.T) {
 	for ttl, want := range map[int64]string{0: "preloaded entries", 60: "drops expired entries"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -69,7 +69,7 @@ func TestPreloadOverMergeOfOldestRun(t *testing.T) {
 			u.next = stateProgram{}
 			u.old = stateProgram{cold: true, budget: 1, loadLimit: 1, neverSweeps: true} // it stays spilled, and takes no full cut
 			u.old.ttl[0].Millis = ttl
-			old, standby := u.start(u.old, groups, nil, nil), u.newStandby(groups)
+			old, preloader := u.start(u.old, groups, nil, nil), u.newPreloader(groups)
 			write := func(first, end int) []statebackend.Restored {
 				u.clock += 100
 				old.store.SetTime(u.clock)
@@ -87,10 +87,10 @@ func TestPreloadOverMergeOfOldestRun(t *testing.T) {
 				if len(u.checkpoints) > 100 {
 					t.Fatal("the oldest run is never merged")
 				}
-				u.check(standby.Preload(t.Context(), from, 0))
+				u.check(preloader.Preload(t.Context(), from, 0))
 			}
 			u.check(old.b.Close())
-			u.switchOver(groups, standby)
+			u.switchOver(groups, preloader)
 			if !strings.Contains(u.log.String(), want) || u.declared != 1 {
 				t.Errorf("with a TTL of %d, %d tables were loaded, and the log is %s", ttl, u.declared, &u.log)
 			}
@@ -98,8 +98,9 @@ func TestPreloadOverMergeOfOldestRun(t *testing.T) {
 	}
 }
 
-// TestStopOnlyAddsARun: the checkpoint of a stop neither merges runs nor takes a full cut, so that it
-// is short and a standby has little to read. Jobs that are only ever stopped still have a bounded list.
+// TestStopOnlyAddsARun: the checkpoint of a stop neither merges runs nor takes a full cut, so that
+// it is short and a preloader has little to read. Jobs that are only ever stopped still have a
+// bounded list.
 func TestStopOnlyAddsARun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgrade(t, 1, nil)
@@ -266,9 +267,9 @@ type upgrade struct {
 	old, next   stateProgram
 	subtasks    []running                 // of the old job
 	checkpoints [][]statebackend.Restored // completed by the old job
-	standbys    []*backend.Standby
-	cache       *backend.Cache // of the standbys, and of the subtasks that take them
-	declared    int            // number of tables that standbys have made
+	preloaders  []*backend.Preloader
+	cache       *backend.Cache // of the preloaders, and of the subtasks that take them
+	declared    int            // number of tables that preloaders have made
 	log         bytes.Buffer
 }
 
@@ -323,15 +324,15 @@ func (u *upgrade) tableOptions(groups stream.KeyGroupRange) table.Options {
 	return table.Options{Range: groups, KeyWidth: u.width, KeyLen: codec.Length(keyCodec)}
 }
 
-// start starts a subtask. standby may be nil.
-func (u *upgrade) start(p stateProgram, groups stream.KeyGroupRange, from []statebackend.Restored, standby *backend.Standby) running {
+// start starts a subtask. preloader may be nil.
+func (u *upgrade) start(p stateProgram, groups stream.KeyGroupRange, from []statebackend.Restored, preloader *backend.Preloader) running {
 	attempt, o := u.name(), u.tableOptions(groups)
 	o.Budget = p.budget
 	runs := backend.ListOptions{Dir: filepath.Join(u.dir, attempt), Store: u.store, Attempt: attempt, Operator: "op", InlineLimit: p.inline}
-	if standby != nil {
+	if preloader != nil {
 		runs.Cache = u.cache
 	}
-	b := must(backend.New(backend.Options{Table: o, Runs: runs, Cold: p.cold, LoadLimit: p.loadLimit, Standby: standby}))
+	b := must(backend.New(backend.Options{Table: o, Runs: runs, Cold: p.cold, LoadLimit: p.loadLimit, Preloader: preloader}))
 	u.t.Cleanup(func() { _ = b.Close() }) // if the test has failed before
 	s := running{p.declare(b.Store()), b, p}
 	s.store.SetTime(u.clock)
@@ -427,8 +428,8 @@ func (u *upgrade) newest() []statebackend.Restored {
 	return from
 }
 
-func (u *upgrade) newStandby(groups stream.KeyGroupRange) *backend.Standby {
-	return must(backend.NewStandby(backend.StandbyOptions{
+func (u *upgrade) newPreloader(groups stream.KeyGroupRange) *backend.Preloader {
+	return must(backend.NewPreloader(backend.PreloaderOptions{
 		Runs: backend.ListOptions{Dir: filepath.Join(u.dir, "standby-"+u.name()), Store: u.store, Cache: u.cache, Range: groups, Cold: u.next.cold},
 		Declare: func() (*table.Store, error) {
 			u.declared++
@@ -452,10 +453,10 @@ func (c interrupted) Err() error {
 	return nil
 }
 
-// preload makes the standbys load the newest checkpoint. last is the one before.
+// preload makes the preloaders load the newest checkpoint. last is the one before.
 func (u *upgrade) preload(last []statebackend.Restored) {
 	from, declared, failed := u.newest(), u.declared, false
-	for _, s := range u.standbys {
+	for _, s := range u.preloaders {
 		ctx := context.Background()
 		if u.r.IntN(20) == 0 {
 			ctx = interrupted{ctx, new(atomic.Int64), int64(u.r.IntN(10))}
@@ -507,7 +508,7 @@ func (u *upgrade) run() {
 	u.checkpoints = append(u.checkpoints, u.checkpoint(false, u.subtasks...))
 	parallelism := 1 + r.IntN(3)
 	for i := range parallelism {
-		u.standbys = append(u.standbys, u.newStandby(groupsOf(i, parallelism)))
+		u.preloaders = append(u.preloaders, u.newPreloader(groupsOf(i, parallelism)))
 	}
 	var last []statebackend.Restored
 	for range 1 + r.IntN(20) {
@@ -521,8 +522,8 @@ func (u *upgrade) run() {
 		u.check(s.b.Close())
 	}
 	u.deleteOthers()
-	for i, standby := range u.standbys {
-		u.switchOver(groupsOf(i, parallelism), standby)
+	for i, preloader := range u.preloaders {
+		u.switchOver(groupsOf(i, parallelism), preloader)
 	}
 	for path, line := range map[string]string{"switch with entries": "preloaded entries", "switch with runs": "preloaded runs", "cold switch": "can't be used"} {
 		u.paths[path] += strings.Count(u.log.String(), line)
@@ -534,11 +535,12 @@ func (u *upgrade) run() {
 	}
 }
 
-// switchOver restores a subtask of the new job with and without its standby, and compares the two.
-func (u *upgrade) switchOver(groups stream.KeyGroupRange, standby *backend.Standby) {
+// switchOver restores a subtask of the new job with and without its preloader, and compares the
+// two.
+func (u *upgrade) switchOver(groups stream.KeyGroupRange, preloader *backend.Preloader) {
 	u.clock += u.r.Int64N(30)
 	from := u.newest()
-	pair := []running{u.start(u.next, groups, from, standby), u.start(u.next, groups, from, nil)}
+	pair := []running{u.start(u.next, groups, from, preloader), u.start(u.next, groups, from, nil)}
 	if u.r.IntN(2) == 0 { // a read clears what has expired, which could hide a mistake from the next steps
 		u.compare("at the switch", pair)
 	}

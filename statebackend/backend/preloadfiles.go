@@ -13,9 +13,9 @@ import (
 	"github.com/weirstream/weir/statebackend/run"
 )
 
-// This file has the files of a Standby. Each is in the standby's folder, and is held in the Cache,
-// where any restore finds it. A restore takes from the standby itself only what it would have to
-// compute: the indexes, and the runs that are rewritten for a cold tier.
+// This file has the files of a Preloader. Each is in the preloader's folder, and is referenced in
+// the Cache, where any restore finds it. A restore takes from the preloader itself only what it
+// would have to compute: the indexes, and the runs that are rewritten for a cold tier.
 
 // copyID identifies the local copy of a run. Only the files of its visible key groups are copied.
 type copyID struct {
@@ -30,29 +30,30 @@ func copyIDOf(r run.Run) copyID {
 // runCopy is the local copy of a run, or as much of it as has arrived.
 type runCopy struct {
 	files     []*fileCopy // the slice does not change
-	rewritten *entry      // the run as SSTables, with its indexes; nil: none. It is set with Standby.mu locked
+	rewritten *entry      // the run as SSTables, with its indexes; nil: none. It is set with Preloader.mu locked
 }
 
 // fileCopy is the local copy of a file. Of its coldFile only the path and the indexes are used.
 type fileCopy struct {
 	*coldFile
-	e     *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
-	here  bool
-	held  *keptCopy // nil: the cache does not have it
-	lacks lacking
+	e         *entry // the run as the last checkpoint lists it: a file may move from a pack to an object
+	here      bool
+	cached    *keptCopy // nil: the cache does not have it
+	remaining remainingBytes
 }
 
-// wants reports whether the standby keeps a copy of e. A table without a cold tier needs only small
-// runs: the next checkpoint may replace them, and they may be deleted before the switch reads them.
-func (s *Standby) wants(e *entry) bool {
+// wants reports whether the preloader keeps a copy of e. A table without a cold tier needs only
+// small runs: the next checkpoint may replace them, and they may be deleted before the switch reads
+// them.
+func (s *Preloader) wants(e *entry) bool {
 	return e.run.Inline == nil && (s.filesOnly() || s.o.Runs.Cold || e.run.Bytes <= mergeNewestBytes)
 }
 
 // rewrites reports whether a restore would rewrite e.
-func (s *Standby) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
+func (s *Preloader) rewrites(e *entry) bool { return s.o.Runs.Cold && needsRewrite(e.run) }
 
 // findFiles takes those files of runs that are on this host, and returns the others.
-func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
+func (s *Preloader) findFiles(runs []*entry) (missing []*fileCopy) {
 	for _, e := range runs {
 		if !s.wants(e) {
 			continue
@@ -61,7 +62,7 @@ func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
 		if c == nil {
 			c = &runCopy{}
 			for _, f := range s.list.filesAs(e, s.list.name()) {
-				c.files = append(c.files, &fileCopy{coldFile: f, lacks: lacking{total: &s.remaining}})
+				c.files = append(c.files, &fileCopy{coldFile: f, remaining: remainingBytes{total: &s.remaining}})
 			}
 			s.mu.Lock()
 			s.copies[copyIDOf(e.run)] = c
@@ -79,49 +80,49 @@ func (s *Standby) findFiles(runs []*entry) (missing []*fileCopy) {
 // find links f if it is on this host, and notes how many bytes it lacks. It returns the fetch that
 // is still needed, or nil.
 //
-// A copy from the cache is verified only if the standby reads its entries. Running subtasks may have
-// written it a moment ago, and the restore verifies it anyway.
-func (s *Standby) find(f *fileCopy) *fetch {
+// A copy from the cache is verified only if the preloader reads its entries. Running subtasks may
+// have written it a moment ago, and the restore verifies it anyway.
+func (s *Preloader) find(f *fileCopy) *fetch {
 	l, cache := s.list, s.list.o.Cache
-	if f.here && (f.held == nil || cache.has(f.held) && s.stillWhole(f)) {
+	if f.here && (f.cached == nil || cache.has(f.cached) && s.stillWhole(f)) {
 		return nil
 	}
 	f.remove()
 	var todo *fetch
-	var lacks int64
+	var remaining int64
 	if !l.link(f.e, f.coldFile) {
 		todo = l.newFetch(f.e, f.coldFile, func(digest []byte, x cachedCopy) {
-			before := f.held
-			f.held = cache.hold(digest, x)
+			before := f.cached
+			f.cached = cache.acquire(digest, x)
 			cache.release(before)
 		})
 		if !todo.cached.Load() {
-			lacks = todo.size()
+			remaining = todo.size()
 		} else if s.filesOnly() && !s.rewrites(f.e) {
 			todo = nil
 		}
 	}
 	f.here = todo == nil
-	f.lacks.set(lacks)
+	f.remaining.set(remaining)
 	return todo
 }
 
 // stillWhole reports whether both names of f still lead to a file of its size. A standby copy keeps a file
 // for days, and a user may clean the disk meanwhile. Other damage shows only when a restore reads the file.
-func (s *Standby) stillWhole(f *fileCopy) bool {
+func (s *Preloader) stillWhole(f *fileCopy) bool {
 	info, err := os.Stat(f.path)
 	if err == nil && info.Size() != f.Size() {
 		s.list.discardCopy(f.run.Files[f.n], f.path, fmt.Errorf("it has %d bytes instead of %d", info.Size(), f.Size()))
 		return false
 	}
-	return err == nil && sameFile(f.path, f.held.path)
+	return err == nil && sameFile(f.path, f.cached.path)
 }
 
 // bring makes f arrive, after the downloads that go first.
-func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
+func (s *Preloader) bring(ctx context.Context, f *fileCopy) error {
 	cache := s.list.o.Cache
 	files, pieces := cache.preloadLimits(s.o.Background)
-	large := f.lacks.bytes.Load() > pieceSize
+	large := f.remaining.bytes.Load() > pieceSize
 	if large {
 		select {
 		case files <- struct{}{}:
@@ -132,11 +133,11 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 	if err := cache.yield(ctx, s.o.Background); err != nil {
 		return err
 	}
-	todo := s.find(f) // a restore or another standby may have brought it meanwhile
+	todo := s.find(f) // a restore or another preloader may have brought it meanwhile
 	if todo == nil {
 		return nil
 	}
-	todo.store, todo.pieces, todo.lacks = s.interruptible(todo.store), pieces, &f.lacks
+	todo.store, todo.pieces, todo.remaining = s.interruptible(todo.store), pieces, &f.remaining
 	if file := todo.file(); s.o.Background && file.PackSize > 0 {
 		// The end of a pack belongs to its last file. The others would each download it again.
 		tail := int64(1)
@@ -156,13 +157,13 @@ func (s *Standby) bring(ctx context.Context, f *fileCopy) error {
 		}
 		return fmt.Errorf("preload %w", runError(f.e, err))
 	}
-	f.lacks.set(0)
+	f.remaining.set(0)
 	return nil
 }
 
 // interruptible returns an Opener whose readers are closed when the context of the call ends. That ends
 // their requests. Those of a standby copy wait for their turn.
-func (s *Standby) interruptible(open run.Opener) run.Opener {
+func (s *Preloader) interruptible(open run.Opener) run.Opener {
 	return func(ctx context.Context, name string) (objstore.Reader, error) {
 		r, err := open(ctx, name)
 		if err != nil {
@@ -209,7 +210,7 @@ func (c *runCopy) local(e *entry) *entry {
 }
 
 // nearest returns runs, with each that has a complete copy replaced by it.
-func (s *Standby) nearest(runs []*entry) []*entry {
+func (s *Preloader) nearest(runs []*entry) []*entry {
 	runs = slices.Clone(runs)
 	for i, e := range runs {
 		if c := s.copies[copyIDOf(e.run)]; c != nil && !slices.ContainsFunc(c.files, func(f *fileCopy) bool { return !f.here }) {
@@ -221,7 +222,7 @@ func (s *Standby) nearest(runs []*entry) []*entry {
 
 // prepareCold does for the copies of runs what the cold tier would do before its first reads: it
 // rewrites plain runs, and reads and maps indexes and filters.
-func (s *Standby) prepareCold(ctx context.Context, runs []*entry) error {
+func (s *Preloader) prepareCold(ctx context.Context, runs []*entry) error {
 	for _, e := range runs {
 		c := s.copies[copyIDOf(e.run)]
 		switch {
@@ -246,7 +247,7 @@ func (s *Standby) prepareCold(ctx context.Context, runs []*entry) error {
 }
 
 // countUnread notes how many bytes prepareCold has to read.
-func (s *Standby) countUnread(runs []*entry) {
+func (s *Preloader) countUnread(runs []*entry) {
 	var bytes int64
 	for _, e := range runs {
 		switch c := s.copies[copyIDOf(e.run)]; {
@@ -271,7 +272,7 @@ func (f *fileCopy) unread() int64 {
 }
 
 // rewrite writes c, the copy of e, as SSTables.
-func (s *Standby) rewrite(ctx context.Context, e *entry, c *runCopy) error {
+func (s *Preloader) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 	l, from := s.list, &entry{run: e.run}
 	from.copy.Store(c.local(e))
 	r, err := l.rewrite(ctx, from, l.name())
@@ -291,9 +292,9 @@ func (s *Standby) rewrite(ctx context.Context, e *entry, c *runCopy) error {
 }
 
 // readIndexOf reads the index of f. If that fails at a copy from the cache, it downloads the file.
-func (s *Standby) readIndexOf(ctx context.Context, f *fileCopy) error {
+func (s *Preloader) readIndexOf(ctx context.Context, f *fileCopy) error {
 	err := s.readIndex(ctx, f.coldFile)
-	if err != nil && ctx.Err() == nil && f.held != nil {
+	if err != nil && ctx.Err() == nil && f.cached != nil {
 		s.list.discardCopy(f.run.Files[f.n], f.path, err)
 		f.here = false
 		if err := s.bring(ctx, f); err != nil {
@@ -310,7 +311,7 @@ func (s *Standby) readIndexOf(ctx context.Context, f *fileCopy) error {
 // readIndex reads the timer index of f, and reads and maps its index, unless that is done. The file does
 // not stay open, and an index that can't be mapped is left to the restore, because running subtasks need
 // descriptors and memory.
-func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
+func (s *Preloader) readIndex(ctx context.Context, f *coldFile) error {
 	if f.index.Load() != nil || s.unmapped {
 		return nil
 	}
@@ -338,7 +339,7 @@ func (s *Standby) readIndex(ctx context.Context, f *coldFile) error {
 }
 
 // removeCopiesExcept removes the copies of all other runs than these.
-func (s *Standby) removeCopiesExcept(runs []*entry) {
+func (s *Preloader) removeCopiesExcept(runs []*entry) {
 	wanted := map[copyID]bool{}
 	for _, e := range runs {
 		wanted[copyIDOf(e.run)] = true
@@ -352,8 +353,8 @@ func (s *Standby) removeCopiesExcept(runs []*entry) {
 		s.mu.Unlock()
 		for _, f := range c.files {
 			f.remove()
-			s.list.o.Cache.release(f.held)
-			f.lacks.set(0)
+			s.list.o.Cache.release(f.cached)
+			f.remaining.set(0)
 		}
 		if c.rewritten != nil {
 			for _, f := range c.rewritten.cold {
@@ -363,10 +364,10 @@ func (s *Standby) removeCopiesExcept(runs []*entry) {
 	}
 }
 
-// takeRewritten links the SSTables that the list's standby has written for e to the list's folder, as
-// the files of e. It reports whether there are any.
+// takeRewritten links the SSTables that the list's preloader has written for e to the list's
+// folder, as the files of e. It reports whether there are any.
 func (l *List) takeRewritten(e *entry, id string) bool {
-	s := l.standby
+	s := l.preloader
 	if s == nil {
 		return false
 	}
@@ -390,9 +391,9 @@ func (l *List) takeRewritten(e *entry, id string) bool {
 	return true
 }
 
-// takeIndexes gives the files of e the indexes that the list's standby has read from them.
+// takeIndexes gives the files of e the indexes that the list's preloader has read from them.
 func (l *List) takeIndexes(e *entry) {
-	s := l.standby
+	s := l.preloader
 	if s == nil {
 		return
 	}

@@ -23,7 +23,7 @@ func newHost(t *testing.T, seed uint64, store objstore.Store) *host {
 		h.budget = 256 << 10
 	}
 	t.Cleanup(h.close)
-	t.Cleanup(h.dropStandbys)
+	t.Cleanup(h.dropPreloaders)
 	h.newWorker(true)
 	h.restore(1)
 	h.checkpoint(2*hostKeys, true)
@@ -34,7 +34,7 @@ func newHost(t *testing.T, seed uint64, store objstore.Store) *host {
 func (h *host) spare() *host {
 	s := &host{t: h.t, r: h.r, store: &counted{Store: h.store.Store}, cold: h.cold, budget: h.budget, attempt: h.attempt + 100}
 	h.t.Cleanup(s.close)
-	h.t.Cleanup(s.dropStandbys)
+	h.t.Cleanup(s.dropPreloaders)
 	s.newWorker(true)
 	s.follow(h)
 	return s
@@ -43,15 +43,16 @@ func (h *host) spare() *host {
 // follow makes the completed checkpoint of h that of s.
 func (s *host) follow(h *host) { s.id, s.completed, s.saved = h.id, h.completed, h.saved }
 
-// prepare makes h have standbys without tables for n subtasks, and returns the bytes that these lack.
+// prepare makes h have preloaders without tables for n subtasks, and returns the bytes that these
+// lack.
 func (h *host) prepare(n int) (remaining int64) {
-	for i := len(h.standbys); i < n; i++ {
-		h.standbys = append(h.standbys, must(backend.NewStandby(backend.StandbyOptions{
+	for i := len(h.preloaders); i < n; i++ {
+		h.preloaders = append(h.preloaders, must(backend.NewPreloader(backend.PreloaderOptions{
 			Runs: backend.ListOptions{Dir: h.t.TempDir(), Store: h.store, Cache: h.cache, Range: stream.RangeOf(i, n), Cold: h.cold},
 		})))
 	}
 	h.cache.Refresh()
-	for _, s := range h.standbys {
+	for _, s := range h.preloaders {
 		h.check(s.Prepare(h.t.Context(), h.completed))
 		remaining += s.Remaining()
 	}
@@ -62,7 +63,7 @@ func (h *host) prepare(n int) (remaining int64) {
 func (h *host) preload(n int) int64 {
 	before := h.store.read.Load()
 	h.prepare(n)
-	for _, s := range h.standbys {
+	for _, s := range h.preloaders {
 		if h.check(s.Preload(h.t.Context(), h.completed, 0)); s.Remaining() != 0 || s.Unread() != 0 {
 			h.t.Errorf("after a preload %d bytes remain, and %d are unread", s.Remaining(), s.Unread())
 		}
@@ -70,13 +71,13 @@ func (h *host) preload(n int) int64 {
 	return h.store.read.Load() - before
 }
 
-func (h *host) dropStandbys() {
-	for _, s := range h.standbys {
+func (h *host) dropPreloaders() {
+	for _, s := range h.preloaders {
 		if s != nil {
 			h.check(s.Close())
 		}
 	}
-	h.standbys = nil
+	h.preloaders = nil
 }
 
 // unseen returns the bytes of the runs of the completed checkpoint that are not in seen, and adds them.
@@ -167,7 +168,7 @@ func TestRestoreAfterPreload(t *testing.T) {
 }
 
 // TestPreloadedFilesAreFreed: a worker that gets no notice of any checkpoint has only the files of the
-// last round, and none when its standbys are closed. Those of running subtasks stay.
+// last round, and none when its preloaders are closed. Those of running subtasks stay.
 func TestPreloadedFilesAreFreed(t *testing.T) {
 	h := newHost(t, 1, objstore.NewMemory("test"))
 	to := h.spare()
@@ -178,18 +179,19 @@ func TestPreloadedFilesAreFreed(t *testing.T) {
 			t.Fatalf("%d files for %d runs", len(to.cached()), len(h.completed[0].Runs))
 		}
 	}
-	if to.dropStandbys(); len(to.cached()) > 0 {
+	if to.dropPreloaders(); len(to.cached()) > 0 {
 		t.Errorf("%d files are left", len(to.cached()))
 	}
 	h.preload(2)
-	h.dropStandbys()
+	h.dropPreloaders()
 	if read := h.restore(1); read > 0 {
 		t.Errorf("a restart has downloaded %d bytes", read)
 	}
 }
 
-// TestUnfinishedPreload: the download of one file hangs. A restore, at the parallelism of the standbys or at
-// another, does not wait for it, and takes the other files. The preload returns as soon as it is ended.
+// TestUnfinishedPreload: the download of one file hangs. A restore, at the parallelism of the
+// preloaders or at another, does not wait for it, and takes the other files. The preload returns as
+// soon as it is ended.
 func TestUnfinishedPreload(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
@@ -209,17 +211,17 @@ func TestUnfinishedPreload(t *testing.T) {
 				return 0
 			}}
 			to.prepare(1)
-			standby, began := to.standbys[0], time.Now()
+			preloader, began := to.preloaders[0], time.Now()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			ended := make(chan error, 1)
-			go func() { ended <- standby.Preload(ctx, to.completed, 0) }()
-			if synctest.Wait(); standby.Remaining() != int64(hangs.Size) || (standby.Unread() > 0) != h.cold {
-				t.Errorf("%d bytes remain of a file of %d, and %d are unread", standby.Remaining(), hangs.Size, standby.Unread())
+			go func() { ended <- preloader.Preload(ctx, to.completed, 0) }()
+			if synctest.Wait(); preloader.Remaining() != int64(hangs.Size) || (preloader.Unread() > 0) != h.cold {
+				t.Errorf("%d bytes remain of a file of %d, and %d are unread", preloader.Remaining(), hangs.Size, preloader.Unread())
 			}
 			close(restoring)
 			n := 1 + int(seed/3)
-			if n > 1 { // the standby is closed, which waits for the preload
+			if n > 1 { // the preloader is closed, which waits for the preload
 				cancel()
 			}
 			if read := to.restore(n); read > int64(hangs.Size)*3/2 {
@@ -233,8 +235,8 @@ func TestUnfinishedPreload(t *testing.T) {
 	}
 }
 
-// TestPreloadYieldsToRestore: a standby waits while the worker downloads files that records need, and then
-// does not download them again.
+// TestPreloadYieldsToRestore: a preloader waits while the worker downloads files that records need,
+// and then does not download them again.
 func TestPreloadYieldsToRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t, 1, objstore.NewMemory("test"))
@@ -255,7 +257,7 @@ func TestPreloadAfterRestartOfHost(t *testing.T) {
 	to := h.spare()
 	to.preload(1)
 	to.cache.KeepPreloaded()
-	to.dropStandbys()
+	to.dropPreloaders()
 	if to.newWorker(false); to.cache.Reclaimable() != h.size() {
 		t.Errorf("%d of %d bytes are reclaimable", to.cache.Reclaimable(), h.size())
 	}

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// This file orders the transfers of a worker. Records wait for the downloads of a restore, so these go
-// first. The fetch before a move follows, and standby copies (StandbyOptions.Background) come last.
+// This file orders the transfers of a worker. Records wait for the downloads of a restore, so these
+// go first. The fetch before a move follows, and standby copies (PreloaderOptions.Background) come
+// last.
 
 const (
 	// yieldPause is how often a download looks whether those that go first have ended.
@@ -38,8 +39,9 @@ func (c *Cache) beginUpload() (end func()) {
 	return func() { c.background.uploads.Add(-1) }
 }
 
-// preloadLimits returns the tokens for the large files of a standby, and the buffers for its requests. In a
-// worker whose subtasks upload files, it gets half as many buffers as a restore, and none of the restore's.
+// preloadLimits returns the tokens for the large files of a preloader, and the buffers for its
+// requests. In a worker whose subtasks upload files, it gets half as many buffers as a restore, and
+// none of the restore's.
 func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,7 +54,7 @@ func (c *Cache) preloadLimits(background bool) (files chan struct{}, pieces chan
 	return c.preloads, c.pieces
 }
 
-// yield waits until the downloads that go before those of a standby have ended.
+// yield waits until the downloads that go before those of a preloader have ended.
 func (c *Cache) yield(ctx context.Context, background bool) error {
 	for ctx.Err() == nil && (len(c.downloads) > 0 || background && len(c.preloads) > 0) {
 		select {

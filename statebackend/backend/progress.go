@@ -7,18 +7,18 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// lacking counts the bytes of one file that are still to be downloaded, as a part of those of its list
-// or standby. A nil lacking counts nothing.
-type lacking struct {
+// remainingBytes counts the bytes of one file that are still to be downloaded, as a part of those
+// of its list or preloader. A nil remainingBytes counts nothing.
+type remainingBytes struct {
 	total *atomic.Int64
 	bytes atomic.Int64
 }
 
-func (n *lacking) set(bytes int64) { n.total.Add(bytes - n.bytes.Swap(bytes)) }
+func (n *remainingBytes) set(bytes int64) { n.total.Add(bytes - n.bytes.Swap(bytes)) }
 
 // subtract notes that some bytes have arrived. One remains until set is called, because the size is an
 // estimate and a download may be repeated.
-func (n *lacking) subtract(bytes int64) {
+func (n *remainingBytes) subtract(bytes int64) {
 	for n != nil {
 		before := n.bytes.Load()
 		after := max(before-bytes, min(before, 1))
@@ -43,10 +43,10 @@ func (f *fetch) size() int64 {
 // call it.
 func (b *Backend) Remaining() int64 { return b.list.remaining.Load() }
 
-// Remaining returns the bytes of files that the standby has yet to download for the last call of Prepare
-// or Preload.
-func (s *Standby) Remaining() int64 { return s.remaining.Load() }
+// Remaining returns the bytes of files that the preloader has yet to download for the last call of
+// Prepare or Preload.
+func (s *Preloader) Remaining() int64 { return s.remaining.Load() }
 
-// Unread returns the bytes that the standby has yet to read from its copies, for the indexes and the
-// rewritten runs of a cold tier.
-func (s *Standby) Unread() int64 { return s.unread.Load() }
+// Unread returns the bytes that the preloader has yet to read from its copies, for the indexes and
+// the rewritten runs of a cold tier.
+func (s *Preloader) Unread() int64 { return s.unread.Load() }

@@ -27,7 +27,7 @@ func declareTimers(s *table.Store) table.Timers {
 	return must(table.NewTimers(s, desc(1, "timers", metapb.StateKind_STATE_KIND_TIMER, nil)))
 }
 
-// newTimerJob starts a subtask with o's Cold, LoadLimit and Standby, and restores from.
+// newTimerJob starts a subtask with o's Cold, LoadLimit and Preloader, and restores from.
 func newTimerJob(t testing.TB, store objstore.Store, attempt string, budget int64, o backend.Options, from ...statebackend.Result) *timerJob {
 	o.Table = table.Options{Range: stream.AllKeyGroups, KeyWidth: 8, Budget: budget, Fail: func(err error) { t.Fatal(err) }}
 	o.Runs = backend.ListOptions{Dir: t.TempDir(), Store: store, Attempt: attempt, Operator: "op"}
@@ -143,12 +143,12 @@ func TestSmallRunsOfManyTimers(t *testing.T) {
 }
 
 // TestMovedTimersTakeNoMemory: 1,000 keys move their one timer again and again, with checkpoints that a
-// standby follows. Memory follows the live timers, and nothing is evicted.
+// preloader follows. Memory follows the live timers, and nothing is evicted.
 func TestMovedTimersTakeNoMemory(t *testing.T) {
 	const keys, moves, far, limit = 1000, 100_000, 1 << 40, 512 << 10
 	for _, cold := range []bool{false, true} {
 		store := objstore.NewMemory("test")
-		standby := must(backend.NewStandby(backend.StandbyOptions{
+		preloader := must(backend.NewPreloader(backend.PreloaderOptions{
 			Runs: backend.ListOptions{Dir: t.TempDir(), Store: store, Range: stream.AllKeyGroups, Cold: cold},
 			Declare: func() (*table.Store, error) {
 				s := table.New(table.Options{Range: stream.AllKeyGroups, KeyWidth: 8})
@@ -164,12 +164,12 @@ func TestMovedTimersTakeNoMemory(t *testing.T) {
 			j.timers.Register(far + i)
 			if j.step(); i > moves/2 && (i+1)%keys == 0 {
 				res = snapshot(t, j.b, stream.CheckpointID(i))
-				if err := standby.Preload(context.Background(), wholeRange(res), 0); err != nil {
+				if err := preloader.Preload(context.Background(), wholeRange(res), 0); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		adopter := newTimerJob(t, store, "e1.n2", 0, backend.Options{Cold: cold, Standby: standby}, res)
+		adopter := newTimerJob(t, store, "e1.n2", 0, backend.Options{Cold: cold, Preloader: preloader}, res)
 		if j.peak > limit || adopter.peak > limit || j.b.Spilled() {
 			t.Errorf("cold %v: %d timers took %d bytes, and %d in the standby; spilled: %v", cold, keys, j.peak, adopter.peak, j.b.Spilled())
 		}

@@ -46,8 +46,9 @@ type timerCut struct {
 	want      map[timerID]bool
 }
 
-// TestTimerModel: every timer fires once and in order (I18), also if it is registered again or deleted
-// while it is on disk, across failed cuts, merges, restores, rescales and the adoption of a standby.
+// TestTimerModel: every timer fires once and in order (I18), also if it is registered again or
+// deleted while it is on disk, across failed cuts, merges, restores, rescales and the adoption of a
+// preloader.
 func TestTimerModel(t *testing.T) {
 	paths := map[string]int{}
 	for seed := range uint64(16) {
@@ -191,7 +192,7 @@ func (m *timerModel) finish() {
 		return
 	}
 	m.completed, m.wantCompleted = acks, c.want
-	for _, s := range m.standbys {
+	for _, s := range m.preloaders {
 		m.check(s.Preload(context.Background(), acks, 0))
 	}
 }
@@ -200,31 +201,32 @@ func (m *timerModel) closeAll() {
 	for _, s := range m.subtasks {
 		m.check(s.b.Close())
 	}
-	for _, s := range m.standbys {
+	for _, s := range m.preloaders {
 		m.check(s.Close())
 	}
-	m.subtasks, m.standbys, m.open = nil, nil, nil
+	m.subtasks, m.preloaders, m.open = nil, nil, nil
 }
 
-// restart restores the last completed checkpoint with other settings, with the standbys if there are some.
+// restart restores the last completed checkpoint with other settings, with the preloaders if there
+// are some.
 func (m *timerModel) restart() {
-	r, standbys := m.r, m.standbys
-	m.standbys = nil
+	r, preloaders := m.r, m.preloaders
+	m.preloaders = nil
 	m.closeAll()
 	p := stateProgram{cold: true, budget: []int64{1, 16 << 10, 64 << 10}[r.IntN(3)], loadLimit: r.Int64N(2), inline: r.Int64N(2) << 11}
-	if len(standbys) == 0 && r.IntN(6) == 0 {
+	if len(preloaders) == 0 && r.IntN(6) == 0 {
 		p = stateProgram{} // the heap backend
 	}
-	n := cmp.Or(len(standbys), 1+r.IntN(3))
+	n := cmp.Or(len(preloaders), 1+r.IntN(3))
 	if len(m.completed) > 0 && n != len(m.completed) {
 		m.paths["rescaled"]++
 	}
 	for i := range n {
-		var standby *backend.Standby
-		if len(standbys) > 0 {
-			standby = standbys[i]
+		var preloader *backend.Preloader
+		if len(preloaders) > 0 {
+			preloader = preloaders[i]
 		}
-		m.subtasks = append(m.subtasks, m.start(p, groupsOf(i, n), m.completed, standby))
+		m.subtasks = append(m.subtasks, m.start(p, groupsOf(i, n), m.completed, preloader))
 		if b := m.subtasks[i].b; b.Spilled() && r.IntN(2) == 0 {
 			m.check(b.WaitCopied())
 			b.SeemRemote(true)
@@ -232,7 +234,7 @@ func (m *timerModel) restart() {
 	}
 	m.want, m.next = maps.Clone(m.wantCompleted), stateProgram{cold: true}
 	for i, n := 0, r.IntN(2)*(1+r.IntN(2)); i < n; i++ {
-		m.standbys = append(m.standbys, m.newStandby(groupsOf(i, n)))
+		m.preloaders = append(m.preloaders, m.newPreloader(groupsOf(i, n)))
 	}
 }
 

@@ -22,7 +22,8 @@
 // A long list leaves memory even while it is appended to, and a loop over it reads it from the cold
 // tier in chunks (tail.go, list.go).
 //
-// In a blue/green upgrade, a store adopts the entries that a standby has loaded beforehand (preload.go).
+// In a blue/green upgrade, a store adopts the entries that a preloader has loaded beforehand
+// (preload.go).
 //
 // These mechanisms make it fast. The gain is the rate with the mechanism divided by that without, in pairs of
 // runs, for a workload of bench or a benchmark of this package or of package backend:

@@ -204,17 +204,17 @@ func setKey(s *table.Store, width, i int) {
 	s.SetKey(c.Hash(k), c.Append(nil, k))
 }
 
-// standby applies the entries of cuts to the store of a standby.
-type standby struct{ s *table.Store }
+// preloader applies the entries of cuts to the store of a preloader.
+type preloader struct{ s *table.Store }
 
-func (s standby) Set(k, v []byte) error { return s.s.Apply(table.Change{Key: k, Value: v}) }
-func (s standby) Delete(k []byte) error { return s.s.Apply(table.Change{Key: k, Deleted: true}) }
-func (s standby) Merge(k, v []byte) error {
+func (s preloader) Set(k, v []byte) error { return s.s.Apply(table.Change{Key: k, Value: v}) }
+func (s preloader) Delete(k []byte) error { return s.s.Apply(table.Change{Key: k, Deleted: true}) }
+func (s preloader) Merge(k, v []byte) error {
 	return s.s.Apply(table.Change{Key: k, Value: v, Operand: true})
 }
 
-// A standby follows the operands of a long list of a window.
-func TestStandbyOfLongPane(t *testing.T) {
+// A preloader follows the operands of a long list of a window.
+func TestPreloaderOfLongPane(t *testing.T) {
 	old, next, preloaded := newPanesUnderTest(t, 8, nil), newPanesUnderTest(t, 8, nil), newPanesUnderTest(t, 8, nil)
 	preloaded.s.BeginPreloading()
 	want := []string{strings.Repeat("x", 100_000), "a", "b"}
@@ -225,7 +225,7 @@ func TestStandbyOfLongPane(t *testing.T) {
 		if err != nil || !old.s.CopyFrozen(1<<20) || c.Full() != (i == 0) {
 			t.Fatalf("cut %d is full: %t, %v", i, c.Full(), err)
 		}
-		if err := c.Encode(standby{preloaded.s}); err != nil {
+		if err := c.Encode(preloader{preloaded.s}); err != nil {
 			t.Fatal(err)
 		}
 		old.s.Durable(c)

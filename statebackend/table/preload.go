@@ -17,9 +17,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// The store of a standby mirrors the runs of another job's checkpoints. Its handles are never used.
-// Load fills it, Apply changes it from one checkpoint to the next, and the store of the subtask
-// finally takes its entries with Adopt.
+// The store of a preloader mirrors the runs of another job's checkpoints. Its handles are never
+// used. Load fills it, Apply changes it from one checkpoint to the next, and the store of the
+// subtask finally takes its entries with Adopt.
 //
 // Its entries do not depend on when they were loaded: nothing expires, and what has no time yet
 // gets the time undated. Adopt does what Load would have done at the time of the adopting store.
@@ -41,11 +41,11 @@ type Change struct {
 	Replaces []byte
 }
 
-// BeginPreloading makes s the store of a standby. It must be empty and have no cold tier.
+// BeginPreloading makes s the store of a preloader. It must be empty and have no cold tier.
 func (s *Store) BeginPreloading() { s.preloading, s.now = true, undated }
 
-// Apply makes a change to the store of a standby. Like Load, it ignores keys of other subtasks and
-// of states that were not declared. After an error the store must not be used.
+// Apply makes a change to the store of a preloader. Like Load, it ignores keys of other subtasks
+// and of states that were not declared. After an error the store must not be used.
 func (s *Store) Apply(c Change) error {
 	t, group, err := s.stateOf(c.Key)
 	if t == nil {
@@ -181,7 +181,7 @@ func (t *tbl[V]) openList(value []byte) (n uint32, elements []byte, err error) {
 	return splitList(payload)
 }
 
-// preloadedTime returns the time with which a standby keeps the value that was opened last.
+// preloadedTime returns the time with which a preloader keeps the value that was opened last.
 func (t *tbl[V]) preloadedTime() int64 {
 	if t.values.Timed {
 		return min(t.values.Written, undated-1)
@@ -212,9 +212,9 @@ func (m *entries) apply(hash uint64, user, full []byte, c Change) error {
 	return nil
 }
 
-// Adopt moves the entries of a standby's store into s, in place of calls of Load. s must be empty,
-// and both must have been given the same schemas by Evolve. An error says that they differ in their
-// key groups or states; s is then still empty. from must not be used afterwards.
+// Adopt moves the entries of a preloader's store into s, in place of calls of Load. s must be
+// empty, and both must have been given the same schemas by Evolve. An error says that they differ
+// in their key groups or states; s is then still empty. from must not be used afterwards.
 func (s *Store) Adopt(from *Store) error {
 	same := func(a, b state) bool {
 		return reflect.TypeOf(a) == reflect.TypeOf(b) && reflect.DeepEqual(a.desc(), b.desc())
@@ -260,7 +260,7 @@ func (t *tbl[V]) date(g *segment[V]) {
 }
 
 // date gives the current time to the elements of a list that were written without a TTL, and
-// converted by a standby.
+// converted by a preloader.
 func (l *lists) date(g *segment[tail], at int) {
 	for b := g.valueOf(&g.slots[at].val.ref); len(b) > 0; {
 		w, err := l.width(b)

@@ -84,7 +84,7 @@ type hooks[V any] struct {
 	// expired is called for an entry that is being cleared because it has expired.
 	expired func(g *segment[V], at int)
 
-	// For the store of a standby; see preload.go.
+	// For the store of a preloader; see preload.go.
 	apply func(hash uint64, user, full []byte, c Change) error // of maps
 	date  func(g *segment[V], at int)                          // of lists with a TTL
 }

@@ -35,7 +35,7 @@ const deployGrace = 2 * time.Second
 // deploy starts the subtasks of d. If an older attempt of one of them still runs, d waits until it
 // has returned (I2).
 func (w *Worker) deploy(d *weirpb.Deploy) {
-	w.standbys.last.endFetching(errDeployed)
+	w.preloaders.last.endFetching(errDeployed)
 	if p := w.copies.last; p != nil {
 		p.interrupt(errDeployed) // it still watches the disk
 	}
@@ -170,7 +170,7 @@ func (w *Worker) newDeployment(d *weirpb.Deploy) (*deployment, error) {
 		}
 		dep.tasks[subtaskOf(s.Subtask)] = t
 	}
-	dep.tables.standbys = w.takeStandbys(graph, d)
+	dep.tables.preloaders = w.takePreloaders(graph, d)
 	return dep, nil
 }
 

@@ -15,7 +15,7 @@
 //
 // Before a move, a rescale or the switch of a blue/green upgrade, the worker preloads the keyed state
 // of the subtasks that it is going to run, with one goroutine for each Preload and one for each of its
-// subtasks (preload.go). The next deployment of each subtask takes that state over (standby.go).
+// subtasks (preload.go). The next deployment of each subtask takes that state over (preloaders.go).
 // Standby copies are a second list of such subtasks, which run elsewhere for now. A worker may have
 // nothing else. It gives up preloaded files before they fill the disk (preloaddisk.go).
 //

@@ -30,8 +30,8 @@ func (w *Worker) cleanUp(d *deployment, folder string) {
 	if err := d.tables.wait(); err != nil {
 		w.log.Warn("close keyed state", "incarnation", d.incarnation, "error", err)
 	}
-	for _, s := range d.tables.standbys { // a subtask may have failed before its restore
-		w.closeStandby(s)
+	for _, s := range d.tables.preloaders { // a subtask may have failed before its restore
+		w.closePreloader(s)
 	}
 	w.do(func(*Worker) { w.backends.release(d.tables) })
 	w.removeLeftovers(folder)

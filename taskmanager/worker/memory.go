@@ -71,8 +71,8 @@ type backends struct {
 // tables holds the in-memory tables of one deployment's subtasks.
 type tables struct {
 	closing sync.WaitGroup // backends that are being closed in the background
-	// standbys have preloaded state for the subtasks. The map does not change once they run.
-	standbys map[job.SubtaskID]*backend.Standby
+	// preloaders have preloaded state for the subtasks. The map does not change once they run.
+	preloaders map[job.SubtaskID]*backend.Preloader
 
 	mu       sync.Mutex
 	failures []error                            // guarded by mu: of closing
@@ -140,9 +140,9 @@ func (b *backends) setBudgets() {
 	b.pool.Resize(total, b.budgetOf(b.keyed))
 }
 
-// standbyBudget returns the memory for the table of each of n standbys. With heap, one may have all:
-// they can't evict, and the pool checks the sum after the switch.
-func (b *backends) standbyBudget(n int) int64 {
+// preloaderBudget returns the memory for the table of each of n preloaders. With heap, one may have
+// all: they can't evict, and the pool checks the sum after the switch.
+func (b *backends) preloaderBudget(n int) int64 {
 	if b.kind == "heap" {
 		n = 1
 	}
@@ -256,7 +256,7 @@ func (b *backends) factory(
 			c.Table.Pool = &b.pool
 		}
 		state, err := backend.New(backend.Options{
-			Table: c.Table, Runs: list, Cold: b.kind == "pebble", Standby: all.standbys[c.Subtask],
+			Table: c.Table, Runs: list, Cold: b.kind == "pebble", Preloader: all.preloaders[c.Subtask],
 		})
 		if err != nil {
 			return nil, err

@@ -37,14 +37,14 @@ type preloading struct {
 	trimTo stream.CheckpointID // see Preload.no_slots; 0: the worker has slots
 	noDisk []uint32            // see Preloaded.no_disk
 	// downloads says that this Preload, or one that it continues, has lacked files. Otherwise the
-	// standbys hold only links to files that were on the disk already. It may be read after done.
+	// preloaders have only links to files that were on the disk already. It may be read after done.
 	downloads bool
 }
 
 type preloadedSubtask struct {
-	id      job.SubtaskID
-	standby *backend.Standby
-	from    []statebackend.Restored
+	id        job.SubtaskID
+	preloader *backend.Preloader
+	from      []statebackend.Restored
 }
 
 // The causes with which a preloading is ended.
@@ -62,9 +62,10 @@ func (p *preloading) endFetching(cause error) {
 	}
 }
 
-// preload makes the standbys hold the keyed state of the subtasks of m, and responds when they do.
+// preload makes the preloaders have the keyed state of the subtasks of m, and responds when they
+// have.
 func (w *Worker) preload(m *weirpb.Preload) {
-	set := &w.standbys
+	set := &w.preloaders
 	if m.Copies {
 		set = &w.copies
 	}
@@ -73,14 +74,14 @@ func (w *Worker) preload(m *weirpb.Preload) {
 		before.end(errReplaced)
 	}
 	p := &preloading{w: w, id: m.Id, filesOnly: m.FilesOnly, copies: m.Copies, reports: m.ReportsProgress, done: make(chan struct{})}
-	all, others, err := w.standbysFor(set, m)
+	all, others, err := w.preloadersFor(set, m)
 	if set.expiry != nil {
 		set.expiry.Stop()
 		set.expiry = nil
 	}
 	if err != nil {
 		p.respond(err)
-		w.expireStandbys()
+		w.expirePreloaders()
 		return
 	}
 	for i, s := range m.Deployment.GetSubtasks() {
@@ -90,7 +91,7 @@ func (w *Worker) preload(m *weirpb.Preload) {
 		}
 		p.subtasks = append(p.subtasks, preloadedSubtask{subtaskOf(s.Subtask), all[i], from})
 	}
-	p.budget = w.backends.standbyBudget(len(all))
+	p.budget = w.backends.preloaderBudget(len(all))
 	p.ctx, p.end = context.WithCancelCause(context.Background())
 	p.loading, p.interrupt = context.WithCancelCause(p.ctx)
 	set.last = p
@@ -109,12 +110,12 @@ func (w *Worker) preload(m *weirpb.Preload) {
 	})
 }
 
-// run executes the Preload. others are the standbys of the one before that it does not continue.
-func (p *preloading) run(others []*backend.Standby) {
+// run executes the Preload. others are the preloaders of the one before that it does not continue.
+func (p *preloading) run(others []*backend.Preloader) {
 	// Even a Preload that has been ended takes the files that it needs before the others drop them.
-	err := p.each(func(s preloadedSubtask) error { return s.standby.Prepare(context.Background(), s.from) })
+	err := p.each(func(s preloadedSubtask) error { return s.preloader.Prepare(context.Background(), s.from) })
 	for _, s := range others {
-		p.w.closeStandby(s)
+		p.w.closePreloader(s)
 	}
 	if p.trimTo != 0 { // only workers with subtasks are told that a checkpoint has completed
 		p.w.backends.cache.Trim(p.trimTo, false)
@@ -149,7 +150,7 @@ func (p *preloading) load() error {
 	defer stop()
 	loaded := make(chan error, 1)
 	go func() {
-		loaded <- p.each(func(s preloadedSubtask) error { return s.standby.Preload(ctx, s.from, p.budget) })
+		loaded <- p.each(func(s preloadedSubtask) error { return s.preloader.Preload(ctx, s.from, p.budget) })
 	}()
 	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
@@ -173,7 +174,7 @@ func (p *preloading) load() error {
 }
 
 // each calls f for all subtasks at the same time. It converts a panic into an error, because the
-// program's codecs and conversions run in a standby.
+// program's codecs and conversions run in a preloader.
 func (p *preloading) each(f func(preloadedSubtask) error) error {
 	errs := make([]error, len(p.subtasks))
 	var wg sync.WaitGroup
@@ -196,7 +197,7 @@ func (p *preloading) each(f func(preloadedSubtask) error) error {
 // remaining returns the bytes that are still to be downloaded.
 func (p *preloading) remaining() (bytes int64) {
 	for _, s := range p.subtasks {
-		bytes += max(0, s.standby.Remaining())
+		bytes += max(0, s.preloader.Remaining())
 	}
 	return bytes
 }
@@ -209,7 +210,7 @@ func (p *preloading) report() {
 	}
 	bytes := p.remaining()
 	for _, s := range p.subtasks {
-		bytes += max(0, s.standby.Unread())
+		bytes += max(0, s.preloader.Unread())
 	}
 	m := &weirpb.PreloadProgress{Id: p.id, RemainingBytes: uint64(bytes)}
 	p.w.reporter(0).send(&weirpb.FromSubtasks{Event: &weirpb.FromSubtasks_PreloadProgress{PreloadProgress: m}})

@@ -37,8 +37,8 @@ func (p *preloading) checkDisk() error {
 	return nil
 }
 
-// freeIfFull makes standbys drop their files if err is errDiskFull, and reports whether it is. Of standby
-// copies it gives up those of one slot, because the others may fit.
+// freeIfFull makes preloaders drop their files if err is errDiskFull, and reports whether it is. Of
+// standby copies it gives up those of one slot, because the others may fit.
 func (p *preloading) freeIfFull(err error) bool {
 	if !errors.Is(err, errDiskFull) {
 		return false
@@ -53,7 +53,7 @@ func (p *preloading) freeIfFull(err error) bool {
 	p.subtasks = slices.DeleteFunc(p.subtasks, func(s preloadedSubtask) bool {
 		drop := !p.copies || s.id.Index == slot
 		if drop {
-			_ = s.standby.Prepare(context.Background(), nil) // the only error is that of a closed standby
+			_ = s.preloader.Prepare(context.Background(), nil) // the only error is that of a closed preloader
 		}
 		return drop
 	})
@@ -66,7 +66,7 @@ func (p *preloading) freeIfFull(err error) bool {
 func (p *preloading) largestDownload() (slot int, bytes int64) {
 	bySlot := map[int]int64{}
 	for _, s := range p.subtasks {
-		bySlot[s.id.Index] += max(0, s.standby.Remaining())
+		bySlot[s.id.Index] += max(0, s.preloader.Remaining())
 	}
 	for i, n := range bySlot {
 		if n > bytes || n == bytes && i > slot {

@@ -86,9 +86,9 @@ type Worker struct {
 	failure     error            // error that Run returns
 	process     stats.Meter
 
-	standbys        standbys // of a move or a blue/green upgrade
-	copies          standbys // standby copies of subtasks that run on other hosts
-	standbysCreated int      // for the names of their folders
+	preloaders        preloaders // of a move or a blue/green upgrade
+	copies            preloaders // standby copies of subtasks that run on other hosts
+	preloadersCreated int        // for the names of their folders
 
 	cleaning sync.WaitGroup // goroutines that clean up or preload
 }
@@ -106,7 +106,7 @@ func newWorker(o Options) *Worker {
 	w := &Worker{
 		o: o, log: o.Log, loop: loop.New(loop.Options[event]{Name: fmt.Sprintf("worker %d", o.WorkerID)}),
 		out: loop.NewQueue[*weirpb.FromWorker](), deployments: map[job.Incarnation]*deployment{},
-		standbys: standbys{of: map[standbyID]*backend.Standby{}}, copies: standbys{of: map[standbyID]*backend.Standby{}},
+		preloaders: preloaders{of: map[preloaderID]*backend.Preloader{}}, copies: preloaders{of: map[preloaderID]*backend.Preloader{}},
 		turns: task.NewTurns(),
 	}
 	if w.log == nil {
@@ -312,7 +312,7 @@ func (w *Worker) close() {
 		}
 		d.fabric.Close()
 	}
-	w.closeStandbys()
+	w.closePreloaders()
 	w.cleaning.Wait()
 	if w.network != nil {
 		if err := w.network.Close(); err != nil {
@@ -332,7 +332,7 @@ func (w *Worker) execute(epoch uint64, m *weirpb.ToSubtasks) {
 		return
 	}
 	if epoch > w.epoch {
-		w.expireStandbys()
+		w.expirePreloaders()
 	}
 	w.epoch = epoch
 	if w.leaderless { // any command shows that there is a leader

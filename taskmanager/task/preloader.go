@@ -10,9 +10,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// DeclareState returns an empty table with the keyed states of a subtask, for a standby. It calls the
-// factory of the chain's head, as planning the job does, and discards the operator without calling
-// any of its methods. Of o it needs Graph, Subtask, Program, StateIDs and Reporter.
+// DeclareState returns an empty table with the keyed states of a subtask, for a preloader. It calls
+// the factory of the chain's head, as planning the job does, and discards the operator without
+// calling any of its methods. Of o it needs Graph, Subtask, Program, StateIDs and Reporter.
 func DeclareState(o Options) (*table.Store, error) {
 	o.NewBackend = func(c BackendConfig) (Backend, error) { return tableOnly{store: table.New(c.Table)}, nil }
 	t, err := New(o)
