@@ -19,7 +19,7 @@ import (
 const uid = "under-test"
 
 // single is the driver of one operator. It feeds the subtasks itself, so records are neither copied
-// nor encoded. Their timers are held: they fire one by one, in watermark and advance only.
+// nor encoded. Their timers are manual: they fire one by one, in watermark and advance only.
 type single[T, B any] struct {
 	*engine
 	h    *Harness[T, B]
@@ -72,7 +72,7 @@ func (o *single[T, B]) begin() *Harness[T, B] {
 	}}
 	program := &task.Program{Plan: plan, Operators: []task.Operator{{}, {Link: o.link}}}
 	o.engine = newEngine(t, plan, func() (*task.Program, error) { return program, nil },
-		slog.New(slog.NewTextHandler(t.Output(), nil)), task.StepOptions{Fed: true, HoldTimers: !o.h.options.eagerTimers})
+		slog.New(slog.NewTextHandler(t.Output(), nil)), task.StepOptions{Fed: true, ManualTimers: !o.h.options.eagerTimers})
 	return o.h.begin(o, o.engine)
 }
 
@@ -213,7 +213,7 @@ func (o *single[T, B]) fireAll(d operator.TimeDomain) {
 
 func (o *single[T, B]) advance(until time.Time) {
 	o.t.Helper()
-	if !o.step.HoldTimers {
+	if !o.step.ManualTimers {
 		o.engine.advance(until, o.run, o.h.stepped)
 		return
 	}

@@ -33,7 +33,7 @@ type unfinished struct {
 // queued is an element of a Backlog.
 type queued struct {
 	unfinished
-	held []stream.Event // the events of event time that have arrived after the change
+	events []stream.Event // the events of event time that have arrived after the change
 }
 
 // Backlog has the changed rows of a join of tables that have more partners than one step joins. They are
@@ -152,24 +152,24 @@ func (b *Backlog) Step() error {
 		next = b.queue[0].From
 	}
 	b.later.Cursor.Reset(next)
-	for _, e := range q.held {
+	for _, e := range q.events {
 		b.pass(e)
 	}
 	return nil
 }
 
-// Hold forwards an event of event time after the results of the rows that are in the backlog now,
-// because these would be late otherwise.
-func (b *Backlog) Hold(e stream.Event) {
+// ForwardInOrder forwards an event of event time after the results of the rows that are in the
+// backlog now, because these would be late otherwise.
+func (b *Backlog) ForwardInOrder(e stream.Event) {
 	if !b.Pending() {
 		b.pass(e)
 		return
 	}
 	q := b.queue[len(b.queue)-1]
-	if last := len(q.held) - 1; last >= 0 && q.held[last].Kind == stream.WatermarkEvent && e.Kind == stream.WatermarkEvent {
-		q.held = q.held[:last]
+	if last := len(q.events) - 1; last >= 0 && q.events[last].Kind == stream.WatermarkEvent && e.Kind == stream.WatermarkEvent {
+		q.events = q.events[:last]
 	}
-	q.held = append(q.held, e)
+	q.events = append(q.events, e)
 }
 
 // Step is a limited number of the partners of a row.

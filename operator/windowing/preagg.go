@@ -67,9 +67,9 @@ type PreAggregator[K comparable, T, A any] struct {
 	early     int64 // last ms of the first window that contains the slice
 	inside    bool  // the slice belongs to a window
 
-	index []uint32        // index in held + 1, see placeMask; 0: free
-	held  []Partial[K, A] // in the order of their first records, which does not depend on seed
-	bytes int             // encoded length of the keys in held
+	index    []uint32        // index in held + 1, see placeMask; 0: free
+	buffered []Partial[K, A] // in the order of their first records, which does not depend on seed
+	bytes    int             // encoded length of the keys in held
 
 	records, partials int // since the ratio was last checked
 	resting           int // records until the table is used again; 0: it is in use
@@ -83,7 +83,7 @@ func NewPreAggregator[K comparable, T, A any](rt *operator.Runtime, op int32, p 
 ) *PreAggregator[K, T, A] {
 	o := &PreAggregator[K, T, A]{
 		rt: rt, op: op, plan: p, grid: p.Assigner.Grid(), agg: agg, key: key, size: size, seed: maphash.MakeSeed(), out: out,
-		watermark: math.MinInt64, index: make([]uint32, minSlots), held: make([]Partial[K, A], 0, minSlots/2), rest: restFor,
+		watermark: math.MinInt64, index: make([]uint32, minSlots), buffered: make([]Partial[K, A], 0, minSlots/2), rest: restFor,
 	}
 	kind := reflect.TypeFor[K]().Kind()
 	o.integers = kind >= reflect.Int && kind <= reflect.Uint64
@@ -137,15 +137,15 @@ func (o *PreAggregator[K, T, A]) ReceiveRef(ref *T) {
 	i := hash & mask
 	for ; o.index[i] != 0; i = (i + 1) & mask {
 		if place := o.index[i] ^ hash&^placeMask; place <= placeMask {
-			if p := &o.held[place-1]; p.End == o.slice.End && p.Key == key {
+			if p := &o.buffered[place-1]; p.End == o.slice.End && p.Key == key {
 				p.Acc = o.agg.Add(p.Acc, v)
 				return
 			}
 		}
 	}
-	o.held = append(o.held, Partial[K, A]{key, o.slice.End, o.agg.First(v)})
-	o.index[i] = hash&^placeMask | uint32(len(o.held))
-	if o.bytes += o.size(key); len(o.held) >= len(o.index)/2 || o.bytes > maxBytes {
+	o.buffered = append(o.buffered, Partial[K, A]{key, o.slice.End, o.agg.First(v)})
+	o.index[i] = hash&^placeMask | uint32(len(o.buffered))
+	if o.bytes += o.size(key); len(o.buffered) >= len(o.index)/2 || o.bytes > maxBytes {
 		o.full()
 	}
 }
@@ -185,8 +185,8 @@ func (o *PreAggregator[K, T, A]) full() {
 	if len(o.index) < maxSlots && o.bytes <= maxBytes {
 		o.index = make([]uint32, 2*len(o.index))
 		mask := uint32(len(o.index) - 1)
-		for n := range o.held {
-			hash := o.hash(o.held[n].Key, o.held[n].End)
+		for n := range o.buffered {
+			hash := o.hash(o.buffered[n].Key, o.buffered[n].End)
 			i := hash & mask
 			for o.index[i] != 0 {
 				i = (i + 1) & mask
@@ -203,20 +203,20 @@ func (o *PreAggregator[K, T, A]) Flush() error {
 	if o.resting > maxRest && !o.rt.Careful {
 		o.resting = 0
 	}
-	if len(o.held) == 0 {
+	if len(o.buffered) == 0 {
 		return nil
 	}
 	rt := o.rt
 	was := rt.Time
-	for i := range o.held {
-		rt.Time = o.held[i].End - 1
-		o.out.Emit(o.held[i])
+	for i := range o.buffered {
+		rt.Time = o.buffered[i].End - 1
+		o.out.Emit(o.buffered[i])
 	}
 	rt.Time, rt.Operator = was, o.op
-	o.partials += len(o.held)
-	clear(o.held)
+	o.partials += len(o.buffered)
+	clear(o.buffered)
 	clear(o.index)
-	o.held, o.bytes = o.held[:0], 0
+	o.buffered, o.bytes = o.buffered[:0], 0
 	o.judge()
 	return nil
 }

@@ -23,22 +23,22 @@ const (
 )
 
 type input struct {
-	at       int64 // its last watermark
-	phase    phase
-	expected int  // calls of Expect that no Resume has followed yet
-	held     bool // see Hold
-	heldAt   int64
+	at            int64 // its last watermark
+	phase         phase
+	expected      int  // calls of Expect that no Resume has followed yet
+	inGracePeriod bool // see SetGracePeriods
+	graceFloor    int64
 }
 
 // counts reports whether the merged watermark waits for the input.
 func (in *input) counts() bool {
-	return in.phase == active || in.phase == idle && (in.expected > 0 || in.held)
+	return in.phase == active || in.phase == idle && (in.expected > 0 || in.inGracePeriod)
 }
 
 // limit returns the watermark with which the input counts.
 func (in *input) limit() int64 {
-	if in.held && in.phase == idle && in.expected == 0 {
-		return max(in.at, in.heldAt)
+	if in.inGracePeriod && in.phase == idle && in.expected == 0 {
+		return max(in.at, in.graceFloor)
 	}
 	return in.at
 }
@@ -91,9 +91,9 @@ func (m *Merger) Ended() bool {
 // HasEnded reports whether input i has ended.
 func (m *Merger) HasEnded(i int) bool { return m.inputs[i].phase == ended }
 
-// Holder returns the input that the merged watermark waits for: the one with the lowest watermark of those that
-// count. ok is false if none counts.
-func (m *Merger) Holder() (i int, ok bool) {
+// HeldBy returns the input that the merged watermark waits for: the one with the lowest watermark
+// of those that count. ok is false if none counts.
+func (m *Merger) HeldBy() (i int, ok bool) {
 	for n, in := range m.inputs {
 		if in.counts() && (!ok || in.limit() < m.inputs[i].limit()) {
 			i, ok = n, true
@@ -130,12 +130,12 @@ func (m *Merger) Resume(i int) {
 	m.Advance(i, Min)
 }
 
-// Hold makes each input count even if it is idle, if its grace lasts. graces has an element for each
-// input, and replaces that of the last call.
-func (m *Merger) Hold(graces []Grace) (changed bool) {
+// SetGracePeriods makes each input count even if it is idle, if its grace lasts. graces has an
+// element for each input, and replaces that of the last call.
+func (m *Merger) SetGracePeriods(graces []Grace) (changed bool) {
 	for i := range m.inputs {
-		m.inputs[i].held = graces[i].Lasts()
-		m.inputs[i].heldAt = graces[i].Limit(Min)
+		m.inputs[i].inGracePeriod = graces[i].Lasts()
+		m.inputs[i].graceFloor = graces[i].Limit(Min)
 	}
 	return m.merge()
 }

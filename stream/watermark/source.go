@@ -56,7 +56,7 @@ type Backlog struct {
 // one, until it returns done. floor holds for the split if it is done, or if no record follows.
 type Probe func(record any) (floor int64, done bool)
 
-// Results of Source.Holder other than a reader.
+// Results of Source.HeldBy other than a reader.
 const (
 	HeldByBacklog = -1 // a split that is not assigned yet
 	HeldByNone    = -2 // all splits have ended or are idle
@@ -68,7 +68,7 @@ type Source struct {
 	readers   []reader
 	high      int64
 	at        int64
-	holder    int
+	heldBy    int
 	idle      bool
 	idleSince int64
 	activeAt  time.Time // the last Tick that has found progress
@@ -164,17 +164,17 @@ func (s *Source) TakePause() (begin time.Time, ok bool) {
 	return begin, !begin.IsZero()
 }
 
-// Merge updates the results of At, Idle and Holder.
+// Merge updates the results of At, Idle and HeldBy.
 func (s *Source) Merge(b Backlog) {
 	all := Report{Low: Max, High: s.high, Idle: true, EmptyAt: b.ListedAt}
-	s.holder = HeldByNone
+	s.heldBy = HeldByNone
 	for i, r := range s.readers {
 		if r.Idle && r.grace.Lasts() {
 			r.Idle = false
 			r.Low = r.grace.Limit(r.High)
 		}
 		if r.Low < all.Low {
-			all.Low, s.holder = r.Low, i
+			all.Low, s.heldBy = r.Low, i
 		}
 		all.Idle, all.IdleSince = all.Idle && r.Idle, max(all.IdleSince, r.IdleSince)
 		all.EmptyAt, all.Distance = min(all.EmptyAt, r.EmptyAt), r.Distance
@@ -182,7 +182,7 @@ func (s *Source) Merge(b Backlog) {
 	if b.Pending {
 		all.Idle, all.EmptyAt = false, Min
 		if floor := s.floorOf(b); floor < all.Low {
-			all.Low, s.holder = floor, HeldByBacklog
+			all.Low, s.heldBy = floor, HeldByBacklog
 		}
 	}
 	at, idle := all.Watermark()
@@ -200,5 +200,5 @@ func (s *Source) Idle() bool { return s.idle }
 // IdleSince returns the Report.IdleSince of the source's current or last idleness.
 func (s *Source) IdleSince() int64 { return s.idleSince }
 
-// Holder returns the reader that holds the watermark back, HeldByBacklog or HeldByNone.
-func (s *Source) Holder() int { return s.holder }
+// HeldBy returns the reader that holds the watermark back, HeldByBacklog or HeldByNone.
+func (s *Source) HeldBy() int { return s.heldBy }

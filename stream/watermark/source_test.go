@@ -60,8 +60,8 @@ func TestSourceCoversEachSplit(t *testing.T) {
 				x.reports = x.reports[1:]
 			}
 		}
-		if s.At() != last || s.Idle() || s.Holder() != HeldByNone {
-			t.Errorf("seed %d: watermark %d, want %d; idle %t, holder %d", seed, s.At(), last, s.Idle(), s.Holder())
+		if s.At() != last || s.Idle() || s.HeldBy() != HeldByNone {
+			t.Errorf("seed %d: watermark %d, want %d; idle %t, holder %d", seed, s.At(), last, s.Idle(), s.HeldBy())
 		}
 	}
 }

@@ -20,7 +20,7 @@ var (
 type Core struct {
 	delayed []delayed // in the order of their arrival
 	aligner *align.Aligner
-	held    *Effect     // the Start that waits; nil: none
+	waiting *Effect     // the Start that waits; nil: none
 	writing []*snapshot // in the order of their ids
 
 	complete  stream.CheckpointID // the last checkpoint whose barrier was complete
@@ -67,20 +67,21 @@ func New(o align.Options, stopped bool) Core {
 func (c *Core) Stopped() bool { return c.stop != 0 }
 
 // Holding reports whether a complete barrier waits for its Start.
-func (c *Core) Holding() bool { return c.held != nil }
+func (c *Core) Holding() bool { return c.waiting != nil }
 
-// Draining reports whether the shell must take nothing from its inputs, not even a barrier while its
-// outputs are full. While the end-of-input hooks run, a barrier of a channel waits there for the reason for
-// which an injected one is delayed. And what follows a held barrier that closes a phase must not get into its
-// snapshot. Other held barriers are followed by records only if their checkpoint has failed.
+// Draining reports whether the shell must take nothing from its inputs, not even a barrier while
+// its outputs are full. While the end-of-input hooks run, a barrier of a channel waits there for
+// the reason for which an injected one is delayed. And what follows a waiting barrier that closes a
+// phase must not get into its snapshot. Other waiting barriers are followed by records only if
+// their checkpoint has failed.
 func (c *Core) Draining(phase Phase) bool {
-	return phase == Ending || c.held != nil && c.held.Barrier.ClosesPhase
+	return phase == Ending || c.waiting != nil && c.waiting.Barrier.ClosesPhase
 }
 
 // DefersTimers reports whether the shell must take records although timers are due, in order to reach
 // a barrier that can't overtake those records. One watermark can make hours of timers due.
 func (c *Core) DefersTimers(now time.Duration) bool {
-	return c.deferredFor > c.complete && now >= c.deferredFrom && c.held == nil && c.stop == 0
+	return c.deferredFor > c.complete && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
 }
 
 // LastComplete returns the last checkpoint whose barrier was complete in this attempt, or 0.
@@ -116,7 +117,7 @@ func (c *Core) Step(now time.Duration, e Event, dst []Effect) []Effect {
 		c.resume(e.Phase)
 	case ReadyKnown:
 		if e.Ready {
-			c.startHeld()
+			c.startWaiting()
 		}
 		c.resume(e.Phase)
 	case Written:
@@ -149,7 +150,7 @@ func (c *Core) receive(e Event) {
 }
 
 // resume handles the delayed events once the hooks have run. It pauses at a question, because the next
-// barrier would replace the held one before the answer has started it.
+// barrier would replace the waiting one before the answer has started it.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -173,7 +174,7 @@ var alignKinds = [...]align.EventKind{
 
 // pass passes e to the aligner, and acts on its effects.
 func (c *Core) pass(e Event) {
-	before := c.held
+	before := c.waiting
 	c.aligned = c.aligner.Step(c.now, align.Event{Kind: alignKinds[e.Kind], Channel: e.Channel, Barrier: e.Barrier}, c.aligned[:0])
 	for _, f := range c.aligned {
 		switch id := f.Barrier.ID; f.Kind {
@@ -195,16 +196,16 @@ func (c *Core) pass(e Event) {
 			c.fail(id, id)
 		}
 	}
-	if c.held != before {
+	if c.waiting != before {
 		c.tryStart(e.Phase)
 	}
 }
 
-// completeBarrier starts or holds the checkpoint whose barrier the aligner has completed.
+// completeBarrier starts the checkpoint whose barrier the aligner has completed, or makes it wait.
 func (c *Core) completeBarrier(f align.Effect) {
 	b := f.Barrier
 	// A barrier after a stop barrier shows that the stop has failed, even if its abort was lost.
-	c.complete, c.stop, c.held = b.ID, 0, nil
+	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
 	// The coordinator lets none of these overtake. A capture could not wait: its effects follow in this step.
@@ -212,22 +213,23 @@ func (c *Core) completeBarrier(f align.Effect) {
 		c.start(start)
 		return
 	}
-	c.held = new(start)
-	c.effects = append(c.effects, Effect{Kind: Hold, Barrier: b})
+	c.waiting = new(start)
+	c.effects = append(c.effects, Effect{Kind: Wait, Barrier: b})
 }
 
-// tryStart starts the checkpoint of the held barrier, unless the subtask may still emit results that
-// belong before it. An ordinary barrier passes such results, because the snapshot has their timers and
-// calls, and the next checkpoint commits them. After a stop or the job's end there is no next checkpoint
-// (I27, I28), and the sources that wait for the end of a phase would continue too early (I58).
+// tryStart starts the checkpoint of the waiting barrier, unless the subtask may still emit results
+// that belong before it. An ordinary barrier passes such results, because the snapshot has their
+// timers and calls, and the next checkpoint commits them. After a stop or the job's end there is no
+// next checkpoint (I27, I28), and the sources that wait for the end of a phase would continue too
+// early (I58).
 func (c *Core) tryStart(phase Phase) {
-	if c.held == nil {
+	if c.waiting == nil {
 		return
 	}
-	b := c.held.Barrier
+	b := c.waiting.Barrier
 	switch terminal := b.Kind == stream.TerminalBarrier; {
 	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
-		c.startHeld() // the job that continues from this stop fires the remaining timers
+		c.startWaiting() // the job that continues from this stop fires the remaining timers
 	case phase == Expiring || phase == Ending:
 		// The end of the input has made all timers due, and the hooks follow them without a pause.
 	case terminal && phase == Running: // the job would finish without the rest of this subtask's input
@@ -235,13 +237,13 @@ func (c *Core) tryStart(phase Phase) {
 	case b.Kind == stream.StopBarrier && phase == Running, b.ClosesPhase && !terminal:
 		c.effects = append(c.effects, Effect{Kind: AskReady, Barrier: b})
 	default:
-		c.startHeld()
+		c.startWaiting()
 	}
 }
 
-func (c *Core) startHeld() {
-	start := *c.held
-	c.held = nil
+func (c *Core) startWaiting() {
+	start := *c.waiting
+	c.waiting = nil
 	c.start(start)
 }
 
@@ -311,8 +313,8 @@ func (c *Core) loseLeader() {
 	for len(c.delayed) > 0 {
 		c.abort(c.delayed[0].Barrier.ID, c.delayed[0].Barrier.ID)
 	}
-	if c.held != nil {
-		c.abort(c.held.Barrier.ID, c.held.Barrier.ID)
+	if c.waiting != nil {
+		c.abort(c.waiting.Barrier.ID, c.waiting.Barrier.ID)
 	}
 	if id := max(c.aligner.Aligning(), c.aligner.Capturing()); id != 0 {
 		c.abort(id, id)
@@ -334,8 +336,8 @@ func (c *Core) abort(first, last stream.CheckpointID) {
 // continue: the runs stay in the run list, and make the next snapshot smaller.
 func (c *Core) fail(first, last stream.CheckpointID) {
 	is := func(id stream.CheckpointID) bool { return id != 0 && first <= id && id <= last }
-	if c.held != nil && is(c.held.Barrier.ID) {
-		c.held = nil
+	if c.waiting != nil && is(c.waiting.Barrier.ID) {
+		c.waiting = nil
 	}
 	if is(c.forwarded) {
 		c.abandon()
@@ -356,12 +358,12 @@ func (c *Core) abandon() {
 	c.forwarded = 0
 }
 
-// cancel ends checkpoint id, whose barrier has not been forwarded. The subtasks downstream may have that
-// barrier on other channels, and would wait for it on this one (I11). A held barrier must not follow the
-// cancellation of a later one (I9).
+// cancel ends checkpoint id, whose barrier has not been forwarded. The subtasks downstream may have
+// that barrier on other channels, and would wait for it on this one (I11). A waiting barrier must
+// not follow the cancellation of a later one (I9).
 func (c *Core) cancel(id stream.CheckpointID, reason error) {
-	if c.held != nil && c.held.Barrier.ID <= id {
-		c.held = nil
+	if c.waiting != nil && c.waiting.Barrier.ID <= id {
+		c.waiting = nil
 	}
 	c.emit(Cancel, id)
 	c.decline(id, reason)

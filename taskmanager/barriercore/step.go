@@ -37,7 +37,7 @@ const (
 	Aborted     // the checkpoints from First to ID will not complete
 	LeaderLost  // the worker has lost its leader
 	LeaderFound // the worker has got a command of a leader
-	Retry       // a held or delayed barrier may be able to continue
+	Retry       // a waiting or delayed barrier may be able to continue
 	ReadyKnown  // the answer to AskReady: Ready
 	Written     // a part of the snapshot of checkpoint ID is durable, or has failed with Err
 	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than TimerPatience
@@ -72,10 +72,10 @@ const (
 	// InputEnded says that every channel has ended. It comes once.
 	InputEnded
 
-	// Hold says that Barrier is complete, but its checkpoint does not start yet. The shell sends Retry
-	// after each piece of work, while Core.Holding is true.
-	Hold
-	// AskReady asks whether the timers and asynchronous calls are done that the held Barrier waits for.
+	// Wait says that Barrier is complete, but its checkpoint does not start yet. The shell sends
+	// Retry after each piece of work, while Core.Holding is true.
+	Wait
+	// AskReady asks whether the timers and asynchronous calls are done that Barrier waits for.
 	// It is the last effect of its step, and the shell answers with ReadyKnown.
 	AskReady
 

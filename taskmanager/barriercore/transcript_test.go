@@ -18,7 +18,7 @@ import (
 var (
 	eventNames = strings.Fields(`- barrier inject seen cancel end-of-input time-up captured
 		abort leader-lost leader-found retry ready-known written defer-timers`)
-	effectNames = strings.Fields(`- block unblock-all input-ended hold ask-ready start capture store-capture
+	effectNames = strings.Fields(`- block unblock-all input-ended wait ask-ready start capture store-capture
 		abandon ack discard cancel decline`)
 	phaseNames = strings.Fields("running expiring ending ended")
 )
@@ -118,7 +118,7 @@ func describe(f Effect) string {
 func queries(c *Core, phase Phase) string {
 	var yes []string
 	for name, is := range map[string]bool{
-		"aligning": c.Aligner().Aligning() != 0, "holding": c.Holding(), "draining": c.Draining(phase), "stopped": c.Stopped(),
+		"aligning": c.Aligner().Aligning() != 0, "waiting": c.Holding(), "draining": c.Draining(phase), "stopped": c.Stopped(),
 		"defers-timers": c.DefersTimers(c.now),
 	} {
 		if is {

@@ -17,9 +17,9 @@ import (
 const (
 	// helloTimeout bounds the wait for the hello of a worker that has connected.
 	helloTimeout = 10 * time.Second
-	// holdPings is how many ping intervals a connection waits for its incarnation to be deployed here.
-	// The refusal after that shows the dialling end that the link works.
-	holdPings = 2
+	// pingsUntilRefusal is how many ping intervals a connection waits for its incarnation to be
+	// deployed here. The refusal after that shows the dialling end that the link works.
+	pingsUntilRefusal = 2
 	// redialPause is the pause between two attempts to connect.
 	redialPause = 50 * time.Millisecond
 	// maxHandshakes bounds the number of connections that no fabric uses yet.
@@ -182,7 +182,7 @@ func (n *Network) handshake(conn net.Conn) (taken bool, err error) {
 
 // await waits until incarnation i is deployed here.
 func (n *Network) await(i job.Incarnation) (*Fabric, refusal) {
-	timeout := time.NewTimer(holdPings * n.pingInterval())
+	timeout := time.NewTimer(pingsUntilRefusal * n.pingInterval())
 	defer timeout.Stop()
 	for {
 		n.mu.Lock()

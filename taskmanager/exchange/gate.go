@@ -68,11 +68,11 @@ type Gate struct {
 
 	mu sync.Mutex
 	// Guarded by mu, as are the channels' queues.
-	state  gateState
-	ready  ring[*channel] // channels that have items and are not blocked, in turn
-	idle   bool           // Poll found nothing: the next item that arrives must call wake
-	timed  bool           // a channel may be steady
-	holder *channel       // see quietLocked; nil: there is none, or it must be found again
+	state   gateState
+	ready   ring[*channel] // channels that have items and are not blocked, in turn
+	idle    bool           // Poll found nothing: the next item that arrives must call wake
+	timed   bool           // a channel may be steady
+	slowest *channel       // see quietLocked; nil: there is none, or it must be found again
 	// Batches and frames in all channels, and the sum of the channels' room.
 	queued, room int
 	memory       int64          // of those batches and frames, in bytes
@@ -266,7 +266,7 @@ func (g *Gate) poll(strictOnly bool) (it Item, ok bool) {
 		c := g.nextLocked(strictOnly)
 		if c == nil {
 			g.idle = true
-			g.findHolderLocked()
+			g.findSlowestLocked()
 			g.mu.Unlock()
 			return Item{}, false
 		}

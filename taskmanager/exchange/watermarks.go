@@ -9,10 +9,10 @@ import (
 )
 
 // A consumer's watermark is the minimum of its channels, so on a wide shuffle nearly all watermarks
-// change nothing. Both ends know which. A producer holds its watermark while another producer in its
-// worker has not passed the one that it has sent last (producers). Watermarks that arrive wait in their
-// channels without waking the consumer, until the channel that holds the minimum back, the holder,
-// has news, or anything else arrives (quietLocked).
+// change nothing. Both ends know which. A producer delays its watermark while another producer in
+// its worker has not passed the one that it has sent last (producers). Watermarks that arrive wait
+// in their channels without waking the consumer, until the channel that holds the minimum back, the
+// slowest, has news, or anything else arrives (quietLocked).
 
 // producers has the watermarks of a worker's outputs of one edge.
 type producers struct {
@@ -30,7 +30,7 @@ type edgeOutput struct {
 	sent   atomic.Int64 // the last watermark that it has sent; watermark.Min unless it is steady
 }
 
-// join adds a producer. wake is called when a watermark that it may be holding is needed.
+// join adds a producer. wake is called when a watermark that it may be delaying is needed.
 func (ps *producers) join(wake func()) *edgeOutput {
 	p := &edgeOutput{of: ps, wake: wake, newest: watermark.Max}
 	p.sent.Store(watermark.Min)
@@ -87,28 +87,28 @@ func (c *channel) deliveredLocked(e stream.Event) {
 	if c.steady = mergeable(e) && !c.table; e.Kind == stream.WatermarkEvent {
 		c.watermark = e.Time
 	}
-	if c.gate.timed = c.gate.timed || c.steady; c.gate.holder == c {
-		c.gate.holder = nil
+	if c.gate.timed = c.gate.timed || c.steady; c.gate.slowest == c {
+		c.gate.slowest = nil
 	}
 }
 
-// findHolderLocked chooses the steady channel with the lowest watermark, unless there is a holder.
-func (g *Gate) findHolderLocked() {
-	if g.holder != nil || len(g.channels) < wideChannels || !g.timed {
+// findSlowestLocked chooses the steady channel with the lowest watermark, unless it is known.
+func (g *Gate) findSlowestLocked() {
+	if g.slowest != nil || len(g.channels) < wideChannels || !g.timed {
 		return
 	}
 	for _, c := range g.channels {
-		if c.steady && (g.holder == nil || c.watermark < g.holder.watermark) {
-			g.holder = c
+		if c.steady && (g.slowest == nil || c.watermark < g.slowest.watermark) {
+			g.slowest = c
 		}
 	}
-	g.timed = g.holder != nil
+	g.timed = g.slowest != nil
 }
 
 // quietLocked reports whether e is a watermark that can't advance that of the consumer, because the
-// holder is active and not ahead of c.
+// slowest channel is active and not ahead of c.
 func (c *channel) quietLocked(e stream.Event) bool {
-	h := c.gate.holder
+	h := c.gate.slowest
 	return h != nil && h != c && c.steady && h.watermark <= c.watermark && c.gate.idle && mergeable(e) &&
 		(c.queue.Len() == 0 || c.queue.Len() == 1 && mergeable(c.queue.Peek().event))
 }

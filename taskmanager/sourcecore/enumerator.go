@@ -286,10 +286,10 @@ func (c *Enumerator) sendTimes(now time.Time, dst []Effect) []Effect {
 	for keeper, s := range c.times {
 		send := func(kind MessageKind) {
 			c.sentAt = now
-			dst = broadcast(dst, Message{Kind: kind, Keeper: keeper, Time: s.At(), Holder: s.Holder(), IdleSince: s.IdleSince()})
+			dst = broadcast(dst, Message{Kind: kind, Keeper: keeper, Time: s.At(), HeldBy: s.HeldBy(), IdleSince: s.IdleSince()})
 		}
 		at := s.At()
-		holder := s.Holder()
+		heldBy := s.HeldBy()
 		idle := s.Idle()
 		s.Tick(now)
 		s.Merge(c.backlog)
@@ -301,7 +301,7 @@ func (c *Enumerator) sendTimes(now time.Time, dst []Effect) []Effect {
 			// must give their other inputs grace.
 			dst = broadcast(dst, Message{Kind: Resumed, Keeper: keeper, Time: watermark.Max, IdleSince: since.UnixMilli()})
 		}
-		if at != s.At() || holder != s.Holder() {
+		if at != s.At() || heldBy != s.HeldBy() {
 			send(Watermark)
 		}
 		if !idle && s.Idle() {

@@ -17,7 +17,7 @@ const (
 	LoadAssigned                         // all splits of the load are assigned
 	PhaseAssigned                        // all splits of the current phase are assigned
 	PhaseOpened                          // the next phase begins
-	Watermark                            // the source's watermark is Time, and waits for Holder
+	Watermark                            // the source's watermark is Time, and waits for HeldBy
 	Idle                                 // the source is idle
 	Resumed                              // the source was idle from IdleSince on, or only quiet if Time is watermark.Max
 )
@@ -30,7 +30,7 @@ type Message struct {
 	// assign event time in the reader's chain.
 	Keeper    int
 	Time      int64
-	Holder    int // see watermark.Source.Holder
+	HeldBy    int // see watermark.Source.HeldBy
 	IdleSince int64
 }
 

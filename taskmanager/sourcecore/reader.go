@@ -60,7 +60,7 @@ const (
 type SourceTime struct {
 	At      int64
 	Idle    bool
-	Holder  int    // see watermark.Source.Holder
+	HeldBy  int    // see watermark.Source.HeldBy
 	Resumes uint64 // number of Resumed messages, which is the same in all readers
 }
 
@@ -300,7 +300,7 @@ func (r *Reader) receive(m *Message, dst []Effect) []Effect {
 		return append(dst, Effect{Kind: NextPhase}, Effect{Kind: ObserveTimes})
 	case Watermark:
 		r.times[m.Keeper].At = m.Time
-		r.times[m.Keeper].Holder = m.Holder
+		r.times[m.Keeper].HeldBy = m.HeldBy
 	case Idle:
 		r.times[m.Keeper].Idle = true
 	case Resumed:

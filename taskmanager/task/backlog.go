@@ -16,8 +16,8 @@ type Backlog interface {
 	Full() bool
 	// Step emits at most a batch of results.
 	Step() error
-	// Hold is as in operator.Asynchronous.
-	Hold(stream.Event)
+	// ForwardInOrder forwards an event of event time after the results of the rows before it.
+	ForwardInOrder(stream.Event)
 }
 
 // backlog is the state of a subtask whose head has a Backlog.
@@ -28,10 +28,11 @@ type backlog struct {
 	inputEnded bool // the phase expiring begins after the last step
 }
 
-// HasBacklog registers b for the operator, which is keyed. pass forwards an event that b has held.
+// HasBacklog registers b for the operator, which is keyed. pass forwards an event that b has
+// queued.
 func (l *Linker) HasBacklog(b Backlog) (pass func(stream.Event)) {
 	l.t.backlog.Backlog = b
-	l.in.hold = b.Hold
+	l.in.forwardInOrder = b.ForwardInOrder
 	l.Lifecycle(b)
 	pass, _ = l.Asynchronous()
 	return pass

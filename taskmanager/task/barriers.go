@@ -82,7 +82,7 @@ func (t *Task) executeBarrier(f barriercore.Effect) (next barriercore.Event, err
 		t.blocked = t.blocked[:0]
 	case barriercore.InputEnded:
 		t.inputEnded()
-	case barriercore.Hold:
+	case barriercore.Wait:
 		if f.Barrier.ClosesPhase {
 			t.awaitLater()
 		}
@@ -118,8 +118,8 @@ func (t *Task) executeBarrier(f barriercore.Effect) (next barriercore.Event, err
 	return next, err
 }
 
-// mayStart reports whether the timers and asynchronous calls are done that the held barrier b waits for. b is the
-// barrier of a stop, or it closes a phase.
+// mayStart reports whether the timers and asynchronous calls are done that the complete barrier b
+// waits for. b is the barrier of a stop, or it closes a phase.
 func (t *Task) mayStart(b stream.Barrier) (bool, error) {
 	if b.Kind == stream.StopBarrier && t.phase == running { // the stop publishes the results of all timers that are due
 		return t.finishTimers()
@@ -127,8 +127,9 @@ func (t *Task) mayStart(b stream.Barrier) (bool, error) {
 	return !t.timersLeft() && !slices.ContainsFunc(t.asyncs, operator.Asynchronous.Pending), nil
 }
 
-// retryHeld starts the checkpoint of a held barrier, if there is one and it may start now.
-func (t *Task) retryHeld() (started bool, err error) {
+// retryWaitingBarrier starts the checkpoint of a waiting barrier, if there is one and it may start
+// now.
+func (t *Task) retryWaitingBarrier() (started bool, err error) {
 	if !t.barriers.Holding() {
 		return false, nil
 	}

@@ -14,24 +14,24 @@ import (
 
 // Reasons why a failure can't be traced to one source record.
 const (
-	notCareful  = "the job was not replaying carefully"
-	inOpen      = "the operator was starting"
-	inPoll      = "the source was reading"
-	inTimer     = "a timer or a window was firing"
-	inWatermark = "a watermark was passing"
-	inBacklog   = "a join was joining an earlier change with its partners"
-	inAsync     = "it is the result of an asynchronous call"
-	inFlush     = "the operator was flushing"
-	inPrepare   = "the operator was preparing a checkpoint"
-	inCommit    = "the operator was committing a checkpoint"
-	inEnd       = "the input had ended"
-	noPositions = "its source does not tell the positions of single records"
-	inFlight    = "the record was in flight in the restored checkpoint"
-	combined    = "it was in flight in the restored checkpoint, and may be the aggregate of several records"
-	untracked   = "the record comes from a subtask that does not replay carefully"
-	joined      = "a join combines it with other records"
-	heldBack    = "operator %q keeps records, and may have emitted an earlier one"
-	buffered    = "the sink buffers records, and may have been writing an earlier one"
+	notCareful   = "the job was not replaying carefully"
+	inOpen       = "the operator was starting"
+	inPoll       = "the source was reading"
+	inTimer      = "a timer or a window was firing"
+	inWatermark  = "a watermark was passing"
+	inBacklog    = "a join was joining an earlier change with its partners"
+	inAsync      = "it is the result of an asynchronous call"
+	inFlush      = "the operator was flushing"
+	inPrepare    = "the operator was preparing a checkpoint"
+	inCommit     = "the operator was committing a checkpoint"
+	inEnd        = "the input had ended"
+	noPositions  = "its source does not tell the positions of single records"
+	inFlight     = "the record was in flight in the restored checkpoint"
+	combined     = "it was in flight in the restored checkpoint, and may be the aggregate of several records"
+	untracked    = "the record comes from a subtask that does not replay carefully"
+	joined       = "a join combines it with other records"
+	mayBeEarlier = "operator %q keeps records, and may have emitted an earlier one"
+	buffered     = "the sink buffers records, and may have been writing an earlier one"
 )
 
 // careful is the state of a subtask during a careful replay. The subtask then processes one record
@@ -61,10 +61,10 @@ type work struct {
 	// written is the trace of the record that a buffering sink of Weir is writing. These sinks run
 	// code of the program only for the present record, so a panic is caused by it, and so is an error
 	// that poison.OfRecord has marked.
-	written string
-	got     any     // the record that the running operator has received
-	holds   bool    // it may emit earlier records; see holders.go
-	timer   *firing // nil unless the callback of a timer runs
+	written    string
+	got        any     // the record that the running operator has received
+	hasEarlier bool    // the operator may emit earlier records; see earlierrecords.go
+	timer      *firing // nil unless the callback of a timer runs
 }
 
 // beginCareful starts the careful replay if the attempt is to have one. It is called before the
@@ -149,7 +149,7 @@ func (c *careful) begin(value any, trace string) {
 
 // enter notes that operator in receives v during w.
 func (c *careful) enter(w work, in *instance, v any) {
-	w.UID, w.got, w.holds = in.plan.Uid, v, in.mayHold()
+	w.UID, w.got, w.hasEarlier = in.plan.Uid, v, in.mayHaveEarlier()
 	c.receives(in, w.Trace)
 	switch {
 	case in.async != nil:

@@ -56,11 +56,11 @@
 // In a careful replay (careful.go) a turn processes one record, which has a trace: its source
 // record, or the reason why it has none. Sources make the traces, and drop the records that the job
 // skips (skipfilter.go); restored channels do the same for records in flight
-// (restoredskipfilter.go). Results that may be earlier records lose the trace (holders.go). A
-// failure or a hang is reported with the work that it has interrupted (blame.go). For an end of the
-// process the work is also noted in a file, and the subtasks of a worker take turns (exclusive.go).
-// The report also says whether the record follows a skip on trial (trial.go), and whether a failing
-// timer is as it was restored (restoredtimer.go).
+// (restoredskipfilter.go). Results that may be earlier records lose the trace (earlierrecords.go).
+// A failure or a hang is reported with the work that it has interrupted (blame.go). For an end of
+// the process the work is also noted in a file, and the subtasks of a worker take turns
+// (exclusive.go). The report also says whether the record follows a skip on trial (trial.go), and
+// whether a failing timer is as it was restored (restoredtimer.go).
 //
 // # Waits
 //

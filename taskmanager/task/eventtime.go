@@ -183,7 +183,7 @@ func (t *Task) releaseUntimed() (changed bool) {
 // watermarkOf returns the watermark of an operator for the snapshot. The head's is Runtime.Watermark, even if its
 // timers have not all fired.
 func (t *Task) watermarkOf(in *instance) int64 {
-	if in.number == 0 && in.keeper == nil && in.hold == nil {
+	if in.number == 0 && in.keeper == nil && in.forwardInOrder == nil {
 		return t.rt.Watermark
 	}
 	return in.reached
@@ -356,7 +356,7 @@ func (t *Task) passWatermark() error {
 			return err
 		}
 	}
-	if head.hold == nil {
+	if head.forwardInOrder == nil {
 		head.reached = at
 	}
 	if at < watermark.Max || t.phase == running { // else EndOfInput follows
@@ -409,8 +409,8 @@ func (t *Task) finishTimers() (done bool, err error) {
 // sendTime sends an event of event time of operator in. An asynchronous operator or a Backlog delays it until the
 // results of earlier records are emitted.
 func (t *Task) sendTime(in *instance, e stream.Event) {
-	if in.hold != nil {
-		in.hold(e)
+	if in.forwardInOrder != nil {
+		in.forwardInOrder(e)
 		return
 	}
 	t.forwardTime(in, e)

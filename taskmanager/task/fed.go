@@ -41,15 +41,15 @@ func (h *fedHead) close() error              { return nil }
 // beginFed is Task.begin for a fed subtask.
 func (s *Stepper) beginFed() error {
 	err := s.t.begin()
-	if s.o.HoldTimers {
+	if s.o.ManualTimers {
 		s.t.time.passed = s.t.rt.Watermark
 	}
 	return err
 }
 
-// holdTimers hides the processing-time timers from the loop, and makes it stop after each timer.
-// Event-time timers are held by keeping eventTime.passed at Runtime.Watermark.
-func (s *Stepper) holdTimers() {
+// useManualTimers hides the processing-time timers from the loop, and makes it stop after each
+// timer. Event-time timers wait because eventTime.passed stays at Runtime.Watermark.
+func (s *Stepper) useManualTimers() {
 	t, onTimer := s.t, s.t.onTimer
 	t.timers = nil
 	t.onTimer = func(due table.Timer, d operator.TimeDomain) error {
@@ -79,7 +79,8 @@ func (s *Stepper) Record(at int64, receive func()) error {
 }
 
 // Watermark advances event time to at, unless it is further already. last is set if the end of the
-// input follows. With HoldTimers the caller must then call Fire until no timer is due, and PassWatermark.
+// input follows. With ManualTimers the caller must then call Fire until no timer is due, and
+// PassWatermark.
 func (s *Stepper) Watermark(at int64, last bool) error {
 	t := s.t
 	return s.feed(func() error {
@@ -88,18 +89,18 @@ func (s *Stepper) Watermark(at int64, last bool) error {
 			return err
 		}
 		t.rt.Watermark, t.rt.Ending = max(t.rt.Watermark, at), t.rt.Ending || last
-		if s.o.HoldTimers {
+		if s.o.ManualTimers {
 			t.time.passed = t.rt.Watermark
 		}
 		return nil
 	})
 }
 
-// Fire fires the first held timer of a domain that is due, and reports whether there was one. It
+// Fire fires the first manual timer of a domain that is due, and reports whether there was one. It
 // also does so after the end of the input.
 func (s *Stepper) Fire(d operator.TimeDomain) (fired bool, err error) {
 	t := s.t
-	if !s.o.HoldTimers || s.timers == nil {
+	if !s.o.ManualTimers || s.timers == nil {
 		return false, nil
 	}
 	timers, now := s.timers, t.o.Now().UnixMilli()
@@ -123,9 +124,9 @@ func (s *Stepper) Fire(d operator.TimeDomain) (fired bool, err error) {
 	return s.fired, err
 }
 
-// PassWatermark tells the operators that the held timers up to the watermark have fired.
+// PassWatermark tells the operators that the manual timers up to the watermark have fired.
 func (s *Stepper) PassWatermark() error {
-	if !s.o.HoldTimers {
+	if !s.o.ManualTimers {
 		return nil
 	}
 	return s.feed(func() error {

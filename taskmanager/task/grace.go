@@ -109,7 +109,7 @@ func (t *Task) applyGraces() (changed bool) {
 	if wait > 0 {
 		e.graceEnd = t.rt.Turn.Add(wait)
 	}
-	return e.inputs.Hold(e.graces)
+	return e.inputs.SetGracePeriods(e.graces)
 }
 
 // expireGraces calls applyGraces if that is due. Otherwise wait is the time until it is; 0: never.

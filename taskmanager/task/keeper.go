@@ -237,11 +237,11 @@ func (t *Task) publicTime() publicTime {
 		}
 		const prefix = "split " // api.SplitPrefix
 		switch {
-		case assigning && source.Holder == watermark.HeldByBacklog && p.group == "":
+		case assigning && source.HeldBy == watermark.HeldByBacklog && p.group == "":
 			p.heldBy, p.latest = prefix+"(not listed or assigned yet)", p.at // a group that waited for it would never read it
 		case k.tick.Holder >= 0:
 			p.heldBy, p.at = prefix+t.head.splitName(k.tick.Holder), max(p.at, k.report.Low)
-		case assigning && source.Holder == watermark.HeldByNone && !k.idle && len(e.splits) == 0:
+		case assigning && source.HeldBy == watermark.HeldByNone && !k.idle && len(e.splits) == 0:
 			p.heldBy = prefix + "(not found yet)"
 		case assigning: // other readers hold the watermark back
 			p.idle = true
@@ -256,7 +256,7 @@ func (t *Task) publicTime() publicTime {
 		return p
 	case e.inputs != nil && len(t.chain) > 0:
 		p := publicTime{at: t.chain[0].reached, idle: e.idle, latest: watermark.Min}
-		if ch, ok := e.inputs.Holder(); ok {
+		if ch, ok := e.inputs.HeldBy(); ok {
 			_, from := t.gate.ChannelInput(ch)
 			p.heldBy = t.o.Graph.SubtaskName(from)
 		}

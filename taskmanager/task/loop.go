@@ -28,7 +28,7 @@ func (t *Task) loop() error {
 		progress, wait, err = t.turn()
 		if err == nil && !t.phase.over() && !t.cancelled() {
 			var started bool
-			started, err = t.retryHeld()
+			started, err = t.retryWaitingBarrier()
 			progress = progress || started
 		}
 		return err

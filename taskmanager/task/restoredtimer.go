@@ -71,7 +71,7 @@ func (c *careful) restoredTimer(w work, r *metapb.FailedRecord, ofRecord bool) *
 	}
 	// The operators behind the head may fail at an earlier result, and a sink because of its server.
 	if slices.ContainsFunc(t.chain[1:], func(in *instance) bool {
-		return (in.mayHold() || len(in.lists) > 0) && r.Uid != t.UID() ||
+		return (in.mayHaveEarlier() || len(in.lists) > 0) && r.Uid != t.UID() ||
 			in.plan.Uid == r.Uid && in.plan.Kind == metapb.OperatorKind_OPERATOR_KIND_SINK && !ofRecord &&
 				(r.Kind != metapb.FailedRecord_KIND_PANIC || in.buffers() && !in.ofWeir)
 	}) {

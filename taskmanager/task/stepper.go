@@ -12,12 +12,12 @@ import (
 
 // Stepper runs an attempt turn by turn in the caller's goroutine, instead of Task.Run. Package
 // weirtest uses it to run several subtasks in a fixed order, with the clock of Options.Now. It
-// supports checkpoint barriers only: those of a stop or of the job's end may be held for ever.
+// supports checkpoint barriers only: those of a stop or of the job's end may wait for ever.
 type Stepper struct {
 	t      *Task
 	o      StepOptions
-	timers table.Timers // of processing time; the loop does not know them if they are held
-	fired  bool         // a held timer has fired
+	timers table.Timers // of processing time; the loop does not know them with ManualTimers
+	fired  bool         // a manual timer has fired
 }
 
 // StepOptions are the options of a Stepper.
@@ -30,9 +30,9 @@ type StepOptions struct {
 	// Fed leaves the inputs of the vertex unconnected. The caller passes records and events with the
 	// methods of fed.go, and gets the panics of the operators.
 	Fed bool
-	// HoldTimers makes timers that are due wait for Fire, instead of firing before the next record.
-	// It requires Fed.
-	HoldTimers bool
+	// ManualTimers makes timers that are due wait for Fire, instead of firing before the next
+	// record. It requires Fed.
+	ManualTimers bool
 }
 
 // NewStepper returns an attempt whose operators are linked. The caller must call Open, and Close at
@@ -54,8 +54,8 @@ func NewStepper(o Options, so StepOptions) (*Stepper, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	t.time.lag = 0 // the test sets the watermark of the operator itself
-	if s.timers = t.timers; so.HoldTimers {
-		s.holdTimers()
+	if s.timers = t.timers; so.ManualTimers {
+		s.useManualTimers()
 	}
 	return s, nil
 }

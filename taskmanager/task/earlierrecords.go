@@ -27,11 +27,11 @@ func (c *careful) WatchList(uid string, length func() int) {
 }
 
 // ReadList is called by operator.Setup's keyed lists when the running operator reads elements.
-func (c *careful) ReadList() { c.now.holds = true }
+func (c *careful) ReadList() { c.now.hasEarlier = true }
 
-// mayHold reports whether the operator may have earlier records, apart from those in keyed lists. It
-// is called before the operator gets a record.
-func (in *instance) mayHold() bool {
+// mayHaveEarlier reports whether the operator may have earlier records, apart from those in keyed
+// lists. It is called before the operator gets a record.
+func (in *instance) mayHaveEarlier() bool {
 	if in.plan.Kind != metapb.OperatorKind_OPERATOR_KIND_TRANSFORM {
 		return false
 	}
@@ -44,8 +44,8 @@ func (in *instance) mayHold() bool {
 
 // traceOf returns the trace of the result v of the running operator.
 func (w work) traceOf(v any) string {
-	if w.holds && !reflect.DeepEqual(v, w.got) {
-		return fmt.Sprintf(heldBack, w.UID)
+	if w.hasEarlier && !reflect.DeepEqual(v, w.got) {
+		return fmt.Sprintf(mayBeEarlier, w.UID)
 	}
 	return w.Trace
 }
