@@ -47,8 +47,8 @@ type splitTime struct {
 	generator anyGenerator // nil if timeKeeper.bound is used
 
 	// As of the last tick:
-	at      int64           // the split's watermark
-	grace   watermark.Grace // Idle: it has been idle, and has had no record since
+	at      int64                     // the split's watermark
+	grace   watermark.IdleGracePeriod // Idle: it has been idle, and has had no record since
 	seen    uint64
 	waiting time.Time // since when it has had nothing to read; zero: it has something, or may have
 	active  bool      // it is being read
@@ -125,7 +125,7 @@ func farthestTime(now time.Time, maxAhead time.Duration) int64 {
 }
 
 // wake is called before a record of a quiet split is emitted. It announces the end of the split's
-// idleness, or of a pause of all splits, and gives the other splits their grace.
+// idleness, or of a pause of all splits, and gives the other splits their grace period.
 func (k *timeKeeper) wake(s *splitTime) {
 	now := k.rt.Turn
 	endsPause := !k.paused.IsZero() && now.Sub(k.paused) >= watermark.MinPause(k.idleness)

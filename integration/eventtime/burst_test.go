@@ -109,7 +109,7 @@ func TestSparseInput(t *testing.T) {
 		for i, gap := range []int64{70, 61, 60, 60, 59, 40, 40, 40, 10, 130} {
 			at := int64(i+1) * 1000
 			in.topic.add(rec{At: at, Split: i / 2 % 2})
-			// The other partition may get one grace after a short pause.
+			// The other partition may get one grace period after a short pause.
 			limit := 62 * time.Second
 			if gap <= 60 {
 				limit += time.Duration(gap) * time.Second

@@ -6,12 +6,12 @@
 //
 //   - An idle input does not count. It counts as soon as it is active again, even if it is behind.
 //   - If all inputs are idle, the merged watermark is the maximum of theirs, and is idle too.
-//   - After all inputs were quiet, the first record makes the idle ones count for a while (Grace).
+//   - After all inputs were quiet, the first record makes the idle ones count for a while (IdleGracePeriod).
 //   - An input that has ended does not count.
 //
 // Both types count messages to tell whether what they know of an input is outdated, so only the end
-// of a grace depends on how long a message takes. They read no clock and have no goroutines or I/O,
-// and each value must be used by one goroutine only.
+// of a grace period depends on how long a message takes. They read no clock and have no goroutines
+// or I/O, and each value must be used by one goroutine only.
 //
 // This package is not for import.
 package watermark

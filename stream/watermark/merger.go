@@ -130,12 +130,12 @@ func (m *Merger) Resume(i int) {
 	m.Advance(i, Min)
 }
 
-// SetGracePeriods makes each input count even if it is idle, if its grace lasts. graces has an
-// element for each input, and replaces that of the last call.
-func (m *Merger) SetGracePeriods(graces []Grace) (changed bool) {
+// SetGracePeriods makes each input count even if it is idle, if its grace period lasts.
+// gracePeriods has an element for each input, and replaces that of the last call.
+func (m *Merger) SetGracePeriods(gracePeriods []IdleGracePeriod) (changed bool) {
 	for i := range m.inputs {
-		m.inputs[i].inGracePeriod = graces[i].Lasts()
-		m.inputs[i].graceFloor = graces[i].Limit(Min)
+		m.inputs[i].inGracePeriod = gracePeriods[i].Lasts()
+		m.inputs[i].graceFloor = gracePeriods[i].Limit(Min)
 	}
 	return m.merge()
 }

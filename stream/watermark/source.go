@@ -81,7 +81,7 @@ type reader struct {
 	floor    int64 // holds for all of its splits, also for one that has had no record yet
 
 	// As of the last Tick:
-	grace Grace
+	grace IdleGracePeriod
 	high  int64
 }
 
@@ -118,8 +118,8 @@ func (s *Source) floorOf(b Backlog) int64 {
 	return b.Floor
 }
 
-// Tick begins and ends the graces of the readers. Call it before each Merge, and after wait unless
-// that is 0. expired means that a grace has ended, so that Merge is due.
+// Tick begins and ends the grace periods of the readers. Call it before each Merge, and after wait
+// unless that is 0. expired means that a grace period has ended, so that Merge is due.
 func (s *Source) Tick(now time.Time) (wait time.Duration, expired bool) {
 	if s.activeAt.IsZero() {
 		s.activeAt = now
@@ -157,7 +157,7 @@ func (s *Source) Tick(now time.Time) (wait time.Duration, expired bool) {
 }
 
 // TakePause returns the beginning of a pause of all readers that has ended since the last call, if
-// the pause was long enough to give grace.
+// the pause was long enough to start a grace period.
 func (s *Source) TakePause() (begin time.Time, ok bool) {
 	begin = s.pausedAt
 	s.pausedAt = time.Time{}

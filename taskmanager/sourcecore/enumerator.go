@@ -52,10 +52,10 @@ type Enumerator struct {
 	// Records of the phase may follow its barrier, so it does not close the phase.
 	finishedAfter stream.CheckpointID
 
-	times    []*watermark.Source // by keeper
+	times    []*watermark.Source // by watermark operator
 	outdated bool                // times may have changed since they were merged
 	sentAt   time.Time           // of the last message about event time
-	wait     time.Duration       // until a watermark is due, or a reader's grace ends
+	wait     time.Duration       // until a watermark is due, or a reader's grace period ends
 }
 
 // remoteReader is what an enumerator knows of a reader.
@@ -131,11 +131,11 @@ func (c *Enumerator) noteReport(reader int, report Report) {
 		c.news = true
 	}
 	r.last = report
-	for keeper, times := range report.Times {
-		if keeper == len(c.times) {
+	for watermarkOp, times := range report.Times {
+		if watermarkOp == len(c.times) {
 			c.times = append(c.times, watermark.NewSource(len(c.readers)))
 		}
-		c.times[keeper].Reported(reader, report.Assignments, times)
+		c.times[watermarkOp].Reported(reader, report.Assignments, times)
 		c.outdated = true
 	}
 }
@@ -283,10 +283,10 @@ func (c *Enumerator) mergeIfDue(now time.Time, dst []Effect) []Effect {
 
 // sendTimes tells all readers what has changed in the event time of the source.
 func (c *Enumerator) sendTimes(now time.Time, dst []Effect) []Effect {
-	for keeper, s := range c.times {
+	for watermarkOp, s := range c.times {
 		send := func(kind MessageKind) {
 			c.sentAt = now
-			dst = broadcast(dst, Message{Kind: kind, Keeper: keeper, Time: s.At(), HeldBy: s.HeldBy(), IdleSince: s.IdleSince()})
+			dst = broadcast(dst, Message{Kind: kind, WatermarkOp: watermarkOp, Time: s.At(), HeldBy: s.HeldBy(), IdleSince: s.IdleSince()})
 		}
 		at := s.At()
 		heldBy := s.HeldBy()
@@ -298,8 +298,8 @@ func (c *Enumerator) sendTimes(now time.Time, dst []Effect) []Effect {
 			send(Resumed)
 		case paused && !s.Idle():
 			// A reader without records forwards the watermarks after the pause too, so its consumers
-			// must give their other inputs grace.
-			dst = broadcast(dst, Message{Kind: Resumed, Keeper: keeper, Time: watermark.Max, IdleSince: since.UnixMilli()})
+			// must give their other inputs a grace period.
+			dst = broadcast(dst, Message{Kind: Resumed, WatermarkOp: watermarkOp, Time: watermark.Max, IdleSince: since.UnixMilli()})
 		}
 		if at != s.At() || heldBy != s.HeldBy() {
 			send(Watermark)

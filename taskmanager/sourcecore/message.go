@@ -26,12 +26,12 @@ const (
 type Message struct {
 	Kind   MessageKind
 	Splits [][]byte
-	// Keeper is the index of the operator that a message about event time is for, among those that
-	// assign event time in the reader's chain.
-	Keeper    int
-	Time      int64
-	HeldBy    int // see watermark.Source.HeldBy
-	IdleSince int64
+	// WatermarkOp is the index of the operator that a message about event time is for, among those
+	// that assign event time in the reader's chain.
+	WatermarkOp int
+	Time        int64
+	HeldBy      int // see watermark.Source.HeldBy
+	IdleSince   int64
 }
 
 // Report is sent by a reader to its enumerator. It replaces all earlier reports, which may be lost.
@@ -42,7 +42,7 @@ type Report struct {
 	CaughtUp    bool // see catchUp
 	Phases      int  // that it has finished
 	PhaseResult []byte
-	Times       []watermark.Report // by keeper
+	Times       []watermark.Report // by watermark operator
 }
 
 func (r Report) equal(o Report) bool {

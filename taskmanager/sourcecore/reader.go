@@ -95,7 +95,7 @@ type Reader struct {
 	splits    int      // number of splits that the reader has got since it last had none
 	arriving  [][]byte // an assignment that waits for the answer to ObserveTimes
 
-	times  []SourceTime // by keeper
+	times  []SourceTime // by watermark operator
 	report Report
 	sent   *Report
 }
@@ -163,20 +163,20 @@ func (r *Reader) Input() (state Reason, quiet bool, splits int) {
 	return r.state, r.state == AwaitingInput && r.until.IsZero(), r.splits
 }
 
-// SourceTime returns the event time of the whole source for a keeper. It is valid while the enumerator
-// is assigning splits.
-func (r *Reader) SourceTime(keeper int) (t SourceTime, assigning bool) {
-	return r.times[keeper], r.assigning
+// SourceTime returns the event time of the whole source for a watermark operator. It is valid while
+// the enumerator is assigning splits.
+func (r *Reader) SourceTime(watermarkOp int) (t SourceTime, assigning bool) {
+	return r.times[watermarkOp], r.assigning
 }
 
-// Watermark returns the watermark that a keeper may send, as of the last TimesObserved.
-func (r *Reader) Watermark(keeper int) (at int64, idle bool) {
-	own := r.report.Times[keeper]
+// Watermark returns the watermark that a watermark operator may send, as of the last TimesObserved.
+func (r *Reader) Watermark(watermarkOp int) (at int64, idle bool) {
+	own := r.report.Times[watermarkOp]
 	if !r.assigning {
 		return own.Watermark()
 	}
 	// The enumerator may not know yet that a split is active again.
-	source := r.times[keeper]
+	source := r.times[watermarkOp]
 	return min(source.At, own.Limit()), source.Idle && own.Idle
 }
 
@@ -282,7 +282,7 @@ func (r *Reader) release(operators []uint32, dst []Effect) []Effect {
 func (r *Reader) receive(m *Message, dst []Effect) []Effect {
 	switch m.Kind {
 	case Assignment:
-		// The keepers must see that a split has ended before its ID is used again.
+		// The watermark operators must see that a split has ended before its ID is used again.
 		r.arriving = m.Splits
 		return append(dst, Effect{Kind: ObserveTimes})
 	case NoMoreSplits:
@@ -299,13 +299,13 @@ func (r *Reader) receive(m *Message, dst []Effect) []Effect {
 		r.report.PhaseResult = nil
 		return append(dst, Effect{Kind: NextPhase}, Effect{Kind: ObserveTimes})
 	case Watermark:
-		r.times[m.Keeper].At = m.Time
-		r.times[m.Keeper].HeldBy = m.HeldBy
+		r.times[m.WatermarkOp].At = m.Time
+		r.times[m.WatermarkOp].HeldBy = m.HeldBy
 	case Idle:
-		r.times[m.Keeper].Idle = true
+		r.times[m.WatermarkOp].Idle = true
 	case Resumed:
-		r.times[m.Keeper].Idle = false
-		r.times[m.Keeper].Resumes++
+		r.times[m.WatermarkOp].Idle = false
+		r.times[m.WatermarkOp].Resumes++
 		return append(dst, Effect{Kind: Resume, Message: m})
 	}
 	return dst
@@ -352,7 +352,8 @@ func (r *Reader) notePoll(now time.Time, p operator.Polled, records int, dst []E
 	default:
 		r.state = Ended
 	}
-	// A split may end before the keepers are asked again, so its first records are reported immediately.
+	// A split may end before the watermark operators are asked again, so its first records are
+	// reported immediately.
 	news := r.state == AwaitingSplits
 	if r.fresh && records > 0 {
 		r.fresh = false

@@ -91,7 +91,7 @@ const (
 	NextPhase
 
 	// Questions. A question is the last effect of its step, and its answer must be the next event.
-	ObserveTimes // ask the keepers for the times of the splits
+	ObserveTimes // ask the watermark operators for the times of the splits
 	AskResult    // call PhaseResult
 	AskBacklog   // call Backlog
 	AskSplits    // call Next for Reader

@@ -28,7 +28,7 @@ func (t *Task) ignoreLater() {
 		timed = timed || t.gate.Timed(ch)
 	}
 	for ch := range t.gate.Channels() {
-		if timed && head.plan.Inputs[t.edgeOf(ch).Input].Held && !slices.Contains(t.time.untimed, ch) {
+		if timed && head.plan.Inputs[t.edgeOf(ch).Input].Held && !slices.Contains(t.time.withoutTime, ch) {
 			t.time.later = append(t.time.later, ch)
 			t.time.inputs.Pause(ch)
 		}

@@ -40,10 +40,11 @@
 //
 // # Event time
 //
-// eventtime.go merges the watermarks of channels and fires timers. keeper.go sends the watermarks of operators that
-// assign event time, and idleness.go orders the end of an idleness before the watermarks that follow it.
-// grace.go lets idle channels count again after a common pause. keygroups.go and splittimes.go continue each key group and
-// split at its restored watermark. duetimers.go lets records pass timers that are due. end.go has the end of the input.
+// eventtime.go merges the watermarks of channels and fires timers. watermarkops.go sends the
+// watermarks of operators that assign event time, and idleness.go orders the end of an idleness
+// before the watermarks that follow it. graceperiod.go lets idle channels count again after a
+// common pause. keygroups.go and splittimes.go continue each key group and split at its restored
+// watermark. duetimers.go lets records pass timers that are due. end.go has the end of the input.
 //
 // # Sources
 //

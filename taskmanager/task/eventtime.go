@@ -33,17 +33,17 @@ const pausesInInterval = 20
 // After a restore every operator has the watermark of the snapshot, and sends it again. duetimers.go has
 // the exceptions from the order of step 2.
 type eventTime struct {
-	inputs  *watermark.Merger // channels of the gate; nil without a gate
-	untimed []int             // see ignoreUntimed; inputs treats them as idle
-	later   []int             // channels of the second stream of Stream.Then, see ignoreLater
-	timers  table.Timers      // of the head; nil if it has no timer callback
-	merged  int64             // watermark of inputs; Runtime.Watermark follows as far as timers are loaded
-	awaited int64             // the highest time up to which timers were asked for
-	passed  int64             // last watermark that the head has sent; less than Runtime.Watermark while timers fire
-	ended   bool              // all inputs have ended
-	idle    bool              // the head has sent IdleEvent
-	latest  int64             // the highest watermark of all inputs before the restore
-	lag     int64             // by which the head stays behind its channels, in ms; see Linker.Lifecycle
+	inputs      *watermark.Merger // channels of the gate; nil without a gate
+	withoutTime []int             // see ignoreChannelsWithoutTime; inputs treats them as idle
+	later       []int             // channels of the second stream of Stream.Then, see ignoreLater
+	timers      table.Timers      // of the head; nil if it has no timer callback
+	merged      int64             // watermark of inputs; Runtime.Watermark follows as far as timers are loaded
+	awaited     int64             // the highest time up to which timers were asked for
+	passed      int64             // last watermark that the head has sent; less than Runtime.Watermark while timers fire
+	ended       bool              // all inputs have ended
+	idle        bool              // the head has sent IdleEvent
+	latest      int64             // the highest watermark of all inputs before the restore
+	lag         int64             // by which the head stays behind its channels, in ms; see Linker.Lifecycle
 
 	groups groupProgress // see keygroups.go
 	due    dueTimers
@@ -53,22 +53,22 @@ type eventTime struct {
 	resumed   map[resumer]uint64 // the highest number of a ResumeEvent so far
 	suspended []*instance        // operators that combine no records at present
 
-	// See grace.go.
-	graces   []watermark.Grace // by channel
-	graceEnd time.Time         // when the next of them ends; zero: none lasts
-	activeAt time.Time         // of the last batch or ResumeEvent of any channel
+	// See graceperiod.go.
+	gracePeriods []watermark.IdleGracePeriod // by channel
+	graceEnd     time.Time                   // when the next of them ends; zero: none lasts
+	activeAt     time.Time                   // of the last batch or ResumeEvent of any channel
 
-	keepers  []*instance // operators that create watermarks
-	splits   []operator.ActiveSplit
-	ticked   time.Time          // of the last tick
-	tickedIn uint64             // records that the head had taken by then
-	wake     time.Time          // when a keeper wants to be asked again; zero: not before the next tick
-	ahead    bool               // the source is too far ahead of others, so it is not read
-	tooFar   []int32            // splits that are too far ahead; scratch of askKeepers
-	paused   []int32            // splits that the reader was told not to read, in order
-	stalled  bool               // the outputs had no room since the last tick
-	reports  []watermark.Report // scratch of askKeepers
-	every    time.Duration      // time between two ticks
+	watermarkOps []*instance // operators that create watermarks
+	splits       []operator.ActiveSplit
+	ticked       time.Time          // of the last tick
+	tickedIn     uint64             // records that the head had taken by then
+	wake         time.Time          // when a watermark operator wants to be asked again; zero: not before the next tick
+	ahead        bool               // the source is too far ahead of others, so it is not read
+	tooFar       []int32            // splits that are too far ahead; scratch of askWatermarkOps
+	paused       []int32            // splits that the reader was told not to read, in order
+	stalled      bool               // the outputs had no room since the last tick
+	reports      []watermark.Report // scratch of askWatermarkOps
+	every        time.Duration      // time between two ticks
 
 	tickedInPause time.Time // of the last tick that a pause of the input has caused
 }
@@ -84,11 +84,11 @@ func (t *Task) resumeTime() {
 		for _, r := range in.resume {
 			r.ResumeWatermark(in.reached)
 		}
-		if in.keeper != nil {
-			in.keeper.Resume(resumeAt(in))
-			in.keeping.tick.Holder = -1
-			in.keeping.tick.Latest, in.keeping.report.Low = watermark.Min, watermark.Min
-			e.keepers = append(e.keepers, in)
+		if in.timeKeeper != nil {
+			in.timeKeeper.Resume(resumeAt(in))
+			in.watermarkState.tick.Holder = -1
+			in.watermarkState.tick.Latest, in.watermarkState.report.Low = watermark.Min, watermark.Min
+			e.watermarkOps = append(e.watermarkOps, in)
 		}
 		if t.o.Program.Operators[in.index].Combines {
 			if in.combining = new(combining); t.rt.Restored {
@@ -108,7 +108,7 @@ func (t *Task) resumeTime() {
 	}
 	if t.gate != nil && !t.isSource() {
 		t.rt.Watermark = t.chain[0].reached
-		if t.chain[0].keeper != nil {
+		if t.chain[0].timeKeeper != nil {
 			t.rt.Watermark = watermark.Min
 		}
 		if t.backend != nil {
@@ -117,37 +117,38 @@ func (t *Task) resumeTime() {
 		e.inputs = watermark.New(t.gate.Channels(), t.rt.Watermark)
 		t.rt.Ending = t.rt.Watermark == watermark.Max
 		e.channels, e.resumed = make([]channelTime, t.gate.Channels()), map[resumer]uint64{}
-		t.ignoreUntimed()
+		t.ignoreChannelsWithoutTime()
 		t.ignoreLater()
-		t.initGraces()
+		t.initGracePeriods()
 		for ch := 0; t.rt.Restored && ch < len(e.channels); ch++ {
 			t.reportWatermark(ch)
 		}
 	}
 }
 
-// ignoreUntimed takes the channels without event time out of the minimum, if there are others.
-// They never send a watermark, so they would hold event time back for ever. Those of bounded
-// sources stay: timers wait for such a table until it is loaded. The table of Keyed.JoinTable never counts.
-func (t *Task) ignoreUntimed() {
-	var untimed []int
+// ignoreChannelsWithoutTime takes the channels without event time out of the minimum, if there are
+// others. They never send a watermark, so they would hold event time back for ever. Those of
+// bounded sources stay: timers wait for such a table until it is loaded. The table of
+// Keyed.JoinTable never counts.
+func (t *Task) ignoreChannelsWithoutTime() {
+	var withoutTime []int
 	someTimed := false
 	for ch := range t.gate.Channels() {
 		switch {
 		case t.o.Graph.IsTable(t.edgeOf(ch)):
 			t.time.channels[ch].table = true
-			untimed = append(untimed, ch)
+			withoutTime = append(withoutTime, ch)
 		case t.gate.Timed(ch):
 			someTimed = true
 		case !t.o.Program.Operators[t.edgeOf(ch).FromOperator].Bounded:
-			untimed = append(untimed, ch)
+			withoutTime = append(withoutTime, ch)
 		}
 	}
 	if !someTimed {
 		return
 	}
-	t.time.untimed = untimed
-	for _, ch := range untimed {
+	t.time.withoutTime = withoutTime
+	for _, ch := range withoutTime {
 		t.time.inputs.Pause(ch)
 	}
 }
@@ -158,18 +159,18 @@ func (t *Task) edgeOf(ch int) job.Edge {
 	return t.o.Graph.Edges[t.vertex.Inputs[input]]
 }
 
-// releaseUntimed is called when a channel has ended. If only channels without event time are left,
-// event time advances to the latest watermark of the others. It ends if they are all broadcast
-// channels or of a table, because then no result can follow.
-func (t *Task) releaseUntimed() (changed bool) {
+// restoreChannelsWithoutTime is called when a channel has ended. If only channels without event
+// time are left, event time advances to the latest watermark of the others. It ends if they are all
+// broadcast channels or of a table, because then no result can follow.
+func (t *Task) restoreChannelsWithoutTime() (changed bool) {
 	e := &t.time
 	for ch := range t.gate.Channels() {
-		if !e.inputs.HasEnded(ch) && !slices.Contains(e.untimed, ch) {
+		if !e.inputs.HasEnded(ch) && !slices.Contains(e.withoutTime, ch) {
 			return false
 		}
 	}
 	latest := max(e.inputs.Latest(), e.latest)
-	for _, ch := range e.untimed {
+	for _, ch := range e.withoutTime {
 		if t.edgeOf(ch).Distribution == metapb.Distribution_DISTRIBUTION_BROADCAST || e.channels[ch].table {
 			e.inputs.End(ch)
 		} else {
@@ -183,7 +184,7 @@ func (t *Task) releaseUntimed() (changed bool) {
 // watermarkOf returns the watermark of an operator for the snapshot. The head's is Runtime.Watermark, even if its
 // timers have not all fired.
 func (t *Task) watermarkOf(in *instance) int64 {
-	if in.number == 0 && in.keeper == nil && in.forwardInOrder == nil {
+	if in.number == 0 && in.timeKeeper == nil && in.forwardInOrder == nil {
 		return t.rt.Watermark
 	}
 	return in.reached
@@ -203,7 +204,7 @@ func (t *Task) timeEvent(ch int, e stream.Event) error {
 	switch c.idle = e.Kind == stream.IdleEvent; {
 	case c.idle:
 		c.idles++
-		t.graceIfDelayed(ch, time.UnixMilli(e.Time))
+		t.startGraceIfDelayed(ch, time.UnixMilli(e.Time))
 		t.inputsChanged(m.Pause(ch))
 	case e.Kind == stream.ResumeEvent:
 		t.channelResumed(ch, e)
@@ -219,7 +220,7 @@ func (t *Task) timeEvent(ch int, e stream.Event) error {
 		t.inputsChanged(m.Advance(ch, e.Time))
 	}
 	if wasIdle && !c.idle {
-		t.time.graces[ch].SetIdle(false, t.rt.Turn)
+		t.time.gracePeriods[ch].SetIdle(false, t.rt.Turn)
 		t.reportWatermark(ch)
 	}
 	return nil
@@ -229,8 +230,8 @@ func (t *Task) timeEvent(ch int, e stream.Event) error {
 func (t *Task) endTime(ch int) {
 	if m := t.time.inputs; m != nil {
 		changed := m.End(ch)
-		if len(t.time.untimed) > 0 {
-			changed = t.releaseUntimed() || changed
+		if len(t.time.withoutTime) > 0 {
+			changed = t.restoreChannelsWithoutTime() || changed
 		}
 		t.time.ended = t.time.ended || m.Ended()
 		t.inputsChanged(changed)
@@ -240,7 +241,7 @@ func (t *Task) endTime(ch int) {
 // inputsChanged is called after each event of the inputs; changed is the result of the Merger.
 func (t *Task) inputsChanged(changed bool) {
 	m := t.time.inputs
-	if !changed || t.chain[0].keeper != nil {
+	if !changed || t.chain[0].timeKeeper != nil {
 		return
 	}
 	t.time.merged = m.At()
@@ -269,7 +270,7 @@ func (t *Task) timersLeft() bool {
 // advanceWatermark advances Runtime.Watermark to the merged watermark, as far as the timers are loaded.
 func (t *Task) advanceWatermark() {
 	e := &t.time
-	if e.merged <= t.rt.Watermark || t.chain[0].keeper != nil || e.ended && !t.timersLoaded() {
+	if e.merged <= t.rt.Watermark || t.chain[0].timeKeeper != nil || e.ended && !t.timersLoaded() {
 		return
 	}
 	if loaded := t.awaitTimers(e.merged); loaded < e.merged {
@@ -431,7 +432,7 @@ func (t *Task) broadcastTime(from *instance, e stream.Event) {
 		o.Broadcast(e)
 	}
 	for _, in := range from.next {
-		if in.keeper != nil {
+		if in.timeKeeper != nil {
 			continue
 		}
 		if e.Kind == stream.WatermarkEvent && e.Time > in.reached {

@@ -93,7 +93,7 @@ func (h *gateHead) step() (bool, time.Duration, error) {
 		}
 	}
 	if !polled && h.current() == nil {
-		expired, wait := t.expireGraces()
+		expired, wait := t.expireGracePeriods()
 		if expired {
 			return true, 0, nil
 		}

@@ -26,7 +26,7 @@ type channelTime struct {
 	idles int  // number of IdleEvents so far
 	idle  bool // the last event of event time was one
 	table bool // its events are ignored; see job.Graph.IsTable
-	// idleness is the longest one of the keepers that lead to the channel.
+	// idleness is the longest one of the watermark operators that lead to the channel.
 	idleness time.Duration
 	// Late records are due to the idleness that resumed has ended, until the watermark of the channel
 	// is above behind. resumed is nil otherwise.
@@ -57,8 +57,8 @@ func (t *Task) channelResumed(ch int, ev stream.Event) {
 				e.inputs.Expect(other)
 			}
 		}
-		if t.chain[0].keeper == nil {
-			t.graceAfterPause(paths, time.UnixMilli(from.IdleSince))
+		if t.chain[0].timeKeeper == nil {
+			t.startGraceAfterPause(paths, time.UnixMilli(from.IdleSince))
 			t.sendTime(t.chain[0], ev)
 			e.idle = false
 		}
@@ -77,7 +77,8 @@ func (t *Task) channelResumed(ch int, ev stream.Event) {
 	t.inputsChanged(true)
 }
 
-// path says which subtasks of an operator forward the events of one subtask of a keeper.
+// path says which subtasks of an operator forward the events of one subtask of a watermark
+// operator.
 type path uint8
 
 const (
@@ -86,14 +87,14 @@ const (
 	toAll
 )
 
-// pathsFrom returns the path from a keeper to each operator of the plan.
-func pathsFrom(g *job.Graph, keeper int) []path {
+// pathsFrom returns the path from a watermark operator to each operator of the plan.
+func pathsFrom(g *job.Graph, watermarkOp int) []path {
 	ops := g.Plan.Operators
 	paths := make([]path, len(ops))
-	paths[keeper] = toSameIndex
-	for i := keeper + 1; i < len(ops); i++ {
+	paths[watermarkOp] = toSameIndex
+	for i := watermarkOp + 1; i < len(ops); i++ {
 		if len(ops[i].KeySchema) == 0 && ops[i].GetEventTime() {
-			continue // another keeper
+			continue // another watermark operator
 		}
 		for _, in := range ops[i].Inputs {
 			paths[i] = max(paths[i], paths[in.From])

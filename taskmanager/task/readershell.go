@@ -23,7 +23,7 @@ func (h *readerHead) newCore() sourcecore.Core {
 	t := h.t
 	head := t.chain[0]
 	t.reader = sourcecore.NewReader(sourcecore.ReaderOptions{
-		Graph: t.o.Graph, Source: head.index, Enumerated: len(t.vertex.Inputs) > 0, Keepers: len(t.time.keepers),
+		Graph: t.o.Graph, Source: head.index, Enumerated: len(t.vertex.Inputs) > 0, Keepers: len(t.time.watermarkOps),
 		Load: h.load, Splits: len(h.splits.Get()), ReleasedBy: head.restored.ReleasedBy, Unheld: t.stepped,
 		Commits: t.atSourceCommit != nil,
 	})
@@ -45,8 +45,8 @@ func (h *readerHead) execute(f sourcecore.Effect) (answer sourcecore.Event, err 
 			return answer, fmt.Errorf("take the end of the splits: %w", err)
 		}
 	case sourcecore.Resume:
-		in := t.time.keepers[f.Message.Keeper]
-		source, _ := t.reader.SourceTime(f.Message.Keeper)
+		in := t.time.watermarkOps[f.Message.WatermarkOp]
+		source, _ := t.reader.SourceTime(f.Message.WatermarkOp)
 		at := in.reached
 		if f.Message.Time == watermark.Max {
 			at = watermark.Max
@@ -55,7 +55,7 @@ func (h *readerHead) execute(f sourcecore.Effect) (answer sourcecore.Event, err 
 	case sourcecore.NextPhase:
 		h.can.NextPhase()
 	case sourcecore.ObserveTimes:
-		answer = t.askKeepers()
+		answer = t.askWatermarkOps()
 	case sourcecore.AskLoaded:
 		answer = sourcecore.Event{Kind: sourcecore.LoadKnown, Done: h.can.Loaded()}
 	case sourcecore.AskResult:

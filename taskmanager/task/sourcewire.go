@@ -36,7 +36,7 @@ func assignedMessages(a operator.Assignment) (all []*sourcecore.Message) {
 func eventOf(m *sourcecore.Message) stream.Event {
 	e := stream.Event{
 		Time:   m.Time,
-		Origin: stream.Origin{Operator: int32(m.Keeper), Subtask: int32(m.HeldBy), IdleSince: m.IdleSince},
+		Origin: stream.Origin{Operator: int32(m.WatermarkOp), Subtask: int32(m.HeldBy), IdleSince: m.IdleSince},
 	}
 	switch m.Kind {
 	case sourcecore.Watermark:
@@ -54,7 +54,7 @@ func eventOf(m *sourcecore.Message) stream.Event {
 // messageOf is the inverse of eventOf.
 func messageOf(e stream.Event) *sourcecore.Message {
 	m := &sourcecore.Message{
-		Keeper: int(e.Origin.Operator), Time: e.Time, HeldBy: int(e.Origin.Subtask), IdleSince: e.Origin.IdleSince,
+		WatermarkOp: int(e.Origin.Operator), Time: e.Time, HeldBy: int(e.Origin.Subtask), IdleSince: e.Origin.IdleSince,
 	}
 	switch e.Kind {
 	case stream.WatermarkEvent:

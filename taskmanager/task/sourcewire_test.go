@@ -15,7 +15,7 @@ func TestSourceMessagesRoundTrip(t *testing.T) {
 		case sourcecore.Assignment:
 			m.Splits = [][]byte{{1}, {2}}
 		case sourcecore.Watermark, sourcecore.Idle, sourcecore.Resumed:
-			*m = sourcecore.Message{Kind: kind, Keeper: 1, Time: 2, HeldBy: watermark.HeldByNone, IdleSince: 3}
+			*m = sourcecore.Message{Kind: kind, WatermarkOp: 1, Time: 2, HeldBy: watermark.HeldByNone, IdleSince: 3}
 		}
 		got := []*sourcecore.Message{messageOf(eventOf(m))}
 		if a, ok := assignmentOf(0, m); ok {

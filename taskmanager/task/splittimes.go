@@ -7,38 +7,40 @@ import (
 	"github.com/weirstream/weir/stream/watermark"
 )
 
-// A keeper learns the times of its splits from their records, and sends a watermark only at intervals.
-// If a snapshot had only the last watermark sent, a restored job would wait for another record of each
-// split, and on quiet input never publish what was due at its checkpoint. So the snapshot has the
-// watermark of each split (I66). It has no idleness: all restored splits count again.
+// A watermark operator learns the times of its splits from their records, and sends a watermark
+// only at intervals. If a snapshot had only the last watermark sent, a restored job would wait for
+// another record of each split, and on quiet input never publish what was due at its checkpoint. So
+// the snapshot has the watermark of each split (I66). It has no idleness: all restored splits count
+// again.
 
-// splitKeeper is a keeper that tells the watermarks of single splits, by operator.ActiveSplit.ID.
-type splitKeeper interface {
+// splitTimeKeeper is a watermark operator that tells the watermarks of single splits, by
+// operator.ActiveSplit.ID.
+type splitTimeKeeper interface {
 	// SplitTime returns the watermark of a split as of the last Tick.
 	SplitTime(id int32) int64
 	// ResumeSplit sets the watermark of a restored split.
 	ResumeSplit(id int32, at int64)
 }
 
-// splitTimes returns the part of a snapshot for each keeper. The state of the reader must
-// have been updated for that snapshot.
+// splitTimes returns the part of a snapshot for each watermark operator. The state of the reader
+// must have been updated for that snapshot.
 func (t *Task) splitTimes() map[*instance]*metapb.SplitTimes {
-	if len(t.time.keepers) == 0 || t.fed {
+	if len(t.time.watermarkOps) == 0 || t.fed {
 		return nil
 	}
 	if t.phase != ended {
-		t.askKeepers() // for the records since the last tick
+		t.askWatermarkOps() // for the records since the last tick
 	}
 	var ids []int32
 	if h, ok := t.head.(*readerHead); ok && h.can.ActiveSplits != nil {
 		ids = h.splitIDs(len(h.splits.Get()))
 	}
 	all := map[*instance]*metapb.SplitTimes{}
-	for _, in := range t.time.keepers {
-		report := in.keeping.report
+	for _, in := range t.time.watermarkOps {
+		report := in.watermarkState.report
 		times := &metapb.SplitTimes{Low: report.Low, High: report.High, Latest: max(report.High, in.reached, latestOf(in))}
 		all[in] = times
-		k, ok := in.keeper.(splitKeeper)
+		k, ok := in.timeKeeper.(splitTimeKeeper)
 		if !ok {
 			continue
 		}
@@ -57,22 +59,24 @@ func (t *Task) splitTimes() map[*instance]*metapb.SplitTimes {
 	return all
 }
 
-// resumeAt returns the argument of TimeKeeper.Resume. A splitKeeper gets its times from resumeSplits.
+// resumeAt returns the argument of TimeKeeper.Resume. A splitTimeKeeper gets its times from
+// resumeSplits.
 func resumeAt(in *instance) int64 {
-	if _, ok := in.keeper.(splitKeeper); ok || in.restored.SplitTimes == nil {
+	if _, ok := in.timeKeeper.(splitTimeKeeper); ok || in.restored.SplitTimes == nil {
 		return in.reached
 	}
 	return max(in.reached, in.restored.SplitTimes.Low)
 }
 
-// resumeSplits gives the keepers the watermarks of the restored splits, once the head is open.
+// resumeSplits gives the watermark operators the watermarks of the restored splits, once the head
+// is open.
 func (t *Task) resumeSplits() error {
 	h, reads := t.head.(*readerHead)
 	if reads && len(h.splits.Get()) == 0 {
 		return nil
 	}
-	for _, in := range t.time.keepers {
-		k, ok := in.keeper.(splitKeeper)
+	for _, in := range t.time.watermarkOps {
+		k, ok := in.timeKeeper.(splitTimeKeeper)
 		times := in.restored.SplitTimes
 		if !ok || times == nil {
 			continue
@@ -95,7 +99,8 @@ func (t *Task) resumeSplits() error {
 	return nil
 }
 
-// restoredHigh returns a lower bound for watermark.Report.High of keeper in, which has the number i.
+// restoredHigh returns a lower bound for watermark.Report.High of watermark operator in, which has
+// the number i.
 func (t *Task) restoredHigh(in *instance, i int) int64 {
 	r := in.restored
 	if r.SplitTimes == nil {

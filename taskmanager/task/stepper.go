@@ -104,7 +104,7 @@ func (s *Stepper) Turn() (progress bool, err error) {
 		if progress, _, err = t.turn(); progress || err != nil {
 			return err
 		}
-		if len(t.time.keepers) > 0 {
+		if len(t.time.watermarkOps) > 0 {
 			err = t.tick()
 		}
 		for _, o := range t.outputs {

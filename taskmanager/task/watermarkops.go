@@ -13,8 +13,9 @@ import (
 // minRecordsPerTick is the least number of records before an early tick.
 const minRecordsPerTick = 32
 
-// keeping is the state of an operator that assigns event time and makes watermarks, a keeper.
-type keeping struct {
+// watermarkState is the state of a watermark operator: one that assigns event time and makes
+// watermarks, as an operator.TimeKeeper.
+type watermarkState struct {
 	tick      operator.Tick    // the last result of Tick
 	report    watermark.Report // of its splits, as of that call
 	sent      bool             // it has sent a watermark
@@ -25,7 +26,7 @@ type keeping struct {
 
 // tickIsDue reports whether tick must be called.
 func (e *eventTime) tickIsDue(now time.Time) bool {
-	return len(e.keepers) > 0 && (now.Sub(e.ticked) >= e.every || !e.wake.IsZero() && !now.Before(e.wake))
+	return len(e.watermarkOps) > 0 && (now.Sub(e.ticked) >= e.every || !e.wake.IsZero() && !now.Before(e.wake))
 }
 
 // outrunsWatermark reports whether a tick is due early, because the throughput is rising steeply. Windows take records
@@ -33,10 +34,10 @@ func (e *eventTime) tickIsDue(now time.Time) bool {
 // channel limits. Bounded input without checkpoints keeps the interval: if it ends within one, no record is late.
 func (t *Task) outrunsWatermark() bool {
 	e := &t.time
-	if len(e.keepers) == 0 || e.every > defaultWatermarkInterval {
+	if len(e.watermarkOps) == 0 || e.every > defaultWatermarkInterval {
 		return false
 	}
-	bounded := t.o.Program.Operators[e.keepers[0].index].Bounded
+	bounded := t.o.Program.Operators[e.watermarkOps[0].index].Bounded
 	if bounded && t.o.CheckpointWithin == 0 {
 		return false
 	}
@@ -47,8 +48,8 @@ func (t *Task) outrunsWatermark() bool {
 	return t.meter.own.in-e.tickedIn > uint64(records)
 }
 
-// pause is called when the input pauses. It flushes the operators, and asks the keepers for watermarks unless it has
-// just done so. wait is the time until the next call.
+// pause is called when the input pauses. It flushes the operators, and asks the watermark operators
+// for watermarks unless it has just done so. wait is the time until the next call.
 func (t *Task) pause() (wait time.Duration, err error) {
 	e := &t.time
 	if t.phase != running || t.fed {
@@ -57,7 +58,7 @@ func (t *Task) pause() (wait time.Duration, err error) {
 	if err := t.flushOperators(0); err != nil {
 		return 0, err
 	}
-	if len(e.keepers) == 0 {
+	if len(e.watermarkOps) == 0 {
 		return 0, nil
 	}
 	if left := e.every/pausesInInterval - t.rt.Turn.Sub(e.tickedInPause); left > 0 {
@@ -73,7 +74,7 @@ func (t *Task) pause() (wait time.Duration, err error) {
 	return wait, nil
 }
 
-// tick asks the keepers for watermarks, while records are processed.
+// tick asks the watermark operators for watermarks, while records are processed.
 func (t *Task) tick() error {
 	e := &t.time
 	e.ticked, e.tickedIn, e.wake = t.rt.Turn, t.meter.own.in, time.Time{}
@@ -83,20 +84,21 @@ func (t *Task) tick() error {
 	return t.sendWatermarks()
 }
 
-// askKeepers asks every keeper for the times of its splits, and returns them for the core of a reader.
-func (t *Task) askKeepers() sourcecore.Event {
+// askWatermarkOps asks every watermark operator for the times of its splits, and returns them for
+// the core of a reader.
+func (t *Task) askWatermarkOps() sourcecore.Event {
 	e := &t.time
 	e.reports = e.reports[:0]
-	if len(e.keepers) > 0 {
+	if len(e.watermarkOps) > 0 {
 		e.splits = t.activeSplits(e.splits[:0])
 	}
-	for i, in := range e.keepers {
+	for i, in := range e.watermarkOps {
 		t.rt.Operator = in.number
 		t.doing(in.number, inWatermark)
-		k := &in.keeping
-		k.tick = in.keeper.Tick(t.rt.Turn, e.splits, e.stalled)
+		k := &in.watermarkState
+		k.tick = in.timeKeeper.Tick(t.rt.Turn, e.splits, e.stalled)
 		k.report = watermark.Report{Low: k.tick.Watermark, High: k.tick.Watermark, Idle: k.tick.Idle, EmptyAt: watermark.Min}
-		if r, ok := in.keeper.(interface{ Report() watermark.Report }); ok {
+		if r, ok := in.timeKeeper.(interface{ Report() watermark.Report }); ok {
 			k.report = r.Report()
 		} else if len(e.splits) == 0 {
 			k.report.Low = watermark.Max
@@ -111,23 +113,24 @@ func (t *Task) askKeepers() sourcecore.Event {
 	return sourcecore.Event{Kind: sourcecore.TimesObserved, Times: e.reports, ActiveSplits: len(e.splits)}
 }
 
-// sendWatermarks sends the watermark and the idleness of each keeper, if they have changed.
+// sendWatermarks sends the watermark and the idleness of each watermark operator, if they have
+// changed.
 func (t *Task) sendWatermarks() error {
 	e := &t.time
-	times := t.askKeepers()
+	times := t.askWatermarkOps()
 	if t.reader != nil {
 		if err := t.stepCore(times); err != nil {
 			return err
 		}
 	}
 	ahead, tooFar := false, e.tooFar[:0]
-	for i, in := range e.keepers {
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
+	for i, in := range e.watermarkOps {
+		if a, ok := in.timeKeeper.(operator.TimeAligner); ok {
 			var all bool
 			tooFar, all = a.Ahead(tooFar)
 			ahead = ahead || all
 		}
-		k := &in.keeping
+		k := &in.watermarkState
 		at, idle := k.report.Watermark()
 		if t.reader != nil && t.phase == running {
 			at, idle = t.reader.Watermark(i)
@@ -154,13 +157,13 @@ func (t *Task) sendWatermarks() error {
 	return t.failed()
 }
 
-// Resumer returns the function that a keeper calls before it emits the first record of an idle
-// split, with the split's watermark and the beginning of its pause. After a pause of all splits, the
-// keeper also calls it for a split that is not idle, with watermark.Max.
+// Resumer returns the function that a watermark operator calls before it emits the first record of
+// an idle split, with the split's watermark and the beginning of its pause. After a pause of all
+// splits, the watermark operator also calls it for a split that is not idle, with watermark.Max.
 func (l *Linker) Resumer() func(at int64, since time.Time) {
 	t, in := l.t, l.in
 	return func(at int64, since time.Time) {
-		if in.keeping.idle {
+		if in.watermarkState.idle {
 			at = min(at, in.reached)
 		}
 		t.resume(in, at, since.UnixMilli())
@@ -168,14 +171,15 @@ func (l *Linker) Resumer() func(at int64, since time.Time) {
 	}
 }
 
-// resume announces that this subtask of a keeper, or one of its splits, is no longer idle.
+// resume announces that this subtask of a watermark operator, or one of its splits, is no longer
+// idle.
 func (t *Task) resume(in *instance, at, since int64) {
-	in.keeping.resumes++
-	t.sendResume(in, at, stream.Origin{Subtask: int32(t.o.Subtask.Index), Number: in.keeping.resumes, IdleSince: since})
+	in.watermarkState.resumes++
+	t.sendResume(in, at, stream.Origin{Subtask: int32(t.o.Subtask.Index), Number: in.watermarkState.resumes, IdleSince: since})
 }
 
 func (t *Task) sendResume(in *instance, at int64, o stream.Origin) {
-	in.keeping.idle, o.Operator = false, int32(in.index)
+	in.watermarkState.idle, o.Operator = false, int32(in.index)
 	o.Reached = in.reached
 	t.broadcastTime(in, stream.Event{Kind: stream.ResumeEvent, Time: at, Origin: o})
 }
@@ -185,7 +189,7 @@ func (t *Task) sendResume(in *instance, at int64, o stream.Origin) {
 func (t *Task) pauseSource(all bool, splits []int32) {
 	e := &t.time
 	slices.Sort(splits)
-	e.ahead, e.tooFar = all, slices.Compact(splits) // several keepers may return the same split
+	e.ahead, e.tooFar = all, slices.Compact(splits) // several watermark operators may return the same split
 	if !t.head.pausesSplits() {
 		e.tooFar = e.tooFar[:0]
 		return
@@ -223,17 +227,17 @@ func (t *Task) publicTime() publicTime {
 	e := &t.time
 	switch {
 	case t.phase == ended:
-	case len(e.keepers) > 0:
-		in := e.keepers[len(e.keepers)-1]
-		k := &in.keeping
+	case len(e.watermarkOps) > 0:
+		in := e.watermarkOps[len(e.watermarkOps)-1]
+		k := &in.watermarkState
 		p := publicTime{at: in.reached, idle: k.idle, latest: max(k.tick.Latest, in.reached)}
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
+		if a, ok := in.timeKeeper.(operator.TimeAligner); ok {
 			p.group = a.TimeGroup()
 		}
 		var source sourcecore.SourceTime
 		var assigning bool
 		if t.reader != nil {
-			source, assigning = t.reader.SourceTime(len(e.keepers) - 1)
+			source, assigning = t.reader.SourceTime(len(e.watermarkOps) - 1)
 		}
 		const prefix = "split " // api.SplitPrefix
 		switch {
@@ -265,10 +269,10 @@ func (t *Task) publicTime() publicTime {
 	return publicTime{at: watermark.Min}
 }
 
-// alignTime passes the watermark of the earliest source of each group to the keepers.
+// alignTime passes the watermark of the earliest source of each group to the watermark operators.
 func (t *Task) alignTime(groups map[string]int64) error {
-	for _, in := range t.time.keepers {
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
+	for _, in := range t.time.watermarkOps {
+		if a, ok := in.timeKeeper.(operator.TimeAligner); ok {
 			if at, ok := groups[a.TimeGroup()]; ok {
 				a.AlignTo(at)
 			}
@@ -279,8 +283,8 @@ func (t *Task) alignTime(groups map[string]int64) error {
 
 // endTimeAlignment undoes alignTime, because without a leader the watermarks of other sources are not known.
 func (t *Task) endTimeAlignment() {
-	for _, in := range t.time.keepers {
-		if a, ok := in.keeper.(operator.TimeAligner); ok {
+	for _, in := range t.time.watermarkOps {
+		if a, ok := in.timeKeeper.(operator.TimeAligner); ok {
 			a.AlignTo(watermark.Max)
 		}
 	}
