@@ -6,13 +6,13 @@ import (
 )
 
 // timeAssigner runs Stream.Watermarks in a subtask. It has the code for each record, and leaves the rest
-// to its keeper.
+// to its timeKeeper.
 type timeAssigner[T any] struct {
-	keeper     *timeKeeper
+	timeKeeper *timeKeeper
 	out        *operator.Collector[T]
 	byRef      []refReceiver[T] // the receivers of out, if all are such
 	at         timeOf[T]
-	generators []WatermarkGenerator[T] // those of keeper.splits
+	generators []WatermarkGenerator[T] // those of timeKeeper.splits
 }
 
 // timeCode has the parts of an operator that assigns event time that depend on its record type.
@@ -23,7 +23,7 @@ type timeCode struct {
 	probe func(k *timeKeeper) func(record any)
 }
 
-// timeCodeOf returns the code that takes times from at. w is nil if the keeper has a bound.
+// timeCodeOf returns the code that takes times from at. w is nil if the timeKeeper has a bound.
 //
 //go:noinline
 func timeCodeOf[T any](at timeOf[T], w Watermarks[T]) timeCode {
@@ -48,7 +48,7 @@ func timeCodeOf[T any](at timeOf[T], w Watermarks[T]) timeCode {
 
 //go:noinline
 func newTimeAssigner[T any](k *timeKeeper, at timeOf[T], w Watermarks[T]) *timeAssigner[T] {
-	a := &timeAssigner[T]{keeper: k, at: at}
+	a := &timeAssigner[T]{timeKeeper: k, at: at}
 	k.newGenerator = func(id int) anyGenerator {
 		if id == len(a.generators) {
 			a.generators = append(a.generators, nil)
@@ -78,7 +78,7 @@ func refReceivers[T any](all []operator.Receiver[T]) []refReceiver[T] {
 
 // Receive implements operator.Receiver.
 func (a *timeAssigner[T]) Receive(v T) {
-	rt := a.keeper.rt
+	rt := a.timeKeeper.rt
 	given := rt.Time
 	a.stamp(&v)
 	a.out.Emit(v)
@@ -88,7 +88,7 @@ func (a *timeAssigner[T]) Receive(v T) {
 // ReceiveAll is Receive for the records of a source's batch, which stay where they are. It stops
 // after a record that has raised Runtime.Attention, and returns how many it has taken.
 func (a *timeAssigner[T]) ReceiveAll(values []T) (taken int) {
-	rt := a.keeper.rt
+	rt := a.timeKeeper.rt
 	given, caller := rt.Time, rt.Operator
 	for i := range values {
 		v := &values[i]
@@ -102,7 +102,7 @@ func (a *timeAssigner[T]) ReceiveAll(values []T) (taken int) {
 		if rt.Time, rt.Operator = given, caller; rt.Attention.Load() {
 			return i + 1
 		}
-		if a.at.instant != nil && a.keeper.bound >= 0 && len(a.byRef) == 1 {
+		if a.at.instant != nil && a.timeKeeper.bound >= 0 && len(a.byRef) == 1 {
 			taken = 1 + a.receiveRest(values[1:])
 			rt.Time, rt.Operator = given, caller
 			return taken
@@ -114,7 +114,7 @@ func (a *timeAssigner[T]) ReceiveAll(values []T) (taken int) {
 // receiveRest is ReceiveAll for the usual operator of EventTime, after the first record. The records of
 // a batch are of one split, which stamp has found and woken for that record.
 func (a *timeAssigner[T]) receiveRest(values []T) (taken int) {
-	k := a.keeper
+	k := a.timeKeeper
 	rt, split := k.rt, &k.splits[k.rt.Split]
 	for i := range values {
 		rt.Operator = k.op
@@ -136,7 +136,7 @@ func (a *timeAssigner[T]) receiveRest(values []T) (taken int) {
 
 // stamp sets Runtime.Time to the time of v, and notes that for the watermark of the split.
 func (a *timeAssigner[T]) stamp(v *T) {
-	k := a.keeper
+	k := a.timeKeeper
 	enter(&k.chained)
 	at := k.rt.Time
 	switch {

@@ -55,7 +55,7 @@ type splitTime struct {
 	listed  bool      // scratch of Tick
 }
 
-// newTimeKeeper returns a keeper that reports nothing to a subtask until link is called.
+// newTimeKeeper returns a timeKeeper that reports nothing to a subtask until link is called.
 func newTimeKeeper(c chained, bound int64, o options) *timeKeeper {
 	return &timeKeeper{
 		chained: c, bound: bound, distance: o.clockDistance,

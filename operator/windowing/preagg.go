@@ -67,9 +67,9 @@ type PreAggregator[K comparable, T, A any] struct {
 	early     int64 // last ms of the first window that contains the slice
 	inside    bool  // the slice belongs to a window
 
-	index    []uint32        // index in held + 1, see placeMask; 0: free
+	index    []uint32        // index in buffered + 1, see placeMask; 0: free
 	buffered []Partial[K, A] // in the order of their first records, which does not depend on seed
-	bytes    int             // encoded length of the keys in held
+	bytes    int             // encoded length of the keys in buffered
 
 	records, partials int // since the ratio was last checked
 	resting           int // records until the table is used again; 0: it is in use

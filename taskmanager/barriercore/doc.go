@@ -6,7 +6,7 @@
 // # The life of a checkpoint
 //
 //	delayed ──▶ aligning ──▶ waiting ──▶ writing ──▶ acked
-//	   └───────────┴──────────┴──────────┴──────▶ cancelled or declined
+//	   └───────────┴────────────┴───────────┴──────▶ cancelled or declined
 //
 //	delayed   the barrier was injected while the end-of-input hooks run
 //	aligning  the barrier is missing on some channels (package align)

@@ -62,8 +62,8 @@ func (p *preloading) endFetching(cause error) {
 	}
 }
 
-// preload makes the preloaders have the keyed state of the subtasks of m, and responds when they
-// have.
+// preload makes the preloaders load the keyed state of the subtasks of m, and responds when they
+// have loaded it.
 func (w *Worker) preload(m *weirpb.Preload) {
 	set := &w.preloaders
 	if m.Copies {
