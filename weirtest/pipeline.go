@@ -249,7 +249,7 @@ func (p *pipeline[T]) connect(o *task.Options) (err error) {
 	}
 	o.NewBackend = p.newBackend
 	o.Fabric, err = p.network.NewFabric(exchange.FabricOptions{
-		DebloatTarget: -1, // the order of records must not depend on the clock
+		DebloatTarget: 0, // off, because the order of records must not depend on the clock
 		Incarnation:   o.Incarnation, Secret: []byte(worker), Graph: o.Graph, Locations: where, Worker: worker,
 	})
 	return err

@@ -1,7 +1,6 @@
 package exchange
 
 import (
-	"cmp"
 	"math"
 	"time"
 
@@ -17,8 +16,6 @@ import (
 // busy may still be slow under load: it may wait for requests, or for its own consumers.
 
 const (
-	// defaultDebloatTarget is the default of Flink's taskmanager.network.memory.buffer-debloat.target.
-	defaultDebloatTarget = time.Second
 	// debloatWindow is the time constant of the average, in targets. So a limit grows by a quarter in each
 	// round trip. Faster growth would multiply along a pipeline, where each subtask seems quick while it
 	// fills the channels after it.
@@ -56,7 +53,7 @@ type Throughput struct {
 
 // NewThroughput returns a Throughput for the debloat target of the fabric.
 func (f *Fabric) NewThroughput() Throughput {
-	return Throughput{target: max(0, cmp.Or(f.debloatTarget, defaultDebloatTarget)), window: debloatWindow}
+	return Throughput{target: f.debloatTarget, window: debloatWindow}
 }
 
 // Add counts the records that have been processed since the last call.

@@ -35,8 +35,8 @@ type FabricOptions struct {
 	Worker    string // this worker's id, as in Locations
 	// Memory is the number of bytes for queued records; 0: NetworkOptions.Memory.
 	Memory int64
-	// DebloatTarget is the time that a consumer should need for the records in flight to it; 0: 1 s.
-	// If it is negative, the room of channels does not depend on time.
+	// DebloatTarget is the time that a consumer should need for the records in flight to it.
+	// If it is 0, debloating is off, and the room of channels does not depend on time.
 	DebloatTarget time.Duration
 }
 

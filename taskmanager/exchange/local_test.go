@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/internal/base/network"
 )
@@ -36,7 +37,7 @@ func TestShuffle(t *testing.T) {
 			slices.Repeat([]string{"a", "b", "c", "d"}, 8), slices.Repeat([]string{"d", "a", "b"}, 8),
 		}, wire{budget: 1}},
 	} {
-		c.w.debloat = defaultDebloatTarget
+		c.w.debloat = time.Second
 		t.Run(name, func(t *testing.T) { shuffle(t, c.p, c.w, 100_000/len(c.p.from)) })
 	}
 }

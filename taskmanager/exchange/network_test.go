@@ -29,7 +29,7 @@ type acceptor struct {
 
 func fabricOptions(i job.Incarnation, worker string) FabricOptions {
 	return FabricOptions{
-		Incarnation: i, Secret: []byte("secret"), Graph: graphOf(1, 1, forwardless), Worker: worker,
+		Incarnation: i, Secret: []byte("secret"), Graph: graphOf(1, 1, forwardless), Worker: worker, DebloatTarget: time.Second,
 		Locations: map[job.SubtaskID]Location{
 			{Vertex: 0}: {Worker: "a", TCP: "a"}, {Vertex: 1}: {Worker: "b", TCP: "b"},
 		},

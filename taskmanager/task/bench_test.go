@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weirstream/weir/codec"
 	"github.com/weirstream/weir/internal/cluster/job"
@@ -111,7 +112,7 @@ func (r *rig) runAll(b *testing.B) {
 	for _, s := range r.graph.Subtasks() {
 		here[s] = exchange.Location{Worker: "w"}
 	}
-	fabric := must[*exchange.Fabric](b)(network.NewFabric(exchange.FabricOptions{Incarnation: 1, Graph: r.graph, Locations: here, Worker: "w"}))
+	fabric := must[*exchange.Fabric](b)(network.NewFabric(exchange.FabricOptions{Incarnation: 1, Graph: r.graph, Locations: here, Worker: "w", DebloatTarget: time.Second}))
 	defer network.Close()
 	defer fabric.Close()
 	e := &ender{reports: &reports{}}

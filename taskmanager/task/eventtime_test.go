@@ -79,7 +79,7 @@ func alarmRig(t testing.TB, f *feed, sources int) (*rig, *alarm, *events) {
 // alarmRigOn is alarmRig with another source.
 func alarmRigOn(t testing.TB, sources int, source func(r *rig) int) (*rig, *alarm, *events) {
 	r, log, a := newRig(t), &events{}, &alarm{}
-	r.debloat = -1 // one watermark follows all the records that a test puts in
+	r.debloat = 0 // one watermark follows all the records that a test puts in
 	src := source(r)
 	stamped := r.add("times", transformKind, sources, func(l *Linker) error {
 		s := &stamps{mapped: mapped{l.Runtime(), l.Number(), func(v int) int { return v }, Out[int](l)}}

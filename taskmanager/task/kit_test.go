@@ -49,7 +49,7 @@ type rig struct {
 }
 
 func newRig(t testing.TB) *rig {
-	return &rig{t: t, plan: &metapb.Plan{Name: "rig"}, store: objstore.NewMemory("rig")}
+	return &rig{t: t, plan: &metapb.Plan{Name: "rig"}, store: objstore.NewMemory("rig"), debloat: time.Second}
 }
 
 func must[V any](t testing.TB) func(v V, err error) V {

@@ -73,6 +73,7 @@ func TestCloseDoesNotBlockLoop(t *testing.T) {
 			}
 			f, err := n.NewFabric(exchange.FabricOptions{
 				Incarnation: 1, Secret: []byte("s"), Graph: graph, Locations: locations, Worker: name,
+				DebloatTarget: time.Second,
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -230,7 +230,7 @@ func (w *Worker) build(ready *weirpb.AttachWorker, heartbeatTimeout time.Duratio
 	}
 	w.watermarks, w.hangAfter = c.WatermarkInterval, c.Checkpoints.Timeout/2
 	w.fireAtEnd = c.FireAtEnd
-	w.debloat = cmp.Or(c.DebloatTarget, -1) // the setting 0 means no limit
+	w.debloat = c.DebloatTarget
 	w.within = checkpointWithin(c)
 	if err := os.MkdirAll(w.cacheDir, 0o700); err != nil {
 		return fmt.Errorf("make the folder for the files of checkpoints: %w", err)

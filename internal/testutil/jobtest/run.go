@@ -193,6 +193,7 @@ func (in *incarnation) deploy(from *metapb.CheckpointMetadata) error {
 	}
 	fabric, err := network.NewFabric(exchange.FabricOptions{
 		Incarnation: in.n, Secret: []byte("secret"), Graph: in.graph, Locations: where, Worker: me,
+		DebloatTarget: time.Second,
 	})
 	if err != nil {
 		return err
