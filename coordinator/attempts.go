@@ -120,7 +120,7 @@ func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 &
 // attemptEnd returns when and why p is aborted, given those that wait for it now.
 func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	at, cause = p.deadline, Expired
-	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.holdsAll {
+	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.allSuspended {
 		return at, cause
 	}
 	limit := func(d time.Duration, why Cause) {
@@ -136,7 +136,7 @@ func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 		limit(p.grace, Displaced)
 	}
 	// An aligned checkpoint would be no faster than the savepoint, which commits results as well.
-	if c.overtakes() && c.config.Interval > 0 && !c.holdsPeriodic {
+	if c.overtakes() && c.config.Interval > 0 && !c.periodicSuspended {
 		limit(c.config.Interval+p.timeSlice, GaveWay)
 	}
 	return at, cause
@@ -173,18 +173,18 @@ func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {
 		return
 	}
-	held := p.timeSlice
+	occupied := p.timeSlice
 	if cause == Displaced {
-		held = min(held, now.Sub(p.triggeredAt))
+		occupied = min(occupied, now.Sub(p.triggeredAt))
 	}
-	pausedUntil := now.Add(pauseFactor * min(held, c.timeSlice(0)))
+	pausedUntil := now.Add(pauseFactor * min(occupied, c.timeSlice(0)))
 	c.pausedUntil[p.kind] = pausedUntil
 	for i := range p.requests {
 		r := &p.requests[i]
 		if !p.ownedBy(*r) {
 			continue
 		}
-		r.retryAt = now.Add(pauseFactor * held)
+		r.retryAt = now.Add(pauseFactor * occupied)
 		if cause == Displaced {
 			r.displaced++
 		} else {

@@ -61,46 +61,47 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	}
 	slices.Sort(ids)
 	c.subsumed = append(c.subsumed, ids...)
-	if interval := c.config.Interval; c.config.CostlyWrites && interval > 0 && interval <= maxHoldInterval &&
-		c.phase == PhaseRunning && len(ids) == 1 && c.held == nil {
-		c.held = &last
+	if interval := c.config.Interval; c.config.CostlyWrites && interval > 0 && interval <= maxDeferInterval &&
+		c.phase == PhaseRunning && len(ids) == 1 && c.deferredDelete == nil {
+		c.deferredDelete = &last
 		return effects
 	}
 	return append(effects, DeletePointers{IDs: ids})
 }
 
-// If transactions are costly, the pointer of a subsumed checkpoint is held: the transaction that
+// If transactions are costly, the deletion of a subsumed pointer is deferred: the transaction that
 // completes the next checkpoint deletes it. That saves one of the three writes of a small
-// checkpoint. Beyond maxHoldInterval, the write costs less than keeping another checkpoint.
-const maxHoldInterval = time.Minute
+// checkpoint. Beyond maxDeferInterval, the write costs less than keeping another checkpoint.
+const maxDeferInterval = time.Minute
 
-// takeHeld returns the id of the held checkpoint, if there is one. The caller must delete its pointer.
-func (c *Coordinator) takeHeld() (ids []stream.CheckpointID) {
-	if c.held != nil {
-		ids = append(ids, stream.CheckpointID(c.held.Pointer.CheckpointId))
+// takeDeferred returns the id of the deferred checkpoint, if there is one. The caller must delete
+// its pointer.
+func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
+	if c.deferredDelete != nil {
+		ids = append(ids, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))
 	}
-	c.held, c.heldUntil = nil, time.Time{}
+	c.deferredDelete, c.deferredUntil = nil, time.Time{}
 	return ids
 }
 
-// keepHeld retains the held checkpoint again, because it may be the only whole one (I52).
-func (c *Coordinator) keepHeld() {
-	if d := c.held; d != nil {
-		id := c.takeHeld()[0]
+// keepDeferred retains the deferred checkpoint again, because it may be the only whole one (I52).
+func (c *Coordinator) keepDeferred() {
+	if d := c.deferredDelete; d != nil {
+		id := c.takeDeferred()[0]
 		c.subsumed = slices.DeleteFunc(c.subsumed, func(o stream.CheckpointID) bool { return o == id })
 		at := slices.IndexFunc(c.completed, func(o Completed) bool { return o.Pointer.CheckpointId > uint64(id) })
 		c.completed = slices.Insert(c.completed, at, *d)
 	}
 }
 
-// deleteHeld deletes the held pointer if the next checkpoint is late, or may not come.
-func (c *Coordinator) deleteHeld(now time.Time, effects []Effect) []Effect {
+// deleteDeferred deletes the deferred pointer if the next checkpoint is late, or may not come.
+func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 	switch {
-	case c.held == nil:
-	case c.phase != PhaseRunning || !c.heldUntil.IsZero() && !now.Before(c.heldUntil):
-		return append(effects, DeletePointers{IDs: c.takeHeld()})
-	case c.heldUntil.IsZero():
-		c.heldUntil = now.Add(2 * c.config.Interval)
+	case c.deferredDelete == nil:
+	case c.phase != PhaseRunning || !c.deferredUntil.IsZero() && !now.Before(c.deferredUntil):
+		return append(effects, DeletePointers{IDs: c.takeDeferred()})
+	case c.deferredUntil.IsZero():
+		c.deferredUntil = now.Add(2 * c.config.Interval)
 	}
 	return effects
 }

@@ -242,7 +242,7 @@ func (c *Coordinator) metadataWritten(now time.Time, e MetadataWritten, effects 
 			p.pointer.Savepoint = true
 		}
 	}
-	p.deletes = c.takeHeld()
+	p.deletes = c.takeDeferred()
 	return append(effects, CommitPointer{p.id, p.pointer, p.deletes})
 }
 
@@ -415,8 +415,8 @@ func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Eff
 	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal, Paused: c.toPause}
 	// Subsumed checkpoints count until their pointers are gone, because a new leader would find them.
 	n.Oldest = slices.Min(append(slices.Clone(c.subsumed), stream.CheckpointID(c.completed[0].Pointer.CheckpointId)))
-	if c.held != nil {
-		n.Oldest = min(n.Oldest, stream.CheckpointID(c.held.Pointer.CheckpointId))
+	if c.deferredDelete != nil {
+		n.Oldest = min(n.Oldest, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))
 	}
 	return c.notifyOf(n, executions, effects)
 }

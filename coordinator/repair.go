@@ -65,7 +65,7 @@ func (c *Coordinator) damageFound(now time.Time, e FileVerified, operator string
 		}
 	}
 	v.state.Damaged = append(v.state.Damaged, d)
-	c.keepHeld()
+	c.keepDeferred()
 	effects = append(effects, Verdict{FoundDamaged, []*metapb.DamagedFile{d}})
 	if c.stateDamaged() {
 		effects = c.withdrawStops(now, RestartRefusal, effects)

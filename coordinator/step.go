@@ -35,25 +35,25 @@ type Coordinator struct {
 	open      []*checkpoint
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
-	subsumed  []stream.CheckpointID
-	held      *Completed                 // a subsumed checkpoint that the next CommitPointer deletes, or nil
-	heldUntil time.Time                  // when it is deleted anyway; zero if held is nil
-	kept      stream.CheckpointID        // see Kept
-	terminal  *metapb.CheckpointMetadata // of the terminal checkpoint, once that is marked as damaged
-	registry  *registry
-	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
-	failures  int                          // consecutive failures, see TolerableFailures
-	requests  []request                    // not triggered yet, in order of arrival
-	last      string                       // trigger id of the newest cancel with savepoint; see paused
-	drainSent bool                         // DrainSources was sent to the current attempts
-	keep      bool                         // keep checkpoints even if the job is FINISHED
-	source    SourceState
-	sweep     sweepState
-	sweepAt   time.Time // when the next search for orphans is due, in sweepWaiting
-	quietAt   time.Time // when the attempts that the last deployment has replaced have stopped writing
-	swept     bool      // a search for orphans has succeeded since the job ended
+	subsumed       []stream.CheckpointID
+	deferredDelete *Completed                 // a subsumed checkpoint that the next CommitPointer deletes, or nil
+	deferredUntil  time.Time                  // when it is deleted anyway; zero if deferredDelete is nil
+	kept           stream.CheckpointID        // see Kept
+	terminal       *metapb.CheckpointMetadata // of the terminal checkpoint, once that is marked as damaged
+	registry       *registry
+	writing        map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
+	failures       int                          // consecutive failures, see TolerableFailures
+	requests       []request                    // not triggered yet, in order of arrival
+	last           string                       // trigger id of the newest cancel with savepoint; see paused
+	drainSent      bool                         // DrainSources was sent to the current attempts
+	keep           bool                         // keep checkpoints even if the job is FINISHED
+	source         SourceState
+	sweep          sweepState
+	sweepAt        time.Time // when the next search for orphans is due, in sweepWaiting
+	quietAt        time.Time // when the attempts that the last deployment has replaced have stopped writing
+	swept          bool      // a search for orphans has succeeded since the job ended
 
-	holdsPeriodic, holdsAll bool // see Hold
+	periodicSuspended, allSuspended bool // see SuspendTriggers
 
 	// See attempts.go.
 	yield       bool                             // a periodic checkpoint goes before the next request
@@ -332,7 +332,7 @@ func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 		}
 		effects = c.triggerDue(now, effects)
 	case PhaseEnding:
-		if !now.Before(c.triggerAt) && len(c.open) == 0 && !c.holdsAll {
+		if !now.Before(c.triggerAt) && len(c.open) == 0 && !c.allSuspended {
 			effects = c.trigger(now, stream.TerminalBarrier, c.requests, effects)
 		}
 	case PhaseCommitting:
@@ -340,7 +340,7 @@ func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	case PhaseCleaning:
 		effects = c.finishCleaning(effects)
 	}
-	return c.announceTimer(c.deleteHeld(now, effects))
+	return c.announceTimer(c.deleteDeferred(now, effects))
 }
 
 // announceTimer emits SetTimer if the time of the next deadline has changed.
@@ -353,7 +353,7 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 	}
 	earlier(c.notifyAt)
 	earlier(c.deleteAt)
-	earlier(c.heldUntil)
+	earlier(c.deferredUntil)
 	earlier(c.verification.at)
 	if c.sweep == sweepWaiting {
 		earlier(c.sweepAt)
@@ -367,7 +367,7 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 	for _, r := range c.requests {
 		earlier(r.retryAt)
 	}
-	if c.reservation == noReservation && (c.phase == PhaseEnding && len(c.open) == 0 && !c.holdsAll ||
+	if c.reservation == noReservation && (c.phase == PhaseEnding && len(c.open) == 0 && !c.allSuspended ||
 		(c.phase == PhaseRunning || c.phase == PhaseDraining) && (c.periodicScheduled() || c.rescueScheduled())) {
 		earlier(c.triggerAt)
 	}

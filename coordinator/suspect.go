@@ -53,7 +53,7 @@ func (c *Coordinator) suspectAll(now time.Time) {
 func (c *Coordinator) suspect(files map[string]*StoredFile) {
 	v := &c.verification
 	v.suspectedIn = uint64(c.newestID())
-	c.keepHeld()
+	c.keepDeferred()
 	for _, at := range slices.Sorted(maps.Keys(files)) {
 		v.stale = v.stale || at == v.reading
 		if delete(v.read, at); !v.suspects[at] {

@@ -33,11 +33,11 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 	return c.reserve(unknownOutcomeDelay, effects)
 }
 
-// Hold keeps the periodic checkpoints, or all, from being triggered. Requests wait. It reports whether
-// that is a change, which takes effect with the next Step.
-func (c *Coordinator) Hold(periodic, all bool) (changed bool) {
-	changed = periodic != c.holdsPeriodic || all != c.holdsAll
-	c.holdsPeriodic, c.holdsAll = periodic, all
+// SuspendTriggers keeps the periodic checkpoints, or all, from being triggered. Requests wait. It
+// reports whether that is a change, which takes effect with the next Step.
+func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
+	changed = periodic != c.periodicSuspended || all != c.allSuspended
+	c.periodicSuspended, c.allSuspended = periodic, all
 	return changed
 }
 
@@ -67,12 +67,12 @@ func (c *Coordinator) firstTrigger(now time.Time) time.Time {
 // canTrigger reports whether another checkpoint may start now.
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&
-		!c.holdsAll && (len(c.open) == 0 || !c.stopIsNext())
+		!c.allSuspended && (len(c.open) == 0 || !c.stopIsNext())
 }
 
 // periodicScheduled reports whether a periodic checkpoint will be triggered at triggerAt.
 func (c *Coordinator) periodicScheduled() bool {
-	return c.config.Interval > 0 && c.canTrigger() && !c.holdsPeriodic
+	return c.config.Interval > 0 && c.canTrigger() && !c.periodicSuspended
 }
 
 // triggerDue triggers a requested checkpoint if there is one, or else the periodic checkpoint if it
@@ -142,10 +142,10 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 // without limit.
 func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	publishes := func(r request) bool { return r.kind == stream.StopBarrier && !r.leaves }
-	hurries := func(r request) bool { return !publishes(r) }
+	urgent := func(r request) bool { return !publishes(r) }
 	first := c.source != SourceNone && len(c.completed) == 0
 	for _, p := range c.open {
-		awaited := first || slices.ContainsFunc(p.requests, hurries) || slices.ContainsFunc(c.requests, hurries)
+		awaited := first || slices.ContainsFunc(p.requests, urgent) || slices.ContainsFunc(c.requests, urgent)
 		needsTimers := p.closes || p.kind == stream.TerminalBarrier || slices.ContainsFunc(p.requests, publishes)
 		if p.state == Pending && !p.defersTimers && awaited && !needsTimers {
 			p.defersTimers = true

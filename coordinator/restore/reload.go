@@ -20,7 +20,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: the table can't be loaded again: %w", ErrIncompatible, err)
 	}
-	var reset, holding []string
+	var reset, dependents []string
 	for _, i := range r.Reset {
 		reset = append(reset, plan.Operators[i].Uid)
 	}
@@ -29,7 +29,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 	}
 	for _, h := range job.Holds(plan) {
 		if slices.ContainsFunc(job.Origins(plan, h.Operator), func(s int) bool { return slices.Contains(r.Reset, s) }) {
-			holding = append(holding, plan.Operators[h.Operator].Uid)
+			dependents = append(dependents, plan.Operators[h.Operator].Uid)
 		}
 	}
 	m = proto.CloneOf(m)
@@ -41,7 +41,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 		for _, s := range op.Subtasks {
 			// Changes from before the load would count as rows of the load.
 			s.ChannelStates = slices.DeleteFunc(s.ChannelStates, func(c *metapb.ChannelState) bool { return slices.Contains(reset, c.FromUid) })
-			s.ReleasedBy = slices.DeleteFunc(s.ReleasedBy, func(uid string) bool { return slices.Contains(holding, uid) })
+			s.ReleasedBy = slices.DeleteFunc(s.ReleasedBy, func(uid string) bool { return slices.Contains(dependents, uid) })
 		}
 	}
 	return m, tables, nil

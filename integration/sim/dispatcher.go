@@ -41,7 +41,7 @@ func (l *leader) openDispatcher() {
 	l.dispatcher = dispatcher{
 		sessions: map[string]*session{}, liveness: taskmanagers.NewLiveness(w.lease),
 		reconciling: w.store.deployment != nil && !w.store.over(),
-		fromMaster:  link{w: w, held: func() time.Duration { return l.paused }},
+		fromMaster:  link{w: w, blockedUntil: func() time.Duration { return l.paused }},
 	}
 	on := w.store.exclusions
 	if w.Mutant == ForgetDrains {

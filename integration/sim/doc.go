@@ -16,9 +16,10 @@
 // that shares the slots of the TaskManagers between this job and a second one. Odd seeds use
 // unaligned checkpoints. State is stored as run lists in a model object store, which detects a run
 // that is deleted too early. Savepoints, rescales, stops, cancels and the second job's start from a
-// checkpoint happen at random times. Most drains and rescales fetch the state first (preload.go). Half of
-// the jobs keep standby copies (copies.go). Some sources read in phases (phase.go). In a third of the
-// runs, results wait for timers or asynchronous calls, and the end of the input takes several steps (end.go).
+// checkpoint happen at random times. Most drains and rescales preload the state first (preload.go).
+// Half of the jobs keep standby copies (copies.go). Some sources read in phases (phase.go). In a
+// third of the runs, results wait for timers or asynchronous calls, and the end of the input takes
+// several steps (end.go).
 //
 // Four seeds of five run in the safety mode, whose timeouts are milliseconds (timing.go). Such a
 // run has two phases. The first injects faults (faults.go): hosts, workers, subtasks and leaders

@@ -45,8 +45,8 @@ func (l *leader) carryOutGraph(f execgraph.Effect) {
 		l.cancel(f)
 	case execgraph.SetTimer:
 		l.wake(&l.graphTimer, f.At, func() { l.send(execgraph.Tick{}) })
-	case execgraph.RescaleFetches:
-		l.watchFetch(f)
+	case execgraph.RescalePreloads:
+		l.watchPreload(f)
 	case execgraph.RegionFailed:
 		if l.checkFailure(f); l.copies.harmless[f.Failure.Cause] {
 			l.w.fail("I63", "a region fails because a worker with only copies has ended: %s", f.Failure.Cause)

@@ -44,7 +44,7 @@ type leader struct {
 	rescaleAt     time.Duration            // when the last rescale asked for its checkpoint
 	abortedCopies []string                 // by trigger id
 	deployedAt    time.Duration
-	fetch         fetchWatch
+	preloadWatch  preloadWatch
 	copies        copyWatch
 
 	graphTimer, coordinatorTimer, storeTimer int
@@ -441,7 +441,7 @@ func (l *leader) commitPointer(e coordinator.CommitPointer) {
 	}
 	l.requestEvent(0, "commit pointer", func() coordinator.Event {
 		outcome := w.store.commit(l.epoch, func() {
-			w.Held += len(e.Delete)
+			w.DeferredDeletes += len(e.Delete)
 			w.store.deletePointers(e.Delete)
 			w.store.putPointer(p, m)
 			w.store.integrity = integrity

@@ -72,16 +72,16 @@ func (l *leader) carryOutStores(effect storecheck.Effect) {
 func (l *leader) probe(name string) {
 	w, s, m := l.w, l.sessions[name], l.mount()
 	w.Probes++
-	var held time.Duration
+	var delay time.Duration
 	if s != nil {
-		m, held = &s.k.mount, min(w.lease, max(0, s.down.held()-w.now, s.up.held()-w.now))
+		m, delay = &s.k.mount, min(w.lease, max(0, s.down.blockedUntil()-w.now, s.up.blockedUntil()-w.now))
 	}
 	w.access(m, func(ok bool) {
 		e := storecheck.Probed{TaskManager: name}
 		if !ok || w.store.unmounted() {
 			e.Problem = "input/output error"
 		}
-		l.after(held+time.Millisecond, "a probe returns", func() {
+		l.after(delay+time.Millisecond, "a probe returns", func() {
 			e.Unknown = name != storecheck.Leader && (s == nil || s.up.cut)
 			l.send(e)
 		})

@@ -46,8 +46,8 @@ const (
 	AnyClosesPhase           // the completion of any checkpoint closes a phase
 	NoLinkPings              // a silent link is not noticed
 	NoWorkerPings            // a frozen worker is not noticed
-	KeepNothing              // the checkpoint that workers fetch is subsumed meanwhile
-	WaitForFetch             // a move waits for a download that hangs, because its worker is alive
+	KeepNothing              // the checkpoint that workers preload is subsumed meanwhile
+	WaitForPreload           // a move waits for a download that hangs, because its worker is alive
 	CopyOnCommand            // a standby copy counts as complete before its files have arrived
 	CopyFailsJob             // the exit of a worker that only keeps copies restarts the job
 	Mutants
@@ -60,7 +60,7 @@ var mutantNames = [Mutants]string{
 	"ack-early", "ignore-upload-error", "delete-own", "commit-all", "roll-back", "modulo", "skip-in-flight",
 	"pin-comes-back", "slot-twice", "cancel-is-end", "forget-drains", "ignore-damage", "forget-damage",
 	"ignore-folder", "skip-early", "verify-names", "ignore-failed-read", "any-closes-phase", "no-link-pings",
-	"no-worker-pings", "keep-nothing", "wait-for-fetch", "copy-on-command", "copy-fails-job",
+	"no-worker-pings", "keep-nothing", "wait-for-preload", "copy-on-command", "copy-fails-job",
 }
 
 // String returns the mutant's name.

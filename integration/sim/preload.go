@@ -13,8 +13,8 @@ import (
 	"github.com/weirstream/weir/jobmanager/preload"
 )
 
-// This file models the fetch before a move (I62). A worker copies the files of its round one after
-// another. Its downloads may be slow or hang, and its copies may get lost or damaged.
+// This file models the preload before a move (I62). A worker copies the files of its round one
+// after another. Its downloads may be slow or hang, and its copies may get lost or damaged.
 
 // preloading is the round that a worker is loading.
 type preloading struct {
@@ -25,14 +25,15 @@ type preloading struct {
 	pace   time.Duration // the time for one file
 }
 
-// fetchWatch is what the checks know about a leader's fetch.
-type fetchWatch struct {
+// preloadWatch is what the checks know about a leader's preload.
+type preloadWatch struct {
 	timer  int
-	number int             // of the fetch
+	number int             // of the preload
 	loaded map[string]bool // the TaskManagers that have copied all files of the last round
 }
 
-// fetchTimeout draws the fetch timeout of a request in ms: none, no limit, or one that may cut the fetch short.
+// fetchTimeout draws the fetch timeout of a request in ms: none, no limit, or one that may cut the
+// preload short.
 func (w *world) fetchTimeout() int64 {
 	const reserved = 5 * time.Second // for the stop
 	return []int64{0, -1, -1, (reserved + w.stretched(0, 120)).Milliseconds()}[w.rng.IntN(4)]
@@ -55,10 +56,10 @@ func (l *leader) carryOutPreload(f preload.Effect) {
 				k.worker.preloading = nil
 			}
 		})
-	case preload.Fetched:
-		l.checkFetched(f)
+	case preload.Finished:
+		l.checkPreloaded(f)
 	case preload.SetTimer:
-		l.wake(&l.fetch.timer, f.At, func() { l.send(preload.Tick{}) })
+		l.wake(&l.preloadWatch.timer, f.At, func() { l.send(preload.Tick{}) })
 	}
 }
 
@@ -70,7 +71,7 @@ func (l *leader) preload(f jobcore.Preload) {
 		return
 	}
 	w.Rounds++
-	l.fetch.loaded = map[string]bool{}
+	l.preloadWatch.loaded = map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(f.Round.Subtasks)) {
 		files := filesOf(f, name)
 		l.command(name, "preload", func(k *taskManager) {
@@ -109,12 +110,12 @@ func (p *worker) preload(x *preloading) {
 	case k.worker != p || p.preloading != x:
 		return
 	case x.hangs:
-		w.HangingFetches++
+		w.HangingPreloads++
 		p.hang(x, w.now)
 		return
 	case len(x.files) == 0:
 		if x.leader.core.Preloads.Awaits(k.name, x.round) {
-			x.leader.fetch.loaded[k.name] = true
+			x.leader.preloadWatch.loaded[k.name] = true
 		}
 		respond(preload.Loaded{TaskManager: k.name, Round: x.round})
 		return
@@ -126,9 +127,9 @@ func (p *worker) preload(x *preloading) {
 		switch {
 		case k.worker != p || p.preloading != x:
 		case !there && x.leader.awaits(k.name, x.round):
-			w.fail("I62", "%s fetches %s, which is gone", k.name, name)
+			w.fail("I62", "%s preloads %s, which is gone", k.name, name)
 		case !there, w.store.damaged(name), w.store.unmounted(), w.faultChance(0.03):
-			w.FailedFetches++
+			w.FailedPreloads++
 			respond(preload.Loaded{TaskManager: k.name, Round: x.round, Failure: "a copy is lost or damaged"})
 		default:
 			x.files = x.files[1:]
@@ -149,7 +150,7 @@ func (p *worker) hang(x *preloading, since time.Duration) {
 	if l.gone() || !l.core.Preloads.Awaits(k.name, x.round) {
 		return
 	}
-	if w.Mutant == WaitForFetch {
+	if w.Mutant == WaitForPreload {
 		l.send(preload.Progress{TaskManager: k.name, Round: x.round, Remaining: uint64(w.now)})
 	}
 	if l.awaits(k.name, x.round) && w.now-max(since, l.paused) > 3*w.stallTimeout {
@@ -158,15 +159,16 @@ func (p *worker) hang(x *preloading, since time.Duration) {
 	w.after(w.stallTimeout/2, "a download on "+k.name+" hangs", func() { p.hang(x, since) })
 }
 
-// watchFetch checks that the fetch that has just begun does not outlast the deadline of its rescale.
-func (l *leader) watchFetch(f execgraph.RescaleFetches) {
+// watchPreload checks that the preload that has just begun does not outlast the deadline of its
+// rescale.
+func (l *leader) watchPreload(f execgraph.RescalePreloads) {
 	w := l.w
-	w.Fetches++
-	l.fetch.number++
+	w.Preloads++
+	l.preloadWatch.number++
 	if w.faultChance(0.15) {
-		w.after(w.stretched(0, 10), "the leader crashes during a fetch", func() {
-			if _, fetches := l.graph.Fetching(); fetches && l.runsJob() && w.leader == l && w.now < w.healed {
-				w.InterruptedFetches++
+		w.after(w.stretched(0, 10), "the leader crashes during a preload", func() {
+			if _, preloads := l.graph.Preloading(); preloads && l.runsJob() && w.leader == l && w.now < w.healed {
+				w.InterruptedPreloads++
 				l.crash()
 			}
 		})
@@ -176,19 +178,19 @@ func (l *leader) watchFetch(f execgraph.RescaleFetches) {
 			continue
 		}
 		// The stop and the start need the last seconds.
-		end, number := job.FetchDeadline(time.UnixMilli(o.RequestedAtMs), o.FetchTimeoutMs).Add(-4*time.Second), l.fetch.number
-		l.after(max(0, end.Sub(w.clock()))+time.Millisecond, "the deadline of a fetch is near", func() {
-			if _, fetches := l.graph.Fetching(); fetches && l.runsJob() && number == l.fetch.number && l.paused < w.now {
-				w.fail("I62", "rescale %s still fetches shortly before its deadline", o.TriggerId)
+		end, number := job.FetchDeadline(time.UnixMilli(o.RequestedAtMs), o.FetchTimeoutMs).Add(-4*time.Second), l.preloadWatch.number
+		l.after(max(0, end.Sub(w.clock()))+time.Millisecond, "the deadline of a preload is near", func() {
+			if _, preloads := l.graph.Preloading(); preloads && l.runsJob() && number == l.preloadWatch.number && l.paused < w.now {
+				w.fail("I62", "rescale %s still preloads shortly before its deadline", o.TriggerId)
 			}
 		})
 	}
 }
 
-// checkFetched checks that a fetch without a shortfall has brought the files of its last round to the hosts
-// of each subtask that changes its place.
-func (l *leader) checkFetched(f preload.Fetched) {
-	next, _ := l.graph.Fetching()
+// checkPreloaded checks that a preload without a shortfall has brought the files of its last round
+// to the hosts of each subtask that changes its place.
+func (l *leader) checkPreloaded(f preload.Finished) {
+	next, _ := l.graph.Preloading()
 	if f.Shortfall != "" {
 		return
 	}
@@ -196,9 +198,9 @@ func (l *leader) checkFetched(f preload.Fetched) {
 	for _, id := range next.Graph.Subtasks() {
 		name := next.Slots[id.Index].TaskManager
 		stays := now.Vertices[id.Vertex].Parallelism == next.Graph.Vertices[id.Vertex].Parallelism && l.graph.TaskManagerFor(id) == name
-		if roleOf(id) == countVertex && !stays && !l.fetch.loaded[name] {
-			l.w.fail("I62", "%v moves to %s, which has not fetched its state", id, name)
+		if roleOf(id) == countVertex && !stays && !l.preloadWatch.loaded[name] {
+			l.w.fail("I62", "%v moves to %s, which has not preloaded its state", id, name)
 		}
 	}
-	l.w.CompleteFetches++
+	l.w.CompletePreloads++
 }

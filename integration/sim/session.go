@@ -4,10 +4,10 @@ import "time"
 
 // link is a one-way connection that delivers messages in order, after a delay.
 type link struct {
-	w       *world
-	held    func() time.Duration // returns the time until which delivery is blocked
-	packets []packet
-	cut     bool
+	w            *world
+	blockedUntil func() time.Duration // returns the time until which delivery is blocked
+	packets      []packet
+	cut          bool
 }
 
 type packet struct {
@@ -27,7 +27,7 @@ func (n *link) arrive() {
 	if n.cut {
 		return
 	}
-	if until := n.held(); until > n.w.now {
+	if until := n.blockedUntil(); until > n.w.now {
 		n.w.after(until-n.w.now, "held up", n.arrive)
 		return
 	}
@@ -49,8 +49,8 @@ type session struct {
 func newSession(k *taskManager, l *leader) *session {
 	return &session{
 		k: k, l: l, taskManager: k.name,
-		down: link{w: k.w, held: func() time.Duration { return max(k.deaf, k.paused) }},
-		up:   link{w: k.w, held: func() time.Duration { return max(k.mute, l.paused) }},
+		down: link{w: k.w, blockedUntil: func() time.Duration { return max(k.deaf, k.paused) }},
+		up:   link{w: k.w, blockedUntil: func() time.Duration { return max(k.mute, l.paused) }},
 	}
 }
 

@@ -24,19 +24,19 @@ type Options struct {
 
 // Stats count the events of a run. Tests use them to check that the runs cover the intended paths.
 type Stats struct {
-	Steps, HostCrashes, WorkerCrashes, LeaderChanges            int
-	Adoptions, Returns, Refused, Restores, Rescales             int
-	Aborts, Completed, Unknown, LostMessages, Deleted, LateAcks int
-	ReadBacks, TerminalRestores, StopRestores                   int
-	Savepoints, Stops, Cancels, Pins, Withdrawals               int
-	LateApplied, Captured, InFlight                             int
-	Orphans, Repeated, FailedUploads, Fenced                    int
-	Proofs, Repairs, DamagedRestores, MissingFolders, Held      int
-	CarefulReplays, AutomaticSkips, Dropped, DamagedCopies      int
-	Fetches, Rounds, CompleteFetches                            int
-	FailedFetches, HangingFetches, InterruptedFetches           int
-	StartsAtCopies, CurrentCopies                               int
-	FailedCopies, LostCopies, FullDisks                         int
+	Steps, HostCrashes, WorkerCrashes, LeaderChanges                  int
+	Adoptions, Returns, Refused, Restores, Rescales                   int
+	Aborts, Completed, Unknown, LostMessages, Deleted, LateAcks       int
+	ReadBacks, TerminalRestores, StopRestores                         int
+	Savepoints, Stops, Cancels, Pins, Withdrawals                     int
+	LateApplied, Captured, InFlight                                   int
+	Orphans, Repeated, FailedUploads, Fenced                          int
+	Proofs, Repairs, DamagedRestores, MissingFolders, DeferredDeletes int
+	CarefulReplays, AutomaticSkips, Dropped, DamagedCopies            int
+	Preloads, Rounds, CompletePreloads                                int
+	FailedPreloads, HangingPreloads, InterruptedPreloads              int
+	StartsAtCopies, CurrentCopies                                     int
+	FailedCopies, LostCopies, FullDisks                               int
 
 	Delayed, Failures, PeerFailures, Probes, StepDowns, JobBlocks int
 	Phases                                                        int // that were closed

@@ -87,13 +87,13 @@ type CheckpointExpired struct{}
 // Skipped reports that a user's skip of a record is persisted.
 type Skipped struct{ Poison *metapb.Poison }
 
-// Upheld reports that the skip of the record on trial with this id is persisted.
-type Upheld struct{ ID string }
+// SkipConfirmed reports that the skip of the record on trial with this id is persisted.
+type SkipConfirmed struct{ ID string }
 
 // InputEnded reports that all records have passed the job, and only its last checkpoint is left.
 type InputEnded struct{}
 
-func (Upheld) diagnosisEvent()              {}
+func (SkipConfirmed) diagnosisEvent()       {}
 func (InputEnded) diagnosisEvent()          {}
 func (Deployed) diagnosisEvent()            {}
 func (Behind) diagnosisEvent()              {}
@@ -255,8 +255,8 @@ func (c *Core) Step(now time.Time, e Event) []Effect {
 	case Skipped:
 		c.skipped(e.Poison)
 		c.emit(Restart{int(e.Poison.Region)})
-	case Upheld:
-		c.upheld(e.ID)
+	case SkipConfirmed:
+		c.skipConfirmed(e.ID)
 	case InputEnded:
 		c.replay.ended = true
 		c.judgeTrials(nil, true)

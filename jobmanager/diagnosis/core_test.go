@@ -67,7 +67,7 @@ func (r *transcript) state() string {
 	for _, p := range s.OnTrial {
 		text += fmt.Sprint(", on trial: ", p.Record.Source.Offset)
 	}
-	if periodic, all := r.c.Holds(); all {
+	if periodic, all := r.c.SuspendedCheckpoints(); all {
 		text += ", no checkpoints"
 	} else if periodic {
 		text += ", no periodic checkpoints"
@@ -128,8 +128,8 @@ func (r *transcript) run(fields []string) []string {
 			f.Timer = &metapb.RestoredTimer{Uid: "op", Key: "secret"}
 		}
 		return r.step(Failed{Attempt: at, Record: f, Fatal: has("fatal"), Stale: has("stale"), Skips: r.skips})
-	case "upheld":
-		return r.step(Upheld{id})
+	case "confirmed":
+		return r.step(SkipConfirmed{id})
 	case "input-ends":
 		return r.step(InputEnded{})
 	case "end":

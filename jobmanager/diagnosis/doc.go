@@ -18,7 +18,7 @@
 //	failure.go   failures: careful mode begins, records are named and skipped automatically
 //	progress.go  progress and checkpoints: careful mode ends
 //	changes.go   the changes of a table, which only a user may skip
-//	trial.go     the automatic skip of a panic is upheld or taken back
+//	trial.go     the automatic skip of a panic is confirmed or taken back
 //	view.go      a named record and its ways out, as the REST API shows them
 //
 // This package is not for import.

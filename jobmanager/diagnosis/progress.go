@@ -36,7 +36,7 @@ const (
 type replay struct {
 	began      time.Time
 	caughtUp   bool          // the sources have read as many records as before the failure
-	caughtUpAt time.Duration // the distance that was covered then
+	caughtUpAt time.Duration // the distance that was replayed then
 	passedAt   time.Time     // since when the sources are probably behind the place; or zero
 	overdueAt  time.Time     // since when they are behind it by any measure; or zero
 	ended      bool          // see InputEnded
@@ -50,10 +50,10 @@ func (c *Core) progress(e Progress) {
 	if p.began.IsZero() {
 		p.began = c.now
 	}
-	covered, read, again, known := longestReplay, uint64(0), uint64(0), true
+	replayed, read, again, known := longestReplay, uint64(0), uint64(0), true
 	for _, s := range e.Sources {
 		if c.attempts[s.Region].careful {
-			covered, read = min(covered, s.Idle/idleSlowdown+s.Working/slowdown), read+s.Records
+			replayed, read = min(replayed, s.Idle/idleSlowdown+s.Working/slowdown), read+s.Records
 		}
 	}
 	for _, a := range c.attempts {
@@ -65,14 +65,14 @@ func (c *Core) progress(e Progress) {
 	}
 	// A process that was lost before its first report has a count of 0, although it read records.
 	if known && read >= again && (read > 0 || c.state.Counted) && !p.caughtUp {
-		p.caughtUp, p.caughtUpAt = true, covered
+		p.caughtUp, p.caughtUpAt = true, replayed
 	}
 	span, tail := max(margin, time.Duration(c.state.SpanMs)*time.Millisecond), unreported
 	if c.state.Counted {
 		tail = margin
 	}
-	overdue := covered >= span+patience || c.now.Sub(p.began) >= longestReplay
-	passed := overdue || p.caughtUp && covered-p.caughtUpAt >= min(span, tail) || !known && read > 0 && covered >= span
+	overdue := replayed >= span+patience || c.now.Sub(p.began) >= longestReplay
+	passed := overdue || p.caughtUp && replayed-p.caughtUpAt >= min(span, tail) || !known && read > 0 && replayed >= span
 	if ran := min(time.Duration(c.state.RanMs)*time.Millisecond, longestWait); c.state.Timed && c.now.Sub(p.began) < ran+ran/4+2*time.Second {
 		passed, overdue = false, false
 	}

@@ -22,12 +22,12 @@ const (
 	longestTrial = 20 * time.Second
 	// maxTrials limits the size of State and of traces. A further trial ends the oldest.
 	maxTrials = 32
-	// upholdAgain is the delay before the write of a skip is repeated that has not ended its trial.
-	upholdAgain = 2 * time.Second
+	// confirmRetry is the delay before the write of a skip is repeated, if the trial has not ended.
+	confirmRetry = 2 * time.Second
 )
 
-// Holds reports which checkpoints the job must not take now.
-func (c *Core) Holds() (periodic, all bool) {
+// SuspendedCheckpoints reports which checkpoints the job must not take now.
+func (c *Core) SuspendedCheckpoints() (periodic, all bool) {
 	// The advice to delete a key names the newest checkpoint, which must stay the newest.
 	return c.state.Named.GetRecord().GetTimer() != nil && c.replay.passedAt.IsZero(), len(c.state.OnTrial) > 0
 }
@@ -38,7 +38,7 @@ func idOf(p *metapb.Poison) string { return poison.ID(p.GetRecord().GetSource())
 func (c *Core) beginTrial() {
 	p := c.state.Named
 	if len(c.state.OnTrial) >= maxTrials {
-		c.uphold(c.state.OnTrial[0], true)
+		c.confirmSkip(c.state.OnTrial[0], true)
 	}
 	c.state.OnTrial = append(c.state.OnTrial, p)
 	c.emit(Report{Describe(p.Record.Source) + " is left out, and checkpoints wait until the operator has processed a later record"},
@@ -46,26 +46,28 @@ func (c *Core) beginTrial() {
 	c.skipped(p)
 }
 
-// uphold asks for the skip of p to be persisted. Its trial lasts until the event Upheld.
-func (c *Core) uphold(p *metapb.Poison, unproven bool) {
-	if id := idOf(p); c.now.Sub(c.automatic[id]) >= upholdAgain {
+// confirmSkip asks for the skip of p to be persisted. Its trial lasts until the event
+// SkipConfirmed.
+func (c *Core) confirmSkip(p *metapb.Poison, unproven bool) {
+	if id := idOf(p); c.now.Sub(c.automatic[id]) >= confirmRetry {
 		c.automatic[id] = c.now
 		c.emit(Skip{Poison: p, Tried: true, Unproven: unproven})
 	}
 }
 
-// judgeTrials upholds the skips of the cleared records, and all others if no later record will come.
+// judgeTrials confirms the skips of the cleared records, and all others if no later record will
+// come.
 func (c *Core) judgeTrials(cleared []string, over bool) {
 	for _, p := range c.state.OnTrial {
 		a := c.attempts[p.Region]
 		if proven := slices.Contains(cleared, idOf(p)); proven || over && !a.ignored && !a.failed && !a.ended {
-			c.uphold(p, !proven)
+			c.confirmSkip(p, !proven)
 		}
 	}
 }
 
-// upheld ends the trial of a record whose skip is persisted.
-func (c *Core) upheld(id string) {
+// skipConfirmed ends the trial of a record whose skip is persisted.
+func (c *Core) skipConfirmed(id string) {
 	c.state.OnTrial = slices.DeleteFunc(c.state.OnTrial, func(p *metapb.Poison) bool { return idOf(p) == id })
 	if c.state.Named == nil {
 		c.endCareful("")

@@ -10,8 +10,8 @@ import (
 )
 
 // This file has the job's standby copies. The slot pool places them, the graph decides when a place takes
-// effect and keeps a worker there, and package preload has that worker fetch the files. No region ever
-// waits for a copy, or fails because of one (I63).
+// effect and keeps a worker there, and package preload has that worker preload the files. No region
+// ever waits for a copy, or fails because of one (I63).
 
 const (
 	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
@@ -174,7 +174,7 @@ func (s *step) delayCopyWorker(w *Worker) {
 	if !s.copies.keptBy(w.TaskManager) {
 		return
 	}
-	delay := standbyRestartDelay
+	delay := idleWorkerRestartDelay
 	if !w.Ready {
 		delay = copyStartRetry
 	}
@@ -206,7 +206,7 @@ func (s *step) advanceCopies() {
 	if !s.cfg.Copies {
 		return
 	}
-	if c.changed && !s.change.held {
+	if c.changed && !s.change.keepsOldSlots {
 		s.requestSlots()
 	}
 	// A subtask that is on its way to its copy needs that copy until it has been deployed.

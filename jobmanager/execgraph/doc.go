@@ -22,7 +22,7 @@
 //	fail.go      failover, cancellation and termination
 //	rescale.go   changes of parallelism
 //	move.go      moves to other TaskManagers
-//	fetch.go     the wait for the state before either, and before the hand-over of an upgrade
+//	preload.go   the wait for the state before either, and before the hand-over of an upgrade
 //	placement.go which slot a subtask gets afterwards
 //	copies.go    the places and workers of standby copies
 //

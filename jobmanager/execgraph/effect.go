@@ -129,9 +129,9 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
-// RescaleFetches reports that the job waits for its state to arrive where Graph.Fetching says. It is
-// repeated if a slot had to be replaced. Own is as in RescaleReady.
-type RescaleFetches struct{ Own bool }
+// RescalePreloads reports that the job waits for its state to arrive where Graph.Preloading says.
+// It is repeated if a slot had to be replaced. Own is as in RescaleReady.
+type RescalePreloads struct{ Own bool }
 
 // HandOverReady has the slots in which the job's successor finds most of its state, some of which may
 // be missing. They are nil if the job has no advice.
@@ -176,7 +176,7 @@ func (StateChanged) execgraphEffect()       {}
 func (RegionFailed) execgraphEffect()       {}
 func (WorkerKilled) execgraphEffect()       {}
 func (SetTimer) execgraphEffect()           {}
-func (RescaleFetches) execgraphEffect()     {}
+func (RescalePreloads) execgraphEffect()    {}
 func (HandOverReady) execgraphEffect()      {}
 func (RescaleReady) execgraphEffect()       {}
 func (RescaleFailed) execgraphEffect()      {}

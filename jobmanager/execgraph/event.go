@@ -59,7 +59,7 @@ type SlotsGranted struct {
 	// slots on other TaskManagers.
 	Leave []string
 	Room  int
-	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
+	// LeaveBy has the deadlines of those in Leave that let the job preload its state first.
 	LeaveBy map[string]time.Time
 	// Copies has the TaskManager of each standby copy, or "". NoSlot marks those for which no slot is free there.
 	Copies []string
@@ -174,15 +174,16 @@ type Rescale struct {
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
 	// more slots become free.
 	Fewer bool
-	// Deadline is the time by which the rescale should be complete. Zero asks for no fetch.
+	// Deadline is the time by which the rescale should be complete. Zero asks for no preload.
 	Deadline time.Time
 }
 
-// Fetched is the response to RescaleFetches. The state has arrived, or the job should wait no longer.
-type Fetched struct{}
+// Preloaded is the response to RescalePreloads. The state has arrived, or the job should wait no
+// longer.
+type Preloaded struct{}
 
-// PrepareHandOver makes the job get the slots that its successor in an upgrade needs, and fetch the
-// state there. Graph is the job's own plan with the successor's parallelism. The response is
+// PrepareHandOver makes the job get the slots that its successor in an upgrade needs, and preload
+// the state there. Graph is the job's own plan with the successor's parallelism. The response is
 // HandOverReady. The job holds these slots until it ends, or until AbandonChange.
 type PrepareHandOver struct {
 	Graph    *job.Graph
@@ -223,7 +224,7 @@ func (CheckpointCompleted) execgraphEvent()  {}
 func (RestartNow) execgraphEvent()           {}
 func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}
-func (Fetched) execgraphEvent()              {}
+func (Preloaded) execgraphEvent()            {}
 func (PrepareHandOver) execgraphEvent()      {}
 func (HurryHandOver) execgraphEvent()        {}
 func (AbandonChange) execgraphEvent()        {}

@@ -171,16 +171,16 @@ func (s *step) restartNow(e RestartNow) {
 	}
 }
 
-// standbyRestartDelay is the delay before a worker without subtasks is replaced: that of a standby job,
-// or of a rescale that is being prepared.
-const standbyRestartDelay = time.Second
+// idleWorkerRestartDelay is the delay before a worker without subtasks is replaced: that of a
+// standby job, or of a rescale that is being prepared.
+const idleWorkerRestartDelay = time.Second
 
 // nextRestart returns the delay that the restart strategy sets for the next restart, or false if
 // the job must fail. The strategy does not apply to the standby job of a blue/green upgrade: such a
 // job has not run any subtasks yet, so it simply replaces a lost worker.
 func (s *step) nextRestart(r *region) (delay time.Duration, ok bool) {
-	if s.standby {
-		return standbyRestartDelay, true
+	if s.standbyJob {
+		return idleWorkerRestartDelay, true
 	}
 	r.cause.Repeated = !r.cause.Excused && s.cfg.SameFault != nil && s.cfg.SameFault(s.incident.cause, r.cause)
 	if r.cause.Excused || r.cause.Repeated {
@@ -227,7 +227,7 @@ func (s *step) failJob(f Failure) {
 // stopAll stops every region. JobTerminal is emitted once all of them have stopped.
 func (s *step) stopAll(reason string) {
 	s.round, s.roundRegions = roundNone, nil
-	if c := s.change; c.handOver && c.phase != rescaleHolding {
+	if c := s.change; c.handOver && c.phase != rescaleReserved {
 		s.emit(HandOverReady{})
 	}
 	s.change = rescaling{}

@@ -288,8 +288,8 @@ type Config struct {
 	StateAtRisk func() bool
 	// StateBytes, if set, returns the size of the keyed state of each vertex. Subtasks are placed by it.
 	StateBytes func() []uint64
-	// Fetches says that the job's workers can fetch state before the job moves.
-	Fetches bool
+	// CanPreload says that the job's workers can preload state before the job moves.
+	CanPreload bool
 	// Copies says that the job keeps standby copies. CopiesPause is how long it makes no new one after a
 	// takeover, and updates none after a failure. The default is 10 s.
 	Copies      bool
@@ -352,7 +352,7 @@ type Graph struct {
 	attempt      uint32
 	restarts     int
 	resumed      bool // an earlier leader has deployed the job
-	standby      bool // acquire slots and workers, but deploy nothing until Promote
+	standbyJob   bool // acquire slots and workers, but deploy nothing until Promote
 	history      job.RestartHistory
 	failure      Failure // the latest failure, or the one that ended the job
 
@@ -400,7 +400,7 @@ func New(cfg Config, s Start) *Graph {
 	g := &Graph{
 		cfg: cfg.withDefaults(), state: Created, workers: map[string]*Worker{}, nextWorker: cfg.WorkerIDs,
 		incarnation: s.Incarnation, attempt: s.Attempt, restarts: s.Restarts, resumed: s.Incarnation > 0,
-		standby: s.Standby, copies: standbyCopies{retryAt: map[string]time.Time{}, avoidedSince: map[string]time.Time{}},
+		standbyJob: s.Standby, copies: standbyCopies{retryAt: map[string]time.Time{}, avoidedSince: map[string]time.Time{}},
 	}
 	g.wanted = s.Graph
 	if s.Deployed == nil {
@@ -469,7 +469,7 @@ func (g *Graph) FewerSlotsAt() time.Time {
 // StandbyReady reports whether the job is the standby of a blue/green upgrade, has all its slots,
 // and has a ready worker for each slot.
 func (g *Graph) StandbyReady() bool {
-	return g.standby && g.state == Starting && !slices.ContainsFunc(g.slots, g.lacksWorker)
+	return g.standbyJob && g.state == Starting && !slices.ContainsFunc(g.slots, g.lacksWorker)
 }
 
 // TaskManagerFor returns the TaskManager on which the next attempt of a subtask will run, or "" if

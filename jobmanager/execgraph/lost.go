@@ -46,7 +46,7 @@ func (s *step) reportKilledWorker(e WorkerExited) {
 func (s *step) workerExited(e WorkerExited) {
 	if w := s.workers[e.TaskManager]; w != nil && w.ID == e.ID {
 		if !w.Ready && s.change.phase == rescalePreparing && s.HasSlot(w.TaskManager) {
-			s.change.retryAt = s.now.Add(standbyRestartDelay)
+			s.change.retryAt = s.now.Add(idleWorkerRestartDelay)
 		}
 		s.reportKilledWorker(e)
 		s.workerGone(w, e, time.Time{})

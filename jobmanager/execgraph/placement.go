@@ -65,23 +65,23 @@ func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
 	have, n := slices.Concat(g.slots, spare), target.Slots()
 	leaves := func(slot Slot) bool { return slices.Contains(g.leave, slot.TaskManager) }
-	unused, lacking := map[Slot]int{}, n
+	unused, missing := map[Slot]int{}, n
 	for _, slot := range have {
 		if slot == (Slot{}) {
 			continue
 		}
 		if unused[slot]++; !leaves(slot) {
-			lacking--
+			missing--
 		}
 	}
 	order := make([]Slot, n)
 	take := func(i int, slot Slot) {
-		if order[i] != (Slot{}) || unused[slot] == 0 || leaves(slot) && lacking <= 0 {
+		if order[i] != (Slot{}) || unused[slot] == 0 || leaves(slot) && missing <= 0 {
 			return
 		}
 		order[i] = slot
 		if unused[slot]--; leaves(slot) {
-			lacking--
+			missing--
 		}
 	}
 	for _, a := range slices.Concat(affinities(g.Plan(), target, sizes), affinities(g.Copies(), target, sizes)) {

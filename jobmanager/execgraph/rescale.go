@@ -12,28 +12,28 @@ import (
 
 // rescalePhase is the phase of a change of parallelism.
 //
-//	none ──Rescale, or slots are free───▶ preparing ◀──slots and workers──▶ fetching ──Fetched──▶ ready
+//	none ──Rescale, or slots are free───▶ preparing ◀─slots and workers─▶ preloading ─Preloaded─▶ ready
 //	  ▲                                       │ not enough                     │ of a hand-over     │ RescaleNow
 //	  ├───────────── RescaleFailed ◀──────────┘                                ▼                    │
-//	  ├───────────── AbandonChange ◀─────────────────────────────────────── holding                 ▼
+//	  ├───────────── AbandonChange ◀─────────────────────────────────────── reserved                ▼
 //	  └── deploying ◀──────────────── all regions are down: the graph is replaced ───────────── stopping
 //	      (all RUNNING: Rescaled)
 //
 // To keep the downtime short, the job keeps running while slots and workers are prepared, while the
-// workers fetch their state (fetch.go), and until the JobMaster has taken a checkpoint.
+// workers preload their state (preload.go), and until the JobMaster has taken a checkpoint.
 type rescalePhase uint8
 
 const (
 	rescaleNone rescalePhase = iota
 	rescalePreparing
-	rescaleFetching
-	rescaleHolding
+	rescalePreloading
+	rescaleReserved
 	rescaleReady
 	rescaleStopping
 	rescaleDeploying
 )
 
-var rescalePhaseNames = [...]string{"none", "preparing", "fetching", "holding", "ready", "stopping", "deploying"}
+var rescalePhaseNames = [...]string{"none", "preparing", "preloading", "reserved", "ready", "stopping", "deploying"}
 
 // String returns the name of the phase in test transcripts.
 func (p rescalePhase) String() string { return rescalePhaseNames[p] }
@@ -49,20 +49,21 @@ type rescaling struct {
 	spare  []Slot     // slots requested in addition to the current ones
 	// retryAt is the earliest time for the next start of a worker in a spare slot, after one has failed.
 	retryAt time.Time
-	// held is true while the job still holds the slots and workers of its previous parallelism.
-	held bool
+	// keepsOldSlots is true while the job still holds the slots and workers of its previous
+	// parallelism.
+	keepsOldSlots bool
 
-	sizes    []uint64  // Config.StateBytes at the beginning, so that the plan does not change with them
-	slots    []Slot    // while the state is fetched: the slots of the target
-	deadline time.Time // of the request; zero if it has not asked for a fetch
-	setbacks int       // how often a spare slot or its worker was lost during the fetch
-	handOver bool      // the target is that of the job's successor, and is never deployed
-	leaving  int       // while holding: the number of slots to leave at the end of the fetch
+	sizes       []uint64  // Config.StateBytes at the beginning, so that the plan does not change with them
+	slots       []Slot    // while the state is preloaded: the slots of the target
+	deadline    time.Time // of the request; zero if it has not asked for a preload
+	spareLosses int       // how often a spare slot or its worker was lost during the preload
+	handOver    bool      // the target is that of the job's successor, and is never deployed
+	leaving     int       // in rescaleReserved: the number of slots to leave at the end of the preload
 }
 
 // interruptible reports whether the change can still be abandoned.
 func (c rescaling) interruptible() bool {
-	return c.phase == rescalePreparing || c.phase == rescaleFetching || c.phase == rescaleHolding
+	return c.phase == rescalePreparing || c.phase == rescalePreloading || c.phase == rescaleReserved
 }
 
 // beginChange begins to prepare c, and requests that many spare slots.
@@ -124,9 +125,9 @@ func (s *step) advanceRescale() {
 		}
 	case rescalePreparing:
 		s.prepareRescale()
-	case rescaleFetching:
-		s.superviseFetch()
-	case rescaleHolding:
+	case rescalePreloading:
+		s.supervisePreload()
+	case rescaleReserved:
 		s.superviseHandOver()
 	case rescaleReady:
 		// A region is restarting anyway, or may never come up where it is.
@@ -176,7 +177,7 @@ func (s *step) prepareRescale() {
 		ready = ready && w != nil && w.Ready
 	}
 	if ready {
-		s.beginFetch()
+		s.beginPreload()
 	}
 }
 
@@ -264,24 +265,24 @@ func (s *step) replaceGraph() {
 	}
 	c := s.change
 	s.switchTo(c.target, c.spare, c.sizes)
-	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own, held: true, since: s.now}
+	s.change = rescaling{phase: rescaleDeploying, target: c.target, own: c.own, keepsOldSlots: true, since: s.now}
 	if s.slotsMissingSince = (time.Time{}); s.missingSlots() {
 		s.slotsMissingSince = s.now
 	}
 	// The new graph cannot be deployed until slots are requested again. Release the old slots now
 	// instead of after the deployment.
 	if s.missingSlots() || s.slotsUnconfirmed {
-		s.releaseHeld()
+		s.releaseOldSlots()
 	}
 }
 
-// releaseHeld releases the slots and workers that the job needed only before the rescale. It is
+// releaseOldSlots releases the slots and workers that the job needed only before the rescale. It is
 // normally called only after the new graph is deployed, because a drained TaskManager is stopped as
 // soon as no job has slots on it. If the slots were released earlier, the persisted deployment
 // could still refer to the stopped TaskManager, and a new leader would count that as a failure.
-func (s *step) releaseHeld() {
-	if s.change.held {
-		s.change.held = false
+func (s *step) releaseOldSlots() {
+	if s.change.keepsOldSlots {
+		s.change.keepsOldSlots = false
 		s.requestSlots()
 		s.releaseWorkers()
 	}

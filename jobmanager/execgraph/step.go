@@ -34,7 +34,7 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 			s.schedule()
 		}
 	case Promote:
-		g.standby = false
+		g.standbyJob = false
 		g.Continue(e.After)
 	case SlotsGranted:
 		s.slotsGranted(e)
@@ -83,9 +83,9 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		s.resultPersisted(e)
 	case Rescale:
 		s.rescale(e)
-	case Fetched:
-		if g.change.phase == rescaleFetching && s.active() {
-			s.endFetch()
+	case Preloaded:
+		if g.change.phase == rescalePreloading && s.active() {
+			s.endPreload()
 		}
 	case PrepareHandOver:
 		s.prepareHandOver(e)
@@ -271,7 +271,7 @@ func (s *step) advance() {
 			idle = append(idle, r)
 		}
 	}
-	if len(idle) == 0 || !s.ensureWorkers() || s.standby {
+	if len(idle) == 0 || !s.ensureWorkers() || s.standbyJob {
 		return
 	}
 	// Deploy one region at a time, so that each gets its own incarnation number. Workers identify a
@@ -437,7 +437,7 @@ func (s *step) incarnationPersisted(e IncarnationPersisted) {
 		}
 	}
 	s.emit(d)
-	s.releaseHeld()
+	s.releaseOldSlots()
 }
 
 func (s *step) setExecutionState(x *Execution, to ExecutionState) {

@@ -188,7 +188,7 @@ func (r *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	case "show":
 		return r.show()
 	}
-	return r.runFetch(t, d, str)
+	return r.runPreload(t, d, str)
 }
 
 // names parses a list of TaskManagers such as t1/-/t2, in which - is a missing one.
@@ -233,8 +233,8 @@ func (r *transcript) newGraph(t *testing.T, d *datadriven.TestData) string {
 		}
 	}
 	cfg := Config{Epoch: 7, Restart: policy}
-	if d.HasArg("fetches") { // the second vertex has the state
-		cfg.Fetches, cfg.StateBytes = true, func() []uint64 { return []uint64{0, 100} }
+	if d.HasArg("preloads") { // the second vertex has the state
+		cfg.CanPreload, cfg.StateBytes = true, func() []uint64 { return []uint64{0, 100} }
 	}
 	cfg.Copies = d.HasArg("copies")
 	r.g, r.start = New(cfg, s), time.Unix(1000, 0)

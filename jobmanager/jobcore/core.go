@@ -110,8 +110,8 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	start.ReportDeadline = now.Add(cfg.Graph.ConfirmTimeout)
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
 	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
-	cfg.Graph.Fetches = fetches(cfg, g)
-	cfg.Graph.Copies = cfg.Graph.Fetches && set.StandbyCopies && cfg.Plan.KeepsCopies
+	cfg.Graph.CanPreload = canPreload(cfg, g)
+	cfg.Graph.Copies = cfg.Graph.CanPreload && set.StandbyCopies && cfg.Plan.KeepsCopies
 	c := &Core{
 		Coordinator: coordinator.New(set.CheckpointOf(cfg.Plan), coordinator.Identity{
 			ClusterID: cfg.ClusterID, JobID: s.ID, JobName: s.Record.Name, Epoch: cfg.Graph.Epoch,
@@ -133,7 +133,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	c.Graph = execgraph.New(cfg.Graph, start)
 	c.Preloads = preload.New(cfg.Graph.Epoch, 2*cfg.StallTimeout) // one request to a slow store may take the whole timeout
 	c.Stores = storecheck.New(storecheck.Config{Timeout: cfg.StallTimeout, Roles: c.storeRoles, MayStepDown: c.mayStepDown})
-	c.Coordinator.Hold(c.Diagnosis.Holds())
+	c.Coordinator.SuspendTriggers(c.Diagnosis.SuspendedCheckpoints())
 	return c, nil
 }
 
@@ -255,9 +255,9 @@ func (c *Core) routeGraph(f execgraph.Effect) {
 		c.Send(coordinator.SubtaskRunning{Execution: f.Execution.Execution})
 	case execgraph.AttemptsLost:
 		c.Send(coordinator.AttemptsLost{Executions: Executions(f.Executions), Reason: f.Reason})
-	case execgraph.RescaleFetches:
+	case execgraph.RescalePreloads:
 		if !f.Own {
-			c.Send(operations.RescaleFetches{})
+			c.Send(operations.RescalePreloads{})
 		}
 	case execgraph.RescaleReady:
 		c.Send(operations.RescaleReady{Own: f.Own})
@@ -295,7 +295,7 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 		case coordinator.CheckpointTaken:
 			c.Send(operations.Taken{Trigger: f.TriggerID, Pointer: f.Pointer})
 		case coordinator.Refused:
-			if f.TriggerID == fetchTrigger {
+			if f.TriggerID == preloadTrigger {
 				c.Send(preload.NoCheckpoint{Reason: f.Reason})
 			}
 			c.Send(operations.Refused{Trigger: f.TriggerID, Reason: f.Reason, Hints: c.damageHints()})
@@ -316,7 +316,7 @@ func (c *Core) stepCoordinator(e coordinator.Event) {
 	if wasAtRisk && !c.stateAtRisk() {
 		c.Send(execgraph.Tick{})
 	}
-	if _, held := c.Diagnosis.Holds(); held && c.Coordinator.Phase() == coordinator.PhaseEnding {
+	if _, suspended := c.Diagnosis.SuspendedCheckpoints(); suspended && c.Coordinator.Phase() == coordinator.PhaseEnding {
 		c.Send(diagnosis.InputEnded{})
 	}
 }

@@ -72,7 +72,7 @@ func (c *Core) diagnose(e diagnosis.Event) (v verdict) {
 			c.Send(coordinator.CheckpointRequested{TriggerID: "careful replay", Kind: stream.CheckpointBarrier})
 		}
 	}
-	if c.Coordinator.Hold(c.Diagnosis.Holds()) {
+	if c.Coordinator.SuspendTriggers(c.Diagnosis.SuspendedCheckpoints()) {
 		c.Send(coordinator.Tick{})
 	}
 	return v
@@ -86,13 +86,13 @@ func (c *Core) skipNote() string {
 func (c *Core) endTrials() {
 	for _, p := range c.Diagnosis.State().OnTrial {
 		if id := poison.ID(p.Record.Source); c.isSkipped(id) {
-			c.Send(diagnosis.Upheld{ID: id})
+			c.Send(diagnosis.SkipConfirmed{ID: id})
 		}
 	}
 }
 
 // droppedRecords returns the skips of the next deployment. A record on trial is among them only if the
-// trial is persisted, or else the next leader would not hold the checkpoints (I54).
+// trial is persisted, or else the next leader would not suspend the checkpoints (I54).
 func (c *Core) droppedRecords() []*metapb.Skip {
 	skips := slices.Clip(c.cfg.Skips())
 	for _, p := range c.Diagnosis.State().OnTrial {
@@ -110,7 +110,7 @@ func statefulOperators(plan *metapb.Plan) map[string]bool {
 	stateful := map[string]bool{}
 	for _, op := range plan.Operators {
 		if op.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
-			continue // no record depends on its archive
+			continue // no record depends on the keyed state of an enumerator
 		}
 		keyed := func(s *metapb.State) bool { return s.Kind < metapb.StateKind_STATE_KIND_TIMER }
 		behind := func(in *metapb.Input) bool { return stateful[plan.Operators[in.From].Uid] }

@@ -5,7 +5,7 @@
 //	jobmanager/operations  runs the savepoints, stops and rescales that clients request
 //	jobmanager/diagnosis   finds the record that the job fails at
 //	jobmanager/storecheck  finds the hosts that can't use the checkpoint store
-//	jobmanager/preload     has workers fetch the state of subtasks before these run there
+//	jobmanager/preload     has workers preload the state of subtasks before these run there
 //
 // Events wait in one queue. Step passes the oldest to its state machine, queues the events that the
 // effects imply for the others, and returns all effects. The Core also makes the decisions that

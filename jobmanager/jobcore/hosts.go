@@ -23,7 +23,7 @@ type hostHealth struct {
 	createdAt    time.Time
 	waitingSince time.Time // the last storecheck.Waiting
 	incident     int       // the last one that was reported to the blocklist
-	// These hold until a checkpoint completes.
+	// A completed checkpoint resets these fields.
 	blamed    bool            // a JobRecovered is due
 	skipped   bool            // a record was skipped
 	repeats   int             // failures that sameFault has excused
@@ -55,10 +55,10 @@ func (c *Core) fitsElsewhere(taskManager string) (host string, fits bool) {
 	if i := slices.IndexFunc(offers, func(o taskmanagers.Offer) bool { return o.TaskManager == taskManager }); i >= 0 {
 		host = offers[i].Host
 	}
-	held, room := c.Graph.Slots(), 0
+	owned, room := c.Graph.Slots(), 0
 	for _, o := range offers {
 		if o.Host != host {
-			room += o.Free + held[o.TaskManager]
+			room += o.Free + owned[o.TaskManager]
 		}
 	}
 	return host, room >= c.Graph.Wanted().Slots()

@@ -19,11 +19,12 @@ import (
 
 // This file tells package preload about the job, and the execution graph about the size of its state.
 
-// fetchTrigger is the trigger id of the checkpoints that a fetch asks for. Clients can't use it.
-const fetchTrigger = ":fetch"
+// preloadTrigger is the trigger id of the checkpoints that a preload asks for. Clients can't use
+// it.
+const preloadTrigger = ":fetch"
 
-// fetches reports whether a job may fetch its state before it moves.
-func fetches(cfg Config, g *job.Graph) bool {
+// canPreload reports whether a job may preload its state before it moves.
+func canPreload(cfg Config, g *job.Graph) bool {
 	return g.KeyedSlots() > 0 && cfg.Plan.PreloadsFiles && !cfg.Settings.AllInline
 }
 
@@ -54,7 +55,7 @@ func (c *Core) watchPreloads(event Event) {
 	case preload.Event, coordinator.Acked: // a wide job has thousands of these
 		return
 	}
-	if _, planned := c.Graph.Fetching(); c.watchCopies(event) || planned || !c.Preloads.Idle() {
+	if _, planned := c.Graph.Preloading(); c.watchCopies(event) || planned || !c.Preloads.Idle() {
 		c.stepPreloads(preload.Tick{})
 	}
 }
@@ -82,7 +83,7 @@ func (c *Core) mayBeContinued() bool {
 
 func (c *Core) situation() preload.Situation {
 	s := preload.Situation{
-		Changing: c.Graph.Changing(), Standby: c.IsStandby(), Refusal: c.CheckStandby(), Newest: c.Coordinator.Newest().Pointer,
+		Changing: c.Graph.Changing(), StandbyJob: c.IsStandby(), Refusal: c.CheckStandby(), Newest: c.Coordinator.Newest().Pointer,
 		Copies: c.copies, KeepCopies: !c.TakenOver() || c.ending != "" && c.mayBeContinued(),
 		CopiesIdle: c.Graph.CopiesIdle(c.now),
 	}
@@ -90,7 +91,7 @@ func (c *Core) situation() preload.Situation {
 	if c.Graph.StandbyReady() {
 		s.Next = c.placement(current)
 	}
-	next, ok := c.Graph.Fetching()
+	next, ok := c.Graph.Preloading()
 	if !ok {
 		return s
 	}
@@ -114,8 +115,8 @@ func (c *Core) placement(p execgraph.Plan) preload.Placement {
 	return preload.Placement{Graph: p.Graph, Workers: workers}
 }
 
-// moveTakes returns a generous estimate of the time that a move needs after its fetch. It waits for the
-// checkpoint in progress, takes its own, stops the subtasks, and starts new ones.
+// moveTakes returns a generous estimate of the time that a move needs after its preload. It waits
+// for the checkpoint in progress, takes its own, stops the subtasks, and starts new ones.
 func (c *Core) moveTakes(newest *metapb.CheckpointPointer) time.Duration {
 	const stop = 5 * time.Second
 	checkpoint := time.Duration(newest.GetDurationMs()) * time.Millisecond
@@ -137,12 +138,12 @@ func (c *Core) stepPreloads(e preload.Event) {
 		case preload.Relocate:
 			c.Send(execgraph.RelocateCopies{TaskManager: f.TaskManager, Slots: f.Slots})
 		case preload.TakeCheckpoint:
-			c.Send(coordinator.CheckpointRequested{TriggerID: fetchTrigger, Kind: stream.CheckpointBarrier, Once: true})
-		case preload.Fetched:
+			c.Send(coordinator.CheckpointRequested{TriggerID: preloadTrigger, Kind: stream.CheckpointBarrier, Once: true})
+		case preload.Finished:
 			if f.Shortfall != "" {
 				c.emit(Note{api.Event{Type: api.EventWarning, Text: "the job moves before all of its state is fetched: " + f.Shortfall}})
 			}
-			c.Send(execgraph.Fetched{})
+			c.Send(execgraph.Preloaded{})
 		case preload.Done:
 			c.respond(f.Request, f.Err)
 		}

@@ -60,7 +60,7 @@ func (m *Master) operationWait(v operations.View, p api.OperationProgress) *api.
 	if v.Phase != operations.Taking || o.Verify || now.Sub(time.UnixMilli(o.RequestedAtMs)) < operationWaitAfter {
 		return nil
 	}
-	if o.Kind == metapb.Operation_KIND_RESCALE && now.Sub(m.fetchedAt) < operationWaitAfter {
+	if o.Kind == metapb.Operation_KIND_RESCALE && now.Sub(m.preloadedAt) < operationWaitAfter {
 		return nil // it has been waiting for its state, not for its checkpoint
 	}
 	w := history.WaitingOperation{Job: m.id, Operation: o, Kind: operations.Name(o.Kind), Progress: p}

@@ -58,7 +58,7 @@ func (m *Master) copies() *api.Copies {
 	for i, slot := range m.graph.Plan().Slots {
 		reason, why := m.unplaced(i)
 		if i < len(kept) {
-			shown := m.copyView(i, kept[i], sizes[i].lacking)
+			shown := m.copyView(i, kept[i], sizes[i].missing)
 			view.Slots, view.BehindMS = append(view.Slots, shown), max(view.BehindMS, shown.BehindMS)
 			if other, text := m.incomplete(i, kept[i], shown, sizes[i].all); precedes(other, reason) {
 				reason, why = other, text
@@ -82,7 +82,7 @@ func (m *Master) copies() *api.Copies {
 }
 
 // copySize has the bytes of the files of a slot in the newest checkpoint, and of those that are newer than its copy.
-type copySize struct{ all, lacking uint64 }
+type copySize struct{ all, missing uint64 }
 
 // copySizes returns the sizes for each of the copies. After a rescale they are estimates until the next checkpoint.
 func (m *Master) copySizes(copies []preload.Copy) []copySize {
@@ -102,7 +102,7 @@ func (m *Master) copySizes(copies []preload.Copy) []copySize {
 				}
 				sizes[slot].all += r.Bytes
 				if had := copies[slot].Checkpoint; had == 0 || r.FirstAck > had {
-					sizes[slot].lacking += r.Bytes
+					sizes[slot].missing += r.Bytes
 				}
 			}
 		}
@@ -115,16 +115,16 @@ func (m *Master) copySizes(copies []preload.Copy) []copySize {
 func addLostFiles(sizes []copySize, copies []preload.Copy, remaining map[string]uint64) {
 	lost := maps.Clone(remaining)
 	for i, c := range copies {
-		lost[c.TaskManager] -= min(lost[c.TaskManager], sizes[i].lacking)
+		lost[c.TaskManager] -= min(lost[c.TaskManager], sizes[i].missing)
 	}
 	for i, c := range copies {
-		sizes[i].lacking = min(sizes[i].all, sizes[i].lacking+lost[c.TaskManager])
+		sizes[i].missing = min(sizes[i].all, sizes[i].missing+lost[c.TaskManager])
 	}
 }
 
-func (m *Master) copyView(slot int, c preload.Copy, lacking uint64) api.Copy {
+func (m *Master) copyView(slot int, c preload.Copy, missing uint64) api.Copy {
 	shown := api.Copy{
-		Subtask: slot, TaskManager: c.TaskManager, Host: m.o.Leader.Host(c.TaskManager), Checkpoint: c.Checkpoint, LackingBytes: lacking,
+		Subtask: slot, TaskManager: c.TaskManager, Host: m.o.Leader.Host(c.TaskManager), Checkpoint: c.Checkpoint, LackingBytes: missing,
 	}
 	if w, ok := m.graph.WorkerOn(c.TaskManager); ok {
 		shown.WorkerPID = int(w.PID)

@@ -31,7 +31,7 @@
 //	takeover.go      reading the checkpoints that an earlier leader left, and the snapshot to start from
 //	cleanup.go       deleting the files of an ended job
 //	manifest.go      keeping the manifest beside the checkpoints current
-//	preload.go       the fetch before a move; standby.go has the requests of a blue/green upgrade
+//	preload.go       the preload before a move; standby.go has the requests of a blue/green upgrade
 //	verification.go  reading the files of the newest checkpoint, and alerts about them
 //	storecheck.go    probes of the checkpoint store
 //	waits.go         what the job waits for

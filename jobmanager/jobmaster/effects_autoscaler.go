@@ -29,7 +29,7 @@ func (m *Master) autoscale() {
 		return
 	}
 	// Setting Fewer lets the job run even if it gets fewer slots than requested. It takes the rest
-	// when they become free. Nobody waits for the rescale, so its fetch has no deadline.
+	// when they become free. Nobody waits for the rescale, so its preload has no deadline.
 	rec := &metapb.Operation{
 		Kind: metapb.Operation_KIND_RESCALE, TriggerId: rand.Text(), By: "the autoscaler", Fewer: true, FetchTimeoutMs: -1,
 	}

@@ -98,8 +98,8 @@ func (m *Master) progress(trigger string, v operations.View) api.OperationProgre
 			p.Bytes, p.CopiedBytes = c.all.Load(), c.done.Load()
 		}
 		return p
-	case operations.Fetching:
-		return api.OperationProgress{Phase: api.PhaseFetch, Fetch: m.fetch()}
+	case operations.Preloading:
+		return api.OperationProgress{Phase: api.PhaseFetch, Fetch: m.preloadView()}
 	case operations.Finishing:
 		return api.OperationProgress{Phase: api.PhaseStop}
 	case operations.Deploying:

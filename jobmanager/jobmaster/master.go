@@ -169,7 +169,7 @@ type Master struct {
 	replay          history.Replay
 	rescales        int
 	scaler          *autoscaler
-	fetchedAt       time.Time   // when the last fetch before a move has ended
+	preloadedAt     time.Time   // when the last preload before a move has ended
 	restoredAt      time.Time   // when subtasks were last deployed with a snapshot
 	hasSkippedDir   bool        // see createSkippedDir
 	progressTimer   *loop.Timer // pending call of diagnoseProgress, or nil
@@ -179,7 +179,7 @@ type Master struct {
 	barriers        lastBarriers
 	queries         queryTracker
 	savepointCopies map[string]*copyProgress // in progress, by trigger id
-	standbyReady    bool                     // all workers of the standby have been ready at some point under this leader
+	standbyJobReady bool                     // all workers of the standby have been ready at some point under this leader
 	handOver        func([]string)           // responds to the pending call of PrepareHandOver, or is nil
 	manifests       manifestWrites
 	storeWork       storeWork
@@ -315,7 +315,7 @@ func (m *Master) Run(ctx context.Context) {
 			}
 			m.countSlots()
 		}
-		m.standbyReady = m.standbyReady || m.graph.StandbyReady()
+		m.standbyJobReady = m.standbyJobReady || m.graph.StandbyReady()
 		m.updateManifest()
 	})
 }

@@ -27,8 +27,8 @@ func (m *Master) applyPreloadEffect(f preload.Effect) {
 		if _, ok := m.graph.WorkerOn(f.TaskManager); ok {
 			m.sendPreload(f.TaskManager, &weirpb.Preload{FilesOnly: true, Copies: f.Copies})
 		}
-	case preload.Fetched:
-		m.fetchedAt = m.loop.Now()
+	case preload.Finished:
+		m.preloadedAt = m.loop.Now()
 		m.log.Info("the fetch of the state has ended", "shortfall", f.Shortfall)
 	case preload.SetTimer:
 		m.setTimer(&m.preloadTimer, f.At, preload.Tick{})
@@ -104,9 +104,10 @@ func (m *Master) preloaded(taskManager string, r *weirpb.Preloaded) {
 	m.core.Send(preload.Loaded{TaskManager: taskManager, Round: r.Id, Failure: r.Failure, NoDisk: slotIndexes(r.NoDisk)})
 }
 
-// PrepareHandOver makes the job get the slots that its successor with the graph next needs, and fetch
-// the state there, in time for the deadline. renamed has the new uid of operators that get one. It returns
-// the TaskManager for each slot of the successor, or nil if these should stay as they are.
+// PrepareHandOver makes the job get the slots that its successor with the graph next needs, and
+// preload the state there, in time for the deadline. renamed has the new uid of operators that get
+// one. It returns the TaskManager for each slot of the successor, or nil if these should stay as
+// they are.
 //
 // The job holds the slots until it ends or AbandonHandOver is called, also after an error.
 func (m *Master) PrepareHandOver(ctx context.Context, next *job.Graph, renamed map[string]string, deadline time.Time) ([]string, error) {
@@ -136,9 +137,9 @@ func (m *Master) handOverReady(slots []execgraph.Slot) {
 	}
 }
 
-// fetch returns the state that is on its way to the job's hosts, or nil.
-func (m *Master) fetch() *api.Fetch {
-	_, moves := m.graph.Fetching()
+// preloadView returns the state that is on its way to the job's hosts, or nil.
+func (m *Master) preloadView() *api.Fetch {
+	_, moves := m.graph.Preloading()
 	switch n := m.core.Preloads.Remaining(); {
 	case moves && n > 0:
 		return &api.Fetch{RemainingBytes: n, Text: "The job runs while its next hosts fetch its state: " + config.FormatSize(n) + " remain."}

@@ -30,7 +30,7 @@ func TestRestartNeedsSource(t *testing.T) {
 				program := &counting{}
 				old := w.submit(program.as("count"), withFiles(), nil)
 				old.nextCheckpoint()
-				j := standbyOf(old, program, withFiles("execution.checkpointing.interval", "1 h"))
+				j := standbyJobOf(old, program, withFiles("execution.checkpointing.interval", "1 h"))
 				path := old.handOver()
 				j.setDropCommands(true) // the results stay exact if no subtask runs before the restart
 				w.check(j.Promote(w.t.Context(), path, j.Accepted()))

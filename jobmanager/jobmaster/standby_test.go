@@ -113,9 +113,9 @@ func withFiles(more ...string) map[string]string {
 	return all
 }
 
-// standbyOf starts a standby for the job old, and waits until it is RUNNING. The standby's keyed
+// standbyJobOf starts a standby for the job old, and waits until it is RUNNING. The standby's keyed
 // operator has a different uid than that of the old job.
-func standbyOf(old *testJob, c *counting, settings map[string]string) *testJob {
+func standbyJobOf(old *testJob, c *counting, settings map[string]string) *testJob {
 	j := old.w.submit(c.as("tally"), settings, func(r *metapb.JobRecord) {
 		r.Follows, r.Standby, r.RestoreMode = string(old.ID()), true, metapb.RestoreMode_RESTORE_MODE_CLAIM
 		r.UidMap = []*metapb.UIDMapping{{From: "count", To: "tally"}}
@@ -150,7 +150,7 @@ func TestSwitch(t *testing.T) {
 				old := w.submit(program.as("count"), withFiles("state.backend.type", c.from), nil)
 				old.nextCheckpoint()
 				opened := program.opened.Load()
-				next := standbyOf(old, program,
+				next := standbyJobOf(old, program,
 					withFiles("state.backend.type", c.to, "parallelism.default", fmt.Sprint(c.parallelism)))
 				for range 3 {
 					next.preload(old.nextCheckpoint())
@@ -213,7 +213,7 @@ func TestStandbyUnderFaults(t *testing.T) {
 	inWorld(t, func(w *world) {
 		ctx, program := w.t.Context(), &counting{}
 		old := w.submit(program.as("count"), withFiles(), nil)
-		next := standbyOf(old, program, withFiles("restart-strategy.type", "none"))
+		next := standbyJobOf(old, program, withFiles("restart-strategy.type", "none"))
 		for want, fault := range map[string]func(){
 			"has ended":  func() { next.killWorker("t1") },
 			"connection": func() { next.killAfterReconnect("t1") },
@@ -251,7 +251,7 @@ func TestPromotion(t *testing.T) {
 		inWorld(t, func(w *world) {
 			ctx, program := w.t.Context(), &counting{}
 			old := w.submit(program.as("count"), withFiles(), nil)
-			next := standbyOf(old, program, withFiles())
+			next := standbyJobOf(old, program, withFiles())
 			earlier := old.nextCheckpoint()
 			next.preload(earlier)
 			path := old.handOver()
@@ -282,7 +282,7 @@ func TestReleasedProgramIsCold(t *testing.T) {
 	inWorld(t, func(w *world) {
 		program := &counting{}
 		old := w.submit(program.as("count"), withFiles(), nil)
-		next := standbyOf(old, program, withFiles())
+		next := standbyJobOf(old, program, withFiles())
 		next.plan.Preloads = false
 		if warm, err := next.Preload(w.t.Context(), old.nextCheckpoint().Path); warm || err != nil {
 			t.Fatalf("preload: warm is %v, error %v", warm, err)
@@ -301,7 +301,7 @@ func TestCancelStandby(t *testing.T) {
 	inWorld(t, func(w *world) {
 		program := &counting{}
 		old := w.submit(program.as("count"), withFiles(), nil)
-		next := standbyOf(old, program, withFiles())
+		next := standbyJobOf(old, program, withFiles())
 		c := old.nextCheckpoint()
 		next.preload(c)
 		w.check(next.Cancel(w.t.Context(), false))

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestHeldPointers checks that a checkpoint costs one transaction, and that the pointer and the
-// files of a subsumed checkpoint are deleted even if no further checkpoint completes.
-func TestHeldPointers(t *testing.T) {
+// TestDeferredPointerDeletion checks that a checkpoint costs one transaction, and that the pointer
+// and the files of a subsumed checkpoint are deleted even if no further checkpoint completes.
+func TestDeferredPointerDeletion(t *testing.T) {
 	inWorld(t, func(w *world) {
 		j := w.submit(new(counting).as("count"), nil, nil)
 		expect := func(when string, want int) {

@@ -18,7 +18,7 @@ func (m *Master) view() *api.Job {
 	if m.state.Result == nil {
 		j.State, j.Autoscaling, j.Careful = state.String(), m.autoscaling(), m.core.Careful()
 		j.Integrity, j.Waits, j.OperationWaits = m.integrity(), m.waits(), m.operationWaits()
-		j.Schedule, j.Holds, j.Fetch = m.schedule, history.Holds(m.graph, &m.recent), m.fetch()
+		j.Schedule, j.Holds, j.Fetch = m.schedule, history.Holds(m.graph, &m.recent), m.preloadView()
 		j.Copies = m.copies()
 		if slices.ContainsFunc(j.Waits, func(w api.Wait) bool { return w.Kind == api.KindSink }) {
 			j.Autoscaling.Text = "The autoscaler has no advice while a sink waits."
@@ -26,7 +26,7 @@ func (m *Master) view() *api.Job {
 		if m.core.IsStandby() {
 			j.Follows.Checkpoint = m.core.Preloads.Loaded()
 		}
-		if m.standbyReady && state == execgraph.Starting {
+		if m.standbyJobReady && state == execgraph.Starting {
 			j.State = api.StateRunning
 		}
 	}

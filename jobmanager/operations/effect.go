@@ -46,7 +46,7 @@ type AbortCopy struct {
 // is RescaleReady or RescaleFailed, or Rescaled if nothing needs to change.
 type Rescale struct{ Operation *metapb.Operation }
 
-// AbandonRescale gives up the rescale whose state is being fetched. There is no response.
+// AbandonRescale gives up the rescale whose state is being preloaded. There is no response.
 type AbandonRescale struct{}
 
 // RescaleNow restarts the job at its new parallelism, after the rescale's checkpoint has completed

@@ -62,8 +62,8 @@ type Copied struct {
 	Suspects *metapb.Suspects
 }
 
-// RescaleFetches reports that the requested rescale waits for its state to be fetched.
-type RescaleFetches struct{}
+// RescalePreloads reports that the requested rescale waits for its state to be preloaded.
+type RescalePreloads struct{}
 
 // RescaleReady reports that the slots and workers for a rescale are ready. Own is true if the
 // execution graph started the rescale itself. Such a rescale was not requested, so it has no
@@ -114,19 +114,19 @@ type EndPersisted struct {
 	Problem error // nil if the write succeeded
 }
 
-func (Loaded) operationsEvent()         {}
-func (Requested) operationsEvent()      {}
-func (Withdraw) operationsEvent()       {}
-func (Persisted) operationsEvent()      {}
-func (Taken) operationsEvent()          {}
-func (Refused) operationsEvent()        {}
-func (Copied) operationsEvent()         {}
-func (RescaleFetches) operationsEvent() {}
-func (RescaleReady) operationsEvent()   {}
-func (RescaleFailed) operationsEvent()  {}
-func (Rescaled) operationsEvent()       {}
-func (Disposed) operationsEvent()       {}
-func (Verified) operationsEvent()       {}
-func (JobEnding) operationsEvent()      {}
-func (JobEnded) operationsEvent()       {}
-func (EndPersisted) operationsEvent()   {}
+func (Loaded) operationsEvent()          {}
+func (Requested) operationsEvent()       {}
+func (Withdraw) operationsEvent()        {}
+func (Persisted) operationsEvent()       {}
+func (Taken) operationsEvent()           {}
+func (Refused) operationsEvent()         {}
+func (Copied) operationsEvent()          {}
+func (RescalePreloads) operationsEvent() {}
+func (RescaleReady) operationsEvent()    {}
+func (RescaleFailed) operationsEvent()   {}
+func (Rescaled) operationsEvent()        {}
+func (Disposed) operationsEvent()        {}
+func (Verified) operationsEvent()        {}
+func (JobEnding) operationsEvent()       {}
+func (JobEnded) operationsEvent()        {}
+func (EndPersisted) operationsEvent()    {}

@@ -80,7 +80,7 @@ var kinds = func() map[string]metapb.Operation_Kind {
 //	request t=t1 kind=checkpoint|savepoint|stop|cancel|rescale|disposal|unknown
 //		[request=1] [job=CANCELLING] [full] [drain] [uncopied]
 //	persisted t=t1 [problem=x] · taken t=t1 [ckpt=3] [pins=t1/t2] · refused t=t1 · withdraw t=t1
-//	copied t=t1 [problem=x] · fetches · ready [own] · no-slots · rescaled [own] · disposed t=t1 [code=X]
+//	copied t=t1 [problem=x] · preloads · ready [own] · no-slots · rescaled [own] · disposed t=t1 [code=X]
 //	ending state=FINISHED · ended state=FINISHED · end-persisted t=t1 [problem=x]
 //
 // The command "leaders" runs the commands in its input and shows, after each one, what a new leader
@@ -186,8 +186,8 @@ func (h *harness) run(c command) string {
 		return h.step(Refused{Trigger: trigger, Reason: "disk full"})
 	case "copied":
 		return h.step(Copied{Trigger: trigger, Bytes: 500, Problem: c.args["problem"]})
-	case "fetches":
-		return h.step(RescaleFetches{})
+	case "preloads":
+		return h.step(RescalePreloads{})
 	case "ready":
 		return h.step(RescaleReady{has(c, "own")})
 	case "no-slots":

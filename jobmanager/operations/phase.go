@@ -19,7 +19,7 @@ import (
 //	                          │              finishing ──result──────┤
 //	                          └──────────────────────────────────────┤
 //	       rescale ──▶ preparing ──slots──▶ taking ──▶ deploying ────┤
-//	                       └──▶ fetching ─────┘                      │
+//	                       └──▶ preloading ───┘                      │
 //	       disposal ──▶ deleting ────────────────────────────────────┤
 //	       verification ──▶ verifying ───────────────────────────────┘
 //
@@ -31,7 +31,7 @@ const (
 	Persisting Phase = iota + 1 // the new operation is being persisted
 	Waiting                     // persisted, but the job's checkpoints are not loaded yet
 	Preparing                   // rescale: slots and workers are being prepared
-	Fetching                    // rescale: the workers fetch their state while the job runs
+	Preloading                  // rescale: the workers preload their state while the job runs
 	Taking                      // the checkpoint is in progress
 	Deploying                   // rescale: the job is restarting
 	Copying                     // the pinned checkpoint is being copied to the savepoint
@@ -44,7 +44,7 @@ const (
 )
 
 var phaseNames = [phases]string{
-	"?", "persisting", "waiting", "preparing", "fetching", "taking", "deploying", "copying", "finishing", "deleting",
+	"?", "persisting", "waiting", "preparing", "preloading", "taking", "deploying", "copying", "finishing", "deleting",
 	"verifying", "ending", "ended",
 }
 
@@ -60,8 +60,8 @@ func (p Phase) String() string {
 var phaseTransitions = [phases][]Phase{
 	Persisting: {Waiting},
 	Waiting:    {Preparing, Taking, Copying, Deleting, Verifying, Ending},
-	Preparing:  {Fetching, Taking, Ending},
-	Fetching:   {Taking, Ending},
+	Preparing:  {Preloading, Taking, Ending},
+	Preloading: {Taking, Ending},
 	Taking:     {Deploying, Copying, Ending},
 	Deploying:  {Ending},
 	Copying:    {Finishing, Ending},

@@ -48,9 +48,9 @@ func (c *Core) Step(now time.Time, event Event, effects []Effect) []Effect {
 		s.refused(e)
 	case Copied:
 		s.copied(e)
-	case RescaleFetches:
+	case RescalePreloads:
 		if o := s.activeRescale(); o != nil && o.phase == Preparing {
-			o.enter(Fetching)
+			o.enter(Preloading)
 		}
 	case RescaleReady:
 		s.rescaleReady(e.Own)
@@ -123,8 +123,8 @@ func (s *step) request(e Requested) {
 
 // checkRequest returns an error if the operation cannot start now. No operation can start while a
 // stop or cancel is in progress, and no rescale can start while another rescale is, unless that one
-// still fetches its state, which may take minutes. A cancel that waits for its savepoint only rules
-// out other operations that end the job.
+// still preloads its state, which may take minutes. A cancel that waits for its savepoint only
+// rules out other operations that end the job.
 func (s *step) checkRequest(e Requested) error {
 	if e.JobState != "" {
 		return s.endedError(e.JobState)
@@ -133,7 +133,7 @@ func (s *step) checkRequest(e Requested) error {
 		return s.endedError(s.ending)
 	}
 	for _, o := range s.all() {
-		if o.phase == Ended || o.phase == Fetching || o.awaitsSavepoint() && !endsJob(e.Operation) {
+		if o.phase == Ended || o.phase == Preloading || o.awaitsSavepoint() && !endsJob(e.Operation) {
 			continue
 		}
 		if endsJob(o.meta) || o.meta.Kind == e.Operation.Kind && o.meta.Kind == metapb.Operation_KIND_RESCALE {
@@ -353,7 +353,7 @@ func (s *step) copied(e Copied) {
 func (s *step) activeRescale() *operation {
 	for _, o := range s.all() {
 		if o.meta.Kind == metapb.Operation_KIND_RESCALE &&
-			(o.phase == Preparing || o.phase == Fetching || o.phase == Taking || o.phase == Deploying) {
+			(o.phase == Preparing || o.phase == Preloading || o.phase == Taking || o.phase == Deploying) {
 			return o
 		}
 	}

@@ -37,8 +37,8 @@ type Copy struct {
 	askedAt time.Time // the last Relocate
 }
 
-// holder is a TaskManager whose worker keeps copies.
-type holder struct {
+// copyWorker is a TaskManager whose worker keeps copies.
+type copyWorker struct {
 	Worker
 	slots []int // the indexes of its subtasks; none: it has to drop its copies
 	due   bool  // it needs a round even without a newer checkpoint
@@ -58,7 +58,7 @@ type holder struct {
 type copies struct {
 	placement Placement
 	slots     []Copy
-	holders   []*holder // sorted by TaskManager
+	workers   []*copyWorker // sorted by TaskManager
 	tickAt    time.Time
 }
 
@@ -68,7 +68,7 @@ func (c *Core) Copies() []Copy { return c.copies.slots }
 // CopiesRemaining is like Remaining for the rounds of copies, by TaskManager.
 func (c *Core) CopiesRemaining() map[string]uint64 {
 	bytes := map[string]uint64{}
-	for _, h := range c.copies.holders {
+	for _, h := range c.copies.workers {
 		if h.progress != nil && h.progress.remaining > 0 {
 			bytes[h.TaskManager] = h.progress.remaining
 		}
@@ -84,21 +84,21 @@ func (c *Core) CopiesKeepFailing(taskManager string, round uint64) bool {
 	return h != nil && h.progress != nil && h.failures == maxFailures-1
 }
 
-// holder returns the holder on a TaskManager. If there is none, it adds one or returns nil.
-func (x *copies) holder(taskManager string, add bool) *holder {
-	i, found := slices.BinarySearchFunc(x.holders, taskManager, func(h *holder, tm string) int { return cmp.Compare(h.TaskManager, tm) })
+// copyWorker returns the worker on a TaskManager. If there is none, it adds one or returns nil.
+func (x *copies) copyWorker(taskManager string, add bool) *copyWorker {
+	i, found := slices.BinarySearchFunc(x.workers, taskManager, func(h *copyWorker, tm string) int { return cmp.Compare(h.TaskManager, tm) })
 	if !found && !add {
 		return nil
 	}
 	if !found {
-		x.holders = slices.Insert(x.holders, i, &holder{Worker: Worker{TaskManager: taskManager}})
+		x.workers = slices.Insert(x.workers, i, &copyWorker{Worker: Worker{TaskManager: taskManager}})
 	}
-	return x.holders[i]
+	return x.workers[i]
 }
 
-// inRound returns the holder whose last round this is, or nil.
-func (x *copies) inRound(taskManager string, round uint64) *holder {
-	if h := x.holder(taskManager, false); h != nil && h.round == round && round != 0 { // a Drop is answered too
+// inRound returns the worker whose last round this is, or nil.
+func (x *copies) inRound(taskManager string, round uint64) *copyWorker {
+	if h := x.copyWorker(taskManager, false); h != nil && h.round == round && round != 0 { // a Drop is answered too
 		return h
 	}
 	return nil
@@ -106,13 +106,13 @@ func (x *copies) inRound(taskManager string, round uint64) *holder {
 
 // copiesReconnected repeats the last command to a worker, because it or its response may be lost.
 func (c *Core) copiesReconnected(e Reconnected) {
-	if h := c.copies.holder(e.TaskManager, e.HasCopies); h != nil {
+	if h := c.copies.copyWorker(e.TaskManager, e.HasCopies); h != nil {
 		h.due = true
 	}
 }
 
 // copiesLoaded ends the round of h. A worker responds once more if it has to give up copies later.
-func (c *Core) copiesLoaded(h *holder, e Loaded) {
+func (c *Core) copiesLoaded(h *copyWorker, e Loaded) {
 	h.countFailure(e.Failure != "")
 	// The store works for the job's subtasks, or it would not have a newer checkpoint.
 	cutOff := h.stuck >= maxFailures && c.job.Newest.GetCheckpointId() > h.stuckAt
@@ -133,11 +133,11 @@ func (c *Core) copiesLoaded(h *holder, e Loaded) {
 	if len(ask) > 0 {
 		c.emit(Relocate{h.TaskManager, ask})
 	}
-	c.beginCopyRounds([]*holder{h})
+	c.beginCopyRounds([]*copyWorker{h})
 }
 
 // countFailure notes the end of the round of h.
-func (h *holder) countFailure(failed bool) {
+func (h *copyWorker) countFailure(failed bool) {
 	switch {
 	case h.progress == nil: // the worker has responded before
 	case !failed:
@@ -164,7 +164,7 @@ func (c *Core) advanceCopies() {
 			s.LacksSince = cmp.Or(s.LacksSince, c.now)
 		}
 	}
-	for _, h := range x.holders {
+	for _, h := range x.workers {
 		if h.checkpoint < newest {
 			h.outdatedAt = cmp.Or(h.outdatedAt, c.now)
 		}
@@ -173,17 +173,17 @@ func (c *Core) advanceCopies() {
 		}
 	}
 	c.dropCopies()
-	c.beginCopyRounds(x.holders)
+	c.beginCopyRounds(x.workers)
 	switch {
-	case len(x.holders) == 0:
+	case len(x.workers) == 0:
 		x.tickAt = time.Time{}
 	case !c.now.Before(x.tickAt):
 		x.tickAt = c.now.Add(copiesTick)
 	}
 }
 
-// placeCopies assigns the copies to their new holders. A round in progress does not count for a holder that
-// has other subtasks or another worker now.
+// placeCopies assigns the copies to their new workers. A round in progress does not count for a
+// worker that has other subtasks or another worker now.
 func (c *Core) placeCopies() {
 	x, next := &c.copies, c.job.Copies
 	slots, assigned := make([]Copy, len(next.Workers)), map[Worker][]int{}
@@ -198,24 +198,24 @@ func (c *Core) placeCopies() {
 	workers := map[string]Worker{}
 	for w := range assigned {
 		workers[w.TaskManager] = w
-		x.holder(w.TaskManager, true)
+		x.copyWorker(w.TaskManager, true)
 	}
-	for _, h := range x.holders {
+	for _, h := range x.workers {
 		w := cmp.Or(workers[h.TaskManager], Worker{TaskManager: h.TaskManager})
 		if w != h.Worker || next.Graph != x.placement.Graph || !slices.Equal(assigned[w], h.slots) {
-			*h = holder{Worker: w, slots: assigned[w], due: true}
+			*h = copyWorker{Worker: w, slots: assigned[w], due: true}
 		}
 	}
 	x.placement, x.slots = next, slots
 }
 
-// dropCopies tells the holders without subtasks to drop their files. It waits while a new leader does not
-// know its copies yet, and it leaves them to a job that is going to be continued.
+// dropCopies tells the workers without subtasks to drop their files. It waits while a new leader
+// does not know its copies yet, and it leaves them to a job that is going to be continued.
 func (c *Core) dropCopies() {
 	if c.job.KeepCopies {
 		return
 	}
-	c.copies.holders = slices.DeleteFunc(c.copies.holders, func(h *holder) bool {
+	c.copies.workers = slices.DeleteFunc(c.copies.workers, func(h *copyWorker) bool {
 		if len(h.slots) == 0 {
 			c.emit(Drop{TaskManager: h.TaskManager, Copies: true})
 		}
@@ -223,11 +223,11 @@ func (c *Core) dropCopies() {
 	})
 }
 
-// beginCopyRounds sends the newest checkpoint to those of the holders that lack it and are ready.
-func (c *Core) beginCopyRounds(holders []*holder) {
+// beginCopyRounds sends the newest checkpoint to those of the workers that lack it and are ready.
+func (c *Core) beginCopyRounds(workers []*copyWorker) {
 	g, newest := c.copies.placement.Graph, c.job.Newest.GetCheckpointId()
 	subtasks := map[string][]job.SubtaskID{}
-	for _, h := range holders {
+	for _, h := range workers {
 		if newest == 0 || !c.needsRound(h, newest) {
 			continue
 		}
@@ -247,7 +247,7 @@ func (c *Core) beginCopyRounds(holders []*holder) {
 	}
 }
 
-func (c *Core) needsRound(h *holder, newest uint64) bool {
+func (c *Core) needsRound(h *copyWorker, newest uint64) bool {
 	switch {
 	case h.ID == 0 || len(h.slots) == 0 || c.job.CopiesIdle:
 		return false

@@ -30,9 +30,10 @@ func (p Placement) equal(q Placement) bool {
 type Situation struct {
 	// Next is the placement that the job is ready to preload for. Its Graph is nil if there is none.
 	Next Placement
-	// Standby is set if Next is that of a standby, and Refusal if the job is none or is ending.
-	Standby bool
-	Refusal error
+	// StandbyJob is set if Next is the placement of a standby job. Refusal is set if the job is no
+	// standby, or is ending.
+	StandbyJob bool
+	Refusal    error
 
 	// Newest is the checkpoint that a restart would restore, or nil if the job has none of its own.
 	Newest *metapb.CheckpointPointer
@@ -48,7 +49,7 @@ type Situation struct {
 	Changing bool      // the job may still be deployed with what its workers have loaded
 	Current  Placement // where the subtasks run now
 	Deadline time.Time // by when the job should run as in Next
-	// MoveTakes estimates the time from Fetched until then.
+	// MoveTakes estimates the time from Finished until then.
 	MoveTakes time.Duration
 	Periodic  bool // the job takes periodic checkpoints
 }
@@ -124,8 +125,8 @@ type Keep struct{ Checkpoint uint64 }
 // TakeCheckpoint asks for a checkpoint of the job.
 type TakeCheckpoint struct{}
 
-// Fetched lets the job move. Shortfall says why not all state has arrived, or is "".
-type Fetched struct{ Shortfall string }
+// Finished lets the job move. Shortfall says why not all state has arrived, or is "".
+type Finished struct{ Shortfall string }
 
 // Done is the response to Load.
 type Done struct {
@@ -142,7 +143,7 @@ func (Drop) preloadEffect()           {}
 func (Relocate) preloadEffect()       {}
 func (Keep) preloadEffect()           {}
 func (TakeCheckpoint) preloadEffect() {}
-func (Fetched) preloadEffect()        {}
+func (Finished) preloadEffect()       {}
 func (Done) preloadEffect()           {}
 func (SetTimer) preloadEffect()       {}
 
@@ -150,15 +151,15 @@ func (SetTimer) preloadEffect()       {}
 type Core struct {
 	patience time.Duration
 
-	rounds  uint64   // id of the last round
-	round   *round   // in progress, or nil
-	load    *Load    // pending, or nil
-	loaded  uint64   // see Loaded
-	move    *move    // nil unless a move waits for its state
-	holders []string // the TaskManagers whose workers have got a round of a move, and no Drop
-	kept    uint64   // the last Keep
-	copies  copies
-	timer   time.Time
+	rounds      uint64   // id of the last round
+	round       *round   // in progress, or nil
+	load        *Load    // pending, or nil
+	loaded      uint64   // see Loaded
+	move        *move    // nil unless a move waits for its state
+	moveTargets []string // the TaskManagers whose workers have got a round of a move, and no Drop
+	kept        uint64   // the last Keep
+	copies      copies
+	timer       time.Time
 
 	// Of the current Step.
 	now     time.Time
@@ -188,7 +189,7 @@ func New(epoch uint64, patience time.Duration) *Core {
 
 // Idle reports whether the core needs no Tick before a move is planned, except for standby copies.
 func (c *Core) Idle() bool {
-	return c.load == nil && c.move == nil && len(c.holders) == 0 && c.kept == 0
+	return c.load == nil && c.move == nil && len(c.moveTargets) == 0 && c.kept == 0
 }
 
 // Loaded returns the id of the last checkpoint that a Load has loaded.
@@ -299,7 +300,7 @@ func (c *Core) beginRound(checkpoint uint64, subtasks map[string][]job.SubtaskID
 	for tm := range subtasks {
 		c.round.awaited[tm] = &progress{changedAt: c.now}
 	}
-	c.emit(Round{ID: c.rounds, Checkpoint: checkpoint, Graph: c.job.Next.Graph, Subtasks: subtasks, FilesOnly: !c.job.Standby})
+	c.emit(Round{ID: c.rounds, Checkpoint: checkpoint, Graph: c.job.Next.Graph, Subtasks: subtasks, FilesOnly: !c.job.StandbyJob})
 }
 
 // endRound ends the current round. err is nil if all workers have their state.

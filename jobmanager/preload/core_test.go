@@ -89,9 +89,9 @@ func (r *transcript) change(t *testing.T, d *datadriven.TestData) {
 		case "periodic":
 			s.Periodic = true
 		case "standby":
-			s.Standby = true
+			s.StandbyJob = true
 		case "promoted":
-			s.Standby, s.Next, s.Refusal = false, Placement{}, errors.New("the job is not a standby")
+			s.StandbyJob, s.Next, s.Refusal = false, Placement{}, errors.New("the job is not a standby")
 		}
 	}
 }

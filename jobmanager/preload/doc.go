@@ -11,7 +11,7 @@
 // The rounds of a standby are requested by its upgrade, which owns the checkpoints. For a move the core
 // begins them itself, and keeps the checkpoint of the current round from being deleted:
 //
-//	idle ──a move is planned──▶ loading ──a newer checkpoint──▶ loading ──▶ … ──▶ Fetched
+//	idle ──a move is planned──▶ loading ──a newer checkpoint──▶ loading ──▶ … ──▶ Finished
 //	                               └──▶ waiting for a checkpoint ──┘
 //
 // A move continues when a round has left little to download. It does not wait beyond its deadline, for a

@@ -15,8 +15,8 @@ const (
 	fresh = 2 * time.Second
 	// smallChange is the same for the size of the changes between two checkpoints.
 	smallChange = 1 << 20
-	// maxRounds ends a fetch that does not catch up, because the job writes or merges its state as fast
-	// as the workers download it.
+	// maxRounds ends a preload that does not catch up, because the job writes or merges its state
+	// as fast as the workers download it.
 	maxRounds = 8
 	// maxFailures is more than one, because a single failure may be just a broken connection.
 	maxFailures = 3
@@ -24,17 +24,17 @@ const (
 	reserveShare = 4
 )
 
-// movePhase is the phase of the fetch before a move.
+// movePhase is the phase of the preload before a move.
 type movePhase uint8
 
 const (
 	betweenRounds movePhase = iota
 	loading
 	awaitingCheckpoint
-	ended // Fetched was emitted, and the job has not acted on it yet
+	ended // Finished was emitted, and the job has not acted on it yet
 )
 
-// move is the fetch before a planned move.
+// move is the preload before a planned move.
 type move struct {
 	phase            movePhase
 	since            time.Time
@@ -44,24 +44,25 @@ type move struct {
 	complete         bool                      // the last round has succeeded
 }
 
-// advanceMove follows the job's plan, and takes the next step of its fetch.
+// advanceMove follows the job's plan, and takes the next step of its preload.
 func (c *Core) advanceMove() {
-	switch planned := c.job.Next.Graph != nil && !c.job.Standby; {
+	switch planned := c.job.Next.Graph != nil && !c.job.StandbyJob; {
 	case planned && c.move == nil:
 		c.move = &move{since: c.now}
 	case !planned && c.move != nil:
 		c.move, c.round = nil, nil
 	}
 	if c.move != nil {
-		c.fetch()
+		c.continuePreload()
 	} else if !c.job.Changing {
-		c.dropHolders(nil)
+		c.dropOtherTargets(nil)
 		c.keep(0)
 	}
 }
 
-// fetch ends the fetch if it must not continue, and otherwise begins the round that is due.
-func (c *Core) fetch() {
+// continuePreload ends the preload if it must not continue, and otherwise begins the round that is
+// due.
+func (c *Core) continuePreload() {
 	m := c.move
 	if m.phase == loading {
 		switch tm, since := c.round.slowest(); {
@@ -106,7 +107,7 @@ func (c *Core) nextRound(newer bool) {
 		m.phase, m.checkpoint, m.placement, m.complete = loading, newest, c.job.Next, false
 		m.rounds++
 		c.keep(newest.CheckpointId)
-		c.dropHolders(subtasks)
+		c.dropOtherTargets(subtasks)
 		c.beginRound(newest.CheckpointId, subtasks)
 	}
 }
@@ -127,10 +128,11 @@ func (c *Core) moveRoundEnded(err error) {
 // deployment is of use.
 func (c *Core) endMove(shortfall string) {
 	c.move.phase, c.round = ended, nil
-	c.emit(Fetched{shortfall})
+	c.emit(Finished{shortfall})
 }
 
-// lastMoment returns the time at which the fetch must end, so that the move is complete by its deadline.
+// lastMoment returns the time at which the preload must end, so that the move is complete by its
+// deadline.
 func (c *Core) lastMoment() time.Time {
 	return c.job.Deadline.Add(-max(c.job.MoveTakes, c.job.Deadline.Sub(c.move.since)/reserveShare))
 }
@@ -142,17 +144,18 @@ func (c *Core) keep(checkpoint uint64) {
 	}
 }
 
-// dropHolders makes the workers that have subtasks in the next round the only holders.
-func (c *Core) dropHolders(subtasks map[string][]job.SubtaskID) {
-	for _, tm := range c.holders {
+// dropOtherTargets makes the workers that have subtasks in the next round the only targets of the
+// move.
+func (c *Core) dropOtherTargets(subtasks map[string][]job.SubtaskID) {
+	for _, tm := range c.moveTargets {
 		if subtasks[tm] == nil {
 			c.emit(Drop{TaskManager: tm})
 		}
 	}
-	c.holders = slices.Sorted(maps.Keys(subtasks))
+	c.moveTargets = slices.Sorted(maps.Keys(subtasks))
 }
 
-// moveDeadline returns the time at which the fetch of a move needs a Tick, or zero.
+// moveDeadline returns the time at which the preload of a move needs a Tick, or zero.
 func (c *Core) moveDeadline() (at time.Time) {
 	if c.move != nil && c.move.phase != ended {
 		at = c.lastMoment()

@@ -34,7 +34,7 @@ func (m *manager) machine() string { return cmp.Or(m.node, m.host) }
 func (p *Pool) RequestCopies(id job.ID, have, avoid []string) {
 	r := p.request(id)
 	r.copies = copies{at: slices.Clone(have), noSlot: make([]bool, len(have)), avoid: avoid}
-	if k := p.keeperOf(id); k != nil { // the keeper may be gone by the time that the job has its slots
+	if k := p.reservationOf(id); k != nil { // the reservation may be gone by the time that the job has its slots
 		r.inherited = k.old
 	}
 }

@@ -50,14 +50,14 @@ func (p *Pool) exclude(r *request) {
 	if len(blocks) == 0 && len(r.excluded) == 0 {
 		return
 	}
-	held := map[string]int{}
+	owned := map[string]int{}
 	for _, tm := range r.slots {
-		held[tm]++
+		owned[tm]++
 	}
 	excluded := map[string]bool{}
 	for _, b := range blocks {
-		for _, choice := range p.choices(b, blocks, excluded, held) {
-			if maps.Copy(choice, excluded); p.fitsWithout(r, held, choice) {
+		for _, choice := range p.choices(b, blocks, excluded, owned) {
+			if maps.Copy(choice, excluded); p.fitsWithout(r, owned, choice) {
 				excluded = choice
 				break
 			}
@@ -71,7 +71,7 @@ func (p *Pool) exclude(r *request) {
 // host, then a single TaskManager. Of a pair it prefers the end that is excluded already, then the one
 // with newer blocks, which may be cut off from all others, then the one with fewer of the job's slots.
 func (p *Pool) choices(
-	b *metapb.JobBlock, blocks []*metapb.JobBlock, excluded map[string]bool, held map[string]int,
+	b *metapb.JobBlock, blocks []*metapb.JobBlock, excluded map[string]bool, owned map[string]int,
 ) (all []map[string]bool) {
 	rank := func(at *location) (n int) {
 		if excluded[at.TaskmanagerId] || p.find(at.TaskmanagerId) == nil && len(p.onHost(at.Host)) == 0 {
@@ -89,7 +89,7 @@ func (p *Pool) choices(
 		return n
 	}
 	ends := slices.SortedStableFunc(slices.Values(b.Locations), func(x, y *location) int {
-		return cmp.Or(rank(y)-rank(x), held[x.TaskmanagerId]-held[y.TaskmanagerId])
+		return cmp.Or(rank(y)-rank(x), owned[x.TaskmanagerId]-owned[y.TaskmanagerId])
 	})
 	for _, at := range ends {
 		all = append(all, p.onHost(at.Host))
@@ -114,12 +114,12 @@ func (p *Pool) onHost(host string) map[string]bool {
 }
 
 // fitsWithout reports whether the job can have all slots that it wants without the excluded
-// TaskManagers. held counts its slots by TaskManager.
-func (p *Pool) fitsWithout(r *request, held map[string]int, excluded map[string]bool) bool {
+// TaskManagers. owned counts its slots by TaskManager.
+func (p *Pool) fitsWithout(r *request, owned map[string]int, excluded map[string]bool) bool {
 	n := 0
 	for _, m := range p.managers {
 		if m.standing != Closed && m.minor.Serves(r.minor) && !excluded[m.name] {
-			n += held[m.name] + max(0, m.free)
+			n += owned[m.name] + max(0, m.free)
 		}
 	}
 	return n >= cmp.Or(r.wanted, len(r.slots))

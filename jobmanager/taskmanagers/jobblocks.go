@@ -58,7 +58,7 @@ const (
 	// block it.
 	failuresInRow = 2
 	// quickMoves is the number of blocks after which a job that still fails needs twice as many failures
-	// for each further one. It is probably at fault itself, and each move fetches its state.
+	// for each further one. It is probably at fault itself, and each move preloads its state.
 	quickMoves = 2
 	// maxJobBlocks limits the blocks of a job, because they are persisted.
 	maxJobBlocks = 16

@@ -17,9 +17,9 @@ type Succession struct {
 // Jobs returns the jobs in the order in which they run.
 func (s Succession) Jobs() []job.ID { return []job.ID{s.Old, s.New, s.Restart} }
 
-// keeper holds the slots of a lineage while none of its jobs does. Its Slots also cover what the
-// jobs have had under this leader.
-type keeper struct {
+// reservation keeps the slots of a lineage while none of its jobs has them. Its Slots also include
+// what the jobs have had under this leader.
+type reservation struct {
 	Succession
 	lineage string
 	idle    request // the slots that the lineage's jobs do not hold; it is not in Pool.requests
@@ -33,11 +33,11 @@ type keeper struct {
 // jobs are served. This lasts until StopKeeping, or until s.Restart has its slots or has ended.
 // Another call for the same lineage replaces the jobs.
 func (p *Pool) Keep(lineage string, s Succession) {
-	i := slices.IndexFunc(p.keepers, func(k *keeper) bool { return k.lineage == lineage })
+	i := slices.IndexFunc(p.reservations, func(k *reservation) bool { return k.lineage == lineage })
 	if i < 0 {
-		i, p.keepers = len(p.keepers), append(p.keepers, &keeper{lineage: lineage})
+		i, p.reservations = len(p.reservations), append(p.reservations, &reservation{lineage: lineage})
 	}
-	k := p.keepers[i]
+	k := p.reservations[i]
 	s.Slots = max(s.Slots, k.Slots)
 	k.Succession = s
 	p.lend(k, func() {})
@@ -47,11 +47,11 @@ func (p *Pool) Keep(lineage string, s Succession) {
 // when it asks. Some may be "". The lineage keeps those that the old job has got for this purpose, and the
 // job of a rollback gets the slots in which the old job runs.
 func (p *Pool) Prefer(lineage string, slots []string) {
-	i := slices.IndexFunc(p.keepers, func(k *keeper) bool { return k.lineage == lineage })
+	i := slices.IndexFunc(p.reservations, func(k *reservation) bool { return k.lineage == lineage })
 	if i < 0 {
 		return
 	}
-	k, planned := p.keepers[i], request{slots: slots}
+	k, planned := p.reservations[i], request{slots: slots}
 	k.Slots = max(k.Slots, len(slots)-planned.missing())
 	k.preferred = map[job.ID][]string{k.New: slots}
 	if old := p.request(k.Old); old != nil {
@@ -62,27 +62,27 @@ func (p *Pool) Prefer(lineage string, slots []string) {
 // StopKeeping frees the slots that a lineage keeps and its jobs do not hold. It reports whether
 // Keep was in effect.
 func (p *Pool) StopKeeping(lineage string) bool {
-	i := slices.IndexFunc(p.keepers, func(k *keeper) bool { return k.lineage == lineage })
+	i := slices.IndexFunc(p.reservations, func(k *reservation) bool { return k.lineage == lineage })
 	if i < 0 {
 		return false
 	}
-	p.releaseSlots(&p.keepers[i].idle)
-	p.keepers = slices.Delete(p.keepers, i, i+1)
+	p.releaseSlots(&p.reservations[i].idle)
+	p.reservations = slices.Delete(p.reservations, i, i+1)
 	p.resetGrants()
 	return true
 }
 
 // KeptBeyond returns how many slots lineages keep or wait for, beyond those that their jobs want.
 func (p *Pool) KeptBeyond(wanted func(job.ID) int) (n int) {
-	for _, k := range p.keepers {
+	for _, k := range p.reservations {
 		n += max(0, k.Slots-wanted(k.Old)-wanted(k.New)-wanted(k.Restart))
 	}
 	return n
 }
 
-// keeperOf returns the keeper of a job's lineage, or nil.
-func (p *Pool) keeperOf(id job.ID) *keeper {
-	for _, k := range p.keepers {
+// reservationOf returns the reservation of a job's lineage, or nil.
+func (p *Pool) reservationOf(id job.ID) *reservation {
+	for _, k := range p.reservations {
 		if id == k.Old || id == k.New || id == k.Restart {
 			return k
 		}
@@ -91,7 +91,7 @@ func (p *Pool) keeperOf(id job.ID) *keeper {
 }
 
 // requestsOf returns the requests of the jobs of k.
-func (p *Pool) requestsOf(k *keeper) (all []*request) {
+func (p *Pool) requestsOf(k *reservation) (all []*request) {
 	for _, id := range k.Jobs() {
 		if r := p.request(id); r != nil {
 			all = append(all, r)
@@ -100,29 +100,29 @@ func (p *Pool) requestsOf(k *keeper) (all []*request) {
 	return all
 }
 
-// lacking returns how many of the lineage's slots its jobs do not hold. A slot on a Closed
+// missingSlots returns how many of the lineage's slots its jobs do not hold. A slot on a Closed
 // TaskManager does not count, because the next job could not use it.
-func (p *Pool) lacking(k *keeper) int {
-	held := 0
+func (p *Pool) missingSlots(k *reservation) int {
+	owned := 0
 	for _, r := range p.requestsOf(k) {
 		k.Slots, k.idle.minor = max(k.Slots, r.size), max(k.idle.minor, r.minor)
 		for _, tm := range r.slots {
 			if m := p.find(tm); m != nil && m.standing != Closed {
-				held++
+				owned++
 			}
 		}
 	}
-	return max(0, k.Slots-held)
+	return max(0, k.Slots-owned)
 }
 
 // lend frees the idle slots of k while change runs, which may only change the requests of k's jobs.
 // Afterwards k takes what its jobs lack, if possible where the lineage had it. k may be nil.
-func (p *Pool) lend(k *keeper, change func()) {
+func (p *Pool) lend(k *reservation, change func()) {
 	if k == nil {
 		change()
 		return
 	}
-	p.lacking(k) // record the size of a job that change removes
+	p.missingSlots(k) // record the size of a job that change removes
 	had := slices.Clone(k.idle.slots)
 	for _, r := range p.requestsOf(k) {
 		had = append(had, r.slots...)
@@ -140,7 +140,7 @@ func (p *Pool) lend(k *keeper, change func()) {
 		}
 	}
 	k.idle.previous = slices.DeleteFunc(had, func(tm string) bool { return tm == "" })
-	k.idle.slots = make([]string, p.lacking(k))
+	k.idle.slots = make([]string, p.missingSlots(k))
 	p.fill(&k.idle, Open, Avoided)
 }
 
@@ -148,8 +148,8 @@ func (p *Pool) lend(k *keeper, change func()) {
 // requests that it has served. The others wait for their turn, like that of a standby job beside a
 // complete old job.
 func (p *Pool) grantKept(out []Grant) (_ []Grant, served []*request) {
-	for _, k := range slices.Clone(p.keepers) {
-		if lacking := p.lacking(k); lacking > 0 || len(k.idle.slots) > 0 {
+	for _, k := range slices.Clone(p.reservations) {
+		if missing := p.missingSlots(k); missing > 0 || len(k.idle.slots) > 0 {
 			idle := k.idle.slots
 			p.lend(k, func() {
 				for _, r := range p.requestsOf(k) {

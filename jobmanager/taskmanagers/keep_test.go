@@ -32,8 +32,8 @@ func (c *countingPool) serve(id job.ID) {
 	}
 }
 
-// lacking returns the slots of the lineage that its jobs do not hold.
-func (c *countingPool) lacking(u *countedUpgrade) int {
+// missingSlots returns the slots of the lineage that its jobs do not hold.
+func (c *countingPool) missingSlots(u *countedUpgrade) int {
 	u.Slots = max(u.Slots, c.had[u.Old], c.had[u.New], c.had[u.Restart])
 	return max(0, u.Slots-c.holds[u.Old]-c.holds[u.New]-c.holds[u.Restart])
 }
@@ -41,7 +41,7 @@ func (c *countingPool) lacking(u *countedUpgrade) int {
 // fillUp moves slots between the free ones and the idle ones of u.
 func (c *countingPool) fillUp(u *countedUpgrade) {
 	c.free += u.idle
-	u.idle = min(c.free, c.lacking(u))
+	u.idle = min(c.free, c.missingSlots(u))
 	c.free -= u.idle
 }
 
@@ -69,7 +69,7 @@ func (c *countingPool) release(id job.ID) {
 func (c *countingPool) grants() {
 	var served []job.ID
 	for _, u := range slices.Clone(c.upgrades) {
-		if c.lacking(u) > 0 || u.idle > 0 {
+		if c.missingSlots(u) > 0 || u.idle > 0 {
 			c.free, u.idle = c.free+u.idle, 0
 			for _, id := range u.Jobs() {
 				c.serve(id)
@@ -123,7 +123,7 @@ func (m *keepModel) lose(tm *manager) {
 	for id, n := range m.p.On(tm.name) {
 		m.c.holds[id] -= n
 	}
-	for i, k := range m.p.keepers {
+	for i, k := range m.p.reservations {
 		for _, name := range k.idle.slots {
 			if name == tm.name {
 				m.c.upgrades[i].idle--
@@ -141,7 +141,7 @@ func (m *keepModel) advance(u *countedUpgrade) {
 		m.p.StopKeeping(u.lineage)
 		m.c.end(u.lineage)
 	case m.c.needs[id] > 0:
-		m.c.lacking(u)
+		m.c.missingSlots(u)
 		m.release(id)
 	case !started && id != u.Old:
 		m.c.had[id] = 0
@@ -154,7 +154,7 @@ func (m *keepModel) step() {
 	if len(m.c.order) > 0 {
 		id = m.c.order[m.r.IntN(len(m.c.order))]
 	}
-	outside := id != "" && m.p.keeperOf(id) == nil
+	outside := id != "" && m.p.reservationOf(id) == nil
 	switch n := m.r.IntN(14); {
 	case n == 0:
 		slots := 1 + m.r.IntN(3)
@@ -192,7 +192,7 @@ func TestKeepModel(t *testing.T) {
 			m.c.grants()
 			idle, beyond := 0, 0
 			for _, u := range m.c.upgrades {
-				m.c.lacking(u)
+				m.c.missingSlots(u)
 				idle += u.idle
 				beyond += max(0, u.Slots-m.c.needs[u.Old]-m.c.needs[u.New]-m.c.needs[u.Restart])
 			}

@@ -57,9 +57,9 @@ type Failed struct {
 type Drain struct {
 	TaskManager, Reason string
 	Undo                bool
-	// Deadline lets jobs fetch their state first, if they can still leave by then. Zero makes them move
-	// immediately. The deadline of an earlier Drain stays if it comes first and has not passed, because
-	// its client may still be waiting.
+	// Deadline lets jobs preload their state first, if they can still leave by then. Zero makes
+	// them move immediately. The deadline of an earlier Drain stays if it comes first and has not
+	// passed, because its client may still be waiting.
 	Deadline time.Time
 }
 
@@ -85,7 +85,7 @@ type PlacementEffect interface{ placementEffect() }
 type Place struct {
 	TaskManager string
 	Standing    Standing
-	// LeaveBy is the deadline of a TaskManager that jobs leave only after they have fetched their
+	// LeaveBy is the deadline of a TaskManager that jobs leave only after they have preloaded their
 	// state, or zero.
 	LeaveBy time.Time
 }
@@ -273,7 +273,7 @@ func (c *Placement) drain(now time.Time, e Drain) {
 }
 
 // leaveBy returns the earliest deadline of the drains of a TaskManager. It returns zero if there is no
-// drain, if one has asked for no fetch, or if the TaskManager is sick.
+// drain, if one has asked for no preload, or if the TaskManager is sick.
 func (c *Placement) leaveBy(id string) time.Time {
 	tm, x := c.registered[id], c.drained[id]
 	var deadlines []time.Time

@@ -70,7 +70,7 @@ func TestPlacement(t *testing.T) {
 				case Place:
 					fmt.Fprintf(&b, "place %s: %s\n", f.TaskManager, standings[f.Standing])
 					if !f.LeaveBy.IsZero() {
-						fmt.Fprintf(&b, "  jobs may fetch their state, and leave within %v\n", f.LeaveBy.Sub(now))
+						fmt.Fprintf(&b, "  jobs may preload their state, and leave within %v\n", f.LeaveBy.Sub(now))
 					}
 				case PersistExclusions:
 					record = f.Exclusions

@@ -12,10 +12,10 @@ import (
 
 // Pool tracks the slots of a cluster and the jobs that hold them.
 type Pool struct {
-	managers []*manager // sorted by name
-	requests []*request // in arrival order
-	keepers  []*keeper  // in the order in which their upgrades began
-	blocks   map[job.ID][]*metapb.JobBlock
+	managers     []*manager     // sorted by name
+	requests     []*request     // in arrival order
+	reservations []*reservation // in the order in which their upgrades began
+	blocks       map[job.ID][]*metapb.JobBlock
 }
 
 // manager is a TaskManager in the pool.
@@ -68,7 +68,7 @@ type Grant struct {
 	Free         int      // total number of slots that the job could have
 	Leave        []string // TaskManagers that the job should move away from
 	Room         int      // free slots to which the job could move
-	// LeaveBy has the deadlines of those in Leave that let the job fetch its state first.
+	// LeaveBy has the deadlines of those in Leave that let the job preload its state first.
 	LeaveBy map[string]time.Time
 	// Copies has the TaskManager of each standby copy, or "". NoSlot marks those for which no slot is free there.
 	Copies []string
@@ -98,7 +98,7 @@ func (p *Pool) Remove(name string) {
 	for _, r := range p.requests {
 		r.lose(name)
 	}
-	for _, k := range p.keepers {
+	for _, k := range p.reservations {
 		k.idle.lose(name)
 	}
 	p.resetGrants()
@@ -204,7 +204,7 @@ func (p *Pool) Request(id job.ID, number uint64, n int, have []string, wanted in
 		r.runs = slices.Clone(r.slots)
 	}
 	r.number, r.wanted = number, wanted
-	p.lend(p.keeperOf(id), func() { p.resize(r, n, have) })
+	p.lend(p.reservationOf(id), func() { p.resize(r, n, have) })
 }
 
 // resize gives r a total of n slots, and assigns those of have to it.
@@ -260,7 +260,7 @@ func (p *Pool) Reserve(id job.ID, name string, n, busy int) {
 // Release removes the request of a job that has ended. Its slots become free, unless its lineage
 // keeps them.
 func (p *Pool) Release(id job.ID) {
-	k := p.keeperOf(id)
+	k := p.reservationOf(id)
 	if r := p.request(id); r != nil {
 		p.lend(k, func() {
 			p.releaseSlots(r)

@@ -421,7 +421,7 @@ func disposals(t *testing.T, b Backend) {
 	if err := j.EndDisposal(ctx, op("d1", done), nil); !errors.Is(err, ha.ErrConflict) {
 		t.Errorf("end of a disposal that is not persisted: %v", err)
 	}
-	kv.hold = true
+	kv.delayNext = true
 	if err := j.PutDisposal(ctx, op("d1", begun)); !errors.Is(err, ha.ErrUnknown) {
 		t.Fatalf("a transaction that is held back: %v", err)
 	}
@@ -429,7 +429,7 @@ func disposals(t *testing.T, b Backend) {
 		j.PutDisposal(ctx, op("d2", begun))); err != nil {
 		t.Fatal(err)
 	}
-	if err := kv.held[0](); !errors.Is(err, ha.ErrConflict) {
+	if err := kv.delayed[0](); !errors.Is(err, ha.ErrConflict) {
 		t.Errorf("late transaction: %v", err)
 	}
 	resign(t, first)
@@ -521,13 +521,13 @@ func pinsAndFailures(t *testing.T, b Backend) {
 	}
 }
 
-// lateKV simulates delayed transactions. When hold is set, the next Commit returns ErrUnknown and
-// is saved in held, for the test to apply later.
+// lateKV simulates delayed transactions. When delayNext is set, the next Commit returns ErrUnknown
+// and is saved in delayed, for the test to apply later.
 type lateKV struct {
 	ha.KV
-	hold  bool
-	onGet func() // called once, after the next Get has read its value
-	held  []func() error
+	delayNext bool
+	onGet     func() // called once, after the next Get has read its value
+	delayed   []func() error
 }
 
 func (k *lateKV) Get(ctx context.Context, key string) ([]byte, error) {
@@ -540,11 +540,11 @@ func (k *lateKV) Get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (k *lateKV) Commit(ctx context.Context, l ha.Leadership, t ha.Txn) error {
-	if !k.hold {
+	if !k.delayNext {
 		return k.KV.Commit(ctx, l, t)
 	}
-	k.hold = false
-	k.held = append(k.held, func() error { return k.KV.Commit(context.WithoutCancel(ctx), l, t) })
+	k.delayNext = false
+	k.delayed = append(k.delayed, func() error { return k.KV.Commit(context.WithoutCancel(ctx), l, t) })
 	return ha.ErrUnknown
 }
 
@@ -556,14 +556,14 @@ func lateTransaction(t *testing.T, b Backend) {
 	kv := &lateKV{KV: b}
 	j, ctx := ha.NewJobs(kv, l), t.Context()
 	accept(t, j)
-	kv.hold = true
+	kv.delayNext = true
 	if err := j.ReserveCheckpointIDs(ctx, testJob, 64); !errors.Is(err, ha.ErrUnknown) {
-		t.Fatalf("held transaction: %v", err)
+		t.Fatalf("delayed transaction: %v", err)
 	}
 	if err := j.ReserveCheckpointIDs(ctx, testJob, 128); err != nil {
 		t.Fatal(err)
 	}
-	if err := kv.held[0](); !errors.Is(err, ha.ErrConflict) {
+	if err := kv.delayed[0](); !errors.Is(err, ha.ErrConflict) {
 		t.Fatalf("late transaction: %v, want %v", err, ha.ErrConflict)
 	}
 	if s, err := j.Get(ctx, testJob); err != nil || s.CheckpointID != 128 {
@@ -571,13 +571,13 @@ func lateTransaction(t *testing.T, b Backend) {
 	}
 	// Now the delayed transaction arrives just after the next one has read the sequence number.
 	// Both must be applied.
-	kv.hold = true
+	kv.delayNext = true
 	err := j.PutPointer(ctx, testJob, &metapb.CheckpointPointer{CheckpointId: 1}, nil)
 	if !errors.Is(err, ha.ErrUnknown) {
-		t.Fatalf("held transaction: %v", err)
+		t.Fatalf("delayed transaction: %v", err)
 	}
 	kv.onGet = func() {
-		if err := kv.held[1](); err != nil {
+		if err := kv.delayed[1](); err != nil {
 			t.Errorf("transaction in its place: %v", err)
 		}
 	}

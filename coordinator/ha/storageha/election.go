@@ -268,20 +268,20 @@ func (s *Store) Candidates(ctx context.Context) ([]*metapb.LeaderRecord, error) 
 	case !errors.Is(err, ha.ErrNotFound):
 		return nil, err
 	}
-	standbys, err := withLock(ctx, s, s.readStandbys)
+	standbys, err := withLock(ctx, s, s.readStandbyManagers)
 	return append(all, standbys...), err
 }
 
-// readStandbys returns the registered standbys. The result is cached for ten heartbeat intervals.
-// In a bucket that time is four times as long once the same standbys have been found twice under
-// the current leader, because listings cost money.
-func (s *Store) readStandbys(ctx context.Context) ([]*metapb.LeaderRecord, error) {
+// readStandbyManagers returns the registered standbys. The result is cached for ten heartbeat
+// intervals. In a bucket that time is four times as long once the same standbys have been found
+// twice under the current leader, because listings cost money.
+func (s *Store) readStandbyManagers(ctx context.Context) ([]*metapb.LeaderRecord, error) {
 	keep := 10 * s.o.Beat
 	if s.indexed && s.steady != 0 && s.steady == s.tip.Epoch {
 		keep *= 4
 	}
 	if time.Since(s.listed) < keep {
-		return s.standbys, nil
+		return s.standbyManagers, nil
 	}
 	names, err := s.listCandidates(ctx)
 	if err != nil {
@@ -303,9 +303,9 @@ func (s *Store) readStandbys(ctx context.Context) ([]*metapb.LeaderRecord, error
 		all = append(all, rec)
 	}
 	same := func(a, b *metapb.LeaderRecord) bool { return proto.Equal(a, b) }
-	if s.steady = 0; len(all) > 0 && slices.EqualFunc(all, s.standbys, same) {
+	if s.steady = 0; len(all) > 0 && slices.EqualFunc(all, s.standbyManagers, same) {
 		s.steady = s.tip.Epoch
 	}
-	s.standbys, s.listed = all, time.Now()
+	s.standbyManagers, s.listed = all, time.Now()
 	return all, nil
 }

@@ -76,21 +76,21 @@ type Store struct {
 	background sync.WaitGroup // hedged requests and the compaction; started under the lock
 
 	// The remaining fields are guarded by lock.
-	objects  objstore.Store
-	folder   fs.FileInfo // the folder that objects has open; nil in an object store
-	state    state
-	trusted  uint64    // entries up to this one are confirmed; see listing.next
-	base     uint64    // number of the newest snapshot
-	pending  *attempt  // the put whose result is unknown, or nil
-	synced   uint64    // the last sync's number, as counted in syncs; 0 if it failed
-	wentBack error     // set permanently once a restored backup is detected
-	tip      entry     // the newest known entry
-	claimed  entry     // the entry that made the writer of tip the leader
-	peeked   time.Time // when tip was last known to be the newest entry
-	advanced time.Time // when tip last changed
-	standbys []*metapb.LeaderRecord
-	listed   time.Time // when standbys was read
-	steady   uint64    // the epoch in which standbys was read and had not changed; or 0
+	objects         objstore.Store
+	folder          fs.FileInfo // the folder that objects has open; nil in an object store
+	state           state
+	trusted         uint64    // entries up to this one are confirmed; see listing.next
+	base            uint64    // number of the newest snapshot
+	pending         *attempt  // the put whose result is unknown, or nil
+	synced          uint64    // the last sync's number, as counted in syncs; 0 if it failed
+	wentBack        error     // set permanently once a restored backup is detected
+	tip             entry     // the newest known entry
+	claimed         entry     // the entry that made the writer of tip the leader
+	peeked          time.Time // when tip was last known to be the newest entry
+	advanced        time.Time // when tip last changed
+	standbyManagers []*metapb.LeaderRecord
+	listed          time.Time // when standbyManagers was read
+	steady          uint64    // the epoch in which standbyManagers was read and had not changed; or 0
 
 	added     uint64 // the last block that this process has added to the index
 	wrote     uint64 // the last entry that this process has written; 0 if it has attempted another since

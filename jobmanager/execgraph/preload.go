@@ -7,15 +7,16 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file has the phases in which a job keeps running while the hosts of its next deployment fetch
-// their state. The graph only says where the subtasks are going to run, and by when. Package preload
-// decides what the workers fetch, and when that is enough.
+// This file has the phases in which a job keeps running while the hosts of its next deployment
+// preload their state. The graph only says where the subtasks are going to run, and by when.
+// Package preload decides what the workers preload, and when that is enough.
 
 const (
-	// maxSetbacks is the number of lost spare slots or workers after which a job moves without its state.
-	maxSetbacks = 3
+	// maxSpareLosses is the number of lost spare slots or workers after which a job moves without
+	// its state.
+	maxSpareLosses = 3
 	// startPatience is how long a job that has just been moved may take to run, before it leaves
-	// another TaskManager without a fetch.
+	// another TaskManager without a preload.
 	startPatience = 5 * time.Second
 )
 
@@ -30,13 +31,14 @@ type Plan struct {
 // Plan returns the job's present graph and slots. The slots must not be changed.
 func (g *Graph) Plan() Plan { return Plan{Graph: g.graph, Slots: g.slots} }
 
-// Fetching returns the plan for which the job waits until it gets Fetched. ok is false if there is none.
-func (g *Graph) Fetching() (p Plan, ok bool) {
+// Preloading returns the plan for which the job waits until it gets Preloaded. ok is false if there
+// is none.
+func (g *Graph) Preloading() (p Plan, ok bool) {
 	c := &g.change
-	if c.phase != rescaleFetching || g.state.Terminal() {
+	if c.phase != rescalePreloading || g.state.Terminal() {
 		return Plan{}, false
 	}
-	return Plan{c.target, c.slots, g.fetchDeadline()}, true
+	return Plan{c.target, c.slots, g.preloadDeadline()}, true
 }
 
 // Changing reports whether a rescale, a move or a hand-over is in progress.
@@ -59,9 +61,9 @@ func (s *step) planSlots() {
 	c.slots = s.arrange(c.target, c.spare, c.sizes)[:c.target.Slots()]
 }
 
-// fetchDeadline returns the earliest deadline of the change and of the TaskManagers that wait for it.
-// It is zero if one of them can't wait.
-func (g *Graph) fetchDeadline() time.Time {
+// preloadDeadline returns the earliest deadline of the change and of the TaskManagers that wait for
+// it. It is zero if one of them can't wait.
+func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {
 		return deadline
@@ -71,49 +73,49 @@ func (g *Graph) fetchDeadline() time.Time {
 		released[slot.TaskManager]--
 	}
 	for _, tm := range g.leave {
-		n, held := released[tm]
-		if waits := n > 0 || held && g.room > 0; waits && g.leaveBy[tm].Before(deadline) {
+		n, used := released[tm]
+		if waits := n > 0 || used && g.room > 0; waits && g.leaveBy[tm].Before(deadline) {
 			deadline = g.leaveBy[tm]
 		}
 	}
 	return deadline
 }
 
-// beginFetch is called when the slots and workers of a change are ready.
-func (s *step) beginFetch() {
+// beginPreload is called when the slots and workers of a change are ready.
+func (s *step) beginPreload() {
 	c := &s.change
 	s.planSlots()
-	if !s.cfg.Fetches || c.setbacks >= maxSetbacks || !s.mayFetch() {
-		s.endFetch()
+	if !s.cfg.CanPreload || c.spareLosses >= maxSpareLosses || !s.mayPreload() {
+		s.endPreload()
 		return
 	}
-	c.phase = rescaleFetching
-	s.emit(RescaleFetches{Own: c.own})
+	c.phase = rescalePreloading
+	s.emit(RescalePreloads{Own: c.own})
 }
 
-// mayFetch reports whether nothing calls for an immediate move.
-func (s *step) mayFetch() bool { return s.allRunning() && s.now.Before(s.fetchDeadline()) }
+// mayPreload reports whether nothing calls for an immediate move.
+func (s *step) mayPreload() bool { return s.allRunning() && s.now.Before(s.preloadDeadline()) }
 
-// superviseFetch ends or interrupts the fetch if the cluster or the job has changed.
-func (s *step) superviseFetch() {
+// supervisePreload ends or interrupts the preload if the cluster or the job has changed.
+func (s *step) supervisePreload() {
 	c := &s.change
 	s.planSlots()
 	leaving := len(s.toLeave(s.slots))
 	unfit := len(s.toLeave(c.spare))
-	lacking := c.target.Slots() - (len(s.slots) - leaving) - len(c.spare)
+	missing := c.target.Slots() - (len(s.slots) - leaving) - len(c.spare)
 	switch {
 	case c.own && !c.handOver && leaving == 0 && sameParallelism(c.target, s.graph): // the drain was undone
 		s.abandonChange()
 	case c.own && unfit > s.room:
 		s.abandonChange()
-	case !s.mayFetch(), unfit > s.room:
-		s.endFetch()
+	case !s.mayPreload(), unfit > s.room:
+		s.endPreload()
 	case unfit > 0 || slices.ContainsFunc(c.spare, s.lacksWorker):
-		c.setbacks++
+		c.spareLosses++
 		c.phase, c.since = rescalePreparing, s.now
 		s.prepareRescale()
-	case c.own && lacking > 0 && lacking <= s.room: // another TaskManager is drained
-		c.spare = append(c.spare, make([]Slot, lacking)...)
+	case c.own && missing > 0 && missing <= s.room: // another TaskManager is drained
+		c.spare = append(c.spare, make([]Slot, missing)...)
 		c.phase, c.since = rescalePreparing, s.now
 		s.requestSlots()
 	}
@@ -124,11 +126,11 @@ func (g *Graph) lacksWorker(slot Slot) bool {
 	return w == nil || !w.Ready
 }
 
-// endFetch lets the change continue with the state that has arrived.
-func (s *step) endFetch() {
+// endPreload lets the change continue with the state that has arrived.
+func (s *step) endPreload() {
 	c := &s.change
 	if c.handOver {
-		c.phase, c.leaving = rescaleHolding, len(s.toLeave(s.slots))
+		c.phase, c.leaving = rescaleReserved, len(s.toLeave(s.slots))
 		s.emit(HandOverReady{c.slots})
 	} else {
 		c.phase = rescaleReady
@@ -140,7 +142,7 @@ func (s *step) endFetch() {
 // abandonChange gives up a change that has not stopped the job, and releases its slots and workers.
 func (s *step) abandonChange() {
 	c := s.change
-	if c.handOver && c.phase != rescaleHolding {
+	if c.handOver && c.phase != rescaleReserved {
 		s.emit(HandOverReady{s.arrange(c.target, nil, c.sizes)[:c.target.Slots()]})
 	}
 	s.wanted = c.before
@@ -150,9 +152,9 @@ func (s *step) abandonChange() {
 }
 
 // awaitsStartUntil returns the time until which a job that is being redeployed may still start in time to
-// fetch its state before it leaves its TaskManagers. It returns zero if the job should not wait.
+// preload its state before it leaves its TaskManagers. It returns zero if the job should not wait.
 func (s *step) awaitsStartUntil() time.Time {
-	if !s.cfg.Fetches || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
+	if !s.cfg.CanPreload || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
 		return time.Time{}
 	}
 	until := s.change.since.Add(startPatience)
@@ -175,7 +177,7 @@ func (s *step) prepareHandOver(e PrepareHandOver) {
 		return
 	}
 	s.beginChange(rescaling{target: e.Graph, own: true, handOver: true, deadline: e.Deadline}, 0)
-	if !s.cfg.Fetches || !s.allRunning() || !s.now.Before(e.Deadline) {
+	if !s.cfg.CanPreload || !s.allRunning() || !s.now.Before(e.Deadline) {
 		s.abandonChange()
 	} else if need > 0 {
 		s.change.spare = make([]Slot, need)

@@ -9,12 +9,12 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// runFetch runs the commands of the transcripts about fetches:
+// runPreload runs the commands of the transcripts about preloads:
 //
 //	run on=t1/t2   starts the job in these slots, without output
 //	deploy         answers the next deployment until its subtasks initialize, and prints its slots
-//	plan · fetched · hurry within=1s · abandon [hand-over]
-func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(string) string) string {
+//	plan · preloaded · hurry within=1s · abandon [hand-over]
+func (r *transcript) runPreload(t *testing.T, d *datadriven.TestData, str func(string) string) string {
 	switch d.Cmd {
 	case "run":
 		r.step(Schedule{})
@@ -32,7 +32,7 @@ func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(str
 		r.deploy()
 		return fmt.Sprintln(r.g.Plan().Slots)
 	case "plan":
-		p, ok := r.g.Fetching()
+		p, ok := r.g.Preloading()
 		if left := p.Deadline.Sub(r.now); ok && left > 24*time.Hour {
 			return fmt.Sprintln(p.Slots, "without a deadline")
 		} else if ok {
@@ -45,8 +45,8 @@ func (r *transcript) runFetch(t *testing.T, d *datadriven.TestData, str func(str
 		e := RelocateCopies{TaskManager: str("tm")}
 		d.ScanArgs(t, "slots", &e.Slots)
 		return r.step(e)
-	case "fetched":
-		return r.step(Fetched{})
+	case "preloaded":
+		return r.step(Preloaded{})
 	case "hurry":
 		return r.step(HurryHandOver{r.deadline(t, str("within"))})
 	case "abandon":

@@ -12,8 +12,8 @@ import (
 const noLimit = 10 * 365 * 24 * time.Hour
 
 // FetchDeadline returns the time by which a planned move must be complete, if it was requested at the
-// given time with that fetch timeout. It returns zero if the timeout is 0, which asks for no fetch. A
-// negative timeout has no limit.
+// given time with that fetch timeout. It returns zero if the timeout is 0, which asks for no
+// preload. A negative timeout has no limit.
 func FetchDeadline(requested time.Time, timeoutMS int64) time.Time {
 	switch {
 	case timeoutMS == 0:
