@@ -9,6 +9,7 @@ import (
 	"github.com/weirstream/weir/coordinator"
 	"github.com/weirstream/weir/coordinator/ha"
 	"github.com/weirstream/weir/coordinator/restore"
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/jobmanager/diagnosis"
 	"github.com/weirstream/weir/jobmanager/execgraph"
 	"github.com/weirstream/weir/jobmanager/operations"
@@ -33,7 +34,7 @@ type Config struct {
 	MaxSlots func() int
 	// Open returns the TaskManagers that may get tasks. It may be nil.
 	Open func() []taskmanagers.Offer
-	// StallTimeout is storecheck.Config.Timeout. The default is 30 s.
+	// StallTimeout is storecheck.Config.Timeout. The default is config.DefaultStallTimeout.
 	StallTimeout time.Duration
 	// MayStepDown reports whether the leader would obey a storecheck.StepDown. It may be nil.
 	MayStepDown func() bool
@@ -109,7 +110,7 @@ func New(now time.Time, cfg Config, s *ha.JobState) (*Core, error) {
 	}
 	start.ReportDeadline = now.Add(cfg.Graph.ConfirmTimeout)
 	cfg.Graph.Restart, cfg.Graph.SlotWait = set.Restart, set.SlotWait
-	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, defaultStallTimeout)
+	cfg.StallTimeout = cmp.Or(cfg.StallTimeout, config.DefaultStallTimeout)
 	cfg.Graph.CanPreload = canPreload(cfg, g)
 	cfg.Graph.Copies = cfg.Graph.CanPreload && set.StandbyCopies && cfg.Plan.KeepsCopies
 	c := &Core{

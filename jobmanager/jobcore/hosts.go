@@ -31,7 +31,6 @@ type hostHealth struct {
 }
 
 const (
-	defaultStallTimeout = 30 * time.Second
 	// maxSpares limits the TaskManagers outside the job that probe its store.
 	maxSpares = 8
 	// maxRepeats limits the excuses of sameFault, so that the restart strategy ends a job that fails everywhere.

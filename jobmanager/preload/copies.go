@@ -84,7 +84,7 @@ func (c *Core) CopiesKeepFailing(taskManager string, round uint64) bool {
 	return h != nil && h.progress != nil && h.failures == maxFailures-1
 }
 
-// copyWorker returns the worker on a TaskManager. If there is none, it adds one or returns nil.
+// copyWorker returns the entry for a TaskManager. If there is none, it adds one or returns nil.
 func (x *copies) copyWorker(taskManager string, add bool) *copyWorker {
 	i, found := slices.BinarySearchFunc(x.workers, taskManager, func(h *copyWorker, tm string) int { return cmp.Compare(h.TaskManager, tm) })
 	if !found && !add {
@@ -182,8 +182,8 @@ func (c *Core) advanceCopies() {
 	}
 }
 
-// placeCopies assigns the copies to their new workers. A round in progress does not count for a
-// worker that has other subtasks or another worker now.
+// placeCopies assigns the copies to their new TaskManagers. A round in progress does not count for
+// a TaskManager whose subtasks or worker have changed.
 func (c *Core) placeCopies() {
 	x, next := &c.copies, c.job.Copies
 	slots, assigned := make([]Copy, len(next.Workers)), map[Worker][]int{}

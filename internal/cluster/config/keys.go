@@ -1,6 +1,9 @@
 package config
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 // The settings. A setting that means the same as in Flink 2 has the same name.
 var (
@@ -328,7 +331,7 @@ var (
 		"Time within which lost processes of a host count.")
 	BlockDuration = durationKey("jobmanager.blocklist.duration", "30 min", Cluster,
 		"How long a host is blocked.")
-	StallTimeout = durationKey("jobmanager.stall-timeout", "30 s", Cluster,
+	StallTimeout = durationKey("jobmanager.stall-timeout", FormatDuration(DefaultStallTimeout), Cluster,
 		"Time for which a host may fail to use a store that works for others, or a deployment may make no progress, "+
 			"before the work moves elsewhere. It doubles at each repetition. User code is exempt.")
 
@@ -402,3 +405,6 @@ const (
 func ForOneStart(key string) bool {
 	return key == AcceptLoss.Key || key == Reload.Key || key == KeepRows.Key || key == OnCopy.Key || key == RefuseDrop.Key
 }
+
+// DefaultStallTimeout is the default of StallTimeout. Components also use it if they get no value.
+const DefaultStallTimeout = 30 * time.Second
