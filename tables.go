@@ -207,7 +207,7 @@ func markHeld(inputs []input) []input {
 
 // checkAwaited refuses a program in which sources would wait for one that never says that it is read.
 func (e *Env) checkAwaited() error {
-	for _, h := range job.Holds(e.plan) {
+	for _, h := range job.SourceDependencies(e.plan) {
 		for _, i := range h.Awaited {
 			switch source, by := &e.declared[i], &e.declared[h.Operator]; {
 			case source.ends, source.loads && h.Table:

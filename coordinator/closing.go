@@ -7,7 +7,7 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file closes the phases of sources. A source that reads in phases, or that is held (job.Hold),
+// This file closes the phases of sources. A source that reads in phases, or that is held (job.SourceDependency),
 // needs to know that all earlier records have been processed. An ordinary checkpoint does not show
 // that, because its barriers may overtake. So while a subtask reports that it waits, each checkpoint
 // has stream.Barrier.ClosesPhase. When all subtasks have committed one, the subtask may continue (I58):
@@ -75,12 +75,12 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 	return closes || len(released) > 0, released
 }
 
-// satisfied reports whether all subtasks that the hold of an operator awaits have emitted what it needs.
-// An operator without a hold is a source, which a table awaits.
+// satisfied reports whether all subtasks that the dependency of an operator awaits have emitted what it needs.
+// An operator without a dependency is a source, which a table awaits.
 func (c *Coordinator) satisfied(operator int) bool {
-	h := job.Hold{Awaited: []int{operator}, Table: true}
-	if i := slices.IndexFunc(c.graph.Holds, func(h job.Hold) bool { return h.Operator == operator }); i >= 0 {
-		h = c.graph.Holds[i]
+	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
+	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {
+		h = c.graph.SourceDependencies[i]
 	}
 	return !slices.ContainsFunc(c.members, func(m member) bool {
 		head := c.graph.Vertices[m.execution.Subtask.Vertex].Operators[0]

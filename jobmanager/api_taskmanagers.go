@@ -58,7 +58,7 @@ func (a API) TaskManagers(ctx context.Context) ([]api.TaskManager, error) {
 
 // Drain implements rest.Cluster.
 func (a API) Drain(ctx context.Context, taskManager string, r api.DrainRequest) error {
-	deadline := job.FetchDeadline(time.Now(), r.FetchTimeoutMS)
+	deadline := job.PreloadDeadline(time.Now(), r.FetchTimeoutMS)
 	return a.exclude(ctx, taskmanagers.Drain{TaskManager: taskManager, Reason: r.Reason, Undo: r.Undo, Deadline: deadline})
 }
 

@@ -127,7 +127,7 @@ func (a API) beginUpgrade(ctx context.Context, u *metapb.Upgrade, r api.UpgradeR
 					fmt.Sprintf("the trigger id %s is that of an upgrade of job %s", u.TriggerId, same.OldJob))
 			}
 			if m := d.jobTable.get(id).master; m != nil && u.FetchTimeoutMs > 0 && same == lineage.InProgress(l) {
-				m.HurryHandOver(job.FetchDeadline(time.Now(), u.FetchTimeoutMs))
+				m.ShortenHandOver(job.PreloadDeadline(time.Now(), u.FetchTimeoutMs))
 			}
 			return lineage.View(l, same), nil
 		}

@@ -98,7 +98,7 @@ func (c *Config) ensureDefaults() error {
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, time.Second)
 	c.HeartbeatTimeout = cmp.Or(c.HeartbeatTimeout, 5*time.Second)
 	c.AdoptionTimeout = cmp.Or(c.AdoptionTimeout, c.HeartbeatTimeout+time.Second)
-	c.StallTimeout = cmp.Or(c.StallTimeout, 30*time.Second)
+	c.StallTimeout = cmp.Or(c.StallTimeout, config.DefaultStallTimeout)
 	c.RetainJobs = cmp.Or(c.RetainJobs, 100)
 	c.RetainFor = cmp.Or(c.RetainFor, 7*24*time.Hour)
 	if c.Self == nil {

@@ -85,5 +85,5 @@ func (d *Dispatcher) slotsWantedBy(id job.ID) int {
 	if m := d.jobTable.get(id).master; m != nil {
 		return m.SlotsWanted()
 	}
-	return d.pool.Held(id)
+	return d.pool.SlotCount(id)
 }

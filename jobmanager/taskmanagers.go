@@ -124,7 +124,7 @@ func (d *Dispatcher) handleRegistration(tm *session.TaskManager) {
 
 // drainDeadline returns the deadline of a TaskManager that drains itself.
 func drainDeadline(timeoutMS uint32) time.Time {
-	return job.FetchDeadline(time.Now(), int64(timeoutMS))
+	return job.PreloadDeadline(time.Now(), int64(timeoutMS))
 }
 
 // busySlots returns the number of a worker's slots that hold a subtask that has not ended.

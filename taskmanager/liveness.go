@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/proto/weirpb"
 )
 
@@ -19,7 +20,7 @@ const (
 	// reapTimeout is how long the agent waits for the exit of a killed worker that does not run.
 	reapTimeout = 2 * time.Second
 	// defaultStallTimeout applies under a JobManager that does not send jobmanager.stall-timeout.
-	defaultStallTimeout = 30 * time.Second
+	defaultStallTimeout = config.DefaultStallTimeout
 	// maxDoublings bounds the stall timeout to half an hour by default.
 	maxDoublings = 6
 )

@@ -60,7 +60,7 @@ type Operator struct {
 	SplitTimes *metapb.SplitTimes
 	// LatestWatermark is nil if the operator has had no event time; see latestWatermarks.
 	LatestWatermark *int64
-	// ReleasedBy has the uids of the operators that hold the source no longer; see job.Hold. One old
+	// ReleasedBy has the uids of the operators that hold the source no longer; see job.SourceDependency. One old
 	// subtask that knew it is enough, because a completed checkpoint has told it.
 	ReleasedBy []string
 	// Reloads is set if the operator's table is loaded again; see job.Reload.

@@ -27,7 +27,7 @@ func Reloaded(m *metapb.CheckpointMetadata, plan *metapb.Plan, sources string) (
 	for _, i := range r.Tables {
 		tables = append(tables, plan.Operators[i].Uid)
 	}
-	for _, h := range job.Holds(plan) {
+	for _, h := range job.SourceDependencies(plan) {
 		if slices.ContainsFunc(job.Origins(plan, h.Operator), func(s int) bool { return slices.Contains(r.Reset, s) }) {
 			dependents = append(dependents, plan.Operators[h.Operator].Uid)
 		}

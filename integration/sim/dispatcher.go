@@ -260,7 +260,7 @@ func (k *taskManager) drain(d time.Duration) {
 	w, name := k.w, k.name
 	if l := w.leader; l.leads() && l.paused <= w.now && !k.down {
 		delete(w.undrained, name)
-		l.place(taskmanagers.Drain{TaskManager: name, Reason: "for a while", Deadline: job.FetchDeadline(w.clock(), w.fetchTimeout())})
+		l.place(taskmanagers.Drain{TaskManager: name, Reason: "for a while", Deadline: job.PreloadDeadline(w.clock(), w.fetchTimeout())})
 		l.grant()
 	}
 	w.after(d, name+" may have tasks again", func() { w.undrain(name) })

@@ -178,7 +178,7 @@ func (l *leader) watchPreload(f execgraph.RescalePreloads) {
 			continue
 		}
 		// The stop and the start need the last seconds.
-		end, number := job.FetchDeadline(time.UnixMilli(o.RequestedAtMs), o.FetchTimeoutMs).Add(-4*time.Second), l.preloadWatch.number
+		end, number := job.PreloadDeadline(time.UnixMilli(o.RequestedAtMs), o.FetchTimeoutMs).Add(-4*time.Second), l.preloadWatch.number
 		l.after(max(0, end.Sub(w.clock()))+time.Millisecond, "the deadline of a preload is near", func() {
 			if _, preloads := l.graph.Preloading(); preloads && l.runsJob() && number == l.preloadWatch.number && l.paused < w.now {
 				w.fail("I62", "rescale %s still preloads shortly before its deadline", o.TriggerId)

@@ -190,8 +190,8 @@ type PrepareHandOver struct {
 	Deadline time.Time // as in Rescale
 }
 
-// HurryHandOver gives the hand-over in progress an earlier deadline.
-type HurryHandOver struct{ Deadline time.Time }
+// ShortenHandOver gives the hand-over in progress an earlier deadline.
+type ShortenHandOver struct{ Deadline time.Time }
 
 // AbandonChange gives up a hand-over, or else a rescale that has not got to RescaleReady.
 type AbandonChange struct{ HandOver bool }
@@ -226,7 +226,7 @@ func (ResultPersisted) execgraphEvent()      {}
 func (Rescale) execgraphEvent()              {}
 func (Preloaded) execgraphEvent()            {}
 func (PrepareHandOver) execgraphEvent()      {}
-func (HurryHandOver) execgraphEvent()        {}
+func (ShortenHandOver) execgraphEvent()      {}
 func (AbandonChange) execgraphEvent()        {}
 func (RescaleNow) execgraphEvent()           {}
 func (Tick) execgraphEvent()                 {}

@@ -46,7 +46,7 @@ func (s *step) maybeMove() bool {
 		return n > 0
 	}
 	// The TaskManagers to leave have the deadlines.
-	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.FetchDeadline(s.now, -1)}, n)
+	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.PreloadDeadline(s.now, -1)}, n)
 	return true
 }
 

@@ -13,7 +13,7 @@ import (
 //
 //	run on=t1/t2   starts the job in these slots, without output
 //	deploy         answers the next deployment until its subtasks initialize, and prints its slots
-//	plan · preloaded · hurry within=1s · abandon [hand-over]
+//	plan · preloaded · shorten within=1s · abandon [hand-over]
 func (r *transcript) runPreload(t *testing.T, d *datadriven.TestData, str func(string) string) string {
 	switch d.Cmd {
 	case "run":
@@ -47,8 +47,8 @@ func (r *transcript) runPreload(t *testing.T, d *datadriven.TestData, str func(s
 		return r.step(e)
 	case "preloaded":
 		return r.step(Preloaded{})
-	case "hurry":
-		return r.step(HurryHandOver{r.deadline(t, str("within"))})
+	case "shorten":
+		return r.step(ShortenHandOver{r.deadline(t, str("within"))})
 	case "abandon":
 		return r.step(AbandonChange{HandOver: d.HasArg("hand-over")})
 	}

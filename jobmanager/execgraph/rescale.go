@@ -368,7 +368,7 @@ func (s *step) maybeGrow() {
 		return
 	}
 	if at := s.growAt(); !at.IsZero() && !s.now.Before(at) {
-		s.beginChange(rescaling{target: g, own: true, deadline: job.FetchDeadline(s.now, -1)}, g.Slots()-len(s.slots))
+		s.beginChange(rescaling{target: g, own: true, deadline: job.PreloadDeadline(s.now, -1)}, g.Slots()-len(s.slots))
 	}
 }
 

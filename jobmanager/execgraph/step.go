@@ -89,7 +89,7 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 		}
 	case PrepareHandOver:
 		s.prepareHandOver(e)
-	case HurryHandOver:
+	case ShortenHandOver:
 		if g.change.handOver && e.Deadline.Before(g.change.deadline) {
 			g.change.deadline = e.Deadline
 		}

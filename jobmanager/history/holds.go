@@ -18,7 +18,7 @@ func Holds(g *execgraph.Graph, recent *stats.Recent) (all []api.Hold) {
 		}
 		return uids
 	}
-	for _, h := range graph.Holds {
+	for _, h := range graph.SourceDependencies {
 		v, holds := api.Hold{UID: graph.Plan.Operators[h.Operator].Uid, Held: uids(h.Held), Awaited: uids(h.Awaited)}, false
 		for id, c := range recent.Now {
 			if x, ok := g.Execution(id); !ok || x.Attempt != (job.Attempt{Epoch: c.Epoch, N: c.Attempt}) {

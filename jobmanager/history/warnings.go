@@ -31,7 +31,7 @@ func (h *History) Warned(now time.Time, w *weirpb.Warning) (e api.Event, ok bool
 	text := func() string { return fmt.Sprintf("%s[%d]: %s", w.Uid, w.Subtask, w.Text) }
 	e = api.Event{Type: api.EventWarning, Time: time.Unix(0, w.TimeNs).UTC(), Text: text()}
 	same := func(o api.Event) bool { return o.Time.Equal(e.Time) && o.Text == e.Text }
-	if slices.ContainsFunc(all.recent, same) || !all.limit.Admit(now, w) {
+	if slices.ContainsFunc(all.recent, same) || !all.limit.Allow(now, w) {
 		return e, false
 	}
 	if w.Notice {

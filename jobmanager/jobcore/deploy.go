@@ -190,7 +190,7 @@ func (c *Core) rescale(op *metapb.Operation) {
 	default:
 		if err = c.Delivery(c.cfg.MaxSlots()).Check(meta, g, options); !errors.Is(err, restore.ErrTooLarge) {
 			c.emit(RescaleBegins{g})
-			deadline := job.FetchDeadline(time.UnixMilli(op.RequestedAtMs), op.FetchTimeoutMs)
+			deadline := job.PreloadDeadline(time.UnixMilli(op.RequestedAtMs), op.FetchTimeoutMs)
 			c.Send(execgraph.Rescale{Graph: g, Fewer: op.Fewer, Deadline: deadline})
 			return
 		}

@@ -118,9 +118,9 @@ func (m *Master) PrepareHandOver(ctx context.Context, next *job.Graph, renamed m
 	})
 }
 
-// HurryHandOver makes a pending call of PrepareHandOver return in time for this deadline too.
-func (m *Master) HurryHandOver(deadline time.Time) {
-	m.post(send(execgraph.HurryHandOver{Deadline: deadline}))
+// ShortenHandOver makes a pending call of PrepareHandOver return in time for this deadline too.
+func (m *Master) ShortenHandOver(deadline time.Time) {
+	m.post(send(execgraph.ShortenHandOver{Deadline: deadline}))
 }
 
 // AbandonHandOver releases what PrepareHandOver has got.

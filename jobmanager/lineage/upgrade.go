@@ -303,7 +303,7 @@ func (s step) fetchAndStop(cancel bool, notes []string) Action {
 	if s.u.FetchTimeoutMs != 0 && !s.u.WithoutState && !s.fetched {
 		a := Action{Kind: Fetch, Job: s.u.OldJob, Record: s.u.Record}
 		if !cancel {
-			a.Deadline = job.FetchDeadline(time.UnixMilli(s.u.RequestedAtMs), s.u.FetchTimeoutMs)
+			a.Deadline = job.PreloadDeadline(time.UnixMilli(s.u.RequestedAtMs), s.u.FetchTimeoutMs)
 		}
 		return a
 	}

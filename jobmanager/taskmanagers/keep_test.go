@@ -197,7 +197,7 @@ func TestKeepModel(t *testing.T) {
 				beyond += max(0, u.Slots-m.c.needs[u.Old]-m.c.needs[u.New]-m.c.needs[u.Restart])
 			}
 			for id, needs := range m.c.needs {
-				if got := m.p.Held(id); got != m.c.holds[id] {
+				if got := m.p.SlotCount(id); got != m.c.holds[id] {
 					t.Fatalf("seed %d, step %d: %s holds %d slots, want %d", seed, step, id, got, m.c.holds[id])
 				} else if got < needs && needs-got <= m.c.free+idle {
 					withheld++

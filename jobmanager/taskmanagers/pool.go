@@ -137,8 +137,8 @@ func (p *Pool) On(name string) map[job.ID]int {
 	return on
 }
 
-// Held returns how many slots a job has.
-func (p *Pool) Held(id job.ID) int {
+// SlotCount returns how many slots a job has.
+func (p *Pool) SlotCount(id job.ID) int {
 	if r := p.request(id); r != nil {
 		return len(r.slots) - r.missing()
 	}

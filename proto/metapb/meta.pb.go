@@ -1102,7 +1102,7 @@ type Input struct {
 	Port         uint32                 `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`                                    // logical input of the consumer; a union is several inputs on one port
 	Side         string                 `protobuf:"bytes,6,opt,name=side,proto3" json:"side,omitempty"`                                     // side output of the producer; "" = its main output
 	// The sources before this input emit nothing until those before the consumer's other inputs have
-	// loaded their table or have ended; see job.Hold.
+	// loaded their table or have ended; see job.SourceDependency.
 	Held          bool `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

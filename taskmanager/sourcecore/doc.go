@@ -33,7 +33,7 @@
 //
 // A table is loaded in the same way, but without a pause: the enumerator tells its readers when it has
 // assigned the splits, and each reports to the coordinator when it has read as far as it must. A reader
-// that is held (job.Hold) polls only after a checkpoint has closed those loads. When a table is loaded
+// that is held (job.SourceDependency) polls only after a checkpoint has closed those loads. When a table is loaded
 // again (job.Reload), its operator waits in the same way, and then deletes the rows of earlier loads.
 //
 // Read message.go first, then step.go, reader.go, enumerator.go and table.go. commits.go has

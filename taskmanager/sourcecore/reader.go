@@ -19,7 +19,7 @@ const (
 	Ready           Reason = iota
 	Stopped                // nothing may be emitted after a stop barrier
 	Ended                  // the input has ended, or the source is drained
-	Held                   // an operator needs other sources first; see job.Hold
+	Held                   // an operator needs other sources first; see job.SourceDependency
 	AwaitingBarrier        // for a barrier at a commit, or for a join; see commits.go
 	Ahead                  // other sources are far behind in event time
 	AwaitingSplits         // the reader has asked its enumerator
@@ -109,7 +109,7 @@ func NewReader(o ReaderOptions) *Reader {
 		splits:    o.Splits,
 		times:     slices.Repeat([]SourceTime{{At: watermark.Min}}, o.Keepers),
 	}
-	for _, h := range o.Graph.Holds {
+	for _, h := range o.Graph.SourceDependencies {
 		uid := o.Graph.Plan.Operators[h.Operator].Uid
 		switch {
 		case o.Unheld || !slices.Contains(h.Held, o.Source):

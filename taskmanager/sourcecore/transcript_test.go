@@ -87,7 +87,7 @@ func newCore(l line) Core {
 	switch l[0] {
 	case "reader":
 		return NewReader(ReaderOptions{
-			Graph: &job.Graph{Plan: joinPlan, Holds: job.Holds(joinPlan)}, Source: l.number("source"),
+			Graph: &job.Graph{Plan: joinPlan, SourceDependencies: job.SourceDependencies(joinPlan)}, Source: l.number("source"),
 			Enumerated: l.has("enumerated"), Load: load, Commits: l.has("commits"), ReleasedBy: strings.Fields(l.text("released-by")),
 		})
 	case "enumerator":

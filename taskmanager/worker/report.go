@@ -122,7 +122,7 @@ func (w *warnings) allow(m *weirpb.Warning) bool {
 	defer w.mu.Unlock()
 	w.last = max(w.last+1, m.TimeNs)
 	m.TimeNs = w.last
-	return w.limit.Admit(time.Unix(0, m.TimeNs), m)
+	return w.limit.Allow(time.Unix(0, m.TimeNs), m)
 }
 
 // Warning sends m on the stream of the attempt's states, so that it arrives before the attempt's end.

@@ -16,10 +16,10 @@ import (
 
 // Graph is a job after chaining, with the parallelism of each vertex. It is immutable.
 type Graph struct {
-	Plan     *metapb.Plan
-	Vertices []Vertex // in topological order; index = VertexID
-	Edges    []Edge   // sorted by (From, FromOperator, To, Input)
-	Holds    []Hold
+	Plan               *metapb.Plan
+	Vertices           []Vertex // in topological order; index = VertexID
+	Edges              []Edge   // sorted by (From, FromOperator, To, Input)
+	SourceDependencies []SourceDependency
 }
 
 // Vertex is a chain of operators that run in one subtask and call each other directly.
@@ -212,7 +212,7 @@ func newGraph(plan *metapb.Plan, parallelism func(*metapb.Operator) int) (*Graph
 				ErrInvalidPlan, n, op.Uid, maxSubtasks)
 		}
 	}
-	g := &Graph{Plan: plan, Holds: Holds(plan)}
+	g := &Graph{Plan: plan, SourceDependencies: SourceDependencies(plan)}
 	vertexOf := make([]VertexID, len(plan.Operators))
 	for i, op := range plan.Operators {
 		if from, ok := chainedTo(plan, i); ok {
@@ -301,7 +301,7 @@ func ValidatePlan(plan *metapb.Plan) error {
 			return err
 		}
 	}
-	if err := cmp.Or(validateHolds(plan), validateResults(plan)); err != nil {
+	if err := cmp.Or(validateSourceDependencies(plan), validateResults(plan)); err != nil {
 		return err
 	}
 	return validateClosing(plan)

@@ -11,10 +11,10 @@ import (
 // noLimit stands for a timeout that never expires. It is far from overflowing a time.Duration.
 const noLimit = 10 * 365 * 24 * time.Hour
 
-// FetchDeadline returns the time by which a planned move must be complete, if it was requested at the
-// given time with that fetch timeout. It returns zero if the timeout is 0, which asks for no
+// PreloadDeadline returns the time by which a planned move must be complete, if it was requested at
+// the given time with that fetch timeout. It returns zero if the timeout is 0, which asks for no
 // preload. A negative timeout has no limit.
-func FetchDeadline(requested time.Time, timeoutMS int64) time.Time {
+func PreloadDeadline(requested time.Time, timeoutMS int64) time.Time {
 	switch {
 	case timeoutMS == 0:
 		return time.Time{}

@@ -20,7 +20,7 @@ const (
 // for concurrent use.
 type WarningLimit struct {
 	of      map[string]warningCount // by uid
-	notices map[notice]bool         // those that were admitted
+	notices map[notice]bool         // those that were allowed
 }
 
 type notice struct{ uid, text string }
@@ -30,9 +30,9 @@ type warningCount struct {
 	n     int
 }
 
-// Admit reports whether w is to be shown, and shortens its text. It replaces the text of the first
-// warning beyond the limit. A notice is admitted once.
-func (l *WarningLimit) Admit(now time.Time, w *weirpb.Warning) bool {
+// Allow reports whether w is to be shown, and shortens its text. It replaces the text of the first
+// warning beyond the limit. A notice is allowed once.
+func (l *WarningLimit) Allow(now time.Time, w *weirpb.Warning) bool {
 	if l.of == nil {
 		l.of = map[string]warningCount{}
 		l.notices = map[notice]bool{}

@@ -7,12 +7,12 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Hold is an operator that needs all of some inputs before the first record of the others. The sources
-// before those others are held: they pass barriers, but emit nothing. Holding the operator's input
-// instead would keep barriers from arriving.
+// SourceDependency describes an operator that needs all of some inputs before the first record of
+// the others. The sources before those others are held: they pass barriers, but emit nothing.
+// Blocking the operator's input instead would keep barriers from arriving.
 //
 // All numbers are indices into Plan.Operators.
-type Hold struct {
+type SourceDependency struct {
 	Operator int
 	Held     []int // sources
 	Awaited  []int // sources that must have ended
@@ -23,13 +23,13 @@ type Hold struct {
 	Tables []int
 }
 
-// Holds returns the holds of a plan, in the order of their operators.
-func Holds(plan *metapb.Plan) (all []Hold) {
+// SourceDependencies returns the dependencies of a plan, in the order of their operators.
+func SourceDependencies(plan *metapb.Plan) (all []SourceDependency) {
 	for i, op := range plan.Operators {
 		if !slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld) {
 			continue
 		}
-		h := Hold{Operator: i, Held: sourcesBefore(plan, i, true), Awaited: sourcesBefore(plan, i, false), Table: len(op.KeySchema) > 0}
+		h := SourceDependency{Operator: i, Held: sourcesBefore(plan, i, true), Awaited: sourcesBefore(plan, i, false), Table: len(op.KeySchema) > 0}
 		if op.KeepsTable {
 			h.Tables = append(before(plan, i, false, (*metapb.Operator).GetKeepsTable, isSource), i)
 		}
@@ -80,12 +80,12 @@ func (g *Graph) IsTable(e Edge) bool {
 	return len(op.KeySchema) > 0 && slices.ContainsFunc(op.Inputs, (*metapb.Input).GetHeld) && !op.Inputs[e.Input].Held
 }
 
-// validateHolds returns an error if a source would be held for ever.
-func validateHolds(plan *metapb.Plan) error {
+// validateSourceDependencies returns an error if a source would be held for ever.
+func validateSourceDependencies(plan *metapb.Plan) error {
 	uid := func(i int) string { return plan.Operators[i].Uid }
-	all := Holds(plan)
+	all := SourceDependencies(plan)
 	// heldIn returns a source that h awaits and other holds, or -1.
-	heldIn := func(h, other Hold) int {
+	heldIn := func(h, other SourceDependency) int {
 		if i := slices.IndexFunc(h.Awaited, func(s int) bool { return slices.Contains(other.Held, s) }); i >= 0 {
 			return h.Awaited[i]
 		}
@@ -98,11 +98,11 @@ func validateHolds(plan *metapb.Plan) error {
 		}
 	}
 	for len(all) > 0 {
-		free := slices.IndexFunc(all, func(h Hold) bool {
-			return !slices.ContainsFunc(all, func(other Hold) bool { return heldIn(h, other) >= 0 })
+		free := slices.IndexFunc(all, func(h SourceDependency) bool {
+			return !slices.ContainsFunc(all, func(other SourceDependency) bool { return heldIn(h, other) >= 0 })
 		})
 		if free < 0 {
-			other := all[slices.IndexFunc(all, func(other Hold) bool { return heldIn(all[0], other) >= 0 })]
+			other := all[slices.IndexFunc(all, func(other SourceDependency) bool { return heldIn(all[0], other) >= 0 })]
 			return fmt.Errorf("%w: operators wait for each other: %q needs source %q, which waits for %q; "+
 				"read that input twice, with a source for each", ErrInvalidPlan, uid(all[0].Operator), uid(heldIn(all[0], other)), uid(other.Operator))
 		}
