@@ -210,7 +210,7 @@ func (s *subtask) tick() {
 	} else {
 		s.consume()
 	}
-	if s.barriers.Holding() {
+	if s.barriers.BarrierWaiting() {
 		s.step(barriercore.Event{Kind: barriercore.Retry})
 	}
 }

@@ -66,8 +66,8 @@ func New(o align.Options, stopped bool) Core {
 // checkpoint would commit those results (I27).
 func (c *Core) Stopped() bool { return c.stop != 0 }
 
-// Holding reports whether a complete barrier waits for its Start.
-func (c *Core) Holding() bool { return c.waiting != nil }
+// BarrierWaiting reports whether a complete barrier waits for its Start.
+func (c *Core) BarrierWaiting() bool { return c.waiting != nil }
 
 // Draining reports whether the shell must take nothing from its inputs, not even a barrier while
 // its outputs are full. While the end-of-input hooks run, a barrier of a channel waits there for

@@ -73,7 +73,7 @@ const (
 	InputEnded
 
 	// Wait says that Barrier is complete, but its checkpoint does not start yet. The shell sends
-	// Retry after each piece of work, while Core.Holding is true.
+	// Retry after each piece of work, while Core.BarrierWaiting is true.
 	Wait
 	// AskReady asks whether the timers and asynchronous calls are done that Barrier waits for.
 	// It is the last effect of its step, and the shell answers with ReadyKnown.

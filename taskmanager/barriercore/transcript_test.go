@@ -118,7 +118,7 @@ func describe(f Effect) string {
 func queries(c *Core, phase Phase) string {
 	var yes []string
 	for name, is := range map[string]bool{
-		"aligning": c.Aligner().Aligning() != 0, "waiting": c.Holding(), "draining": c.Draining(phase), "stopped": c.Stopped(),
+		"aligning": c.Aligner().Aligning() != 0, "waiting": c.BarrierWaiting(), "draining": c.Draining(phase), "stopped": c.Stopped(),
 		"defers-timers": c.DefersTimers(c.now),
 	} {
 		if is {

@@ -31,12 +31,12 @@ type Conditions struct{ Stopped, Ahead bool }
 
 // ReaderOptions describe the attempt of a reader's subtask.
 type ReaderOptions struct {
-	Graph      *job.Graph
-	Source     int  // index into the plan
-	Enumerated bool // the splits come from an enumerator
-	Keepers    int  // number of operators in the chain that assign event time
-	Load       Load
-	Commits    bool // a sink needs barriers at the commits of the source
+	Graph        *job.Graph
+	Source       int  // index into the plan
+	Enumerated   bool // the splits come from an enumerator
+	WatermarkOps int  // number of operators in the chain that assign event time
+	Load         Load
+	Commits      bool // a sink needs barriers at the commits of the source
 
 	// The restored state.
 	Splits     int
@@ -107,7 +107,7 @@ func NewReader(o ReaderOptions) *Reader {
 		loading:   !o.Enumerated && o.Load != NoLoad,
 		assigning: o.Enumerated,
 		splits:    o.Splits,
-		times:     slices.Repeat([]SourceTime{{At: watermark.Min}}, o.Keepers),
+		times:     slices.Repeat([]SourceTime{{At: watermark.Min}}, o.WatermarkOps),
 	}
 	for _, h := range o.Graph.SourceDependencies {
 		uid := o.Graph.Plan.Operators[h.Operator].Uid

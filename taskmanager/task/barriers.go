@@ -130,11 +130,11 @@ func (t *Task) mayStart(b stream.Barrier) (bool, error) {
 // retryWaitingBarrier starts the checkpoint of a waiting barrier, if there is one and it may start
 // now.
 func (t *Task) retryWaitingBarrier() (started bool, err error) {
-	if !t.barriers.Holding() {
+	if !t.barriers.BarrierWaiting() {
 		return false, nil
 	}
 	err = t.stepBarriers(barriercore.Event{Kind: barriercore.Retry})
-	return !t.barriers.Holding(), err
+	return !t.barriers.BarrierWaiting(), err
 }
 
 // resumeBarriers handles the barriers that have waited for the end-of-input hooks.

@@ -23,7 +23,7 @@ func (h *readerHead) newCore() sourcecore.Core {
 	t := h.t
 	head := t.chain[0]
 	t.reader = sourcecore.NewReader(sourcecore.ReaderOptions{
-		Graph: t.o.Graph, Source: head.index, Enumerated: len(t.vertex.Inputs) > 0, Keepers: len(t.time.watermarkOps),
+		Graph: t.o.Graph, Source: head.index, Enumerated: len(t.vertex.Inputs) > 0, WatermarkOps: len(t.time.watermarkOps),
 		Load: h.load, Splits: len(h.splits.Get()), ReleasedBy: head.restored.ReleasedBy, Unheld: t.stepped,
 		Commits: t.atSourceCommit != nil,
 	})

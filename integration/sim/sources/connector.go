@@ -99,7 +99,8 @@ func (e *enumerator) addTo(to *snapshot) {
 	}
 }
 
-// reader reads its splits one after the other. That of the stream also has one keeper.
+// reader reads its splits one after the other. That of the stream also has one
+// watermark operator.
 type reader struct {
 	*subtask
 	core     *sourcecore.Reader
@@ -125,7 +126,7 @@ func newReader(s *subtask, from *snapshot) (head, sourcecore.Core) {
 		o.Load = s.w.input.load
 		r.result = s.share(from.results)
 	} else {
-		o.Keepers = 1
+		o.WatermarkOps = 1
 		o.ReleasedBy = from.releasedBy
 	}
 	r.core = sourcecore.NewReader(o)

@@ -136,7 +136,7 @@ func (s *subtask) turn() {
 	if s.input != barriercore.Ended {
 		s.head.step()
 	}
-	if s.barriers.Holding() {
+	if s.barriers.BarrierWaiting() {
 		s.stepBarriers(barriercore.Event{Kind: barriercore.Retry})
 	}
 	for _, ch := range s.w.rng.Perm(len(s.inputs)) {

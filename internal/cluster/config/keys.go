@@ -103,10 +103,10 @@ var (
 		"Time that a subtask should need for the records in flight to it. With 0 there is no such limit: batches are full "+
 			"from the start, and a slow job needs minutes for a savepoint. The default for a cluster comes from the JobManager's configuration. "+
 			"Programs built with a release without debloating ignore it.")
-	_ = noEffectKey(debloatPrefix+"enabled", debloatAlways)
-	_ = noEffectKey(debloatPrefix+"period", debloatAlways)
-	_ = noEffectKey(debloatPrefix+"samples", debloatAlways)
-	_ = noEffectKey(debloatPrefix+"threshold-percentages", debloatAlways)
+	_ = noEffectKey(debloatPrefix+"enabled", debloatHasOneSetting)
+	_ = noEffectKey(debloatPrefix+"period", debloatHasOneSetting)
+	_ = noEffectKey(debloatPrefix+"samples", debloatHasOneSetting)
+	_ = noEffectKey(debloatPrefix+"threshold-percentages", debloatHasOneSetting)
 
 	// The start from a snapshot.
 
@@ -396,8 +396,8 @@ var (
 )
 
 const (
-	debloatPrefix = "taskmanager.network.memory.buffer-debloat."
-	debloatAlways = "buffer debloating is on by default, and its only setting is " + debloatPrefix + "target"
+	debloatPrefix        = "taskmanager.network.memory.buffer-debloat."
+	debloatHasOneSetting = "buffer debloating is on by default, and its only setting is " + debloatPrefix + "target"
 )
 
 // ForOneStart reports whether a setting is about the snapshot that a job starts from, so that the jobs
