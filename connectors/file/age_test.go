@@ -40,9 +40,9 @@ type oldSource struct {
 	backend *backend.Backend
 
 	// The last checkpoint.
-	id    stream.CheckpointID
-	state []byte
-	keyed statebackend.Result
+	id         stream.CheckpointID
+	state      []byte
+	lastResult statebackend.Result
 }
 
 func (s *oldSource) must(err error) {
@@ -70,9 +70,9 @@ func (s *oldSource) start() {
 	values, err := statetable.NewValue(s.backend.Store(), d, c)
 	s.must(err)
 	s.memory = newMemory()
-	s.archive.open(task.NewArchive(s.backend, values))
+	s.keyed.open(task.NewArchive(s.backend, values))
 	if s.id > 0 {
-		s.must(s.backend.Restore(s.t.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: s.keyed.Runs, Schemas: s.keyed.Schemas}}))
+		s.must(s.backend.Restore(s.t.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: s.lastResult.Runs, Schemas: s.lastResult.Schemas}}))
 		s.must(s.decode(s.state))
 		s.respell(newSelection([]string{"/data/incoming"}))
 	}
@@ -88,10 +88,10 @@ func (s *oldSource) checkpoint() (int, time.Duration) {
 	barrier := time.Since(began)
 	for !s.backend.Store().CopyFrozen(1024) {
 	}
-	s.keyed, err = frozen.Finish(s.t.Context())
+	s.lastResult, err = frozen.Finish(s.t.Context())
 	s.must(err)
 	s.backend.Advance(0)
-	return len(s.state) + int(s.keyed.NewBytes), barrier
+	return len(s.state) + int(s.lastResult.NewBytes), barrier
 }
 
 // TestManyKnownFiles takes synthetic listings through checkpoints and restores. With -v it prints their costs.

@@ -38,9 +38,9 @@ type movingJob struct {
 	acceptLoss bool
 	monitor    upgrades
 	cutOfJob
-	archived map[uint64][]byte // in the last snapshot
+	spilled map[uint64][]byte // in the last snapshot
 
-	store   *mapArchive
+	store   *mapKeyedState
 	e       *enumerator
 	readers []operator.Reader[sale]
 	writes  int64
@@ -82,7 +82,7 @@ func (j *movingJob) stop() {
 	var err error
 	j.enumerator, err = j.e.Snapshot(nil)
 	j.must(err)
-	j.archived = j.store.entries
+	j.spilled = j.store.entries
 	j.splits = nil
 	for _, r := range j.readers {
 		j.splits, err = r.Snapshot(j.splits)
@@ -111,7 +111,7 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 		splits = nil
 	}
 	j.e = newEnumerator(c, &s.config)
-	j.store = newMapArchive(j.archived)
+	j.store = newMapKeyedState(j.spilled)
 	j.e.UseArchive(j.store)
 	if !j.wrapped {
 		j.e.Assigned(append(slices.Clip(splits), nil))
@@ -141,7 +141,7 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 // look gives the enumerator a listing, and waits for its comparisons.
 func (j *movingJob) look(at time.Time) error {
 	e := j.e
-	number := e.known.archive.present.newListing()
+	number := e.known.keyed.present.newListing()
 	files, err := e.listChanges(number)
 	j.must(err)
 	e.mu.Lock()
@@ -344,8 +344,8 @@ func TestThereAndBack(t *testing.T) {
 	ThereAndBack(t, *copySeeds, buckets)
 }
 
-// TestCopiesWithArchive repeats tests of copies with all known files in the archive.
-func TestCopiesWithArchive(t *testing.T) {
+// TestCopiesWithKeyedState repeats tests of copies with all known files in the keyed state.
+func TestCopiesWithKeyedState(t *testing.T) {
 	limitWorkingSet(t, 0)
 	t.Run("there and back", TestThereAndBack)
 	t.Run("same path", TestCopyAtSamePath)

@@ -58,9 +58,9 @@ package file
 //
 // With Watch the enumerator remembers the files that it has found (memory.go). A listing alone does
 // not show whether a file is new: the mount point of an unmounted share is an empty folder. All
-// but a few known files are in the enumerator's keyed state (archive.go), so checkpoints write only
-// changes, and the runtime merges, verifies, copies and deletes their files. A listing drops the
-// archived files that have not changed while it runs (presence.go). The others are moved into a
+// but a few known files are in the enumerator's keyed state (keyedfiles.go), so checkpoints write
+// only changes, and the runtime merges, verifies, copies and deletes their files. A listing drops
+// the spilled files that have not changed while it runs (presence.go). The others are moved into a
 // working set (workingset.go), to which the rules of memory.go apply. A listing is taken in steps,
 // between which barriers pass. Without event time, new files are admitted only as the readers need
 // them (steps.go).

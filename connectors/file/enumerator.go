@@ -83,7 +83,7 @@ func (*enumerator) Connector() string { return position.Files }
 func (e *enumerator) WantsArchive() bool { return e.config.watch > 0 }
 
 // UseArchive implements connector.Archiver.
-func (e *enumerator) UseArchive(store connector.Archive) { e.known.archive.open(store) }
+func (e *enumerator) UseArchive(store connector.Archive) { e.known.keyed.open(store) }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{
@@ -139,7 +139,7 @@ func (e *enumerator) Start(state [][]byte, notify func()) (err error) {
 	}
 	if len(state) > 0 {
 		err = e.listAdded(watched && !imported)
-		e.known.archive.clear()
+		e.known.keyed.clear()
 		if len(e.patterns) <= 1 { // otherwise readers may have files that an upgrade has added
 			e.noteOrder(false)
 		}
@@ -178,7 +178,7 @@ func (e *enumerator) restore(awaited map[string]bool) error {
 	e.noteCorrected(named, renamed)
 	err := e.restoreDivided(named, renamed)
 	e.assigned = nil
-	return cmp.Or(e.known.archive.err(), err)
+	return cmp.Or(e.known.keyed.err(), err)
 }
 
 // list lists files, and logs the leftovers among them.
@@ -188,13 +188,13 @@ func (e *enumerator) list(patterns []string, watch bool) ([]foundFile, error) {
 	return files, err
 }
 
-// listChanges is list for the listing of Watch with that number. It only marks the archived files that
-// have not changed, so it needs no memory for them. The result is not nil.
+// listChanges is list for the listing of Watch with that number. It only marks the spilled files
+// that have not changed, so it needs no memory for them. The result is not nil.
 func (e *enumerator) listChanges(number uint64) ([]watchedFile, error) {
 	files := []watchedFile{}
 	leftovers, err := walk(e.ctx, e.config.patterns, true, readFolder, func(found foundFile) {
 		f := withOrigin(found)
-		if !e.known.archive.present.mark(&f, number) {
+		if !e.known.keyed.present.mark(&f, number) {
 			files = append(files, f)
 		}
 	})
@@ -261,7 +261,7 @@ func (e *enumerator) watch(ctx context.Context, later bool, notify func()) {
 			<-e.again // this listing serves it
 		}
 		began := time.Now()
-		number := e.known.archive.present.newListing()
+		number := e.known.keyed.present.newListing()
 		files, err := e.listChanges(number)
 		away := folders.check(e.config.patterns)
 		if away != nil && e.backlog != nil {

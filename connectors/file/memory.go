@@ -152,11 +152,11 @@ func (k *knownFile) mayExist(path string) bool {
 // memory holds the files that an enumerator with Watch has found, by path. Files with the same path
 // are in the order in which they were found.
 type memory struct {
-	// A path is either in files, the working set, or in the archive; see workingset.go.
-	files   map[string][]knownFile
-	archive archive
-	pinned  map[string][]fileRange // its paths stay in files
-	stayed  int                    // size of files after it was last archived
+	// A path is either in files, the working set, or in the keyed state; see workingset.go.
+	files  map[string][]knownFile
+	keyed  keyedFiles
+	pinned map[string][]fileRange // its paths stay in files
+	stayed int                    // size of files after the last spill
 
 	pacer pacer
 
@@ -184,7 +184,7 @@ func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*know
 	m.departed = map[logSeries]int64{}
 	m.listing = m.filtered
 	if m.listing == 0 {
-		m.listing = m.archive.present.newListing()
+		m.listing = m.keyed.present.newListing()
 	}
 	update := func(f *watchedFile) {
 		if m.update(f, at.UnixMilli(), modified) {
@@ -212,7 +212,7 @@ func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*know
 
 // update is compare for one file. It reports whether that is new.
 func (m *memory) update(f *watchedFile, now int64, modified func(*knownFile, *watchedFile) bool) bool {
-	if m.archive.present.mark(f, m.listing) {
+	if m.keyed.present.mark(f, m.listing) {
 		return false
 	}
 	m.trim()
@@ -322,7 +322,7 @@ func (m *memory) drop(path string, expired func(knownFile) bool) {
 	}))
 	if excess := len(m.forgotten) - maxForgotten; excess > 0 {
 		m.forgotten = m.forgotten[excess:]
-		m.archive.dropForgotten(excess)
+		m.keyed.dropForgotten(excess)
 		m.incomplete = true
 	}
 }
@@ -366,8 +366,8 @@ func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
 	groups := map[int64]*group{} // by knownFile.gone
 	for i := range m.pacer.upTo(len(listed)) {
 		f := &listed[i]
-		if f.mtime != 0 && m.archive.objects == 0 && m.files[f.path] == nil {
-			continue // this saves a read of the archive
+		if f.mtime != 0 && m.keyed.objects == 0 && m.files[f.path] == nil {
+			continue // this saves a read of the keyed state
 		}
 		for _, k := range m.get(f.path) {
 			if !k.missingObject() {
@@ -385,7 +385,7 @@ func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
 		return nil
 	}
 	for gone, g := range groups {
-		g.gone = m.archive.missing[gone].objects
+		g.gone = m.keyed.missing[gone].objects
 	}
 	for _, known := range m.files {
 		for _, k := range known {
@@ -412,7 +412,7 @@ func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
 			drop(g.same[i].path)
 		}
 	}
-	m.visit(m.archive.missingSince(deleted), drop)
+	m.visit(m.keyed.missingSince(deleted), drop)
 	return pairs
 }
 
@@ -426,7 +426,7 @@ func (m *memory) keep(path string, known []knownFile) {
 // forget marks the files that are missing from the last listing, and forgets those that have been
 // missing for long. After an empty listing it forgets none: a share may be unmounted.
 func (m *memory) forget(now int64, some bool) {
-	keys, marked := m.archive.present.unmarked(m.listing)
+	keys, marked := m.keyed.present.unmarked(m.listing)
 	expired := func(gone int64) bool { return (some || marked) && now-gone > rememberGone.Milliseconds() }
 	markGone := func(paths ...string) {
 		for _, path := range paths {
@@ -441,7 +441,7 @@ func (m *memory) forget(now int64, some bool) {
 	// Objects are marked in pairs, and two are held back. So no snapshot parts a single one from its
 	// group, which doubt would take for deleted.
 	var objects []string
-	m.visit(append(keys, m.archive.missingSince(expired)...), func(path string) {
+	m.visit(append(keys, m.keyed.missingSince(expired)...), func(path string) {
 		m.drop(path, func(k knownFile) bool { return !k.aside && k.gone != 0 && expired(k.gone) })
 		switch {
 		case !slices.ContainsFunc(m.files[path], func(k knownFile) bool { return m.lacks(&k) }):

@@ -18,7 +18,7 @@ const (
 	flagDetached
 	flagForgotten
 	flagModified // latest differs from first
-	flagAside    // only in the archive
+	flagAside    // only in the keyed state
 	flagPartial
 	flagReplaced
 )
@@ -48,8 +48,9 @@ func flagIf(set bool, flag byte) byte {
 //	1 byte    flags
 //	bytes     first and, with flagModified, latest; see fingerprint.appendTo
 //
-// If the archive has entries, the format is position.FoundArchiveFormat. It omits the archived files, and
-// has three uvarints after its first byte: archive.owner, and the count and the sum of archive.total.
+// If the keyed state has entries, the format is position.FoundArchiveFormat. It omits the spilled
+// files, and has three uvarints after its first byte: keyedFiles.owner, and the count and the sum
+// of keyedFiles.total.
 //
 // Format 0x82 has only the files, without flags and fingerprints. Format 0x81 has only the paths of the
 // existing files.
@@ -57,7 +58,7 @@ func flagIf(set bool, flag byte) byte {
 // NB: persisted; a new layout takes a new format number.
 func (m *memory) encode() []byte {
 	b := []byte{position.FoundCopiesFormat}
-	if a := &m.archive; a.total.count > 0 {
+	if a := &m.keyed; a.total.count > 0 {
 		b[0] = position.FoundArchiveFormat
 		b = binary.AppendUvarint(b, uint64(a.owner))
 		b = binary.AppendUvarint(b, a.total.count)
@@ -76,7 +77,7 @@ func (m *memory) encode() []byte {
 			before = path
 		}
 	}
-	for _, k := range m.forgotten[m.archive.forgotten:] {
+	for _, k := range m.forgotten[m.keyed.forgotten:] {
 		b = k.appendTo(position.AppendPath(b, before, k.path), flagForgotten)
 		before = k.path
 	}
@@ -103,9 +104,9 @@ func (m *memory) decode(b []byte) error {
 	format := b[0]
 	d := &position.FileDecoder{Reader: persisted.Reader{Rest: b[1:]}}
 	if format == position.FoundArchiveFormat {
-		m.archive.owner = uint32(d.Uvarint())
-		m.archive.total.count = d.Uvarint()
-		m.archive.total.sum = d.Uvarint()
+		m.keyed.owner = uint32(d.Uvarint())
+		m.keyed.total.count = d.Uvarint()
+		m.keyed.total.sum = d.Uvarint()
 	}
 	if format >= position.FoundCopiesFormat {
 		m.copiedAt = d.Count()
@@ -130,7 +131,7 @@ func (m *memory) decode(b []byte) error {
 	if d.Bad {
 		return fmt.Errorf("%w: the files that were found", position.ErrRanges)
 	}
-	forgotten, err := m.archive.load()
+	forgotten, err := m.keyed.load()
 	m.forgotten = append(forgotten, m.forgotten...)
 	return err
 }
@@ -161,10 +162,10 @@ func decodeKnown(d *position.FileDecoder, format byte) (k knownFile, forgotten b
 	return k, flags&flagForgotten != 0
 }
 
-// appendEntry appends the value of an entry of the archive, whose version is that of the element that
-// describes the archive:
+// appendEntry appends the value of an entry of the keyed state. The entry has no version of its
+// own, because the element of the list state that describes the keyed state has one:
 //
-//	4 bytes   archive.owner, little endian
+//	4 bytes   keyedFiles.owner, little endian
 //	bytes     the path; see position.AppendPath
 //	bytes     the files with that path, each as in encode from its size on
 //
@@ -180,7 +181,7 @@ func appendEntry(b []byte, owner uint32, path string, known []knownFile) []byte 
 }
 
 // decodeEntry is the inverse of appendEntry. It appends the files to dst. path is "" if the entry has
-// another owner or is damaged; archive.load notices the latter by its checksum.
+// another owner or is damaged; keyedFiles.load notices the latter by its checksum.
 func decodeEntry(dst []knownFile, owner uint32, b []byte) (path string, known []knownFile) {
 	if len(b) < 4 || binary.LittleEndian.Uint32(b) != owner {
 		return "", nil

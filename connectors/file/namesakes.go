@@ -43,7 +43,7 @@ func (m *memory) indexNames(wanted func(*knownFile) bool) (index nameIndex) {
 	for path, known := range m.files {
 		add(path, known)
 	}
-	m.archive.each(func(_ uint64, _ []byte, path string, known []knownFile) { add(path, known) })
+	m.keyed.each(func(_ uint64, _ []byte, path string, known []knownFile) { add(path, known) })
 	slices.SortFunc(index.files, indexedName.compare)
 	index.files = slices.Compact(index.files)
 	return index

@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// presence is an index of the archived files that listings should have. It lets the goroutine that
-// lists drop those that have not changed, without reading the archive.
+// presence is an index of the spilled files that listings should have. It lets the goroutine that
+// lists drop those that have not changed, without reading the keyed state.
 //
 // Listings are numbered. A listing marks each unchanged file with its number, and the mark becomes
-// knownFile.look when the file leaves the archive. The next listing may run while one is taken, so a
-// file is missing only if its mark is lower than the number of that one.
+// knownFile.look when the file leaves the keyed state. The next listing may run while one is taken,
+// so a file is missing only if its mark is lower than the number of that one.
 type presence struct {
 	listings atomic.Uint64
 
@@ -42,7 +42,7 @@ func stampOf(f watchedFile) uint64 {
 // newListing returns the number of a listing that begins.
 func (p *presence) newListing() uint64 { return p.listings.Add(1) }
 
-// mark reports whether f is archived and has not changed. If so, it notes that the listing has it.
+// mark reports whether f is spilled and has not changed. If so, it notes that the listing has it.
 func (p *presence) mark(f *watchedFile, listing uint64) bool {
 	key := pathKey(f.path)
 	stamp := stampOf(*f)

@@ -28,7 +28,7 @@ func (e *enumerator) noteRenames(listed []watchedFile) []watchedFile {
 		if !e.hasArrived(f, known) {
 			continue
 		}
-		if known != nil { // noteRename may take it out of the archive before inspect gets there
+		if known != nil { // noteRename may take it out of the keyed state before inspect gets there
 			paths = append(paths, f.path)
 		}
 		for _, o := range f.origin.forms() {
@@ -74,9 +74,9 @@ func (m *memory) inspect(paths []string, stamps map[uint64]bool, f func(path str
 	if listing == 0 {
 		listing = math.MaxUint64
 	}
-	keys := m.archive.present.unmarkedOr(listing, stamps)
+	keys := m.keyed.present.unmarkedOr(listing, stamps)
 	for i := range m.pacer.upTo(len(keys)) {
-		if path, known := m.archive.get(keys[i]); path != "" {
+		if path, known := m.keyed.get(keys[i]); path != "" {
 			f(path, known)
 		}
 	}

@@ -105,10 +105,11 @@ func (l *logs) warnings() string {
 	return strings.ReplaceAll(l.monitor.warnings, l.dir, "")
 }
 
-// withAndWithoutArchive runs a test with the known files in the working set, and in the archive.
-func withAndWithoutArchive(t *testing.T, name string, test func(*testing.T)) {
+// withAndWithoutKeyedState runs a test with the known files in the working set, and in the keyed
+// state.
+func withAndWithoutKeyedState(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, test)
-	t.Run(name+" in archive", func(t *testing.T) {
+	t.Run(name+" in keyed state", func(t *testing.T) {
 		limitWorkingSet(t, 0)
 		test(t)
 	})
@@ -157,7 +158,7 @@ func TestRotation(t *testing.T) {
 		}, 43, `"a/app.log.1" seems to have`},
 	} {
 		for _, when := range []string{"running", "down", "down after a release"} {
-			withAndWithoutArchive(t, name+" while "+when, func(t *testing.T) {
+			withAndWithoutKeyedState(t, name+" while "+when, func(t *testing.T) {
 				l := newLogs(t, 1)
 				l.create("a/app.log", 20)
 				l.begin()
@@ -193,7 +194,7 @@ func (k *knownFile) forgetInode() {
 // TestRotationOfTwins: files of one size and time are told apart, even if their contents are equal too.
 func TestRotationOfTwins(t *testing.T) {
 	for _, equal := range []bool{false, true} {
-		withAndWithoutArchive(t, fmt.Sprint("equal ", equal), func(t *testing.T) {
+		withAndWithoutKeyedState(t, fmt.Sprint("equal ", equal), func(t *testing.T) {
 			l := newLogs(t, 1)
 			for i, name := range []string{"a/app.log", "1", "2"} {
 				if equal {
@@ -244,7 +245,8 @@ func TestReusedInode(t *testing.T) {
 	}
 }
 
-// TestRenameAfterMark: a listing has both names of an archived file that no index of recent files has.
+// TestRenameAfterMark: a listing has both names of a spilled file that no index of recent files
+// has.
 func TestRenameAfterMark(t *testing.T) {
 	limitWorkingSet(t, 0)
 	l := newLogs(t, 1)

@@ -149,7 +149,7 @@ func (e *enumerator) findRelocation(named *selection) (relocation, error) {
 // looks below the new roots for files with known names and sizes.
 func (e *enumerator) inferRelocation(named *selection) (m relocation, err error) {
 	var files []foundFile
-	for path, known := range e.known.files { // such a snapshot has no archive
+	for path, known := range e.known.files { // such a snapshot has no keyed state
 		files = append(files, foundFile{path: path, size: known[len(known)-1].size})
 	}
 	for i := range e.left {

@@ -54,7 +54,7 @@ func TestMissedLog(t *testing.T) {
 		}, ""},
 	} {
 		for _, when := range []string{"behind", "down"} {
-			withAndWithoutArchive(t, name+" while "+when, func(t *testing.T) {
+			withAndWithoutKeyedState(t, name+" while "+when, func(t *testing.T) {
 				l := newLogs(t, 1)
 				begin := func() {
 					l.must(l.start(false, l.dir+"a/app.log*[0-9]"))

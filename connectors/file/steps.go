@@ -15,7 +15,8 @@ import (
 
 // Tests change these limits.
 var (
-	// stepFiles is the number of files in one step, some 50 ms of work if the archive is on disk.
+	// stepFiles is the number of files in one step, some 50 ms of work if the keyed state is on
+	// disk.
 	stepFiles = 1024
 	// maxUnread is the number of unassigned ranges from which a source without event time admits no
 	// files. They take some 4 MB of a checkpoint.
@@ -55,7 +56,7 @@ func (p *pacer) abandon() {
 	}
 }
 
-// upTo returns the numbers below n. A step may end before each, and a snapshot may then archive the
+// upTo returns the numbers below n. A step may end before each, and a snapshot may then spill the
 // working set.
 func (p *pacer) upTo(n int) iter.Seq[int] {
 	return func(body func(int) bool) {
@@ -93,7 +94,7 @@ func (e *enumerator) take() error {
 	if continued || e.hasStep() { // after the last step, readers or another listing may be waiting
 		e.notify()
 	}
-	return e.known.archive.err()
+	return e.known.keyed.err()
 }
 
 // hasStep reports whether take can continue with the last listing.

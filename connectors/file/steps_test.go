@@ -19,9 +19,9 @@ func limitSteps(t *testing.T, step, unread int) {
 }
 
 // manualWatch returns an enumerator that gets its listings from the test.
-func manualWatch(t *testing.T, patterns ...string) (*enumerator, *mapArchive) {
+func manualWatch(t *testing.T, patterns ...string) (*enumerator, *mapKeyedState) {
 	e := newEnumerator(sourceContext(t, false), &Lines(patterns[0], Patterns(patterns[1:]...), Watch(time.Hour)).config)
-	store := newMapArchive(nil)
+	store := newMapKeyedState(nil)
 	e.UseArchive(store)
 	e.ctx = t.Context()
 	e.notify = func() {}
@@ -38,7 +38,7 @@ func offer(e *enumerator, n int) {
 // offerFolder gives e a listing of its patterns.
 func offerFolder(t *testing.T, e *enumerator) {
 	t.Helper()
-	e.number = e.known.archive.present.newListing()
+	e.number = e.known.keyed.present.newListing()
 	files, err := e.listChanges(e.number)
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestBoundedTurns(t *testing.T) {
 			e.done.Wait()
 			snapshotMemory(t, &e.known)
 		}
-		if present := len(e.known.archive.present.files); present != n {
+		if present := len(e.known.keyed.present.files); present != n {
 			t.Fatalf("%d files are present, want %d", present, n)
 		}
 		e.left = nil
@@ -100,7 +100,7 @@ func TestBoundedBacklog(t *testing.T) {
 		}
 		if turn%271 == 0 {
 			state := snapshotMemory(t, &e.known)
-			left, entries := e.left, newMapArchive(store.entries).entries
+			left, entries := e.left, newMapKeyedState(store.entries).entries
 			e, store = manualWatch(t, dir)
 			e.left, store.entries = left, entries
 			if err := e.known.decode(state); err != nil {
@@ -166,8 +166,8 @@ func TestObjectsAfterInterruption(t *testing.T) {
 	}
 	for back, want := range map[int]int{7: 7, 6: 13} {
 		for steps := range 40 {
-			store := newMapArchive(nil)
-			m := archivedMemory(store)
+			store := newMapKeyedState(nil)
+			m := memoryWithKeyedState(store)
 			found := 0
 			for i, listed := range [][]watchedFile{objects, nil, objects[:back]} {
 				m.pacer.start(func() { m.compare(listed, time.Unix(int64(2*i+1), 0), nil) })
@@ -175,9 +175,9 @@ func TestObjectsAfterInterruption(t *testing.T) {
 					m.pacer.step()
 				}
 				state := snapshotMemory(t, m)
-				store = newMapArchive(store.entries)
+				store = newMapKeyedState(store.entries)
 				m.pacer.abandon()
-				m = archivedMemory(store)
+				m = memoryWithKeyedState(store)
 				if err := m.decode(state); err != nil {
 					t.Fatal(err)
 				}
@@ -258,7 +258,7 @@ func TestSkippedEntry(t *testing.T) {
 // TestPresenceFollowsFiles: the index is not scanned if all files are marked, and it frees its memory.
 func TestPresenceFollowsFiles(t *testing.T) {
 	const n = 200_000
-	p := &archivedMemory(newMapArchive(nil)).archive.present
+	p := &memoryWithKeyedState(newMapKeyedState(nil)).keyed.present
 	before := liveHeap()
 	for key := range uint64(n) {
 		p.add(key, "/x", []knownFile{{look: 1}})

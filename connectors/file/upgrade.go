@@ -148,7 +148,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 		return nil, err
 	}
 	files := e.known.compare(listed, at, e.modified)
-	if err := e.known.archive.err(); err != nil { // known files may have looked new
+	if err := e.known.keyed.err(); err != nil { // known files may have looked new
 		return nil, err
 	}
 	for i := range e.known.pacer.upTo(len(files)) {

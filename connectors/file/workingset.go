@@ -6,10 +6,12 @@ import (
 )
 
 // Known files are changed only in the working set, memory.files, which each snapshot has in full. The
-// functions here move them between that and the archive.
+// functions here load files from the enumerator's keyed state into the working set, and spill them
+// back.
 
-// maxWorkingSet is the number of files, some 20 KB, up to which a source does without its archive. Tests
-// change it.
+// maxWorkingSet is the number of known files up to which a source uses no keyed state. That many
+// files take about 20 KB, so each snapshot can afford to store them in full. Tests change the
+// limit.
 var maxWorkingSet = 256
 
 // get returns the known files of a path, for reading.
@@ -17,7 +19,7 @@ func (m *memory) get(path string) []knownFile {
 	if known, ok := m.files[path]; ok {
 		return known
 	}
-	if stored, known := m.archive.get(pathKey(path)); stored == path {
+	if stored, known := m.keyed.get(pathKey(path)); stored == path {
 		return known
 	}
 	return nil
@@ -27,7 +29,7 @@ func (m *memory) get(path string) []knownFile {
 func (m *memory) edit(path string) []knownFile {
 	known := m.get(path)
 	if known != nil && m.files[path] == nil {
-		m.archive.remove(pathKey(path), known)
+		m.keyed.remove(pathKey(path), known)
 		m.files[path] = known
 	}
 	return known
@@ -41,18 +43,18 @@ func (m *memory) pin(awaited map[string][]fileRange) {
 	}
 }
 
-// visit calls f for the paths of the working set, and for the archived ones with these keys, which it
-// moves there first. f may be called more than once for a path.
+// visit calls f for the paths of the working set, and for the spilled ones with these keys, which
+// it moves there first. f may be called more than once for a path.
 func (m *memory) visit(keys []uint64, f func(path string)) {
 	paths := slices.Collect(maps.Keys(m.files))
 	for i := range m.pacer.upTo(len(paths)) {
-		m.edit(paths[i]) // a snapshot may have archived it
+		m.edit(paths[i]) // a snapshot may have spilled it
 		f(paths[i])
 	}
 	for i := range m.pacer.upTo(len(keys)) {
 		key := keys[i]
-		if path, known := m.archive.get(key); path != "" {
-			m.archive.remove(key, known)
+		if path, known := m.keyed.get(key); path != "" {
+			m.keyed.remove(key, known)
 			m.files[path] = known
 			f(path)
 			m.trim()
@@ -65,7 +67,7 @@ func (m *memory) visit(keys []uint64, f func(path string)) {
 func (m *memory) rewrite(change func(path string, known []knownFile) string) {
 	var keys []uint64
 	var before []knownFile
-	m.archive.each(func(key uint64, _ []byte, path string, known []knownFile) {
+	m.keyed.each(func(key uint64, _ []byte, path string, known []knownFile) {
 		before = append(before[:0], known...)
 		if change(path, known) != path || !slices.Equal(before, known) {
 			keys = append(keys, key)
@@ -85,26 +87,26 @@ func (m *memory) rewrite(change func(path string, known []knownFile) string) {
 		insert(path, old[path])
 	}
 	for _, key := range keys {
-		if path, known := m.archive.get(key); path != "" {
-			m.archive.remove(key, known)
+		if path, known := m.keyed.get(key); path != "" {
+			m.keyed.remove(key, known)
 			insert(path, known)
 			m.trim()
 		}
 	}
 }
 
-// trim archives the working set if it has grown enough for that to take constant time for each file.
+// trim spills the working set if it has grown enough for that to take constant time for each file.
 func (m *memory) trim() {
-	if m.archive.store != nil && len(m.files) > maxWorkingSet+2*m.stayed {
-		m.archiveFiles()
+	if m.keyed.store != nil && len(m.files) > maxWorkingSet+2*m.stayed {
+		m.spill()
 	}
 }
 
-// archiveFiles moves all paths that are at rest to the archive.
-func (m *memory) archiveFiles() {
+// spill moves all paths that are at rest to the keyed state.
+func (m *memory) spill() {
 	stay := map[string][]knownFile{} // a map does not shrink
 	for path, known := range m.files {
-		if m.pinned[path] != nil || !isAtRest(known) || !m.archive.add(path, known) {
+		if m.pinned[path] != nil || !isAtRest(known) || !m.keyed.add(path, known) {
 			stay[path] = known
 		}
 	}
@@ -128,11 +130,12 @@ func isAtRest(known []knownFile) bool {
 	return expected <= 1
 }
 
-// snapshot archives what it can, unless the source knows few files, and encodes the rest.
+// snapshot spills the files that are at rest, unless the source knows few files, and encodes the
+// rest.
 func (m *memory) snapshot() ([]byte, error) {
-	if a := &m.archive; a.store != nil && (a.total.count > 0 || len(m.files)+len(m.forgotten) > maxWorkingSet) {
-		m.archiveFiles()
+	if a := &m.keyed; a.store != nil && (a.total.count > 0 || len(m.files)+len(m.forgotten) > maxWorkingSet) {
+		m.spill()
 		a.addForgotten(m.forgotten)
 	}
-	return m.encode(), m.archive.err()
+	return m.encode(), m.keyed.err()
 }

@@ -24,9 +24,9 @@ func (s opaqueLines) NewEnumerator(c *operator.SourceContext) (operator.Enumerat
 	return struct{ operator.Enumerator }{e}, err
 }
 
-// TestJobWithArchive: each file is read once through failovers, a rescale, a moved savepoint, a retained
-// checkpoint, a wrapper, and the end of Watch.
-func TestJobWithArchive(t *testing.T) {
+// TestJobWithKeyedState: each file is read once through failovers, a rescale, a moved savepoint, a
+// retained checkpoint, a wrapper, and the end of Watch.
+func TestJobWithKeyedState(t *testing.T) {
 	dir := t.TempDir()
 	want := []string{"first"}
 	var captured [3][]string // by job
@@ -55,8 +55,8 @@ func TestJobWithArchive(t *testing.T) {
 		j.AwaitCaptured("out", len(want)-earlier)
 	}
 	read(3)
-	if hasArchive(t, j.Savepoint()) {
-		t.Error("a few files are archived, so a program without an archive can't start from the savepoint")
+	if hasKeyedState(t, j.Savepoint()) {
+		t.Error("a few files are spilled, so a program without keyed state can't start from the savepoint")
 	}
 	read(600)
 	j.KillTaskManager(0)
@@ -67,8 +67,8 @@ func TestJobWithArchive(t *testing.T) {
 	read(10)
 	stopped, _ := j.Stop()
 	moved := stopped.At(filepath.Join(t.TempDir(), "moved"))
-	if err := os.Rename(stopped.Path, moved.Path); err != nil || !hasArchive(t, moved) {
-		t.Fatalf("no savepoint with an archive: %v", err)
+	if err := os.Rename(stopped.Path, moved.Path); err != nil || !hasKeyedState(t, moved) {
+		t.Fatalf("no savepoint with keyed state: %v", err)
 	}
 	j = run(opaqueLines{watched}, weirtest.From(moved))
 	read(10)
@@ -83,8 +83,8 @@ func TestJobWithArchive(t *testing.T) {
 	}
 }
 
-// TestDroppedList: a job gets through a listing of several steps, and discards the archive if an edit has
-// dropped the list state.
+// TestDroppedList: a job gets through a listing of several steps, and discards the keyed state if
+// an edit has dropped the list state.
 func TestDroppedList(t *testing.T) {
 	run := func(files int, opts ...weirtest.Option) *weirtest.Savepoint {
 		dir := t.TempDir()
@@ -105,15 +105,15 @@ func TestDroppedList(t *testing.T) {
 	first := run(1500)
 	edited := first.At(t.TempDir())
 	_, err := savepoint.Transform(t.Context(), first.Path, edited.Path, savepoint.DropState("in#splits", "weir.splits"))
-	if err != nil || !hasArchive(t, edited) {
-		t.Fatalf("no savepoint with an archive: %v", err)
+	if err != nil || !hasKeyedState(t, edited) {
+		t.Fatalf("no savepoint with keyed state: %v", err)
 	}
-	if hasArchive(t, run(1, weirtest.From(edited))) {
-		t.Error("the entries of the old archive are kept")
+	if hasKeyedState(t, run(1, weirtest.From(edited))) {
+		t.Error("the entries of the old keyed state are kept")
 	}
 }
 
-func hasArchive(t *testing.T, from *weirtest.Savepoint) bool {
+func hasKeyedState(t *testing.T, from *weirtest.Savepoint) bool {
 	s, err := savepoint.Open(t.Context(), from.Path)
 	if err != nil {
 		t.Fatal(err)

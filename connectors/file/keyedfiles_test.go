@@ -18,22 +18,22 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-var archiveSeeds = flag.Uint64("archive-seeds", 40, "number of seeds of TestArchiveAgainstOracle")
+var keyedSeeds = flag.Uint64("keyed-seeds", 40, "number of seeds of TestKeyedStateAgainstOracle")
 
-// mapArchive is a connector.Archive that counts its accesses.
-type mapArchive struct {
+// mapKeyedState is a connector.Archive that counts its accesses.
+type mapKeyedState struct {
 	entries  map[uint64][]byte
 	accesses int
 	err      error
 }
 
-func newMapArchive(from map[uint64][]byte) *mapArchive {
-	a := &mapArchive{entries: map[uint64][]byte{}}
+func newMapKeyedState(from map[uint64][]byte) *mapKeyedState {
+	a := &mapKeyedState{entries: map[uint64][]byte{}}
 	maps.Copy(a.entries, from)
 	return a
 }
 
-func (a *mapArchive) Get(key uint64) []byte {
+func (a *mapKeyedState) Get(key uint64) []byte {
 	a.accesses++
 	if a.err != nil {
 		return nil
@@ -41,24 +41,24 @@ func (a *mapArchive) Get(key uint64) []byte {
 	return a.entries[key]
 }
 
-func (a *mapArchive) Put(key uint64, value []byte) {
+func (a *mapKeyedState) Put(key uint64, value []byte) {
 	a.accesses++
 	a.entries[key] = slices.Clone(value)
 }
 
-func (a *mapArchive) Delete(key uint64) {
+func (a *mapKeyedState) Delete(key uint64) {
 	a.accesses++
 	delete(a.entries, key)
 }
 
-func (a *mapArchive) Each(f func(uint64, []byte)) {
+func (a *mapKeyedState) Each(f func(uint64, []byte)) {
 	for _, key := range slices.Sorted(maps.Keys(a.entries)) {
 		a.accesses++
 		f(key, a.entries[key])
 	}
 }
 
-func (a *mapArchive) Err() error { return a.err }
+func (a *mapKeyedState) Err() error { return a.err }
 
 func limitWorkingSet(t *testing.T, n int) {
 	before := maxWorkingSet
@@ -66,9 +66,9 @@ func limitWorkingSet(t *testing.T, n int) {
 	t.Cleanup(func() { maxWorkingSet = before })
 }
 
-func archivedMemory(store *mapArchive) *memory {
+func memoryWithKeyedState(store *mapKeyedState) *memory {
 	m := newMemory()
-	m.archive.open(store)
+	m.keyed.open(store)
 	return m
 }
 
@@ -84,10 +84,10 @@ func snapshotMemory(t testing.TB, m *memory) []byte {
 // beginListing filters a listing as the goroutine of Watch does. The result takes it, gives the new files
 // fingerprints, and returns them.
 func beginListing(m *memory, files func(func(watchedFile) bool)) func(at time.Time) []foundFile {
-	number := m.archive.present.newListing()
+	number := m.keyed.present.newListing()
 	var changes []watchedFile
 	for f := range files {
-		if !m.archive.present.mark(&f, number) {
+		if !m.keyed.present.mark(&f, number) {
 			changes = append(changes, f)
 		}
 	}
@@ -120,7 +120,7 @@ func contents(m *memory) (all []string) {
 	for path, known := range m.files {
 		add(path, known)
 	}
-	m.archive.each(func(key uint64, _ []byte, path string, known []knownFile) {
+	m.keyed.each(func(key uint64, _ []byte, path string, known []knownFile) {
 		if key < forgottenKeys {
 			add(path, known)
 		}
@@ -132,9 +132,10 @@ func contents(m *memory) (all []string) {
 	return all
 }
 
-// TestArchiveAgainstOracle: with an archive, Watch finds and knows the same files as without one.
-func TestArchiveAgainstOracle(t *testing.T) {
-	for seed := range *archiveSeeds {
+// TestKeyedStateAgainstOracle: with keyed state, Watch finds and knows the same files as without
+// it.
+func TestKeyedStateAgainstOracle(t *testing.T) {
+	for seed := range *keyedSeeds {
 		limitWorkingSet(t, int(seed%5))
 		limitSteps(t, 1+int(seed%7), maxUnread)
 		compareWithOracle(t, seed)
@@ -143,8 +144,8 @@ func TestArchiveAgainstOracle(t *testing.T) {
 
 func compareWithOracle(t *testing.T, seed uint64) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	store := newMapArchive(nil)
-	m, oracle := archivedMemory(store), newMemory()
+	store := newMapKeyedState(nil)
+	m, oracle := memoryWithKeyedState(store), newMemory()
 	state, oracleState, entries := m.encode(), oracle.encode(), maps.Clone(store.entries)
 	roots := [][]string{{"/missing"}, {"s3://b", "s3a://b"}}[seed%2]
 	root, pattern := roots[0], "/"
@@ -165,8 +166,8 @@ func compareWithOracle(t *testing.T, seed uint64) {
 			state, oracleState = snapshotMemory(t, m), oracle.encode()
 			entries = maps.Clone(store.entries)
 		case 7:
-			store = newMapArchive(entries)
-			m, oracle = archivedMemory(store), newMemory()
+			store = newMapKeyedState(entries)
+			m, oracle = memoryWithKeyedState(store), newMemory()
 			if err := errors.Join(m.decode(state), oracle.decode(oracleState)); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
@@ -226,12 +227,12 @@ func numberedFiles(from, to int) func(func(watchedFile) bool) {
 	}
 }
 
-// TestCheckpointFollowsChanges: old files cost a listing and a snapshot no access to the archive, whether
-// they are present, missing or forgotten.
+// TestCheckpointFollowsChanges: old files cost a listing and a snapshot no access to the keyed
+// state, whether they are present, missing or forgotten.
 func TestCheckpointFollowsChanges(t *testing.T) {
 	const n = maxForgotten
-	store := newMapArchive(nil)
-	m := archivedMemory(store)
+	store := newMapKeyedState(nil)
+	m := memoryWithKeyedState(store)
 	now := time.Unix(1, 0)
 	look := func(from, to int, after time.Duration) []byte {
 		store.accesses = 0
@@ -248,14 +249,14 @@ func TestCheckpointFollowsChanges(t *testing.T) {
 		t.Errorf("%d accesses and %d bytes of list state; a file was dropped: %v", store.accesses, len(state), m.incomplete)
 	}
 	want := contents(m)
-	restored := archivedMemory(store)
+	restored := memoryWithKeyedState(store)
 	if err := restored.decode(state); err != nil || !slices.Equal(contents(restored), want) {
 		t.Errorf("the restored files differ: %v", err)
 	}
 }
 
-// TestDamagedArchive: entries that are lost, changed or unreadable are an error, not new files.
-func TestDamagedArchive(t *testing.T) {
+// TestDamagedKeyedState: entries that are lost, changed or unreadable are an error, not new files.
+func TestDamagedKeyedState(t *testing.T) {
 	limitWorkingSet(t, 0)
 	j, a, _ := afterFirstSite(t, true, -1)
 	j.must(j.start(false, a))
@@ -263,58 +264,59 @@ func TestDamagedArchive(t *testing.T) {
 	j.store.err = failure
 	j.must(os.Chtimes(a+"/1", time.Time{}, time.Unix(1, 0)))
 	if err := j.look(time.Now()); !errors.Is(err, failure) || len(j.e.left) > 0 {
-		t.Errorf("with an unreadable archive: %v, and %d ranges", err, len(j.e.left))
+		t.Errorf("with unreadable keyed state: %v, and %d ranges", err, len(j.e.left))
 	}
 	if _, err := j.e.Snapshot(nil); !errors.Is(err, failure) {
-		t.Errorf("snapshot with an unreadable archive: %v", err)
+		t.Errorf("snapshot with unreadable keyed state: %v", err)
 	}
 	if err := newMemory().decode(j.enumerator[1]); !operator.IsFatal(err) {
-		t.Errorf("without an archive: %v", err)
+		t.Errorf("without keyed state: %v", err)
 	}
-	for _, value := range j.archived {
+	for _, value := range j.spilled {
 		value[len(value)-1]++
 	}
 	j.refused("it has 1 of 1", a)
-	clear(j.archived)
+	clear(j.spilled)
 	j.refused("it has 0 of 1", a)
 }
 
-// TestSharedArchive: the sources within one wrapper keep their files apart, even if keys collide.
-func TestSharedArchive(t *testing.T) {
-	store := newMapArchive(nil)
+// TestSharedKeyedState: the sources within one wrapper keep their files apart, even if keys
+// collide.
+func TestSharedKeyedState(t *testing.T) {
+	store := newMapKeyedState(nil)
 	var states [][]byte
 	for i := range 2 {
-		m := archivedMemory(store)
+		m := memoryWithKeyedState(store)
 		for f := range numberedFiles(0, 3) {
-			store.Put(m.archive.storeKey(pathKey(f.path)), appendEntry(nil, m.archive.owner+1, "/other", []knownFile{{}}))
+			store.Put(m.keyed.storeKey(pathKey(f.path)), appendEntry(nil, m.keyed.owner+1, "/other", []knownFile{{}}))
 		}
 		beginListing(m, numberedFiles(0, 300+i))(time.Unix(1, 0))
 		states = append(states, snapshotMemory(t, m))
 	}
 	for i, state := range states {
-		m := archivedMemory(store)
+		m := memoryWithKeyedState(store)
 		err := m.decode(state)
 		if found := beginListing(m, numberedFiles(0, 302))(time.Unix(2, 0)); err != nil || len(found) != 2-i {
 			t.Errorf("source %d finds %d files: %v", i, len(found), err)
 		}
-		m.archive.clear()
+		m.keyed.clear()
 	}
 	if len(store.entries) != 6 {
 		t.Errorf("%d entries are left, want the 6 of others", len(store.entries))
 	}
 }
 
-// TestArchiveGolden fixes the persisted layouts and keys.
-func TestArchiveGolden(t *testing.T) {
+// TestKeyedStateGolden fixes the persisted layouts and keys.
+func TestKeyedStateGolden(t *testing.T) {
 	const state = "84" + "0502" + "9cb6d6b7d3d39df48a01" + "00000100032f642f"
 	entries := map[uint64]string{
 		0x0ae876999b01fc56: "05000000" + "00042f642f61" + "0a000000003000",
 		0x8000000500000000: "05000000" + "00042f642f62" + "02000000030000",
 	}
 	limitWorkingSet(t, 0)
-	store := newMapArchive(nil)
-	m := archivedMemory(store)
-	m.archive.owner = 5
+	store := newMapKeyedState(nil)
+	m := memoryWithKeyedState(store)
+	m.keyed.owner = 5
 	m.roots = []string{"/d"}
 	m.files["/d/a"] = []knownFile{{size: 9, aside: true, partial: true}}
 	m.forgotten = []pathFile{{"/d/b", knownFile{size: 1, gone: 3}}}
@@ -323,7 +325,7 @@ func TestArchiveGolden(t *testing.T) {
 	if hex.EncodeToString(b) != state || !maps.EqualFunc(store.entries, entries, func(b []byte, s string) bool { return hex.EncodeToString(b) == s }) {
 		t.Fatalf("encoded %x with %x", b, store.entries)
 	}
-	m = archivedMemory(store)
+	m = memoryWithKeyedState(store)
 	if err := m.decode(b); err != nil || !slices.Equal(contents(m), want) {
 		t.Errorf("decoded %v, %v; want %v", contents(m), err, want)
 	}

@@ -13,10 +13,11 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// archive keeps known files in the keyed state of the enumerator, with one entry for each path and for
-// each forgotten file (appendEntry). So a checkpoint writes only those that have changed, and they need
-// not be in memory. Two indexes tell which entries a listing concerns; a restore builds them again.
-type archive struct {
+// keyedFiles keeps known files in the keyed state of the enumerator, with one entry for each path
+// and for each forgotten file (appendEntry). So a checkpoint writes only those that have changed,
+// and they need not be in memory. Two indexes tell which entries a listing concerns; a restore
+// builds them again.
+type keyedFiles struct {
 	store connector.Archive // nil: all files stay in the working set
 	// owner tells the entries from those of other sources in the same wrapper. The key of an entry in
 	// store is its key here XOR the owner shifted by 32 bits.
@@ -27,7 +28,7 @@ type archive struct {
 	missing map[int64]missingFiles // by knownFile.gone
 	objects int                    // the sum of missingFiles.objects
 
-	forgotten int    // number of files at the front of memory.forgotten that are archived
+	forgotten int    // number of files at the front of memory.forgotten that are spilled
 	dropped   uint64 // number of forgotten files that this attempt has deleted
 	buf       []byte
 }
@@ -45,7 +46,7 @@ func (s *entrySum) remove(key uint64, value []byte) {
 	s.sum -= key ^ uint64(crc32.Checksum(value, castagnoli))
 }
 
-// missingFiles describes the archived files that went missing at one time, and may be forgotten.
+// missingFiles describes the spilled files that went missing at one time, and may be forgotten.
 type missingFiles struct {
 	keys    []uint64 // it may also have duplicates, and files that are back
 	files   int
@@ -64,7 +65,7 @@ func pathKey(path string) uint64 {
 	return h.Sum64() &^ forgottenKeys
 }
 
-func (a *archive) open(store connector.Archive) {
+func (a *keyedFiles) open(store connector.Archive) {
 	a.store = store
 	a.owner = rand.Uint32() >> 1 // a restore replaces it
 	a.present.files = map[uint64]presentFile{}
@@ -73,10 +74,10 @@ func (a *archive) open(store connector.Archive) {
 }
 
 // storeKey converts a key to that in store, and back.
-func (a *archive) storeKey(key uint64) uint64 { return key ^ uint64(a.owner)<<32 }
+func (a *keyedFiles) storeKey(key uint64) uint64 { return key ^ uint64(a.owner)<<32 }
 
 // err returns the first error of the store. After one, files may wrongly seem unknown.
-func (a *archive) err() error {
+func (a *keyedFiles) err() error {
 	if a.store == nil || a.store.Err() == nil {
 		return nil
 	}
@@ -85,7 +86,7 @@ func (a *archive) err() error {
 
 // load checks the restored entries against total, and builds the indexes. It takes the forgotten files
 // out, because a restore may change them.
-func (a *archive) load() (forgotten []pathFile, err error) {
+func (a *keyedFiles) load() (forgotten []pathFile, err error) {
 	if a.total.count == 0 {
 		return nil, nil
 	}
@@ -120,7 +121,7 @@ func (a *archive) load() (forgotten []pathFile, err error) {
 }
 
 // each calls f for all entries. f must not keep known, nor use the store.
-func (a *archive) each(f func(key uint64, value []byte, path string, known []knownFile)) {
+func (a *keyedFiles) each(f func(key uint64, value []byte, path string, known []knownFile)) {
 	if a.total.count == 0 {
 		return
 	}
@@ -133,16 +134,16 @@ func (a *archive) each(f func(key uint64, value []byte, path string, known []kno
 }
 
 // get returns the entry with a key. path is "" if there is none.
-func (a *archive) get(key uint64) (path string, known []knownFile) {
+func (a *keyedFiles) get(key uint64) (path string, known []knownFile) {
 	if a.total.count == 0 {
 		return "", nil
 	}
 	return decodeEntry(nil, a.owner, a.store.Get(a.storeKey(key)))
 }
 
-// add archives the files of a path, of which at most one is expected. It returns false if another path
-// has the same key.
-func (a *archive) add(path string, known []knownFile) bool {
+// add stores the files of a path, of which at most one is expected. It returns false if another
+// path has the same key.
+func (a *keyedFiles) add(path string, known []knownFile) bool {
 	key := pathKey(path)
 	if a.store.Get(a.storeKey(key)) != nil {
 		return false
@@ -154,7 +155,7 @@ func (a *archive) add(path string, known []knownFile) bool {
 }
 
 // remove takes out the files that get has returned for a key, and gives them their mark.
-func (a *archive) remove(key uint64, known []knownFile) {
+func (a *keyedFiles) remove(key uint64, known []knownFile) {
 	a.delete(key)
 	a.countMissing(key, known, -1)
 	look := a.present.remove(key)
@@ -165,29 +166,29 @@ func (a *archive) remove(key uint64, known []knownFile) {
 	}
 }
 
-func (a *archive) put(key uint64, path string, known []knownFile) {
+func (a *keyedFiles) put(key uint64, path string, known []knownFile) {
 	a.buf = appendEntry(a.buf[:0], a.owner, path, known)
 	a.store.Put(a.storeKey(key), a.buf)
 	a.total.add(key, a.buf)
 }
 
-func (a *archive) delete(key uint64) {
+func (a *keyedFiles) delete(key uint64) {
 	a.total.remove(key, a.store.Get(a.storeKey(key)))
 	a.store.Delete(a.storeKey(key))
 }
 
 // clear deletes all entries, for a source that no longer watches.
-func (a *archive) clear() {
+func (a *keyedFiles) clear() {
 	var keys []uint64
 	a.each(func(key uint64, _ []byte, _ string, _ []knownFile) { keys = append(keys, key) })
 	for _, key := range keys {
 		a.store.Delete(a.storeKey(key))
 	}
-	*a = archive{}
+	*a = keyedFiles{}
 }
 
 // countMissing updates the index of missing files. change is 1 for a new entry, and -1 for a removed one.
-func (a *archive) countMissing(key uint64, known []knownFile, change int) {
+func (a *keyedFiles) countMissing(key uint64, known []knownFile, change int) {
 	for i := range known {
 		k := &known[i]
 		if k.gone == 0 || k.aside || k.inherited && !k.missingObject() {
@@ -210,7 +211,7 @@ func (a *archive) countMissing(key uint64, known []knownFile, change int) {
 }
 
 func (g *missingFiles) addKey(key uint64) {
-	if len(g.keys) == cap(g.keys) && len(g.keys) > 2*g.files { // entries were archived again and again
+	if len(g.keys) == cap(g.keys) && len(g.keys) > 2*g.files { // entries were spilled again and again
 		slices.Sort(g.keys)
 		g.keys = slices.Compact(g.keys)
 		g.keys = slices.Grow(g.keys, len(g.keys))
@@ -219,8 +220,8 @@ func (g *missingFiles) addKey(key uint64) {
 }
 
 // missingSince removes from the index, and returns, the keys of the files that went missing at the wanted
-// times. The caller must take their entries out of the archive.
-func (a *archive) missingSince(wanted func(gone int64) bool) (keys []uint64) {
+// times. The caller must take their entries out of the keyed state.
+func (a *keyedFiles) missingSince(wanted func(gone int64) bool) (keys []uint64) {
 	for gone, group := range a.missing {
 		if wanted(gone) {
 			keys = append(keys, group.keys...)
@@ -231,8 +232,8 @@ func (a *archive) missingSince(wanted func(gone int64) bool) (keys []uint64) {
 	return keys
 }
 
-// addForgotten archives the rest of memory.forgotten.
-func (a *archive) addForgotten(all []pathFile) {
+// addForgotten stores the files of memory.forgotten that are not spilled yet.
+func (a *keyedFiles) addForgotten(all []pathFile) {
 	for _, f := range all[a.forgotten:] {
 		a.put(forgottenKeys+a.dropped+uint64(a.forgotten), f.path, []knownFile{f.knownFile})
 		a.forgotten++
@@ -240,7 +241,7 @@ func (a *archive) addForgotten(all []pathFile) {
 }
 
 // dropForgotten is called when the first n files of memory.forgotten are dropped.
-func (a *archive) dropForgotten(n int) {
+func (a *keyedFiles) dropForgotten(n int) {
 	for range min(n, a.forgotten) {
 		a.delete(forgottenKeys + a.dropped)
 		a.dropped++
