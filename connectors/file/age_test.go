@@ -109,10 +109,10 @@ func TestManyKnownFiles(t *testing.T) {
 		take := beginListing(s.memory, numberedFiles(from, to))
 		began := time.Now()
 		var found []foundFile
-		s.pacer.start(func() { found = take(now) })
-		for s.pacer.running() {
+		s.stepper.start(func() { found = take(now) })
+		for s.stepper.running() {
 			turn := time.Now()
-			s.pacer.step()
+			s.stepper.step()
 			s.backend.Advance(0)
 			longest = max(longest, time.Since(turn))
 		}

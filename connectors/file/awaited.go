@@ -22,8 +22,9 @@ import (
 // awaitEvery is the interval at which a source without Watch looks for awaited files.
 const awaitEvery = time.Second
 
-// holdAwaited moves the ranges of awaited files out of left. On a copy, those are all.
-func (e *enumerator) holdAwaited(named *selection, paths map[string]bool) {
+// deferAwaited moves the ranges of awaited files out of left, so that no reader gets them yet. On a
+// copy, all unfinished files are awaited.
+func (e *enumerator) deferAwaited(named *selection, paths map[string]bool) {
 	e.left = slices.DeleteFunc(e.left, func(r fileRange) bool {
 		if !e.c.OnCopy && !paths[r.path] {
 			return false
@@ -104,8 +105,10 @@ func isUnread(ranges []fileRange) bool {
 	return left == ranges[0].size
 }
 
-// release continues the ranges of an awaited file in f. same means that f is not known to differ from
-// the original. If it does, the readers take it for a correction.
+// release makes the ranges of an awaited file assignable, because a listing has found its copy f.
+// The caller sets same unless it knows that the content of f differs from the original's. Ranges of
+// the same size then take over the modification time of f, since copying changes that time.
+// Otherwise they keep the original's time, so the readers treat f as a corrected file.
 func (e *enumerator) release(f foundFile, same bool) error {
 	ranges := e.awaited[f.path]
 	if isUnread(ranges) && f.size != ranges[0].size {

@@ -123,8 +123,8 @@ func (s *shape) noColumn(why string) error {
 	return fmt.Errorf("%s %s: change the type, or leave the field out with the tag `parquet:\"-\"`", cmp.Or(s.path, "it"), why)
 }
 
-// holderOf returns a struct whose only field has type t and a tag with these options.
-func holderOf(t reflect.Type, options ...string) reflect.Type {
+// structWithField returns a struct whose only field has type t and a tag with these options.
+func structWithField(t reflect.Type, options ...string) reflect.Type {
 	return reflect.StructOf([]reflect.StructField{{Name: "V", Type: t, Tag: parquetTag(strings.Join(append([]string{"V"}, options...), ","))}})
 }
 
@@ -140,7 +140,7 @@ func (b *shaper) leaf(s *shape, t reflect.Type, options []string) (err error) {
 		}
 	}()
 	nodeWith := func(options []string) parquet.Node {
-		return parquet.SchemaOf(reflect.New(holderOf(t, options...)).Interface()).Fields()[0]
+		return parquet.SchemaOf(reflect.New(structWithField(t, options...)).Interface()).Fields()[0]
 	}
 	s.node = nodeWith(options)
 	if l, ok := logical(s.node.Type()).(*format.TimestampType); ok && b.micros && s.typ == timeType && timeUnit(l.Unit) == time.Nanosecond {

@@ -22,8 +22,8 @@ const (
 	// smallBatches is how many smaller batches there may be, one for each checkpoint, before they
 	// are replaced by a single one with the same results.
 	smallBatches = 32
-	// heldFiles limits how much a subtask holds back, in files of RollSize.
-	heldFiles = 4
+	// maxBufferedFiles limits how much a subtask holds back, in files of RollSize.
+	maxBufferedFiles = 4
 )
 
 // batch is a task-owned file with results that a subtask holds back, as sections. It is an element
@@ -39,24 +39,26 @@ type batch struct {
 
 // compactor holds back results that would make small files, until they fill larger ones.
 //
-//	output → (flush) → tail → (send) → held → (start) → merge → (Prepare) → pending
+//	output → (flush) → tail → (send) → buffered → (start) → merge → (Prepare) → pending
 type compactor struct {
 	w     *files
 	roll  int64 // size of the published files, in bytes
 	every time.Duration
-	holds bool // results are held back; if false, there may be results that an earlier program has held back
-	owned *operator.Owned
-	state *operator.OperatorList[batch]
+	// buffering is set if new results wait for a merge. Otherwise the compactor only publishes the
+	// batches that an earlier program has buffered.
+	buffering bool
+	owned     *operator.Owned
+	state     *operator.OperatorList[batch]
 
-	tail  []byte // sections that are not in a full batch yet
-	begun int64  // time of the first section in tail, in ms since 1970
-	sent  int    // bytes of tail that are in small batches
-	small int    // number of small batches: the last ones of held, and next
-	next  batch  // the batch that going uploads
-	going *operator.Upload
-	held  []batch // durable batches that are not in a merge, the oldest first
-	older int     // the first ones of held were restored; this is their number
-	// foreign is set if held has batches of the snapshot that the job was started from.
+	tail     []byte // sections that are not in a full batch yet
+	begun    int64  // time of the first section in tail, in ms since 1970
+	sent     int    // bytes of tail that are in small batches
+	small    int    // number of small batches: the last ones of buffered, and next
+	next     batch  // the batch that going uploads
+	going    *operator.Upload
+	buffered []batch // durable batches that are not in a merge, the oldest first
+	older    int     // the first ones of buffered were restored; this is their number
+	// foreign is set if buffered has batches of the snapshot that the job was started from.
 	foreign bool
 
 	merge   *merge      // the running merge, or nil
@@ -84,16 +86,16 @@ func (c *compactor) open() {
 		if int(b.Subtask)%rt.Parallelism == rt.Subtask {
 			b.Subtask = int32(rt.Subtask)
 			c.owned.Keep(b.File)
-			c.held, c.foreign = append(c.held, b), c.foreign || c.owned.Foreign(b.File)
+			c.buffered, c.foreign = append(c.buffered, b), c.foreign || c.owned.Foreign(b.File)
 		}
 	}
-	slices.SortStableFunc(c.held, func(a, b batch) int { return cmp.Compare(a.Begun, b.Begun) }) // they may come from several subtasks
-	c.older = len(c.held)
+	slices.SortStableFunc(c.buffered, func(a, b batch) int { return cmp.Compare(a.Begun, b.Begun) }) // they may come from several subtasks
+	c.older = len(c.buffered)
 	if c.foreign && len(rt.Predecessors) == 0 { // a recovery has its own warning about repeats
 		rt.Warn(c.w.setup.UID(), "results were waiting in the snapshot that the job was started from; this job publishes them in its folder "+c.w.config.dir+
 			". If the snapshot's job has published them there since, they are there twice")
 	}
-	if c.holds = c.every > 0 && (isRemote(c.w.config.dir) || c.w.ending != nil); c.holds {
+	if c.buffering = c.every > 0 && (isRemote(c.w.config.dir) || c.w.ending != nil); c.buffering {
 		c.w.config.interval, c.w.config.roll = 0, batchSize
 	}
 }
@@ -116,8 +118,8 @@ func (c *compactor) lacks() (string, error) {
 	return fmt.Sprintf("up to %d bytes of results that were waiting beside the snapshot and are no longer there", size), nil
 }
 
-// holds reports whether results are held back.
-func (w *files) holds() bool { return w.compact != nil && w.compact.holds }
+// buffers reports whether results wait for a merge before they are published.
+func (w *files) buffers() bool { return w.compact != nil && w.compact.buffering }
 
 // add holds back text that would otherwise have been written to a file of folder.
 func (c *compactor) add(folder string, text []byte) error {
@@ -138,9 +140,9 @@ func (c *compactor) send() error {
 		return err
 	}
 	if c.small == smallBatches || c.small > 1 && len(c.tail) >= batchSize {
-		n := len(c.held) - c.small
-		c.drop(c.held[n:])
-		c.held, c.small, c.sent = c.held[:n], 0, 0
+		n := len(c.buffered) - c.small
+		c.drop(c.buffered[n:])
+		c.buffered, c.small, c.sent = c.buffered[:n], 0, 0
 	}
 	text := c.tail[c.sent:]
 	c.next = batch{Size: int64(len(text)), Begun: c.begun, Subtask: int32(c.w.setup.Subtask())}
@@ -166,7 +168,7 @@ func (c *compactor) settle() (err error) {
 	if err != nil {
 		return fmt.Errorf("store waiting results: %w", err)
 	}
-	c.held = append(c.held, c.next)
+	c.buffered = append(c.buffered, c.next)
 	return nil
 }
 
@@ -177,7 +179,7 @@ func (c *compactor) drop(all []batch) {
 	}
 }
 
-// prepare makes the held results durable. It adds the files of a finished merge to the sink's
+// prepare makes the buffered results durable. It adds the files of a finished merge to the sink's
 // state, and starts a merge if one is due. It waits for a running merge only if that is urgent.
 func (c *compactor) prepare(id stream.CheckpointID) error {
 	if err := errors.Join(c.send(), c.settle()); err != nil {
@@ -198,9 +200,9 @@ func (c *compactor) prepare(id stream.CheckpointID) error {
 		c.start()
 	}
 	if c.merge == nil {
-		c.state.Set(slices.Clone(c.held))
+		c.state.Set(slices.Clone(c.buffered))
 	} else {
-		c.state.Set(slices.Concat(c.merge.batches, c.held))
+		c.state.Set(slices.Concat(c.merge.batches, c.buffered))
 	}
 	for _, name := range c.dropped {
 		c.spent = append(c.spent, spentFile{name, id})
@@ -210,22 +212,22 @@ func (c *compactor) prepare(id stream.CheckpointID) error {
 }
 
 // urgent reports whether the checkpoint that is being prepared must contain files instead of batches.
-func (c *compactor) urgent() bool { return !c.holds || c.foreign || c.w.finishes() || c.full() }
+func (c *compactor) urgent() bool { return !c.buffering || c.foreign || c.w.finishes() || c.full() }
 
-// full reports whether the held results must be written regardless of their age.
+// full reports whether the buffered results must be written regardless of their age.
 func (c *compactor) full() bool {
 	var size int64
-	for _, b := range c.held {
+	for _, b := range c.buffered {
 		size += b.Size
 	}
-	return size >= heldFiles*c.roll
+	return size >= maxBufferedFiles*c.roll
 }
 
 func (c *compactor) due() bool {
-	if len(c.held) == 0 {
+	if len(c.buffered) == 0 {
 		return false
 	}
-	age := c.w.setup.Runtime().Now().Sub(time.UnixMilli(c.held[0].Begun))
+	age := c.w.setup.Runtime().Now().Sub(time.UnixMilli(c.buffered[0].Begun))
 	return age >= c.every || c.urgent()
 }
 
@@ -241,7 +243,7 @@ type merge struct {
 	err     error // valid after over is closed
 }
 
-// start begins a merge of all held results.
+// start begins a merge of all buffered results.
 func (c *compactor) start() {
 	last := &output{}
 	to := &files{
@@ -252,12 +254,12 @@ func (c *compactor) start() {
 	to.config.interval, to.config.roll = 0, c.roll
 	write := c.w.replay(to)
 	ctx, stop := context.WithCancel(c.w.setup.Runtime().Context)
-	m := &merge{to: to, batches: c.held, older: c.older, parquet: c.w.parquet, stop: stop, over: make(chan struct{})}
+	m := &merge{to: to, batches: c.buffered, older: c.older, parquet: c.w.parquet, stop: stop, over: make(chan struct{})}
 	var reads []func() ([]byte, error)
 	for _, b := range m.batches {
 		reads = append(reads, c.owned.Getter(b.File))
 	}
-	c.merge, c.held, c.older = m, nil, 0
+	c.merge, c.buffered, c.older = m, nil, 0
 	c.cut()
 	go func() {
 		defer close(m.over)
@@ -339,7 +341,7 @@ func (c *compactor) take() error {
 // commit removes files that no restore needs after checkpoint id has completed and its files are
 // published.
 func (c *compactor) commit(id stream.CheckpointID) error {
-	if c.holds && !c.swept && c.w.setup.Subtask() == 0 {
+	if c.buffering && !c.swept && c.w.setup.Subtask() == 0 {
 		if err := c.owned.Sweep(); err != nil {
 			return err
 		}

@@ -259,10 +259,10 @@ func TestMuchIsHeld(t *testing.T) {
 		a.prepare(id + 1)
 		a.commit(id + 1)
 		var size int64
-		for _, b := range a.writers[0].compact.held {
+		for _, b := range a.writers[0].compact.buffered {
 			size += b.Size
 		}
-		if size >= heldFiles*3<<20 {
+		if size >= maxBufferedFiles*3<<20 {
 			t.Errorf("%d bytes wait after checkpoint %d", size, id+1)
 		}
 	}

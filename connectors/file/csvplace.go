@@ -40,11 +40,11 @@ func withoutLineEnd(row []byte) []byte {
 	return bytes.TrimSuffix(bytes.TrimSuffix(row, []byte{'\n'}), []byte{'\r'})
 }
 
-// strayQuote explains why a row is not offered for a skip.
-const strayQuote = "a stray quote may have joined several rows"
+// unmatchedQuote explains why a row is not offered for a skip.
+const unmatchedQuote = "a stray quote may have joined several rows"
 
-// lineBreaks counts the line ends within the text of a row. A stray quote joins all rows up to the
-// next quote, so a row with line ends that can't be decoded is never offered for a skip.
+// lineBreaks counts the line ends within the text of a row. An unmatched quote joins all rows up to
+// the next quote, so a row with line ends that can't be decoded is never offered for a skip.
 func lineBreaks(raw []byte) int {
 	return bytes.Count(raw, []byte("\n")) + bytes.Count(raw, []byte("\r")) - bytes.Count(raw, []byte("\r\n"))
 }
@@ -109,7 +109,7 @@ func (c *csvRows[T]) rowError(at int64, err error) error {
 		if where = fmt.Sprintf("%d lines", n+1); line > 0 {
 			where = fmt.Sprintf("lines %d to %d", line, line+n)
 		}
-		return operator.Fatal(fmt.Errorf("the row at byte %d, %s: %.200v; %s", at, where, cause, strayQuote))
+		return operator.Fatal(fmt.Errorf("the row at byte %d, %s: %.200v; %s", at, where, cause, unmatchedQuote))
 	}
 	return &operator.DecodeError{Position: position, Raw: bytes.Clone(raw), Err: err}
 }

@@ -62,13 +62,13 @@ package file
 // only changes, and the runtime merges, verifies, copies and deletes their files. A listing drops
 // the spilled files that have not changed while it runs (presence.go). The others are moved into a
 // working set (workingset.go), to which the rules of memory.go apply. A listing is taken in steps,
-// between which barriers pass. Without event time, new files are admitted only as the readers need
+// between which barriers pass. Without event time, new files are enqueued only as the readers need
 // them (steps.go).
 //
 // A renamed file becomes known under its new path (renamed.go), where readers find it if it is
 // unfinished (locate.go). Likely copies are read (duplicates.go), and changes to known files are not
-// (modified.go). Both get warnings at a limited rate (digest.go), and so do logs that were compressed
-// before a listing had them (rotated.go).
+// (modified.go). Both get warnings at a limited rate (aggregator.go), and so do logs that were
+// compressed before a listing had them (rotated.go).
 //
 // On a copy of the input (operator.Runtime.OnCopy) the enumerator gives all paths their new roots
 // (roots.go), and holds the ranges of each unfinished file until its copy is complete (awaited.go).

@@ -28,7 +28,7 @@ type enumerator struct {
 	ahead    lookahead   // see csvsplit.go
 
 	// See steps.go.
-	unknown    []*watchedFile // new files of the last listing that are not admitted yet
+	unknown    []*watchedFile // new files of the last listing that are not enqueued yet
 	compareErr error
 
 	// See divided.go.
@@ -36,10 +36,10 @@ type enumerator struct {
 	measuring   chan struct{} // has an element for each goroutine that measures
 	allAssigned bool          // assigned is complete, so all ranges that no one has are finished
 
-	leftovers leftoverLog // used by the goroutine that lists
-	unread    digest      // of files that were modified; see modified.go
-	repeats   digest      // of likely copies; see duplicates.go
-	missed    digest      // of logs that no listing has had; see rotated.go
+	leftovers leftoverLog       // used by the goroutine that lists
+	unread    warningAggregator // of files that were modified; see modified.go
+	repeats   warningAggregator // of likely copies; see duplicates.go
+	missed    warningAggregator // of logs that no listing has had; see rotated.go
 
 	// See upgrade.go.
 	suspended []fileRange
@@ -91,7 +91,7 @@ func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator 
 		known:   memory{files: map[string][]knownFile{}, recent: recentFiles{headerLines: config.headerLines()}},
 		divided: map[string]*dividedFile{}, measuring: make(chan struct{}, maxProbes),
 		sampling: make(chan struct{}, maxProbes), awaited: map[string][]fileRange{}, warned: map[string]bool{},
-		unread: digest{format: unreadWarning}, repeats: digest{format: repeatsWarning}, missed: digest{format: missedWarning},
+		unread: warningAggregator{format: unreadWarning}, repeats: warningAggregator{format: repeatsWarning}, missed: warningAggregator{format: missedWarning},
 	}
 }
 
@@ -172,7 +172,7 @@ func (e *enumerator) restore(awaited map[string]bool) error {
 	e.known.respell(named)
 	e.inherited = e.known.indexInherited(time.Now())
 	e.left, e.suspended = suspend(e.c, named, e.left, nil)
-	e.holdAwaited(named, awaited)
+	e.deferAwaited(named, awaited)
 	e.known.pin(e.awaited)
 	renamed := e.renamedFiles()
 	e.noteCorrected(named, renamed)
@@ -410,8 +410,8 @@ func (e *enumerator) Close() error {
 	if e.cancel != nil {
 		e.cancel()
 	}
-	e.known.pacer.abandon()
+	e.known.stepper.abandon()
 	e.done.Wait()
-	e.flushDigests(true)
+	e.flushWarnings(true)
 	return nil
 }

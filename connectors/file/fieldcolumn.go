@@ -242,8 +242,8 @@ func (a *assembly) mapping(s *shape, entries *parquet.Column, path string) (asse
 
 // variant returns the assembler for a VARIANT that is not shredded.
 func (a *assembly) variant(s *shape, c *parquet.Column) assembler {
-	holder := holderOf(s.typ, "variant")
-	schema := parquet.SchemaOf(reflect.New(holder).Interface())
+	outer := structWithField(s.typ, "variant")
+	schema := parquet.SchemaOf(reflect.New(outer).Interface())
 	columns := []*parquetcheck.Cursor{a.cursorOf(c.Column("metadata")), a.cursorOf(c.Column("value"))}
 	return func(p unsafe.Pointer) error {
 		var row parquet.Row
@@ -255,7 +255,7 @@ func (a *assembly) variant(s *shape, c *parquet.Column) assembler {
 			leaf, _ := schema.Lookup(schema.Columns()[i]...)
 			row = append(row, v.Clone().Level(0, leaf.MaxDefinitionLevel, i))
 		}
-		return schema.Reconstruct(reflect.NewAt(holder, p).Interface(), row)
+		return schema.Reconstruct(reflect.NewAt(outer, p).Interface(), row)
 	}
 }
 

@@ -167,7 +167,7 @@ const sampleCost = 16
 
 // sampleNow reads a sample that the comparison of a listing can't continue without.
 func (e *enumerator) sampleNow(f *watchedFile, others []fingerprint) (*sample, error) {
-	e.known.pacer.budget -= sampleCost
+	e.known.stepper.budget -= sampleCost
 	s := newSample(f.foundFile, others)
 	return s, s.read(e.ctx)
 }

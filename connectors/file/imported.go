@@ -73,7 +73,7 @@ func (e *enumerator) skipFiltered(files []foundFile, roots map[string]string) []
 			return files
 		}
 	}
-	skipped := digest{format: "the imported source has skipped names that begin with _ or a dot, so these files are not read, although " +
+	skipped := warningAggregator{format: "the imported source has skipped names that begin with _ or a dot, so these files are not read, although " +
 		"later ones will be: %s; to read one, rename it"}
 	defer skipped.flush(e.c.Runtime, e.c.UID, true)
 	return slices.DeleteFunc(files, func(f foundFile) bool {

@@ -81,7 +81,7 @@ func (e *enumerator) checkForgotten(listed []watchedFile) error {
 	const maxDeletionLag = 24 * time.Hour
 	m := &e.known
 	var unknown, deleted string
-	for i := range m.pacer.upTo(len(listed)) {
+	for i := range m.stepper.upTo(len(listed)) {
 		f := &listed[i]
 		switch known := m.get(f.path); {
 		case len(known) == 0 && f.size > 0:

@@ -96,8 +96,8 @@ func beginListing(m *memory, files func(func(watchedFile) bool)) func(at time.Ti
 		unknown := m.compare(changes, at, ignoreChange)
 		var found []foundFile
 		finishSamples(m)
-		for i := range m.pacer.upTo(len(unknown)) {
-			found = append(found, m.admit(unknown[i:i+1])...)
+		for i := range m.stepper.upTo(len(unknown)) {
+			found = append(found, m.remember(unknown[i:i+1])...)
 			finishSamples(m)
 		}
 		return found
@@ -193,9 +193,9 @@ func compareWithOracle(t *testing.T, seed uint64) {
 		}
 		for _, take := range takes {
 			var got []foundFile
-			m.pacer.start(func() { got = take(now) })
-			for m.pacer.running() {
-				m.pacer.step()
+			m.stepper.start(func() { got = take(now) })
+			for m.stepper.running() {
+				m.stepper.step()
 				if rnd.IntN(4) == 0 {
 					snapshotMemory(t, m)
 				}

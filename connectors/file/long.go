@@ -15,8 +15,8 @@ import (
 )
 
 // A reader buffers a line or row up to longRow. Before it buffers more, a scout reads ahead to the
-// end of the row and keeps nothing. So a row that is too long, or that a stray quote never lets end,
-// is refused in constant memory.
+// end of the row and keeps nothing. So a row that is too long, or that an unmatched quote never
+// lets end, is refused in constant memory.
 
 const (
 	// longRow is so long that ordinary files are read only once, and so short that the ten bytes which
@@ -149,13 +149,13 @@ func (s *scout) row(at int64, c *charset, comma rune) error {
 	case err != nil:
 		return err
 	case m.state == misquoted:
-		return fmt.Errorf("%d bytes later, a quote is in the middle of a value; %s", m.bytes, strayQuote)
+		return fmt.Errorf("%d bytes later, a quote is in the middle of a value; %s", m.bytes, unmatchedQuote)
 	case m.bytes > limit && m.state == inQuotes && m.lines:
 		return fmt.Errorf("a quote is still open many lines later, so it may be a stray quote; %w", tooLong(limit))
 	case m.bytes > limit:
 		return tooLong(limit)
 	case m.state == inQuotes:
-		return fmt.Errorf("a quote is not closed before the end of the file; %s", strayQuote)
+		return fmt.Errorf("a quote is not closed before the end of the file; %s", unmatchedQuote)
 	}
 	return nil
 }

@@ -158,7 +158,7 @@ type memory struct {
 	pinned map[string][]fileRange // its paths stay in files
 	stayed int                    // size of files after the last spill
 
-	pacer pacer
+	stepper stepper
 
 	looks   uint64 // number of calls of compare
 	listing uint64 // number of the listing that compare has seen last; see presence
@@ -177,8 +177,8 @@ type memory struct {
 }
 
 // compare updates the known files by a listing, and returns the new ones, which stay unknown until
-// admit gets them. It calls modified for each file that has changed since the last listing, and takes
-// the file for a new one if that returns true.
+// remember gets them. It calls modified for each file that has changed since the last listing, and
+// takes the file for a new one if that returns true.
 func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*knownFile, *watchedFile) bool) (unknown []*watchedFile) {
 	m.looks++
 	m.departed = map[logSeries]int64{}
@@ -196,12 +196,12 @@ func (m *memory) compare(listed []watchedFile, at time.Time, modified func(*know
 	for _, f := range slices.Concat(pairs...) {
 		deferred[f] = true
 	}
-	for i := range m.pacer.upTo(len(listed)) {
+	for i := range m.stepper.upTo(len(listed)) {
 		if !deferred[&listed[i]] {
 			update(&listed[i])
 		}
 	}
-	for i := range m.pacer.upTo(len(pairs)) {
+	for i := range m.stepper.upTo(len(pairs)) {
 		for _, f := range pairs[i] {
 			update(f)
 		}
@@ -242,8 +242,8 @@ func (m *memory) update(f *watchedFile, now int64, modified func(*knownFile, *wa
 // lacks reports whether the last listing should have had k, and has not.
 func (m *memory) lacks(k *knownFile) bool { return k.expected() && k.look < m.listing }
 
-// admit makes new files of the last listing known. The next snapshot must have their ranges.
-func (m *memory) admit(files []*watchedFile) (found []foundFile) {
+// remember makes new files of the last listing known. The next snapshot must have their ranges.
+func (m *memory) remember(files []*watchedFile) (found []foundFile) {
 	for _, f := range files {
 		m.trim()
 		if compressionOf(f.path) != Plain {
@@ -364,7 +364,7 @@ func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
 		same []*watchedFile
 	}
 	groups := map[int64]*group{} // by knownFile.gone
-	for i := range m.pacer.upTo(len(listed)) {
+	for i := range m.stepper.upTo(len(listed)) {
 		f := &listed[i]
 		if f.mtime != 0 && m.keyed.objects == 0 && m.files[f.path] == nil {
 			continue // this saves a read of the keyed state
@@ -406,7 +406,7 @@ func (m *memory) doubt(listed []watchedFile) (pairs [][]*watchedFile) {
 			pairs = append(pairs, g.same[:min(2, len(g.same))])
 			continue
 		}
-		for i := range m.pacer.upTo(len(g.same)) { // these go first, because only the others show that they are new
+		for i := range m.stepper.upTo(len(g.same)) { // these go first, because only the others show that they are new
 			m.trim()
 			m.edit(g.same[i].path)
 			drop(g.same[i].path)

@@ -13,9 +13,9 @@ import (
 
 func newMemory() *memory { return &memory{files: map[string][]knownFile{}} }
 
-// take compares a listing, and admits all its new files.
+// take compares a listing, and remembers all its new files.
 func (m *memory) take(listed []watchedFile, at time.Time, modified func(*knownFile, *watchedFile) bool) []foundFile {
-	return m.admit(m.compare(listed, at, modified))
+	return m.remember(m.compare(listed, at, modified))
 }
 
 func ignoreChange(*knownFile, *watchedFile) bool { return false }

@@ -137,7 +137,7 @@ func (w *files) flush(o *output) (err error) {
 	if len(o.buf) == 0 {
 		return nil
 	}
-	if w.holds() {
+	if w.buffers() {
 		o.size = 0
 		err = w.compact.add(o.folder, o.buf)
 	} else {

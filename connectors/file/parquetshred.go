@@ -213,8 +213,8 @@ func mapShredder(t reflect.Type, key, value shredder, first, end int, at levels)
 
 // variant returns the shredder for a VARIANT.
 func (g *shredding) variant(s *shape, at levels) shredder {
-	holder := holderOf(s.typ, strings.Split(s.tag, ",")[1:]...)
-	schema, first := parquet.SchemaOf(reflect.New(holder).Interface()), g.next
+	outer := structWithField(s.typ, strings.Split(s.tag, ",")[1:]...)
+	schema, first := parquet.SchemaOf(reflect.New(outer).Interface()), g.next
 	g.next += len(schema.Columns())
 	return func(to *shredded, p unsafe.Pointer, rep int) (err error) {
 		defer func() {
@@ -222,7 +222,7 @@ func (g *shredding) variant(s *shape, at levels) shredder {
 				err = fmt.Errorf("%s can't be written as a VARIANT: %v", s.path, userdata.Of(reason))
 			}
 		}()
-		for _, v := range schema.Deconstruct(nil, reflect.NewAt(holder, p).Interface()) {
+		for _, v := range schema.Deconstruct(nil, reflect.NewAt(outer, p).Interface()) {
 			i := first + v.Column()
 			to.columns[i] = append(to.columns[i], v.Level(rep, at.def+v.DefinitionLevel(), i))
 			to.bytes += len(v.ByteArray())

@@ -240,7 +240,7 @@ func (w *tables) encode(t *table) error {
 // limit is called after rows were added to t. It ends the files and row groups that are large enough.
 func (w *tables) limit(t *table) error {
 	roll := w.config.roll
-	if w.holds() {
+	if w.buffers() {
 		roll = min(roll, w.compact.roll) // sections are not divided when they are written to files
 	}
 	full, err := t.reached(max(roll, minGroupBytes))
@@ -259,7 +259,7 @@ func (w *tables) limit(t *table) error {
 				largest = other
 			}
 		}
-		if w.holds() {
+		if w.buffers() {
 			err = w.finish(largest.o)
 		} else {
 			err = w.endGroup(largest)
@@ -294,7 +294,7 @@ func (w *tables) endGroup(t *table) error {
 		return w.finish(t.o)
 	}
 	err := t.w.Flush()
-	if t.rows = 0; err == nil && !w.holds() {
+	if t.rows = 0; err == nil && !w.buffers() {
 		err = w.flush(t.o)
 		t.gone, t.o.buf = t.w.Size(), nil // the next group may be far away
 	}
@@ -397,7 +397,7 @@ type tail struct {
 // Write implements io.Writer.
 func (t tail) Write(b []byte) (int, error) {
 	t.o.buf = append(t.o.buf, b...)
-	if t.w.holds() || len(t.o.buf) < bufferSize { // a section must be a whole Parquet file
+	if t.w.buffers() || len(t.o.buf) < bufferSize { // a section must be a whole Parquet file
 		return len(b), nil
 	}
 	return len(b), t.w.flush(t.o)

@@ -48,7 +48,7 @@ func (e *enumerator) recognize(listed []watchedFile, at time.Time) (decided []wa
 	e.undecided = 0
 	comparisons := map[foundFile]*sample{}
 	var started []*sample
-	for i := range e.known.pacer.upTo(len(listed)) {
+	for i := range e.known.stepper.upTo(len(listed)) {
 		f := &listed[i]
 		e.known.trim()
 		originals := e.possibleOriginals(f, at)

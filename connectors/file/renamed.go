@@ -19,7 +19,7 @@ func (e *enumerator) noteRenames(listed []watchedFile) []watchedFile {
 	arrived := map[origin][]*watchedFile{}
 	stamps := map[uint64]bool{}
 	var paths []string // that may have an earlier name of such a file
-	for i := range m.pacer.upTo(len(listed)) {
+	for i := range m.stepper.upTo(len(listed)) {
 		f := &listed[i]
 		if f.size == 0 || f.origin == (origin{}) {
 			continue
@@ -75,12 +75,12 @@ func (m *memory) inspect(paths []string, stamps map[uint64]bool, f func(path str
 		listing = math.MaxUint64
 	}
 	keys := m.keyed.present.unmarkedOr(listing, stamps)
-	for i := range m.pacer.upTo(len(keys)) {
+	for i := range m.stepper.upTo(len(keys)) {
 		if path, known := m.keyed.get(keys[i]); path != "" {
 			f(path, known)
 		}
 	}
-	for i := range m.pacer.upTo(len(paths)) {
+	for i := range m.stepper.upTo(len(paths)) {
 		f(paths[i], slices.Clone(m.get(paths[i])))
 	}
 }

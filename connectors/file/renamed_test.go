@@ -458,9 +458,10 @@ func TestGrowthIsNoFlood(t *testing.T) {
 	}
 }
 
-// TestDigestIsLimited: a new file each second for two hours, and one that grows all the time.
-func TestDigestIsLimited(t *testing.T) {
-	var arriving, growing digest
+// TestAggregatedWarningsAreLimited: a new file each second for two hours, and one that grows all
+// the time.
+func TestAggregatedWarningsAreLimited(t *testing.T) {
+	var arriving, growing warningAggregator
 	var warnings, named, reminders int
 	now := time.Unix(1e9, 0)
 	const n = 7200

@@ -49,7 +49,7 @@ func (e *enumerator) warnOfMissedLogs(found []*watchedFile) {
 	}
 	newest := map[logSeries]int64{}
 	folders := map[string]bool{}
-	for i := range m.pacer.upTo(len(found)) {
+	for i := range m.stepper.upTo(len(found)) {
 		f := found[i]
 		if s := seriesOf(f.path); m.departed[s] != 0 && compressionOf(f.path) == Plain {
 			newest[s] = max(newest[s], f.mtime)
@@ -61,7 +61,7 @@ func (e *enumerator) warnOfMissedLogs(found []*watchedFile) {
 		return
 	}
 	named := newSelection(e.config.patterns)
-	for i := range m.pacer.upTo(len(paths)) {
+	for i := range m.stepper.upTo(len(paths)) {
 		path := paths[i]
 		s := seriesOf(path)
 		if newest[s] == 0 || named.selects(path) {

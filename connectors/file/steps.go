@@ -9,32 +9,32 @@ import (
 )
 
 // A listing may have millions of changes. The enumerator takes it in steps, between which the runtime
-// passes barriers and evicts state. It first compares the listing with the known files, and then admits
-// the new ones: each becomes known in the step that adds its ranges. Snapshots have nothing of the rest
-// of a listing, because the first listing after a restore shows that again.
+// passes barriers and evicts state. It first compares the listing with the known files, and then
+// enqueues the new ones: each becomes known in the step that adds its ranges. Snapshots have
+// nothing of the rest of a listing, because the first listing after a restore shows that again.
 
 // Tests change these limits.
 var (
 	// stepFiles is the number of files in one step, some 50 ms of work if the keyed state is on
 	// disk.
 	stepFiles = 1024
-	// maxUnread is the number of unassigned ranges from which a source without event time admits no
-	// files. They take some 4 MB of a checkpoint.
+	// maxUnread is the number of unassigned ranges from which a source without event time enqueues
+	// no files. They take some 4 MB of a checkpoint.
 	maxUnread = 1 << 16
 )
 
-// pacer runs a function in steps, as a coroutine of the subtask's goroutine.
-type pacer struct {
+// stepper runs a function in steps, as a coroutine of the subtask's goroutine.
+type stepper struct {
 	next   func() (struct{}, bool) // nil unless a function is running
 	stop   func()
 	yield  func(struct{}) bool
 	budget int // number of iterations that are left in this step
 }
 
-func (p *pacer) running() bool { return p.next != nil }
+func (p *stepper) running() bool { return p.next != nil }
 
 // start makes f the function that step runs.
-func (p *pacer) start(f func()) {
+func (p *stepper) start(f func()) {
 	p.next, p.stop = iter.Pull(func(yield func(struct{}) bool) {
 		p.yield = yield
 		f()
@@ -42,15 +42,15 @@ func (p *pacer) start(f func()) {
 }
 
 // step continues the function for stepFiles iterations of upTo, or to its end.
-func (p *pacer) step() {
+func (p *stepper) step() {
 	p.budget = stepFiles
 	if _, more := p.next(); !more {
-		*p = pacer{}
+		*p = stepper{}
 	}
 }
 
 // abandon lets the function skip the rest of its loops. No snapshot may follow.
-func (p *pacer) abandon() {
+func (p *stepper) abandon() {
 	if p.running() {
 		p.stop()
 	}
@@ -58,7 +58,7 @@ func (p *pacer) abandon() {
 
 // upTo returns the numbers below n. A step may end before each, and a snapshot may then spill the
 // working set.
-func (p *pacer) upTo(n int) iter.Seq[int] {
+func (p *stepper) upTo(n int) iter.Seq[int] {
 	return func(body func(int) bool) {
 		for i := range n {
 			if p.running() && p.budget <= 0 && !p.yield(struct{}{}) {
@@ -74,7 +74,7 @@ func (p *pacer) upTo(n int) iter.Seq[int] {
 
 // take does one step of moving the new files of the newest listing into left.
 func (e *enumerator) take() error {
-	p := &e.known.pacer
+	p := &e.known.stepper
 	continued := e.hasStep()
 	if !continued {
 		if err := e.takeListing(); err != nil {
@@ -87,8 +87,8 @@ func (e *enumerator) take() error {
 	if e.compareErr != nil {
 		return e.compareErr
 	}
-	if e.mayAdmit() {
-		e.admit()
+	if e.canEnqueue() {
+		e.enqueueNew()
 	}
 	e.startFingerprints()
 	if continued || e.hasStep() { // after the last step, readers or another listing may be waiting
@@ -98,14 +98,14 @@ func (e *enumerator) take() error {
 }
 
 // hasStep reports whether take can continue with the last listing.
-func (e *enumerator) hasStep() bool { return e.known.pacer.running() || e.mayAdmit() }
+func (e *enumerator) hasStep() bool { return e.known.stepper.running() || e.canEnqueue() }
 
 // midListing reports whether the last listing may have new files that are not in left.
-func (e *enumerator) midListing() bool { return e.known.pacer.running() || len(e.unknown) > 0 }
+func (e *enumerator) midListing() bool { return e.known.stepper.running() || len(e.unknown) > 0 }
 
-// mayAdmit reports whether there are new files, and room for them. Event time needs all of them, because
-// any may be the earliest.
-func (e *enumerator) mayAdmit() bool {
+// canEnqueue reports whether there are new files, and room for them. Event time needs all of them,
+// because any may be the earliest.
+func (e *enumerator) canEnqueue() bool {
 	return len(e.unknown) > 0 && (e.backlog != nil || len(e.left) < maxUnread)
 }
 
@@ -116,13 +116,13 @@ func (e *enumerator) startComparison(files []watchedFile, at time.Time) {
 	e.comparing = done
 	e.mu.Unlock()
 	e.unknown = nil // this listing has them too
-	e.known.pacer.start(func() {
+	e.known.stepper.start(func() {
 		defer close(done)
 		e.unknown, e.compareErr = e.newFiles(files, at)
 		if e.compareErr != nil || e.ctx.Err() != nil {
 			return
 		}
-		e.flushDigests(false)
+		e.flushWarnings(false)
 		e.repeated = files
 		if e.undecided == 0 {
 			e.repeated = nil
@@ -145,15 +145,15 @@ func (e *enumerator) awaitComparison() {
 	}
 }
 
-// admit adds the ranges of the next new files.
-func (e *enumerator) admit() {
+// enqueueNew adds the ranges of the next new files to left, and makes those files known.
+func (e *enumerator) enqueueNew() {
 	n := min(stepFiles, len(e.unknown))
 	old := len(e.left)
 	files := e.unknown[:n]
 	if e.backlog == nil { // with event time they have not waited for readers
 		files = slices.DeleteFunc(files, isOutdated)
 	}
-	e.add(e.known.admit(files)...)
+	e.add(e.known.remember(files)...)
 	for i := old; i < len(e.left) && e.sorts(); i++ {
 		e.left[i].fresh = true
 	}

@@ -114,9 +114,10 @@ func TestBoundedBacklog(t *testing.T) {
 	}
 }
 
-// TestChangeBeforeAdmission: a file that is deleted, renamed, replaced or shortened while it waits for its
-// turn is admitted only as it is afterwards. One that grows is not put off, because it may never stop.
-func TestChangeBeforeAdmission(t *testing.T) {
+// TestChangeBeforeEnqueue: a file that is deleted, renamed, replaced or shortened while it waits
+// for its turn is enqueued only as it is afterwards. One that grows is not put off, because it may
+// never stop.
+func TestChangeBeforeEnqueue(t *testing.T) {
 	limitSteps(t, 1, 1)
 	dir := t.TempDir() + "/"
 	for _, name := range []string{"a", "deleted", "grown", "renamed", "replaced", "shortened"} {
@@ -151,7 +152,7 @@ func TestChangeBeforeAdmission(t *testing.T) {
 		offerFolder(t, e)
 	}
 	if want := []string{"a 2", "grown 2", "replaced 3", "shortened 1", "z 2"}; !slices.Equal(got, want) {
-		t.Errorf("admitted %q, want %q", got, want)
+		t.Errorf("enqueued %q, want %q", got, want)
 	}
 }
 
@@ -170,13 +171,13 @@ func TestObjectsAfterInterruption(t *testing.T) {
 			m := memoryWithKeyedState(store)
 			found := 0
 			for i, listed := range [][]watchedFile{objects, nil, objects[:back]} {
-				m.pacer.start(func() { m.compare(listed, time.Unix(int64(2*i+1), 0), nil) })
-				for n := 0; n < steps && m.pacer.running() && (i != 1 || back == 7); n++ {
-					m.pacer.step()
+				m.stepper.start(func() { m.compare(listed, time.Unix(int64(2*i+1), 0), nil) })
+				for n := 0; n < steps && m.stepper.running() && (i != 1 || back == 7); n++ {
+					m.stepper.step()
 				}
 				state := snapshotMemory(t, m)
 				store = newMapKeyedState(store.entries)
-				m.pacer.abandon()
+				m.stepper.abandon()
 				m = memoryWithKeyedState(store)
 				if err := m.decode(state); err != nil {
 					t.Fatal(err)

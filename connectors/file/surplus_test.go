@@ -111,7 +111,7 @@ func (m *sitesModel) job() string { return m.jobs[len(m.jobs)-1] }
 func (m *sitesModel) continueJob(parent string) {
 	m.nextJob()
 	m.parents[m.job()] = parent
-	if !m.writers[0].holds() { // the jobs share one folder for their batches, whose names have no job id
+	if !m.writers[0].buffers() { // the jobs share one folder for their batches, whose names have no job id
 		m.incarnation = 0
 	}
 }

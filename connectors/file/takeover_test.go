@@ -189,7 +189,7 @@ func (m *copyModel) work() (history []folderImage) {
 		m.snapshot(m.rnd.IntN(3) == 0)
 		history = append(history, m.image(m.dir))
 	}
-	if !m.writers[0].holds() && m.rnd.IntN(2) == 0 { // the output is ahead; held results would repeat
+	if !m.writers[0].buffers() && m.rnd.IntN(2) == 0 { // the output is ahead; held results would repeat
 		last := m.last
 		m.writeSome()
 		m.snapshot(m.rnd.IntN(2) == 0)
@@ -374,7 +374,7 @@ func TestSinkInDrill(t *testing.T) {
 		l.must(os.Symlink(l.dir, link))
 		l.nextJob()
 		l.owned = checkpoints{objstore.NewMemory("drill")}
-		if lacks := l.check(); strings.Contains(lacks, "waiting beside") != l.writers[0].holds() {
+		if lacks := l.check(); strings.Contains(lacks, "waiting beside") != l.writers[0].buffers() {
 			t.Errorf("without task-owned files the folder lacks %q", lacks)
 		}
 		for _, l.dir = range []string{sites + "/out/", sites + "/out/drill", sites + "/replica", link, link + "/drill"} {

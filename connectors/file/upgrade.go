@@ -127,7 +127,7 @@ const wayToCopy = "to continue in a copy of the input, start from the same snaps
 // lastNewFiles is newFiles for the only listing of a source that had Watch before.
 func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
 	unknown, err := e.newFiles(listed, time.Now())
-	files := e.known.admit(unknown)
+	files := e.known.remember(unknown)
 	if err != nil || e.undecided == 0 {
 		return files, err
 	}
@@ -138,7 +138,7 @@ func (e *enumerator) lastNewFiles(listed []watchedFile) ([]foundFile, error) {
 		}
 	}
 	more, err := e.newFiles(listed, time.Now())
-	return append(files, e.known.admit(more)...), err
+	return append(files, e.known.remember(more)...), err
 }
 
 // newFiles returns the new files of a listing for Watch.
@@ -151,7 +151,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 	if err := e.known.keyed.err(); err != nil { // known files may have looked new
 		return nil, err
 	}
-	for i := range e.known.pacer.upTo(len(files)) {
+	for i := range e.known.stepper.upTo(len(files)) {
 		f := files[i].foundFile
 		for _, old := range e.known.unnamedLike(f) {
 			if err := checkNotMoved(old, f); err != nil {
@@ -171,7 +171,7 @@ func (e *enumerator) newFiles(listed []watchedFile, at time.Time) ([]*watchedFil
 // warnOfCopies warns if the new files of the first listing after a restore are copies of those that
 // they have replaced. It reads at most one of them.
 func (e *enumerator) warnOfCopies(files []*watchedFile, at time.Time) {
-	for n := range e.known.pacer.upTo(len(files)) {
+	for n := range e.known.stepper.upTo(len(files)) {
 		f := files[n].foundFile
 		known := e.known.get(f.path)
 		i := slices.IndexFunc(known, func(k knownFile) bool { return !k.detached && k.size == f.size && k.gone == at.UnixMilli() })

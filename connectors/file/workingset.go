@@ -47,11 +47,11 @@ func (m *memory) pin(awaited map[string][]fileRange) {
 // it moves there first. f may be called more than once for a path.
 func (m *memory) visit(keys []uint64, f func(path string)) {
 	paths := slices.Collect(maps.Keys(m.files))
-	for i := range m.pacer.upTo(len(paths)) {
+	for i := range m.stepper.upTo(len(paths)) {
 		m.edit(paths[i]) // a snapshot may have spilled it
 		f(paths[i])
 	}
-	for i := range m.pacer.upTo(len(keys)) {
+	for i := range m.stepper.upTo(len(keys)) {
 		key := keys[i]
 		if path, known := m.keyed.get(key); path != "" {
 			m.keyed.remove(key, known)

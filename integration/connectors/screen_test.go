@@ -268,9 +268,9 @@ func TestCSVDamageIsNoRecord(t *testing.T) {
 	}
 }
 
-// TestCSVStrayQuote checks that rows which a quote has joined are never skipped as one, and that the
-// job continues after a correction of the same length.
-func TestCSVStrayQuote(t *testing.T) {
+// TestCSVUnmatchedQuote checks that rows which a quote has joined are never skipped as one, and
+// that the job continues after a correction of the same length.
+func TestCSVUnmatchedQuote(t *testing.T) {
 	const head = "id,note\n1,a\n"
 	for _, rest := range []string{
 		"2,\"b\n3,c\n4,d\n",      // the quote is not closed

@@ -17,7 +17,8 @@ const (
 	// limiters stay below the runtime's limit of 100 in an hour.
 	warningBurst    = 8
 	warningInterval = 10 * time.Minute
-	// reminderInterval is the time after which a digest warns again of files that it has named.
+	// reminderInterval is the time after which a warningAggregator warns again of files that it has
+	// named.
 	reminderInterval = time.Hour
 	// maxNamed limits the descriptions of files in a warning, which the runtime cuts at 2 KiB.
 	maxNamed = 1200 // bytes
@@ -37,9 +38,9 @@ func (l *limiter) allow(now time.Time) bool {
 	return true
 }
 
-// digest collects facts of one kind about files, and puts them into few warnings. It is safe for
-// concurrent use.
-type digest struct {
+// warningAggregator collects facts of one kind about files, and puts them into few warnings. It is
+// safe for concurrent use.
+type warningAggregator struct {
 	format string // of a warning; its verb stands for the facts
 
 	mu      sync.Mutex
@@ -49,14 +50,14 @@ type digest struct {
 	last    time.Time // of the last warning
 }
 
-// fact is what a digest has yet to say about a file.
+// fact is what a warningAggregator has yet to say about a file.
 type fact struct {
 	text   string
 	urgent bool  // no warning has named the file
 	from   int64 // size of the file before the growth that text describes; 0: it describes none
 }
 
-// The formats of the enumerator's digests.
+// The formats of the enumerator's warningAggregators.
 const (
 	unreadWarning = "Watch reads a file once, as it is when it is found, so the new part is not read: %s; put those records into a " +
 		"new file, and let writers rename complete files into the folder, or name only rotated logs in the pattern"
@@ -67,7 +68,7 @@ const (
 )
 
 // add replaces the fact about a file.
-func (d *digest) add(path string, urgent bool, from int64, format string, args ...any) {
+func (d *warningAggregator) add(path string, urgent bool, from int64, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,14 +80,14 @@ func (d *digest) add(path string, urgent bool, from int64, format string, args .
 }
 
 // from returns the size at which the unreported growth of a file begins, or else size.
-func (d *digest) from(path string, size int64) int64 {
+func (d *warningAggregator) from(path string, size int64) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return cmp.Or(d.facts[path].from, size)
 }
 
 // due removes and returns the facts, if a warning is due. last means that no call follows.
-func (d *digest) due(now time.Time, last bool) (facts map[string]fact) {
+func (d *warningAggregator) due(now time.Time, last bool) (facts map[string]fact) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.facts) == 0 || !d.urgent && now.Sub(d.last) < reminderInterval || !last && !d.limiter.allow(now) {
@@ -100,7 +101,7 @@ func (d *digest) due(now time.Time, last bool) (facts map[string]fact) {
 }
 
 // flush warns if that is due. The log gets the facts for which the warning has no room.
-func (d *digest) flush(rt *operator.Runtime, uid string, last bool) {
+func (d *warningAggregator) flush(rt *operator.Runtime, uid string, last bool) {
 	facts := d.due(time.Now(), last)
 	if facts == nil {
 		return
@@ -127,8 +128,8 @@ func (d *digest) flush(rt *operator.Runtime, uid string, last bool) {
 	rt.Warn(uid, fmt.Sprintf(d.format, strings.Join(named, "; ")))
 }
 
-// flushDigests flushes all digests of the enumerator. last means that no call follows.
-func (e *enumerator) flushDigests(last bool) {
+// flushWarnings flushes all warningAggregators of the enumerator. last means that no call follows.
+func (e *enumerator) flushWarnings(last bool) {
 	e.unread.flush(e.c.Runtime, e.c.UID, last)
 	e.repeats.flush(e.c.Runtime, e.c.UID, last)
 	e.missed.flush(e.c.Runtime, e.c.UID, last)
