@@ -33,7 +33,7 @@ type cutOfJob struct {
 	got                []sale
 }
 
-// oneSkip is a Screen that skips what an error has named.
+// oneSkip is a skip filter that skips what an error has named.
 type oneSkip struct{ *operator.DecodeError }
 
 func (s oneSkip) Wants(split string, first, last int64) bool {
@@ -46,10 +46,10 @@ func (s oneSkip) Skip(at operator.Position, raw []byte) bool {
 
 // readFrom reads a bounded source from a cut to its end or an error, and returns the cuts before each
 // poll. The last one has all records.
-func readFrom(t *testing.T, s *Source[sale], from cutOfJob, batch int, screen operator.Screen) (cuts []cutOfJob, _ error) {
+func readFrom(t *testing.T, s *Source[sale], from cutOfJob, batch int, skipFilter operator.Screen) (cuts []cutOfJob, _ error) {
 	t.Helper()
 	c := sourceContext(t, from.enumerator != nil)
-	c.Screen = screen
+	c.Screen = skipFilter
 	e, err1 := s.NewEnumerator(c)
 	r, err2 := s.NewReader(c)
 	if err := errors.Join(err1, err2, e.Start(from.enumerator, func() {}), r.Start(from.splits, func() {})); err != nil {
@@ -162,9 +162,9 @@ func TestBrokenFile(t *testing.T) {
 				t.Fatalf("%d records precede %v", len(before), err)
 			}
 			cuts = []cutOfJob{cuts[0], cuts[len(cuts)/2], cuts[len(cuts)-1]}
-			expect := func(way string, from cutOfJob, screen operator.Screen, want []sale) {
+			expect := func(way string, from cutOfJob, skipFilter operator.Screen, want []sale) {
 				t.Helper()
-				if end, err := readFrom(t, s, from, 77, screen); err != nil || !slices.Equal(end[len(end)-1].got, slices.Concat(want, next)) {
+				if end, err := readFrom(t, s, from, 77, skipFilter); err != nil || !slices.Equal(end[len(end)-1].got, slices.Concat(want, next)) {
 					t.Errorf("%s after %d records: %d records, want %d: %v", way, len(from.got), len(end[len(end)-1].got), len(want)+len(next), err)
 				}
 			}

@@ -316,16 +316,16 @@ func (c *csvRows[T]) readRows(dst []T) (n int, err error) {
 	if c.decoder == nil {
 		return 0, io.EOF
 	}
-	decode, plan, screen := c.decodeScreened, c.plan, c.file.c.Screen
+	decode, plan, skipFilter := c.decodeFiltered, c.plan, c.file.c.Screen
 	switch {
-	case !screens(c.file.c, &c.file.ranges[0], c.place()):
-		decode, screen, c.table.ends.kept = c.decode, nil, nil
+	case !skipFilterWants(c.file.c, &c.file.ranges[0], c.place()):
+		decode, skipFilter, c.table.ends.kept = c.decode, nil, nil
 	case c.file.c.Careful: // only the library knows line numbers
 		plan = nil
 	}
 	for first := c.place(); n < len(dst); {
 		if plan != nil && c.table.begun { // the library has refused a wrong separator by then
-			if n += c.readOrdinary(dst[n:], screen); n == len(dst) {
+			if n += c.readOrdinary(dst[n:], skipFilter); n == len(dst) {
 				break
 			}
 		}
@@ -360,11 +360,11 @@ func (c *csvRows[T]) readRows(dst []T) (n int, err error) {
 
 // readOrdinary reads rows from the buffer until one is left to the library, and returns their
 // number.
-func (c *csvRows[T]) readOrdinary(dst []T, screen operator.Screen) int {
+func (c *csvRows[T]) readOrdinary(dst []T, skipFilter operator.Screen) int {
 	var skip func(at int, row []byte) bool
-	if screen != nil {
+	if skipFilter != nil {
 		first := positionIn(&c.file.ranges[0], "byte", c.place())
-		skip = func(at int, row []byte) bool { return screen.Skip(after(first, at), row) }
+		skip = func(at int, row []byte) bool { return skipFilter.Skip(after(first, at), row) }
 	}
 	n, dirty, length, lines := c.plan.read(csvRecordsOf(dst), c.table.buffered(), c.end-c.place(), skip)
 	clear(dst[n : n+dirty])

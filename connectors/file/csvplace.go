@@ -49,8 +49,8 @@ func lineBreaks(raw []byte) int {
 	return bytes.Count(raw, []byte("\n")) + bytes.Count(raw, []byte("\r")) - bytes.Count(raw, []byte("\r\n"))
 }
 
-// decodeScreened is decode for a reader with a screen. It returns errNoRow for a skipped row.
-func (c *csvRows[T]) decodeScreened(v *T) error {
+// decodeFiltered is decode for a reader with a skip filter. It returns errNoRow for a skipped row.
+func (c *csvRows[T]) decodeFiltered(v *T) error {
 	row, at, raw, err := c.readKept()
 	if raw == nil {
 		return err
@@ -58,7 +58,7 @@ func (c *csvRows[T]) decodeScreened(v *T) error {
 	if c.file.c.Careful && c.first <= maxCounted {
 		at.Line = c.line(true)
 	}
-	if lineBreaks(raw) > 0 { // the screen sees it only if it can be decoded
+	if lineBreaks(raw) > 0 { // the skip filter sees it only if it can be decoded
 		if err == nil {
 			c.table.again = row
 			err = c.decode(v)
@@ -83,7 +83,7 @@ func (c *csvRows[T]) decodeScreened(v *T) error {
 }
 
 // rowError returns the error for the row that follows byte at. A bad row is read once more for its
-// text, which a reader without a screen does not keep.
+// text, which a reader without a skip filter does not keep.
 func (c *csvRows[T]) rowError(at int64, err error) error {
 	err = unreadable(err)
 	line, where := c.line(operator.IsFatal(err)), ""

@@ -27,7 +27,7 @@ func (*reader) SmallBatches() bool { return true }
 func (r *reader) Poll(b *stream.Batch[string]) (operator.Polled, error) {
 	first := len(b.Values)
 	p, err := r.poll(b)
-	if !screens(r.c, &r.origin, r.origin.next) {
+	if !skipFilterWants(r.c, &r.origin, r.origin.next) {
 		return p, err
 	}
 	lines := b.Values[first:]

@@ -8,7 +8,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/operator"
 )
 
@@ -43,7 +43,7 @@ func (r *rawRows) read(g groupAt, n int64) ([]byte, error) {
 	}
 	r.next, r.text = n+1, append(r.text[:0], '{')
 	for column, values := range r.row[0].Range {
-		r.text = screen.Name(r.text, r.names[column])
+		r.text = rawrecord.Name(r.text, r.names[column])
 		if len(values) == 1 {
 			r.text = appendStored(r.text, values[0])
 			continue
@@ -71,12 +71,12 @@ func appendStored(dst []byte, v parquet.Value) []byte {
 	case parquet.Int64:
 		return strconv.AppendInt(dst, v.Int64(), 10)
 	case parquet.Float:
-		return screen.Value(dst, v.Float())
+		return rawrecord.Value(dst, v.Float())
 	case parquet.Double:
-		return screen.Value(dst, v.Double())
+		return rawrecord.Value(dst, v.Double())
 	}
 	if b := v.Bytes(); len(b) > 0 {
-		return screen.Bytes(dst, b)
+		return rawrecord.Bytes(dst, b)
 	}
 	return append(dst, `""`...)
 }
@@ -90,11 +90,12 @@ func (r *rawRows) close() {
 
 func (p *parquetRows[T]) read(dst []T) (int, error) {
 	if s := p.file.c.Screen; s != nil {
-		// A screened row is read twice, so the rows before it are read without it.
+		// A row that the skip filter wants is read twice, so the rows before that row are read
+		// without the filter.
 		split := positionIn(&p.file.ranges[0], unitRow, 0).Split
 		for ; len(dst) > 0 && s.Wants(split, p.next, p.next+int64(len(dst))-1); dst = dst[:len(dst)/2] {
 			if len(dst) == 1 {
-				return p.readScreened(dst, s.Skip)
+				return p.readFiltered(dst, s.Skip)
 			}
 		}
 	}
@@ -108,7 +109,7 @@ func (p *parquetRows[T]) read(dst []T) (int, error) {
 		p.next, p.groups = first, groups
 	}
 	rewind() // to find out whether one row is to blame
-	_, again := p.readScreened(make([]T, len(dst)), func(operator.Position, []byte) bool { return false })
+	_, again := p.readFiltered(make([]T, len(dst)), func(operator.Position, []byte) bool { return false })
 	if bad, ok := again.(*operator.DecodeError); ok {
 		bad.Err, p.next = err, first+int64(n)
 		return n, bad
@@ -123,8 +124,8 @@ func (p *parquetRows[T]) read(dst []T) (int, error) {
 	return n, err
 }
 
-// readScreened reads rows one by one, and leaves out those that skip selects.
-func (p *parquetRows[T]) readScreened(dst []T, skip func(operator.Position, []byte) bool) (n int, err error) {
+// readFiltered reads rows one by one, and leaves out those that skip selects.
+func (p *parquetRows[T]) readFiltered(dst []T, skip func(operator.Position, []byte) bool) (n int, err error) {
 	defer panicked(reflect.TypeFor[T](), &err)
 	at := positionIn(&p.file.ranges[0], unitRow, 0)
 	for n < len(dst) {

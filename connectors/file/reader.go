@@ -65,8 +65,8 @@ func newReader(config *sourceConfig, c *operator.SourceContext) *reader {
 // unknown is the end of a text that was not read to its end yet.
 const unknown = math.MaxInt64
 
-// poll is Poll without the screen. The lines of a batch are consecutive lines of one file. After an
-// error, b has the lines before it.
+// poll is Poll without the skip filter. The lines of a batch are consecutive lines of one file.
+// After an error, b has the lines before it.
 func (r *reader) poll(b *stream.Batch[string]) (operator.Polled, error) {
 	r.reads, r.lent, r.starts = maxReads, false, r.starts[:0]
 	r.begin()

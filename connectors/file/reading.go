@@ -81,8 +81,8 @@ func positionIn(r *fileRange, unit string, at int64) operator.Position {
 	return operator.Position{Split: "file " + r.path, Unit: unit, Offset: at}
 }
 
-// screens reports whether the screen wants any record of r's file from offset at on.
-func screens(c *operator.SourceContext, r *fileRange, at int64) bool {
+// skipFilterWants reports whether the skip filter wants any record of r's file from offset at on.
+func skipFilterWants(c *operator.SourceContext, r *fileRange, at int64) bool {
 	return c.Screen != nil && c.Screen.Wants(positionIn(r, "", at).Split, at, math.MaxInt64)
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weirstream/weir/connectors/format/record"
 	"github.com/weirstream/weir/connectors/internal/jsonplan"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/connectors/internal/rowtype"
-	"github.com/weirstream/weir/connectors/internal/screen"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -60,7 +60,7 @@ func (r *decoding[T]) Poll(b *stream.Batch[T]) (operator.Polled, error) {
 		defer r.mu.Unlock()
 	}
 	var at []operator.Position
-	if screens(r.c, &r.origin, r.origin.next) {
+	if skipFilterWants(r.c, &r.origin, r.origin.next) {
 		at = r.locate(r.lines.Values, r.c.Careful)
 	}
 	for i, line := range r.lines.Values {
@@ -96,5 +96,5 @@ func (r *decoding[T]) lineError(i int, err error) error {
 	if at.Line == 0 {
 		where = fmt.Sprintf("line %d after byte %d", i+1, r.origin.next)
 	}
-	return screen.Undecodable(at, bytesOf(line), fmt.Errorf("read file %s, %s, %.60q: %w", r.origin.path, where, userdata.Of(line), userdata.Of(err)))
+	return rawrecord.Undecodable(at, bytesOf(line), fmt.Errorf("read file %s, %s, %.60q: %w", r.origin.path, where, userdata.Of(line), userdata.Of(err)))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weirstream/weir/connectors/internal/keyed"
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -46,7 +46,7 @@ type reader[T any] struct {
 	guard   guard     // only for changes
 
 	from reading // the partition of the last batch, before it was read
-	raw  []byte  // scratch for the screen
+	raw  []byte  // scratch for the skip filter
 }
 
 // reading is a partition that is being read. Its index in reader.active is its ActiveSplit.ID.
@@ -329,7 +329,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 	r.from = *s
 	s.limitAccepted(f.high)
 	s.high, s.quiet = max(s.high, f.high), time.Time{}
-	screened := r.c.Screen != nil && len(f.records) > 0 &&
+	filtered := r.c.Screen != nil && len(f.records) > 0 &&
 		r.c.Screen.Wants(s.name, f.records[0].Offset, f.records[len(f.records)-1].Offset)
 	changes, now := r.source.config.changes, r.c.Turn.UnixMilli()
 	for len(f.records) > 0 && len(b.Values) < cap(b.Values) && !s.ended() {
@@ -346,7 +346,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 			s.next = s.end
 			break
 		}
-		if wanted && screened && r.c.Screen.Wants(s.name, rec.Offset, rec.Offset) {
+		if wanted && filtered && r.c.Screen.Wants(s.name, rec.Offset, rec.Offset) {
 			r.raw = appendRecord(r.raw[:0], rec)
 			wanted = !r.c.Screen.Skip(s.positionOf(rec), r.raw)
 		}
@@ -356,7 +356,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 				b.Times = append(b.Times, timeOf(rec))
 			} else if !errors.Is(err, keyed.ErrNoChange) {
 				at := s.positionOf(rec)
-				return screen.Undecodable(at, appendRecord(nil, rec), fmt.Errorf("%v: %w", at, userdata.Of(r.session.formatError(err))))
+				return rawrecord.Undecodable(at, appendRecord(nil, rec), fmt.Errorf("%v: %w", at, userdata.Of(r.session.formatError(err))))
 			}
 		}
 		s.next, s.epoch = rec.Offset+1, rec.LeaderEpoch
@@ -371,14 +371,14 @@ func (s *reading) positionOf(r *kgo.Record) operator.Position {
 // appendRecord appends all that a producer has given a record, as JSON. The value comes first,
 // because reports of failures show only the beginning.
 func appendRecord(dst []byte, r *kgo.Record) []byte {
-	dst = screen.Bytes(append(dst, `{"value":`...), r.Value)
-	dst = screen.Bytes(append(dst, `,"key":`...), r.Key)
+	dst = rawrecord.Bytes(append(dst, `{"value":`...), r.Value)
+	dst = rawrecord.Bytes(append(dst, `,"key":`...), r.Key)
 	dst = append(dst, `,"headers":[`...)
 	for i, h := range r.Headers { // a list, because names may repeat
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(screen.Bytes(screen.Name(append(dst, '{'), h.Key), h.Value), '}')
+		dst = append(rawrecord.Bytes(rawrecord.Name(append(dst, '{'), h.Key), h.Value), '}')
 	}
 	return append(strconv.AppendInt(append(dst, `],"timestamp":`...), r.Timestamp.UnixMilli(), 10), '}')
 }

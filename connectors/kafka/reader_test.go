@@ -20,7 +20,7 @@ func TestTimeOfRecord(t *testing.T) {
 	}
 }
 
-// wantsOne is a screen that skips one offset.
+// wantsOne is a skip filter that skips one offset.
 type wantsOne int64
 
 func (w wantsOne) Wants(_ string, first, last int64) bool {
@@ -34,10 +34,10 @@ func BenchmarkRead(b *testing.B) {
 	for i := range records {
 		records[i] = &kgo.Record{Offset: int64(i), Key: []byte("ann"), Value: []byte(`{"id":19076358352,"customer":"ann","cents":15569}`)}
 	}
-	for _, screen := range []operator.Screen{nil, wantsOne(7)} {
-		b.Run(fmt.Sprint("screen=", screen != nil), func(b *testing.B) {
+	for _, skipFilter := range []operator.Screen{nil, wantsOne(7)} {
+		b.Run(fmt.Sprint("filter=", skipFilter != nil), func(b *testing.B) {
 			source := &SourceOf[int]{read: func(r *kgo.Record) (int, error) { return len(r.Value), nil }}
-			r := newReader(&operator.SourceContext{Runtime: &operator.Runtime{}, Screen: screen}, source)
+			r := newReader(&operator.SourceContext{Runtime: &operator.Runtime{}, Screen: skipFilter}, source)
 			batch, s := stream.Batch[int]{Values: make([]int, 0, len(records))}, &reading{split: split{end: -1}}
 			for n := 0; n < b.N; n += len(records) {
 				batch.Reset()

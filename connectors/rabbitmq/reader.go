@@ -12,7 +12,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/format"
 	"github.com/weirstream/weir/connectors/internal/pushed"
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -304,7 +304,7 @@ func (r *reader[T]) emitAt(b *stream.Batch[T], s *reading, offset int64, d *amqp
 		return nil
 	}
 	if err := r.emit(b, s, d); err != nil {
-		return screen.Undecodable(at, describe(d), err)
+		return rawrecord.Undecodable(at, describe(d), err)
 	}
 	return nil
 }

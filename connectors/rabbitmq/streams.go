@@ -12,7 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/internal/base/advice"
 	"github.com/weirstream/weir/operator"
 )
@@ -231,16 +231,16 @@ func (c *consumer) probeMessage(ctx context.Context, conn *link, from any, enoug
 
 // describe returns the parts of a message that a record may contain, as JSON.
 func describe(d *amqp.Delivery) []byte {
-	b := screen.Bytes([]byte(`{"body":`), d.Body)
-	b = screen.Value(screen.Name(b, "id"), d.MessageId)
-	b = screen.Value(screen.Name(b, "exchange"), d.Exchange)
-	b = screen.Value(screen.Name(b, "routing-key"), d.RoutingKey)
+	b := rawrecord.Bytes([]byte(`{"body":`), d.Body)
+	b = rawrecord.Value(rawrecord.Name(b, "id"), d.MessageId)
+	b = rawrecord.Value(rawrecord.Name(b, "exchange"), d.Exchange)
+	b = rawrecord.Value(rawrecord.Name(b, "routing-key"), d.RoutingKey)
 	if !d.Timestamp.IsZero() {
-		b = screen.Value(screen.Name(b, "timestamp"), d.Timestamp.Unix())
+		b = rawrecord.Value(rawrecord.Name(b, "timestamp"), d.Timestamp.Unix())
 	}
-	b = append(screen.Name(b, "headers"), '{')
+	b = append(rawrecord.Name(b, "headers"), '{')
 	for _, name := range slices.Sorted(maps.Keys(d.Headers)) {
-		b = screen.Value(screen.Name(b, name), d.Headers[name])
+		b = rawrecord.Value(rawrecord.Name(b, name), d.Headers[name])
 	}
 	return append(b, "}}"...)
 }

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/weirstream/weir/connectors/internal/exact"
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -218,7 +218,7 @@ func positionOf(split string, key any) operator.Position {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = screen.Value(b, v)
+		b = rawrecord.Value(b, v)
 	}
 	sum := sha256.Sum256(b)
 	return operator.Position{Split: split, Unit: "key hash", Offset: int64(binary.BigEndian.Uint64(sum[:]) >> 16)}
@@ -229,11 +229,11 @@ func (s *scan) describe(r *split, key any, values []any) []byte {
 	b := []byte{'{'}
 	for i, v := range parts(key) {
 		if !slices.Contains(s.columns.names, r.key[i]) {
-			b = screen.Value(screen.Name(b, r.key[i]), v)
+			b = rawrecord.Value(rawrecord.Name(b, r.key[i]), v)
 		}
 	}
 	for i, v := range values {
-		b = screen.Value(screen.Name(b, s.columns.names[i]), v)
+		b = rawrecord.Value(rawrecord.Name(b, s.columns.names[i]), v)
 	}
 	return append(b, '}')
 }
@@ -241,18 +241,18 @@ func (s *scan) describe(r *split, key any, values []any) []byte {
 // take moves the next n rows of the page into b, except for skipped ones.
 func (r *reader[T]) take(b *stream.Batch[T], n int) error {
 	p, split := &r.page, r.scan.split()
-	screened := r.c.Screen != nil && r.c.Screen.Wants(split, 0, math.MaxInt64)
-	if !screened && p.bad == nil {
+	filtered := r.c.Screen != nil && r.c.Screen.Wants(split, 0, math.MaxInt64)
+	if !filtered && p.bad == nil {
 		b.Values = append(b.Values, p.rows[r.at:r.at+n]...)
 		return nil
 	}
 	for i := r.at; i < r.at+n; i++ {
 		switch {
 		case p.bad != nil && i == len(p.rows)-1:
-			if !screened || !r.c.Screen.Skip(p.bad.Position, p.bad.Raw) {
+			if !filtered || !r.c.Screen.Skip(p.bad.Position, p.bad.Raw) {
 				return fmt.Errorf("read table %s: %w", r.scan.table, p.bad)
 			}
-		case !screened || !r.skips(split, i):
+		case !filtered || !r.skips(split, i):
 			b.Values = append(b.Values, p.rows[i])
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/connectors/wal"
 	"github.com/weirstream/weir/internal/base/userdata"
 	"github.com/weirstream/weir/internal/connector"
@@ -257,7 +257,7 @@ func (c *careful) name(ctx context.Context, tx *sql.Tx, row []any, err error) st
 	}
 	shown := make([]string, len(keys))
 	for i, k := range keys {
-		shown[i] = fmt.Sprintf("%s = %.80s", c.columns[k], userdata.Of(screen.Value(nil, row[k])))
+		shown[i] = fmt.Sprintf("%s = %.80s", c.columns[k], userdata.Of(rawrecord.Value(nil, row[k])))
 	}
 	text := fmt.Sprintf("row %d of %d (%s)", c.done, c.batch.Records, strings.Join(shown, ", "))
 	if c.reordered {
@@ -278,7 +278,7 @@ func (c *careful) name(ctx context.Context, tx *sql.Tx, row []any, err error) st
 func (c *careful) show(row []any) string {
 	b := []byte{'{'}
 	for i, v := range row {
-		b = screen.Value(screen.Name(b, c.columns[i]), v)
+		b = rawrecord.Value(rawrecord.Name(b, c.columns[i]), v)
 	}
 	return fmt.Sprintf("%.65536s", userdata.Of(append(b, '}')))
 }

@@ -20,16 +20,16 @@ type sourceDriver[T any] struct {
 	t      *testing.T
 	source operator.Source[T]
 
-	readers  int // 0 means 1
-	capacity int // of a batch; 0 means 1
-	careful  bool
-	adjust   func(*operator.Runtime) // may be nil
-	onCopy   bool
-	drill    bool
-	stopping bool
-	monitor  operator.Monitor
-	screen   func(operator.Position, []byte) bool
-	wanted   []operator.Position // the only records that screen wants; nil means all
+	readers    int // 0 means 1
+	capacity   int // of a batch; 0 means 1
+	careful    bool
+	adjust     func(*operator.Runtime) // may be nil
+	onCopy     bool
+	drill      bool
+	stopping   bool
+	monitor    operator.Monitor
+	skipFilter func(operator.Position, []byte) bool
+	wanted     []operator.Position // the only records that skipFilter wants; nil means all
 
 	wake       chan struct{}
 	enumerator operator.Enumerator
@@ -53,7 +53,7 @@ func (d *sourceDriver[T]) Wants(split string, first, last int64) bool {
 }
 
 // Skip implements operator.Screen.
-func (d *sourceDriver[T]) Skip(at operator.Position, raw []byte) bool { return d.screen(at, raw) }
+func (d *sourceDriver[T]) Skip(at operator.Position, raw []byte) bool { return d.skipFilter(at, raw) }
 
 func (d *sourceDriver[T]) notify() {
 	select {
@@ -72,12 +72,12 @@ func (d *sourceDriver[T]) tryStart(m *metapb.CheckpointMetadata) error {
 		d.t.Cleanup(d.close)
 	}
 	n := cmp.Or(d.readers, 1)
-	var screen operator.Screen
-	if d.screen != nil {
-		screen = d
+	var skipFilter operator.Screen
+	if d.skipFilter != nil {
+		skipFilter = d
 	}
 	context := func(i int) *operator.SourceContext {
-		c := &operator.SourceContext{UID: "in", Restored: m != nil, Screen: screen, Runtime: &operator.Runtime{
+		c := &operator.SourceContext{UID: "in", Restored: m != nil, Screen: skipFilter, Runtime: &operator.Runtime{
 			Context: d.t.Context(), Log: slog.New(slog.DiscardHandler), Now: time.Now, Subtask: i, Parallelism: n, Careful: d.careful,
 			Monitor: d.monitor, OnCopy: d.onCopy, Drill: d.drill, Stopping: d.stopping,
 		}}

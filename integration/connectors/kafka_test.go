@@ -48,7 +48,7 @@ func TestKafka(t *testing.T) {
 		{"logins", testKafkaLogins}, {"kept connections", testKeptConnections},
 		{"timestamps", testRefusedTimestamps}, {"expired at barrier", testExpiredAtBarrier},
 		{"blue-green", testBlueGreen}, {"time range", testTimeRange},
-		{"screen", testKafkaScreen}, {"move", testKafkaMove},
+		{"skip filter", testKafkaSkipFilter}, {"move", testKafkaMove},
 		{"then", testFilesThenKafka}, {"table", testKafkaTable}, {"expired tombstones", testExpiredTombstones},
 		{"key in two partitions", testKeyInTwoPartitions},
 		{"terminated", testTerminated}, {"not terminated", testNotTerminated}, {"left open", testLeftOpen},

@@ -47,10 +47,10 @@ func (b *broker) produce(topic string, from int64, values ...string) {
 	}
 }
 
-func testKafkaScreen(t *testing.T, b *broker) {
+func testKafkaSkipFilter(t *testing.T, b *broker) {
 	b.createTopic("screen", map[string]string{"retention.ms": "-1"})
 	b.produce("screen", 0, "1", "2", "666", "4", "5")
-	checkScreen[int8](t, input{5, 1, []string{
+	checkSkipFilter[int8](t, input{5, 1, []string{
 		`topic screen, partition 0, offset 2: {"value":"666","key":"k","headers":[{"trace":{"base64":"/w=="}}],"timestamp":1002000}`,
 	}, `{"split":"screen/0","topic":"screen","partition":0,"offset":1}`},
 		kafka.Source(format.JSON[int8](), kafka.Brokers(b.Address), kafka.Topics("screen"), kafka.FromEarliest()))
@@ -105,7 +105,7 @@ func testKafkaMove(t *testing.T, b *broker) {
 func testStreamPositions(t *testing.T, s *servers.RabbitMQ) {
 	fillQueue(t, s, "places", amqp.Table{"x-queue-type": "stream"}, 663, 669)
 	options := []rabbitmq.SourceOption{rabbitmq.URL(s.URL), rabbitmq.Queues("places")}
-	checkScreen[int](t, input{6, 1, []string{
+	checkSkipFilter[int](t, input{6, 1, []string{
 		`stream places, offset 3: {"body":"666","id":"666","exchange":"","routing-key":"places","headers":{"x-stream-offset":3}}`,
 	}, `{"split":"places","offset":1}`}, rabbitmq.Source(except666{}, options...))
 
@@ -139,7 +139,7 @@ func (except666) Decode(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (s *server) testScanScreen(t *testing.T) {
+func (s *server) testScanSkipFilter(t *testing.T) {
 	s.create(t, "screened", "id BIGINT NOT NULL PRIMARY KEY, name VARCHAR(40) NOT NULL, amount INT NOT NULL")
 	s.exec(t, "INSERT INTO screened VALUES (1, 'a', 1), (2, 'b', 2), (3, 'c', 666), (5, 'e', 5), (6, 'f', 6), (7, 'g', 7)")
 	type row struct {
@@ -147,7 +147,7 @@ func (s *server) testScanScreen(t *testing.T) {
 		Amount int8
 	}
 	db := s.Database(servers.SQLLogin)
-	checkScreen(t, input{6, 1, []string{
+	checkSkipFilter(t, input{6, 1, []string{
 		`table screened, key hash 233591967196766: {"id":2,"name":"b","amount":2}`,
 		`table screened, key hash 85793054220990: {"id":3,"name":"c","amount":666}`,
 	}, `{"key-column":"id","after":1,"up-to":7}`}, sqltable.Scan[row](db, "screened"), sqltable.Scan[row](db, "screened", sqltable.SplitRows(2)))

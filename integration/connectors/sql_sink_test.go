@@ -60,7 +60,7 @@ func runSQLSuite(t *testing.T, start func(testing.TB) *servers.SQL) {
 	t.Run("values", s.testValues)
 	t.Run("conversions", s.testConversions)
 	t.Run("scan", s.testScan)
-	t.Run("screen", s.testScanScreen)
+	t.Run("skip filter", s.testScanSkipFilter)
 	t.Run("key types", s.testKeyTypes)
 	t.Run("lookup", s.testLookup)
 	t.Run("equal keys", s.testEqualKeys)

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/connectors/persisted"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
@@ -104,13 +104,13 @@ func (p *page) content(e *entry) []byte {
 	t := e.relation.table
 	r := persisted.Reader{Rest: p.texts[e.start:]}
 	object := func(b []byte, name string, columns []column) []byte {
-		b = append(screen.Name(b, name), '{')
+		b = append(rawrecord.Name(b, name), '{')
 		for _, c := range columns {
 			var text []byte
 			if n := r.Uvarint(); n > 0 {
 				text = r.Take(int(n - 1))
 			}
-			b = screen.Bytes(screen.Name(b, c.name), text)
+			b = rawrecord.Bytes(rawrecord.Name(b, c.name), text)
 		}
 		return append(b, '}')
 	}

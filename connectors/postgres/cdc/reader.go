@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirstream/weir/connectors/internal/screen"
+	"github.com/weirstream/weir/connectors/internal/rawrecord"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -40,8 +40,8 @@ type reader struct {
 	loadsLate       bool // the last poll has had rows that the follower has loaded
 	unconfirmed     unconfirmed
 
-	screened      entry  // the last change that the Screen was asked about
-	screenedSplit string // its entry.split
+	lastOffered      entry  // the last change that the skip filter was asked about
+	lastOfferedSplit string // its entry.split
 
 	readUntil *operator.Gauge
 	gauge     *operator.Gauge // only in subtask 0, because the values of subtasks are added up
@@ -145,16 +145,16 @@ func (r *reader) currentPage() (*page, operator.PollStatus) {
 // undecodable returns the error for a change of the page that could not be decoded.
 func (r *reader) undecodable(e *entry) error {
 	err := r.failure(r.about(e.relation.table.name, e.err))
-	return screen.Undecodable(e.position(e.split()), r.page.content(e), err)
+	return rawrecord.Undecodable(e.position(e.split()), r.page.content(e), err)
 }
 
 // skips reports whether the job skips a change of the page.
 func (r *reader) skips(e *entry) bool {
-	if e.relation != r.screened.relation || e.at.next != r.screened.at.next {
-		r.screened = *e
-		r.screenedSplit = e.split()
+	if e.relation != r.lastOffered.relation || e.at.next != r.lastOffered.at.next {
+		r.lastOffered = *e
+		r.lastOfferedSplit = e.split()
 	}
-	at := e.position(r.screenedSplit)
+	at := e.position(r.lastOfferedSplit)
 	return r.c.Screen.Wants(at.Split, at.Offset, at.Offset) && r.c.Screen.Skip(at, r.page.content(e))
 }
 

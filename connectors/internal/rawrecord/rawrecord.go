@@ -1,10 +1,10 @@
-// Package screen helps readers to describe records for operator.Screen and
+// Package rawrecord helps readers to describe records for operator.Screen and
 // operator.DecodeError. A record with several parts, such as a key and a value, is described as a
 // JSON object, so that it can be reproduced after it was skipped.
 //
 // NB: a skip is persisted with the digest of these bytes, so they must stay the same in later
 // releases.
-package screen
+package rawrecord
 
 import (
 	"bytes"

@@ -27,29 +27,29 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// screened is a record as Screen gets it.
-type screened struct {
+// offered is a record as the skip filter gets it.
+type offered struct {
 	at  operator.Position
 	raw string
 }
 
-func (s screened) String() string { return s.at.String() + ": " + s.raw }
+func (s offered) String() string { return s.at.String() + ": " + s.raw }
 
-// input describes the records of a source for checkScreen.
+// input describes the records of a source for checkSkipFilter.
 type input struct {
 	n     int      // all records
 	bad   int      // how many of them can't be decoded; they contain "666"
-	has   []string // ends of the texts of some screened records
+	has   []string // ends of the texts of some offered records
 	shown string   // part of the state after one record
 }
 
-// checkScreen checks the contract of SourceContext.Screen for sources of the same records: positions
-// and bytes depend neither on the source's options nor on batches, parallelism and restores, a skip
-// drops exactly one record, and a DecodeError has what Screen gets.
-func checkScreen[T any](t *testing.T, in input, sources ...operator.Source[T]) {
-	all, values := screenAll(t, sources[0], in)
+// checkSkipFilter checks the contract of SourceContext.Screen for sources of the same records:
+// positions and bytes depend neither on the source's options nor on batches, parallelism and
+// restores, a skip drops exactly one record, and a DecodeError has what the filter gets.
+func checkSkipFilter[T any](t *testing.T, in input, sources ...operator.Source[T]) {
+	all, values := offerAll(t, sources[0], in)
 	for _, want := range in.has {
-		if !slices.ContainsFunc(all, func(s screened) bool { return strings.HasSuffix(s.String(), want) }) {
+		if !slices.ContainsFunc(all, func(s offered) bool { return strings.HasSuffix(s.String(), want) }) {
 			t.Errorf("no record is %q: %q", want, all)
 		}
 	}
@@ -58,20 +58,20 @@ func checkScreen[T any](t *testing.T, in input, sources ...operator.Source[T]) {
 			d.t, d.source = t, source
 			checkSkip(d, all, values, all[[]int{0, len(all) / 2, len(all) - 1}[(i+j)%3]])
 		}
-		for _, skip := range []screened{all[0], all[len(all)/2], all[len(all)-1]} {
+		for _, skip := range []offered{all[0], all[len(all)/2], all[len(all)-1]} {
 			checkWanted(&sourceDriver[T]{t: t, source: source, capacity: 2 + i}, all, values, skip)
 		}
-		for _, screen := range []func(operator.Position, []byte) bool{nil, func(operator.Position, []byte) bool { return false }} {
+		for _, skipFilter := range []func(operator.Position, []byte) bool{nil, func(operator.Position, []byte) bool { return false }} {
 			if in.bad == 0 {
 				break
 			}
-			d := &sourceDriver[T]{t: t, source: source, capacity: 100, screen: screen}
+			d := &sourceDriver[T]{t: t, source: source, capacity: 100, skipFilter: skipFilter}
 			d.start(nil)
 			err := d.until(func() bool { return len(d.got) >= in.n })
 			first := all[slices.IndexFunc(all, isBad)]
 			if bad, ok := errors.AsType[*operator.DecodeError](err); !ok || !operator.IsFatal(err) {
 				t.Errorf("source %d: %v is not a fatal DecodeError", i, err)
-			} else if got := (screened{bad.Position, string(bad.Raw)}); got != first {
+			} else if got := (offered{bad.Position, string(bad.Raw)}); got != first {
 				t.Errorf("source %d: the error is about %q, want %q", i, got, first)
 			}
 			d.close()
@@ -79,12 +79,12 @@ func checkScreen[T any](t *testing.T, in input, sources ...operator.Source[T]) {
 	}
 }
 
-func isBad(s screened) bool { return strings.Contains(s.raw, "666") }
+func isBad(s offered) bool { return strings.Contains(s.raw, "666") }
 
-// screenAll reads the source carefully, and returns its records and the values of the good ones.
-func screenAll[T any](t *testing.T, source operator.Source[T], in input) (all []screened, values map[screened]string) {
-	d := &sourceDriver[T]{t: t, source: source, careful: true, screen: func(at operator.Position, raw []byte) bool {
-		all = append(all, screened{at, string(raw)})
+// offerAll reads the source carefully, and returns its records and the values of the good ones.
+func offerAll[T any](t *testing.T, source operator.Source[T], in input) (all []offered, values map[offered]string) {
+	d := &sourceDriver[T]{t: t, source: source, careful: true, skipFilter: func(at operator.Position, raw []byte) bool {
+		all = append(all, offered{at, string(raw)})
 		return in.bad > 0 && isBad(all[len(all)-1])
 	}}
 	d.start(nil)
@@ -97,7 +97,7 @@ func screenAll[T any](t *testing.T, source operator.Source[T], in input) (all []
 	if len(all) != in.n || len(d.got) != in.n-in.bad {
 		t.Fatalf("%q became %q, want %d records and %d values", all, d.got, in.n, in.n-in.bad)
 	}
-	values = map[screened]string{}
+	values = map[offered]string{}
 	for _, s := range all {
 		if in.bad == 0 || !isBad(s) {
 			values[s] = d.got[len(values)]
@@ -107,17 +107,17 @@ func screenAll[T any](t *testing.T, source operator.Source[T], in input) (all []
 }
 
 // checkSkip reads with a restore after every few records, and skips one besides the bad ones.
-func checkSkip[T any](d *sourceDriver[T], all []screened, values map[screened]string, skip screened) {
-	seen := map[screened]bool{}
-	d.screen = func(at operator.Position, raw []byte) bool {
-		i := slices.IndexFunc(all, func(s screened) bool {
+func checkSkip[T any](d *sourceDriver[T], all []offered, values map[offered]string, skip offered) {
+	seen := map[offered]bool{}
+	d.skipFilter = func(at operator.Position, raw []byte) bool {
+		i := slices.IndexFunc(all, func(s offered) bool {
 			if !d.careful {
 				s.at.Line = 0
 			}
-			return s == screened{at, string(raw)}
+			return s == offered{at, string(raw)}
 		})
 		if i < 0 {
-			d.t.Fatalf("%q is none of %q", screened{at, string(raw)}, all)
+			d.t.Fatalf("%q is none of %q", offered{at, string(raw)}, all)
 		}
 		seen[all[i]] = true
 		_, good := values[all[i]]
@@ -135,9 +135,9 @@ func checkSkip[T any](d *sourceDriver[T], all []screened, values map[screened]st
 	}
 }
 
-// checkWanted reads with a screen that wants only the bad records and one more, as after skips. It
-// then checks that a skip in another split makes the source describe no record.
-func checkWanted[T any](d *sourceDriver[T], all []screened, values map[screened]string, skip screened) {
+// checkWanted reads with a skip filter that wants only the bad records and one more, as after
+// skips. It then checks that a skip in another split makes the source describe no record.
+func checkWanted[T any](d *sourceDriver[T], all []offered, values map[offered]string, skip offered) {
 	var want []string
 	for _, s := range all {
 		if v, good := values[s]; good && s != skip {
@@ -148,7 +148,7 @@ func checkWanted[T any](d *sourceDriver[T], all []screened, values map[screened]
 		}
 	}
 	skipped := 0
-	d.screen = func(at operator.Position, _ []byte) bool {
+	d.skipFilter = func(at operator.Position, _ []byte) bool {
 		if !slices.Contains(d.wanted, at) {
 			return false
 		}
@@ -165,7 +165,7 @@ func checkWanted[T any](d *sourceDriver[T], all []screened, values map[screened]
 		all = all[:1] // the rest would fail
 	}
 	d.got, d.capacity, d.wanted = nil, 1, []operator.Position{{Split: "another"}}
-	d.screen = func(at operator.Position, _ []byte) bool {
+	d.skipFilter = func(at operator.Position, _ []byte) bool {
 		d.t.Errorf("%v is described, although its split has no skip", at)
 		return false
 	}
@@ -186,11 +186,11 @@ func writeFile(t *testing.T, name string, b []byte) string {
 	return path
 }
 
-// checkFile is checkScreen with several split sizes.
+// checkFile is checkSkipFilter with several split sizes.
 func checkFile[T any](t *testing.T, name string, b []byte, in input, open func(string, ...file.Option) *file.Source[T]) {
 	t.Run(name, func(t *testing.T) {
 		path := writeFile(t, name, b)
-		checkScreen[T](t, in, open(path), open(path, file.SplitSize(7)), open(path, file.SplitSize(40)))
+		checkSkipFilter[T](t, in, open(path), open(path, file.SplitSize(7)), open(path, file.SplitSize(40)))
 	})
 }
 
@@ -208,7 +208,7 @@ func checkText[T any](t *testing.T, name, text string, in input, open func(strin
 	checkFile(t, "wide-"+name, wide, input{n: in.n, bad: in.bad}, open)
 }
 
-func TestScreenFiles(t *testing.T) {
+func TestSkipFilterFiles(t *testing.T) {
 	checkText(t, "a.txt", "\ufeffone\r\n\ntwo\ntwo\nthree\nfour\nfive\nlast",
 		input{8, 0, []string{"line 1 (byte 0): one\r", "line 2 (byte 8): ", "line 4 (byte 13): two"}, `a.txt","offset":8,"unit":"byte"`}, file.Lines)
 
@@ -243,7 +243,7 @@ func TestScreenFiles(t *testing.T) {
 		file.Parquet[narrow])
 }
 
-// skipsLaterRows is a screen that skips each row after the first, but not the rest of a file.
+// skipsLaterRows is a skip filter that skips each row after the first, but not the rest of a file.
 func skipsLaterRows(at operator.Position, _ []byte) bool {
 	return at.Offset > 8 && !poison.IsRest(at.Split)
 }
@@ -257,8 +257,8 @@ func isAboutRest(err error) bool {
 // not about a record.
 func TestCSVDamageIsNoRecord(t *testing.T) {
 	for _, rest := range []string{"2,\"open\n3,c\n4,d\n", "note,id\nb,2\n", "2,5\" disk\r3,c\r4,d\r"} {
-		for _, screen := range []func(operator.Position, []byte) bool{nil, skipsLaterRows} {
-			d := &sourceDriver[payment]{t: t, source: file.CSV[payment](writeFile(t, "a.csv", []byte("id,note\n1,a\n"+rest))), screen: screen}
+		for _, skipFilter := range []func(operator.Position, []byte) bool{nil, skipsLaterRows} {
+			d := &sourceDriver[payment]{t: t, source: file.CSV[payment](writeFile(t, "a.csv", []byte("id,note\n1,a\n"+rest))), skipFilter: skipFilter}
 			d.start(nil)
 			d.read(1)
 			if err := d.failure(); !isAboutRest(err) {
@@ -284,7 +284,7 @@ func TestCSVUnmatchedQuote(t *testing.T) {
 		for i, d := range []*sourceDriver[payment]{{}, {capacity: 100}, {careful: true}} {
 			path := writeFile(t, "a.csv", []byte(head+rest))
 			if d.t, d.source = t, file.CSV[payment](path, file.Encoding("utf-8")); i > 0 {
-				d.screen = skipsLaterRows
+				d.skipFilter = skipsLaterRows
 			}
 			d.start(nil)
 			state := d.snapshot()
@@ -328,12 +328,12 @@ func TestRegistryIsNoRecord(t *testing.T) {
 
 func itself(i uint64) uint64 { return i }
 
-func TestScreenGenerator(t *testing.T) {
-	checkScreen[uint64](t, input{10, 0, []string{"generator, record 7: "}, `{"split":"1-2","offset":1,"end-offset":3}`},
+func TestSkipFilterGenerator(t *testing.T) {
+	checkSkipFilter[uint64](t, input{10, 0, []string{"generator, record 7: "}, `{"split":"1-2","offset":1,"end-offset":3}`},
 		generator.Range(10, itself), generator.Range(10, itself, generator.Interleaved()))
 }
 
-func TestScreenEvents(t *testing.T) {
+func TestSkipFilterEvents(t *testing.T) {
 	s := httptest.NewServer(nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		last, _ := strconv.Atoi(r.Header.Get("Last-Event-ID"))
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -343,11 +343,11 @@ func TestScreenEvents(t *testing.T) {
 	}))
 	defer s.Close()
 	in := input{7, 0, []string{`, event "3": text 3`}, `"last-event-id":"1"`}
-	checkScreen[http.Event](t, in, http.Events([]string{s.URL}))
+	checkSkipFilter[http.Event](t, in, http.Events([]string{s.URL}))
 
 	var splits []string
 	for _, query := range []string{"/a?token=secret1", "/a?token=secret2"} {
-		all, _ := screenAll(t, http.Events([]string{strings.Replace(s.URL, "//", "//secret:secret@", 1) + query}), in)
+		all, _ := offerAll(t, http.Events([]string{strings.Replace(s.URL, "//", "//secret:secret@", 1) + query}), in)
 		splits = append(splits, all[0].at.Split)
 	}
 	if !strings.HasPrefix(splits[0], s.URL+"/a (") || strings.Contains(splits[0], "secret") || splits[0] == splits[1] {
