@@ -60,8 +60,8 @@ package kafka
 //
 // A source of changes fails if compaction may have removed a tombstone that it has not read; see
 // tombstones.go. It also fails if partitions are added, which a sink of changes ignores; see layout.go.
-// It warns of a key in two partitions; see audit.go. A load warns if retention has deleted records,
-// and a reload is refused then; see retention.go.
+// It warns of a key in two partitions; see partitioncheck.go. A load warns if retention has deleted
+// records, and a reload is refused then; see retention.go.
 //
 // # Transactions
 //
@@ -105,7 +105,7 @@ package kafka
 // # Goroutines
 //
 // A reader has one goroutine that fetches, and one for each running request of its watcher or
-// guard. A reader of changes has one for its auditor.
+// guard. A reader of changes has one for its partitionChecker.
 // An enumerator has one that looks for partitions. A writer has one that prepares the next
 // transaction, and one for each commit that is not confirmed. Subtask 0 also has a watchdog, and one
 // that aborts old transactions, or two in a recovery. They end before Close of their owner

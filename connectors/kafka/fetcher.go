@@ -53,7 +53,7 @@ type fetcher struct {
 	fetching sync.Map // the keys are the partitions that the client consumes
 	// unchecked has the requested offsets of the partitions that need checkFirst.
 	unchecked sync.Map
-	audit     *auditor // nil unless the records are changes
+	checker   *partitionChecker // nil unless the records are changes
 
 	size           fetchSize // zero if the limit is fixed
 	partitionBytes int32     // the configured limit for one partition
@@ -91,8 +91,8 @@ func startFetcher(c *operator.SourceContext, config *sourceConfig, s *session, s
 		})
 	}}
 	if config.changes {
-		f.audit = newAuditor(f, splits)
-		f.done.Go(func() { f.audit.run(ctx) })
+		f.checker = newPartitionChecker(f, splits)
+		f.done.Go(func() { f.checker.run(ctx) })
 	}
 	f.done.Go(func() {
 		defer notify() // a failed login ends ctx
@@ -135,8 +135,8 @@ func (f *fetcher) run(ctx context.Context) {
 				if p.Err == nil {
 					p.Err = f.checkFirst(ctx, at, p.Records[0].Offset)
 				}
-				if p.Err == nil && f.audit != nil {
-					f.audit.observe(ctx, at, p.Records)
+				if p.Err == nil && f.checker != nil {
+					f.checker.observe(ctx, at, p.Records)
 				}
 				err := f.classify(ctx, p.Topic, f.withRange(ctx, at, p.Err))
 				batch = append(batch, fetched{partition: at, records: p.Records, high: p.HighWatermark, err: err})

@@ -40,8 +40,8 @@ type limits struct {
 	guessed bool
 }
 
-// admits reports whether the brokers accept the timestamp at when their time is now.
-func (l *limits) admits(at, now time.Time) bool {
+// accepts reports whether the brokers accept the timestamp at when their time is now.
+func (l *limits) accepts(at, now time.Time) bool {
 	d := at.UnixMilli() - now.UnixMilli()
 	return -l.behind <= d && d <= l.ahead
 }

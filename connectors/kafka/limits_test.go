@@ -29,8 +29,8 @@ func TestLimitsOfTimestamps(t *testing.T) {
 		{map[string]string{difference: hour, after: none}, 2 * time.Hour, false},
 		{map[string]string{"max.message.bytes": "1000"}, year, true},
 	} {
-		if got := parseLimits(x.settings).admits(now.Add(x.from), now); got != x.want {
-			t.Errorf("%v: a timestamp %v from now is admitted: %v", x.settings, x.from, got)
+		if got := parseLimits(x.settings).accepts(now.Add(x.from), now); got != x.want {
+			t.Errorf("%v: a timestamp %v from now is accepted: %v", x.settings, x.from, got)
 		}
 	}
 }

@@ -298,7 +298,7 @@ func (r *reader[T]) next() int {
 func (r *reader[T]) wait(status operator.PollStatus) operator.Polled {
 	switch {
 	case r.noMore && !slices.ContainsFunc(r.active, func(s *reading) bool { return s != nil }):
-		if r.fetcher == nil || r.fetcher.audit == nil || !r.fetcher.audit.delaysEnd(r.c.Turn) {
+		if r.fetcher == nil || r.fetcher.checker == nil || !r.fetcher.checker.delaysEnd(r.c.Turn) {
 			status = operator.PollEnd
 		}
 	case !r.noMore && !r.asked:
@@ -341,7 +341,7 @@ func (r *reader[T]) read(b *stream.Batch[T], s *reading, f *fetched) error {
 			s.note(rec.Timestamp.UnixMilli(), now)
 		}
 		f.records = f.records[1:]
-		wanted := !rec.Attrs.IsControl() && (s.period == period{} || s.admits(rec.Offset, rec.Timestamp.UnixMilli()))
+		wanted := !rec.Attrs.IsControl() && (s.period == period{} || s.inPeriod(rec.Offset, rec.Timestamp.UnixMilli()))
 		if s.end >= 0 && rec.Offset >= s.end {
 			s.next = s.end
 			break

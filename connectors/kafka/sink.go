@@ -344,7 +344,7 @@ func (w *writer[T]) write(client *kgo.Client, v T) error {
 // is about to delete r. done means that r is written, or has failed with err.
 func (w *writer[T]) checkTimestamp(client *kgo.Client, r *kgo.Record) (done bool, err error) {
 	now := time.Now()
-	if w.limit.admits(r.Timestamp, now) {
+	if w.limit.accepts(r.Timestamp, now) {
 		if !w.limit.usual(r.Timestamp, now) {
 			w.warnOfAge(r.Topic)
 		}

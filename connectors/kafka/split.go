@@ -46,9 +46,9 @@ type period struct {
 // ended reports whether all records up to end were read.
 func (s *split) ended() bool { return s.end >= 0 && s.next >= s.end }
 
-// admits reports whether a data record is within the period. Call it for the records in order: it
+// inPeriod reports whether a data record is within the period. Call it for the records in order: it
 // stops skipping at the first record of the period, and sets end at the first one after it.
-func (s *split) admits(offset, timestamp int64) bool {
+func (s *split) inPeriod(offset, timestamp int64) bool {
 	if s.until > 0 && timestamp >= s.until {
 		s.end = min(s.end, offset)
 		return false

@@ -71,7 +71,7 @@ func copySetting(from, to string) string {
 }
 
 // hazardsQuery returns a dialect.Hazards as JSON. A DELETE finds a row only if the policies for both
-// SELECT and DELETE admit it. A policy that hides a row from an upsert causes an error instead.
+// SELECT and DELETE allow it. A policy that hides a row from an upsert causes an error instead.
 const hazardsQuery = `WITH
 	tree AS (SELECT to_regclass($1)::oid AS id UNION SELECT relid FROM pg_partition_tree(to_regclass($1))),
 	policies AS (SELECT polcmd::text, polpermissive, pg_get_expr(polqual, polrelid) AS condition FROM pg_policy WHERE polrelid = to_regclass($1)

@@ -12,9 +12,9 @@ import (
 	"github.com/weirstream/weir/operator"
 )
 
-// TestAuditOfMoreKeysThanFit: a custom partitioner has put all keys into partition 0. One of them
-// is also in partition 1, unless twice is -1.
-func TestAuditOfMoreKeysThanFit(t *testing.T) {
+// TestPartitionCheckOfMoreKeysThanFit: a custom partitioner has put all keys into partition 0. One
+// of them is also in partition 1, unless twice is -1.
+func TestPartitionCheckOfMoreKeysThanFit(t *testing.T) {
 	const keys, fit = 100, 7
 	for _, twice := range []int{-1, 0, 50, keys - 1} {
 		fake := kfake.MustCluster(kfake.SeedTopics(3, "rows"))
@@ -28,7 +28,7 @@ func TestAuditOfMoreKeysThanFit(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		a := newAuditor(&fetcher{c: &operator.SourceContext{Runtime: rt}, config: &config, session: session, client: client, watch: &watcher{}}, nil)
+		a := newPartitionChecker(&fetcher{c: &operator.SourceContext{Runtime: rt}, config: &config, session: session, client: client, watch: &watcher{}}, nil)
 		defer a.disconnect()
 		a.maxKeys = fit
 		records := []*kgo.Record{{Topic: "rows", Partition: 1, Key: fmt.Append(nil, twice)}}
@@ -54,11 +54,12 @@ func TestAuditOfMoreKeysThanFit(t *testing.T) {
 	}
 }
 
-// BenchmarkIsStray measures what the audit costs for each record of an ordinary topic.
-func BenchmarkIsStray(b *testing.B) {
+// BenchmarkIsMisplaced measures what the partition check costs for each record of an ordinary
+// topic.
+func BenchmarkIsMisplaced(b *testing.B) {
 	r := &kgo.Record{Key: []byte(`{"id":123456789}`)}
 	b.ReportAllocs()
 	for b.Loop() {
-		isStray(r, 12)
+		isMisplaced(r, 12)
 	}
 }

@@ -17,61 +17,62 @@ import (
 )
 
 // This file reports a key that has changes in two partitions of a topic, which may have different
-// readers. At least one of the two records is a stray: it is not in the partition that Kafka's
-// default partitioner chooses. So a fetcher only notes at which offsets it has seen strays, and most
-// topics have none.
+// readers. At least one of the two records is misplaced: it is not in the partition that Kafka's
+// default partitioner chooses. So a fetcher only notes at which offsets it has seen misplaced
+// records, and most topics have none.
 //
-// A stray proves nothing, because the producers may use another partitioner. The auditor reads the
-// noted offsets again, keeps as many keys of strays as fit, and searches all partitions for them.
-// Then it continues with the next keys. Nothing of this is in the state.
+// A misplaced record proves nothing, because the producers may use another partitioner. The checker
+// reads the noted offsets again, keeps as many keys of misplaced records as fit, and searches all
+// partitions for them. Then it continues with the next keys. Nothing of this is in the state.
 
 const (
-	// auditKeys limits the keys that an auditor keeps. They take about 5 MB.
-	auditKeys = 200_000
-	// auditSample is the number of offsets at each end of the part of a partition that was read before
-	// a restore, which are checked again. Added partitions leave strays at the beginning, and the
-	// last attempt may not have searched for the newest strays.
-	auditSample = 10_000
-	// auditBurst is how long the first requests of an auditor may take together without a pause. It is
-	// also how long a reader delays its end for the auditor.
-	auditBurst = 3 * time.Second
-	// auditRest is the pause after each later request, as a multiple of the time that it has taken.
-	auditRest = 50
-	// auditEvery is the shortest pause between two rounds.
-	auditEvery = 2 * time.Second
-	// auditMaxPause limits the pause between two complete searches, which doubles each time. With a
-	// custom partitioner, each new key would otherwise have the whole topic read again.
-	auditMaxPause = time.Hour
+	// checkerKeys limits the keys that a partitionChecker keeps. They take about 5 MB.
+	checkerKeys = 200_000
+	// checkerSample is the number of offsets at each end of the part of a partition that was read
+	// before a restore, which are checked again. Added partitions leave misplaced records at the
+	// beginning, and the last attempt may not have searched for the newest misplaced records.
+	checkerSample = 10_000
+	// checkerBurst is how long the first requests of a partitionChecker may take together without a
+	// pause. It is also how long a reader delays its end for the checker.
+	checkerBurst = 3 * time.Second
+	// checkerRest is the pause after each later request, as a multiple of the time that it has
+	// taken.
+	checkerRest = 50
+	// checkerEvery is the shortest pause between two rounds.
+	checkerEvery = 2 * time.Second
+	// checkerMaxPause limits the pause between two complete searches, which doubles each time. With
+	// a custom partitioner, each new key would otherwise have the whole topic read again.
+	checkerMaxPause = time.Hour
 )
 
 // span is a range of offsets. It excludes to.
 type span struct{ from, to int64 }
 
-// auditor searches the topics of one reader of changes, in its own goroutine.
-type auditor struct {
+// partitionChecker searches the topics of one reader of changes, in its own goroutine.
+type partitionChecker struct {
 	f       *fetcher
 	wake    chan struct{}
 	maxKeys int
 	counts  map[string]int // numbers of partitions; only for the fetcher's goroutine
 
-	mu       sync.Mutex
-	strays   map[partition]span  // offsets with strays that the auditor has not taken yet
-	restored map[partition]int64 // the same for the positions of restored splits
-	busy     bool                // the auditor has not finished what it has taken
-	deadline time.Time           // see delaysEnd
+	mu        sync.Mutex
+	misplaced map[partition]span  // offsets with misplaced records that the checker has not taken yet
+	restored  map[partition]int64 // the same for the positions of restored splits
+	busy      bool                // the checker has not finished what it has taken
+	deadline  time.Time           // see delaysEnd
 
-	// These belong to the auditor's goroutine.
+	// These belong to the checker's goroutine.
 	client *kgo.Client // its own, because requests on the fetcher's connections would delay records
-	topics map[string]*topicAudit
+	topics map[string]*topicCheck
 	worked time.Duration
 }
 
-// topicAudit is the progress of the search in one topic.
-type topicAudit struct {
-	restored map[int32]int64 // positions of the partitions that are not sampled yet
-	strays   map[int32]span  // offsets whose keys are not collected yet
-	// keys maps the hash of a stray's key to its partition. With a billion other keys, the chance of
-	// a collision is 1 in 100,000.
+// topicCheck is the progress of the search in one topic.
+type topicCheck struct {
+	restored  map[int32]int64 // positions of the partitions that are not sampled yet
+	misplaced map[int32]span  // offsets whose keys are not collected yet
+	// keys maps the hash of a misplaced record's key to its partition. With a billion other keys,
+	// the chance of a collision is 1 in 100,000.
 	keys     map[uint64]int32
 	searched map[int32]int64 // the records before these offsets were compared with all keys
 	unsought bool            // some keys have had no complete search yet
@@ -81,12 +82,12 @@ type topicAudit struct {
 	resumeAt time.Time     // the end of that pause
 }
 
-var auditSeed = maphash.MakeSeed()
+var checkerSeed = maphash.MakeSeed()
 
-func newAuditor(f *fetcher, splits []split) *auditor {
-	a := &auditor{
-		f: f, wake: make(chan struct{}, 1), maxKeys: auditKeys, counts: map[string]int{},
-		strays: map[partition]span{}, restored: map[partition]int64{}, topics: map[string]*topicAudit{},
+func newPartitionChecker(f *fetcher, splits []split) *partitionChecker {
+	a := &partitionChecker{
+		f: f, wake: make(chan struct{}, 1), maxKeys: checkerKeys, counts: map[string]int{},
+		misplaced: map[partition]span{}, restored: map[partition]int64{}, topics: map[string]*topicCheck{},
 	}
 	for _, s := range splits {
 		if f.c.Restored && s.since != unread && !s.deleted {
@@ -101,7 +102,7 @@ var defaultPartitioner = kgo.StickyKeyPartitioner(nil).ForTopic("")
 
 func hasKey(r *kgo.Record) bool { return len(r.Key) > 0 && !r.Attrs.IsControl() }
 
-func isStray(r *kgo.Record, partitions int) bool {
+func isMisplaced(r *kgo.Record, partitions int) bool {
 	return hasKey(r) && defaultPartitioner.Partition(r, partitions) != int(r.Partition)
 }
 
@@ -113,8 +114,9 @@ func widen[K comparable](spans map[K]span, key K, s span) {
 	spans[key] = s
 }
 
-// observe notes fetched records if there is a stray among them. The fetcher's goroutine calls it.
-func (a *auditor) observe(ctx context.Context, p partition, records []*kgo.Record) {
+// observe notes fetched records if there is a misplaced record among them. The fetcher's goroutine
+// calls it.
+func (a *partitionChecker) observe(ctx context.Context, p partition, records []*kgo.Record) {
 	n := a.counts[p.topic]
 	if n == 0 {
 		ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
@@ -123,27 +125,27 @@ func (a *auditor) observe(ctx context.Context, p partition, records []*kgo.Recor
 		n = len(topics[p.topic].Partitions)
 		a.counts[p.topic] = n
 	}
-	if n == 1 || n > 1 && !slices.ContainsFunc(records, func(r *kgo.Record) bool { return isStray(r, n) }) {
+	if n == 1 || n > 1 && !slices.ContainsFunc(records, func(r *kgo.Record) bool { return isMisplaced(r, n) }) {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	widen(a.strays, p, span{records[0].Offset, records[len(records)-1].Offset + 1})
+	widen(a.misplaced, p, span{records[0].Offset, records[len(records)-1].Offset + 1})
 }
 
 // delaysEnd reports whether a reader that has read all its records should wait for the search.
-func (a *auditor) delaysEnd(now time.Time) bool {
+func (a *partitionChecker) delaysEnd(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.deadline.IsZero() {
-		a.deadline = now.Add(auditBurst)
+		a.deadline = now.Add(checkerBurst)
 		a.wake <- struct{}{}
 	}
-	return (a.busy || len(a.strays) > 0 || len(a.restored) > 0) && now.Before(a.deadline)
+	return (a.busy || len(a.misplaced) > 0 || len(a.restored) > 0) && now.Before(a.deadline)
 }
 
 // run makes rounds over the topics until ctx is done.
-func (a *auditor) run(ctx context.Context) {
+func (a *partitionChecker) run(ctx context.Context) {
 	defer a.disconnect()
 	ending := false
 	for ctx.Err() == nil {
@@ -159,12 +161,12 @@ func (a *auditor) run(ctx context.Context) {
 				a.f.c.Log.Debug("search for keys in two partitions; retrying", "topic", name, "error", err)
 			}
 			if searches && !t.pending() {
-				t.pause = min(max(2*t.pause, auditEvery), auditMaxPause)
+				t.pause = min(max(2*t.pause, checkerEvery), checkerMaxPause)
 				t.resumeAt = time.Now().Add(t.pause)
 			}
 			busy = busy || t.pending()
 		}
-		if !slices.ContainsFunc(slices.Collect(maps.Values(a.topics)), (*topicAudit).active) {
+		if !slices.ContainsFunc(slices.Collect(maps.Values(a.topics)), (*topicCheck).active) {
 			a.disconnect()
 		}
 		a.mu.Lock()
@@ -175,12 +177,12 @@ func (a *auditor) run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-a.wake:
 			ending = true
-		case <-time.After(auditEvery):
+		case <-time.After(checkerEvery):
 		}
 	}
 }
 
-func (a *auditor) disconnect() {
+func (a *partitionChecker) disconnect() {
 	if a.client != nil {
 		a.client.Close()
 		a.client = nil
@@ -188,49 +190,49 @@ func (a *auditor) disconnect() {
 }
 
 // takeNotes moves the notes of the fetcher into a.topics.
-func (a *auditor) takeNotes() {
+func (a *partitionChecker) takeNotes() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for p, s := range a.strays {
-		widen(a.topic(p.topic).strays, p.number, s)
+	for p, s := range a.misplaced {
+		widen(a.topic(p.topic).misplaced, p.number, s)
 	}
 	for p, next := range a.restored {
 		a.topic(p.topic).restored[p.number] = next
 	}
-	clear(a.strays)
+	clear(a.misplaced)
 	clear(a.restored)
 	a.busy = true
 }
 
-func (a *auditor) topic(name string) *topicAudit {
+func (a *partitionChecker) topic(name string) *topicCheck {
 	if a.topics[name] == nil {
-		a.topics[name] = &topicAudit{
-			restored: map[int32]int64{}, strays: map[int32]span{}, keys: map[uint64]int32{}, searched: map[int32]int64{},
+		a.topics[name] = &topicCheck{
+			restored: map[int32]int64{}, misplaced: map[int32]span{}, keys: map[uint64]int32{}, searched: map[int32]int64{},
 		}
 	}
 	return a.topics[name]
 }
 
-// pending reports whether there may be strays that have not been searched for.
-func (t *topicAudit) pending() bool {
-	return !t.reported && (len(t.restored) > 0 || len(t.strays) > 0 || t.unsought)
+// pending reports whether there may be misplaced records that have not been searched for.
+func (t *topicCheck) pending() bool {
+	return !t.reported && (len(t.restored) > 0 || len(t.misplaced) > 0 || t.unsought)
 }
 
 // active reports whether a round has work. The kept keys are also compared with new records.
-func (t *topicAudit) active() bool { return t.pending() || len(t.keys) > 0 }
+func (t *topicCheck) active() bool { return t.pending() || len(t.keys) > 0 }
 
-// auditRound is one round of an auditor over a topic.
-type auditRound struct {
-	*auditor
-	t      *topicAudit
+// checkRound is one round of a partitionChecker over a topic.
+type checkRound struct {
+	*partitionChecker
+	t      *topicCheck
 	ctx    context.Context
 	detail kadm.TopicDetail
 	logs   map[int32]span // the readable offsets of each partition
 }
 
-// round collects keys of strays and searches the topic for them. After an error the next round
-// continues its work.
-func (a *auditor) round(ctx context.Context, name string, t *topicAudit) (err error) {
+// round collects keys of misplaced records and searches the topic for them. After an error the next
+// round continues its work.
+func (a *partitionChecker) round(ctx context.Context, name string, t *topicCheck) (err error) {
 	if _, gone := a.f.gone.Load(name); gone {
 		delete(a.topics, name)
 		return nil
@@ -244,7 +246,7 @@ func (a *auditor) round(ctx context.Context, name string, t *topicAudit) (err er
 			return err
 		}
 	}
-	r := auditRound{auditor: a, t: t, ctx: ctx, logs: map[int32]span{}}
+	r := checkRound{partitionChecker: a, t: t, ctx: ctx, logs: map[int32]span{}}
 	if err := r.list(name); err != nil {
 		return err
 	}
@@ -258,7 +260,7 @@ func (a *auditor) round(ctx context.Context, name string, t *topicAudit) (err er
 }
 
 // list asks for the leaders and the offsets of the partitions.
-func (r *auditRound) list(topic string) error {
+func (r *checkRound) list(topic string) error {
 	admin := kadm.NewClient(r.client)
 	listEnds := admin.ListCommittedOffsets
 	if r.f.config.uncommitted {
@@ -276,7 +278,7 @@ func (r *auditRound) list(topic string) error {
 
 // read passes the records of one response to visit, until that returns false. It returns the offset
 // at which to continue.
-func (r *auditRound) read(number int32, s span, visit func(*kgo.Record) bool) (next int64, _ error) {
+func (r *checkRound) read(number int32, s span, visit func(*kgo.Record) bool) (next int64, _ error) {
 	from := max(s.from, r.logs[number].from)
 	if from >= min(s.to, r.logs[number].to) || len(r.logs) == 1 {
 		return s.to, nil
@@ -295,28 +297,29 @@ func (r *auditRound) read(number int32, s span, visit func(*kgo.Record) bool) (n
 	return next, nil
 }
 
-// rest pauses after a request, so that the auditor takes little from the job and the brokers.
-func (r *auditRound) rest(began time.Time) {
+// rest pauses after a request, so that the checker takes little from the job and the brokers.
+func (r *checkRound) rest(began time.Time) {
 	took := min(time.Since(began), watchEvery) // a longer request has mostly waited
 	r.worked += took
-	if r.worked > auditBurst {
+	if r.worked > checkerBurst {
 		select {
 		case <-r.ctx.Done():
-		case <-time.After(auditRest * took):
+		case <-time.After(checkerRest * took):
 		}
 	}
 }
 
-// sample notes all that was read of a restored partition, if there is a stray at either end.
-func (r *auditRound) sample() (err error) {
+// sample notes all that was read of a restored partition, if there is a misplaced record at either
+// end.
+func (r *checkRound) sample() (err error) {
 	for number, next := range r.t.restored {
 		found := false
 		// Compaction may have removed most of the first offsets, so records are counted.
-		for _, s := range []span{{0, next - auditSample}, {next - auditSample, next}} {
-			for left := auditSample; left > 0 && s.from < s.to && !found; {
+		for _, s := range []span{{0, next - checkerSample}, {next - checkerSample, next}} {
+			for left := checkerSample; left > 0 && s.from < s.to && !found; {
 				s.from, err = r.read(number, s, func(record *kgo.Record) bool {
 					left--
-					found = isStray(record, len(r.logs))
+					found = isMisplaced(record, len(r.logs))
 					return !found
 				})
 				if err != nil {
@@ -325,48 +328,48 @@ func (r *auditRound) sample() (err error) {
 			}
 		}
 		if found {
-			widen(r.t.strays, number, span{0, next})
+			widen(r.t.misplaced, number, span{0, next})
 		}
 		delete(r.t.restored, number)
 	}
 	return nil
 }
 
-// collect moves strays into the keys, until the topic has used its share of them.
-func (r *auditRound) collect() (err error) {
+// collect moves misplaced records into the keys, until the topic has used its share of them.
+func (r *checkRound) collect() (err error) {
 	t := r.t
 	limit := max(1, r.maxKeys/len(r.topics))
-	if len(t.keys) >= limit && len(t.strays) > 0 && !t.unsought {
+	if len(t.keys) >= limit && len(t.misplaced) > 0 && !t.unsought {
 		t.keys = map[uint64]int32{}
 	}
 	add := func(record *kgo.Record) bool {
 		if len(t.keys) >= limit {
 			return false
 		}
-		hash := maphash.Bytes(auditSeed, record.Key)
-		if _, known := t.keys[hash]; !known && isStray(record, len(r.logs)) {
+		hash := maphash.Bytes(checkerSeed, record.Key)
+		if _, known := t.keys[hash]; !known && isMisplaced(record, len(r.logs)) {
 			t.keys[hash] = record.Partition
 			t.unsought = true
 			clear(t.searched)
 		}
 		return true
 	}
-	for number, s := range t.strays {
+	for number, s := range t.misplaced {
 		for s.from < s.to {
 			s.from, err = r.read(number, s, add)
-			t.strays[number] = s
+			t.misplaced[number] = s
 			if err != nil || len(t.keys) >= limit {
 				return err
 			}
 		}
-		delete(t.strays, number)
+		delete(t.misplaced, number)
 	}
 	return nil
 }
 
 // search compares the records of all partitions with the keys. It reads the partitions in turn,
 // because an added partition has moved keys from its first record on.
-func (r *auditRound) search() (err error) {
+func (r *checkRound) search() (err error) {
 	t := r.t
 	for more := true; more; {
 		more = false
@@ -385,9 +388,10 @@ func (r *auditRound) search() (err error) {
 	return nil
 }
 
-// compare warns, and ends the audit of the topic, if the key of a record is in another partition.
-func (r *auditRound) compare(record *kgo.Record) (more bool) {
-	other, known := r.t.keys[maphash.Bytes(auditSeed, record.Key)]
+// compare warns, and ends the partition check of the topic, if the key of a record is in another
+// partition.
+func (r *checkRound) compare(record *kgo.Record) (more bool) {
+	other, known := r.t.keys[maphash.Bytes(checkerSeed, record.Key)]
 	if !known || other == record.Partition {
 		return true
 	}
