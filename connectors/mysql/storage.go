@@ -55,8 +55,9 @@ func (database) Hazards(context.Context, dialect.Querier, string) (dialect.Hazar
 	return dialect.Hazards{}, nil
 }
 
-// Untimed returns a comment that only MariaDB executes. MySQL limits only the time of a SELECT.
-func (d database) Untimed() string {
+// DisableTimeouts returns a comment that only MariaDB executes. MySQL limits only the time of a
+// SELECT.
+func (d database) DisableTimeouts() string {
 	if strings.Contains(d.address, "max_statement_time") {
 		return ""
 	}

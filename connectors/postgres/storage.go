@@ -76,7 +76,7 @@ const hazardsQuery = `WITH
 	tree AS (SELECT to_regclass($1)::oid AS id UNION SELECT relid FROM pg_partition_tree(to_regclass($1))),
 	policies AS (SELECT polcmd::text, polpermissive, pg_get_expr(polqual, polrelid) AS condition FROM pg_policy WHERE polrelid = to_regclass($1)
 		AND EXISTS (SELECT FROM unnest(polroles) r WHERE CASE WHEN r = 0 THEN TRUE ELSE pg_has_role(r, 'USAGE') END)),
-	keepers (name) AS (
+	blockers (name) AS (
 		SELECT 'row-level security' FROM unnest(ARRAY['r', 'd']) command WHERE row_security_active(to_regclass($1)) AND (
 			NOT EXISTS (SELECT FROM policies WHERE polcmd IN (command, '*') AND polpermissive AND condition = 'true') OR
 			EXISTS (SELECT FROM policies WHERE polcmd IN (command, '*') AND NOT polpermissive AND condition <> 'true'))
@@ -88,7 +88,7 @@ const hazardsQuery = `WITH
 SELECT json_build_object(
 	'Unlogged', (SELECT json_agg(relnamespace::regnamespace || '.' || quote_ident(relname) ORDER BY oid) FROM pg_class
 		WHERE oid IN (TABLE tree) AND relkind = 'r' AND relpersistence = 'u'),
-	'Keepers', (SELECT json_agg(name ORDER BY name) FROM keepers)
+	'DeleteBlockers', (SELECT json_agg(name ORDER BY name) FROM blockers)
 )::text`
 
 func (database) Hazards(ctx context.Context, q dialect.Querier, table string) (h dialect.Hazards, err error) {
@@ -96,8 +96,9 @@ func (database) Hazards(ctx context.Context, q dialect.Querier, table string) (h
 	return h, err
 }
 
-// Untimed leaves a limit alone that the address sets. transaction_timeout exists since version 17.
-func (d database) Untimed() string {
+// DisableTimeouts leaves a limit alone that the address sets. transaction_timeout exists since
+// version 17.
+func (d database) DisableTimeouts() string {
 	var lifted []string
 	for _, name := range []string{"statement_timeout", "transaction_timeout"} {
 		if !strings.Contains(d.address, name) {

@@ -13,19 +13,19 @@ import (
 
 // This file finds out that a table has lost rows which no sink has deleted.
 //
-// The fence table has a floor for the table and for each partition: a number of rows that it has at
-// least. Each transaction of a sink lowers the floors by its number of deletes, under a lock that it
-// holds until it commits. So no committed state has fewer rows than a floor, unless somebody else has
-// removed them. The floors describe rows and not files, so they hold after a rewrite of the table, a
-// dump and restore, and a failover.
+// The fence table has a minimum for the table and for each partition: a number of rows that it has
+// at least. Each transaction of a sink lowers the minimums by its number of deletes, under a lock
+// that it holds until it commits. So no committed state has fewer rows than a minimum, unless
+// somebody else has removed them. The minimums describe rows and not files, so they hold after a
+// rewrite of the table, a dump and restore, and a failover.
 
 const (
-	// floorRow is the subtask number of a table's row in the fence table. That row has an empty job,
-	// tableKey as its operator, the floor as its checkpoint, and the number of losses as its epoch. Lower
-	// numbers have the floors of partitions; see floorRowOf.
+	// minimumRow is the subtask number of a table's row in the fence table. That row has an empty
+	// job, tableKey as its operator, the minimum as its checkpoint, and the number of losses as its
+	// epoch. Lower numbers have the minimums of partitions; see minimumRowOf.
 	//
 	// NB: persisted.
-	floorRow = -3
+	minimumRow = -3
 
 	// A count ends after minCounted rows, and after a write also passes the rows that may be new, but at
 	// most maxPassed. So it takes much less time than the write, and the new rows can't hide a loss.
@@ -35,15 +35,15 @@ const (
 	countsPerQuery = 200
 )
 
-// floorRowOf returns the subtask number of the row that has the floor of p.
-func floorRowOf(p dialect.Part) int64 {
+// minimumRowOf returns the subtask number of the row that has the minimum of p.
+func minimumRowOf(p dialect.Part) int64 {
 	if p.Bounds == "" {
-		return floorRow
+		return minimumRow
 	}
-	return floorRow - 1 - hashOf(p.Bounds)>>33
+	return minimumRow - 1 - hashOf(p.Bounds)>>33
 }
 
-// counted is a table that has floors.
+// counted is a table that has minimums.
 type counted struct {
 	table  string
 	key    string // see tableKey
@@ -58,51 +58,52 @@ type effect struct {
 	removals int64 // the changes that may have removed a row from the table or from a partition
 }
 
-// tally compares the floors of a table with its rows.
-type tally struct {
+// rowCheck compares the minimums of a table with its rows.
+type rowCheck struct {
 	*counted
 	effect
-	reach  int64           // how many rows a count of a part must find to rule out a loss
-	floors map[int64]int64 // by subtask number
-	rows   map[int64]int64 // by subtask number, for the parts of the layout
+	threshold int64           // how many rows a count of a part must find to rule out a loss
+	minimums  map[int64]int64 // by subtask number
+	rows      map[int64]int64 // by subtask number, for the parts of the layout
 }
 
-// reachOf returns the reach of a count after that many changes. The rows that were inserted while a DELETE
-// ran survive it, so subtask 0 passes the new rows of all subtasks and of two checkpoints.
-func reachOf(changes int64, parts, subtask, parallelism int) int64 {
+// thresholdOf returns the threshold of a count after that many changes. The rows that were inserted
+// while a DELETE ran survive it, so subtask 0 passes the new rows of all subtasks and of two
+// checkpoints.
+func thresholdOf(changes int64, parts, subtask, parallelism int) int64 {
 	if subtask == 0 {
 		changes *= 2 * int64(parallelism)
 	}
 	return minCounted + min(changes, maxPassed)/int64(max(1, parts))
 }
 
-// floor returns the floor of a row of the fence table after the write.
-func (t *tally) floor(row int64) int64 { return max(0, t.floors[row]-t.removals) }
+// minimum returns the minimum of a row of the fence table after the write.
+func (t *rowCheck) minimum(row int64) int64 { return max(0, t.minimums[row]-t.removals) }
 
-// limit returns where the count of a part ends. A floor can show a loss only if it is twice the reach, so
-// a lower one is raised well beyond that.
-func (t *tally) limit(row int64) int64 {
-	if t.floor(row) < 2*t.reach {
-		return 4 * t.reach
+// limit returns where the count of a part ends. A minimum can show a loss only if it is twice the
+// threshold, so a lower one is raised well beyond that.
+func (t *rowCheck) limit(row int64) int64 {
+	if t.minimum(row) < 2*t.threshold {
+		return 4 * t.threshold
 	}
-	return t.reach
+	return t.threshold
 }
 
-// next returns the new floor of a row of the fence table, and whether its part has lost more than half of
-// the rows that it should have. A consumer may delete fewer without a warning.
-func (t *tally) next(row int64) (floor int64, lost bool) {
-	floor = t.floor(row)
+// next returns the new minimum of a row of the fence table, and whether its part has lost more than
+// half of the rows that it should have. A consumer may delete fewer without a warning.
+func (t *rowCheck) next(row int64) (minimum int64, lost bool) {
+	minimum = t.minimum(row)
 	rows, isCounted := t.rows[row]
 	switch {
 	case !isCounted:
-		return floor, false
+		return minimum, false
 	case rows >= t.limit(row):
-		return max(floor, rows), false
+		return max(minimum, rows), false
 	}
-	return rows, 2*rows < floor
+	return rows, 2*rows < minimum
 }
 
-func (t *tally) lost() bool {
+func (t *rowCheck) lost() bool {
 	for row := range t.rows {
 		if _, lost := t.next(row); lost {
 			return true
@@ -112,17 +113,17 @@ func (t *tally) lost() bool {
 }
 
 // changed returns the rows of the fence table that must be written.
-func (t *tally) changed() (rows [][]any) {
+func (t *rowCheck) changed() (rows [][]any) {
 	lost := t.lost()
-	for row, before := range t.floors {
-		floor, _ := t.next(row)
+	for row, before := range t.minimums {
+		minimum, _ := t.next(row)
 		switch {
-		case row == floorRow && lost:
-			rows = append(rows, []any{"", t.key, row, floor, t.losses + 1})
-		case row == floorRow && floor != before:
-			rows = append(rows, []any{"", t.key, row, floor, t.losses})
-		case floor != before:
-			rows = append(rows, []any{"", t.key, row, floor, int64(0)})
+		case row == minimumRow && lost:
+			rows = append(rows, []any{"", t.key, row, minimum, t.losses + 1})
+		case row == minimumRow && minimum != before:
+			rows = append(rows, []any{"", t.key, row, minimum, t.losses})
+		case minimum != before:
+			rows = append(rows, []any{"", t.key, row, minimum, int64(0)})
 		}
 	}
 	return rows
@@ -164,13 +165,13 @@ func (c *counter) readLayouts(ctx context.Context, tables []*counted) error {
 	return nil
 }
 
-// tallies reads the floors of tables, and counts their rows. effects has those of the transaction by
-// table, and is nil before its write.
-func (c *counter) tallies(ctx context.Context, tables []*counted, effects map[string]effect) (all []*tally, err error) {
+// rowChecks reads the minimums of tables, and counts their rows. effects has those of the
+// transaction by table, and is nil before its write.
+func (c *counter) rowChecks(ctx context.Context, tables []*counted, effects map[string]effect) (all []*rowCheck, err error) {
 	for _, table := range tables {
-		all = append(all, &tally{counted: table, effect: effects[table.table], floors: map[int64]int64{floorRow: 0}, rows: map[int64]int64{}})
+		all = append(all, &rowCheck{counted: table, effect: effects[table.table], minimums: map[int64]int64{minimumRow: 0}, rows: map[int64]int64{}})
 	}
-	if err := c.readFloors(ctx, all); err != nil {
+	if err := c.readMinimums(ctx, all); err != nil {
 		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
 	current := effects != nil && !c.blocked // the locks of the count before the write have kept the layouts
@@ -188,34 +189,35 @@ func (c *counter) tallies(ctx context.Context, tables []*counted, effects map[st
 	return all, nil
 }
 
-// readFloors leaves out the floors of partitions that are 0, so those of dropped ones cost nothing in the end.
-func (c *counter) readFloors(ctx context.Context, all []*tally) error {
-	args := []any{floorRow, floorRow}
+// readMinimums leaves out the minimums of partitions that are 0, so those of dropped ones cost
+// nothing in the end.
+func (c *counter) readMinimums(ctx context.Context, all []*rowCheck) error {
+	args := []any{minimumRow, minimumRow}
 	for _, t := range all {
 		args = append(args, t.key)
 	}
 	query := "SELECT %o, %s, %c, %e FROM %t WHERE %j = '' AND (%s = ? OR %s < ? AND %c > 0) AND %o IN (?" + strings.Repeat(", ?", len(all)-1) + ")"
 	var key string
-	var row, floor, losses int64
-	return dialect.EachRow(ctx, c.tx, c.statement(query), args, []any{&key, &row, &floor, &losses}, func() {
+	var row, minimum, losses int64
+	return dialect.EachRow(ctx, c.tx, c.statement(query), args, []any{&key, &row, &minimum, &losses}, func() {
 		for _, t := range all {
 			if t.key != key {
 				continue
 			}
-			t.floors[row] = floor
-			if row == floorRow {
+			t.minimums[row] = minimum
+			if row == minimumRow {
 				t.losses = losses
 			}
 		}
 	})
 }
 
-func (c *counter) countRows(ctx context.Context, all []*tally) error {
+func (c *counter) countRows(ctx context.Context, all []*rowCheck) error {
 	var queries []string
 	for i, t := range all {
-		t.reach = reachOf(t.changes, len(t.layout.Parts), c.pool.rt.Subtask, c.pool.rt.Parallelism)
+		t.threshold = thresholdOf(t.changes, len(t.layout.Parts), c.pool.rt.Subtask, c.pool.rt.Parallelism)
 		for _, p := range t.layout.Parts {
-			row := floorRowOf(p)
+			row := minimumRowOf(p)
 			queries = append(queries, fmt.Sprintf("SELECT %d AS t, %d AS p, COUNT(*) FROM (SELECT 1 AS one FROM %s LIMIT %d) c", i, row, p.From, t.limit(row)))
 		}
 	}
@@ -224,8 +226,8 @@ func (c *counter) countRows(ctx context.Context, all []*tally) error {
 		err := dialect.EachRow(ctx, c.tx, strings.Join(some, " UNION ALL "), nil, []any{&i, &row, &rows}, func() {
 			t := all[i]
 			t.rows[row] = rows
-			if _, stored := t.floors[row]; !stored {
-				t.floors[row] = 0
+			if _, stored := t.minimums[row]; !stored {
+				t.minimums[row] = 0
 			}
 		})
 		if err != nil {
@@ -235,9 +237,9 @@ func (c *counter) countRows(ctx context.Context, all []*tally) error {
 	return nil
 }
 
-// lockedTallies locks the floors of tables until the transaction ends, and calls tallies.
-func (c *counter) lockedTallies(ctx context.Context, tables []*counted, effects map[string]effect) ([]*tally, error) {
-	args := []any{floorRow}
+// lockedRowChecks locks the minimums of tables until the transaction ends, and calls rowChecks.
+func (c *counter) lockedRowChecks(ctx context.Context, tables []*counted, effects map[string]effect) ([]*rowCheck, error) {
+	args := []any{minimumRow}
 	for _, table := range tables {
 		args = append(args, table.key)
 	}
@@ -245,11 +247,11 @@ func (c *counter) lockedTallies(ctx context.Context, tables []*counted, effects 
 	if err := dialect.EachRow(ctx, c.tx, c.statement(query), args, []any{new(string)}, func() {}); err != nil {
 		return nil, fmt.Errorf("read table %s: %w", c.table, err)
 	}
-	return c.tallies(ctx, tables, effects)
+	return c.rowChecks(ctx, tables, effects)
 }
 
-// store sets the floors of tallies that are locked, and records a loss.
-func (c *counter) store(ctx context.Context, all []*tally) error {
+// store sets the minimums of rowChecks that are locked, and records a loss.
+func (c *counter) store(ctx context.Context, all []*rowCheck) error {
 	var rows [][]any
 	for _, t := range all {
 		rows = append(rows, t.changed()...)
@@ -267,12 +269,12 @@ func (c *counter) store(ctx context.Context, all []*tally) error {
 	return nil
 }
 
-// recount sets the floors of tables again. The transaction must not have changed the tables.
+// recount sets the minimums of tables again. The transaction must not have changed the tables.
 func (c *counter) recount(ctx context.Context, tables []*counted) error {
 	if len(tables) == 0 {
 		return nil
 	}
-	all, err := c.lockedTallies(ctx, tables, nil)
+	all, err := c.lockedRowChecks(ctx, tables, nil)
 	if err != nil {
 		return err
 	}
@@ -280,9 +282,9 @@ func (c *counter) recount(ctx context.Context, tables []*counted) error {
 }
 
 // recountIf calls recount for the tables that need it. It finds them without a lock, so another subtask
-// may commit between the floors and the count.
-func (c *counter) recountIf(ctx context.Context, tables []*counted, needs func(*tally) bool) error {
-	all, err := c.tallies(ctx, tables, nil)
+// may commit between the minimums and the count.
+func (c *counter) recountIf(ctx context.Context, tables []*counted, needs func(*rowCheck) bool) error {
+	all, err := c.rowChecks(ctx, tables, nil)
 	if err != nil {
 		return err
 	}
@@ -306,7 +308,7 @@ func (c *counter) around(ctx context.Context, tables []*counted, write func() (m
 		_, err := write()
 		return err
 	}
-	if err := c.recountIf(ctx, tables, (*tally).lost); err != nil {
+	if err := c.recountIf(ctx, tables, (*rowCheck).lost); err != nil {
 		return err
 	}
 	uncounted := c.blocked
@@ -314,7 +316,7 @@ func (c *counter) around(ctx context.Context, tables []*counted, write func() (m
 	if err != nil {
 		return err
 	}
-	all, err := c.lockedTallies(ctx, tables, effects)
+	all, err := c.lockedRowChecks(ctx, tables, effects)
 	if err != nil {
 		return err
 	}

@@ -368,8 +368,8 @@ func (p *pool) transactionOnce(ctx context.Context, f func(tx *sql.Tx) error) er
 	if err != nil {
 		return err
 	}
-	if untimed := p.dialect.Untimed(); untimed != "" {
-		_, err = tx.ExecContext(ctx, untimed)
+	if statement := p.dialect.DisableTimeouts(); statement != "" {
+		_, err = tx.ExecContext(ctx, statement)
 	}
 	if err == nil {
 		err = f(tx)

@@ -28,7 +28,7 @@ func (unknownDialect) ComparesRows() bool                   { return false }
 func (unknownDialect) Composites() bool                     { return true }
 func (unknownDialect) DefaultSchema(string) (string, []any) { return "", nil }
 func (unknownDialect) Immediate() string                    { return "" }
-func (unknownDialect) Untimed() string                      { return "" }
+func (unknownDialect) DisableTimeouts() string              { return "" }
 
 func (unknownDialect) Blame(context.Context, *sql.Tx, string, []string, error) []string { return nil }
 

@@ -26,7 +26,7 @@ import (
 //
 // A row with an empty job, and the name of a table as its operator, is only a lock; see awaitTurn.
 // With subtask −2, it is the version of a table of Transactions. With lower numbers, it has the
-// floors of counts.go.
+// minimums of counts.go.
 //
 // NB: persisted; later versions use these columns.
 type fence struct {

@@ -39,7 +39,7 @@ type lossWatch struct {
 	// The following fields are set by open.
 	fence  *fence
 	tables []*counted // sorted by key; empty if they can't be counted
-	silent bool       // the subtask only keeps the floors
+	silent bool       // the subtask only keeps the minimums
 	warned map[*counted]bool
 }
 
@@ -87,7 +87,7 @@ func (w *lossWatch) count(ctx context.Context, tx *sql.Tx, tables []string) erro
 	}
 	slices.SortFunc(w.tables, func(a, b *counted) int { return strings.Compare(a.key, b.key) })
 	for _, c := range w.tables {
-		if err := w.fence.add(ctx, tx, "", c.key, floorRow, 0); err != nil {
+		if err := w.fence.add(ctx, tx, "", c.key, minimumRow, 0); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (w *lossWatch) countUnwritten(tables []*counted) {
 	defer cancel()
 	err := p.transactionOnce(ctx, func(tx *sql.Tx) error {
 		c := counter{fence: w.fence, tx: tx}
-		return c.recountIf(ctx, tables, func(t *tally) bool { return len(t.changed()) > 0 })
+		return c.recountIf(ctx, tables, func(t *rowCheck) bool { return len(t.changed()) > 0 })
 	})
 	if err != nil {
 		p.rt.Log.Info("the rows of the tables can't be counted now; the next checkpoint or write counts them", "error", singleLine{err})

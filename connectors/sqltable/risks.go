@@ -33,9 +33,9 @@ func (p *pool) warnOfHazards(ctx context.Context, table string, deletes bool) {
 		p.rt.Warn(p.uid, fmt.Sprintf("table %s: %s is UNLOGGED%s, so a crash of the server or a failover empties it, and the sink does not write "+
 			"those rows again; run: ALTER TABLE %s SET LOGGED", table, some[0], more, strings.Join(some, " SET LOGGED; ALTER TABLE ")))
 	}
-	if deletes && len(h.Keepers) > 0 {
+	if deletes && len(h.DeleteBlockers) > 0 {
 		p.rt.Warn(p.uid, fmt.Sprintf("table %s: %s can skip the sink's deletes without an error, so that deleted rows stay; "+
-			"let the sink's user see and delete all rows", table, strings.Join(h.Keepers, " and ")))
+			"let the sink's user see and delete all rows", table, strings.Join(h.DeleteBlockers, " and ")))
 	}
 }
 

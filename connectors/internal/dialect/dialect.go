@@ -46,8 +46,9 @@ type Dialect interface {
 	Interval(text string) (time.Duration, error)
 	// Layout returns the parts of a table that the user can count cheaply.
 	Layout(ctx context.Context, q Querier, table string) (Layout, error)
-	// Untimed returns a statement that lifts the server's time limits for a transaction, or "".
-	Untimed() string
+	// DisableTimeouts returns a statement that lifts the server's time limits for a transaction, or
+	// "".
+	DisableTimeouts() string
 }
 
 // Cause is what an error is about.

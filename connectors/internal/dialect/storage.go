@@ -24,6 +24,6 @@ type Part struct {
 type Hazards struct {
 	// Unlogged has the tables and partitions that a crash empties, as a statement needs their names.
 	Unlogged []string
-	// Keepers describes what may keep a row from being deleted, such as "rule r".
-	Keepers []string
+	// DeleteBlockers describes what may keep a row from being deleted, such as "rule r".
+	DeleteBlockers []string
 }
