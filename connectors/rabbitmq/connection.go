@@ -110,11 +110,11 @@ func notRabbitMQ(err error) bool {
 }
 
 // fatalIfPermanent makes an error fatal if a restart can't solve it: a refusal, or a server that is
-// not RabbitMQ, at the job's first contact. known means that the server has accepted the job before.
-// Then the next attempt may succeed, for example with a new password.
-func fatalIfPermanent(rt *operator.Runtime, err error, known bool) error {
+// not RabbitMQ, at the job's first contact. accepted means that the server has accepted the job
+// before. Then the next attempt may succeed, for example with a new password.
+func fatalIfPermanent(rt *operator.Runtime, err error, accepted bool) error {
 	switch {
-	case known || rt.Restored:
+	case accepted || rt.Restored:
 	case refused(err):
 		return rt.Refused(fmt.Errorf("RabbitMQ refuses: %w", err), false)
 	case notRabbitMQ(err):

@@ -57,9 +57,14 @@ type consumer struct {
 	outages *pushed.Outages
 	notify  func()
 	acks    chan acknowledgement
-	known   bool // the job has read the queue before
 
-	restored    bool  // the queue is in the restored state
+	// accepted is set if the source is restored, or the server has accepted this consumer once. The
+	// consumer then reconnects after an error, because the address is known to be right.
+	accepted bool
+	// restored is set if this queue is in the restored state. Unlike accepted, it is false for a
+	// queue that is new to a restored source, and no connection sets it.
+	restored bool
+
 	harmlessGap int64 // the longest gap in the offsets of this connection that was no loss; see checkGap
 
 	origin position.QueueOrigin // as restored, with the digest of the message before offset
@@ -90,8 +95,8 @@ func (c *consumer) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if !c.known || refused(err) || network.TLSRefused(err) || operator.IsFatal(err) { // the next attempt reads the secrets again
-			c.send(ctx, message{err: fatalIfPermanent(c.c.Runtime, err, c.known)})
+		if !c.accepted || refused(err) || network.TLSRefused(err) || operator.IsFatal(err) { // the next attempt reads the secrets again
+			c.send(ctx, message{err: fatalIfPermanent(c.c.Runtime, err, c.accepted)})
 			return
 		}
 		if time.Since(began) > maxReconnectPause {
@@ -136,7 +141,7 @@ func (c *consumer) consume(ctx context.Context) error {
 	deliveries, failed := make(chan amqp.Delivery), make(chan error, 1)
 	helpers.Go(func() { counted(ctx, uncounted, deliveries, c.room) })
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-	c.known = true
+	c.accepted = true
 	c.origin.Unverified = false
 	c.harmlessGap = 0
 	c.report(nil)

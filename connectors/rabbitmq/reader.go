@@ -25,13 +25,13 @@ type reader[T any] struct {
 	record func(queue string, d *amqp.Delivery) (T, error)
 	notify func()
 
-	queues  map[string]*reading
-	unused  [][]byte // splits of queues that the program does not name
-	in      chan message
-	waiting *message   // the next message; it did not belong to the queue of the last batch
-	holding []*reading // queues with messages in taken or later
-	asked   bool       // a request for splits is open
-	noMore  bool
+	queues       map[string]*reading
+	unused       [][]byte // splits of queues that the program does not name
+	in           chan message
+	waiting      *message   // the next message; it did not belong to the queue of the last batch
+	withMessages []*reading // queues with messages in taken or later
+	asked        bool       // a request for splits is open
+	noMore       bool
 
 	// For the goroutines of the consumers.
 	life    context.Context
@@ -53,8 +53,8 @@ type reading struct {
 	plain  bool   // it is known not to be a stream
 
 	// Of the present connection.
-	rivals rivals
-	warned [risks]bool
+	consumerWatch consumerWatch
+	warned        [risks]bool
 
 	later []message           // messages of this connection that must wait for those in taken
 	begin func()              // starts the consumer; nil after that
@@ -101,7 +101,7 @@ func (r *reader[T]) addQueues(splits [][]byte, restored bool) error {
 		r.queues[q.name] = s
 		c := &consumer{
 			c: r.c, config: config, queue: q.name, offset: q.offset, out: r.in, notify: r.notify, acks: s.acks, restored: restored,
-			known: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued, room: s.room, outages: &r.outages,
+			accepted: r.c.Restored, unchecked: q.moved && q.since == 0, since: q.since, queued: &s.queued, room: s.room, outages: &r.outages,
 			origin: q.origin,
 		}
 		s.begin = func() {
@@ -111,7 +111,7 @@ func (r *reader[T]) addQueues(splits [][]byte, restored bool) error {
 		if len(q.taken) == 0 {
 			s.begin()
 		} else { // start the consumer later, see Commit: if the job fails at these messages again, the server must not count that for others
-			r.holding = append(r.holding, s)
+			r.withMessages = append(r.withMessages, s)
 		}
 	}
 	r.notify()
@@ -180,7 +180,7 @@ func (r *reader[T]) next() (m message, ok bool) {
 		m, r.waiting = *r.waiting, nil
 		return m, true
 	}
-	for _, s := range r.holding {
+	for _, s := range r.withMessages {
 		if m, ok = s.due(); ok {
 			return m, true
 		}
@@ -222,7 +222,7 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 	case m.settled != nil:
 		m.settled.buffered = s.queued.Load() > 0 || len(s.later) > 0
 		r.warn(s, s.settled(*m.settled))
-		if m.connection == s.connection && s.rivals.found(m.settled.consumers, r.c.Now()) {
+		if m.connection == s.connection && s.consumerWatch.found(m.settled.consumers, r.c.Now()) {
 			r.warn(s, otherConsumers)
 		}
 		return nil, nil
@@ -270,7 +270,7 @@ func (r *reader[T]) take(b *stream.Batch[T], m *message) (of *reading, err error
 // connected handles the event of a new connection.
 func (r *reader[T]) connected(s *reading, m *message) {
 	first := s.connection == 0 && !r.c.Restored && r.c.Incarnation <= 1
-	s.rivals, s.warned = rivals{excluded: first}, [risks]bool{}
+	s.consumerWatch, s.warned = consumerWatch{excluded: first}, [risks]bool{}
 	s.plain = !m.stream
 	s.queue.connected(m.connection)
 	s.origin.Unverified = false
@@ -289,8 +289,8 @@ func (r *reader[T]) takesCheckpoints() bool { return r.c.CheckpointWithin > 0 }
 
 // takeOver moves a message into the state until a checkpoint contains it.
 func (r *reader[T]) takeOver(s *reading, d *amqp.Delivery) {
-	if !slices.Contains(r.holding, s) {
-		r.holding = append(r.holding, s)
+	if !slices.Contains(r.withMessages, s) {
+		r.withMessages = append(r.withMessages, s)
 		r.c.Log.Info("messages were delivered so often without an acknowledgement that the server may soon drop them; the job stores them in its state, "+
 			"and continues when a checkpoint contains them", "queue", s.name, "deliveries", deliveries(d))
 	}
@@ -362,8 +362,8 @@ func (r *reader[T]) Commit(id stream.CheckpointID) error {
 		}
 		s.acks <- acknowledgement{s.connection, s.ackedUpTo}
 	}
-	r.holding = slices.DeleteFunc(r.holding, func(s *reading) bool { return len(s.taken)+len(s.later) == 0 })
-	if len(r.holding) > 0 {
+	r.withMessages = slices.DeleteFunc(r.withMessages, func(s *reading) bool { return len(s.taken)+len(s.later) == 0 })
+	if len(r.withMessages) > 0 {
 		r.notify() // messages in taken may be emitted now
 	}
 	return nil

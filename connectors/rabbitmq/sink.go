@@ -109,7 +109,7 @@ type writer[T any] struct {
 
 	conn      *link
 	channel   *amqp.Channel
-	known     bool                         // the server has accepted a message of the job, now or before a restore
+	accepted  bool                         // the server has accepted a message of the job, now or before a restore
 	open      []*amqp.DeferredConfirmation // unconfirmed messages, oldest first
 	openBytes int                          // of the messages since open was empty; the server may return them all
 	watching  sync.WaitGroup
@@ -124,11 +124,11 @@ const maxOpen, maxOpenBytes = 4096, 32 << 20
 func (w *writer[T]) Open() error {
 	rt, uid, server := w.setup.Runtime(), w.setup.UID(), w.sink.config.server()
 	rt.Waiting(uid, server, nil)
-	w.known = rt.Restored
+	w.accepted = rt.Restored
 	conn, err := w.sink.config.dial(rt.Context, nil)
 	if err != nil {
 		rt.Waiting(uid, server, err)
-		return fatalIfPermanent(rt, err, w.known)
+		return fatalIfPermanent(rt, err, w.accepted)
 	}
 	w.conn = conn
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
@@ -178,7 +178,7 @@ func (w *writer[T]) failed(what string, err error) error {
 		return operator.Fatal(fmt.Errorf("RabbitMQ does not accept a message: %w", err))
 	}
 	w.setup.Runtime().Waiting(w.setup.UID(), w.sink.config.server(), err)
-	return fatalIfPermanent(w.setup.Runtime(), err, w.known)
+	return fatalIfPermanent(w.setup.Runtime(), err, w.accepted)
 }
 
 // Write implements operator.Writer.
@@ -245,7 +245,7 @@ func (w *writer[T]) settle(left int) error {
 		if !ok {
 			return w.failed("write to RabbitMQ", errNotTaken)
 		}
-		w.known = true
+		w.accepted = true
 	}
 	if w.open = append(w.open[:0], w.open[n:]...); left == 0 {
 		w.openBytes = 0
@@ -257,7 +257,7 @@ func (w *writer[T]) settle(left int) error {
 // same routing key have arrived before, or the queue exists and only its node is down.
 func (w *writer[T]) unrouted(r amqp.Return) error {
 	err := fmt.Errorf("no queue gets messages with exchange %q, routing key %q: %s; bind one", r.Exchange, userdata.Of(r.RoutingKey), r.ReplyText)
-	if w.known && w.route == nil {
+	if w.accepted && w.route == nil {
 		return err
 	}
 	if r.Exchange == "" {

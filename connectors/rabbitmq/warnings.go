@@ -77,14 +77,15 @@ func (r *reader[T]) checkDeliveries(s *reading, d *amqp.Delivery) {
 // heartbeats.
 const lingering = 4 * heartbeat
 
-// rivals tells other consumers of a queue from the job's earlier connections, during one connection.
-type rivals struct {
+// consumerWatch distinguishes other consumers of a queue from the job's earlier connections, during
+// one connection.
+type consumerWatch struct {
 	excluded bool      // no earlier connection can be among the consumers
 	since    time.Time // of the first response with several consumers
 }
 
 // found takes the number of consumers in a response, and reports whether some are not the job's.
-func (v *rivals) found(consumers int, now time.Time) bool {
+func (v *consumerWatch) found(consumers int, now time.Time) bool {
 	if consumers <= 1 {
 		v.excluded = v.excluded || consumers == 1 // 0 means that the server does not know
 		return false
