@@ -292,8 +292,8 @@ func TestDebeziumWarnings(t *testing.T) {
 	}
 }
 
-// TestDebeziumKeyForms reads tombstones for all pairs of forms of one key.
-func TestDebeziumKeyForms(t *testing.T) {
+// TestDebeziumKeyEncodings reads tombstones for all pairs of encodings of one key.
+func TestDebeziumKeyEncodings(t *testing.T) {
 	withSchema := func(field string) string {
 		return `{"schema":{"type":"struct","fields":[{"field":"id",` + field + `}]},"payload":{"id":7}}`
 	}

@@ -234,6 +234,8 @@ func (c *columnWatch) looksEncoded(text []byte) bool {
 }
 
 const (
+	// withSchemas advises to let Debezium send schemas. A key needs key.converter.schemas.enable
+	// instead, and a new topic, because the schema changes the key's bytes and so its partition.
 	withSchemas = "set value.converter.schemas.enable=true in Debezium (for a key, that of key.converter, and only with a new topic)"
 	withCDC     = "take the table from cdc.Table, and read it as *string"
 )

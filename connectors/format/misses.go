@@ -42,10 +42,10 @@ type typedPair struct {
 	t reflect.Type
 }
 
-// value follows a value of type w through r into a t. rival is as in place.
-func (m *missFinder) value(r, w *node, t reflect.Type, rival bool) {
+// value follows a value of type w through r into a t. ambiguous is as in place.
+func (m *missFinder) value(r, w *node, t reflect.Type, ambiguous bool) {
 	t = rowtype.Pointee(t)
-	key := typedPair{pair{r, w, rival}, t}
+	key := typedPair{pair{r, w, ambiguous}, t}
 	if m.seen[key] {
 		return
 	}
@@ -53,16 +53,16 @@ func (m *missFinder) value(r, w *node, t reflect.Type, rival bool) {
 	switch kind := t.Kind(); {
 	case w.kind == "union":
 		for _, b := range w.branches {
-			m.value(r, b, t, w.hasRival(b))
+			m.value(r, b, t, w.isAmbiguous(b))
 		}
 	case r.kind == "union":
 		if i := m.resolver.branch(r.branches, w); i >= 0 {
-			m.value(r.branches[i], w, t, rival)
+			m.value(r.branches[i], w, t, ambiguous)
 		}
 	case r.kind != w.kind:
 	case r.items != nil && (kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map):
 		m.value(r.items, w.items, t.Elem(), false)
-	case r.kind == "record" && kind == reflect.Struct && m.resolver.sameName(r, w, place{rival: rival}) == nil:
+	case r.kind == "record" && kind == reflect.Struct && m.resolver.sameName(r, w, place{ambiguous: ambiguous}) == nil:
 		m.record(r, w, t)
 	}
 }

@@ -35,10 +35,10 @@ type resolver struct {
 	skipping *resolver // resolver for fields that only the writer has
 }
 
-// pair has the types of a record for the reader and the writer. rival is as in place.
+// pair has the types of a record for the reader and the writer. ambiguous is as in place.
 type pair struct {
-	r, w  *node
-	rival bool
+	r, w      *node
+	ambiguous bool
 }
 
 // resolved has the step for a pair. It is put into resolver.known before step is set, because
@@ -49,9 +49,9 @@ func (p *resolved) run(x *rewriting) error { return p.step(x) }
 
 // place is the position of a value in the writer's schema.
 type place struct {
-	name   string // name of the field, for errors
-	branch int    // index of the type in its union; −1: not in a union
-	rival  bool   // the union has another type of the same kind, such as a second record
+	name      string // name of the field, for errors
+	branch    int    // index of the type in its union; −1: not in a union
+	ambiguous bool   // the union has another type of the same kind, such as a second record
 }
 
 func (p place) in(name string) place {
@@ -100,7 +100,7 @@ func (c *resolver) resolve(r, w *node, at place) (step, error) {
 func (c *resolver) union(r, w *node, at place) (step, error) {
 	steps := make([]step, len(w.branches))
 	for i, b := range w.branches {
-		s, err := c.resolve(r, b, place{name: at.name, branch: i, rival: w.hasRival(b)})
+		s, err := c.resolve(r, b, place{name: at.name, branch: i, ambiguous: w.isAmbiguous(b)})
 		if err != nil {
 			c.differs, s = true, fails(err)
 		}
@@ -118,8 +118,8 @@ func (c *resolver) union(r, w *node, at place) (step, error) {
 	}, nil
 }
 
-// hasRival reports whether the union n has another type of the same kind as its branch b.
-func (n *node) hasRival(b *node) bool {
+// isAmbiguous reports whether the union n has another type of the same kind as its branch b.
+func (n *node) isAmbiguous(b *node) bool {
 	return slices.ContainsFunc(n.branches, func(o *node) bool { return o != b && o.kind == b.kind })
 }
 
@@ -130,7 +130,7 @@ func (c *resolver) choose(r, w *node, at place) (step, error) {
 		return nil, fmt.Errorf("%s is written as %v, and can't be read as %v", at.name, w, r)
 	}
 	c.differs = c.differs || i != at.branch
-	s, err := c.resolve(r.branches[i], w, place{name: at.name, branch: -1, rival: at.rival})
+	s, err := c.resolve(r.branches[i], w, place{name: at.name, branch: -1, ambiguous: at.ambiguous})
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +170,7 @@ func isCalled(r, w *node) bool {
 
 func (c *resolver) sameName(r, w *node, at place) error {
 	switch {
-	case isCalled(r, w) || c.inferred && (!at.rival || strings.EqualFold(unqualified(r.name), unqualified(w.name))):
+	case isCalled(r, w) || c.inferred && (!at.ambiguous || strings.EqualFold(unqualified(r.name), unqualified(w.name))):
 		return nil
 	case c.inferred:
 		return fmt.Errorf("%s is a %s, and no %s: if they are the same type, add type-alias=%[2]s to the tag of the field", at.name, w.name, r.name)
@@ -180,7 +180,7 @@ func (c *resolver) sameName(r, w *node, at place) error {
 
 // recursive returns the step for records, which may contain records of their own type.
 func (c *resolver) recursive(r, w *node, at place) (step, error) {
-	key := pair{r, w, at.rival}
+	key := pair{r, w, at.ambiguous}
 	p := c.known[key]
 	if p == nil {
 		p = new(resolved)

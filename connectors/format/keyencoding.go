@@ -8,29 +8,30 @@ import (
 	"github.com/weirstream/weir/connectors/internal/rowtype"
 )
 
-// keyForm is what the bytes of a key contain besides its values.
-type keyForm struct {
+// keyEncoding is what the bytes of a key contain besides its values.
+type keyEncoding struct {
 	schema   *node // nil if they have neither a schema nor its id
 	columns  []string
 	reported bool
 }
 
-// keyFormWatch warns if the keys of a topic change their form. Kafka partitions and compacts by a key's
-// bytes, so the changes of one row then have two keys, and neither is in a wrong partition.
-type keyFormWatch struct {
-	warnings *rowtype.Warnings
-	forms    map[string]*keyForm // by topic
+// keyEncodingWatch warns if the keys of a topic change their encoding. Kafka partitions and
+// compacts by a key's bytes, so the changes of one row then have two keys, and neither is in a
+// wrong partition.
+type keyEncodingWatch struct {
+	warnings  *rowtype.Warnings
+	encodings map[string]*keyEncoding // by topic
 }
 
 // check compares a key with the first one of its topic.
-func (w *keyFormWatch) check(topic string, schema *node, columns members) {
-	f := w.forms[topic]
+func (w *keyEncodingWatch) check(topic string, schema *node, columns members) {
+	f := w.encodings[topic]
 	if f == nil {
-		f = &keyForm{schema: schema}
+		f = &keyEncoding{schema: schema}
 		for _, c := range columns {
 			f.columns = append(f.columns, string(c.name))
 		}
-		w.forms[topic] = f
+		w.encodings[topic] = f
 	}
 	if f.reported {
 		return
