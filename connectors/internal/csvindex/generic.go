@@ -13,7 +13,7 @@ const (
 
 // classifyGeneric sets blocks to the bitmaps of the beginning of text, and reports whether that
 // part has no quotes and no carriage returns.
-func classifyGeneric(blocks []block, text []byte, comma byte) (bare bool) {
+func classifyGeneric(blocks []block, text []byte, comma byte) (noQuoteOrCR bool) {
 	text = text[:len(blocks)*blockSize]
 	hasQuotes := bytes.IndexByte(text, '"') >= 0
 	hasReturns := bytes.IndexByte(text, '\r') >= 0

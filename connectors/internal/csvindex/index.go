@@ -45,11 +45,11 @@ type Index struct {
 	ends     []int32 // offsets of the separators and newlines outside of quotes
 	newlines []int32 // offsets of those newlines
 
-	bare      bool   // the text has no quotes and no carriage returns
-	malformed bool   // blocks end at a misplaced character
-	multiline bool   // a value contains a newline
-	escaped   bool   // a value contains a quote or a carriage return
-	unescaped []byte // a copy of the text, if escaped
+	noQuoteOrCR bool   // the text has no quotes and no carriage returns
+	malformed   bool   // blocks end at a misplaced character
+	multiline   bool   // a value contains a newline
+	escaped     bool   // a value contains a quote or a carriage return
+	unescaped   []byte // a copy of the text, if escaped
 }
 
 // Build indexes text, which begins with a row and is shorter than 2 GiB. It returns the number of
@@ -60,7 +60,7 @@ func (x *Index) Build(text []byte, comma byte, columns int) (rows int) {
 	x.text, x.columns = text, columns
 	x.malformed, x.multiline, x.escaped = false, false, false
 	x.classify(comma)
-	if !x.bare {
+	if !x.noQuoteOrCR {
 		x.resolveQuotes()
 	}
 	if x.escaped {
@@ -78,14 +78,14 @@ func (x *Index) Build(text []byte, comma byte, columns int) (rows int) {
 	return rows
 }
 
-// classify sets x.blocks and x.bare.
+// classify sets x.blocks and x.noQuoteOrCR.
 func (x *Index) classify(comma byte) {
 	whole := len(x.text) / blockSize
 	x.blocks = slices.Grow(x.blocks[:0], whole+1)[:whole+1]
 	var tail [blockSize]byte
 	copy(tail[:], x.text[whole*blockSize:])
-	x.bare = classify(x.blocks[:whole], x.text, comma)
-	x.bare = classify(x.blocks[whole:], tail[:], comma) && x.bare
+	x.noQuoteOrCR = classify(x.blocks[:whole], x.text, comma)
+	x.noQuoteOrCR = classify(x.blocks[whole:], tail[:], comma) && x.noQuoteOrCR
 }
 
 // resolveQuotes clears the bits of separators and newlines that are within quotes. It cuts x.blocks
@@ -174,7 +174,7 @@ func (x *Index) Column(dst []Span, row, column int) {
 		dst[i] = Span{ends[at] + 1, ends[at+1]}
 		at += columns
 	}
-	if x.bare {
+	if x.noQuoteOrCR {
 		return
 	}
 	text := x.text

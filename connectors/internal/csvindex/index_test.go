@@ -155,8 +155,8 @@ func FuzzIndex(f *testing.F) {
 // BenchmarkBuild indexes 100 rows of eight values in each iteration.
 func BenchmarkBuild(b *testing.B) {
 	for name, layout := range map[string]string{
-		"bare":   "order-%011d,customer-%d,BR,%d,2026-01-01T00:00:00.000Z,web,Mozilla/5.0 (X11; Linux x86_64) build 7,true\n",
-		"quoted": `"order-%011d","customer-%d","BR","%d","2026-01-01T00:00:00.000Z","web","Mozilla/5.0 (X11; Linux x86_64) build 7","true"` + "\r\n",
+		"unquoted": "order-%011d,customer-%d,BR,%d,2026-01-01T00:00:00.000Z,web,Mozilla/5.0 (X11; Linux x86_64) build 7,true\n",
+		"quoted":   `"order-%011d","customer-%d","BR","%d","2026-01-01T00:00:00.000Z","web","Mozilla/5.0 (X11; Linux x86_64) build 7","true"` + "\r\n",
 	} {
 		var text []byte
 		for i := range 100 {

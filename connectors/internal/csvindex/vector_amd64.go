@@ -13,7 +13,7 @@ const vectorSize = 32 // bytes
 var useAVX2 = cpu.X86.HasAVX2 && cpu.X86.HasBMI1 && cpu.X86.HasPOPCNT
 
 // classify is classifyGeneric for this processor.
-func classify(blocks []block, text []byte, comma byte) (bare bool) {
+func classify(blocks []block, text []byte, comma byte) (noQuoteOrCR bool) {
 	if !useAVX2 {
 		return classifyGeneric(blocks, text, comma)
 	}
@@ -53,7 +53,7 @@ func skipLines(text []byte, first *Set) int {
 }
 
 //go:noescape
-func classifyAVX2(blocks []block, text []byte, comma byte) (bare bool)
+func classifyAVX2(blocks []block, text []byte, comma byte) (noQuoteOrCR bool)
 
 //go:noescape
 func flattenAVX2(ends, newlines []int32, blocks []block) (nEnds, nNewlines int)

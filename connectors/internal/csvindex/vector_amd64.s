@@ -14,7 +14,7 @@
 	MOVL      AX, field(DI); \
 	MOVL      BX, (field+4)(DI)
 
-// func classifyAVX2(blocks []block, text []byte, comma byte) (bare bool)
+// func classifyAVX2(blocks []block, text []byte, comma byte) (noQuoteOrCR bool)
 TEXT ·classifyAVX2(SB), NOSPLIT, $0-57
 	MOVQ    blocks_base+0(FP), DI
 	MOVQ    blocks_len+8(FP), CX
@@ -55,7 +55,7 @@ check:
 	SUBQ  $1, CX
 	JGE   next
 	TESTL DX, DX
-	SETEQ bare+56(FP)
+	SETEQ noQuoteOrCR+56(FP)
 	VZEROUPPER
 	RET
 

@@ -2,7 +2,7 @@
 
 package csvindex
 
-func classify(blocks []block, text []byte, comma byte) (bare bool) {
+func classify(blocks []block, text []byte, comma byte) (noQuoteOrCR bool) {
 	return classifyGeneric(blocks, text, comma)
 }
 

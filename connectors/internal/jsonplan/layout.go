@@ -78,22 +78,22 @@ func actionFor(f *field) action {
 
 // prediction is text that has led from the end of one value to the next: a comma or the opening
 // brace, a name, a colon, and their whitespace. It was valid then, so the same bytes need no further
-// check. A text that is longer than reach is never predicted.
+// check. A text that is longer than lookahead is never predicted.
 type prediction struct {
-	words, masks [reach / 8]uint64 // the input begins with the text if its words, masked, equal words
+	words, masks [lookahead / 8]uint64 // the input begins with the text if its words, masked, equal words
 	length       int
 	member       *member
 }
 
 // matches reports whether b begins with the text of p.
-func (p *prediction) matches(b *[reach]byte) bool {
+func (p *prediction) matches(b *[lookahead]byte) bool {
 	return (binary.LittleEndian.Uint64(b[:])&p.masks[0]^p.words[0])|
 		(binary.LittleEndian.Uint64(b[8:])&p.masks[1]^p.words[1])|
 		(binary.LittleEndian.Uint64(b[16:])&p.masks[2]^p.words[2]) == 0
 }
 
 // prefixMasks has the masks for the first n bytes at index n.
-var prefixMasks = func() (masks [reach + 1][reach / 8]uint64) {
+var prefixMasks = func() (masks [lookahead + 1][lookahead / 8]uint64) {
 	for n := range masks {
 		for i := range n {
 			masks[n][i/8] |= 0xff << (i % 8 * 8)
@@ -112,7 +112,7 @@ func (m *member) miss() *prediction {
 func (m *member) revises() bool { return m.misses == 1 }
 
 // predict records that the first length bytes of b have led from m to next.
-func (m *member) predict(b *[reach]byte, length int, next *member) {
+func (m *member) predict(b *[lookahead]byte, length int, next *member) {
 	m.next[1] = m.next[0]
 	p := &m.next[0]
 	p.masks, p.length, p.member = prefixMasks[length], length, next
@@ -219,7 +219,7 @@ func (s *scanner) lookUp(l *layout, last *member, start int) (*member, int) {
 			return nil, s.bad
 		}
 	}
-	if last.revises() && m != &l.other && i-start <= reach {
+	if last.revises() && m != &l.other && i-start <= lookahead {
 		last.predict(b.at(start), i-start, m)
 	}
 	return m, i

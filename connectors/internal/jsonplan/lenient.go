@@ -135,7 +135,7 @@ func (l *Lenient) time(text []byte) (time.Time, bool) {
 	if len(text) < date || len(text) > longest {
 		return time.Time{}, false
 	}
-	var room [2*longest + padding + reach]byte
+	var room [2*longest + padding + lookahead]byte
 	b := append(room[:0], '"')
 	b = append(b, text[:date]...)
 	b = append(b, 'T')

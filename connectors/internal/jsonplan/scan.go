@@ -14,9 +14,9 @@ const (
 	// padding is the number of zero bytes after the input. A zero byte is invalid everywhere in
 	// JSON, so loops need no test for the end, and they can load whole words.
 	padding = 40
-	// reach is the number of bytes that can be loaded at any index of a padded record: the three
-	// words of a prediction.
-	reach = 3 * 8
+	// lookahead is the number of bytes that can be loaded at any index of a padded record: the
+	// three words of a prediction.
+	lookahead = 3 * 8
 	// blockSize is the size of the memory that consecutive strings share, and so what a string that
 	// is kept can pin.
 	blockSize = 512 // bytes
@@ -61,8 +61,8 @@ func (s *scanner) reset(text string) {
 	if s.block == nil {
 		s.block = new([blockSize]byte)
 	}
-	if cap(s.in) < len(text)+padding+reach {
-		s.in = slices.Grow(s.in[:0], len(text)+padding+reach)
+	if cap(s.in) < len(text)+padding+lookahead {
+		s.in = slices.Grow(s.in[:0], len(text)+padding+lookahead)
 	}
 	s.in = s.in[:len(text)+padding]
 	*(*[padding]byte)(s.in[copy(s.in, text):]) = [padding]byte{}
@@ -72,12 +72,12 @@ func (s *scanner) reset(text string) {
 // word returns the 8 bytes at b[i], the first in the lowest bits.
 func word(b []byte, i int) uint64 { return binary.LittleEndian.Uint64(b[i : i+8 : i+8]) }
 
-// padded is a record and its padding. Its capacity exceeds its length by at least reach, so that a
-// load of several bytes needs to check only the index of the first.
+// padded is a record and its padding. Its capacity exceeds its length by at least lookahead, so
+// that a load of several bytes needs to check only the index of the first.
 type padded []byte
 
 // at returns the bytes that begin at b[i].
-func (b padded) at(i int) *[reach]byte { return (*[reach]byte)(unsafe.Pointer(&b[i])) }
+func (b padded) at(i int) *[lookahead]byte { return (*[lookahead]byte)(unsafe.Pointer(&b[i])) }
 
 // word returns the 8 bytes at b[i], the first in the lowest bits.
 func (b padded) word(i int) uint64 {

@@ -18,12 +18,12 @@ const (
 )
 
 const (
-	// vector is how many bytes describe handles in a step.
+	// vector is how many bytes fillTable handles in a step.
 	vector = 32
-	// window is how many of the last bytes of the output run keeps in a register.
+	// window is how many of the last bytes of the output decodeByTable keeps in a register.
 	window = 16
-	// margin is how far run may read and write from the beginning of an element: a tag and the 64
-	// bytes of the longest element, rounded up to a multiple of window.
+	// margin is how far decodeByTable may read and write from the beginning of an element: a tag
+	// and the 64 bytes of the longest element, rounded up to a multiple of window.
 	margin = 80
 	// tableSize is so large that the mispredicted end of a table costs 2 % of its elements' time, and
 	// so small that the table takes a sixth of the L1 cache.
@@ -37,10 +37,10 @@ const (
 //
 //lint:ignore U1000 only the assembly uses the fields
 type table struct {
-	size   [tableSize]uint8  // of the element in the input
-	length [tableSize]uint8  // of its output; 255 if it is rare or its offset is 0
-	near   [tableSize]uint8  // twice the offset of a copy from the window, or 0
-	far    [tableSize]uint16 // the offset of any other copy, or 0
+	size         [tableSize]uint8  // of the element in the input
+	length       [tableSize]uint8  // of its output; 255 if it is rare or its offset is 0
+	windowOffset [tableSize]uint8  // twice the offset of a copy from the window, or 0
+	otherOffset  [tableSize]uint16 // the offset of any other copy, or 0
 }
 
 // shuffles has the masks for the instruction PSHUFB, for which 0x80 selects no byte.
@@ -62,18 +62,19 @@ var masks = func() (m shuffles) {
 	return m
 }()
 
-// describe fills the first n entries of t from src. n is a positive multiple of vector, and src has
-// at least n+2 bytes.
+// fillTable fills the first n entries of t from src. n is a positive multiple of vector, and src
+// has at least n+2 bytes.
 //
 //go:noescape
-func describe(t *table, src *byte, n int)
+func fillTable(t *table, src *byte, n int)
 
-// run decodes the elements from src[s] on into dst[d:], and returns the new d and s. t describes the
-// first n bytes of src, and margin more follow. It needs s < n and d >= window. It stops at an
-// element that begins beyond those n bytes, is rare or invalid, or is within margin of the end of dst.
+// decodeByTable decodes the elements from src[s] on into dst[d:], and returns the new d and s. t
+// describes the first n bytes of src, and margin more follow. It needs s < n and d >= window. It
+// stops at an element that begins beyond those n bytes, is rare or invalid, or is within margin of
+// the end of dst.
 //
 //go:noescape
-func run(dst []byte, d int, src *byte, s, n int, t *table, m *shuffles) (nextD, nextS int)
+func decodeByTable(dst []byte, d int, src *byte, s, n int, t *table, m *shuffles) (nextD, nextS int)
 
 // decodeFast decodes a block into dst, or into new memory if dst is too small. It returns false if
 // the block is invalid or the processor lacks AVX2.
@@ -91,10 +92,10 @@ func decodeFast(dst, src []byte) ([]byte, bool) {
 	for ok := true; s < len(src); {
 		if n := min(tableSize, len(src)-s-margin) &^ (vector - 1); s >= to && n > 0 {
 			from, to = s, s+n
-			describe(&t, &src[from], n)
+			fillTable(&t, &src[from], n)
 		}
 		if s < to && d >= window {
-			d, s = run(dst, d, &src[from], s-from, to-from, &t, &masks)
+			d, s = decodeByTable(dst, d, &src[from], s-from, to-from, &t, &masks)
 			if s += from; s >= to {
 				continue
 			}

@@ -4,8 +4,8 @@
 // SPLAT sets each byte of the register y, whose lower half is x, to c.
 #define SPLAT(c, x, y) MOVL $c, AX; VMOVD AX, x; VPBROADCASTB x, y
 
-// func describe(t *table, src *byte, n int)
-TEXT ·describe(SB), NOSPLIT, $0-24
+// func fillTable(t *table, src *byte, n int)
+TEXT ·fillTable(SB), NOSPLIT, $0-24
 	MOVQ  t+0(FP), DI
 	MOVQ  src+8(FP), SI
 	MOVQ  n+16(FP), CX
@@ -63,7 +63,7 @@ step:
 	VPAND    Y0, Y6, Y1
 	VPANDN   Y1, Y2, Y1
 	VPADDB   Y1, Y1, Y1
-	VMOVDQU  Y1, table_near(DI)(BX*1)
+	VMOVDQU  Y1, table_windowOffset(DI)(BX*1)
 
 	// The unpacking works within each half of a register, so the halves are stored one by one.
 	VPOR         Y0, Y2, Y0
@@ -71,10 +71,10 @@ step:
 	VPANDN       Y7, Y0, Y7
 	VPUNPCKLBW   Y7, Y6, Y0
 	VPUNPCKHBW   Y7, Y6, Y1
-	VMOVDQU      X0, table_far(DI)(BX*2)
-	VMOVDQU      X1, (table_far+16)(DI)(BX*2)
-	VEXTRACTI128 $1, Y0, (table_far+32)(DI)(BX*2)
-	VEXTRACTI128 $1, Y1, (table_far+48)(DI)(BX*2)
+	VMOVDQU      X0, table_otherOffset(DI)(BX*2)
+	VMOVDQU      X1, (table_otherOffset+16)(DI)(BX*2)
+	VEXTRACTI128 $1, Y0, (table_otherOffset+32)(DI)(BX*2)
+	VEXTRACTI128 $1, Y1, (table_otherOffset+48)(DI)(BX*2)
 
 	ADDQ $const_vector, BX
 	CMPQ BX, CX
@@ -85,8 +85,8 @@ step:
 // MOVE copies 16 bytes of an element.
 #define MOVE(at) VMOVDQU at(DX), X2; VMOVDQU X2, at(DI)
 
-// func run(dst []byte, d int, src *byte, s, n int, t *table, m *shuffles) (nextD, nextS int)
-TEXT ·run(SB), NOSPLIT, $0-88
+// func decodeByTable(dst []byte, d int, src *byte, s, n int, t *table, m *shuffles) (nextD, nextS int)
+TEXT ·decodeByTable(SB), NOSPLIT, $0-88
 	MOVQ    dst_base+0(FP), R9
 	MOVQ    dst_len+8(FP), R10
 	LEAQ    -const_margin(R9)(R10*1), R10 // R10: the last address at which an element may begin
@@ -104,7 +104,7 @@ element:
 	MOVBLZX table_size(R8)(SI*1), R14 // first, because the next element waits for it
 	CMPQ    DI, R10
 	JGT     done
-	MOVWLZX table_far(R8)(SI*2), BX
+	MOVWLZX table_otherOffset(R8)(SI*2), BX
 	MOVQ    DI, DX
 	SUBQ    BX, DX
 	CMPQ    DX, R9
@@ -114,7 +114,7 @@ element:
 	LEAQ    (R11)(SI*1), AX
 	TESTL   BX, BX
 	CMOVQEQ AX, DX
-	MOVBLZX table_near(R8)(SI*1), AX
+	MOVBLZX table_windowOffset(R8)(SI*1), AX
 	VMOVDQU shuffles_repeat(R13)(AX*8), X1
 	MOVBLZX table_length(R8)(SI*1), CX
 	CMPL    CX, $const_window
