@@ -153,7 +153,7 @@ var storedFormats = []storedFormat{
 	}, {
 		number: "0x84", commit: "8bfcd514", constants: []string{"internal/snapshot/position.FoundArchiveFormat"},
 		written: "otherwise",
-		test:    "connectors/file.TestArchiveGolden", literal: `"84" + "0502"`,
+		test:    "connectors/file.TestKeyedStateGolden", literal: `"84" + "0502"`,
 	}}},
 	{name: "the files whose copies a source awaits", first: 0xa1, versions: []formatVersion{{
 		number: "0xa1", commit: "de04be3f", constants: []string{"internal/snapshot/position.AwaitedFormat"},
