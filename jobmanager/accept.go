@@ -64,7 +64,7 @@ func (m *JobManager) submit(ctx context.Context, s Submission, known lineage.Fac
 		v, err = d.accept(ctx, next)
 	}
 	if err != nil || v.Existing != "" {
-		return existingJobResponse(v.Admission, next.Record), err
+		return existingJobResponse(v.Assignment, next.Record), err
 	}
 	submitted := acceptedResponse(v.Record)
 	if next.DryRun {
@@ -109,7 +109,7 @@ func acceptedResponse(rec *metapb.JobRecord) api.Submitted {
 
 // existingJobResponse returns the response to a submission that starts no new job, because the job
 // a.Existing already does what was requested. rec describes the submitted job.
-func existingJobResponse(a lineage.Admission, rec *metapb.JobRecord) api.Submitted {
+func existingJobResponse(a lineage.Assignment, rec *metapb.JobRecord) api.Submitted {
 	return api.Submitted{JobID: a.Existing, Existing: a.Existing != "" && a.Existing != rec.JobId}
 }
 

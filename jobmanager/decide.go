@@ -71,8 +71,8 @@ func (m *JobManager) newStart(ctx context.Context, s Submission, known lineage.F
 // decide gathers the facts about s, and returns the verdict. It starts nothing.
 func (d *Dispatcher) decide(ctx context.Context, s *start) (lineage.Verdict, error) {
 	if s.Request != nil {
-		if a, err := d.admit(ctx, s); err != nil || a.Existing != "" {
-			return lineage.Verdict{Admission: a}, err
+		if a, err := d.checkLineage(ctx, s); err != nil || a.Existing != "" {
+			return lineage.Verdict{Assignment: a}, err
 		}
 	}
 	if s.unread = d.gather(ctx, s); s.unread != nil {
@@ -81,15 +81,15 @@ func (d *Dispatcher) decide(ctx context.Context, s *start) (lineage.Verdict, err
 	return askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Verdict, error)) { respond(d.verdict(s)) })
 }
 
-// admit checks the lineage before the snapshot is read. If another job has already continued from the
-// snapshot, the snapshot may have been deleted, and reading it would give a misleading error.
-func (d *Dispatcher) admit(ctx context.Context, s *start) (lineage.Admission, error) {
+// checkLineage checks the lineage before the snapshot is read. If another job has already continued
+// from the snapshot, the snapshot may have been deleted, and reading it would give a misleading error.
+func (d *Dispatcher) checkLineage(ctx context.Context, s *start) (lineage.Assignment, error) {
 	r := *s.Request
 	r.Record = s.Record
-	return askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Admission, error)) {
-		var a lineage.Admission
+	return askLeader(ctx, d, func(d *Dispatcher, respond func(lineage.Assignment, error)) {
+		var a lineage.Assignment
 		d.changeLineage(func() (_ change, err error) {
-			a, err = d.lineages.table.Admit(r, d.jobTable.endedStates())
+			a, err = d.lineages.table.Assign(r, d.jobTable.endedStates())
 			return change{}, err
 		}, func(err error) { respond(a, err) })
 	})

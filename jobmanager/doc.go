@@ -22,9 +22,9 @@
 // for its own job. Disposals and verifications belong to no job and are handled in disposal.go and
 // verification.go.
 //
-// Two more state machines make the decisions that involve several jobs. Package lineage admits jobs
-// (decide.go) and decides the steps of upgrades (upgrade.go). Package retention decides which
-// snapshot files are deleted (collector.go).
+// Two more state machines make the decisions that involve several jobs. Package lineage decides
+// whether a job may start (decide.go), and the steps of upgrades (upgrade.go). Package retention
+// decides which snapshot files are deleted (collector.go).
 //
 // # Takeover
 //

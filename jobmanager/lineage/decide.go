@@ -29,7 +29,7 @@ type Facts struct {
 	// Snapshot describes that snapshot. With WithoutState it describes the last snapshot of Replaces.
 	Snapshot Snapshot
 
-	// Request asks for the job's place in a lineage, and Ended is as for Table.Admit. Request is nil if
+	// Request asks for the job's place in a lineage, and Ended is as for Table.Assign. Request is nil if
 	// the job has its place, as in an upgrade.
 	Request *Request
 	Ended   map[job.ID]*ha.JobState
@@ -101,7 +101,7 @@ type Snapshot struct {
 // Verdict allows a start. Unless Existing is set, Record is the entry to persist, which has the warnings
 // among the findings. Lineage is set if the start has a Request.
 type Verdict struct {
-	Admission
+	Assignment
 	Findings []statecheck.Finding
 }
 
@@ -130,13 +130,13 @@ func lines(findings []statecheck.Finding, s statecheck.Severity) (all []string) 
 }
 
 // Decide decides whether a job may start, and what the start repeats or drops (I33, I57, I67). It serves
-// every way to start a job, every check of a start, and the hints that advise one. It admits the job to
+// every way to start a job, every check of a start, and the hints that advise one. It assigns the job to
 // its lineage, and applies the rules in their order until one refuses.
 func (c Cluster) Decide(s Facts) (Verdict, error) {
 	d := decision{Cluster: c, Facts: s, continued: c.Lineages.Of(s.After)}
 	d.Record = proto.CloneOf(s.Record)
-	if err := d.admit(); err != nil || d.admission.Existing != "" {
-		return Verdict{Admission: d.admission}, err
+	if err := d.assignLineage(); err != nil || d.assignment.Existing != "" {
+		return Verdict{Assignment: d.assignment}, err
 	}
 	d.markCopy()
 	for _, r := range rules {
@@ -148,7 +148,7 @@ func (c Cluster) Decide(s Facts) (Verdict, error) {
 		return Verdict{}, s.Snapshot.Damage
 	}
 	d.Record.Warnings = slices.DeleteFunc(lines(d.findings, statecheck.Warning), func(w string) bool { return w == d.Record.RepeatWarning })
-	return Verdict{Admission: d.admission, Findings: d.findings}, nil
+	return Verdict{Assignment: d.assignment, Findings: d.findings}, nil
 }
 
 // DecideOffline applies the rules that need no cluster to a new job, which has no id yet.
@@ -173,9 +173,9 @@ func AddRefusal(c *api.StartCheck, refusal *api.Error) {
 type decision struct {
 	Cluster
 	Facts
-	continued *metapb.Lineage // without the new job; may be nil
-	admission Admission
-	findings  []statecheck.Finding
+	continued  *metapb.Lineage // without the new job; may be nil
+	assignment Assignment
+	findings   []statecheck.Finding
 }
 
 // apply applies one rule, and lowers its findings to the severity that the rule has for this kind of
@@ -226,29 +226,29 @@ func (d *decision) refuse(text string, hints ...advice.Hint) {
 
 func (d *decision) acceptsLoss() bool { return setting(d.Record, config.AcceptLoss) == "true" }
 
-// admit finds the job's lineage.
-func (d *decision) admit() (err error) {
+// assignLineage finds the job's lineage.
+func (d *decision) assignLineage() (err error) {
 	if d.DryRun && d.undone() != nil { // the way back begins with this check, and then cancels the running job
 		d.Request = nil
 	}
 	if d.Request == nil {
-		d.admission.Record = d.Record
+		d.assignment.Record = d.Record
 		return nil
 	}
 	r := *d.Request
 	r.Record = d.Record
 	r.Recovery = d.withRetired(r.Recovery)
-	d.admission, err = d.Lineages.Admit(r, d.Ended)
-	if err != nil || d.admission.Existing != "" {
+	d.assignment, err = d.Lineages.Assign(r, d.Ended)
+	if err != nil || d.assignment.Existing != "" {
 		return err
 	}
-	d.Record = d.admission.Record
+	d.Record = d.assignment.Record
 	if r.Recovery == nil {
 		d.continued = cmp.Or(d.continued, d.Lineages.Named(setting(r.Record, config.InstallName)))
 		return nil
 	}
-	// Only the admitted lineage has the jobs that the replica shows.
-	d.continued = proto.CloneOf(d.admission.Lineage)
+	// Only the assigned lineage has the jobs that the replica shows.
+	d.continued = proto.CloneOf(d.assignment.Lineage)
 	d.continued.JobId = d.replaced(*d.Request.Recovery)
 	d.Lineages = maps.Clone(d.Lineages)
 	d.Lineages[d.continued.Id] = d.continued

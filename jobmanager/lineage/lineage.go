@@ -64,26 +64,27 @@ func (r *Request) From(last *ha.JobState, snapshot string) {
 	r.Finished = snapshot == "" && last.Result.State == api.StateFinished
 }
 
-// Admission is the decision on a Request. Either Existing is set, or Lineage and Record are.
-type Admission struct {
+// Assignment is the place in a lineage that a Request gets. Either Existing is set, or Lineage and
+// Record are.
+type Assignment struct {
 	Existing string            // id of a job that already satisfies the request
 	Lineage  *metapb.Lineage   // to be persisted together with Record
 	Record   *metapb.JobRecord // the new job's entry
 	Beside   string            // id of a job that continues the same job, and runs beside the new one
 }
 
-// Admit decides whether a job is accepted, and into which lineage (I33). The map ended holds the
+// Assign decides whether a job is accepted, and into which lineage (I33). The map ended holds the
 // jobs that have ended and are cleaned up.
-func (t Table) Admit(r Request, ended map[job.ID]*ha.JobState) (Admission, error) {
+func (t Table) Assign(r Request, ended map[job.ID]*ha.JobState) (Assignment, error) {
 	if r.Recovery != nil {
-		return t.admitRecovery(r, ended)
+		return t.assignRecovery(r, ended)
 	}
 	if r.After == "" {
-		return t.admitSubmission(r.Record, ended)
+		return t.assignSubmission(r.Record, ended)
 	}
 	l := t.Of(r.After)
 	if l == nil {
-		return Admission{}, api.NewError(api.ErrNotFound, "JOB_NOT_FOUND",
+		return Assignment{}, api.NewError(api.ErrNotFound, "JOB_NOT_FOUND",
 			fmt.Sprintf("job %s has left the job history", r.After), advice.ListAll().String())
 	}
 	busy := l.State == "" || InProgress(l) != nil
@@ -97,20 +98,20 @@ func (t Table) Admit(r Request, ended map[job.ID]*ha.JobState) (Admission, error
 	switch u := InProgress(l); {
 	case u != nil && r.Record.JobId == RestartID(u):
 		// A client of release 0.1 is attempting the same rollback as the cluster.
-		return Admission{}, api.NewError(api.ErrUnavailable, "UPGRADE_RUNS", "the cluster is rolling the upgrade back",
+		return Assignment{}, api.NewError(api.ErrUnavailable, "UPGRADE_RUNS", "the cluster is rolling the upgrade back",
 			"try again in a moment")
 	case busy && r.Chosen:
 		rec := withoutName(r.Record)
-		return Admission{Lineage: newLineage(rec), Record: rec, Beside: l.JobId}, nil
+		return Assignment{Lineage: newLineage(rec), Record: rec, Beside: l.JobId}, nil
 	case u != nil:
-		return Admission{}, upgradeRunsError(l)
+		return Assignment{}, upgradeRunsError(l)
 	case busy && !r.Replaces:
-		return Admission{Existing: l.JobId}, nil
+		return Assignment{Existing: l.JobId}, nil
 	case busy, !r.Chosen && !r.Finished && superseded:
-		return Admission{}, replacedError(l, r.After)
+		return Assignment{}, replacedError(l, r.After)
 	}
 	rec := inLineage(l, r.Record)
-	return Admission{Lineage: Joined(l, rec), Record: rec}, nil
+	return Assignment{Lineage: Joined(l, rec), Record: rec}, nil
 }
 
 // inLineage returns the job entry rec as it may be added to the lineage l. If the entry's install
@@ -122,16 +123,16 @@ func inLineage(l *metapb.Lineage, rec *metapb.JobRecord) *metapb.JobRecord {
 	return rec
 }
 
-// admitSubmission admits a job that does not continue another job. If the job's install name (see
-// weir upgrade --install) is already in use, the job is admitted only if no state would be lost and
+// assignSubmission is Assign for a job that continues no other job. If the job's install name (see
+// weir upgrade --install) is already in use, the job is accepted only if no state would be lost and
 // no input processed twice.
-func (t Table) admitSubmission(rec *metapb.JobRecord, ended map[job.ID]*ha.JobState) (Admission, error) {
+func (t Table) assignSubmission(rec *metapb.JobRecord, ended map[job.ID]*ha.JobState) (Assignment, error) {
 	l := t.Named(setting(rec, config.InstallName))
 	if l == nil {
-		return Admission{Lineage: newLineage(rec), Record: rec}, nil
+		return Assignment{Lineage: newLineage(rec), Record: rec}, nil
 	}
 	if newest := ended[job.ID(l.JobId)]; newest != nil && t.Held(newest) {
-		return Admission{}, heldError(l.JobId)
+		return Assignment{}, heldError(l.JobId)
 	}
 	same := l.InstallRevision == setting(rec, config.InstallRevision)
 	stateless := l.State != "" && l.Snapshot == ""
@@ -144,9 +145,9 @@ func (t Table) admitSubmission(rec *metapb.JobRecord, ended map[job.ID]*ha.JobSt
 	switch {
 	case InProgress(l) != nil:
 	case same && (l.State == "" || finished):
-		return Admission{Existing: l.JobId}, nil
+		return Assignment{Existing: l.JobId}, nil
 	case stateless:
-		return Admission{Lineage: Joined(l, rec), Record: rec}, nil
+		return Assignment{Lineage: Joined(l, rec), Record: rec}, nil
 	}
 	var hints []advice.Hint
 	if l.State == "" || l.Snapshot != "" {
@@ -155,7 +156,7 @@ func (t Table) admitSubmission(rec *metapb.JobRecord, ended map[job.ID]*ha.JobSt
 	if l.State != "" && InProgress(l) == nil {
 		hints = append(hints, advice.Uninstall(l.InstallName, l.JobId, advice.HasEnded))
 	}
-	return Admission{},
+	return Assignment{},
 		api.NewError(api.ErrConflict, "NAME_INSTALLED",
 			fmt.Sprintf("job %s is installed under the name %q, and a new job would not have its state", l.JobId,
 				l.InstallName), advice.Lines(hints...)...)

@@ -76,7 +76,7 @@ func TestMoveDuringStop(t *testing.T) {
 // still in the lineage.
 func TestReleaseWhileStandbyIsForgotten(t *testing.T) {
 	table := Table{"old": {Id: "old", JobId: "old", Jobs: []string{"old", "standby"}, State: api.StateCanceled}}
-	a, err := table.Admit(Request{Record: &metapb.JobRecord{JobId: "next"}, After: "old"}, nil)
+	a, err := table.Assign(Request{Record: &metapb.JobRecord{JobId: "next"}, After: "old"}, nil)
 	if err != nil || a.Lineage.GetJobId() != "next" {
 		t.Errorf("%+v: %v", a, err)
 	}
@@ -87,7 +87,7 @@ func TestSubmissionUnderHeldName(t *testing.T) {
 	table := Table{"a": {Id: "a", JobId: "a", Jobs: []string{"a"}, InstallName: "orders", State: api.StateCanceled}}
 	held := &ha.JobState{Record: &metapb.JobRecord{JobId: "a"}, Result: &metapb.JobResult{State: api.StateCanceled, Held: true}}
 	rec := &metapb.JobRecord{JobId: "b", Config: []*metapb.Setting{{Key: config.InstallName.Key, Value: "orders"}}}
-	if _, err := table.Admit(Request{Record: rec}, map[job.ID]*ha.JobState{"a": held}); err == nil ||
+	if _, err := table.Assign(Request{Record: rec}, map[job.ID]*ha.JobState{"a": held}); err == nil ||
 		!strings.Contains(err.Error(), "is held") {
 		t.Errorf("the submission: %v", err)
 	}

@@ -205,29 +205,29 @@ func (r Recovery) Instead(l *metapb.Lineage, e advice.Ending) advice.Hint {
 	return advice.RecoverAgain("to continue from the replica", l.JobId, e, r.From, l.Id, r.Words...)
 }
 
-// admitRecovery is Admit for a request with a Recovery.
-func (t Table) admitRecovery(r Request, ended map[job.ID]*ha.JobState) (Admission, error) {
+// assignRecovery is Assign for a request with a Recovery.
+func (t Table) assignRecovery(r Request, ended map[job.ID]*ha.JobState) (Assignment, error) {
 	l := t[r.Recovery.Lineage]
 	how, err := t.Resume(*r.Recovery, ended[job.ID(l.GetJobId())])
 	if err != nil || how.Existing != "" {
-		return Admission{Existing: how.Existing}, err
+		return Assignment{Existing: how.Existing}, err
 	}
 	if how.Continues != r.Recovery.Continues {
-		return Admission{}, api.NewError(api.ErrUnavailable, "LINEAGE_CHANGED", "another job has continued the lineage meanwhile", "try again")
+		return Assignment{}, api.NewError(api.ErrUnavailable, "LINEAGE_CHANGED", "another job has continued the lineage meanwhile", "try again")
 	}
 	if how.Continues != "" {
 		rec := inLineage(l, r.Record)
-		return Admission{Lineage: r.Recovery.note(Joined(l, rec)), Record: rec}, nil
+		return Assignment{Lineage: r.Recovery.note(Joined(l, rec)), Record: rec}, nil
 	}
 	name := setting(r.Record, config.InstallName)
 	if other := t.Named(name); other != nil && other != l {
 		hint := advice.Uninstall(other.InstallName, other.JobId, advice.HasEnded)
 		if InProgress(other) != nil {
-			return Admission{}, upgradeRunsError(other)
+			return Assignment{}, upgradeRunsError(other)
 		} else if other.State == "" {
 			hint = advice.Uninstall(other.InstallName, other.JobId, advice.ByCancel)
 		}
-		return Admission{}, api.NewError(api.ErrConflict, "NAME_INSTALLED",
+		return Assignment{}, api.NewError(api.ErrConflict, "NAME_INSTALLED",
 			"job "+other.JobId+" is installed under the name "+exit.Quote(other.InstallName)+", and does not continue this lineage",
 			hint.String())
 	}
@@ -236,7 +236,7 @@ func (t Table) admitRecovery(r Request, ended map[job.ID]*ha.JobState) (Admissio
 	l = r.Recovery.note(l)
 	r.Record.OnCopy = true
 	r.Record.Predecessors = predecessors(l, r.Record)
-	return Admission{Lineage: l, Record: r.Record}, nil
+	return Assignment{Lineage: l, Record: r.Record}, nil
 }
 
 // predecessors returns the ids under which the earlier jobs of l may have left transactions, for the

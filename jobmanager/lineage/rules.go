@@ -119,7 +119,7 @@ func (v Verdict) EarlyNotes() []string {
 // refuses a way back that was typed twice, or that names a job which a later one has replaced. The check
 // of a way back comes before its cancel, so it gets only a notice.
 func (d *decision) checkBeside() {
-	id := d.admission.Beside
+	id := d.assignment.Beside
 	switch kept := d.undone(); {
 	case kept != nil && d.DryRun:
 		text := fmt.Sprintf("job %s has not ended, and must end before this start", d.continued.GetJobId())

@@ -15,7 +15,7 @@ import (
 
 // announceSlots warns of what the job's replication slots mean for snapshots and for other jobs.
 func (d *decision) announceSlots() {
-	joined := d.admission.Lineage // nil in an upgrade
+	joined := d.assignment.Lineage // nil in an upgrade
 	from := originOf(d.Record)
 	reload := setting(d.Record, config.Reload)
 	plan := d.Facts.Plan

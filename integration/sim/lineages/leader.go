@@ -244,9 +244,9 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 		return l.submitAsReleased(rec, from, in)
 	}
 	l.chooseLoss(rec)
-	var a lineage.Admission
+	var a lineage.Assignment
 	err := l.changeLineage(false, func(*change) (err error) {
-		a, err = l.table.Admit(r, l.ended)
+		a, err = l.table.Assign(r, l.ended)
 		return err
 	})
 	if err != nil || a.Existing != "" {
