@@ -35,7 +35,7 @@ func (a API) Submit(ctx context.Context, s *api.Submission) (api.Submitted, erro
 	if err := sub.DecodePlan(s.Plan); err != nil {
 		return api.Submitted{}, err
 	}
-	defer a.m.objects.Hold(s.BinarySHA256[:])()
+	defer a.m.objects.Acquire(s.BinarySHA256[:])()
 	switch err := a.m.objects.Put(s.Binary, s.BinarySHA256); {
 	case errors.Is(err, submission.ErrDigest):
 		return api.Submitted{}, api.NewError(api.ErrInvalid, "BAD_SUBMISSION",

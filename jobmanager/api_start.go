@@ -224,7 +224,7 @@ func (a API) prepareContinuation(
 	}
 	p.release = func() {}
 	if p.BinarySHA256 != nil {
-		if p.release, err = a.m.holdObject(p.BinarySHA256); err != nil {
+		if p.release, err = a.m.acquireObject(p.BinarySHA256); err != nil {
 			return p, fmt.Errorf("binary of job %s: %w", before.JobId, err)
 		}
 	}

@@ -61,7 +61,7 @@ func (a API) Upload(
 
 // keepUpload stores the content of an upload and then persists its metadata.
 func (a API) keepUpload(ctx context.Context, o *submission.Received, u *metapb.Upload) error {
-	defer a.m.objects.Hold(u.Sha256)()
+	defer a.m.objects.Acquire(u.Sha256)()
 	if err := o.Keep(); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (a API) planUpload(ctx context.Context, id string, r api.ProgramRun) (s Sub
 	if s.Settings, err = a.filterJobSettings(r); err != nil {
 		return s, nil, err
 	}
-	if release, err = a.m.holdObject(u.Sha256); err != nil {
+	if release, err = a.m.acquireObject(u.Sha256); err != nil {
 		return s, nil, fmt.Errorf("uploaded binary %s: %w", id, err)
 	}
 	plan, err := a.m.makePlan(ctx, &weirpb.MakePlan{BinarySha256: u.Sha256, Args: r.Args, Name: u.Name})

@@ -31,7 +31,7 @@ type collector struct {
 
 	// Owned by the dispatcher's loop.
 	entries   map[string]*metapb.Retention // persisted retention entries, by job id
-	interlock retention.Interlock          // has the holds of submissions, checks and preloads
+	interlock retention.Interlock          // has the protections of submissions, checks and preloads
 	running   bool
 	rerun     bool     // another pass must follow the running one
 	waiting   []func() // called when the next pass ends
@@ -60,9 +60,9 @@ const (
 	maxRounds = 20
 )
 
-// errNewHold is returned if Dispatcher.hold has protected a snapshot since a deletion was decided.
-// The decision may be out of date and must be made again.
-var errNewHold = errors.New("a job is being started from a snapshot")
+// errNewProtection is returned if Dispatcher.protect was called for a snapshot since a deletion was
+// decided. The decision may be out of date and must be made again.
+var errNewProtection = errors.New("a job is being started from a snapshot")
 
 // collect starts a pass of the collector, which deletes unused snapshot files. If a pass is already
 // running, collect schedules another to follow it.
@@ -187,7 +187,7 @@ func (d *Dispatcher) executePlan(
 	errs = append(errs, d.updateSchedules(ctx, plan.Expire, unlist))
 	for _, deletion := range plan.Deletions {
 		switch err := d.delete(ctx, store, deletion, version); {
-		case errors.Is(err, errNewHold): // the next round decides again
+		case errors.Is(err, errNewProtection): // the next round decides again
 		case err != nil:
 			errs = append(errs, fmt.Errorf("delete %s: %w", deletion.Path, err))
 		case deletion.Last:
@@ -208,7 +208,7 @@ func (d *Dispatcher) putRetention(ctx context.Context, e *metapb.Retention) erro
 
 // delete performs one step in the deletion of a snapshot. version is the value that
 // Interlock.Version had when the deletion was decided. If the step would rename _metadata and the
-// version has changed, a new job may need the snapshot, so delete returns errNewHold instead.
+// version has changed, a new job may need the snapshot, so delete returns errNewProtection instead.
 func (d *Dispatcher) delete(
 	ctx context.Context, store *submission.SnapshotView, deletion retention.Deletion, version uint64,
 ) error {
@@ -217,7 +217,7 @@ func (d *Dispatcher) delete(
 	}
 	_, err := loop.Ask(ctx, d.loop, func(d *Dispatcher, respond func(done, error)) {
 		if !d.collector.interlock.BeginRename(version) {
-			respond(done{}, errNewHold)
+			respond(done{}, errNewProtection)
 			return
 		}
 		respond(done{}, nil)
@@ -246,19 +246,19 @@ func (d *Dispatcher) unpin(version uint64, pins []retention.Pin) {
 	}
 }
 
-// hold protects a snapshot from deletion until release is called. If the snapshot is readable after
-// hold returns, it stays intact. The parameter by is the job that needs the snapshot. Checkpoints
-// that running jobs have pinned for that job also stay pinned until release is called.
-func (d *Dispatcher) hold(ctx context.Context, by job.ID, snapshot string) (release func(), err error) {
-	h := &retention.Hold{Job: string(by), Snapshot: snapshot}
+// protect keeps a snapshot from being deleted until release is called. If the snapshot is readable
+// after protect returns, it stays intact. The parameter by is the job that needs the snapshot.
+// Checkpoints that running jobs have pinned for that job also stay pinned until release is called.
+func (d *Dispatcher) protect(ctx context.Context, by job.ID, snapshot string) (release func(), err error) {
+	p := &retention.Protection{Job: string(by), Snapshot: snapshot}
 	release = func() {
 		d.post(func(d *Dispatcher) {
-			d.collector.interlock.Release(h)
+			d.collector.interlock.Release(p)
 			d.collect()
 		})
 	}
 	_, err = askLeader(ctx, d, func(d *Dispatcher, respond func(done, error)) {
-		d.collector.interlock.Hold(h, func() { respond(done{}, nil) })
+		d.collector.interlock.Protect(p, func() { respond(done{}, nil) })
 	})
 	if err != nil {
 		release()
@@ -293,17 +293,17 @@ func (d *Dispatcher) snapshotUsers(ctx context.Context) (snapshotUsers, error) {
 		}
 		users.Jobs = append(users.Jobs, retention.Job{JobState: s.JobState, Folder: m.CheckpointFolder()})
 	}
-	users.Holds = append(users.Holds, lineages.Holds(users.Jobs)...)
+	users.Protections = append(users.Protections, lineages.Protections(users.Jobs)...)
 	users.HeldLineages = lineages.HeldLineages(users.Jobs)
 	return users, nil
 }
 
-// idleUsers returns the users of snapshots that are known without asking a JobMaster: holds,
+// idleUsers returns the users of snapshots that are known without asking a JobMaster: protections,
 // retention entries, and jobs that have no JobMaster. snapshotUsers adds the other jobs and the
-// holds of the lineages.
+// protections of the lineages.
 func (d *Dispatcher) idleUsers() (c retention.Cluster) {
 	c.Entries = slices.Collect(maps.Values(d.collector.entries))
-	c.Holds = d.collector.interlock.Holds()
+	c.Protections = d.collector.interlock.Protections()
 	c.Schedules = d.lineages.table.Schedules()
 	for _, e := range d.jobTable.byID {
 		if e.master == nil {

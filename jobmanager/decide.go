@@ -27,19 +27,19 @@ import (
 // start is a start of a job that is being decided.
 type start struct {
 	lineage.Facts
-	from   api.Restore
-	depth  depth
-	graph  *job.Graph
-	source *submission.SnapshotSource // nil if the job starts without state
-	seen   []*ha.JobState             // see Dispatcher.publications
-	unread error                      // why gather has failed, which is no verdict
-	unhold func()                     // see release; may be nil
+	from      api.Restore
+	depth     depth
+	graph     *job.Graph
+	source    *submission.SnapshotSource // nil if the job starts without state
+	seen      []*ha.JobState             // see Dispatcher.publications
+	unread    error                      // why gather has failed, which is no verdict
+	unprotect func()                     // see release; may be nil
 }
 
 // release lets the collector delete the snapshot again. Each start must be released, even after an error.
 func (s *start) release() {
-	if s.unhold != nil {
-		s.unhold()
+	if s.unprotect != nil {
+		s.unprotect()
 	}
 }
 
@@ -47,8 +47,8 @@ func (s *start) release() {
 type depth uint8
 
 const (
-	// holdSnapshot protects the snapshot from deletion, looks for its files, and asks the other jobs.
-	holdSnapshot depth = iota
+	// protectSnapshot protects the snapshot from deletion, looks for its files, and asks the other jobs.
+	protectSnapshot depth = iota
 	// listFiles is for a forecast from a checkpoint of a running job, which the caller has pinned.
 	listFiles
 	// readMetadata is for the switch of an upgrade, which protects the snapshot itself. The output must
@@ -100,8 +100,8 @@ func (d *Dispatcher) gather(ctx context.Context, s *start) (err error) {
 	switch s.depth {
 	case skipSnapshot:
 		return nil
-	case holdSnapshot:
-		err = d.holdOrigin(ctx, s)
+	case protectSnapshot:
+		err = d.protectOrigin(ctx, s)
 	default:
 		err = d.compare(ctx, s)
 	}
@@ -115,7 +115,7 @@ func (d *Dispatcher) gather(ctx context.Context, s *start) (err error) {
 			return err
 		}
 	}
-	if s.depth == holdSnapshot && (s.source != nil || s.After != "") {
+	if s.depth == protectSnapshot && (s.source != nil || s.After != "") {
 		s.seen = append(s.seen, d.activeStates(ctx)...)
 	}
 	if s.Kind == lineage.ByRun && s.Installs {

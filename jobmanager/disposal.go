@@ -138,7 +138,7 @@ func (d *Dispatcher) dispose(ctx context.Context, path string, again bool) error
 			return lineage.InUseError(fmt.Sprintf("it is not known whether a job needs %s: %v", path, why))
 		}
 		switch err := d.delete(ctx, store, deletion, users.version); {
-		case errors.Is(err, errNewHold):
+		case errors.Is(err, errNewProtection):
 		case err != nil:
 			return submission.SnapshotError(fmt.Errorf("delete snapshot %s: %w", path, err))
 		default:
@@ -163,7 +163,7 @@ func neededByError(c retention.Cluster, store retention.Store, path string, jobs
 				strings.Join(e.Checkpoints, " ")
 		}
 	}
-	for _, h := range c.Holds {
+	for _, h := range c.Protections {
 		if h.Job == jobs[0] && h.Installed != "" {
 			hint = advice.Uninstall(h.Installed, h.Job, advice.HasEnded).String()
 		}

@@ -236,7 +236,7 @@ func cleanUpPendingError(ctx context.Context, m *jobmaster.Master) error {
 // failed now, and the job keeps its newest checkpoint until unpin is called.
 func (d *Dispatcher) pinLatestState(ctx context.Context, id job.ID) (last *ha.JobState, unpin func(), err error) {
 	by := job.ID(randomHex(16))
-	if unpin, err = d.hold(ctx, by, ""); err != nil {
+	if unpin, err = d.protect(ctx, by, ""); err != nil {
 		return nil, nil, err
 	}
 	last, f, err := askMaster(ctx, d.manager, id, func(master *jobmaster.Master) (*ha.JobState, error) {

@@ -15,22 +15,22 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// The snapshot that a job is started from is called its origin. Dispatcher.hold protects the origin
-// from deletion; it is called before the origin is read, and released after the job is accepted. If
-// the origin is a checkpoint of a running job, the JobMaster of the running job is also asked to
-// keep it.
+// The snapshot that a job is started from is called its origin. Dispatcher.protect keeps the origin
+// from being deleted; it is called before the origin is read, and released after the job is
+// accepted. If the origin is a checkpoint of a running job, the JobMaster of the running job is also
+// asked to keep it.
 
-// holdOrigin protects the snapshot that a new job starts from, if any, from deletion, and gathers
+// protectOrigin protects the snapshot that a new job starts from, if any, from deletion, and gathers
 // the facts about it.
-func (d *Dispatcher) holdOrigin(ctx context.Context, s *start) error {
+func (d *Dispatcher) protectOrigin(ctx context.Context, s *start) error {
 	rec := s.Record
 	if s.from.Path != "" {
 		s.from.Path = d.manager.resolve(s.from.Path, rec)
-		release, err := d.hold(ctx, job.ID(rec.JobId), s.from.Path)
+		release, err := d.protect(ctx, job.ID(rec.JobId), s.from.Path)
 		if err != nil {
 			return err
 		}
-		s.unhold = release
+		s.unprotect = release
 	}
 	err := d.compare(ctx, s)
 	if err != nil || s.source == nil || s.Snapshot.Report.Err() != nil {

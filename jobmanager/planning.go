@@ -103,10 +103,10 @@ func planOf(made *weirpb.ProgramPlan) ([]byte, error) {
 	return nil, refusal
 }
 
-// holdObject protects a stored object from removal until release is called. It fails if the object
+// acquireObject protects a stored object from removal until release is called. It fails if the object
 // no longer exists.
-func (m *JobManager) holdObject(sum []byte) (release func(), err error) {
-	release = m.objects.Hold(sum)
+func (m *JobManager) acquireObject(sum []byte) (release func(), err error) {
+	release = m.objects.Acquire(sum)
 	o, _, err := m.objects.Get(sum)
 	if err != nil {
 		release()

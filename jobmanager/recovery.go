@@ -236,7 +236,7 @@ func (v *recoverer) fromReplica(ctx context.Context) (api.Submitted, error) {
 	if err != nil {
 		return api.Submitted{}, err
 	}
-	release, err := v.m.holdObject(u.Sha256)
+	release, err := v.m.acquireObject(u.Sha256)
 	if err != nil {
 		return api.Submitted{}, fmt.Errorf("uploaded binary %s: %w", u.Id, err)
 	}

@@ -269,7 +269,7 @@ func (g *upgrader) prepare(rec *metapb.JobRecord, from api.Restore) (*start, err
 		Facts: g.jobs.Facts(g.u, rec, plan), from: from, depth: readMetadata, graph: graph, seen: []*ha.JobState{g.jobs.Old, g.jobs.New},
 	}
 	if g.u.OldEnded { // nothing protects the snapshot yet
-		s.depth = holdSnapshot
+		s.depth = protectSnapshot
 	}
 	return s, nil
 }

@@ -104,7 +104,7 @@ func TestCopiesSpareTheDownload(t *testing.T) {
 	g := newCopiesCluster(t, 1)
 	g.awaitReason("building")
 	g.Must("checkpoint", g.id) // a download that hangs delays no checkpoint
-	holdAgain := g.allow()
+	blockAgain := g.allow()
 	j := g.awaitCurrent(g.id)
 	copies := copiesOf(j)
 	if copies[0] == copies[1] || slices.Contains(slotsOf(j), copies[0]) || slices.Contains(slotsOf(j), copies[1]) {
@@ -145,7 +145,7 @@ func TestCopiesSpareTheDownload(t *testing.T) {
 	}
 	check()
 
-	holdAgain()
+	blockAgain()
 	lost := g.processOf(slotsOf(j)[1])
 	g.JobManagers[0].Kill(t)
 	lost.Kill(t)

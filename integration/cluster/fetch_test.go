@@ -90,7 +90,7 @@ func newGatedLayout(t *testing.T) *gatedCluster {
 }
 
 // allow lets downloads proceed until the returned function is called.
-func (g *gatedCluster) allow() (holdAgain func()) {
+func (g *gatedCluster) allow() (blockAgain func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	close(g.open)
@@ -151,7 +151,7 @@ func TestDrainFetchesFirst(t *testing.T) {
 	g.JobManagers[0].Kill(t)
 	g.JobManagers[0].Start(t)
 	g.awaitFetch(j)
-	holdAgain := g.allow()
+	blockAgain := g.allow()
 	if r := drain.Await(); r.Code != 0 || !strings.Contains(r.Stderr, " remain.") || strings.Contains(r.Stderr, "Lower the parallelism") {
 		t.Errorf("drain: %v", r)
 	}
@@ -159,7 +159,7 @@ func TestDrainFetchesFirst(t *testing.T) {
 		t.Errorf("the job runs on %v", slotsOf(j))
 	}
 
-	holdAgain()
+	blockAgain()
 	stopped := g.TaskManagerOf(j)
 	stopped.Signal(t, syscall.SIGTERM)
 	g.awaitFetch(j)
@@ -199,7 +199,7 @@ func TestRescaleFetchesFirst(t *testing.T) {
 	second := g.Begin("rescale", g.id, "-p", "3")
 	harness.CheckError(t, first.Await(), 4, "has replaced it")
 	g.awaitFetch(j)
-	holdAgain := g.allow()
+	blockAgain := g.allow()
 	if r := second.Await(); r.Code != 0 {
 		t.Fatal(r)
 	}
@@ -209,7 +209,7 @@ func TestRescaleFetchesFirst(t *testing.T) {
 		t.Errorf("the slots %v have become %v", before, now)
 	}
 
-	holdAgain()
+	blockAgain()
 	third := g.Begin("rescale", g.id, "-p", "4")
 	g.awaitFetch(j)
 	g.KillWorker(j, g.TaskManagerOf(j))
@@ -263,14 +263,14 @@ func TestUpgradeWithoutFetch(t *testing.T) {
 	if events := g.Must("events", g.id).Stdout; strings.Contains(events, "has made no progress") {
 		t.Errorf("the fetch has ended by itself:\n%s", events)
 	}
-	holdAgain := g.allow()
+	blockAgain := g.allow()
 	r := second.Await()
 	if first.Await().Code != 0 || r.Code != 0 {
 		t.Fatal(r)
 	}
 
 	j = g.AwaitJob(r.LastLine(), "has its state", func(j *api.Job) bool { return harness.IsRunning(j) && j.Fetch == nil })
-	holdAgain()
+	blockAgain()
 	args[1], args[4] = j.ID, "4"
 	third := g.Begin(args...)
 	g.awaitFetch(j)

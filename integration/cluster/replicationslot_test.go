@@ -65,8 +65,8 @@ func (c *tableCopy) copies() {
 	c.await("copies", fmt.Sprintf("(%d,DE)", c.changes))
 }
 
-// holdLoads keeps loads from beginning until the result is called.
-func (c *tableCopy) holdLoads() (release func()) {
+// blockLoads keeps loads from beginning until the result is called.
+func (c *tableCopy) blockLoads() (release func()) {
 	older, err := c.db.Begin()
 	if err == nil {
 		_, err = older.Exec("SELECT pg_current_xact_id()")
@@ -99,7 +99,7 @@ func TestUpgradeWithReload(t *testing.T) {
 			c.KillWorker(j, c.TaskManagerOf(j))
 			c.awaitFailed(id)
 		}
-		release := c.holdLoads()
+		release := c.blockLoads()
 		upgrade := c.onSlot(fmt.Sprint("new", i), "upgrade", id, reload, flag)
 		next := upgrade.LastLine()
 		c.change()
@@ -115,7 +115,7 @@ func TestUpgradeWithReload(t *testing.T) {
 		c.copies()
 	}
 
-	release := c.holdLoads()
+	release := c.blockLoads()
 	upgrade := c.onSlot("failing", "upgrade", id, reload)
 	j := c.Describe(upgrade.LastLine())
 	c.KillWorker(j, c.TaskManagerOf(j))

@@ -40,13 +40,13 @@ type readAhead struct {
 	parts     []run.Part // that have not been opened
 	rangeBits int        // of the smallest ranges; they grow with the window
 
-	ctx     context.Context // of begin
-	cancel  context.CancelFunc
-	files   []*aheadFile // the current file, and the next
-	reading bool         // next has returned files[0]
-	active  bool         // the task has consumed a range
-	window  int64        // bytes to hold
-	held    int64        // bytes in the ranges of all files
+	ctx      context.Context // of begin
+	cancel   context.CancelFunc
+	files    []*aheadFile // the current file, and the next
+	reading  bool         // next has returned files[0]
+	active   bool         // the task has consumed a range
+	window   int64        // bytes to buffer
+	buffered int64        // bytes in the ranges of all files
 }
 
 // newReadAhead returns a reader with ranges of rangeSize bytes or more. It does nothing before begin.
@@ -127,10 +127,10 @@ func (a *readAhead) fill() {
 		for f.from < f.to {
 			size := min(a.window/reservedRanges, maxRange, f.to-f.from)
 			sizeBits := max(a.rangeBits, bits.Len64(uint64(size-1)))
-			if a.held+1<<sizeBits > a.window {
+			if a.buffered+1<<sizeBits > a.window {
 				return
 			}
-			for !a.hold(1 << sizeBits) {
+			for !a.charge(1 << sizeBits) {
 				if sizeBits--; sizeBits < a.rangeBits {
 					return
 				}
@@ -140,21 +140,21 @@ func (a *readAhead) fill() {
 	}
 }
 
-// hold accounts for a range of n bytes, and reports whether there is memory for it.
-func (a *readAhead) hold(n int64) bool {
-	if excess := min(n, a.held+n-a.reserved()); excess > 0 && !a.sched.borrow(excess) {
+// charge accounts for a range of n bytes, and reports whether there is memory for it.
+func (a *readAhead) charge(n int64) bool {
+	if excess := min(n, a.buffered+n-a.reserved()); excess > 0 && !a.sched.borrow(excess) {
 		return false
 	}
-	a.held += n
+	a.buffered += n
 	return true
 }
 
-// release undoes hold.
+// release undoes charge.
 func (a *readAhead) release(n int64) {
-	if excess := min(n, a.held-a.reserved()); excess > 0 {
+	if excess := min(n, a.buffered-a.reserved()); excess > 0 {
 		a.sched.repay(excess)
 	}
-	a.held -= n
+	a.buffered -= n
 }
 
 // widen enlarges the window because the task has to wait. The first range of a small run does not

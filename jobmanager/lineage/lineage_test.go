@@ -210,21 +210,21 @@ func TestCaughtUp(t *testing.T) {
 	}
 }
 
-// TestHolds checks that an upgrade protects the folders of both its jobs, and no other.
-func TestHolds(t *testing.T) {
+// TestProtections checks that an upgrade protects the folders of both its jobs, and no other.
+func TestProtections(t *testing.T) {
 	var jobs []retention.Job
 	for _, id := range []string{"old", "other", "new"} {
 		jobs = append(jobs, retention.Job{JobState: &ha.JobState{Record: &metapb.JobRecord{JobId: id}}, Folder: "/" + id})
 	}
-	holds := upgradeHolds(&metapb.Upgrade{OldJob: "old", NewJob: "new"}, jobs)
+	holds := upgradeProtections(&metapb.Upgrade{OldJob: "old", NewJob: "new"}, jobs)
 	if len(holds) != 2 || holds[0].Folder != "/old" || holds[1].Folder != "/new" {
 		t.Errorf("%+v", holds)
 	}
 }
 
-// TestHoldsOfInstalledJob checks that the savepoint of a stop is protected from the moment at which
+// TestProtectionsOfInstalledJob checks that the savepoint of a stop is protected from the moment at which
 // the job has a result, and not only once its lineage has recorded that.
-func TestHoldsOfInstalledJob(t *testing.T) {
+func TestProtectionsOfInstalledJob(t *testing.T) {
 	stopped := &ha.JobState{
 		Record: &metapb.JobRecord{JobId: "a"}, Result: &metapb.JobResult{State: "FINISHED"},
 		Operations: []*metapb.Operation{{
@@ -232,10 +232,10 @@ func TestHoldsOfInstalledJob(t *testing.T) {
 		}},
 	}
 	running := &metapb.Lineage{Id: "a", JobId: "a", InstallName: "orders"}
-	want := []retention.Hold{{Job: "a", Snapshot: "/stop", Installed: "orders"}}
+	want := []retention.Protection{{Job: "a", Snapshot: "/stop", Installed: "orders"}}
 	for _, l := range []*metapb.Lineage{running, Ended(running, stopped)} {
-		if holds := (Table{"a": l}).Holds([]retention.Job{{JobState: stopped}}); !slices.Equal(holds, want) {
-			t.Errorf("with the state %q in the lineage: %+v", l.State, holds)
+		if got := (Table{"a": l}).Protections([]retention.Job{{JobState: stopped}}); !slices.Equal(got, want) {
+			t.Errorf("with the state %q in the lineage: %+v", l.State, got)
 		}
 	}
 }

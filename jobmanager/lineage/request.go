@@ -143,37 +143,37 @@ func Advanced(l *metapb.Lineage, u *metapb.Upgrade, rec *metapb.JobRecord) *meta
 	return l
 }
 
-// upgradeHolds returns the files that the upgrade u protects from deletion, given the cluster's jobs. These
-// are the old job's checkpoint folder and, if the old job has ended, its last snapshot, which may be
-// outside the folder. The new job's folder is protected too, because its program is started again if it
-// completes a checkpoint during a rollback.
-func upgradeHolds(u *metapb.Upgrade, jobs []retention.Job) (holds []retention.Hold) {
+// upgradeProtections returns the files that the upgrade u protects from deletion, given the cluster's
+// jobs. These are the old job's checkpoint folder and, if the old job has ended, its last snapshot,
+// which may be outside the folder. The new job's folder is protected too, because its program is
+// started again if it completes a checkpoint during a rollback.
+func upgradeProtections(u *metapb.Upgrade, jobs []retention.Job) (all []retention.Protection) {
 	for _, j := range jobs {
-		h := retention.Hold{Job: u.NewJob, Folder: j.Folder}
+		p := retention.Protection{Job: u.NewJob, Folder: j.Folder}
 		switch id := j.Record.JobId; {
 		case id != u.OldJob && id != u.NewJob:
 			continue
 		case id == u.OldJob && j.Result != nil:
 			left, _ := LastState(j.JobState) // an error means that the job left no state
-			h.Snapshot = left.Path
+			p.Snapshot = left.Path
 		}
-		holds = append(holds, h)
+		all = append(all, p)
 	}
-	return holds
+	return all
 }
 
-// Holds returns what the lineages protect from deletion: the files of their upgrades, and the last
-// snapshot of each lineage that has an install name (see weir upgrade --install), because the next
-// installation under that name continues from it. The equal checkpoint of a savepoint is protected
-// too.
+// Protections returns what the lineages protect from deletion: the files of their upgrades, and the
+// last snapshot of each lineage that has an install name (see weir upgrade --install), because the
+// next installation under that name continues from it. The equal checkpoint of a savepoint is
+// protected too.
 //
 // A lineage records the end of its job only some time after a stop has responded. Until then the
 // snapshot is taken from jobs, which must have been read after t.
-func (t Table) Holds(jobs []retention.Job) (holds []retention.Hold) {
+func (t Table) Protections(jobs []retention.Job) (all []retention.Protection) {
 	for _, id := range slices.Sorted(maps.Keys(t)) {
 		l := t[id]
 		if u := InProgress(l); u != nil {
-			holds = append(holds, upgradeHolds(u, jobs)...)
+			all = append(all, upgradeProtections(u, jobs)...)
 		}
 		if l.InstallName == "" {
 			continue
@@ -185,11 +185,11 @@ func (t Table) Holds(jobs []retention.Job) (holds []retention.Hold) {
 		}
 		for _, path := range []string{l.Snapshot, l.EqualCheckpoint} {
 			if path != "" {
-				holds = append(holds, retention.Hold{Job: l.JobId, Snapshot: path, Installed: l.InstallName})
+				all = append(all, retention.Protection{Job: l.JobId, Snapshot: path, Installed: l.InstallName})
 			}
 		}
 	}
-	return holds
+	return all
 }
 
 // HandedOver reports whether an upgrade stopped the job and kept its last checkpoint for the

@@ -70,7 +70,7 @@ func Collect(c Cluster, store Store) Plan {
 		}
 		for _, pointer := range j.Pointers {
 			for _, by := range PinnedBy(pointer) {
-				if j.managed() && !c.Incomplete && !c.holds(by) && !roots().needsPin(j, pointer.Path, by) {
+				if j.managed() && !c.Incomplete && !c.protectsFor(by) && !roots().needsPin(j, pointer.Path, by) {
 					p.Unpin = append(p.Unpin, Pin{j.Record.JobId, by})
 				}
 			}
@@ -123,7 +123,7 @@ func Collect(c Cluster, store Store) Plan {
 // in an upgrade does not count, because the owner's checkpoint is retained for that job anyway.
 func (r *Roots) needsPin(owner Job, path, by string) bool {
 	return slices.ContainsFunc(r.NeededBy(path, false), func(user string) bool {
-		upgrades := slices.ContainsFunc(r.cluster.Holds, func(h Hold) bool {
+		upgrades := slices.ContainsFunc(r.cluster.Protections, func(h Protection) bool {
 			return h.Job == user && h.Folder == owner.Folder
 		})
 		succeeds := slices.ContainsFunc(r.cluster.Jobs, func(j Job) bool {
@@ -201,8 +201,9 @@ func (p *Plan) deleteClaimed(e *metapb.Retention, store Store, roots func() *Roo
 	}
 }
 
-func (c Cluster) holds(job string) bool {
-	return slices.ContainsFunc(c.Holds, func(h Hold) bool { return h.Job == job && h.Installed == "" })
+// protectsFor reports whether a start or an upgrade protects files on behalf of the job.
+func (c Cluster) protectsFor(job string) bool {
+	return slices.ContainsFunc(c.Protections, func(h Protection) bool { return h.Job == job && h.Installed == "" })
 }
 
 // Settled reports whether the job's retention entry is up to date, so that the job may be removed

@@ -7,7 +7,7 @@
 //   - the checkpoints that a job retains, even after it has ended and left the job history;
 //   - the snapshot that a job started from, until that job has a checkpoint or has ended;
 //   - the snapshots from which a submission, an upgrade or a later installation will start a job
-//     (see Hold);
+//     (see Protection);
 //   - savepoints that no job has claimed. They share no files and are deleted only on request,
 //     except for scheduled ones (scheduled.go).
 //

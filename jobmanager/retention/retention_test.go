@@ -122,10 +122,10 @@ func TestRoots(t *testing.T) {
 			delete(s, "/c/chk-3")
 		}},
 		"a submission": {
-			change: func(c *Cluster, _ store) { c.Holds = []Hold{{Job: "d", Snapshot: "/b/chk-2"}} }, want: "/a/3",
+			change: func(c *Cluster, _ store) { c.Protections = []Protection{{Job: "d", Snapshot: "/b/chk-2"}} }, want: "/a/3",
 		},
 		"an upgrade": {
-			change: func(c *Cluster, _ store) { c.Holds = []Hold{{Job: "c", Folder: "/b"}} }, want: "/a/3",
+			change: func(c *Cluster, _ store) { c.Protections = []Protection{{Job: "c", Folder: "/b"}} }, want: "/a/3",
 		},
 		"a clean-up that is not done": {
 			change: func(c *Cluster, _ store) { c.Jobs[0].Result.Cleaned = false }, want: "/a/3",

@@ -12,9 +12,9 @@ import (
 
 // Cluster is the leader's view of everything that may use a snapshot.
 type Cluster struct {
-	Jobs    []Job               // running jobs and those in the job history
-	Entries []*metapb.Retention // the persisted retention entries
-	Holds   []Hold
+	Jobs        []Job               // running jobs and those in the job history
+	Entries     []*metapb.Retention // the persisted retention entries
+	Protections []Protection
 	// Schedules lists the scheduled savepoints of each lineage that has any.
 	Schedules []*metapb.Schedule
 	// HeldLineages has the ids of all jobs, past ones too, of the lineages whose newest job is held.
@@ -35,9 +35,9 @@ func (j Job) managed() bool { return !j.Result.GetCleaned() }
 // inherits reports whether checkpoints of the job may list files of other folders.
 func (j Job) inherits() bool { return j.Record.RestoreFrom != "" && !j.Record.SourceReleased }
 
-// Hold protects files from deletion on behalf of a job that is not accepted yet, or that may have
-// to be restarted.
-type Hold struct {
+// Protection keeps files from being deleted on behalf of a job that is not accepted yet, or that may
+// have to be restarted.
+type Protection struct {
 	Job      string
 	Snapshot string // folder of the snapshot to keep; may be empty
 	Folder   string // checkpoint folder to keep entirely; may be empty
@@ -107,7 +107,7 @@ func Find(c Cluster, store Store) *Roots {
 	r := &Roots{
 		cluster: c, store: store, users: map[string]map[string]bool{}, whole: map[string]bool{}, files: map[File]bool{},
 	}
-	for _, h := range c.Holds {
+	for _, h := range c.Protections {
 		if h.Folder != "" {
 			r.keepFolders(h.Job, h.Folder)
 		}

@@ -28,7 +28,7 @@ type Objects struct {
 	temp string
 	mu   struct {
 		sync.Mutex
-		held map[string]int // number of unreleased Hold calls, by digest
+		refs map[string]int // number of unreleased Acquire calls, by digest
 	}
 }
 
@@ -53,7 +53,7 @@ func OpenObjects(dir string) (*Objects, error) {
 	if s.store, err = objstore.Parse(at); err != nil {
 		return nil, fmt.Errorf("open high-availability.storageDir: %w", err)
 	}
-	s.mu.held = map[string]int{}
+	s.mu.refs = map[string]int{}
 	return s, nil
 }
 
@@ -77,18 +77,18 @@ func (s *Objects) Ready(ctx context.Context) error {
 	return err
 }
 
-// Hold protects an object from Remove until release is called. Submissions use it for the time
+// Acquire protects an object from Remove until release is called. Submissions use it for the time
 // between storing an object and persisting the metadata that refers to it.
-func (s *Objects) Hold(sum []byte) (release func()) {
+func (s *Objects) Acquire(sum []byte) (release func()) {
 	key := string(sum)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.held[key]++
+	s.mu.refs[key]++
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.mu.held[key]--; s.mu.held[key] == 0 {
-			delete(s.mu.held, key)
+		if s.mu.refs[key]--; s.mu.refs[key] == 0 {
+			delete(s.mu.refs, key)
 		}
 	}
 }
@@ -211,11 +211,11 @@ func (s *Objects) Get(sum []byte) (io.ReadCloser, int64, error) {
 	}{io.NewSectionReader(r, 0, r.Size()), r}, r.Size(), nil
 }
 
-// Remove deletes an object unless it is held. A missing object is not an error.
+// Remove deletes an object unless Acquire protects it. A missing object is not an error.
 func (s *Objects) Remove(sum []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.held[string(sum)] > 0 {
+	if s.mu.refs[string(sum)] > 0 {
 		return nil
 	}
 	return s.store.Delete(context.Background(), hex.EncodeToString(sum))

@@ -37,12 +37,12 @@ func TestPutGetRemove(t *testing.T) {
 	if err := errors.Join(err, r.Close()); err != nil || size != int64(len(want)) || !bytes.Equal(got, want) {
 		t.Errorf("got %q, %d bytes, %v", got, size, err)
 	}
-	release := s.Hold(sum[:])
+	release := s.Acquire(sum[:])
 	if err := s.Remove(sum[:]); err != nil {
 		t.Fatal(err)
 	}
 	if r, _, err := s.Get(sum[:]); err != nil {
-		t.Errorf("removed though it is held: %v", err)
+		t.Errorf("removed though it is in use: %v", err)
 	} else if err := r.Close(); err != nil {
 		t.Error(err)
 	}

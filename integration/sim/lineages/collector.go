@@ -128,17 +128,17 @@ func (l *leader) delete(d retention.Deletion, version uint64) error {
 	if d.Rename {
 		l.lag()
 		if !l.interlock.BeginRename(version) {
-			return errNewHold
+			return errNewProtection
 		}
 		defer l.interlock.EndRename()
 	}
 	return l.carryOut(d)
 }
 
-func (l *leader) hold(by, snapshot string) (release func()) {
-	h := &retention.Hold{Job: by, Snapshot: snapshot}
+func (l *leader) protect(by, snapshot string) (release func()) {
+	h := &retention.Protection{Job: by, Snapshot: snapshot}
 	granted := false
-	l.interlock.Hold(h, func() { granted = true })
+	l.interlock.Protect(h, func() { granted = true })
 	l.until(func() bool { return granted })
 	return func() {
 		l.interlock.Release(h)
@@ -149,7 +149,7 @@ func (l *leader) hold(by, snapshot string) (release func()) {
 // snapshotUsers returns the input of package retention. As in the real JobManager, the read is not
 // atomic: jobs that have a master are read last, one at a time.
 func (l *leader) snapshotUsers() (c retention.Cluster, version uint64) {
-	c = retention.Cluster{Entries: values(l.known), Holds: l.interlock.Holds(), Schedules: l.table.Schedules()}
+	c = retention.Cluster{Entries: values(l.known), Protections: l.interlock.Protections(), Schedules: l.table.Schedules()}
 	version = l.interlock.Version()
 	for _, id := range slices.Sorted(maps.Keys(l.ended)) {
 		c.Jobs = append(c.Jobs, withFolder(l.ended[id]))
@@ -164,7 +164,7 @@ func (l *leader) snapshotUsers() (c retention.Cluster, version uint64) {
 		}
 		c.Jobs = append(c.Jobs, withFolder(m.status()))
 	}
-	c.Holds = append(c.Holds, table.Holds(c.Jobs)...)
+	c.Protections = append(c.Protections, table.Protections(c.Jobs)...)
 	c.HeldLineages = table.HeldLineages(c.Jobs)
 	return c, version
 }
@@ -212,7 +212,7 @@ func (l *leader) dispose(at string, again bool) error {
 		if err := l.delete(d, version); err == nil {
 			again = true
 			l.updateSchedules(nil, users.Listed(store, at))
-		} else if !errors.Is(err, errNewHold) {
+		} else if !errors.Is(err, errNewProtection) {
 			return err
 		}
 	}
@@ -235,7 +235,7 @@ func (l *leader) unneeded() (paths []string) {
 // called.
 func (l *leader) pinNewest(id string) (last *ha.JobState, unpin func(), err error) {
 	by := l.newID("pin")
-	unpin = l.hold(by, "")
+	unpin = l.protect(by, "")
 	m := l.masters[id]
 	if m == nil {
 		return l.status(id), unpin, nil

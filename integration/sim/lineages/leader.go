@@ -261,7 +261,7 @@ func (l *leader) submit(r lineage.Request, from api.Restore, in intent) error {
 	} else if r.After != "" {
 		s.Kind = lineage.ByStart
 	}
-	err = l.holdOrigin(s, from)
+	err = l.protectOrigin(s, from)
 	defer s.release()
 	if err != nil {
 		return err

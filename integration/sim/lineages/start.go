@@ -98,13 +98,13 @@ func (l *leader) setSnapshot(s *start, found *snapshot, at string) {
 	s.Snapshot = lineage.Snapshot{Path: at, Metadata: m}
 }
 
-// holdOrigin is like compare, but protects the snapshot until s.release, and finds its other users.
-func (l *leader) holdOrigin(s *start, from api.Restore) error {
+// protectOrigin is like compare, but protects the snapshot until s.release, and finds its other users.
+func (l *leader) protectOrigin(s *start, from api.Restore) error {
 	if from.Path == "" {
 		return nil
 	}
 	from.Path = l.resolve(from.Path)
-	s.release = l.hold(s.Record.JobId, from.Path)
+	s.release = l.protect(s.Record.JobId, from.Path)
 	if err := l.compare(s, from); err != nil || s.Snapshot.Report.Err() != nil {
 		return err
 	}

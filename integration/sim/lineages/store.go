@@ -23,12 +23,12 @@ const (
 )
 
 var (
-	errUnavailable = api.NewError(api.ErrUnavailable, "UNAVAILABLE", "the store can't be reached")
-	errNotFound    = api.NewError(api.ErrNotFound, "NOT_FOUND", "not found")
-	errConflict    = api.NewError(api.ErrConflict, "CONFLICT", "the job has ended, or has not")
-	errInUse       = api.NewError(api.ErrConflict, "SNAPSHOT_IN_USE", "the snapshot is in use")
-	errDamaged     = api.NewError(api.ErrIncompatible, "SNAPSHOT_DAMAGED", "a file of the snapshot is missing")
-	errNewHold     = errors.New("a job is being started from a snapshot")
+	errUnavailable   = api.NewError(api.ErrUnavailable, "UNAVAILABLE", "the store can't be reached")
+	errNotFound      = api.NewError(api.ErrNotFound, "NOT_FOUND", "not found")
+	errConflict      = api.NewError(api.ErrConflict, "CONFLICT", "the job has ended, or has not")
+	errInUse         = api.NewError(api.ErrConflict, "SNAPSHOT_IN_USE", "the snapshot is in use")
+	errDamaged       = api.NewError(api.ErrIncompatible, "SNAPSHOT_DAMAGED", "a file of the snapshot is missing")
+	errNewProtection = errors.New("a job is being started from a snapshot")
 )
 
 type file = retention.File

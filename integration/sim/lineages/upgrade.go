@@ -213,7 +213,7 @@ func (g *upgrader) prepare(rec *metapb.JobRecord) *start {
 func (g *upgrader) decideFrom(s *start, from api.Restore) (lineage.Verdict, error) {
 	gather := g.compare
 	if g.u.OldEnded {
-		gather = g.holdOrigin
+		gather = g.protectOrigin
 	}
 	if err := gather(s, from); err != nil {
 		return lineage.Verdict{}, err
