@@ -112,7 +112,7 @@ func TestLedgerCountsEachRecordOnce(t *testing.T) {
 func TestLastFault(t *testing.T) {
 	const final = 2
 	for writtenAt, want := range map[stream.CheckpointID][]bool{0: {false, false}, 1: {true, true}, final: {false, true}} {
-		m := &monitor{pacer: newPacer(unordered)}
+		m := &monitor{throttle: newThrottle(unordered)}
 		sinks := []*attempt{sourceAttempt(), sourceAttempt()}
 		var got []bool
 		for id := stream.CheckpointID(1); id <= final; id++ {
@@ -139,14 +139,14 @@ func TestLastFault(t *testing.T) {
 func TestBreakpointWaitsForWork(t *testing.T) {
 	points := []instrument.Point{instrument.Poll, instrument.Checkpoint, instrument.BeforeCommit, instrument.AfterCommit}
 	for _, at := range points {
-		m, a := &monitor{pacer: newPacer(unordered), hits: make(chan hit, 1)}, sourceAttempt()
+		m, a := &monitor{throttle: newThrottle(unordered), hits: make(chan hit, 1)}, sourceAttempt()
 		m.handle(time.Now(), a, instrument.Event{Point: instrument.Linked})
 		m.allow(func(string) int64 { return 10 }, breakpoint{at: at})
 		for round, read := range []int64{0, 3, 3} {
 			for _, p := range points {
-				_, _, held := m.handle(time.Now(), a, instrument.Event{Point: p, Checkpoint: stream.CheckpointID(round + 1), Read: read})
-				if read = 0; (held != nil) != (round == 1 && p == at) {
-					t.Errorf("breakpoint at %s: held is %v at %s of round %d", at, held != nil, p, round)
+				_, _, resume := m.handle(time.Now(), a, instrument.Event{Point: p, Checkpoint: stream.CheckpointID(round + 1), Read: read})
+				if read = 0; (resume != nil) != (round == 1 && p == at) {
+					t.Errorf("breakpoint at %s: suspended is %v at %s of round %d", at, resume != nil, p, round)
 				}
 			}
 		}
@@ -160,7 +160,7 @@ func TestBreakpointWaitsForWork(t *testing.T) {
 func TestReadersTakeTurns(t *testing.T) {
 	low, high := reader{"in", 0}, reader{"in", 1}
 	for o, want := range map[order][2]int{unordered: {5, 5}, ascending: {5, 0}, descending: {0, 5}} {
-		p, now := newPacer(o), time.Unix(1, 0)
+		p, now := newThrottle(o), time.Unix(1, 0)
 		check := func(when string, want [2]int) {
 			if got := [2]int{p.allowance(now, low, 2), p.allowance(now, high, 2)}; got != want {
 				t.Errorf("order %d, %s: %v, want %v", o, when, got, want)
@@ -168,12 +168,12 @@ func TestReadersTakeTurns(t *testing.T) {
 		}
 		p.add(now, low)
 		p.add(now, high)
-		check("without a portion", [2]int{})
+		check("without a quota", [2]int{})
 		p.allow(now, func(string) int64 { return 10 })
 		check("at first", want)
 		now = now.Add(turnTimeout)
 		check("when nobody has read", [2]int{5, 5})
 		p.took(now, low, 10)
-		check("after the portion", [2]int{})
+		check("after the quota", [2]int{})
 	}
 }

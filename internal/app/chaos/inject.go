@@ -38,8 +38,8 @@ func (r *run) inject(s step, giveUp func() bool) (err error) {
 	if r.Real > 0 && (s.at == instrument.BeforeCommit || s.at == instrument.AfterCommit) {
 		b.sinksUntil = time.Now().Add(sinkPatience)
 	}
-	portion := r.portion(s.lead)
-	r.monitor.allow(portion, b)
+	quota := r.quota(s.inFlight)
+	r.monitor.allow(quota, b)
 	err = r.await(func() bool {
 		if r.monitor.settled() {
 			r.monitor.refill()
@@ -55,7 +55,7 @@ func (r *run) inject(s step, giveUp func() bool) (err error) {
 	heal, err := r.cause(s, h)
 	if err == nil {
 		r.monitor.interrupt()
-		r.monitor.allow(portion, breakpoint{})
+		r.monitor.allow(quota, breakpoint{})
 		err = r.awaitRecovery(s, heal)
 	}
 	return r.noteFault(s, h, err)

@@ -13,17 +13,17 @@ import (
 // A paced job has empty channels, and all its subtasks are at the same watermark. This file makes the
 // opposite happen at a rescale, in the subtasks that have windows:
 //
-//  1. Every other subtask becomes slow, and a portion is read. The rest fire its windows.
-//  2. All become slow, and another portion is read. Its late records wait in the channels.
+//  1. Every other subtask becomes slow, and a quota is read. The rest fire its windows.
+//  2. All become slow, and another quota is read. Its late records wait in the channels.
 //  3. The checkpoint of the rescale overtakes them, and new subtasks take over keys of both kinds.
 
 const (
 	// slowCall is the time that a slow subtask takes for a record or a timer. It processes only a few
 	// until the rescale, and lets a barrier pass after each.
 	slowCall = 100 * time.Millisecond
-	// maxLag is the largest portion. Both must fit into a channel, or the sources stop.
+	// maxLag is the largest quota. Both must fit into a channel, or the sources stop.
 	maxLag = 2 * stream.MaxBatch
-	// lagReading is how long the sources have for a portion, and the fast subtasks for its windows.
+	// lagReading is how long the sources have for a quota, and the fast subtasks for its windows.
 	lagReading = 500 * time.Millisecond
 	// maxSlowRescale ends the lag in a job whose barriers can't overtake, and would wait for minutes.
 	maxSlowRescale = 5 * time.Second
@@ -73,7 +73,7 @@ func (t *test) tryLagging(ctx context.Context) error {
 
 // injectLagging is inject for the action rescaleLagging.
 func (r *run) injectLagging(s step) error {
-	share := r.portion(s.lead)
+	quota := r.quota(s.inFlight)
 	var slow [2]bool
 	slow[s.parity] = true
 	r.monitor.setLag(slow, time.Time{})
@@ -82,7 +82,7 @@ func (r *run) injectLagging(s step) error {
 		return err
 	}
 	for range 2 {
-		r.monitor.allow(func(source string) int64 { return min(share(source), maxLag) }, breakpoint{})
+		r.monitor.allow(func(source string) int64 { return min(quota(source), maxLag) }, breakpoint{})
 		if err := r.sleep(lagReading); err != nil {
 			return err
 		}

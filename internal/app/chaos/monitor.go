@@ -16,14 +16,14 @@ type monitor struct {
 	output string
 	// windows has the uids of the sinks whose firings are listed.
 	windows []string
-	// admit blocks until an attempt may open its operators, and reports whether it may.
-	admit func(*instrument.Attempt) bool
+	// mayOpen blocks until an attempt may open its operators, and reports whether it may.
+	mayOpen func(*instrument.Attempt) bool
 	// terminal is called around each commit of a checkpoint that stops or finishes a job.
 	terminal func(*instrument.Attempt, instrument.Event, work)
 	hits     chan hit // has room for the one hit of a breakpoint
 
 	mu         sync.Mutex
-	pacer      pacer
+	throttle   throttle
 	ledger     ledger
 	breakpoint breakpoint
 	lag        lag
@@ -36,7 +36,7 @@ type monitor struct {
 	resumed     time.Time
 }
 
-// breakpoint holds the first subtask that reaches a point with work. The zero value holds none.
+// breakpoint suspends the first subtask that reaches a point with work. The zero value suspends none.
 type breakpoint struct {
 	at instrument.Point
 	// sinksUntil is the time up to which only the records of sinks count as work.
@@ -72,18 +72,18 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 	context.AfterFunc(ctx, func() { conn.Close() })
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
 	var e instrument.Event
-	if in.Decode(&e) != nil || e.Attempt == nil || !m.admit(e.Attempt) {
+	if in.Decode(&e) != nil || e.Attempt == nil || !m.mayOpen(e.Attempt) {
 		return
 	}
 	a := &attempt{Attempt: e.Attempt}
 	for {
-		reply, w, held := m.handle(time.Now(), a, e)
+		reply, w, resume := m.handle(time.Now(), a, e)
 		if e.Terminal {
 			m.terminal(a.Attempt, e, w)
 		}
-		if held != nil {
+		if resume != nil {
 			select {
-			case reply = <-held:
+			case reply = <-resume:
 			case <-ctx.Done():
 				return
 			}
@@ -99,8 +99,8 @@ func (m *monitor) serveAttempt(ctx context.Context, conn net.Conn) {
 }
 
 // handle returns the reply to an event, and the work at stake. If the subtask has hit the breakpoint,
-// the input stops, and the reply comes from held instead.
-func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply instrument.Reply, w work, held chan instrument.Reply) {
+// the input stops, and the reply comes from resume instead.
+func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply instrument.Reply, w work, resume chan instrument.Reply) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	w = m.ledger.step(now, a, e)
@@ -109,17 +109,17 @@ func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply i
 		r = reader{a.Source.UID, a.Subtask}
 	}
 	if e.Read > 0 {
-		m.pacer.took(now, r, e.Read)
+		m.throttle.took(now, r, e.Read)
 		m.quietSince = m.prepared
 	}
 	switch e.Point {
 	case instrument.Linked:
 		reply.Output, reply.Windows = m.output, m.windowsOf(a.Attempt)
 		if a.Source != nil {
-			m.pacer.add(now, r)
+			m.throttle.add(now, r)
 		}
 	case instrument.Poll:
-		reply.Records = m.pacer.allowance(now, r, a.Parallelism)
+		reply.Records = m.throttle.allowance(now, r, a.Parallelism)
 	case instrument.Checkpoint:
 		m.prepared = max(m.prepared, e.Checkpoint)
 	case instrument.AfterCommit:
@@ -131,36 +131,36 @@ func (m *monitor) handle(now time.Time, a *attempt, e instrument.Event) (reply i
 	reply.Keys = m.lag.watches(a)
 	b := m.breakpoint
 	if b.at == e.Point && !e.Terminal && (w.written > 0 || w.read > 0 && now.After(b.sinksUntil)) {
-		held = make(chan instrument.Reply, 1)
-		m.hits <- hit{a.Attempt, held}
+		resume = make(chan instrument.Reply, 1)
+		m.hits <- hit{a.Attempt, resume}
 		m.breakpoint = breakpoint{}
-		m.pacer.allow(now, func(string) int64 { return 0 })
+		m.throttle.allow(now, func(string) int64 { return 0 })
 	}
-	return reply, w, held
+	return reply, w, resume
 }
 
-// allow gives each source a new portion, and sets the breakpoint.
-func (m *monitor) allow(portion func(source string) int64, b breakpoint) {
+// allow gives each source a new quota, and sets the breakpoint.
+func (m *monitor) allow(quota func(source string) int64, b breakpoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.breakpoint = b
 	m.quietSince = m.prepared
-	m.pacer.allow(time.Now(), portion)
+	m.throttle.allow(time.Now(), quota)
 }
 
-// extend adds records to what is left of a source's portion.
+// extend adds records to what is left of a source's quota.
 func (m *monitor) extend(source string, records int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pacer.sources[source].left += records
+	m.throttle.sources[source].left += records
 }
 
-// refill repeats the portions, unless the breakpoint was hit.
+// refill repeats the quotas, unless the breakpoint was hit.
 func (m *monitor) refill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.quietSince = m.prepared
-	m.pacer.allow(time.Now(), func(source string) int64 { return m.pacer.sources[source].portion })
+	m.throttle.allow(time.Now(), func(source string) int64 { return m.throttle.sources[source].quota })
 }
 
 // settled reports whether all that was read is committed, and nothing was read between two checkpoints.
@@ -182,7 +182,7 @@ func (m *monitor) endsOutput(final stream.CheckpointID, w work) bool {
 func (m *monitor) idle(d time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, at := range m.pacer.active {
+	for _, at := range m.throttle.active {
 		if time.Since(at) < d {
 			return false
 		}
@@ -204,14 +204,14 @@ func (m *monitor) resumedAt() time.Time {
 	return m.resumed
 }
 
-// progress returns the records that each source has read, and whether it has read from its portion.
+// progress returns the records that each source has read, and whether it has read from its quota.
 func (m *monitor) progress() (read map[string]int64, reading map[string]bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	read, reading = map[string]int64{}, map[string]bool{}
-	for uid, b := range m.pacer.sources {
+	for uid, b := range m.throttle.sources {
 		read[uid] = b.read
-		reading[uid] = b.left < b.portion
+		reading[uid] = b.left < b.quota
 	}
 	return read, reading
 }

@@ -11,13 +11,13 @@ type script func(*run) error
 
 func fullSpeed(*run) error { return nil }
 
-// slowPace reads the input in portions. One pause is longer than a second, a usual resolution of
+// slowPace reads the input in parts. One pause is longer than a second, a usual resolution of
 // timestamps.
 func slowPace(r *run) error {
-	const portions = 6
-	for i := range portions {
-		err := r.advance(pacedShare / portions)
-		if err == nil && i == portions/2 {
+	const parts = 6
+	for i := range parts {
+		err := r.advance(pacedFraction / parts)
+		if err == nil && i == parts/2 {
 			err = r.sleep(1200 * time.Millisecond)
 		}
 		if err != nil {
@@ -31,7 +31,7 @@ func slowPace(r *run) error {
 func withFaults(steps []step) script {
 	return func(r *run) error {
 		for _, s := range steps {
-			if err := r.advance(s.share); err != nil {
+			if err := r.advance(s.committed); err != nil {
 				return err
 			}
 			if err := r.inject(s, never); err != nil {
@@ -60,17 +60,18 @@ func paceOf(finished *run) script {
 	}
 }
 
-// advance lets the job read and commit a share of the input, or with 0 the rest of its portion.
-func (r *run) advance(share float64) error {
-	if share > 0 {
-		r.monitor.allow(r.portion(share), breakpoint{})
+// advance lets the job read and commit a fraction of the input, or with 0 the rest of its quota.
+func (r *run) advance(fraction float64) error {
+	if fraction > 0 {
+		r.monitor.allow(r.quota(fraction), breakpoint{})
 	}
 	return r.await(r.monitor.settled)
 }
 
-// portion returns the records of each source in a share of the input. While some sources are held or
-// have ended, the others take their shares, so that each source gets faults in proportion to its size.
-func (r *run) portion(share float64) func(string) int64 {
+// quota returns how many records of each source make up a fraction of the input. While some sources
+// wait for others or have ended, the reading ones get larger quotas, so that each source gets faults in
+// proportion to its size.
+func (r *run) quota(fraction float64) func(string) int64 {
 	if r.Real > 0 { // the size of the input is not known
 		n := int64(1) << min(r.faults, 40)
 		return func(string) int64 { return n }
@@ -84,7 +85,7 @@ func (r *run) portion(share float64) func(string) int64 {
 		}
 	}
 	return func(source string) int64 {
-		records := share * float64(r.input[source])
+		records := fraction * float64(r.input[source])
 		if reading[source] && active > 0 {
 			records *= float64(all) / float64(active)
 		}

@@ -62,10 +62,10 @@ func (t *test) execute(ctx context.Context, title string, parallelism int, o ord
 	ctx, cancel := context.WithCancelCause(ctx)
 	r := &run{test: t, ctx: ctx, results: results(filepath.Join(t.dir, "run-"+strconv.Itoa(t.runs)))}
 	r.monitor = &monitor{
-		output: r.results.sinks(), windows: windowSinks(t.plan), terminal: r.terminal, hits: make(chan hit, 1), pacer: newPacer(o),
+		output: r.results.sinks(), windows: windowSinks(t.plan), terminal: r.terminal, hits: make(chan hit, 1), throttle: newThrottle(o),
 	}
-	r.monitor.admit = func(a *instrument.Attempt) bool {
-		err := t.admit(ctx, a)
+	r.monitor.mayOpen = func(a *instrument.Attempt) bool {
+		err := t.checkAttempt(ctx, a)
 		if err != nil {
 			cancel(err)
 		}

@@ -30,10 +30,10 @@ const (
 
 func (a action) needsCopies() bool { return a >= loseHost }
 
-// step is a portion of the input, followed by a fault.
+// step is a part of the input, followed by a fault.
 type step struct {
-	share       float64 // of the input that is committed first
-	lead        float64 // share of the input that then leads to the breakpoint
+	committed   float64 // fraction of the input that is read and committed first
+	inFlight    float64 // fraction of the input that is read next, with the breakpoint set
 	action      action
 	at          instrument.Point
 	injury      localcluster.Injury // of an action that hits a process
@@ -75,7 +75,7 @@ func (s step) fault() Fault {
 // between two checkpoints. The workers survive, so their global variables see the records again.
 func replays() []step {
 	// The last step includes the end of the input.
-	return slices.Repeat([]step{{action: failSubtask, at: instrument.Checkpoint, lead: 0.18}}, 6)
+	return slices.Repeat([]step{{action: failSubtask, at: instrument.Checkpoint, inFlight: 0.18}}, 6)
 }
 
 // quickFailures is the number of steps that come first in the result of failures.
@@ -124,7 +124,7 @@ func laggingRescales(rng *rand.Rand, from, to int) (steps []step) {
 	}
 	// Most of a step's input is for the lag, because only late records in flight can reopen a window.
 	for i, s := range spread(rng, steps) {
-		steps[i].share, steps[i].lead = s.share/5, s.share/2
+		steps[i].committed, steps[i].inFlight = s.committed/5, s.committed/2
 	}
 	return steps
 }
@@ -141,20 +141,20 @@ func losses(rng *rand.Rand) []step {
 	return spread(rng, slices.Insert(others, 0, step{action: loseHost, at: instrument.Checkpoint}))
 }
 
-// pacedShare is the part of the input that the steps of a run share. With the records around the
+// pacedFraction is the part of the input that the steps of a run read. With the records around the
 // faults, that leaves a quarter in which the effects of the last fault can show.
-const pacedShare = 0.6
+const pacedFraction = 0.6
 
-// spread gives each step a random share of the input.
+// spread gives each step a random fraction of the input.
 func spread(rng *rand.Rand, steps []step) []step {
 	total := 0.0
 	for i := range steps {
-		steps[i].share = 0.5 + rng.Float64()
-		total += steps[i].share
+		steps[i].committed = 0.5 + rng.Float64()
+		total += steps[i].committed
 	}
 	for i := range steps {
-		steps[i].share *= pacedShare / total
-		steps[i].lead = steps[i].share / 10
+		steps[i].committed *= pacedFraction / total
+		steps[i].inFlight = steps[i].committed / 10
 	}
 	return steps
 }

@@ -61,8 +61,8 @@ func commits(s *instrument.Source) bool    { return s.Commits }
 func endless(s *instrument.Source) bool    { return s.Ends != nil && !*s.Ends }
 func undeclared(s *instrument.Source) bool { return s.Ends == nil }
 
-// admit waits until all sources are known, and returns an error if the job must not run.
-func (t *test) admit(ctx context.Context, a *instrument.Attempt) error {
+// checkAttempt waits until all sources are known, and returns an error if the job must not run.
+func (t *test) checkAttempt(ctx context.Context, a *instrument.Attempt) error {
 	if a.Source != nil {
 		t.sources.add(a.Source)
 	}

@@ -21,7 +21,7 @@ const (
 // for its end, because it may wait for them.
 const turnTimeout = 50 * time.Millisecond
 
-// unlimited is a portion that no source uses up.
+// unlimited is a quota that no source uses up.
 const unlimited = math.MaxInt64 / 2
 
 // reader identifies a subtask of a source.
@@ -36,63 +36,63 @@ func (r reader) compare(other reader) int {
 
 // budget counts the records of a source.
 type budget struct {
-	read    int64 // in the whole run, including replays
-	portion int64
-	left    int64 // of the portion; negative if the readers have exceeded it
+	read  int64 // in the whole run, including replays
+	quota int64
+	left  int64 // of the quota; negative if the readers have exceeded it
 }
 
-// pacer lets sources read their input in portions. It is pure. Nothing is read before the first
-// portion is allowed.
-type pacer struct {
+// throttle limits each source to a quota of records. It is pure. Nothing is read before the first
+// quota is set.
+type throttle struct {
 	order   order
 	sources map[string]*budget
 	active  map[reader]time.Time // when each reader has last read, or was allowed to
 }
 
-func newPacer(o order) pacer {
-	return pacer{order: o, sources: map[string]*budget{}, active: map[reader]time.Time{}}
+func newThrottle(o order) throttle {
+	return throttle{order: o, sources: map[string]*budget{}, active: map[reader]time.Time{}}
 }
 
-// add adds a new attempt of a reader. Its source starts the portion again, because a restart has
+// add adds a new attempt of a reader. Its source starts the quota again, because a restart has
 // discarded what was read of it.
-func (p *pacer) add(now time.Time, r reader) {
-	b := p.sources[r.source]
+func (t *throttle) add(now time.Time, r reader) {
+	b := t.sources[r.source]
 	if b == nil {
 		b = new(budget)
-		p.sources[r.source] = b
+		t.sources[r.source] = b
 	}
-	b.left = b.portion
-	p.active[r] = now
+	b.left = b.quota
+	t.active[r] = now
 }
 
-// allow replaces the portion of each source.
-func (p *pacer) allow(now time.Time, portion func(source string) int64) {
-	for uid, b := range p.sources {
-		b.portion = portion(uid)
-		b.left = b.portion
+// allow replaces the quota of each source.
+func (t *throttle) allow(now time.Time, quota func(source string) int64) {
+	for uid, b := range t.sources {
+		b.quota = quota(uid)
+		b.left = b.quota
 	}
-	for r := range p.active {
-		p.active[r] = now
+	for r := range t.active {
+		t.active[r] = now
 	}
 }
 
 // took notes that a reader has read n records.
-func (p *pacer) took(now time.Time, r reader, n int64) {
-	b := p.sources[r.source]
+func (t *throttle) took(now time.Time, r reader, n int64) {
+	b := t.sources[r.source]
 	b.read += n
 	b.left -= n
-	p.active[r] = now
+	t.active[r] = now
 }
 
 // allowance returns how many records one of a source's readers may read now. They are not reserved,
 // because a reader without splits would never return them.
-func (p *pacer) allowance(now time.Time, r reader, readers int) int {
-	left := p.sources[r.source].left
+func (t *throttle) allowance(now time.Time, r reader, readers int) int {
+	left := t.sources[r.source].left
 	if left <= 0 {
 		return 0
 	}
-	for other, at := range p.active {
-		if int(p.order)*other.compare(r) < 0 && now.Sub(at) < turnTimeout {
+	for other, at := range t.active {
+		if int(t.order)*other.compare(r) < 0 && now.Sub(at) < turnTimeout {
 			return 0
 		}
 	}
