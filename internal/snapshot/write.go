@@ -276,7 +276,7 @@ func (o *OperatorWriter) finish(entries *sorted) error {
 		}
 		if entries.operator, entries.lastGroup = o.number, sub.LastGroup; !entries.more() && len(sub.Runs) == 0 {
 			if o.plan.GetKind() == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR {
-				sub.Schemas = nil // an unused archive must not keep a program without one from starting
+				sub.Schemas = nil // unused keyed state must not keep a program without it from starting
 			}
 			continue
 		}

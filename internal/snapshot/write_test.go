@@ -7,8 +7,8 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// TestUnusedArchive: a savepoint has the schema of an enumerator's state only if that has entries.
-func TestUnusedArchive(t *testing.T) {
+// TestUnusedKeyedState checks that a savepoint has the schema of an enumerator's state only if that has entries.
+func TestUnusedKeyedState(t *testing.T) {
 	keys := ok(codec.ForKey[uint64]())
 	for entries := range 2 {
 		w := ok(Create(t.Context(), t.TempDir(), "job"))

@@ -266,7 +266,7 @@ func (w *world) checkSnapshots() {
 		}
 	}
 	for at, s := range w.snapshots {
-		if j := w.jobs[s.job]; !s.deleting && !s.stray && w.owns(s.base(at)) && (j == nil || j.Result.GetCleaned()) {
+		if j := w.jobs[s.job]; !s.deleting && !s.orphaned && w.owns(s.base(at)) && (j == nil || j.Result.GetCleaned()) {
 			whole(at, at)
 		}
 	}

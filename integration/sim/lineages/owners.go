@@ -69,7 +69,7 @@ func (t transfer) inheritOracle(arrived []*snapshot) {
 	for _, s := range arrived {
 		if j := t.jobs[s.job]; j != nil && !j.Result.GetCleaned() && !slices.ContainsFunc(j.Pointers,
 			func(p *metapb.CheckpointPointer) bool { return p.CheckpointId == s.metadata.CheckpointId }) {
-			s.stray = true
+			s.orphaned = true
 		}
 	}
 	for id, f := range t.facts {
@@ -110,7 +110,7 @@ func (w *world) arrived(from site) {
 		}
 		for _, f := range w.listed(s, s.path) {
 			listed[f] = true
-			if !s.stray && !s.deleting && from.storage != w.storage && below(f.Folder, from.storage) {
+			if !s.orphaned && !s.deleting && from.storage != w.storage && below(f.Folder, from.storage) {
 				w.fail("I56", "%s is a complete copy, and needs %s/%s", s.path, f.Folder, f.Name)
 			}
 		}

@@ -125,7 +125,7 @@ func (t transfer) copyOf(s *snapshot) *snapshot {
 	}
 	if t.arrivals[s] == nil {
 		c := *s
-		c.path, c.stray = t.path(s.path), true
+		c.path, c.orphaned = t.path(s.path), true
 		t.arrivals[s] = &c
 	}
 	return t.arrivals[s]
@@ -143,7 +143,7 @@ func (t transfer) send(f file) {
 		c.deleting = s.deleting
 		// A claimed snapshot counts as deleted once the cluster has found it missing. And a user who
 		// deletes a checkpoint in an incomplete copy may delete files of one that arrives later.
-		c.stray = c.stray || c.released && t.missed[c.path] || slices.ContainsFunc(c.files, func(f file) bool {
+		c.orphaned = c.orphaned || c.released && t.missed[c.path] || slices.ContainsFunc(c.files, func(f file) bool {
 			return f.Folder == "" && t.deletedBy[file{Folder: c.base(c.path), Name: f.Name}] == t.number
 		})
 		t.snapshots[c.path], t.owners[c.base(c.path)] = c, t.number
@@ -204,7 +204,7 @@ func (t transfer) copyMetadata(first *world) {
 	t.untidy, t.disposed = first.untidy, maps.Clone(first.disposed)
 	for _, s := range first.snapshots {
 		if c := t.copyOf(s); c != s {
-			c.offered, c.released, c.due, c.stray = s.offered, s.released, s.due, s.stray
+			c.offered, c.released, c.due, c.orphaned = s.offered, s.released, s.due, s.orphaned
 		}
 	}
 	outputs := map[*output]*output{}

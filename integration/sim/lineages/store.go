@@ -64,7 +64,7 @@ type snapshot struct {
 	released bool // it may be deleted
 	due      bool // it must be deleted
 	blocked  bool // a job has come to need its folder in the middle of a disposal, which has then failed
-	stray    bool // it is part of a copy, whose HA metadata does not have it as a root
+	orphaned bool // it is part of a copy, whose HA metadata does not have it as a root
 }
 
 // base returns the folder of the snapshot's own files, for a reader that opens it at the path at.

@@ -32,7 +32,7 @@ func ok[T any](v T, err error) T {
 }
 
 // site writes the files of a lineage as a cluster does, and logs the writes and deletions. It deletes
-// nothing itself, so a reader that strays from the replica finds every file.
+// nothing itself, so a reader that looks outside the replica finds every file.
 type site struct {
 	t     *testing.T
 	root  string

@@ -180,13 +180,13 @@ func (c *checker) inProgram() Operator {
 			}
 			delete(storedStates, st.Name)
 		} else if c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && st.Kind == metapb.StateKind_STATE_KIND_VALUE {
-			continue // snapshots list an archive only once it is used
+			continue // snapshots list an enumerator's keyed state only once it is used
 		}
 		op.States = append(op.States, s)
 	}
 	for _, old := range storedStates {
-		if op.Verdict == Incompatible && c.lacksArchive() {
-			continue // dropping the archive would not help
+		if op.Verdict == Incompatible && c.lacksKeyedState() {
+			continue // dropping the keyed state would not help
 		}
 		op.States = append(op.States, c.checkBacklog(old, c.undeclared(old)))
 	}
@@ -257,8 +257,8 @@ func (c *checker) undeclared(old *storedState) State {
 	return State{Name: old.name, Kind: KindOf(old.kind), Verdict: v, Stored: typeOf(old.schema)}
 }
 
-// lacksArchive reports whether the operator is an enumerator that can't have keyed state.
-func (c *checker) lacksArchive() bool {
+// lacksKeyedState reports whether the operator is an enumerator that can't have keyed state.
+func (c *checker) lacksKeyedState() bool {
 	return c.now.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR && len(c.now.KeySchema) == 0
 }
 
@@ -268,7 +268,7 @@ func (c *checker) keys() string {
 	switch {
 	case !hasKeyedState(c.old) || len(was) == 0 || string(was) == string(is):
 		return ""
-	case c.lacksArchive():
+	case c.lacksKeyedState():
 		return "it has an archive of watched files, which only a file source of Weir 0.4 or later reads"
 	case len(is) == 0:
 		return "it has keyed state in the snapshot, but no key in the program"

@@ -101,18 +101,18 @@ type (
 	spentBad struct{ Cents string }
 )
 
-// keeper is an operator with one value of type V for each key, and further states.
-type keeper[K comparable, V any] struct{}
+// valueOperator is an operator with one value of type V for each key, and further states.
+type valueOperator[K comparable, V any] struct{}
 
-func (keeper[K, V]) Process(*weir.Ctx[K], order, *weir.Collector[order]) error { return nil }
+func (valueOperator[K, V]) Process(*weir.Ctx[K], order, *weir.Collector[order]) error { return nil }
 
-func keep[K comparable, V any](more func(*weir.Setup)) func(*weir.Setup) keeper[K, V] {
-	return func(s *weir.Setup) keeper[K, V] {
+func keep[K comparable, V any](more func(*weir.Setup)) func(*weir.Setup) valueOperator[K, V] {
+	return func(s *weir.Setup) valueOperator[K, V] {
 		s.Value[V]("sum")
 		if more != nil {
 			more(s)
 		}
-		return keeper[K, V]{}
+		return valueOperator[K, V]{}
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 // timers is an operator with timers and no other state.
-type timers struct{ keeper[string, int] }
+type timers struct{ valueOperator[string, int] }
 
 func (timers) OnTimer(*weir.Ctx[string], *weir.Collector[order]) error { return nil }
 

@@ -99,9 +99,9 @@ func TestRewiredSink(t *testing.T) {
 	}
 }
 
-// TestRewiredSinkAfterKeeper connects a sink to the WithOldRows of another table, and then gives its own
+// TestRewiredSinkAfterOldRows connects a sink to the WithOldRows of another table, and then gives its own
 // WithOldRows another table. Only the first leaves rows behind.
-func TestRewiredSinkAfterKeeper(t *testing.T) {
+func TestRewiredSinkAfterOldRows(t *testing.T) {
 	planOf := func(first string, sinkFrom uint32) *metapb.Plan {
 		const transform = metapb.OperatorKind_OPERATOR_KIND_TRANSFORM
 		return &metapb.Plan{Operators: []*metapb.Operator{

@@ -12,9 +12,9 @@ import (
 func TestTTLChanges(t *testing.T) {
 	with := func(opts ...weir.StateOption) func(env *weir.Env) error {
 		return func(env *weir.Env) error {
-			orders(env).KeyBy(user).Process("count", func(s *weir.Setup) keeper[string, int64] {
+			orders(env).KeyBy(user).Process("count", func(s *weir.Setup) valueOperator[string, int64] {
 				s.Map[string, int64]("seen", opts...)
-				return keeper[string, int64]{}
+				return valueOperator[string, int64]{}
 			}).To("print", discard{})
 			return nil
 		}

@@ -129,8 +129,8 @@ func (c *conversion) convertStates() error {
 	return nil
 }
 
-// admit counts an entry of t, and reports whether it should be converted.
-func (c *conversion) admit(t *transfer) bool {
+// countEntry counts an entry of t, and reports whether it should be converted.
+func (c *conversion) countEntry(t *transfer) bool {
 	t.entries++
 	t.closed = t.to == nil || t.problem != nil
 	if t.problem != nil || t.to == nil && !c.im.AllowNonRestored {
@@ -152,7 +152,7 @@ func (c *conversion) convertKeyed(all map[stateID]*transfer) error {
 		if t.closed || isEmptyList(e) {
 			return nil
 		}
-		if c.admit(t) {
+		if c.countEntry(t) {
 			if w == nil {
 				w = c.writer(c.to)
 			}

@@ -20,7 +20,7 @@ func (c *conversion) convertUnkeyed(t *transfer) error {
 	var s *encoders
 	copies := &broadcast{}
 	err := c.from.Entries(c.im.ctx, t.from, func(e *checkpoint.Entry) (err error) {
-		if !c.admit(t) {
+		if !c.countEntry(t) {
 			return errEnough
 		}
 		s, err = c.writer(c.to).state(t.to.Name)
