@@ -82,7 +82,8 @@ func (d *Dispatcher) decide(ctx context.Context, s *start) (lineage.Verdict, err
 }
 
 // checkLineage checks the lineage before the snapshot is read. If another job has already continued
-// from the snapshot, the snapshot may have been deleted, and reading it would give a misleading error.
+// from the snapshot, the snapshot may have been deleted, and reading it would give a misleading
+// error.
 func (d *Dispatcher) checkLineage(ctx context.Context, s *start) (lineage.Assignment, error) {
 	r := *s.Request
 	r.Record = s.Record

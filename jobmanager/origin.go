@@ -17,11 +17,11 @@ import (
 
 // The snapshot that a job is started from is called its origin. Dispatcher.protect keeps the origin
 // from being deleted; it is called before the origin is read, and released after the job is
-// accepted. If the origin is a checkpoint of a running job, the JobMaster of the running job is also
-// asked to keep it.
+// accepted. If the origin is a checkpoint of a running job, the JobMaster of the running job is
+// also asked to keep it.
 
-// protectOrigin protects the snapshot that a new job starts from, if any, from deletion, and gathers
-// the facts about it.
+// protectOrigin protects the snapshot that a new job starts from, if any, from deletion, and
+// gathers the facts about it.
 func (d *Dispatcher) protectOrigin(ctx context.Context, s *start) error {
 	rec := s.Record
 	if s.from.Path != "" {

@@ -103,8 +103,8 @@ func planOf(made *weirpb.ProgramPlan) ([]byte, error) {
 	return nil, refusal
 }
 
-// acquireObject protects a stored object from removal until release is called. It fails if the object
-// no longer exists.
+// acquireObject protects a stored object from removal until release is called. It fails if the
+// object no longer exists.
 func (m *JobManager) acquireObject(sum []byte) (release func(), err error) {
 	release = m.objects.Acquire(sum)
 	o, _, err := m.objects.Get(sum)

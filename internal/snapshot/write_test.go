@@ -7,7 +7,8 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// TestUnusedKeyedState checks that a savepoint has the schema of an enumerator's state only if that has entries.
+// TestUnusedKeyedState checks that a savepoint has the schema of an enumerator's state only if that
+// has entries.
 func TestUnusedKeyedState(t *testing.T) {
 	keys := ok(codec.ForKey[uint64]())
 	for entries := range 2 {

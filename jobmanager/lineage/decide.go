@@ -130,8 +130,8 @@ func lines(findings []statecheck.Finding, s statecheck.Severity) (all []string) 
 }
 
 // Decide decides whether a job may start, and what the start repeats or drops (I33, I57, I67). It serves
-// every way to start a job, every check of a start, and the hints that advise one. It assigns the job to
-// its lineage, and applies the rules in their order until one refuses.
+// every way to start a job, every check of a start, and the hints that advise one. It assigns the
+// job to its lineage, and applies the rules in their order until one refuses.
 func (c Cluster) Decide(s Facts) (Verdict, error) {
 	d := decision{Cluster: c, Facts: s, continued: c.Lineages.Of(s.After)}
 	d.Record = proto.CloneOf(s.Record)

@@ -222,8 +222,8 @@ func TestProtections(t *testing.T) {
 	}
 }
 
-// TestProtectionsOfInstalledJob checks that the savepoint of a stop is protected from the moment at which
-// the job has a result, and not only once its lineage has recorded that.
+// TestProtectionsOfInstalledJob checks that the savepoint of a stop is protected from the moment at
+// which the job has a result, and not only once its lineage has recorded that.
 func TestProtectionsOfInstalledJob(t *testing.T) {
 	stopped := &ha.JobState{
 		Record: &metapb.JobRecord{JobId: "a"}, Result: &metapb.JobResult{State: "FINISHED"},

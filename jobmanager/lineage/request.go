@@ -143,10 +143,10 @@ func Advanced(l *metapb.Lineage, u *metapb.Upgrade, rec *metapb.JobRecord) *meta
 	return l
 }
 
-// upgradeProtections returns the files that the upgrade u protects from deletion, given the cluster's
-// jobs. These are the old job's checkpoint folder and, if the old job has ended, its last snapshot,
-// which may be outside the folder. The new job's folder is protected too, because its program is
-// started again if it completes a checkpoint during a rollback.
+// upgradeProtections returns the files that the upgrade u protects from deletion, given the
+// cluster's jobs. These are the old job's checkpoint folder and, if the old job has ended, its last
+// snapshot, which may be outside the folder. The new job's folder is protected too, because its
+// program is started again if it completes a checkpoint during a rollback.
 func upgradeProtections(u *metapb.Upgrade, jobs []retention.Job) (all []retention.Protection) {
 	for _, j := range jobs {
 		p := retention.Protection{Job: u.NewJob, Folder: j.Folder}

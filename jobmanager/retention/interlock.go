@@ -6,7 +6,8 @@ import "slices"
 //
 // A snapshot can become a root after its deletion was decided, but only through a Protection, and
 // only while it has its _metadata file. A deletion begins by renaming that file. So a protection
-// waits for the renames in progress, and invalidates the renames that were decided and have not begun.
+// waits for the renames in progress, and invalidates the renames that were decided and have not
+// begun.
 //
 // The zero value is ready to use. An Interlock is not safe for concurrent use.
 type Interlock struct {
@@ -21,8 +22,8 @@ type delayedProtection struct {
 	granted    func()
 }
 
-// Protect adds p, and calls granted once p is in effect. A snapshot that is readable after that call
-// stays intact until Release.
+// Protect adds p, and calls granted once p is in effect. A snapshot that is readable after that
+// call stays intact until Release.
 func (k *Interlock) Protect(p *Protection, granted func()) {
 	if k.renames > 0 && p.Snapshot != "" {
 		k.delayed = append(k.delayed, delayedProtection{p, granted})
@@ -47,7 +48,8 @@ func (k *Interlock) Protections() (all []Protection) {
 	return all
 }
 
-// Version changes whenever a root may have been added. The caller reads it together with Protections.
+// Version changes whenever a root may have been added. The caller reads it together with
+// Protections.
 func (k *Interlock) Version() uint64 { return k.version }
 
 // Invalidate makes all earlier decisions out of date.

@@ -35,8 +35,8 @@ func (j Job) managed() bool { return !j.Result.GetCleaned() }
 // inherits reports whether checkpoints of the job may list files of other folders.
 func (j Job) inherits() bool { return j.Record.RestoreFrom != "" && !j.Record.SourceReleased }
 
-// Protection keeps files from being deleted on behalf of a job that is not accepted yet, or that may
-// have to be restarted.
+// Protection keeps files from being deleted on behalf of a job that is not accepted yet, or that
+// may have to be restarted.
 type Protection struct {
 	Job      string
 	Snapshot string // folder of the snapshot to keep; may be empty

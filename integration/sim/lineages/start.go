@@ -98,7 +98,8 @@ func (l *leader) setSnapshot(s *start, found *snapshot, at string) {
 	s.Snapshot = lineage.Snapshot{Path: at, Metadata: m}
 }
 
-// protectOrigin is like compare, but protects the snapshot until s.release, and finds its other users.
+// protectOrigin is like compare, but protects the snapshot until s.release, and finds its other
+// users.
 func (l *leader) protectOrigin(s *start, from api.Restore) error {
 	if from.Path == "" {
 		return nil

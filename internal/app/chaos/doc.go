@@ -2,8 +2,8 @@
 // undisturbed and then with faults, and compares the committed records and the final keyed state.
 //
 // The job's subtasks wait for this package before each poll, in each checkpoint and around each
-// commit (package instrument). So the throttle decides how much input is read, and a fault hits while a
-// subtask that has just processed records is suspended at a breakpoint.
+// commit (package instrument). So the throttle decides how much input is read, and a fault hits
+// while a subtask that has just processed records is suspended at a breakpoint.
 //
 // An output counts as different only if all undisturbed runs agree on it. The first two read the
 // input at different paces and in opposite orders. After a difference, control runs rule out that the

@@ -36,7 +36,8 @@ type monitor struct {
 	resumed     time.Time
 }
 
-// breakpoint suspends the first subtask that reaches a point with work. The zero value suspends none.
+// breakpoint suspends the first subtask that reaches a point with work. The zero value suspends
+// none.
 type breakpoint struct {
 	at instrument.Point
 	// sinksUntil is the time up to which only the records of sinks count as work.

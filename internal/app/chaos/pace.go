@@ -69,8 +69,8 @@ func (r *run) advance(fraction float64) error {
 }
 
 // quota returns how many records of each source make up a fraction of the input. While some sources
-// wait for others or have ended, the reading ones get larger quotas, so that each source gets faults in
-// proportion to its size.
+// wait for others or have ended, the reading ones get larger quotas, so that each source gets
+// faults in proportion to its size.
 func (r *run) quota(fraction float64) func(string) int64 {
 	if r.Real > 0 { // the size of the input is not known
 		n := int64(1) << min(r.faults, 40)

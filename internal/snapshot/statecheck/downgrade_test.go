@@ -13,8 +13,8 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// TestProgramWithoutKeyedState checks that a program of 0.3 is told why it can't restore the keyed state of
-// watched files.
+// TestProgramWithoutKeyedState checks that a program of 0.3 is told why it can't restore the keyed
+// state of watched files.
 func TestProgramWithoutKeyedState(t *testing.T) {
 	plan := program(t, func(env *weir.Env) error {
 		env.From("in", file.Lines(t.TempDir(), file.Watch(time.Second))).To("out", discardText{})

@@ -99,8 +99,8 @@ func TestRewiredSink(t *testing.T) {
 	}
 }
 
-// TestRewiredSinkAfterOldRows connects a sink to the WithOldRows of another table, and then gives its own
-// WithOldRows another table. Only the first leaves rows behind.
+// TestRewiredSinkAfterOldRows connects a sink to the WithOldRows of another table, and then gives
+// its own WithOldRows another table. Only the first leaves rows behind.
 func TestRewiredSinkAfterOldRows(t *testing.T) {
 	planOf := func(first string, sinkFrom uint32) *metapb.Plan {
 		const transform = metapb.OperatorKind_OPERATOR_KIND_TRANSFORM
