@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -125,8 +124,7 @@ func (c *Cluster) awaitStandbys() {
 	}
 	for _, address := range c.REST {
 		Until(c.T, "a JobManager listens at "+address, func() bool {
-			conn, err := net.Dial("tcp", address)
-			return err == nil && conn.Close() == nil
+			return localcluster.Listens("tcp", address) == nil
 		})
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/weirstream/weir/client/api"
+	"github.com/weirstream/weir/internal/app/localcluster"
 	"github.com/weirstream/weir/internal/base/exit"
 	"github.com/weirstream/weir/internal/cluster/config"
 	"github.com/weirstream/weir/internal/connector/instrument"
@@ -105,10 +105,7 @@ func (r *run) drive(parallelism int, pace script) error {
 
 func never() bool { return false }
 
-func (r *run) running() bool {
-	waits := func(v api.Vertex) bool { return v.State != api.StateRunning }
-	return r.status != nil && r.status.State == api.StateRunning && !slices.ContainsFunc(r.status.Vertices, waits)
-}
+func (r *run) running() bool { return r.status != nil && localcluster.AllRunning(r.status) }
 
 // release ends the pacing.
 func (r *run) release() {

@@ -198,11 +198,7 @@ func (d *demo) running(ctx context.Context) (j *api.Job, all bool, err error) {
 	case api.Terminal(j.State):
 		return nil, false, endError(j)
 	}
-	all = j.State == api.StateRunning
-	for _, v := range j.Vertices {
-		all = all && v.State == api.StateRunning
-	}
-	return j, all, nil
+	return j, localcluster.AllRunning(j), nil
 }
 
 // endError returns the error for a job that ended unexpectedly.

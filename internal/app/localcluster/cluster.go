@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirstream/weir/client"
+	"github.com/weirstream/weir/client/api"
 	"github.com/weirstream/weir/coordinator/ha/etcdha"
 	"github.com/weirstream/weir/internal/base/network"
 )
@@ -111,7 +112,7 @@ func (c *Cluster) launch(ctx context.Context) error {
 	if err := c.Etcd.Launch(command, env); err != nil {
 		return err
 	}
-	if err := c.await(ctx, func(context.Context) error { return listens("unix", c.etcdSocket) }); err != nil {
+	if err := c.await(ctx, func(context.Context) error { return Listens("unix", c.etcdSocket) }); err != nil {
 		return err
 	}
 	for _, p := range slices.Concat(c.JobManagers, c.TaskManagers) {
@@ -130,7 +131,8 @@ func ofAnotherCluster(variable string) bool {
 	return ours && !slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-func listens(protocol, address string) error {
+// Listens returns an error unless a process accepts connections at the address.
+func Listens(protocol, address string) error {
 	conn, err := net.Dial(protocol, address)
 	if err != nil {
 		return err
@@ -142,7 +144,7 @@ func listens(protocol, address string) error {
 func (c *Cluster) AwaitReady(ctx context.Context) error {
 	return c.await(ctx, func(ctx context.Context) error {
 		for _, address := range c.Layout.REST {
-			if err := listens("tcp", address); err != nil {
+			if err := Listens("tcp", address); err != nil {
 				return err
 			}
 		}
@@ -255,4 +257,10 @@ func ServeEtcd(ctx context.Context, dir, endpoint string) error {
 	}
 	<-ctx.Done()
 	return etcd.Close()
+}
+
+// AllRunning reports whether a job and all its vertices are RUNNING.
+func AllRunning(j *api.Job) bool {
+	waits := func(v api.Vertex) bool { return v.State != api.StateRunning }
+	return j.State == api.StateRunning && !slices.ContainsFunc(j.Vertices, waits)
 }
