@@ -42,13 +42,15 @@ func VerifyFile(
 // checkFolder returns an error if the checkpoint folder of a job that has checkpoints is empty or
 // can't be listed, or, with probe, if it can't be written.
 func checkFolder(ctx context.Context, folder objstore.Store, probe bool) error {
-	for _, err := range folder.List(ctx, "") {
-		if err == nil && probe {
-			err = objstore.Probe(ctx, folder)
-		}
+	switch empty, err := objstore.IsEmpty(ctx, folder); {
+	case err != nil:
 		return err
+	case empty:
+		return fmt.Errorf("%s is empty: is its file system mounted?", folder.URL())
+	case probe:
+		return objstore.Probe(ctx, folder)
 	}
-	return fmt.Errorf("%s is empty: is its file system mounted?", folder.URL())
+	return nil
 }
 
 // parentInUse reports whether the parent of a missing folder has entries. Only then has the folder

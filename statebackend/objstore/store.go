@@ -129,6 +129,14 @@ type Prober interface {
 	Probe(ctx context.Context) error
 }
 
+// IsEmpty reports whether s has no objects. It returns false with the error if s can't be listed.
+func IsEmpty(ctx context.Context, s Store) (bool, error) {
+	for _, err := range s.List(ctx, "") {
+		return false, err
+	}
+	return true, nil
+}
+
 // Probe returns an error if s can't be used for writing.
 func Probe(ctx context.Context, s Store) error {
 	if p, ok := s.(Prober); ok {
