@@ -65,10 +65,12 @@ func pickJob(jobs []*api.Job, ref string) (*api.Job, error) {
 	return named[0], nil
 }
 
+// isStandby reports whether j is the new job of a blue/green upgrade before the switch.
+func isStandby(j *api.Job) bool { return j.Follows != nil && !j.Follows.Switched }
+
 // withoutStandbys filters out the standby jobs of blue/green upgrades. If all jobs are standbys, it
 // returns all of them.
 func withoutStandbys(jobs []*api.Job) []*api.Job {
-	isStandby := func(j *api.Job) bool { return j.Follows != nil && !j.Follows.Switched }
 	if own := slices.DeleteFunc(slices.Clone(jobs), isStandby); len(own) > 0 {
 		return own
 	}
@@ -98,7 +100,7 @@ func Installed(jobs []*api.Job, name string) (current, follower *api.Job) {
 	for _, j := range jobs {
 		switch {
 		case InstalledAs(j) != name:
-		case j.Follows != nil && !j.Follows.Switched:
+		case isStandby(j):
 			if !api.Terminal(j.State) {
 				follower = j
 			}

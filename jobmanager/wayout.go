@@ -86,15 +86,11 @@ func (a API) checkStopHint(ctx context.Context, err error, id job.ID, r api.Star
 	if !ok || e.Code != "JOB_RUNS" || r.Restore.Path == "" {
 		return err
 	}
-	c, refusal := a.checkStart(ctx, id, r)
-	if len(c.Problems) > 0 {
-		refusal = errors.New(c.Problems[0])
-	}
-	switch {
+	switch notices, refusal := a.forecastStart(ctx, id, r); {
 	case refusal != nil:
 		e.Hints = []string{"the start would be refused after a stop too: " + refusal.Error()}
-	case len(c.Notices) > 0:
-		e.Hints = []string{"the start may fail after a stop too: " + c.Notices[0]}
+	case len(notices) > 0:
+		e.Hints = []string{"the start may fail after a stop too: " + notices[0]}
 	}
 	return e
 }
@@ -104,11 +100,7 @@ func (a API) whyNoSearch(ctx context.Context, s *ha.JobState) string {
 	if !diagnosis.MayFind(s.Diagnosis) || failedInCommit(s) {
 		return "no skip helps, because a replay can't trace the failure to a record: the failure says what to correct"
 	}
-	c, err := a.checkStart(ctx, s.ID, api.StartRequest{})
-	if len(c.Problems) > 0 {
-		err = errors.New(c.Problems[0])
-	}
-	if err != nil {
+	if _, err := a.forecastStart(ctx, s.ID, api.StartRequest{}); err != nil {
 		return "the job can't be started again to look for a record: " + err.Error()
 	}
 	return ""
@@ -125,4 +117,14 @@ func failedInCommit(s *ha.JobState) bool {
 		committed, commits := s.Result.Committed[f.GetUid()]
 		return f.Fatal && commits && committed < newest
 	})
+}
+
+// forecastStart checks the start r of the job id. It returns the notices of the check, and its first
+// problem as an error, because a hint has room for only one reason.
+func (a API) forecastStart(ctx context.Context, id job.ID, r api.StartRequest) (notices []string, refusal error) {
+	c, err := a.checkStart(ctx, id, r)
+	if len(c.Problems) > 0 {
+		err = errors.New(c.Problems[0])
+	}
+	return c.Notices, err
 }
