@@ -22,6 +22,7 @@ import (
 	"github.com/weirstream/weir/internal/base/backoff"
 	"github.com/weirstream/weir/internal/base/identity"
 	"github.com/weirstream/weir/internal/base/network"
+	"github.com/weirstream/weir/internal/cluster/oldtext"
 )
 
 // DefaultAddress is the address of a JobManager that runs with default settings.
@@ -175,6 +176,9 @@ func (c *Client) Overview(ctx context.Context) (o api.Overview, err error) {
 // Jobs returns all jobs, newest first.
 func (c *Client) Jobs(ctx context.Context) (jobs []*api.Job, err error) {
 	err = c.get(ctx, "/jobs/describe", &jobs)
+	for _, j := range jobs {
+		completeWaits(j)
+	}
 	return jobs, err
 }
 
@@ -184,7 +188,20 @@ func (c *Client) Job(ctx context.Context, id string) (*api.Job, error) {
 	if err := c.get(ctx, "/jobs/"+url.PathEscape(id)+"/describe", j); err != nil {
 		return nil, err
 	}
+	completeWaits(j)
 	return j, nil
+}
+
+// completeWaits sets Wait.Awaits, which JobManagers of earlier releases do not send. j may be nil.
+func completeWaits(j *api.Job) {
+	if j == nil {
+		return
+	}
+	for i := range j.Waits {
+		if w := &j.Waits[i]; w.Awaits == "" && oldtext.AwaitsSourceCommit(w.Server) {
+			w.Awaits = api.AwaitsSourceCommit
+		}
+	}
 }
 
 // Events returns up to 1,000 events of the job's history whose sequence number is greater than

@@ -32,6 +32,12 @@ const (
 	KindAck          = "ack"    // a checkpoint waits for it, although its pipeline is not busy
 )
 
+// These are the values of Wait.Awaits.
+const (
+	AwaitsSourceCommit  = "source-commit"  // the sink's source is inside a load or a transaction
+	AwaitsRowCorrection = "row-correction" // a table has refused a row
+)
+
 // LongCall is the time after which a call of any operator is a Wait, and has a stack.
 const LongCall = 30 * time.Second
 
@@ -52,6 +58,9 @@ type Wait struct {
 	DurationMS int64     `json:"duration"`
 	Server     string    `json:"server,omitempty"` // "" if the operator does not tell
 	Error      string    `json:"error,omitempty"`  // the last one; "" if the server just does not respond
+	// Awaits is an Awaits constant if a sink of whole transactions waits for its input and not for a
+	// server. Server then says the same in words.
+	Awaits string `json:"awaits,omitempty"`
 	// Host and TaskManager tell where the job waits. TaskManager is "" if the leader waits.
 	Host        string `json:"host,omitempty"`
 	TaskManager string `json:"taskmanager-id,omitempty"`
@@ -125,10 +134,10 @@ func (w *Wait) explain() (what, hint string) {
 	if w.Server != "" {
 		what += " for " + w.Server
 	}
-	if w.Server == "a commit of its source" { // see sqltable.Transactions
+	switch w.Awaits {
+	case AwaitsSourceCommit:
 		return what, "The sink publishes when the job has processed the load or the transaction."
-	}
-	if w.Server == "the correction of a row" {
+	case AwaitsRowCorrection:
 		return what, "Correct the row at the source, or let the table accept it. The sink then publishes all changes together."
 	}
 	if w.Call != "" && w.Call != "Request" {

@@ -101,3 +101,17 @@ func TestSlowHostIsNoSkew(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+// TestHintOfSinkWait checks that the field Awaits chooses the hint, and that the text of Server does not.
+func TestHintOfSinkWait(t *testing.T) {
+	for _, c := range []struct{ awaits, server, want string }{
+		{AwaitsSourceCommit, "other words", "The sink publishes when"},
+		{AwaitsRowCorrection, "other words", "Correct the row"},
+		{"", "a commit of its source", "Look at the other system"},
+	} {
+		w := Wait{UID: "out", Kind: KindSink, Server: c.server, Awaits: c.awaits}
+		if what, hint := w.explain(); what != "Sink out has been waiting for "+c.server || !strings.HasPrefix(hint, c.want) {
+			t.Errorf("%+v: got %q and %q", c, what, hint)
+		}
+	}
+}

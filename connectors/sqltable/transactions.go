@@ -9,6 +9,7 @@ import (
 
 	"github.com/weirstream/weir/connectors/internal/dialect"
 	"github.com/weirstream/weir/connectors/wal"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/stream"
 )
@@ -152,11 +153,12 @@ func (w *transactionWriter) Prepare(id stream.CheckpointID) error {
 	switch {
 	case p.failing: // the error of the server is shown
 	case w.atCommit && waits:
-		p.rt.Waiting(p.uid, "the correction of a row", w.group.postponed.refusal) // api.Wait knows this text
+		p.rt.Waiting(p.uid, "the correction of a row", connector.AwaitsRowCorrection{Reason: w.group.postponed.refusal})
 	case w.atCommit:
 		p.rt.Waiting(p.uid, p.server, nil)
 	default:
-		p.rt.Waiting(p.uid, "a commit of its source", errNoCommit) // api.Wait knows this text
+		// JobManagers and clients of earlier releases recognize the wait by this text.
+		p.rt.Waiting(p.uid, "a commit of its source", connector.AwaitsSourceCommit{Reason: errNoCommit})
 	}
 	w.atCommit = false
 	return w.logHooks.Prepare(id)

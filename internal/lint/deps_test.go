@@ -36,7 +36,7 @@ const policy = `
 	NONE < stream, codec, internal/base/loop, statebackend/objstore;
 	stream < proto/metapb < proto/weirpb;
 	# The texts of earlier releases are parsed where they enter.
-	proto/metapb < internal/cluster/oldtext < coordinator/ha, jobmanager/jobmaster, taskmanager, cmd/weir;
+	proto/metapb < internal/cluster/oldtext < client, coordinator/ha, jobmanager/jobmaster, taskmanager, cmd/weir;
 	# It has the rule of which releases work together.
 	proto/weirpb < jobmanager/submission, jobmanager/taskmanagers;
 

@@ -10,9 +10,6 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// awaitedCommit is the Wait.Server of a sink of whole transactions whose last barrier was not at a commit.
-const awaitedCommit = "a commit of its source"
-
 // NoteBacklog notes whether the newest barrier of x has passed the backlog of a join.
 func (h *History) NoteBacklog(x job.Execution, passed bool) {
 	if !passed {
@@ -28,7 +25,7 @@ func (h *History) NoteBacklog(x job.Execution, passed bool) {
 // blameBacklog names the join that a sink of whole transactions waits for, if there is one. The sink
 // can't tell that from a load or a large transaction.
 func (h *History) blameBacklog(g *execgraph.Graph, w *api.Wait) {
-	if w.Server != awaitedCommit || len(h.backlogs) == 0 {
+	if w.Awaits != api.AwaitsSourceCommit || len(h.backlogs) == 0 {
 		return
 	}
 	graph := g.Job()

@@ -20,10 +20,11 @@ func TestSinkWaitsForBacklog(t *testing.T) {
 	join, _ := g.Execution(ids[1])
 	sink, _ := g.Execution(ids[2])
 	var h History
-	check := func(when, uid, server, want string) {
+	const awaitedCommit = weirpb.Awaited_AWAITED_SOURCE_COMMIT
+	check := func(when, uid string, awaits weirpb.Awaited, want string) {
 		t.Helper()
 		report := reportAfter(0, sink.Execution, "idle")
-		report.Subtasks[0].Waits = []*weirpb.Wait{{Uid: uid, Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Server: server, Error: "own reason"}}
+		report.Subtasks[0].Waits = []*weirpb.Wait{{Uid: uid, Kind: metapb.OperatorKind_OPERATOR_KIND_SINK, Awaits: awaits, Error: "own reason"}}
 		var recent stats.Recent
 		recent.Add(now, report)
 		if waits := h.Waits(now, g, &recent, nil); len(waits) != 1 || !strings.Contains(waits[0].Error, want) {
@@ -32,7 +33,8 @@ func TestSinkWaitsForBacklog(t *testing.T) {
 	}
 	h.NoteBacklog(join.Execution, true)
 	check("with a backlog", "count", awaitedCommit, `subtask 0 of join "in"`)
-	check("with an error of the server", "count", "db:5432", "own reason")
+	check("with an error of the server", "count", weirpb.Awaited_AWAITED_UNSPECIFIED, "own reason")
+	check("with a refused row", "count", weirpb.Awaited_AWAITED_ROW_CORRECTION, "own reason")
 	check("with a backlog that does not feed it", "in#enumerator", awaitedCommit, "own reason")
 
 	h.NoteBacklog(join.Execution, false)

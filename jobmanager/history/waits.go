@@ -100,7 +100,7 @@ func (f *waitFinder) inspect(x *execgraph.Execution) {
 			f.operators = append(f.operators, api.Wait{
 				UID: r.Uid, Kind: kindName(r.Kind), Subtask: x.Subtask.Index, Host: x.Host, TaskManager: x.TaskManager,
 				Since: time.UnixMilli(r.SinceMs).UTC(), DurationMS: int64(r.DurationMs),
-				Call: r.Call, Stack: r.Stack, Server: r.Server, Error: r.Error,
+				Call: r.Call, Stack: r.Stack, Server: r.Server, Error: r.Error, Awaits: awaitedNames[r.Awaits],
 			})
 		}
 	case !running && f.now.Sub(x.Since) >= changeAfter:
@@ -115,6 +115,11 @@ func (f *waitFinder) inspect(x *execgraph.Execution) {
 	case s.Backpressured:
 		f.backpressured = append(f.backpressured, x.Subtask)
 	}
+}
+
+var awaitedNames = map[weirpb.Awaited]string{
+	weirpb.Awaited_AWAITED_SOURCE_COMMIT:  api.AwaitsSourceCommit,
+	weirpb.Awaited_AWAITED_ROW_CORRECTION: api.AwaitsRowCorrection,
 }
 
 var changeKinds = map[execgraph.ExecutionState]string{

@@ -15,6 +15,15 @@ func causeOf(sent *weirpb.Cause, text string) *weirpb.Cause {
 	return &weirpb.Cause{PeerWorker: oldtext.Peer(text), Suspects: oldtext.Suspects(text)}
 }
 
+// completeWaits sets Wait.Awaits, which programs of earlier releases do not send.
+func completeWaits(waits []*weirpb.Wait) {
+	for _, w := range waits {
+		if w.Awaits == weirpb.Awaited_AWAITED_UNSPECIFIED && oldtext.AwaitsSourceCommit(w.Server) {
+			w.Awaits = weirpb.Awaited_AWAITED_SOURCE_COMMIT
+		}
+	}
+}
+
 // shareSuspects passes s, which may be nil, to all jobs including this one.
 func (m *Master) shareSuspects(s *metapb.Suspects) {
 	if s != nil && m.o.ReadFailed != nil {

@@ -87,3 +87,12 @@ func TestCauseOfEarlierRelease(t *testing.T) {
 		t.Errorf("a missing file has the cause %v", c)
 	}
 }
+
+// TestWaitOfOlderProgram checks that a wait that is described only in words gets its field.
+func TestWaitOfOlderProgram(t *testing.T) {
+	waits := []*weirpb.Wait{{Server: "a commit of its source"}, {Server: "db:5432"}}
+	completeWaits(waits)
+	if waits[0].Awaits != weirpb.Awaited_AWAITED_SOURCE_COMMIT || waits[1].Awaits != weirpb.Awaited_AWAITED_UNSPECIFIED {
+		t.Errorf("got %v", waits)
+	}
+}

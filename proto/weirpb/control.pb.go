@@ -29,6 +29,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Awaited is what a sink of whole transactions waits for, if that is not its server.
+type Awaited int32
+
+const (
+	Awaited_AWAITED_UNSPECIFIED    Awaited = 0
+	Awaited_AWAITED_SOURCE_COMMIT  Awaited = 1 // its source is inside a load or a transaction
+	Awaited_AWAITED_ROW_CORRECTION Awaited = 2 // a table has refused a row
+)
+
+// Enum value maps for Awaited.
+var (
+	Awaited_name = map[int32]string{
+		0: "AWAITED_UNSPECIFIED",
+		1: "AWAITED_SOURCE_COMMIT",
+		2: "AWAITED_ROW_CORRECTION",
+	}
+	Awaited_value = map[string]int32{
+		"AWAITED_UNSPECIFIED":    0,
+		"AWAITED_SOURCE_COMMIT":  1,
+		"AWAITED_ROW_CORRECTION": 2,
+	}
+)
+
+func (x Awaited) Enum() *Awaited {
+	p := new(Awaited)
+	*p = x
+	return p
+}
+
+func (x Awaited) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Awaited) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_weirpb_control_proto_enumTypes[0].Descriptor()
+}
+
+func (Awaited) Type() protoreflect.EnumType {
+	return &file_proto_weirpb_control_proto_enumTypes[0]
+}
+
+func (x Awaited) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Awaited.Descriptor instead.
+func (Awaited) EnumDescriptor() ([]byte, []int) {
+	return file_proto_weirpb_control_proto_rawDescGZIP(), []int{0}
+}
+
 type Profile_Kind int32
 
 const (
@@ -68,11 +118,11 @@ func (x Profile_Kind) String() string {
 }
 
 func (Profile_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_weirpb_control_proto_enumTypes[0].Descriptor()
+	return file_proto_weirpb_control_proto_enumTypes[1].Descriptor()
 }
 
 func (Profile_Kind) Type() protoreflect.EnumType {
-	return &file_proto_weirpb_control_proto_enumTypes[0]
+	return &file_proto_weirpb_control_proto_enumTypes[1]
 }
 
 func (x Profile_Kind) Number() protoreflect.EnumNumber {
@@ -126,11 +176,11 @@ func (x SubtaskStatus_State) String() string {
 }
 
 func (SubtaskStatus_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_weirpb_control_proto_enumTypes[1].Descriptor()
+	return file_proto_weirpb_control_proto_enumTypes[2].Descriptor()
 }
 
 func (SubtaskStatus_State) Type() protoreflect.EnumType {
-	return &file_proto_weirpb_control_proto_enumTypes[1]
+	return &file_proto_weirpb_control_proto_enumTypes[2]
 }
 
 func (x SubtaskStatus_State) Number() protoreflect.EnumNumber {
@@ -7065,9 +7115,11 @@ type Wait struct {
 	SinceMs    int64                  `protobuf:"zigzag64,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // since 1970
 	DurationMs uint64                 `protobuf:"varint,5,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
 	// As passed to operator.Runtime.Waiting, or "".
-	Server        string `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
-	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
-	Stack         string `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"` // of a call that has lasted for 30 s, the user's frame first
+	Server string `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
+	Error  string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Stack  string `protobuf:"bytes,8,opt,name=stack,proto3" json:"stack,omitempty"` // of a call that has lasted for 30 s, the user's frame first
+	// Programs of earlier releases do not set it; see oldtext.AwaitsSourceCommit.
+	Awaits        Awaited `protobuf:"varint,9,opt,name=awaits,proto3,enum=weir.control.v1.Awaited" json:"awaits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7156,6 +7208,13 @@ func (x *Wait) GetStack() string {
 		return x.Stack
 	}
 	return ""
+}
+
+func (x *Wait) GetAwaits() Awaited {
+	if x != nil {
+		return x.Awaits
+	}
+	return Awaited_AWAITED_UNSPECIFIED
 }
 
 // Counters holds the metrics of one subtask. It is sent every second, so the subtask and attempt
@@ -8750,7 +8809,7 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\asubtask\x18\x02 \x01(\rR\asubtask\x12\x17\n" +
 	"\atime_ns\x18\x03 \x01(\x12R\x06timeNs\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x16\n" +
-	"\x06notice\x18\x05 \x01(\bR\x06notice\"\xdc\x01\n" +
+	"\x06notice\x18\x05 \x01(\bR\x06notice\"\x8e\x02\n" +
 	"\x04Wait\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\tR\x03uid\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.weir.meta.v1.OperatorKindR\x04kind\x12\x12\n" +
@@ -8760,7 +8819,8 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"durationMs\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\tR\x06server\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\b \x01(\tR\x05stack\"\xbc\f\n" +
+	"\x05stack\x18\b \x01(\tR\x05stack\x120\n" +
+	"\x06awaits\x18\t \x01(\x0e2\x18.weir.control.v1.AwaitedR\x06awaits\"\xbc\f\n" +
 	"\bCounters\x12\x16\n" +
 	"\x06vertex\x18\x0f \x01(\rR\x06vertex\x12\x18\n" +
 	"\asubtask\x18\x10 \x01(\rR\asubtask\x12\x14\n" +
@@ -8867,7 +8927,11 @@ const file_proto_weirpb_control_proto_rawDesc = "" +
 	"\x03sum\x18\x05 \x01(\x01R\x03sum\x12\x18\n" +
 	"\asquares\x18\x06 \x01(\x01R\asquares\x12\x14\n" +
 	"\x05least\x18\a \x01(\x01R\x05least\x12\x12\n" +
-	"\x04most\x18\b \x01(\x01R\x04most2\xfd\x01\n" +
+	"\x04most\x18\b \x01(\x01R\x04most*Y\n" +
+	"\aAwaited\x12\x17\n" +
+	"\x13AWAITED_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15AWAITED_SOURCE_COMMIT\x10\x01\x12\x1a\n" +
+	"\x16AWAITED_ROW_CORRECTION\x10\x022\xfd\x01\n" +
 	"\x11JobManagerService\x12O\n" +
 	"\aConnect\x12 .weir.control.v1.FromTaskManager\x1a\x1e.weir.control.v1.ToTaskManager(\x010\x01\x12R\n" +
 	"\vFetchObject\x12#.weir.control.v1.FetchObjectRequest\x1a\x1c.weir.control.v1.ObjectChunk0\x01\x12C\n" +
@@ -8888,274 +8952,276 @@ func file_proto_weirpb_control_proto_rawDescGZIP() []byte {
 	return file_proto_weirpb_control_proto_rawDescData
 }
 
-var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_proto_weirpb_control_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_proto_weirpb_control_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_proto_weirpb_control_proto_goTypes = []any{
-	(Profile_Kind)(0),                 // 0: weir.control.v1.Profile.Kind
-	(SubtaskStatus_State)(0),          // 1: weir.control.v1.SubtaskStatus.State
-	(*FetchObjectRequest)(nil),        // 2: weir.control.v1.FetchObjectRequest
-	(*ObjectChunk)(nil),               // 3: weir.control.v1.ObjectChunk
-	(*Ask)(nil),                       // 4: weir.control.v1.Ask
-	(*AnswerPiece)(nil),               // 5: weir.control.v1.AnswerPiece
-	(*Answered)(nil),                  // 6: weir.control.v1.Answered
-	(*ListLogs)(nil),                  // 7: weir.control.v1.ListLogs
-	(*LogFiles)(nil),                  // 8: weir.control.v1.LogFiles
-	(*LogFile)(nil),                   // 9: weir.control.v1.LogFile
-	(*ReadLog)(nil),                   // 10: weir.control.v1.ReadLog
-	(*ReadLines)(nil),                 // 11: weir.control.v1.ReadLines
-	(*LogLine)(nil),                   // 12: weir.control.v1.LogLine
-	(*Profile)(nil),                   // 13: weir.control.v1.Profile
-	(*Profiled)(nil),                  // 14: weir.control.v1.Profiled
-	(*ProfiledVertex)(nil),            // 15: weir.control.v1.ProfiledVertex
-	(*ProfiledOperator)(nil),          // 16: weir.control.v1.ProfiledOperator
-	(*ProbeStore)(nil),                // 17: weir.control.v1.ProbeStore
-	(*MakePlan)(nil),                  // 18: weir.control.v1.MakePlan
-	(*CheckTargets)(nil),              // 19: weir.control.v1.CheckTargets
-	(*TargetCheck)(nil),               // 20: weir.control.v1.TargetCheck
-	(*ProgramPlan)(nil),               // 21: weir.control.v1.ProgramPlan
-	(*FromTaskManager)(nil),           // 22: weir.control.v1.FromTaskManager
-	(*RegisterTaskManager)(nil),       // 23: weir.control.v1.RegisterTaskManager
-	(*RunningWorker)(nil),             // 24: weir.control.v1.RunningWorker
-	(*Heartbeat)(nil),                 // 25: weir.control.v1.Heartbeat
-	(*Process)(nil),                   // 26: weir.control.v1.Process
-	(*WorkerStarted)(nil),             // 27: weir.control.v1.WorkerStarted
-	(*WorkerExited)(nil),              // 28: weir.control.v1.WorkerExited
-	(*ToTaskManager)(nil),             // 29: weir.control.v1.ToTaskManager
-	(*Registered)(nil),                // 30: weir.control.v1.Registered
-	(*DrainStatus)(nil),               // 31: weir.control.v1.DrainStatus
-	(*RegistrationRefused)(nil),       // 32: weir.control.v1.RegistrationRefused
-	(*StartWorker)(nil),               // 33: weir.control.v1.StartWorker
-	(*WorkerSlots)(nil),               // 34: weir.control.v1.WorkerSlots
-	(*FetchBinary)(nil),               // 35: weir.control.v1.FetchBinary
-	(*StopWorker)(nil),                // 36: weir.control.v1.StopWorker
-	(*FromWorker)(nil),                // 37: weir.control.v1.FromWorker
-	(*AttachWorker)(nil),              // 38: weir.control.v1.AttachWorker
-	(*ToWorker)(nil),                  // 39: weir.control.v1.ToWorker
-	(*WorkerAccepted)(nil),            // 40: weir.control.v1.WorkerAccepted
-	(*WorkerMemory)(nil),              // 41: weir.control.v1.WorkerMemory
-	(*LeaderLost)(nil),                // 42: weir.control.v1.LeaderLost
-	(*ToSubtasks)(nil),                // 43: weir.control.v1.ToSubtasks
-	(*WorkerPaused)(nil),              // 44: weir.control.v1.WorkerPaused
-	(*FromSubtasks)(nil),              // 45: weir.control.v1.FromSubtasks
-	(*SubtaskRef)(nil),                // 46: weir.control.v1.SubtaskRef
-	(*Attempt)(nil),                   // 47: weir.control.v1.Attempt
-	(*Deploy)(nil),                    // 48: weir.control.v1.Deploy
-	(*Replay)(nil),                    // 49: weir.control.v1.Replay
-	(*EndCarefulReplay)(nil),          // 50: weir.control.v1.EndCarefulReplay
-	(*SnapshotRef)(nil),               // 51: weir.control.v1.SnapshotRef
-	(*EntrySpan)(nil),                 // 52: weir.control.v1.EntrySpan
-	(*SubtaskDeployment)(nil),         // 53: weir.control.v1.SubtaskDeployment
-	(*RestoredOperator)(nil),          // 54: weir.control.v1.RestoredOperator
-	(*RestoredChannel)(nil),           // 55: weir.control.v1.RestoredChannel
-	(*RestoredKeyed)(nil),             // 56: weir.control.v1.RestoredKeyed
-	(*WorkerLocation)(nil),            // 57: weir.control.v1.WorkerLocation
-	(*SubtaskStatus)(nil),             // 58: weir.control.v1.SubtaskStatus
-	(*Cause)(nil),                     // 59: weir.control.v1.Cause
-	(*TriggerCheckpoint)(nil),         // 60: weir.control.v1.TriggerCheckpoint
-	(*Preload)(nil),                   // 61: weir.control.v1.Preload
-	(*PreloadProgress)(nil),           // 62: weir.control.v1.PreloadProgress
-	(*Preloaded)(nil),                 // 63: weir.control.v1.Preloaded
-	(*CheckpointCompleted)(nil),       // 64: weir.control.v1.CheckpointCompleted
-	(*CheckpointAborted)(nil),         // 65: weir.control.v1.CheckpointAborted
-	(*CancelAttempts)(nil),            // 66: weir.control.v1.CancelAttempts
-	(*DrainSources)(nil),              // 67: weir.control.v1.DrainSources
-	(*Adopt)(nil),                     // 68: weir.control.v1.Adopt
-	(*Adopted)(nil),                   // 69: weir.control.v1.Adopted
-	(*CheckpointAck)(nil),             // 70: weir.control.v1.CheckpointAck
-	(*RepairRuns)(nil),                // 71: weir.control.v1.RepairRuns
-	(*CheckpointAckChunk)(nil),        // 72: weir.control.v1.CheckpointAckChunk
-	(*CheckpointTimings)(nil),         // 73: weir.control.v1.CheckpointTimings
-	(*CheckpointDecline)(nil),         // 74: weir.control.v1.CheckpointDecline
-	(*Committed)(nil),                 // 75: weir.control.v1.Committed
-	(*InputEnded)(nil),                // 76: weir.control.v1.InputEnded
-	(*Report)(nil),                    // 77: weir.control.v1.Report
-	(*Warning)(nil),                   // 78: weir.control.v1.Warning
-	(*Wait)(nil),                      // 79: weir.control.v1.Wait
-	(*Counters)(nil),                  // 80: weir.control.v1.Counters
-	(*IdleLoss)(nil),                  // 81: weir.control.v1.IdleLoss
-	(*AlignTime)(nil),                 // 82: weir.control.v1.AlignTime
-	(*TimeGroup)(nil),                 // 83: weir.control.v1.TimeGroup
-	(*QueryState)(nil),                // 84: weir.control.v1.QueryState
-	(*StateAnswer)(nil),               // 85: weir.control.v1.StateAnswer
-	(*Counter)(nil),                   // 86: weir.control.v1.Counter
-	(*Gauge)(nil),                     // 87: weir.control.v1.Gauge
-	(*Histogram)(nil),                 // 88: weir.control.v1.Histogram
-	nil,                               // 89: weir.control.v1.CheckTargets.AbandonedEntry
-	nil,                               // 90: weir.control.v1.Replay.OnTrialEntry
-	(*metapb.Setting)(nil),            // 91: weir.meta.v1.Setting
-	(*metapb.FailedRecord)(nil),       // 92: weir.meta.v1.FailedRecord
-	(*metapb.Plan)(nil),               // 93: weir.meta.v1.Plan
-	(*metapb.VertexParallelism)(nil),  // 94: weir.meta.v1.VertexParallelism
-	(*metapb.StateID)(nil),            // 95: weir.meta.v1.StateID
-	(*metapb.SourceRecord)(nil),       // 96: weir.meta.v1.SourceRecord
-	(*metapb.UIDMapping)(nil),         // 97: weir.meta.v1.UIDMapping
-	(*metapb.CheckpointMetadata)(nil), // 98: weir.meta.v1.CheckpointMetadata
-	(*metapb.OperatorState)(nil),      // 99: weir.meta.v1.OperatorState
-	(*metapb.Result)(nil),             // 100: weir.meta.v1.Result
-	(*metapb.OwnedFile)(nil),          // 101: weir.meta.v1.OwnedFile
-	(*metapb.GroupProgress)(nil),      // 102: weir.meta.v1.GroupProgress
-	(*metapb.SplitTimes)(nil),         // 103: weir.meta.v1.SplitTimes
-	(*metapb.ChannelState)(nil),       // 104: weir.meta.v1.ChannelState
-	(*metapb.Run)(nil),                // 105: weir.meta.v1.Run
-	(*metapb.Schema)(nil),             // 106: weir.meta.v1.Schema
-	(*metapb.Suspects)(nil),           // 107: weir.meta.v1.Suspects
-	(*metapb.OperatorSnapshot)(nil),   // 108: weir.meta.v1.OperatorSnapshot
-	(metapb.OperatorKind)(0),          // 109: weir.meta.v1.OperatorKind
+	(Awaited)(0),                      // 0: weir.control.v1.Awaited
+	(Profile_Kind)(0),                 // 1: weir.control.v1.Profile.Kind
+	(SubtaskStatus_State)(0),          // 2: weir.control.v1.SubtaskStatus.State
+	(*FetchObjectRequest)(nil),        // 3: weir.control.v1.FetchObjectRequest
+	(*ObjectChunk)(nil),               // 4: weir.control.v1.ObjectChunk
+	(*Ask)(nil),                       // 5: weir.control.v1.Ask
+	(*AnswerPiece)(nil),               // 6: weir.control.v1.AnswerPiece
+	(*Answered)(nil),                  // 7: weir.control.v1.Answered
+	(*ListLogs)(nil),                  // 8: weir.control.v1.ListLogs
+	(*LogFiles)(nil),                  // 9: weir.control.v1.LogFiles
+	(*LogFile)(nil),                   // 10: weir.control.v1.LogFile
+	(*ReadLog)(nil),                   // 11: weir.control.v1.ReadLog
+	(*ReadLines)(nil),                 // 12: weir.control.v1.ReadLines
+	(*LogLine)(nil),                   // 13: weir.control.v1.LogLine
+	(*Profile)(nil),                   // 14: weir.control.v1.Profile
+	(*Profiled)(nil),                  // 15: weir.control.v1.Profiled
+	(*ProfiledVertex)(nil),            // 16: weir.control.v1.ProfiledVertex
+	(*ProfiledOperator)(nil),          // 17: weir.control.v1.ProfiledOperator
+	(*ProbeStore)(nil),                // 18: weir.control.v1.ProbeStore
+	(*MakePlan)(nil),                  // 19: weir.control.v1.MakePlan
+	(*CheckTargets)(nil),              // 20: weir.control.v1.CheckTargets
+	(*TargetCheck)(nil),               // 21: weir.control.v1.TargetCheck
+	(*ProgramPlan)(nil),               // 22: weir.control.v1.ProgramPlan
+	(*FromTaskManager)(nil),           // 23: weir.control.v1.FromTaskManager
+	(*RegisterTaskManager)(nil),       // 24: weir.control.v1.RegisterTaskManager
+	(*RunningWorker)(nil),             // 25: weir.control.v1.RunningWorker
+	(*Heartbeat)(nil),                 // 26: weir.control.v1.Heartbeat
+	(*Process)(nil),                   // 27: weir.control.v1.Process
+	(*WorkerStarted)(nil),             // 28: weir.control.v1.WorkerStarted
+	(*WorkerExited)(nil),              // 29: weir.control.v1.WorkerExited
+	(*ToTaskManager)(nil),             // 30: weir.control.v1.ToTaskManager
+	(*Registered)(nil),                // 31: weir.control.v1.Registered
+	(*DrainStatus)(nil),               // 32: weir.control.v1.DrainStatus
+	(*RegistrationRefused)(nil),       // 33: weir.control.v1.RegistrationRefused
+	(*StartWorker)(nil),               // 34: weir.control.v1.StartWorker
+	(*WorkerSlots)(nil),               // 35: weir.control.v1.WorkerSlots
+	(*FetchBinary)(nil),               // 36: weir.control.v1.FetchBinary
+	(*StopWorker)(nil),                // 37: weir.control.v1.StopWorker
+	(*FromWorker)(nil),                // 38: weir.control.v1.FromWorker
+	(*AttachWorker)(nil),              // 39: weir.control.v1.AttachWorker
+	(*ToWorker)(nil),                  // 40: weir.control.v1.ToWorker
+	(*WorkerAccepted)(nil),            // 41: weir.control.v1.WorkerAccepted
+	(*WorkerMemory)(nil),              // 42: weir.control.v1.WorkerMemory
+	(*LeaderLost)(nil),                // 43: weir.control.v1.LeaderLost
+	(*ToSubtasks)(nil),                // 44: weir.control.v1.ToSubtasks
+	(*WorkerPaused)(nil),              // 45: weir.control.v1.WorkerPaused
+	(*FromSubtasks)(nil),              // 46: weir.control.v1.FromSubtasks
+	(*SubtaskRef)(nil),                // 47: weir.control.v1.SubtaskRef
+	(*Attempt)(nil),                   // 48: weir.control.v1.Attempt
+	(*Deploy)(nil),                    // 49: weir.control.v1.Deploy
+	(*Replay)(nil),                    // 50: weir.control.v1.Replay
+	(*EndCarefulReplay)(nil),          // 51: weir.control.v1.EndCarefulReplay
+	(*SnapshotRef)(nil),               // 52: weir.control.v1.SnapshotRef
+	(*EntrySpan)(nil),                 // 53: weir.control.v1.EntrySpan
+	(*SubtaskDeployment)(nil),         // 54: weir.control.v1.SubtaskDeployment
+	(*RestoredOperator)(nil),          // 55: weir.control.v1.RestoredOperator
+	(*RestoredChannel)(nil),           // 56: weir.control.v1.RestoredChannel
+	(*RestoredKeyed)(nil),             // 57: weir.control.v1.RestoredKeyed
+	(*WorkerLocation)(nil),            // 58: weir.control.v1.WorkerLocation
+	(*SubtaskStatus)(nil),             // 59: weir.control.v1.SubtaskStatus
+	(*Cause)(nil),                     // 60: weir.control.v1.Cause
+	(*TriggerCheckpoint)(nil),         // 61: weir.control.v1.TriggerCheckpoint
+	(*Preload)(nil),                   // 62: weir.control.v1.Preload
+	(*PreloadProgress)(nil),           // 63: weir.control.v1.PreloadProgress
+	(*Preloaded)(nil),                 // 64: weir.control.v1.Preloaded
+	(*CheckpointCompleted)(nil),       // 65: weir.control.v1.CheckpointCompleted
+	(*CheckpointAborted)(nil),         // 66: weir.control.v1.CheckpointAborted
+	(*CancelAttempts)(nil),            // 67: weir.control.v1.CancelAttempts
+	(*DrainSources)(nil),              // 68: weir.control.v1.DrainSources
+	(*Adopt)(nil),                     // 69: weir.control.v1.Adopt
+	(*Adopted)(nil),                   // 70: weir.control.v1.Adopted
+	(*CheckpointAck)(nil),             // 71: weir.control.v1.CheckpointAck
+	(*RepairRuns)(nil),                // 72: weir.control.v1.RepairRuns
+	(*CheckpointAckChunk)(nil),        // 73: weir.control.v1.CheckpointAckChunk
+	(*CheckpointTimings)(nil),         // 74: weir.control.v1.CheckpointTimings
+	(*CheckpointDecline)(nil),         // 75: weir.control.v1.CheckpointDecline
+	(*Committed)(nil),                 // 76: weir.control.v1.Committed
+	(*InputEnded)(nil),                // 77: weir.control.v1.InputEnded
+	(*Report)(nil),                    // 78: weir.control.v1.Report
+	(*Warning)(nil),                   // 79: weir.control.v1.Warning
+	(*Wait)(nil),                      // 80: weir.control.v1.Wait
+	(*Counters)(nil),                  // 81: weir.control.v1.Counters
+	(*IdleLoss)(nil),                  // 82: weir.control.v1.IdleLoss
+	(*AlignTime)(nil),                 // 83: weir.control.v1.AlignTime
+	(*TimeGroup)(nil),                 // 84: weir.control.v1.TimeGroup
+	(*QueryState)(nil),                // 85: weir.control.v1.QueryState
+	(*StateAnswer)(nil),               // 86: weir.control.v1.StateAnswer
+	(*Counter)(nil),                   // 87: weir.control.v1.Counter
+	(*Gauge)(nil),                     // 88: weir.control.v1.Gauge
+	(*Histogram)(nil),                 // 89: weir.control.v1.Histogram
+	nil,                               // 90: weir.control.v1.CheckTargets.AbandonedEntry
+	nil,                               // 91: weir.control.v1.Replay.OnTrialEntry
+	(*metapb.Setting)(nil),            // 92: weir.meta.v1.Setting
+	(*metapb.FailedRecord)(nil),       // 93: weir.meta.v1.FailedRecord
+	(*metapb.Plan)(nil),               // 94: weir.meta.v1.Plan
+	(*metapb.VertexParallelism)(nil),  // 95: weir.meta.v1.VertexParallelism
+	(*metapb.StateID)(nil),            // 96: weir.meta.v1.StateID
+	(*metapb.SourceRecord)(nil),       // 97: weir.meta.v1.SourceRecord
+	(*metapb.UIDMapping)(nil),         // 98: weir.meta.v1.UIDMapping
+	(*metapb.CheckpointMetadata)(nil), // 99: weir.meta.v1.CheckpointMetadata
+	(*metapb.OperatorState)(nil),      // 100: weir.meta.v1.OperatorState
+	(*metapb.Result)(nil),             // 101: weir.meta.v1.Result
+	(*metapb.OwnedFile)(nil),          // 102: weir.meta.v1.OwnedFile
+	(*metapb.GroupProgress)(nil),      // 103: weir.meta.v1.GroupProgress
+	(*metapb.SplitTimes)(nil),         // 104: weir.meta.v1.SplitTimes
+	(*metapb.ChannelState)(nil),       // 105: weir.meta.v1.ChannelState
+	(*metapb.Run)(nil),                // 106: weir.meta.v1.Run
+	(*metapb.Schema)(nil),             // 107: weir.meta.v1.Schema
+	(*metapb.Suspects)(nil),           // 108: weir.meta.v1.Suspects
+	(*metapb.OperatorSnapshot)(nil),   // 109: weir.meta.v1.OperatorSnapshot
+	(metapb.OperatorKind)(0),          // 110: weir.meta.v1.OperatorKind
 }
 var file_proto_weirpb_control_proto_depIdxs = []int32{
-	7,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
-	10,  // 1: weir.control.v1.Ask.read_log:type_name -> weir.control.v1.ReadLog
-	13,  // 2: weir.control.v1.Ask.profile:type_name -> weir.control.v1.Profile
-	18,  // 3: weir.control.v1.Ask.make_plan:type_name -> weir.control.v1.MakePlan
-	11,  // 4: weir.control.v1.Ask.read_lines:type_name -> weir.control.v1.ReadLines
-	17,  // 5: weir.control.v1.Ask.probe_store:type_name -> weir.control.v1.ProbeStore
-	9,   // 6: weir.control.v1.LogFiles.files:type_name -> weir.control.v1.LogFile
-	0,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
-	15,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
-	16,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
-	91,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
-	91,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
-	19,  // 12: weir.control.v1.MakePlan.check_targets:type_name -> weir.control.v1.CheckTargets
-	91,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
-	89,  // 14: weir.control.v1.CheckTargets.abandoned:type_name -> weir.control.v1.CheckTargets.AbandonedEntry
-	20,  // 15: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
-	23,  // 16: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
-	25,  // 17: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	27,  // 18: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
-	28,  // 19: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
-	45,  // 20: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	24,  // 21: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
-	28,  // 22: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
-	58,  // 23: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
-	76,  // 24: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
-	75,  // 25: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
-	26,  // 26: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
-	46,  // 27: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
-	92,  // 28: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
-	30,  // 29: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
-	32,  // 30: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
-	25,  // 31: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
-	33,  // 32: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
-	36,  // 33: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
-	43,  // 34: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	34,  // 35: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
-	35,  // 36: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
-	4,   // 37: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
-	31,  // 38: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
-	91,  // 39: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
-	91,  // 40: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
-	93,  // 41: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
-	38,  // 42: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
-	45,  // 43: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
-	25,  // 44: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	40,  // 45: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
-	43,  // 46: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
-	42,  // 47: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
-	25,  // 48: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
-	41,  // 49: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
-	4,   // 50: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
-	33,  // 51: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
-	48,  // 52: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
-	60,  // 53: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
-	64,  // 54: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
-	65,  // 55: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
-	66,  // 56: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
-	68,  // 57: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
-	67,  // 58: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
-	82,  // 59: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
-	84,  // 60: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
-	61,  // 61: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
-	50,  // 62: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
-	71,  // 63: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
-	44,  // 64: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	58,  // 65: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
-	70,  // 66: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
-	74,  // 67: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
-	75,  // 68: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
-	76,  // 69: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
-	77,  // 70: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
-	72,  // 71: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
-	69,  // 72: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
-	85,  // 73: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
-	63,  // 74: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
-	44,  // 75: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
-	62,  // 76: weir.control.v1.FromSubtasks.preload_progress:type_name -> weir.control.v1.PreloadProgress
-	47,  // 77: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
-	94,  // 78: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
-	53,  // 79: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
-	57,  // 80: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
-	95,  // 81: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
-	51,  // 82: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
-	91,  // 83: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
-	49,  // 84: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
-	96,  // 85: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
-	90,  // 86: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
-	97,  // 87: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
-	98,  // 88: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
-	46,  // 89: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
-	54,  // 90: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
-	56,  // 91: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
-	99,  // 92: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
-	100, // 93: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
-	55,  // 94: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
-	101, // 95: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
-	102, // 96: weir.control.v1.RestoredOperator.progress:type_name -> weir.meta.v1.GroupProgress
-	103, // 97: weir.control.v1.RestoredOperator.split_times:type_name -> weir.meta.v1.SplitTimes
-	52,  // 98: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
-	104, // 99: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
-	105, // 100: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
-	106, // 101: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
-	46,  // 102: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 103: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
-	1,   // 104: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
-	92,  // 105: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
-	59,  // 106: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
-	107, // 107: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
-	46,  // 108: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
-	48,  // 109: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
-	59,  // 110: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
-	47,  // 111: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 112: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 113: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
-	46,  // 114: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 115: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
-	108, // 116: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
-	73,  // 117: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
-	46,  // 118: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
-	46,  // 119: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 120: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
-	59,  // 121: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
-	46,  // 122: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 123: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
-	46,  // 124: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
-	47,  // 125: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
-	80,  // 126: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
-	26,  // 127: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
-	78,  // 128: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
-	109, // 129: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
-	86,  // 130: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
-	87,  // 131: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
-	88,  // 132: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
-	81,  // 133: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
-	79,  // 134: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
-	83,  // 135: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
-	46,  // 136: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
-	59,  // 137: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
-	22,  // 138: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
-	2,   // 139: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
-	5,   // 140: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
-	37,  // 141: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
-	5,   // 142: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
-	29,  // 143: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
-	3,   // 144: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
-	6,   // 145: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
-	39,  // 146: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
-	6,   // 147: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
-	143, // [143:148] is the sub-list for method output_type
-	138, // [138:143] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	8,   // 0: weir.control.v1.Ask.list_logs:type_name -> weir.control.v1.ListLogs
+	11,  // 1: weir.control.v1.Ask.read_log:type_name -> weir.control.v1.ReadLog
+	14,  // 2: weir.control.v1.Ask.profile:type_name -> weir.control.v1.Profile
+	19,  // 3: weir.control.v1.Ask.make_plan:type_name -> weir.control.v1.MakePlan
+	12,  // 4: weir.control.v1.Ask.read_lines:type_name -> weir.control.v1.ReadLines
+	18,  // 5: weir.control.v1.Ask.probe_store:type_name -> weir.control.v1.ProbeStore
+	10,  // 6: weir.control.v1.LogFiles.files:type_name -> weir.control.v1.LogFile
+	1,   // 7: weir.control.v1.Profile.kind:type_name -> weir.control.v1.Profile.Kind
+	16,  // 8: weir.control.v1.Profiled.vertices:type_name -> weir.control.v1.ProfiledVertex
+	17,  // 9: weir.control.v1.ProfiledVertex.operators:type_name -> weir.control.v1.ProfiledOperator
+	92,  // 10: weir.control.v1.ProbeStore.config:type_name -> weir.meta.v1.Setting
+	92,  // 11: weir.control.v1.MakePlan.params:type_name -> weir.meta.v1.Setting
+	20,  // 12: weir.control.v1.MakePlan.check_targets:type_name -> weir.control.v1.CheckTargets
+	92,  // 13: weir.control.v1.CheckTargets.config:type_name -> weir.meta.v1.Setting
+	90,  // 14: weir.control.v1.CheckTargets.abandoned:type_name -> weir.control.v1.CheckTargets.AbandonedEntry
+	21,  // 15: weir.control.v1.ProgramPlan.target_checks:type_name -> weir.control.v1.TargetCheck
+	24,  // 16: weir.control.v1.FromTaskManager.register:type_name -> weir.control.v1.RegisterTaskManager
+	26,  // 17: weir.control.v1.FromTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	28,  // 18: weir.control.v1.FromTaskManager.worker_started:type_name -> weir.control.v1.WorkerStarted
+	29,  // 19: weir.control.v1.FromTaskManager.worker_exited:type_name -> weir.control.v1.WorkerExited
+	46,  // 20: weir.control.v1.FromTaskManager.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	25,  // 21: weir.control.v1.RegisterTaskManager.workers:type_name -> weir.control.v1.RunningWorker
+	29,  // 22: weir.control.v1.RegisterTaskManager.exited:type_name -> weir.control.v1.WorkerExited
+	59,  // 23: weir.control.v1.RunningWorker.subtasks:type_name -> weir.control.v1.SubtaskStatus
+	77,  // 24: weir.control.v1.RunningWorker.ended:type_name -> weir.control.v1.InputEnded
+	76,  // 25: weir.control.v1.RunningWorker.committed:type_name -> weir.control.v1.Committed
+	27,  // 26: weir.control.v1.Heartbeat.process:type_name -> weir.control.v1.Process
+	47,  // 27: weir.control.v1.WorkerExited.stuck:type_name -> weir.control.v1.SubtaskRef
+	93,  // 28: weir.control.v1.WorkerExited.records:type_name -> weir.meta.v1.FailedRecord
+	31,  // 29: weir.control.v1.ToTaskManager.registered:type_name -> weir.control.v1.Registered
+	33,  // 30: weir.control.v1.ToTaskManager.refused:type_name -> weir.control.v1.RegistrationRefused
+	26,  // 31: weir.control.v1.ToTaskManager.heartbeat:type_name -> weir.control.v1.Heartbeat
+	34,  // 32: weir.control.v1.ToTaskManager.start_worker:type_name -> weir.control.v1.StartWorker
+	37,  // 33: weir.control.v1.ToTaskManager.stop_worker:type_name -> weir.control.v1.StopWorker
+	44,  // 34: weir.control.v1.ToTaskManager.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	35,  // 35: weir.control.v1.ToTaskManager.worker_slots:type_name -> weir.control.v1.WorkerSlots
+	36,  // 36: weir.control.v1.ToTaskManager.fetch_binary:type_name -> weir.control.v1.FetchBinary
+	5,   // 37: weir.control.v1.ToTaskManager.ask:type_name -> weir.control.v1.Ask
+	32,  // 38: weir.control.v1.ToTaskManager.drain_status:type_name -> weir.control.v1.DrainStatus
+	92,  // 39: weir.control.v1.StartWorker.params:type_name -> weir.meta.v1.Setting
+	92,  // 40: weir.control.v1.StartWorker.config:type_name -> weir.meta.v1.Setting
+	94,  // 41: weir.control.v1.StartWorker.plan:type_name -> weir.meta.v1.Plan
+	39,  // 42: weir.control.v1.FromWorker.attach:type_name -> weir.control.v1.AttachWorker
+	46,  // 43: weir.control.v1.FromWorker.from_subtasks:type_name -> weir.control.v1.FromSubtasks
+	26,  // 44: weir.control.v1.FromWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	41,  // 45: weir.control.v1.ToWorker.accepted:type_name -> weir.control.v1.WorkerAccepted
+	44,  // 46: weir.control.v1.ToWorker.to_subtasks:type_name -> weir.control.v1.ToSubtasks
+	43,  // 47: weir.control.v1.ToWorker.leader_lost:type_name -> weir.control.v1.LeaderLost
+	26,  // 48: weir.control.v1.ToWorker.heartbeat:type_name -> weir.control.v1.Heartbeat
+	42,  // 49: weir.control.v1.ToWorker.memory:type_name -> weir.control.v1.WorkerMemory
+	5,   // 50: weir.control.v1.ToWorker.ask:type_name -> weir.control.v1.Ask
+	34,  // 51: weir.control.v1.WorkerAccepted.start:type_name -> weir.control.v1.StartWorker
+	49,  // 52: weir.control.v1.ToSubtasks.deploy:type_name -> weir.control.v1.Deploy
+	61,  // 53: weir.control.v1.ToSubtasks.trigger:type_name -> weir.control.v1.TriggerCheckpoint
+	65,  // 54: weir.control.v1.ToSubtasks.completed:type_name -> weir.control.v1.CheckpointCompleted
+	66,  // 55: weir.control.v1.ToSubtasks.aborted:type_name -> weir.control.v1.CheckpointAborted
+	67,  // 56: weir.control.v1.ToSubtasks.cancel:type_name -> weir.control.v1.CancelAttempts
+	69,  // 57: weir.control.v1.ToSubtasks.adopt:type_name -> weir.control.v1.Adopt
+	68,  // 58: weir.control.v1.ToSubtasks.drain:type_name -> weir.control.v1.DrainSources
+	83,  // 59: weir.control.v1.ToSubtasks.align:type_name -> weir.control.v1.AlignTime
+	85,  // 60: weir.control.v1.ToSubtasks.query:type_name -> weir.control.v1.QueryState
+	62,  // 61: weir.control.v1.ToSubtasks.preload:type_name -> weir.control.v1.Preload
+	51,  // 62: weir.control.v1.ToSubtasks.end_careful_replay:type_name -> weir.control.v1.EndCarefulReplay
+	72,  // 63: weir.control.v1.ToSubtasks.repair:type_name -> weir.control.v1.RepairRuns
+	45,  // 64: weir.control.v1.ToSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	59,  // 65: weir.control.v1.FromSubtasks.status:type_name -> weir.control.v1.SubtaskStatus
+	71,  // 66: weir.control.v1.FromSubtasks.ack:type_name -> weir.control.v1.CheckpointAck
+	75,  // 67: weir.control.v1.FromSubtasks.decline:type_name -> weir.control.v1.CheckpointDecline
+	76,  // 68: weir.control.v1.FromSubtasks.committed:type_name -> weir.control.v1.Committed
+	77,  // 69: weir.control.v1.FromSubtasks.input_ended:type_name -> weir.control.v1.InputEnded
+	78,  // 70: weir.control.v1.FromSubtasks.report:type_name -> weir.control.v1.Report
+	73,  // 71: weir.control.v1.FromSubtasks.ack_chunk:type_name -> weir.control.v1.CheckpointAckChunk
+	70,  // 72: weir.control.v1.FromSubtasks.adopted:type_name -> weir.control.v1.Adopted
+	86,  // 73: weir.control.v1.FromSubtasks.answer:type_name -> weir.control.v1.StateAnswer
+	64,  // 74: weir.control.v1.FromSubtasks.preloaded:type_name -> weir.control.v1.Preloaded
+	45,  // 75: weir.control.v1.FromSubtasks.paused:type_name -> weir.control.v1.WorkerPaused
+	63,  // 76: weir.control.v1.FromSubtasks.preload_progress:type_name -> weir.control.v1.PreloadProgress
+	48,  // 77: weir.control.v1.Deploy.attempt:type_name -> weir.control.v1.Attempt
+	95,  // 78: weir.control.v1.Deploy.parallelism:type_name -> weir.meta.v1.VertexParallelism
+	54,  // 79: weir.control.v1.Deploy.subtasks:type_name -> weir.control.v1.SubtaskDeployment
+	58,  // 80: weir.control.v1.Deploy.workers:type_name -> weir.control.v1.WorkerLocation
+	96,  // 81: weir.control.v1.Deploy.state_ids:type_name -> weir.meta.v1.StateID
+	52,  // 82: weir.control.v1.Deploy.snapshot:type_name -> weir.control.v1.SnapshotRef
+	92,  // 83: weir.control.v1.Deploy.config:type_name -> weir.meta.v1.Setting
+	50,  // 84: weir.control.v1.Deploy.replay:type_name -> weir.control.v1.Replay
+	97,  // 85: weir.control.v1.Replay.skips:type_name -> weir.meta.v1.SourceRecord
+	91,  // 86: weir.control.v1.Replay.on_trial:type_name -> weir.control.v1.Replay.OnTrialEntry
+	98,  // 87: weir.control.v1.SnapshotRef.uid_map:type_name -> weir.meta.v1.UIDMapping
+	99,  // 88: weir.control.v1.SnapshotRef.metadata:type_name -> weir.meta.v1.CheckpointMetadata
+	47,  // 89: weir.control.v1.SubtaskDeployment.subtask:type_name -> weir.control.v1.SubtaskRef
+	55,  // 90: weir.control.v1.SubtaskDeployment.operators:type_name -> weir.control.v1.RestoredOperator
+	57,  // 91: weir.control.v1.RestoredOperator.keyed:type_name -> weir.control.v1.RestoredKeyed
+	100, // 92: weir.control.v1.RestoredOperator.operator_states:type_name -> weir.meta.v1.OperatorState
+	101, // 93: weir.control.v1.RestoredOperator.results:type_name -> weir.meta.v1.Result
+	56,  // 94: weir.control.v1.RestoredOperator.channels:type_name -> weir.control.v1.RestoredChannel
+	102, // 95: weir.control.v1.RestoredOperator.owned:type_name -> weir.meta.v1.OwnedFile
+	103, // 96: weir.control.v1.RestoredOperator.progress:type_name -> weir.meta.v1.GroupProgress
+	104, // 97: weir.control.v1.RestoredOperator.split_times:type_name -> weir.meta.v1.SplitTimes
+	53,  // 98: weir.control.v1.RestoredOperator.spans:type_name -> weir.control.v1.EntrySpan
+	105, // 99: weir.control.v1.RestoredChannel.state:type_name -> weir.meta.v1.ChannelState
+	106, // 100: weir.control.v1.RestoredKeyed.runs:type_name -> weir.meta.v1.Run
+	107, // 101: weir.control.v1.RestoredKeyed.schemas:type_name -> weir.meta.v1.Schema
+	47,  // 102: weir.control.v1.SubtaskStatus.subtask:type_name -> weir.control.v1.SubtaskRef
+	48,  // 103: weir.control.v1.SubtaskStatus.attempt:type_name -> weir.control.v1.Attempt
+	2,   // 104: weir.control.v1.SubtaskStatus.state:type_name -> weir.control.v1.SubtaskStatus.State
+	93,  // 105: weir.control.v1.SubtaskStatus.record:type_name -> weir.meta.v1.FailedRecord
+	60,  // 106: weir.control.v1.SubtaskStatus.cause:type_name -> weir.control.v1.Cause
+	108, // 107: weir.control.v1.Cause.suspects:type_name -> weir.meta.v1.Suspects
+	47,  // 108: weir.control.v1.TriggerCheckpoint.subtasks:type_name -> weir.control.v1.SubtaskRef
+	49,  // 109: weir.control.v1.Preload.deployment:type_name -> weir.control.v1.Deploy
+	60,  // 110: weir.control.v1.Preloaded.cause:type_name -> weir.control.v1.Cause
+	48,  // 111: weir.control.v1.CancelAttempts.attempt:type_name -> weir.control.v1.Attempt
+	47,  // 112: weir.control.v1.DrainSources.subtasks:type_name -> weir.control.v1.SubtaskRef
+	47,  // 113: weir.control.v1.Adopt.subtasks:type_name -> weir.control.v1.SubtaskRef
+	47,  // 114: weir.control.v1.CheckpointAck.subtask:type_name -> weir.control.v1.SubtaskRef
+	48,  // 115: weir.control.v1.CheckpointAck.attempt:type_name -> weir.control.v1.Attempt
+	109, // 116: weir.control.v1.CheckpointAck.operators:type_name -> weir.meta.v1.OperatorSnapshot
+	74,  // 117: weir.control.v1.CheckpointAck.timings:type_name -> weir.control.v1.CheckpointTimings
+	47,  // 118: weir.control.v1.CheckpointAckChunk.subtask:type_name -> weir.control.v1.SubtaskRef
+	47,  // 119: weir.control.v1.CheckpointDecline.subtask:type_name -> weir.control.v1.SubtaskRef
+	48,  // 120: weir.control.v1.CheckpointDecline.attempt:type_name -> weir.control.v1.Attempt
+	60,  // 121: weir.control.v1.CheckpointDecline.cause:type_name -> weir.control.v1.Cause
+	47,  // 122: weir.control.v1.Committed.subtask:type_name -> weir.control.v1.SubtaskRef
+	48,  // 123: weir.control.v1.Committed.attempt:type_name -> weir.control.v1.Attempt
+	47,  // 124: weir.control.v1.InputEnded.subtask:type_name -> weir.control.v1.SubtaskRef
+	48,  // 125: weir.control.v1.InputEnded.attempt:type_name -> weir.control.v1.Attempt
+	81,  // 126: weir.control.v1.Report.subtasks:type_name -> weir.control.v1.Counters
+	27,  // 127: weir.control.v1.Report.process:type_name -> weir.control.v1.Process
+	79,  // 128: weir.control.v1.Report.warnings:type_name -> weir.control.v1.Warning
+	110, // 129: weir.control.v1.Wait.kind:type_name -> weir.meta.v1.OperatorKind
+	0,   // 130: weir.control.v1.Wait.awaits:type_name -> weir.control.v1.Awaited
+	87,  // 131: weir.control.v1.Counters.user:type_name -> weir.control.v1.Counter
+	88,  // 132: weir.control.v1.Counters.gauges:type_name -> weir.control.v1.Gauge
+	89,  // 133: weir.control.v1.Counters.histograms:type_name -> weir.control.v1.Histogram
+	82,  // 134: weir.control.v1.Counters.idle_losses:type_name -> weir.control.v1.IdleLoss
+	80,  // 135: weir.control.v1.Counters.waits:type_name -> weir.control.v1.Wait
+	84,  // 136: weir.control.v1.AlignTime.groups:type_name -> weir.control.v1.TimeGroup
+	47,  // 137: weir.control.v1.QueryState.subtask:type_name -> weir.control.v1.SubtaskRef
+	60,  // 138: weir.control.v1.StateAnswer.cause:type_name -> weir.control.v1.Cause
+	23,  // 139: weir.control.v1.JobManagerService.Connect:input_type -> weir.control.v1.FromTaskManager
+	3,   // 140: weir.control.v1.JobManagerService.FetchObject:input_type -> weir.control.v1.FetchObjectRequest
+	6,   // 141: weir.control.v1.JobManagerService.Answer:input_type -> weir.control.v1.AnswerPiece
+	38,  // 142: weir.control.v1.AgentService.Attach:input_type -> weir.control.v1.FromWorker
+	6,   // 143: weir.control.v1.AgentService.Answer:input_type -> weir.control.v1.AnswerPiece
+	30,  // 144: weir.control.v1.JobManagerService.Connect:output_type -> weir.control.v1.ToTaskManager
+	4,   // 145: weir.control.v1.JobManagerService.FetchObject:output_type -> weir.control.v1.ObjectChunk
+	7,   // 146: weir.control.v1.JobManagerService.Answer:output_type -> weir.control.v1.Answered
+	40,  // 147: weir.control.v1.AgentService.Attach:output_type -> weir.control.v1.ToWorker
+	7,   // 148: weir.control.v1.AgentService.Answer:output_type -> weir.control.v1.Answered
+	144, // [144:149] is the sub-list for method output_type
+	139, // [139:144] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_proto_weirpb_control_proto_init() }
@@ -9241,7 +9307,7 @@ func file_proto_weirpb_control_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_weirpb_control_proto_rawDesc), len(file_proto_weirpb_control_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   2,

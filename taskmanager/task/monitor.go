@@ -2,12 +2,14 @@ package task
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weirstream/weir/internal/cluster/job"
+	"github.com/weirstream/weir/internal/connector"
 	"github.com/weirstream/weir/operator"
 	"github.com/weirstream/weir/proto/metapb"
 	"github.com/weirstream/weir/proto/weirpb"
@@ -101,6 +103,7 @@ func (w *watch) observe(n uint64, now time.Time, capture func() stack) time.Dura
 type server struct {
 	operator *metapb.Operator
 	name     string
+	awaits   weirpb.Awaited
 	err      string    // "": none
 	since    time.Time // of the first of an unbroken series of errors
 }
@@ -138,7 +141,7 @@ func (m *monitor) send(uid string, w *weirpb.Warning) {
 
 // Waiting implements operator.Monitor.
 func (m *monitor) Waiting(uid, name string, err error) {
-	now := server{operator: m.operator(uid), name: name}
+	now := server{operator: m.operator(uid), name: name, awaits: awaitedBy(err)}
 	if err != nil {
 		now.err, now.since = cmp.Or(err.Error(), "an error without a text"), m.t.o.Now()
 	}
@@ -153,6 +156,17 @@ func (m *monitor) Waiting(uid, name string, err error) {
 		now.since = m.servers[i].since
 	}
 	m.servers[i] = now
+}
+
+// awaitedBy returns what a sink waits for, according to the error that it has passed to Waiting.
+func awaitedBy(err error) weirpb.Awaited {
+	if _, ok := errors.AsType[connector.AwaitsSourceCommit](err); ok {
+		return weirpb.Awaited_AWAITED_SOURCE_COMMIT
+	}
+	if _, ok := errors.AsType[connector.AwaitsRowCorrection](err); ok {
+		return weirpb.Awaited_AWAITED_ROW_CORRECTION
+	}
+	return weirpb.Awaited_AWAITED_UNSPECIFIED
 }
 
 // operator returns the operator of the plan that users know as uid: for an enumerator that is its
@@ -275,10 +289,10 @@ func (t *Task) Waits(stacks *Stacks) (all []*weirpb.Wait) {
 			if lasts && s.since.UnixMilli() < all[i].SinceMs {
 				all[i].SinceMs, all[i].DurationMs = s.since.UnixMilli(), uint64(now.Sub(s.since).Milliseconds())
 			}
-			all[i].Server, all[i].Error = s.name, s.err
+			all[i].Server, all[i].Error, all[i].Awaits = s.name, s.err, s.awaits
 		case lasts:
 			w := newWait(s.operator, s.since, now)
-			w.Server, w.Error = s.name, s.err
+			w.Server, w.Error, w.Awaits = s.name, s.err, s.awaits
 			all = append(all, w)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package oldtext derives facts from the messages of the releases up to 437ba448, which had no fields
+// Package oldtext derives facts from the messages of the releases up to fb66def3, which had no fields
 // for them. Shells call it where a message without the field enters, so that cores see only fields.
 //
 // The patterns are frozen: they describe released programs, and do not follow today's wording. A new
@@ -126,3 +126,6 @@ func RepublishingSinks(before, next *metapb.Plan) (uids []string) {
 	}
 	return uids
 }
+
+// AwaitsSourceCommit reports whether the server of a wait stands for a commit of the sink's source.
+func AwaitsSourceCommit(server string) bool { return server == "a commit of its source" }

@@ -1180,6 +1180,7 @@ export interface Vertex {
 }
 
 export interface Wait {
+  awaits?: string;
   call?: string;
   duration: number;
   error?: string;
