@@ -48,7 +48,7 @@ func flagIf(set bool, flag byte) byte {
 //	1 byte    flags
 //	bytes     first and, with flagModified, latest; see fingerprint.appendTo
 //
-// If the keyed state has entries, the format is position.FoundArchiveFormat. It omits the spilled
+// If the keyed state has entries, the format is position.FoundKeyedStateFormat. It omits the spilled
 // files, and has three uvarints after its first byte: keyedFiles.owner, and the count and the sum
 // of keyedFiles.total.
 //
@@ -59,7 +59,7 @@ func flagIf(set bool, flag byte) byte {
 func (m *memory) encode() []byte {
 	b := []byte{position.FoundCopiesFormat}
 	if a := &m.keyed; a.total.count > 0 {
-		b[0] = position.FoundArchiveFormat
+		b[0] = position.FoundKeyedStateFormat
 		b = binary.AppendUvarint(b, uint64(a.owner))
 		b = binary.AppendUvarint(b, a.total.count)
 		b = binary.AppendUvarint(b, a.total.sum)
@@ -103,7 +103,7 @@ func (k *knownFile) appendTo(b []byte, flags byte) []byte {
 func (m *memory) decode(b []byte) error {
 	format := b[0]
 	d := &position.FileDecoder{Reader: persisted.Reader{Rest: b[1:]}}
-	if format == position.FoundArchiveFormat {
+	if format == position.FoundKeyedStateFormat {
 		m.keyed.owner = uint32(d.Uvarint())
 		m.keyed.total.count = d.Uvarint()
 		m.keyed.total.sum = d.Uvarint()
@@ -189,7 +189,7 @@ func decodeEntry(dst []knownFile, owner uint32, b []byte) (path string, known []
 	d := &position.FileDecoder{Reader: persisted.Reader{Rest: b[4:]}}
 	path = d.Path("")
 	for len(d.Rest) > 0 && !d.Bad {
-		k, _ := decodeKnown(d, position.FoundArchiveFormat)
+		k, _ := decodeKnown(d, position.FoundKeyedStateFormat)
 		dst = append(dst, k)
 	}
 	if d.Bad || len(dst) == 0 {

@@ -151,7 +151,7 @@ var storedFormats = []storedFormat{
 		written: "until the source first knows more than 256 files, or with the storage `jobmanager`",
 		test:    "connectors/file.TestCopiesGolden", literal: `"83" + "07010100032f642f"`,
 	}, {
-		number: "0x84", commit: "8bfcd514", constants: []string{"internal/snapshot/position.FoundArchiveFormat"},
+		number: "0x84", commit: "8bfcd514", constants: []string{"internal/snapshot/position.FoundKeyedStateFormat"},
 		written: "otherwise",
 		test:    "connectors/file.TestKeyedStateGolden", literal: `"84" + "0502"`,
 	}}},

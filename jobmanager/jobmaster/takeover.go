@@ -55,13 +55,14 @@ func (m *Master) load(ctx context.Context, l *loadedCheckpoints, pointers []*met
 		return err
 	}
 	// All checkpoints are missing. They are lost only if the folder has other files.
-	for _, err := range store.List(ctx, "") {
-		if err == nil {
-			_, err = l.read(ctx, pointers, lenient) // the files may just have come back
-		}
+	switch empty, err := objstore.IsEmpty(ctx, store); {
+	case err != nil:
 		return err
+	case empty:
+		return fmt.Errorf("%s is %w, where the job has checkpoints: is its file system mounted?", m.CheckpointFolder(), errEmptyFolder)
 	}
-	return fmt.Errorf("%s is %w, where the job has checkpoints: is its file system mounted?", m.CheckpointFolder(), errEmptyFolder)
+	_, err = l.read(ctx, pointers, lenient) // the files may just have come back
+	return err
 }
 
 var errEmptyFolder = errors.New("empty or missing")

@@ -76,14 +76,6 @@ func (m *Master) checkPath(ctx context.Context, name string) error {
 	return errMoved
 }
 
-// isEmpty reports whether a store is known to have no objects.
-func isEmpty(ctx context.Context, s objstore.Store) bool {
-	for range s.List(ctx, "") { // an object or an error
-		return false
-	}
-	return true
-}
-
 // isMissing reports whether folder is in a file system, and has no file with this name.
 func isMissing(folder, name string) bool {
 	path, err := objstore.LocalPath(folder)
@@ -102,7 +94,10 @@ func (m *Master) checkFolder(f coordinator.CheckFolder) {
 		result := coordinator.FolderChecked{
 			CheckFolder: f, Missing: moved || errors.Is(err, fs.ErrNotExist), NewestMissing: lost != nil,
 		}
-		deletedSinceMove := moved && isEmpty(ctx, m.store)
+		deletedSinceMove := false
+		if moved {
+			deletedSinceMove, _ = objstore.IsEmpty(ctx, m.store) // a folder that can't be listed may still exist
+		}
 		return func(m *Master) {
 			if deletedSinceMove {
 				m.folderMoved = false

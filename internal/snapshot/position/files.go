@@ -45,10 +45,10 @@ const FilesFormat = 4
 
 // Format bytes of the element in an enumerator's state that lists the files found by file.Watch.
 const (
-	FoundArchiveFormat = 0x84
-	FoundCopiesFormat  = 0x83
-	FoundFormat        = 0x82
-	FoundNamesFormat   = 0x81
+	FoundKeyedStateFormat = 0x84
+	FoundCopiesFormat     = 0x83
+	FoundFormat           = 0x82
+	FoundNamesFormat      = 0x81
 )
 
 // DividedFormat is the format byte of an element in an enumerator's state that describes the assigned
@@ -252,7 +252,7 @@ func (d *FileDecoder) Count() int64 {
 
 // IsFound reports whether an element of an enumerator's state lists the files that were found.
 func IsFound(b []byte) bool {
-	return len(b) > 0 && b[0] >= FoundNamesFormat && b[0] <= FoundArchiveFormat
+	return len(b) > 0 && b[0] >= FoundNamesFormat && b[0] <= FoundKeyedStateFormat
 }
 
 func showFiles(b []byte, _ bool) any {
