@@ -377,7 +377,7 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		pause = max(pause, time.Second) // an immediate retry would only fail again
 	}
 	c.triggerAt = later(c.triggerAt, now.Add(pause))
-	if retry := now.Add(max(pause, repeatInterval)); c.sourceInDoubt() && (c.config.Interval == 0 || retry.Before(c.triggerAt)) {
+	if retry := now.Add(max(pause, repeatInterval)); c.adoptedWithoutCheckpoint() && (c.config.Interval == 0 || retry.Before(c.triggerAt)) {
 		c.triggerAt = retry
 	}
 	effects = c.retryOrReject(now, p, cause, reason, effects)

@@ -148,14 +148,14 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 
 // waits reports whether the next checkpoint can't satisfy r, whatever its kind.
 func (c *Coordinator) waits(r request) bool {
-	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.sourceInDoubt()
+	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.adoptedWithoutCheckpoint()
 }
 
 // periodicKind returns the kind of the next periodic checkpoint. A job that was started from a
 // snapshot without claiming it (Flink's NO_CLAIM) takes full checkpoints, until one of them lists
 // no state file of that snapshot. So does a job whose snapshot may be gone.
 func (c *Coordinator) periodicKind() stream.BarrierKind {
-	if c.source != SourceNoClaim && !c.sourceInDoubt() {
+	if c.source != SourceNoClaim && !c.adoptedWithoutCheckpoint() {
 		return stream.CheckpointBarrier
 	}
 	if d := c.newestUsable(); d == nil || listsForeign(d.Metadata) {

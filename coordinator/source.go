@@ -31,18 +31,18 @@ const (
 // of the snapshot, and the subtasks are asked to write it from memory, because a merge would read them.
 // Savepoints and stops, whose checkpoints are not full, wait for it.
 
-// sourceInDoubt reports whether the job has no checkpoint, and has subtasks that an earlier leader has
+// adoptedWithoutCheckpoint reports whether the job has no checkpoint, and has subtasks that an earlier leader has
 // started from the source snapshot.
-func (c *Coordinator) sourceInDoubt() bool {
+func (c *Coordinator) adoptedWithoutCheckpoint() bool {
 	return c.inherited && c.source != SourceNone && len(c.completed) == 0
 }
 
 // sourceAtRisk reports whether, in addition, a restart might not find the snapshot (I53).
-func (c *Coordinator) sourceAtRisk() bool { return c.sourceInDoubt() && !c.sourceFound }
+func (c *Coordinator) sourceAtRisk() bool { return c.adoptedWithoutCheckpoint() && !c.sourceFound }
 
-// rescueScheduled reports whether the checkpoint that ends the doubt will be triggered at triggerAt.
-func (c *Coordinator) rescueScheduled() bool {
-	return c.sourceInDoubt() && len(c.open) == 0 && c.canTrigger()
+// firstCheckpointScheduled reports whether the checkpoint that ends the doubt will be triggered at triggerAt.
+func (c *Coordinator) firstCheckpointScheduled() bool {
+	return c.adoptedWithoutCheckpoint() && len(c.open) == 0 && c.canTrigger()
 }
 
 // releaseSource emits SourceReleased if no retained checkpoint refers any more to the snapshot that

@@ -109,7 +109,7 @@ const (
 )
 
 // repeatInterval is the delay before a notification, a deletion, a listing or the checkpoint of
-// rescueScheduled is retried.
+// firstCheckpointScheduled is retried.
 const repeatInterval = 10 * time.Second
 
 // unknownOutcomeDelay is the delay before the HA store is asked again after an unknown outcome.
@@ -368,7 +368,7 @@ func (c *Coordinator) announceTimer(effects []Effect) []Effect {
 		earlier(r.retryAt)
 	}
 	if c.reservation == noReservation && (c.phase == PhaseEnding && len(c.open) == 0 && !c.allSuspended ||
-		(c.phase == PhaseRunning || c.phase == PhaseDraining) && (c.periodicScheduled() || c.rescueScheduled())) {
+		(c.phase == PhaseRunning || c.phase == PhaseDraining) && (c.periodicScheduled() || c.firstCheckpointScheduled())) {
 		earlier(c.triggerAt)
 	}
 	if c.reservation == noReservation && c.closingScheduled() {

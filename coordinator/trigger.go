@@ -50,7 +50,7 @@ const restartDelay = 500 * time.Millisecond
 // a whole interval, because its first checkpoint ends the time in which an upgrade can be rolled back,
 // unless its state may be nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
-	if c.sourceInDoubt() {
+	if c.adoptedWithoutCheckpoint() {
 		return now
 	}
 	regular, newest := now.Add(c.config.Interval), c.newestUsable()
@@ -84,7 +84,7 @@ func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	if kind, requests := c.nextRequests(); kind != 0 {
 		return c.trigger(now, kind, requests, effects)
 	}
-	scheduled := c.periodicScheduled() || c.rescueScheduled()
+	scheduled := c.periodicScheduled() || c.firstCheckpointScheduled()
 	if c.repairDue() || scheduled && !now.Before(c.triggerAt) || !now.Before(c.closeAt) && c.closingScheduled() {
 		return c.trigger(now, c.periodicKind(), nil, effects)
 	}
@@ -125,7 +125,7 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	if c.Damaged() {
 		effects = c.requestRepair(p.executions(), effects)
 	}
-	if c.sourceInDoubt() || slices.ContainsFunc(requests, func(r request) bool { return r.copied && r.stops() }) {
+	if c.adoptedWithoutCheckpoint() || slices.ContainsFunc(requests, func(r request) bool { return r.copied && r.stops() }) {
 		effects = append(effects, Repair{To: p.executions()})
 	}
 	effects = append(effects,

@@ -70,7 +70,7 @@ func (s *oldSource) start() {
 	values, err := statetable.NewValue(s.backend.Store(), d, c)
 	s.must(err)
 	s.memory = newMemory()
-	s.keyed.open(task.NewArchive(s.backend, values))
+	s.keyed.open(task.NewKeyedState(s.backend, values))
 	if s.id > 0 {
 		s.must(s.backend.Restore(s.t.Context(), []statebackend.Restored{{Range: stream.AllKeyGroups, Runs: s.lastResult.Runs, Schemas: s.lastResult.Schemas}}))
 		s.must(s.decode(s.state))

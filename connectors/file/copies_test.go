@@ -112,7 +112,7 @@ func (j *movingJob) start(onCopy bool, patterns ...string) error {
 	}
 	j.e = newEnumerator(c, &s.config)
 	j.store = newMapKeyedState(j.spilled)
-	j.e.UseArchive(j.store)
+	j.e.UseKeyedState(j.store)
 	if !j.wrapped {
 		j.e.Assigned(append(slices.Clip(splits), nil))
 	}

@@ -228,7 +228,7 @@ func (p *csvPlan) decode(dst csvRecords, first int) int {
 		c := &p.columns[i]
 		p.index.Column(values, first, c.index)
 		for row := 0; row < len(values); row++ {
-			row += p.setUsual(c, dst.slice(row, len(values)), text, values[row:])
+			row += p.setCanonical(c, dst.slice(row, len(values)), text, values[row:])
 			if row < len(values) && !p.set(c, dst.at(row), values[row].Of(text)) {
 				values = values[:row]
 			}
@@ -237,9 +237,9 @@ func (p *csvPlan) decode(dst csvRecords, first int) int {
 	return len(values)
 }
 
-// setUsual sets the field c of dst to values, as long as they have the usual spelling for its type.
+// setCanonical sets the field c of dst to values, as long as they have the usual spelling for its type.
 // It returns their number.
-func (p *csvPlan) setUsual(c *csvColumn, dst csvRecords, text []byte, values []csvindex.Span) int {
+func (p *csvPlan) setCanonical(c *csvColumn, dst csvRecords, text []byte, values []csvindex.Span) int {
 	if c.pointer {
 		return 0
 	}

@@ -79,11 +79,11 @@ type enumerator struct {
 // Connector names the format of the splits; see operator.Source.
 func (*enumerator) Connector() string { return position.Files }
 
-// WantsArchive implements connector.Archiver.
-func (e *enumerator) WantsArchive() bool { return e.config.watch > 0 }
+// WantsKeyedState implements connector.KeyedStateUser.
+func (e *enumerator) WantsKeyedState() bool { return e.config.watch > 0 }
 
-// UseArchive implements connector.Archiver.
-func (e *enumerator) UseArchive(store connector.Archive) { e.known.keyed.open(store) }
+// UseKeyedState implements connector.KeyedStateUser.
+func (e *enumerator) UseKeyedState(store connector.KeyedState) { e.known.keyed.open(store) }
 
 func newEnumerator(c *operator.SourceContext, config *sourceConfig) *enumerator {
 	return &enumerator{

@@ -18,7 +18,7 @@ import (
 // and they need not be in memory. Two indexes tell which entries a listing concerns; a restore
 // builds them again.
 type keyedFiles struct {
-	store connector.Archive // nil: all files stay in the working set
+	store connector.KeyedState // nil: all files stay in the working set
 	// owner tells the entries from those of other sources in the same wrapper. The key of an entry in
 	// store is its key here XOR the owner shifted by 32 bits.
 	owner uint32
@@ -65,7 +65,7 @@ func pathKey(path string) uint64 {
 	return h.Sum64() &^ forgottenKeys
 }
 
-func (a *keyedFiles) open(store connector.Archive) {
+func (a *keyedFiles) open(store connector.KeyedState) {
 	a.store = store
 	a.owner = rand.Uint32() >> 1 // a restore replaces it
 	a.present.files = map[uint64]presentFile{}

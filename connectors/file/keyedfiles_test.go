@@ -20,7 +20,7 @@ import (
 
 var keyedSeeds = flag.Uint64("keyed-seeds", 40, "number of seeds of TestKeyedStateAgainstOracle")
 
-// mapKeyedState is a connector.Archive that counts its accesses.
+// mapKeyedState is a connector.KeyedState that counts its accesses.
 type mapKeyedState struct {
 	entries  map[uint64][]byte
 	accesses int

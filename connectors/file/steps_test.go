@@ -22,7 +22,7 @@ func limitSteps(t *testing.T, step, unread int) {
 func manualWatch(t *testing.T, patterns ...string) (*enumerator, *mapKeyedState) {
 	e := newEnumerator(sourceContext(t, false), &Lines(patterns[0], Patterns(patterns[1:]...), Watch(time.Hour)).config)
 	store := newMapKeyedState(nil)
-	e.UseArchive(store)
+	e.UseKeyedState(store)
 	e.ctx = t.Context()
 	e.notify = func() {}
 	t.Cleanup(func() { _ = e.Close() })

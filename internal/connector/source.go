@@ -97,8 +97,8 @@ type Enumerator struct {
 	Loaded        func() bool
 	PhaseAssigned func() bool
 	// NextPhase is nil if PhaseAssigned never returns true.
-	NextPhase func(results [][]byte) error
-	Archivers []Archiver
+	NextPhase       func(results [][]byte) error
+	KeyedStateUsers []KeyedStateUser
 
 	Warnings []string
 }
@@ -115,14 +115,14 @@ func NewEnumerator[T any](source operator.Source[T], c *operator.SourceContext, 
 func resolveEnumerator(part operator.Enumerator, s Source, made *made, uses Uses) *Enumerator {
 	r := newResolver(part, made.parts)
 	e := &Enumerator{
-		Enumerator:    part,
-		Name:          findName(r),
-		FollowClock:   func() {},
-		Assigned:      func([][]byte) {},
-		Repeatable:    func() bool { return true },
-		Loaded:        findLoaded(r, s, uses),
-		PhaseAssigned: func() bool { return false },
-		Archivers:     made.archivers(),
+		Enumerator:      part,
+		Name:            findName(r),
+		FollowClock:     func() {},
+		Assigned:        func([][]byte) {},
+		Repeatable:      func() bool { return true },
+		Loaded:          findLoaded(r, s, uses),
+		PhaseAssigned:   func() bool { return false },
+		KeyedStateUsers: made.keyedStateUsers(),
 	}
 	e.findBacklog(r, s, uses)
 	if m := find[Prober](r, "ProbeWith(func(split string) watermark.Probe)", noRisk); m != nil {

@@ -15,9 +15,9 @@ const (
 	// maxSpareLosses is the number of lost spare slots or workers after which a job moves without
 	// its state.
 	maxSpareLosses = 3
-	// startPatience is how long a job that has just been moved may take to run, before it leaves
+	// maxStartWait is how long a job that has just been moved may take to run, before it leaves
 	// another TaskManager without a preload.
-	startPatience = 5 * time.Second
+	maxStartWait = 5 * time.Second
 )
 
 // Plan is where the subtasks of the next deployment are going to run.
@@ -157,9 +157,9 @@ func (s *step) awaitsStartUntil() time.Time {
 	if !s.cfg.CanPreload || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
 		return time.Time{}
 	}
-	until := s.change.since.Add(startPatience)
+	until := s.change.since.Add(maxStartWait)
 	for _, tm := range s.leave {
-		if s.leaveBy[tm].Before(until.Add(2 * startPatience)) {
+		if s.leaveBy[tm].Before(until.Add(2 * maxStartWait)) {
 			return time.Time{}
 		}
 	}

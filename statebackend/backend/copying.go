@@ -117,7 +117,7 @@ func (c *copying) verify(files []restoredFile) {
 func (c *copying) verifyFile(f *fetch) bool {
 	l := c.l
 	select {
-	case <-l.hurried:
+	case <-l.unthrottled:
 		return f.verifyCached(c.over, unpaced)
 	default:
 	}
@@ -125,7 +125,7 @@ func (c *copying) verifyFile(f *fetch) bool {
 	case l.o.Cache.verifying <- struct{}{}:
 		defer func() { <-l.o.Cache.verifying }()
 		return f.verifyCached(c.over, func(r objstore.Reader) objstore.Reader { return paced(c.over, r) })
-	case <-l.hurried:
+	case <-l.unthrottled:
 		return f.verifyCached(c.over, unpaced)
 	case <-c.over.Done():
 		return false
@@ -173,7 +173,7 @@ func (l *List) waitCopied(ctx context.Context) error {
 	if done == nil {
 		return nil
 	}
-	l.hurry()
+	l.unthrottle()
 	select {
 	case <-done:
 		return l.Damaged()

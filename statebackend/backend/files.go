@@ -81,7 +81,7 @@ func write(ctx context.Context, o run.Options, encode func(w *run.Writer) error)
 func (l *List) merge(ctx context.Context, old []*entry, oldest bool, inline int64) (*entry, error) {
 	expired := l.expired(oldest)
 	o := l.nextRun(inline)
-	o.Hurry = &l.behind
+	o.NoYield = &l.behind
 	e, err := write(ctx, o, func(w *run.Writer) error {
 		m := l.merged(ctx, old, l.o.Range, oldest)
 		m.Chunked = func([]byte, int64) bool { return l.o.Cold }

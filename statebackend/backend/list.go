@@ -81,9 +81,9 @@ type List struct {
 	// downloading is true while the cold tier reads files in a remote store.
 	downloading atomic.Bool
 	remaining   atomic.Int64 // bytes of these files that are still to be downloaded
-	// hurry closes hurried when pinned runs hold up a checkpoint. Cached copies are then verified at full speed.
-	hurry   func()
-	hurried chan struct{}
+	// hurry closes unthrottled when pinned runs hold up a checkpoint. Cached copies are then verified at full speed.
+	unthrottle  func()
+	unthrottled chan struct{}
 
 	preloader *Preloader // during Backend.Restore: it has indexes and rewritten runs; nil: none
 	cold      Cold
@@ -164,8 +164,8 @@ func newList(o ListOptions) (*List, error) {
 	}
 	l := &List{o: o, states: func() []statebackend.Descriptor { return nil }, job: jobOf(o.Store)}
 	l.cold.l = l
-	l.hurried = make(chan struct{})
-	l.hurry = sync.OnceFunc(func() { close(l.hurried) })
+	l.unthrottled = make(chan struct{})
+	l.unthrottle = sync.OnceFunc(func() { close(l.unthrottled) })
 	l.mu.uploads.unlisted = map[string]bool{}
 	l.life, l.end = context.WithCancel(context.Background())
 	return l, nil

@@ -40,9 +40,9 @@ type extent struct {
 	from, to int64         // offsets
 	used     *list.Element // in prefetched.used
 
-	hurry func()        // makes the request begin without a token: a read waits for it, or the extent was dropped
-	done  chan struct{} // closed when data is set
-	data  []byte        // nil: the request has failed, or was not made
+	expedite func()        // makes the request begin without a token: a read waits for it, or the extent was dropped
+	done     chan struct{} // closed when data is set
+	data     []byte        // nil: the request has failed, or was not made
 }
 
 // prefetched has the extents of a cold tier. Those of a file are in coldFile.extents. Its zero value is empty.
@@ -162,7 +162,7 @@ func (e *extent) ended() bool {
 // begin returns a new extent, whose request is made when it is its turn. The caller holds prefetched.mu.
 func (c *Cold) begin(f *coldFile, from, to int64) *extent {
 	l, p, urgent := c.l, &c.prefetched, make(chan struct{})
-	e := &extent{file: f, from: from, to: to, hurry: sync.OnceFunc(func() { close(urgent) }), done: make(chan struct{})}
+	e := &extent{file: f, from: from, to: to, expedite: sync.OnceFunc(func() { close(urgent) }), done: make(chan struct{})}
 	e.used, p.bytes = p.used.PushBack(e), p.bytes+to-from
 	f.prefetched.Store(p)
 	f.requests.Go(func() {
@@ -194,7 +194,7 @@ func (p *prefetched) dropOldest() {
 	i := e.file.extentAfter(e.from)
 	e.file.extents = slices.Delete(e.file.extents, i, i+1)
 	e.used, p.bytes = nil, p.bytes-(e.to-e.from)
-	e.hurry()
+	e.expedite()
 }
 
 // clear drops all extents.
@@ -225,7 +225,7 @@ func (f *coldFile) ReadPrefetched(b []byte, off int64) bool {
 	if e == nil {
 		return false
 	}
-	e.hurry()
+	e.expedite()
 	if <-e.done; e.data == nil {
 		return false
 	}

@@ -136,11 +136,11 @@ func (l *List) startRebase() {
 // host without spare CPU time they would then hardly advance, while evictions add runs, each of which slows
 // down every read of the cold tier. The caller holds mu.
 func (l *List) noteBehind() {
-	l.behind.Store(len(l.mu.entries) > hurryOverlap && runsOf(l.mu.entries).Overlap() > hurryOverlap)
+	l.behind.Store(len(l.mu.entries) > behindOverlap && runsOf(l.mu.entries).Overlap() > behindOverlap)
 }
 
-// hurryOverlap runs at a key add about 2 µs to a read of the cold tier, for their filters.
-const hurryOverlap = 2 * maxOverlap
+// behindOverlap runs at a key add about 2 µs to a read of the cold tier, for their filters.
+const behindOverlap = 2 * maxOverlap
 
 // rebaseable returns the runs that a rebase may merge: those before the newest, so that a cut finds
 // a small run to merge with. Runs that the cold tier still reads in the store or that are lost,

@@ -480,12 +480,12 @@ func TestEvictionsAloneAreMerged(t *testing.T) {
 	}
 }
 
-// TestRebaseHurries: merges stop yielding when they are far behind the evictions, until they have caught up.
-func TestRebaseHurries(t *testing.T) {
+// TestRebaseStopsYielding: merges stop yielding when they are far behind the evictions, until they have caught up.
+func TestRebaseStopsYielding(t *testing.T) {
 	j := newJob(t, objstore.NewMemory("test"), "e1.n1")
 	release := hold(t)
-	for n := range hurryOverlap + planEvery {
-		if n <= hurryOverlap && j.list.behind.Load() {
+	for n := range behindOverlap + planEvery {
+		if n <= behindOverlap && j.list.behind.Load() {
 			t.Fatalf("behind with %d runs", n)
 		}
 		j.set(10, int64(n))

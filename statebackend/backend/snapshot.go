@@ -199,7 +199,7 @@ func (l *List) addCut(ctx context.Context, s *Snapshot, early func(run.File)) (w
 	pinned := l.pinned() > 0
 	l.mu.Unlock()
 	if s.Cut.Full() && pinned { // each such cut adds all the state to the list
-		l.hurry()
+		l.unthrottle()
 	}
 	switch {
 	case s.Cut.Full() && !pinned:

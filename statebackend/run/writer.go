@@ -66,8 +66,8 @@ type Options struct {
 	Unsynced bool
 	// Away says that the files will be uploaded to a remote store. They are Unsynced.
 	Away bool
-	// Hurry, if not nil, tells the writer not to yield to other goroutines while it is true.
-	Hurry *atomic.Bool
+	// NoYield, if not nil, tells the writer not to yield to other goroutines while it is true.
+	NoYield *atomic.Bool
 	// Early, if not nil, is called with each file but the last as soon as the file is complete.
 	Early func(File)
 
@@ -222,7 +222,7 @@ func (w *Writer) yield() {
 		return
 	}
 	w.entries = 0
-	if w.o.Hurry == nil || !w.o.Hurry.Load() {
+	if w.o.NoYield == nil || !w.o.NoYield.Load() {
 		w.entries -= every * int(min(w.gosched(), maxYieldCredit)/yieldWork)
 	}
 }

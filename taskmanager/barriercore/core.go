@@ -110,7 +110,7 @@ func (c *Core) Step(now time.Duration, e Event, dst []Effect) []Effect {
 		c.leaderless = false
 	case DeferTimers:
 		if e.ID > c.deferredFor {
-			c.deferredFor, c.deferredFrom = e.ID, now+TimerPatience
+			c.deferredFor, c.deferredFrom = e.ID, now+MaxTimerWait
 		}
 	case Retry:
 		c.tryStart(e.Phase)

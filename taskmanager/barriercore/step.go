@@ -40,12 +40,12 @@ const (
 	Retry       // a waiting or delayed barrier may be able to continue
 	ReadyKnown  // the answer to AskReady: Ready
 	Written     // a part of the snapshot of checkpoint ID is durable, or has failed with Err
-	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than TimerPatience
+	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than MaxTimerWait
 )
 
-// TimerPatience is about the time that a barrier waits for the records of one channel. Most timers have
+// MaxTimerWait is about the time that a barrier waits for the records of one channel. Most timers have
 // fired by then, in their usual order with the records.
-const TimerPatience = time.Second
+const MaxTimerWait = time.Second
 
 // Event is an input of Core.Step.
 type Event struct {

@@ -52,7 +52,7 @@ func (t *Task) deferTimers(id stream.CheckpointID) error {
 		return nil
 	}
 	err := t.stepBarriers(barriercore.Event{Kind: barriercore.DeferTimers, ID: id})
-	time.AfterFunc(barriercore.TimerPatience, t.attend) // a slice of slow timers takes longer
+	time.AfterFunc(barriercore.MaxTimerWait, t.attend) // a slice of slow timers takes longer
 	return err
 }
 

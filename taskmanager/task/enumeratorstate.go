@@ -36,7 +36,7 @@ func enumeratorKey() operator.KeyInfo {
 func PlanEnumerator(uid string, e *connector.Enumerator) (states []*metapb.State, key []byte) {
 	setup := operator.PlanSetup(uid, enumeratorKey())
 	setup.Splits()
-	if len(e.Archivers) == 0 {
+	if len(e.KeyedStateUsers) == 0 {
 		return setup.Declared(), nil
 	}
 	setup.Value[[]byte](enumeratorStateName)
@@ -51,14 +51,14 @@ func (l *Linker) linkEnumeratorState(e *connector.Enumerator) {
 		l.in.restored = proto.CloneOf(l.in.restored)
 		l.in.restored.Keyed = nil
 	}
-	wanted := !l.t.o.AllInline && slices.ContainsFunc(e.Archivers, connector.Archiver.WantsArchive)
+	wanted := !l.t.o.AllInline && slices.ContainsFunc(e.KeyedStateUsers, connector.KeyedStateUser.WantsKeyedState)
 	if len(l.in.plan.KeySchema) == 0 || !wanted && len(l.in.restored.GetKeyed()) == 0 {
 		return
 	}
 	values := l.Setup(enumeratorKey()).Value[[]byte](enumeratorStateName)
-	shared := NewArchive(l.t.backend, values)
-	for _, a := range e.Archivers {
-		a.UseArchive(shared)
+	shared := NewKeyedState(l.t.backend, values)
+	for _, a := range e.KeyedStateUsers {
+		a.UseKeyedState(shared)
 	}
 }
 
@@ -71,16 +71,16 @@ func isEnumerator(op *metapb.Operator) bool {
 	return op.Kind == metapb.OperatorKind_OPERATOR_KIND_ENUMERATOR
 }
 
-// enumeratorState implements connector.Archive.
+// enumeratorState implements connector.KeyedState.
 type enumeratorState struct {
 	backend  Backend
 	values   *table.Value[[]byte]
 	accesses int
 }
 
-// NewArchive returns an enumerator's keyed state, which is stored in values, a state of b whose
+// NewKeyedState returns an enumerator's keyed state, which is stored in values, a state of b whose
 // keys are of type uint64.
-func NewArchive(b Backend, values *table.Value[[]byte]) connector.Archive {
+func NewKeyedState(b Backend, values *table.Value[[]byte]) connector.KeyedState {
 	return &enumeratorState{backend: b, values: values}
 }
 
@@ -92,26 +92,26 @@ func (s *enumeratorState) setKey(key uint64) {
 	s.backend.Store().SetWord(codec.HashWord(key, enumeratorKeyWidth), key)
 }
 
-// Get implements connector.Archive.
+// Get implements connector.KeyedState.
 func (s *enumeratorState) Get(key uint64) []byte {
 	s.setKey(key)
 	value, _ := s.values.Get()
 	return value
 }
 
-// Put implements connector.Archive.
+// Put implements connector.KeyedState.
 func (s *enumeratorState) Put(key uint64, value []byte) {
 	s.setKey(key)
 	s.values.Set(value)
 }
 
-// Delete implements connector.Archive.
+// Delete implements connector.KeyedState.
 func (s *enumeratorState) Delete(key uint64) {
 	s.setKey(key)
 	s.values.Clear()
 }
 
-// Each implements connector.Archive.
+// Each implements connector.KeyedState.
 func (s *enumeratorState) Each(f func(key uint64, value []byte)) {
 	for bundle := range s.values.Bundles() {
 		err := s.values.Each(bundle, func(k table.Key, value []byte) error {
@@ -125,5 +125,5 @@ func (s *enumeratorState) Each(f func(key uint64, value []byte)) {
 	}
 }
 
-// Err implements connector.Archive.
+// Err implements connector.KeyedState.
 func (s *enumeratorState) Err() error { return s.backend.Store().Err() }

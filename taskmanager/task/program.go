@@ -96,7 +96,7 @@ type BackendConfig struct {
 	OnDamage func(error)
 	// Wake makes the loop call Advance. Any goroutine may call it.
 	Wake func()
-	// Enumerator is set for the state of an enumerator; see connector.Archive.
+	// Enumerator is set for the state of an enumerator; see connector.KeyedState.
 	Enumerator bool
 }
 
