@@ -11,14 +11,15 @@ import (
 type Mode uint8
 
 const (
-	// ExactlyOnce: no record from behind a barrier is in its snapshot.
+	// ExactlyOnce blocks channels, so that no record from after a barrier is in its snapshot.
 	ExactlyOnce Mode = iota
-	// AtLeastOnce: no channel is blocked. Records from behind a barrier may be in the snapshot, and are processed again
-	// after a restore.
+	// AtLeastOnce blocks no channel. The snapshot may then have the effects of records from after the
+	// barrier, and a restore processes those records again.
 	AtLeastOnce
 )
 
-// phase of an Aligner.
+// phase is the state of an Aligner in mode ExactlyOnce. The aligner is flowing between checkpoints,
+// aligning while it waits for barriers, and capturing after a barrier has overtaken records.
 //
 //	           first barrier of an id > last, others missing
 //	┌───────┐ ──────────────────────────────────────────────▶ ┌────────┐
@@ -37,22 +38,26 @@ const (
 	capturing
 )
 
-// Options of an Aligner.
+// Options configures an Aligner.
 type Options struct {
 	Channels int
-	// Restored is the checkpoint restored from: its barrier and older ones are ignored.
+	// Restored is the checkpoint that the subtask starts from. The aligner ignores the barriers up to
+	// this id, because those checkpoints have ended.
 	Restored stream.CheckpointID
 	Mode     Mode
-	// Overtakes has for each channel whether a barrier may overtake its records; nil: on no channel.
+	// Overtakes says for each channel whether a barrier may overtake its records. If it is nil, no
+	// channel is overtaken.
 	Overtakes []bool
-	// AwaitProducers lets a barrier overtake only when it has been seen on all channels. It must be set if a
-	// subtask downstream has channels that are not overtaken. That subtask would block a barrier that is forwarded
-	// early, and the back pressure could then stop the very producer whose barrier it waits for.
+	// AwaitProducers lets a barrier overtake only after it has been seen on all channels. It must be
+	// set if a subtask downstream has strict channels, or the job could deadlock. Suppose that this
+	// subtask forwards the barrier before its producer P has sent it. The subtask downstream blocks
+	// our channel and waits for the barrier on a strict channel that P also feeds. The back pressure
+	// from the blocked channel then reaches P, which never gets to the barrier.
 	AwaitProducers bool
 }
 
-// Aligner aligns the barriers of one subtask attempt. It aligns one checkpoint at a time; a barrier of a newer one
-// aborts it.
+// Aligner aligns the barriers of one subtask attempt. It aligns one checkpoint at a time, which is
+// called the current one. The barrier of a newer checkpoint aborts the current one.
 type Aligner struct {
 	mode      Mode
 	overtakes []bool
@@ -62,21 +67,23 @@ type Aligner struct {
 	arrived []bool // by channel: the current barrier has arrived, or its capture is complete
 	ended   []bool // by channel: EndOfInput has arrived
 	sent    []bool // by channel: the current barrier has been seen, or has arrived
-	unsent  int    // number of the other channels
-	missing int    // number of channels without the current barrier
-	strict  int    // number of them whose records it may not overtake
+	unsent  int    // number of channels for which sent is false
+	missing int    // number of channels on which the current barrier has not arrived
+	strict  int    // number of strict channels on which the current barrier has not arrived
 	open    int    // number of channels being captured
 	live    int    // number of channels that have not ended
 
 	current    stream.Barrier
-	first      time.Duration // when the first barrier of current arrived
-	startDelay time.Duration // see Effect
-	injected   time.Duration // time of the injection: the earliest that follows from the barriers' ages
+	first      time.Duration // when the first barrier of the current checkpoint arrived
+	startDelay time.Duration // see Effect.StartDelay
+	// injected is when the current checkpoint was triggered, on this subtask's clock. Each barrier
+	// gives an estimate by its age, which omits the time in queues, so the earliest estimate is kept.
+	injected time.Duration
 
 	last    stream.CheckpointID // highest id started or aborted here
 	started stream.CheckpointID // highest id started here
 
-	counts []count // of AtLeastOnce, by ascending id
+	counts []count // the checkpoints in progress in mode AtLeastOnce, by ascending id
 }
 
 // count is the state of a checkpoint in mode AtLeastOnce.
@@ -117,11 +124,12 @@ func (a *Aligner) Capturing() stream.CheckpointID {
 	return 0
 }
 
-// Overdue reports whether the current barrier would overtake, but is still missing on channels
-// whose records it may not overtake.
+// Overdue reports whether the current barrier is ready to overtake, but still waits for strict
+// channels. The subtask then reads those channels first.
 func (a *Aligner) Overdue() bool { return a.phase == aligning && a.current.Unaligned && a.strict > 0 }
 
-// Due returns when Step must be called with a TimeUp event; false: never.
+// Due returns the time at which the alignment timeout of the current barrier expires. The caller
+// must then send TimeUp. ok is false if no timeout is pending.
 func (a *Aligner) Due() (at time.Duration, ok bool) {
 	if a.phase != aligning || a.current.Unaligned || a.current.AlignmentTimeout <= 0 {
 		return 0, false
@@ -146,6 +154,8 @@ func (a *Aligner) Step(now time.Duration, e Event, effects []Effect) []Effect {
 		if len(a.arrived) != 0 {
 			panic(fmt.Sprintf("weir: BUG: I9: barrier %d injected into a subtask with %d channels", e.Barrier.ID, len(a.arrived)))
 		}
+		// The abort of a checkpoint may arrive before its trigger. The barrier must not follow the
+		// cancellation that the subtask has already sent downstream (I9).
 		if e.Barrier.ID <= a.last {
 			return effects
 		}
@@ -178,17 +188,23 @@ func (a *Aligner) check(e Event) {
 	}
 }
 
-// meet makes the checkpoint of b the current one, if it is not already. It returns false if that checkpoint has ended
-// here.
+// meet records that barrier b has shown up on channel ch, and makes its checkpoint the current one.
+// It returns false if the checkpoint has already ended in this subtask, in which case the caller
+// ignores the barrier.
 func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Effect) ([]Effect, bool) {
 	switch {
 	case b.ID <= a.last:
-		return effects, false // aborted or superseded here
+		// The checkpoint has been started or aborted here. A late barrier must not block its channel,
+		// because the barriers on the other channels may have passed already (I11).
+		return effects, false
 	case a.phase == aligning && b.ID < a.current.ID:
+		// Another channel has skipped this id, so the checkpoint can't be aligned any more.
 		return effects, false
 	case a.phase == aligning && b.ID > a.current.ID:
+		// Ids increase on each channel, so the current barrier will never arrive on this one.
 		effects = a.abort(effects)
-	case a.phase == capturing: // ids increase on a channel, so the capture can't be completed any more
+	case a.phase == capturing:
+		// The aligner follows one checkpoint at a time, and the newer one replaces the capture.
 		effects = a.abortCapture(effects)
 	}
 	if a.phase == flowing {
@@ -198,6 +214,8 @@ func (a *Aligner) meet(now time.Duration, ch int, b stream.Barrier, effects []Ef
 		a.sent[ch] = true
 		a.unsent--
 	}
+	// A barrier that has overtaken records on one path overtakes here too. The checkpoint is at a
+	// commit of the source only if it is so on all paths.
 	a.current.Unaligned = a.current.Unaligned || b.Unaligned
 	a.current.AtCommit = a.current.AtCommit && b.AtCommit
 	a.injected = min(a.injected, now-b.Age)
@@ -218,6 +236,8 @@ func (a *Aligner) begin(now time.Duration, b stream.Barrier) {
 	}
 }
 
+// barrier handles a barrier that is next on its channel. It blocks the channel, unless the barrier
+// is the last one that the checkpoint waits for.
 func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
 	effects, ok := a.meet(now, ch, b, effects)
 	if !ok {
@@ -238,7 +258,8 @@ func (a *Aligner) barrier(now time.Duration, ch int, b stream.Barrier, effects [
 	return a.startAll(now, effects)
 }
 
-// seen handles a barrier that has arrived behind other records and may overtake them.
+// seen handles a barrier that is queued behind records. It does not block the channel, because
+// those records belong before the snapshot.
 func (a *Aligner) seen(now time.Duration, ch int, b stream.Barrier, effects []Effect) []Effect {
 	if a.mode == AtLeastOnce {
 		return effects
@@ -250,7 +271,9 @@ func (a *Aligner) seen(now time.Duration, ch int, b stream.Barrier, effects []Ef
 	return a.overtake(now, effects)
 }
 
-// overtake starts the current checkpoint if its barrier may overtake the records on all channels that it is missing on.
+// overtake starts the current checkpoint before all its barriers have arrived, if that is allowed.
+// The barrier must be unaligned or past its timeout, and it must have arrived on all strict
+// channels. With Options.AwaitProducers it must also have been seen on all other channels.
 func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	if a.phase != aligning {
 		return effects
@@ -264,7 +287,8 @@ func (a *Aligner) overtake(now time.Duration, effects []Effect) []Effect {
 	return a.startAll(now, effects)
 }
 
-// startAll starts the current checkpoint, unblocks the channels that wait for it, and captures the others.
+// startAll starts the current checkpoint. It unblocks the channels on which the barrier has
+// arrived, and captures the remaining ones.
 func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 	blocked := len(a.arrived) > 1 && a.missing < len(a.arrived)
 	effects = a.start(now, effects)
@@ -276,7 +300,8 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 		return effects
 	}
 	a.phase, a.open = capturing, a.missing
-	for ch, arrived := range a.arrived { // from here on arrived means: not being captured
+	// During the capture, arrived marks the channels that have nothing more to capture.
+	for ch, arrived := range a.arrived {
 		if !arrived {
 			effects = append(effects, Effect{Kind: Capture, Channel: ch, Barrier: a.current})
 		}
@@ -287,11 +312,14 @@ func (a *Aligner) startAll(now time.Duration, effects []Effect) []Effect {
 // start ends the alignment of the current checkpoint with a Start effect.
 func (a *Aligner) start(now time.Duration, effects []Effect) []Effect {
 	a.current.Age = now - a.injected
+	// The records that were processed so far end at a commit only if they are exactly those before the
+	// barrier. An unaligned snapshot has fewer, and one in mode AtLeastOnce may have more.
 	a.current.AtCommit = a.current.AtCommit && !a.current.Unaligned && a.mode == ExactlyOnce
 	a.last, a.started, a.phase = a.current.ID, a.current.ID, flowing
 	return append(effects, Effect{Kind: Start, Barrier: a.current, StartDelay: a.startDelay, Alignment: now - a.first})
 }
 
+// captured ends the capture of channel ch, and that of the checkpoint after the last channel.
 func (a *Aligner) captured(ch int, effects []Effect) []Effect {
 	if a.phase != capturing {
 		return effects // the capture was aborted meanwhile
@@ -315,16 +343,18 @@ func (a *Aligner) abort(effects []Effect) []Effect {
 	return append(effects, Effect{Kind: Abort, Barrier: stream.Barrier{ID: a.current.ID, Kind: a.current.Kind}}, Effect{Kind: UnblockAll})
 }
 
-// abortCapture ends the capture of the current checkpoint.
+// abortCapture gives up the capture of the current checkpoint. It need not unblock anything,
+// because startAll has done that.
 func (a *Aligner) abortCapture(effects []Effect) []Effect {
 	a.phase = flowing
 	clear(a.arrived)
 	return append(effects, Effect{Kind: AbortStarted, Barrier: stream.Barrier{ID: a.current.ID, Kind: a.current.Kind}})
 }
 
+// cancel ends checkpoint id, and each older checkpoint that still waits for a barrier.
 func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
-	// Ids increase on every channel, so after a cancellation of id the barriers of older checkpoints will not arrive
-	// either.
+	// Ids increase on every channel, so the barrier of an older checkpoint can't follow the
+	// cancellation. If the aligner kept waiting for it, channels would stay blocked (I11).
 	switch {
 	case a.phase == aligning && id >= a.current.ID:
 		effects = a.abort(effects)
@@ -339,8 +369,9 @@ func (a *Aligner) cancel(id stream.CheckpointID, effects []Effect) []Effect {
 	}
 	switch {
 	case id > a.last:
-		// Its barrier may still come on another channel, and has perhaps reached
-		// somebody downstream by another way.
+		// No barrier of this checkpoint has arrived yet. Raising last keeps a later one from blocking its
+		// channel. The cancellation is passed on all the same, because a subtask downstream may have got
+		// the barrier on another path, and would wait for it on ours.
 		a.last = id
 		effects = append(effects, Effect{Kind: Abort, Barrier: stream.Barrier{ID: id}})
 	case id == a.started:
@@ -380,7 +411,7 @@ func (a *Aligner) count(now time.Duration, b stream.Barrier, effects []Effect) [
 	return a.start(now, effects)
 }
 
-// discount aborts the oldest checkpoint that is being counted.
+// discount aborts the oldest checkpoint in counts.
 func (a *Aligner) discount(effects []Effect) []Effect {
 	b := a.counts[0].barrier
 	a.counts = a.counts[1:]

@@ -1,21 +1,49 @@
-// Package align decides, for one subtask, when a barrier is complete, which channels wait for it, and which channels'
-// records it overtakes.
+// Package align aligns the checkpoint barriers of one subtask. It decides which input channels are
+// blocked, when the subtask takes its snapshot, and which records in flight become a part of that
+// snapshot.
 //
-// A checkpoint begins aligned: a channel whose barrier has arrived is blocked until the barriers of all channels
-// have. A barrier overtakes if it is older than its alignment timeout (counted from injection), or arrives as an
-// unaligned one: the checkpoint starts immediately, and the records before the barrier on the other channels are captured
-// as part of the snapshot. The subtask still waits for channels whose records must not be overtaken
-// (Options.Overtakes). Upstream of such a subtask, it waits until all its producers have sent the barrier.
+// # Aligned checkpoints
 //
-// It is a pure step function. Its caller is taskmanager/barriercore. It never blocks, reads
-// no clock (times come with the events) and holds no records.
+// A barrier divides the records of a channel into those before a checkpoint and those after it. The
+// snapshot must have the effects of all records before the barrier, and of none after it. A subtask
+// with several channels gets the barrier once on each channel, at different times.
 //
-// Invariants: I9 (the ids of the barriers that a subtask starts or aborts strictly increase; no record from behind a
-// barrier is processed before its snapshot is taken, because the channel is blocked until Start; and every record
-// from before the barrier is in the snapshot, processed or captured) and I11 (an aborted checkpoint leaves no channel
-// blocked).
+// Suppose that barrier 7 has arrived on channel A, but not yet on channel B. If the subtask took
+// its snapshot now, the snapshot would lack the records that are still before the barrier on B. The
+// sources have already stored positions after those records, so a restore would lose them. If the
+// subtask continued to read A while it waited for B, the snapshot would have records from after the
+// barrier, and a restore would count them twice. So the aligner blocks each channel whose barrier
+// has arrived (Aligner.barrier). When the barrier has arrived on the last channel, the checkpoint
+// starts and all channels are unblocked (Aligner.startAll).
 //
-// Read event.go, then align.go (diagram and transitions).
+// # Unaligned checkpoints
+//
+// Under back pressure a barrier waits behind full queues, and the alignment can take longer than
+// the checkpoint's timeout. A barrier therefore overtakes the queued records once it is older than
+// its alignment timeout, or if it has already overtaken records upstream (Aligner.overtake). The
+// checkpoint then starts immediately. On each channel whose barrier is still missing, the subtask
+// captures the records before the barrier: it stores a copy of them with the snapshot, and a
+// restore processes that copy first.
+//
+// The records of some channels must not be overtaken (Options.Overtakes). The aligner calls these
+// channels strict, and always waits for their barriers.
+//
+// # Aborted checkpoints
+//
+// A checkpoint that has failed elsewhere may never send its barrier on some channel. The aligner
+// would then keep the other channels blocked for ever. So a cancellation, or the barrier of a newer
+// checkpoint, aborts the alignment and unblocks all channels (Aligner.cancel, Aligner.meet).
+//
+// # Structure
+//
+// The aligner is a pure step function, which package barriercore calls. It never blocks, reads no
+// clock, and sees no records. It maintains these invariants of docs/dev/invariants.md:
+//   - I9: the ids of the barriers that a subtask starts or aborts strictly increase. No record from
+//     after a barrier is processed before the snapshot is taken, and each record from before the
+//     barrier is either processed or captured.
+//   - I11: an aborted checkpoint leaves no channel blocked.
+//
+// Read event.go first, then align.go, which begins with a diagram of the states.
 //
 // This package is not for import.
 package align

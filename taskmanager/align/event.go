@@ -12,22 +12,27 @@ type EventKind uint8
 
 // Kinds of events.
 const (
-	// BarrierArrived on Channel: every record before it has been processed.
+	// BarrierArrived reports that Barrier is next on Channel, so the subtask has processed all records
+	// before it.
 	BarrierArrived EventKind = iota + 1
-	// BarrierInjected by the JobManager into a subtask without channels.
+	// BarrierInjected reports that the JobManager has triggered Barrier in a subtask without channels.
 	BarrierInjected
-	// BarrierSeen on Channel: the barrier has arrived, but records before it are still in the queue. The event comes
-	// once for each barrier that may overtake. BarrierArrived follows unless the channel is captured.
+	// BarrierSeen reports that Barrier is in the queue of Channel, behind records that the subtask has
+	// not processed yet. It is sent once for each barrier that may overtake, because the aligner would
+	// otherwise not learn of a barrier that waits in a full queue. BarrierArrived follows, unless the
+	// channel is captured first.
 	BarrierSeen
-	// BarrierCancelled on Channel, or by the JobManager or the subtask itself if
-	// Channel is Local: checkpoint Barrier.ID will not complete.
+	// BarrierCancelled reports that checkpoint Barrier.ID will not complete. The cancellation has come
+	// from the subtask upstream of Channel. If Channel is Local, it has come from the JobManager or
+	// from this subtask.
 	BarrierCancelled
-	// EndOfInput on Channel. Barriers still arrive on it.
+	// EndOfInput reports that no more records follow on Channel. Barriers still arrive on the channel,
+	// because its producer keeps running until the job's last checkpoint (I47).
 	EndOfInput
-	// TimeUp: the time of Aligner.Due has come.
+	// TimeUp reports that the time which Aligner.Due has returned is reached.
 	TimeUp
-	// Captured: all records before the barrier on Channel are captured, after a Capture effect. It replaces the
-	// BarrierArrived event.
+	// Captured is the response to a Capture effect: the subtask has copied all records before the
+	// barrier on Channel. No BarrierArrived follows for that barrier.
 	Captured
 )
 
@@ -46,38 +51,42 @@ type EffectKind uint8
 
 // Kinds of effects.
 const (
-	// Block Channel: process nothing more from it.
+	// Block tells the subtask to process nothing more from Channel, because the next records on it
+	// belong after the snapshot.
 	Block EffectKind = iota + 1
-	// UnblockAll channels.
+	// UnblockAll tells the subtask to read all its channels again.
 	UnblockAll
-	// Start checkpoint Barrier: forward the barrier (its Age is the present one), then freeze and snapshot. It comes
-	// before the UnblockAll and Capture effects of the same step, and no record may be processed between them.
+	// Start tells the subtask to forward Barrier and to take its snapshot. It precedes the UnblockAll
+	// and Capture effects of the same step. The subtask must process no record between these effects:
+	// such a record would be neither in the snapshot nor in the capture.
 	Start
-	// Capture Channel for checkpoint Barrier, which has just been started: capture the records before its barrier,
-	// and send a Captured event when the barrier has arrived. Records are processed meanwhile.
+	// Capture tells the subtask to copy the records that precede Barrier on Channel, and to send
+	// Captured when it has reached the barrier. The subtask processes records meanwhile.
 	Capture
-	// CaptureComplete: the records in flight to checkpoint Barrier are captured on all channels. It comes only after
-	// Capture effects.
+	// CaptureComplete reports that all captures for Barrier have ended, so the subtask can store the
+	// records. A checkpoint without Capture effects has no CaptureComplete.
 	CaptureComplete
-	// Abort checkpoint Barrier.ID, which was not started here: forward its cancellation to all outputs, and decline it.
+	// Abort ends checkpoint Barrier.ID before its Start. The subtask declines the checkpoint, and
+	// sends a cancellation to all outputs, because the subtasks downstream may be waiting for the
+	// barrier.
 	Abort
-	// AbortStarted checkpoint Barrier.ID, which was started here: drop its capture, and do not ack it. Its barrier
-	// has been forwarded already, and nothing is rolled back.
+	// AbortStarted ends checkpoint Barrier.ID after its Start. The subtask drops its capture and sends
+	// no ack. It sends no cancellation either, because it has already forwarded the barrier.
 	AbortStarted
-	// InputEnded: every channel has ended. Run the end-of-input hooks, then send EndOfInput to all outputs. It comes
-	// once.
+	// InputEnded reports, once, that every channel has ended. The subtask runs its end-of-input hooks,
+	// and then passes the end of the input to all outputs.
 	InputEnded
 )
 
 // Effect is an output of Aligner.Step. The effects of a step must be carried out in order.
 type Effect struct {
 	Kind    EffectKind
-	Channel int            // of Block, Capture
-	Barrier stream.Barrier // of Start, Capture, CaptureComplete, Abort, AbortStarted
+	Channel int            // set for Block and Capture
+	Barrier stream.Barrier // set for Start, Capture, CaptureComplete, Abort and AbortStarted
 
-	// Of Start, for the ack's timings.
-	StartDelay time.Duration // injection to the first barrier's arrival here
-	Alignment  time.Duration // first barrier's arrival to the last one's
+	// The following durations are set for Start. The subtask reports them in its ack.
+	StartDelay time.Duration // from the injection until the first barrier arrived here
+	Alignment  time.Duration // from the arrival of the first barrier until the Start
 }
 
 // String returns the effect as it appears in transcripts.

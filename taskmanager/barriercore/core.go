@@ -16,26 +16,29 @@ var (
 	errEarlyTerminal = errors.New("the barrier is terminal, but the subtask is RUNNING")
 )
 
-// Core has the checkpoints of one subtask attempt. The state of a checkpoint is the field that holds it.
+// Core tracks the checkpoints of one subtask attempt. Its first four fields correspond to the
+// states in the package comment, so a checkpoint changes its state by moving from one field to the
+// next.
 type Core struct {
 	delayed []delayed // in the order of their arrival
 	aligner *align.Aligner
-	waiting *Effect     // the Start that waits; nil: none
+	waiting *Effect     // the Start effect that is postponed, or nil
 	writing []*snapshot // in the order of their ids
 
-	complete  stream.CheckpointID // the last checkpoint whose barrier was complete
+	complete  stream.CheckpointID // the last checkpoint whose alignment has ended
 	forwarded stream.CheckpointID // the checkpoint of the last Start; 0 after its Abandon
 	stop      stream.CheckpointID // the stop barrier that the subtask has passed; 0: none
 
-	leaderless bool // no command has come since the leader was lost
+	leaderless bool // the leader was lost, and no leader has sent a command since
 
-	// The checkpoint for which timers are deferred, or 0, and from when on.
+	// From the time deferredFrom on, due timers wait until the barrier of checkpoint deferredFor has
+	// passed. deferredFor is 0 if no timers are deferred.
 	deferredFor  stream.CheckpointID
 	deferredFrom time.Duration
 
-	now     time.Duration  // of the present step
-	effects []Effect       // of the present step
-	aligned []align.Effect // scratch
+	now     time.Duration  // the time of the current call of Step
+	effects []Effect       // the effects of the current call of Step
+	aligned []align.Effect // a reused buffer for the aligner's effects
 }
 
 // delayed is an event that waits for the end-of-input hooks.
@@ -52,8 +55,8 @@ type snapshot struct {
 	failed    bool // it was aborted or declined, so it will not be acked
 }
 
-// New returns the core of a subtask. stopped says that o.Restored is the checkpoint of a stop, which the
-// subtask has then passed.
+// New returns the core of a subtask. stopped is true if o.Restored is the checkpoint of a stop. The
+// subtask then runs only to commit that checkpoint, and must emit nothing.
 func New(o align.Options, stopped bool) Core {
 	c := Core{aligner: align.New(o)}
 	if stopped {
@@ -66,31 +69,37 @@ func New(o align.Options, stopped bool) Core {
 // checkpoint would commit those results (I27).
 func (c *Core) Stopped() bool { return c.stop != 0 }
 
-// BarrierWaiting reports whether a complete barrier waits for its Start.
+// BarrierWaiting reports whether a barrier is aligned, but its checkpoint can't start yet.
 func (c *Core) BarrierWaiting() bool { return c.waiting != nil }
 
-// Draining reports whether the shell must take nothing from its inputs, not even a barrier while
-// its outputs are full. While the end-of-input hooks run, a barrier of a channel waits there for
-// the reason for which an injected one is delayed. And what follows a waiting barrier that closes a
-// phase must not get into its snapshot. Other waiting barriers are followed by records only if
-// their checkpoint has failed.
+// Draining reports whether the shell must take nothing from its inputs, not even a barrier. That is
+// so in two cases.
+//
+// While the end-of-input hooks run, a barrier must stay in its channel, because it would start a
+// snapshot between two steps of a hook (see receive).
+//
+// While a barrier that closes a phase is waiting, the aligner has already unblocked the channels.
+// Records from after that barrier would be processed before its snapshot is taken. Other waiting
+// barriers need no such care: no record follows the barrier of a stop or of the job's end, unless
+// its checkpoint has failed.
 func (c *Core) Draining(phase Phase) bool {
 	return phase == Ending || c.waiting != nil && c.waiting.Barrier.ClosesPhase
 }
 
-// DefersTimers reports whether the shell must take records although timers are due, in order to reach
-// a barrier that can't overtake those records. One watermark can make hours of timers due.
+// DefersTimers reports whether the shell must process records although timers are due. Timers
+// normally fire before the next record, and one watermark can make hours of timers due. A barrier
+// that is queued behind that record, and may not overtake it, would wait for all of them.
 func (c *Core) DefersTimers(now time.Duration) bool {
 	return c.deferredFor > c.complete && now >= c.deferredFrom && c.waiting == nil && c.stop == 0
 }
 
-// LastComplete returns the last checkpoint whose barrier was complete in this attempt, or 0.
+// LastComplete returns the last checkpoint whose alignment has ended in this attempt, or 0.
 func (c *Core) LastComplete() stream.CheckpointID { return c.complete }
 
 // Failed reports whether checkpoint id, which is being written, was aborted or declined.
 func (c *Core) Failed(id stream.CheckpointID) bool { return c.snapshot(id).failed }
 
-// Aligner returns the aligner, for its queries. Only the core may call its Step.
+// Aligner returns the aligner, so that the shell can query it. Only the core may call its Step.
 func (c *Core) Aligner() *align.Aligner { return c.aligner }
 
 // Step handles one event, and appends its effects to dst. now may come from any monotonic clock, but
@@ -128,7 +137,7 @@ func (c *Core) Step(now time.Duration, e Event, dst []Effect) []Effect {
 	return c.effects
 }
 
-// emit adds an effect on checkpoint id.
+// emit appends an effect that refers to checkpoint id.
 func (c *Core) emit(kind EffectKind, id stream.CheckpointID) {
 	c.effects = append(c.effects, Effect{Kind: kind, Barrier: stream.Barrier{ID: id}})
 }
@@ -138,19 +147,22 @@ func (c *Core) receive(e Event) {
 	switch {
 	case c.leaderless && (e.Kind == BarrierArrived || e.Kind == BarrierSeen):
 		// The leader may have died after it had triggered only some of the sources. The barrier would
-		// then block its channel until the next leader's first checkpoint, since nobody aborts it (I11).
+		// then never arrive on the other channels, and no leader would abort the checkpoint. This channel
+		// would stay blocked until the next leader's first checkpoint (I11).
 		c.abort(e.Barrier.ID, e.Barrier.ID)
 	case e.Phase == Ending && e.Kind == BarrierInjected:
-		// No snapshot has the progress of a hook. One that is taken between two of its steps would commit
-		// some of the hook's results, and after a restore the hook would emit them again (I8).
+		// A snapshot does not record the progress of a hook. If it were taken between two steps of the
+		// hook, its checkpoint would commit the results of the first steps. After a restore the hook
+		// would run from its beginning, and emit those results again (I8).
 		c.delayed = append(c.delayed, delayed{e, c.now})
 	default:
 		c.pass(e)
 	}
 }
 
-// resume handles the delayed events once the hooks have run. It pauses at a question, because the next
-// barrier would replace the waiting one before the answer has started it.
+// resume passes the delayed barriers to the aligner once the hooks have run. It stops after an
+// AskReady effect and continues with the response, because the next barrier would replace the
+// waiting one before that has started.
 func (c *Core) resume(phase Phase) {
 	for phase != Ending && len(c.delayed) > 0 && !c.asks() {
 		d := c.delayed[0]
@@ -161,12 +173,12 @@ func (c *Core) resume(phase Phase) {
 	}
 }
 
-// asks reports whether the present step has asked a question.
+// asks reports whether the last effect of the current step is AskReady.
 func (c *Core) asks() bool {
 	return len(c.effects) > 0 && c.effects[len(c.effects)-1].Kind == AskReady
 }
 
-// alignKinds has the aligner's kind for each event that it gets.
+// alignKinds maps the kinds of events that concern the aligner to those of package align.
 var alignKinds = [...]align.EventKind{
 	BarrierArrived: align.BarrierArrived, BarrierInjected: align.BarrierInjected, BarrierSeen: align.BarrierSeen,
 	BarrierCancelled: align.BarrierCancelled, EndOfInput: align.EndOfInput, TimeUp: align.TimeUp, Captured: align.Captured,
@@ -201,14 +213,17 @@ func (c *Core) pass(e Event) {
 	}
 }
 
-// completeBarrier starts the checkpoint whose barrier the aligner has completed, or makes it wait.
+// completeBarrier handles the end of an alignment. It starts the checkpoint, unless the barrier is
+// of a kind that must wait for pending results (see tryStart).
 func (c *Core) completeBarrier(f align.Effect) {
 	b := f.Barrier
-	// A barrier after a stop barrier shows that the stop has failed, even if its abort was lost.
+	// The coordinator triggers no checkpoint after a stop that may still complete. A later barrier
+	// therefore shows that the stop has failed, even if its abort was lost, and the subtask resumes.
 	c.complete, c.stop, c.waiting = b.ID, 0, nil
 	start := Effect{Kind: Start, Barrier: b, StartDelay: f.StartDelay, Alignment: f.Alignment}
 	waits := b.Kind == stream.TerminalBarrier || b.Kind == stream.StopBarrier || b.ClosesPhase
-	// The coordinator lets none of these overtake. A capture could not wait: its effects follow in this step.
+	// The coordinator never lets a barrier of these kinds overtake. If one has done so anyway, it
+	// can't wait, because its Capture effects follow in this step and need the Start before them.
 	if !waits || c.aligner.Capturing() == b.ID {
 		c.start(start)
 		return
@@ -218,10 +233,12 @@ func (c *Core) completeBarrier(f align.Effect) {
 }
 
 // tryStart starts the checkpoint of the waiting barrier, unless the subtask may still emit results
-// that belong before it. An ordinary barrier passes such results, because the snapshot has their
-// timers and calls, and the next checkpoint commits them. After a stop or the job's end there is no
-// next checkpoint (I27, I28), and the sources that wait for the end of a phase would continue too
-// early (I58).
+// that belong before it, from timers or asynchronous calls.
+//
+// An ordinary barrier need not wait for such results: its snapshot has the timers and calls, and
+// the next checkpoint commits what they emit. After a stop or the job's end there is no next
+// checkpoint, so the results would never be published (I27, I28). At the end of a phase the sources
+// would continue while records of the old phase were still on their way (I58).
 func (c *Core) tryStart(phase Phase) {
 	if c.waiting == nil {
 		return
@@ -231,7 +248,8 @@ func (c *Core) tryStart(phase Phase) {
 	case b.Kind == stream.StopBarrier && b.ID == c.deferredFor && c.now >= c.deferredFrom && phase != Ending:
 		c.startWaiting() // the job that continues from this stop fires the remaining timers
 	case phase == Expiring || phase == Ending:
-		// The end of the input has made all timers due, and the hooks follow them without a pause.
+		// The end of the input has made all timers due, and the hooks run directly after them. The
+		// barrier keeps waiting until the shell sends Retry in phase Ended.
 	case terminal && phase == Running: // the job would finish without the rest of this subtask's input
 		c.cancel(b.ID, errEarlyTerminal)
 	case b.Kind == stream.StopBarrier && phase == Running, b.ClosesPhase && !terminal:
@@ -247,7 +265,7 @@ func (c *Core) startWaiting() {
 	c.start(start)
 }
 
-// start emits the Start effect f, and awaits the parts of its snapshot.
+// start emits the Start effect f, and begins to track the writes of its snapshot.
 func (c *Core) start(f Effect) {
 	id := f.Barrier.ID
 	if f.Barrier.Kind == stream.StopBarrier {
@@ -279,8 +297,8 @@ func (c *Core) endCapture(s *snapshot) {
 	c.emit(StoreCapture, s.id)
 }
 
-// written handles the end of a write. Only the first error of a checkpoint is reported (I23), and none after
-// an abort, which the coordinator knows of.
+// written handles the end of a write. A failed write declines the checkpoint (I23). The coordinator
+// needs only one reason to abort, so later errors, and errors after an abort, are not reported.
 func (c *Core) written(s *snapshot, err error) {
 	s.writes--
 	if err != nil && !s.failed {
@@ -290,7 +308,8 @@ func (c *Core) written(s *snapshot, err error) {
 	c.settle(s)
 }
 
-// settle acks or discards s if none of its parts is open.
+// settle acks or discards s once its capture and all its writes have ended. Even a failed snapshot
+// waits for its writes, because they still use the frozen state.
 func (c *Core) settle(s *snapshot) {
 	if s.writes > 0 || s.capturing {
 		return
@@ -303,8 +322,9 @@ func (c *Core) settle(s *snapshot) {
 	}
 }
 
-// loseLeader aborts the checkpoints that the subtask has not acked, because no leader completes them any
-// more. A stop that it has acked may have completed, so the subtask stays stopped.
+// loseLeader aborts the checkpoints that the subtask has not acked. The lost leader can't get their
+// acks, and a new leader knows nothing of them. A stop that the subtask has already acked is
+// different: it may have completed, so the subtask stays stopped until a leader tells it otherwise.
 func (c *Core) loseLeader() {
 	c.leaderless, c.deferredFor = true, 0
 	for _, s := range slices.Clone(c.writing) {
@@ -321,8 +341,8 @@ func (c *Core) loseLeader() {
 	}
 }
 
-// abort ends the checkpoints from first to last, in whichever state they are. The aligner ignores all
-// barriers up to last from now on, so earlier ones that are delayed end too.
+// abort ends the checkpoints from first to last, in whichever state they are. From now on the
+// aligner ignores all barriers up to last, so delayed barriers with lower ids are dropped too.
 func (c *Core) abort(first, last stream.CheckpointID) {
 	c.delayed = slices.DeleteFunc(c.delayed, func(d delayed) bool { return d.Barrier.ID <= last })
 	if first <= c.deferredFor && c.deferredFor <= last {
@@ -332,8 +352,9 @@ func (c *Core) abort(first, last stream.CheckpointID) {
 	c.pass(Event{Kind: BarrierCancelled, Channel: align.Local, Barrier: stream.Barrier{ID: last}})
 }
 
-// fail makes sure that no checkpoint from first to last whose barrier was complete is acked. Its writes
-// continue: the runs stay in the run list, and make the next snapshot smaller.
+// fail prevents the ack of the checkpoints from first to last that are waiting or writing. Their
+// writes continue: the written files stay in the backend's run list, so the next snapshot does not
+// have to write those changes again.
 func (c *Core) fail(first, last stream.CheckpointID) {
 	is := func(id stream.CheckpointID) bool { return id != 0 && first <= id && id <= last }
 	if c.waiting != nil && is(c.waiting.Barrier.ID) {
@@ -358,9 +379,10 @@ func (c *Core) abandon() {
 	c.forwarded = 0
 }
 
-// cancel ends checkpoint id, whose barrier has not been forwarded. The subtasks downstream may have
-// that barrier on other channels, and would wait for it on this one (I11). A waiting barrier must
-// not follow the cancellation of a later one (I9).
+// cancel ends checkpoint id, whose barrier has not been forwarded. It sends a cancellation
+// downstream, because a subtask there may have got the barrier on another channel, and would wait
+// for it on ours (I11). It also drops a waiting barrier up to id: forwarding that barrier after the
+// cancellation would make the ids on a channel decrease (I9).
 func (c *Core) cancel(id stream.CheckpointID, reason error) {
 	if c.waiting != nil && c.waiting.Barrier.ID <= id {
 		c.waiting = nil

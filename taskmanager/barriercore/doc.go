@@ -1,36 +1,49 @@
-// Package barriercore is the pure state machine of a subtask's half of a checkpoint, from the arrival of
-// the barrier to the ack. It owns the subtask's align.Aligner. Package task is its shell, and
-// integration/sim and integration/sim/sources run it with faults. It has no goroutine, reads no clock,
-// and sees neither records nor state: the shell keeps those, and names them by the checkpoint's id.
+// Package barriercore is the state machine of a subtask's part in a checkpoint, from the arrival of
+// the barrier to the ack. Package align decides when the barrier has arrived on enough channels.
+// This package decides whether the snapshot may be taken at that moment, and whether it is acked
+// afterwards. Package coordinator collects the acks.
+//
+// The core has no goroutine, reads no clock, and sees neither records nor state. Its caller, the
+// shell, keeps those and carries out the effects. The shell is package task in the product, and a
+// model of a subtask in integration/sim and integration/sim/sources.
 //
 // # The life of a checkpoint
 //
 //	delayed ──▶ aligning ──▶ waiting ──▶ writing ──▶ acked
 //	   └───────────┴────────────┴───────────┴──────▶ cancelled or declined
 //
-//	delayed   the barrier was injected while the end-of-input hooks run
+//	delayed   the barrier was injected while the end-of-input hooks were running
 //	aligning  the barrier is missing on some channels (package align)
-//	waiting   the barrier is complete, and waits for results that belong before it
-//	writing   the barrier is forwarded; the state, and the records that it has overtaken, are being stored
+//	waiting   the alignment has ended, but results that belong before the barrier are still to come
+//	writing   the barrier has been forwarded, and the snapshot is being stored in the background
 //
-// Most checkpoints are neither delayed nor waiting. Several may be writing, and only one is
-// waiting. An abort rolls nothing back: the parts of the snapshot are still written, but not acked.
+// Most checkpoints are never delayed or waiting. Several checkpoints may be writing, but only one
+// may be waiting. A checkpoint is acked when its state, and any records that its barrier has
+// overtaken, are durable (Core.settle).
+//
+// An abort rolls nothing back. The snapshot is still written, and only its ack is dropped. That is
+// safe because each later ack lists all files of the state, so no checkpoint depends on the
+// completion of an earlier one (I39).
 //
 // # Rules
 //
-//   - Without a leader, every barrier that arrives is cancelled (Core.receive).
-//   - While the end-of-input hooks run, an injected barrier is delayed (Core.receive), and those of
-//     channels are not taken (Core.Draining).
-//   - The barrier of a stop, of the end of a phase, or of the job's end waits for timers and
-//     asynchronous calls (Core.tryStart).
-//   - The barrier of a savepoint, of an upgrade or of a rescale waits for due timers only for a moment
-//     (Core.DefersTimers).
-//   - After a stop barrier the subtask emits nothing, until the stop fails (Core.Stopped).
+//   - Without a leader, every barrier that arrives is cancelled (Core.receive). Otherwise a
+//     checkpoint that the dead leader has triggered at only some sources would block channels until
+//     the next leader is elected (I11).
+//   - No snapshot is taken while the end-of-input hooks run (Core.receive, Core.Draining). A
+//     snapshot does not record how far a hook has got, so a restore would repeat results that have
+//     been committed (I8).
+//   - The barrier of a stop, of the end of a phase, or of the job's end waits for due timers and
+//     asynchronous calls (Core.tryStart). No later checkpoint would commit their results in time
+//     (I27, I28, I58).
+//   - The barrier of a savepoint, an upgrade or a rescale waits for due timers only for a moment
+//     (Core.DefersTimers), because firing them all can take hours.
+//   - After a stop barrier the subtask emits nothing, unless the stop fails (Core.Stopped). The job
+//     that continues from the stop emits those results instead (I27).
+//   - A failed write declines the checkpoint (Core.written), so no checkpoint completes with a part
+//     missing (I23).
 //
-// Invariants: I9 and I11 (see align), I8 (no snapshot has half of the end of the input), I23 (a failed
-// write declines the checkpoint), I27 and I58 (what a complete barrier waits for).
-//
-// Read step.go first, then core.go.
+// The numbers refer to docs/dev/invariants.md. Read step.go first, then core.go.
 //
 // This package is not for import.
 package barriercore

@@ -6,8 +6,8 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Phase says how far the subtask has got with the end of its input. The shell owns it, because
-// sources, timers and hooks advance it, and passes it with each event.
+// Phase says how far the subtask has got with the end of its input. The shell owns the phase,
+// because sources, timers and hooks advance it, and passes it to the core with each event.
 type Phase uint8
 
 // Values of Phase, in their order.
@@ -36,21 +36,22 @@ const (
 
 	Aborted     // the checkpoints from First to ID will not complete
 	LeaderLost  // the worker has lost its leader
-	LeaderFound // the worker has got a command of a leader
-	Retry       // a waiting or delayed barrier may be able to continue
-	ReadyKnown  // the answer to AskReady: Ready
+	LeaderFound // the worker has received a command from a leader
+	Retry       // the shell has done work that a waiting or delayed barrier may have waited for
+	ReadyKnown  // the response to AskReady: Ready
 	Written     // a part of the snapshot of checkpoint ID is durable, or has failed with Err
 	DeferTimers // the barrier of checkpoint ID must not wait for due timers longer than MaxTimerWait
 )
 
-// MaxTimerWait is about the time that a barrier waits for the records of one channel. Most timers have
-// fired by then, in their usual order with the records.
+// MaxTimerWait is how long due timers may delay the barrier of a checkpoint that a client waits
+// for. It is about the time that a barrier waits for the records of one channel. In most jobs the
+// timers have fired by then, so they keep their usual order with the records.
 const MaxTimerWait = time.Second
 
 // Event is an input of Core.Step.
 type Event struct {
 	Kind  EventKind
-	Phase Phase // of all events
+	Phase Phase // set for all events
 
 	Channel   int
 	Barrier   stream.Barrier
@@ -65,37 +66,41 @@ type EffectKind uint8
 // Values of EffectKind. Each comment names the fields that are set. All effects on a checkpoint have
 // Barrier.ID.
 const (
-	// Block Channel: process nothing more from it.
+	// Block tells the shell to process nothing more from Channel.
 	Block EffectKind = iota + 1
-	// UnblockAll channels.
+	// UnblockAll tells the shell to read all channels again.
 	UnblockAll
 	// InputEnded says that every channel has ended. It comes once.
 	InputEnded
 
-	// Wait says that Barrier is complete, but its checkpoint does not start yet. The shell sends
-	// Retry after each piece of work, while Core.BarrierWaiting is true.
+	// Wait says that the alignment of Barrier has ended, but its checkpoint can't start yet. While
+	// Core.BarrierWaiting is true, the shell sends Retry after each piece of work.
 	Wait
-	// AskReady asks whether the timers and asynchronous calls are done that Barrier waits for.
-	// It is the last effect of its step, and the shell answers with ReadyKnown.
+	// AskReady asks whether the subtask has fired the timers and finished the asynchronous calls that
+	// Barrier waits for. It is the last effect of its step, and the shell responds with ReadyKnown.
 	AskReady
 
-	// Start forwards Barrier, prepares the operators and freezes the state: StartDelay, Alignment.
-	// Written must follow for the state. If the aligner is capturing, the shell also begins a
-	// capture, and Capture effects follow in the same step.
+	// Start tells the shell to forward Barrier, to prepare the operators and to freeze the state. The
+	// effect also has StartDelay and Alignment. The shell sends Written when it has stored the state.
+	// If the barrier has overtaken records, Capture effects follow in the same step.
 	Start
-	// Capture the records before the barrier on Channel. Captured must follow when the barrier has arrived.
+	// Capture tells the shell to copy the records that precede the barrier on Channel. The shell sends
+	// Captured when it has reached the barrier.
 	Capture
-	// StoreCapture ends the capture, and stores its records. Written must follow.
+	// StoreCapture tells the shell to store the captured records of all channels, and to send Written
+	// afterwards.
 	StoreCapture
-	// Abandon says that the checkpoint of the last Start will not complete. The shell drops its capture,
-	// if there is one, and no longer lets its barrier overtake in the outputs.
+	// Abandon says that the checkpoint of the last Start will not complete. The shell drops any
+	// captured records, and stops moving that barrier past the records in its output buffers.
 	Abandon
-	// Ack the snapshot, whose parts are all durable.
+	// Ack tells the shell to acknowledge the snapshot, because all its parts are durable.
 	Ack
-	// Discard the snapshot. No part of it is being written, and it will not be acked.
+	// Discard tells the shell to release a snapshot that will not be acked. None of its parts is still
+	// being written.
 	Discard
 
-	// Cancel sends a cancellation to all outputs, in the place of a barrier that will not be forwarded.
+	// Cancel tells the shell to send a cancellation to all outputs, in place of a barrier that it will
+	// not forward.
 	Cancel
 	// Decline tells the coordinator that the checkpoint has failed here with Err.
 	Decline
@@ -112,7 +117,8 @@ type Effect struct {
 	StartDelay, Alignment time.Duration // see align.Effect
 }
 
-// Driver runs a Core for a shell.
+// Driver connects a Core to a shell. Some effects have an immediate result, and Driver passes each
+// such result back to the core.
 type Driver struct {
 	Core
 	// Execute carries out an effect. It returns the event that follows from it, if that has happened
