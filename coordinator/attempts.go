@@ -10,35 +10,43 @@ import (
 
 // This file decides which checkpoint goes next, and for how long it may keep others waiting (I48).
 //
-// The barrier of a savepoint is aligned, so it can take much longer than that of a checkpoint. A
-// savepoint therefore gets time slices. It gives way when somebody has waited for it long enough, and then
-// pauses for a multiple of that time. Whoever it has given way to waits twice as long the next time.
-// So checkpoints have most of the time, and a barrier gets up to the timeout in the end. It never gets
-// more, because sinks count on that limit for their transactions.
+// The barrier of a savepoint is always aligned, so under back pressure a savepoint can take much
+// longer than a periodic checkpoint. Sinks commit nothing while it runs. A savepoint therefore gets
+// a time slice. If a periodic checkpoint or another request has waited for longer than that, the
+// savepoint is aborted: it gives way. The savepoint then pauses for a multiple of the time that it
+// has used, and is tried again with twice the time slice.
 //
-// A stop goes first, and does not give way: its queues drain only while its sources stand still. It
-// fails at the timeout, and a periodic checkpoint follows before any other request.
+// So periodic checkpoints get most of the time, and a slow savepoint eventually gets the whole
+// checkpoint timeout. It never gets more, because sinks choose the timeouts of their transactions
+// by that limit.
+//
+// A stop goes before all other requests, and never gives way. Its sources pause, so its queues
+// drain, and an abort would only fill them again. A stop fails at the timeout. A periodic
+// checkpoint then follows before any other request, so that sinks can commit.
 
 const (
 	// firstTimeSlice is how long a periodic checkpoint waits for the first attempt of a savepoint. An
 	// aligned barrier normally needs about a second for each edge of its path.
 	firstTimeSlice = 10 * time.Second
-	// firstGrace is the same for a request, for which a client is waiting.
+	// firstGrace is how long another request waits for the first attempt of a savepoint. It is shorter
+	// than firstTimeSlice, because a client is waiting.
 	firstGrace = 3 * time.Second
-	// pauseFactor leaves three quarters of the time to periodic checkpoints.
+	// pauseFactor is the pause of a savepoint that has given way, as a multiple of the time that it
+	// has used. The value leaves three quarters of the time to periodic checkpoints.
 	pauseFactor = 3
-	// maxTimeouts bounds the time slice. Above the timeout it only lengthens the pauses.
+	// maxTimeouts limits the time slice, as a multiple of the checkpoint timeout. An attempt ends at
+	// the timeout anyway, so a longer time slice only lengthens the pause after the attempt.
 	maxTimeouts = 4
-	// maxDoublings keeps the durations from overflowing.
+	// maxDoublings limits how often a time slice is doubled, so that the duration can't overflow.
 	maxDoublings = 16
 )
 
 // retryState is the history of a request under this leader.
 type retryState struct {
-	attempts  int       // checkpoints that were triggered for it
-	overruns  int       // those that have expired, or given way to a periodic checkpoint
-	displaced int       // those that have given way to a request
-	retryAt   time.Time // the end of its pause, or zero
+	attempts  int       // number of checkpoints that were triggered for the request
+	overruns  int       // how many of them have expired, or given way to a periodic checkpoint
+	displaced int       // how many of them have given way to another request
+	retryAt   time.Time // when the request may be tried again; zero if it is not paused
 }
 
 func (t retryState) pauses() bool { return !t.retryAt.IsZero() }
@@ -89,19 +97,22 @@ func (c *Coordinator) nextKind() (kind stream.BarrierKind) {
 	return kind
 }
 
-// timeSlice returns how long periodic checkpoints wait for a request after so many overruns. It
-// allows for the time that every checkpoint needs to write its state.
+// timeSlice returns how long a periodic checkpoint waits for a savepoint that has already overrun
+// the given number of time slices. The result includes twice the usual duration of a checkpoint,
+// because even a savepoint with a fast barrier must write its state.
 func (c *Coordinator) timeSlice(overruns int) time.Duration {
 	first := min(firstTimeSlice+2*c.usual, c.config.Timeout)
 	return min(first<<min(overruns, maxDoublings), maxTimeouts*c.config.Timeout)
 }
 
-// ownedBy reports whether p is an attempt of r, which does not merely share it.
+// ownedBy reports whether the time-sliced checkpoint p was triggered for r. It is false for a
+// request of another kind, or a paused one, that p satisfies as well.
 func (p *checkpoint) ownedBy(r request) bool {
 	return isTimeSliced(p.kind) && r.kind == p.kind && !r.pauses()
 }
 
-// beginAttempt sets the limits of the new checkpoint p.
+// beginAttempt counts the new checkpoint p as an attempt of its requests, and sets its time slice
+// and its deadline.
 func (c *Coordinator) beginAttempt(p *checkpoint) {
 	for i, r := range p.requests {
 		p.requests[i].attempts++
@@ -113,11 +124,13 @@ func (c *Coordinator) beginAttempt(p *checkpoint) {
 	p.deadline = p.triggeredAt.Add(c.config.Timeout)
 }
 
-// abortsAlone reports whether p can be aborted without harm to another checkpoint. After an abort,
-// subtasks also ignore older barriers, whose checkpoints would then wait for their timeout.
+// abortsAlone reports whether p can be aborted without harm to another checkpoint, which is true
+// only for the oldest one in progress. After an abort, subtasks ignore all older barriers too, so
+// an older checkpoint would hang until its timeout.
 func (c *Coordinator) abortsAlone(p *checkpoint) bool { return len(c.open) > 0 && p == c.open[0] }
 
-// attemptEnd returns when and why p is aborted, given those that wait for it now.
+// attemptEnd returns when p will be aborted, and with which cause. That is its deadline, unless p
+// is a savepoint that must give way to a request or a periodic checkpoint.
 func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	at, cause = p.deadline, Expired
 	if p.kind != stream.SavepointBarrier || p.missing == 0 || !c.abortsAlone(p) || c.allSuspended {
@@ -130,19 +143,21 @@ func (c *Coordinator) attemptEnd(p *checkpoint) (at time.Time, cause Cause) {
 	}
 	other := func(r request) bool { return r.kind != p.kind && c.ready(r) }
 	switch {
-	case c.stopIsNext(): // its checkpoint serves the savepoint too
+	case c.stopIsNext(): // the stop's checkpoint will satisfy the savepoint's request too
 		limit(firstGrace, Displaced)
 	case !c.canTrigger() && slices.ContainsFunc(c.requests, other), c.overtakes() && slices.ContainsFunc(p.requests, other):
 		limit(p.grace, Displaced)
 	}
-	// An aligned checkpoint would be no faster than the savepoint, which commits results as well.
+	// The savepoint gives way to periodic checkpoints only if their barriers may overtake. An aligned
+	// checkpoint would be no faster than the savepoint, and sinks commit with either.
 	if c.overtakes() && c.config.Interval > 0 && !c.periodicSuspended {
 		limit(c.config.Interval+p.timeSlice, GaveWay)
 	}
 	return at, cause
 }
 
-// advanceAttempts ends the pauses and aborts the checkpoints whose time is over.
+// advanceAttempts resumes the requests whose pause has ended, and aborts the checkpoints that have
+// expired or must give way.
 func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect {
 	for i, r := range c.requests {
 		if !now.Before(r.retryAt) {
@@ -163,11 +178,12 @@ func (c *Coordinator) advanceAttempts(now time.Time, effects []Effect) []Effect 
 	return effects
 }
 
-// endAttempt lets others go before the requests of the failed checkpoint p. Requests of its kind that are
-// queued or arrive soon pause too, or a stream of them would leave no time for others.
+// endAttempt pauses the requests of the failed checkpoint p, so that other checkpoints get their
+// turn. It also pauses the requests of the same kind that are queued or arrive soon. Otherwise a
+// client that keeps asking for savepoints would starve the periodic checkpoints (I48).
 func (c *Coordinator) endAttempt(now time.Time, p *checkpoint, cause Cause) {
 	if len(p.requests) > 0 || cause == GivenUp {
-		// A withdrawal may come before any checkpoint is due.
+		// After a withdrawal, requests yield only if a periodic checkpoint has become due meanwhile.
 		c.yield = cause == Expired || cause == GivenUp && !now.Before(p.triggeredAt.Add(c.config.Interval))
 	}
 	if p.timeSlice == 0 || cause != Expired && cause != GaveWay && cause != Displaced {

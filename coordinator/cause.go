@@ -15,7 +15,7 @@ const (
 	JobOver                         // the job ended or the coordinator was stopped
 	Superseded                      // a newer checkpoint got all its acks first
 	GaveWay                         // a periodic checkpoint had waited long enough for this savepoint
-	Displaced                       // another request had
+	Displaced                       // another request had waited long enough for this savepoint
 	GivenUp                         // its request was withdrawn
 )
 
@@ -56,5 +56,6 @@ func (c Cause) counts() bool {
 	return false
 }
 
-// retries reports whether all requests of the checkpoint get another one.
+// retries reports whether the requests of a checkpoint that has failed for this cause are queued
+// again. That is so if the failure says nothing about the next checkpoint, as after a lost attempt.
 func (c Cause) retries() bool { return !c.counts() && c != JobOver }

@@ -24,6 +24,10 @@ import (
 //	│           failed           │ ◀───────────┘  not found: recommitting, which
 //	└────────────────────────────┘    not committed  never fails, it reads back again (I4)
 //
+// If the first transaction has an unknown result, the checkpoint can never fail again. A read that
+// finds no pointer proves nothing, because the transaction may still be on its way. The checkpoint
+// therefore alternates between recommitting and reading-back until the pointer exists (I4).
+//
 // If a subtask's attempt is lost while the pointer is being committed, the checkpoint is not
 // aborted, because all acked state is durable. A restore waits for the result of the commit (I5).
 type State uint8
@@ -36,8 +40,8 @@ const (
 	ReadingBack                   // the transaction's result is unknown; the pointer is being read
 	Recommitting                  // the pointer was not found; the transaction is being repeated
 	Complete                      // the pointer is persisted, so recovery may use the checkpoint
-	Subsumed                      // replaced by newer ones
-	Aborted                       // will never complete
+	Subsumed                      // newer checkpoints have replaced it
+	Aborted                       // the checkpoint will never complete
 	states
 )
 
@@ -100,24 +104,26 @@ type part struct {
 
 // checkpoint is a checkpoint in progress.
 type checkpoint struct {
-	id           stream.CheckpointID
-	kind         stream.BarrierKind
-	state        State
-	triggeredAt  time.Time
-	ackedAt      time.Time
-	deadline     time.Time     // when the checkpoint expires, if it is still pending or storing
-	timeSlice    time.Duration // how long a periodic checkpoint waits for it; see attempts.go
-	grace        time.Duration // how long a request does
-	parts        []part        // sorted by subtask
-	missing      int
+	id          stream.CheckpointID
+	kind        stream.BarrierKind
+	state       State
+	triggeredAt time.Time
+	ackedAt     time.Time
+	deadline    time.Time // when the checkpoint expires, if it is still pending or storing
+	// timeSlice is how long this savepoint may delay a periodic checkpoint, and grace is how long it
+	// may delay another request; see attempts.go.
+	timeSlice    time.Duration
+	grace        time.Duration
+	parts        []part // sorted by subtask
+	missing      int    // number of subtasks that have not acked
 	newBytes     uint64
 	unverified   bool   // see Acked.Unverified
 	unrepaired   string // see Acked.Unrepaired
 	passed       string // see Acked.Passed
-	closes       bool   // see closing.go
+	closes       bool   // its barrier closes a phase of a source; see closing.go
 	defersTimers bool   // DeferTimers has been sent
-	released     []int  // see NotifyCompleted
-	backlogs     []int  // the joins, by index in the plan, whose acks have Backlog
+	released     []int  // see NotifyCompleted.Released
+	backlogs     []int  // plan indexes of the joins that have acked with Acked.Backlog
 	maxTimings   Timings
 	deletes      []stream.CheckpointID      // see CommitPointer.Delete
 	requests     []request                  // the client requests that it satisfies

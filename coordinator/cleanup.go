@@ -33,15 +33,18 @@ func (c *Coordinator) needed(p *metapb.CheckpointPointer) bool {
 	return len(p.Pins) > 0 || p.CheckpointId == uint64(c.kept) && c.phase < PhaseCommitting
 }
 
-// deletePointers removes the unpinned checkpoints in c.completed[from:] from the HA store. The
-// parameter keep is the number of newest ones to spare. Unless it is 0, whole checkpoints are
-// spared too while the newest is damaged (I52). The checkpoints' files are deleted later, by
-// pointersDeleted.
+// deletePointers removes the checkpoints in c.completed[from:] from the HA store, except for pinned
+// ones and the newest keep others. pointersDeleted deletes their files later.
+//
+// If keep is not 0 and the newest checkpoint is damaged, intact checkpoints are spared too.
+// Otherwise checkpoints that all list the damaged file would subsume the last one that can be
+// restored (I52).
 func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect {
 	var ids []stream.CheckpointID
 	var last Completed
 	unpinned := 0
-	// The verification or a restore may have found the damage.
+	// The damage may have been found by the verification (Damaged), or by a restore, which clears
+	// Metadata.
 	damaged := c.Damaged() || len(c.completed) > 0 && c.completed[len(c.completed)-1].Metadata == nil
 	for i := len(c.completed) - 1; i >= from; i-- {
 		p := c.completed[i].Pointer
@@ -49,7 +52,7 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 			continue
 		}
 		if keep > 0 && c.Suspected() && p.CheckpointId < c.verification.suspectedIn && c.completed[i].Metadata != nil {
-			continue // it may turn out to be the only whole one
+			continue // if the suspect files are damaged, this may be the only intact checkpoint
 		}
 		if unpinned++; unpinned > keep {
 			ids, last = append(ids, stream.CheckpointID(p.CheckpointId)), c.completed[i]
@@ -69,13 +72,14 @@ func (c *Coordinator) deletePointers(from, keep int, effects []Effect) []Effect 
 	return append(effects, DeletePointers{IDs: ids})
 }
 
-// If transactions are costly, the deletion of a subsumed pointer is deferred: the transaction that
-// completes the next checkpoint deletes it. That saves one of the three writes of a small
-// checkpoint. Beyond maxDeferInterval, the write costs less than keeping another checkpoint.
+// maxDeferInterval is the longest checkpoint interval at which the deletion of a subsumed pointer
+// is deferred. If transactions are costly, that deletion becomes a part of the transaction that
+// completes the next checkpoint, which saves one of the three writes of a small checkpoint. With a
+// longer interval, storing one more checkpoint for so long would cost more than the write.
 const maxDeferInterval = time.Minute
 
-// takeDeferred returns the id of the deferred checkpoint, if there is one. The caller must delete
-// its pointer.
+// takeDeferred returns the id of the checkpoint whose deletion is deferred, if there is one. The
+// caller must delete its pointer.
 func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
 	if c.deferredDelete != nil {
 		ids = append(ids, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))
@@ -84,7 +88,8 @@ func (c *Coordinator) takeDeferred() (ids []stream.CheckpointID) {
 	return ids
 }
 
-// keepDeferred retains the deferred checkpoint again, because it may be the only whole one (I52).
+// keepDeferred cancels the deferred deletion, and retains that checkpoint again. It is called when
+// damage is found or suspected, because that checkpoint may be the only intact one (I52).
 func (c *Coordinator) keepDeferred() {
 	if d := c.deferredDelete; d != nil {
 		id := c.takeDeferred()[0]
@@ -94,7 +99,8 @@ func (c *Coordinator) keepDeferred() {
 	}
 }
 
-// deleteDeferred deletes the deferred pointer if the next checkpoint is late, or may not come.
+// deleteDeferred deletes the deferred pointer in a transaction of its own, if the next checkpoint
+// is late or the job has stopped running.
 func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 	switch {
 	case c.deferredDelete == nil:
@@ -107,7 +113,8 @@ func (c *Coordinator) deleteDeferred(now time.Time, effects []Effect) []Effect {
 }
 
 // pointersDeleted deletes the files of subsumed checkpoints once their pointers are known to be
-// deleted from the HA store. After any other outcome, it retries deleting the pointers.
+// deleted from the HA store. After any other outcome, it retries deleting the pointers. While a
+// pointer may exist, a new leader may restore its checkpoint, so the files must stay (I12).
 func (c *Coordinator) pointersDeleted(e PointersDeleted, effects []Effect) []Effect {
 	var mine []stream.CheckpointID
 	for _, id := range e.IDs {
@@ -159,7 +166,9 @@ func (c *Coordinator) objectsDeleted(now time.Time, e ObjectsDeleted, effects []
 }
 
 // awaitCommitted finishes the job once every subtask has committed the terminal checkpoint. Until
-// then, it periodically notifies the remaining subtasks again.
+// then, it periodically notifies the remaining subtasks again. No later checkpoint makes up for a
+// lost notification here. And the clean-up of a finished job deletes its checkpoints, so results
+// that were not committed by then would be lost (I28).
 func (c *Coordinator) awaitCommitted(now time.Time, effects []Effect) []Effect {
 	terminal := c.terminalID()
 	missing := func(m member) bool { return m.committed < terminal }
@@ -233,7 +242,8 @@ func (c *Coordinator) jobEnded(now time.Time, e JobEnded, effects []Effect) []Ef
 		c.sweep = sweepIdle
 	}
 	c.keep = c.keep || e.Retain
-	// A damaged job is cancelled in order to start it from an older checkpoint.
+	// The checkpoints are kept if the newest may be damaged: a user cancels such a job in order to
+	// start it from an older checkpoint.
 	deletes := e.State == "CANCELED" && c.config.Retention == DeleteOnCancellation && !c.Damaged() && !c.Suspected()
 	if (e.State == "FINISHED" || e.Discard || deletes) && !c.keep {
 		c.cleanup = deleteAll

@@ -7,30 +7,40 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file closes the phases of sources. A source that reads in phases, or that is held (job.SourceDependency),
-// needs to know that all earlier records have been processed. An ordinary checkpoint does not show
-// that, because its barriers may overtake. So while a subtask reports that it waits, each checkpoint
-// has stream.Barrier.ClosesPhase. When all subtasks have committed one, the subtask may continue (I58):
-// the records of a key may reach another subtask of a sink in the next phase, and must not pass these.
+// This file tells a waiting source when all earlier records have been processed, which is called
+// closing a phase. A source waits between two of its own phases, such as the rows of a table and
+// its log, and while an operator needs other input first (job.SourceDependency).
 //
-// A checkpoint that passes the backlog of a join (Acked.Backlog) closes no phase, and is not at a commit of
-// the source. New changes could keep a join from ever being without a backlog. So if a phase or a sink of
-// whole transactions waits, the join's sources pause, and report that they wait too.
+// An ordinary checkpoint does not prove that the records were processed, because its barriers may
+// overtake them. So while a subtask reports that it waits, each barrier has
+// stream.Barrier.ClosesPhase, and overtakes nothing.
 //
-// The coordinator persists none of this. Subtasks repeat their reports, so after a lost message or a
-// change of the leader another checkpoint closes the phase.
+// The source continues only when all subtasks have also committed that checkpoint (I58). In the
+// next phase, the records of a key may reach another subtask of a sink. If that subtask committed
+// before the first one, the older value would overwrite the newer one in the target.
+//
+// A join may still have results to emit when the barrier passes it (Acked.Backlog). Such a
+// checkpoint closes no phase, and does not end at a commit of the source. If new changes kept
+// arriving, the join might never empty its backlog. So while a phase or a sink of whole
+// transactions waits, the coordinator pauses the join's sources, which then report that they wait
+// too.
+//
+// The coordinator persists none of this. Subtasks repeat their reports, so after a lost message or
+// a change of leader another checkpoint closes the phase.
 
-// PhaseReported is the state of a subtask of a source, or of an operator that keeps a table. It replaces the last report of that execution.
+// PhaseReported says what a subtask of a source, or of an operator that keeps a table, is waiting
+// for. It replaces the previous report of that execution.
 type PhaseReported struct {
 	Execution job.Execution
-	// HeldFor has the operators, by index in the plan, for which the reader is held. For an operator that
-	// keeps a table, it has the sources that are loading the table again; see job.Reload.
+	// HeldFor has plan indexes. For a reader, these are the operators that need other input first. For
+	// an operator that keeps a table, they are the sources that are reloading the table; see
+	// job.Reload.
 	HeldFor []int
-	// Loaded means that the reader has emitted its part of the rows that its table had at the start, or
-	// that the operator that keeps a table has no rows of an earlier load.
+	// Loaded is set by a reader that has emitted its part of the table's initial rows. An operator
+	// that keeps a table sets it once it has no rows of an earlier load.
 	Loaded bool
-	// Finished means that all readers have finished the phase of this enumerator, or that this reader
-	// pauses for a barrier at a commit, or for the backlog of a join.
+	// Finished is set by an enumerator whose readers have all finished the current phase. A reader
+	// sets it while it pauses at a commit to wait for a barrier, or pauses for the backlog of a join.
 	Finished bool
 }
 
@@ -39,8 +49,9 @@ func (PhaseReported) coordinatorEvent() {}
 // waits reports whether the subtask needs a checkpoint that closes a phase.
 func (e PhaseReported) waits() bool { return e.Finished || len(e.HeldFor) > 0 }
 
-// closingPause is the time between two checkpoints that are taken only to close a phase. The reports
-// that the first has made obsolete are replaced meanwhile.
+// closingPause is the minimum time between two checkpoints that are taken only to close a phase. It
+// gives the subtasks time to replace their reports, so that an outdated report does not cause a
+// second checkpoint.
 const closingPause = time.Second
 
 func (c *Coordinator) phaseReported(e PhaseReported) {
@@ -49,13 +60,16 @@ func (c *Coordinator) phaseReported(e PhaseReported) {
 		if m.phase = e; waited != e.waits() {
 			c.phased = e.waits() || slices.ContainsFunc(c.members, func(m member) bool { return m.phase.waits() })
 		}
-		// A source that waits never ends by itself, and no phase closes during a drain, so a lost request is repeated.
+		// No phase is closed during a drain, so a waiting source ends only through DrainSources. If a
+		// source still reports that it waits, that message may have been lost, and it is sent again.
 		c.drainSent = c.drainSent && !e.waits()
 	}
 }
 
 // closing reports whether the next checkpoint must close a phase, and returns the elements of
-// PhaseReported.HeldFor that it releases. Sources that a drain has ended have not been read to their end.
+// PhaseReported.HeldFor that this checkpoint releases. No phase is closed during a drain: the drain
+// ends sources before the end of their input, so a table would count as loaded although rows are
+// missing.
 func (c *Coordinator) closing() (closes bool, released []int) {
 	if !c.phased || c.phase != PhaseRunning || c.drains() {
 		return false, nil
@@ -75,8 +89,9 @@ func (c *Coordinator) closing() (closes bool, released []int) {
 	return closes || len(released) > 0, released
 }
 
-// satisfied reports whether all subtasks that the dependency of an operator awaits have emitted what it needs.
-// An operator without a dependency is a source, which a table awaits.
+// satisfied reports whether the sources that an operator waits for have emitted all that it needs:
+// they have ended, or have loaded their table. If the plan has no dependency for this index, it is
+// that of a source which is reloading a table, and the table waits for that source.
 func (c *Coordinator) satisfied(operator int) bool {
 	h := job.SourceDependency{Awaited: []int{operator}, Table: true}
 	if i := slices.IndexFunc(c.graph.SourceDependencies, func(h job.SourceDependency) bool { return h.Operator == operator }); i >= 0 {
@@ -89,7 +104,8 @@ func (c *Coordinator) satisfied(operator int) bool {
 	})
 }
 
-// sourcesToPause returns NotifyCompleted.Paused for a checkpoint.
+// sourcesToPause returns the sources that must pause so that the joins with a backlog in p can
+// catch up; see NotifyCompleted.Paused.
 func (c *Coordinator) sourcesToPause(p *checkpoint) (sources []int) {
 	plan := c.graph.Plan
 	for _, join := range p.backlogs {

@@ -11,9 +11,9 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// Progress reports on the checkpoint for the request with this trigger id: n is the number of
-// subtasks that have acked it, and of is the number of all subtasks. inProgress is false if no such
-// checkpoint is in progress.
+// Progress returns how many subtasks have acked the checkpoint of the request with this trigger id
+// (n), and how many must ack it (of). inProgress is false if that request has no checkpoint in
+// progress.
 func (c *Coordinator) Progress(trigger string) (n, of int, inProgress bool) {
 	for _, p := range c.open {
 		if slices.ContainsFunc(p.requests, func(r request) bool { return r.trigger == trigger }) {
@@ -102,14 +102,15 @@ func (c *Coordinator) ImplausibleAck(id stream.CheckpointID, e job.Execution) st
 	}
 }
 
-// acked applies a subtask's ack to its checkpoint. An invalid ack aborts the checkpoint.
+// acked applies a subtask's ack to its checkpoint. An invalid ack aborts the checkpoint. The last
+// ack does not complete the checkpoint: it only lets store write the _metadata.
 func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	attempt := e.Execution.Attempt.String()
 	t := c.pendingPart(e.ID, e.Execution)
 	if t == nil {
-		// The ack is ignored, but the objects that it lists must be registered, or they would never
-		// be deleted. The exception is an attempt that is neither current nor dead: a leader may
-		// still adopt it.
+		// The ack is late or a duplicate, and does not count. Its subtask has uploaded files all the
+		// same, and they must be registered, or they would never be deleted (I13). The exception is an
+		// attempt that is neither current nor dead, because a leader may still adopt it.
 		dead := c.dead(attempt)
 		if dead || c.attempts[attempt] {
 			c.registry.addUnreferenced(e.ID, e.Operators, e.StillReads, attempt)
@@ -125,6 +126,7 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	if problem := c.checkAck(e); problem != "" {
 		return c.abort(now, p, SubtaskRefused, problem, effects)
 	}
+	// If the ack lists a file that is being deleted, the checkpoint could not be restored (I12).
 	if gone := c.registry.addReferences(e.ID, e.Operators, e.StillReads, attempt); gone != "" {
 		return c.abort(now, p, SubtaskRefused,
 			fmt.Sprintf("%s lists %s, which it had dropped", c.name(e.Execution), gone), effects)
@@ -146,9 +148,12 @@ func (c *Coordinator) acked(now time.Time, e Acked, effects []Effect) []Effect {
 	return effects
 }
 
-// store starts writing the _metadata of the oldest checkpoint that has all its acks. Checkpoints
-// are stored one at a time, so that they complete in id order. Older checkpoints that still lack
-// acks are aborted, because they would be useless by the time they complete.
+// store starts writing the _metadata of the oldest checkpoint that has all its acks.
+//
+// Checkpoints are stored one at a time, so that they complete in the order of their ids. If 8
+// completed before 7, sinks would commit up to 8 while 7 became the checkpoint that had completed
+// last. Older checkpoints that still lack acks are aborted, because this one makes them
+// unnecessary.
 func (c *Coordinator) store(now time.Time, effects []Effect) []Effect {
 	if len(c.open) > 0 && c.open[0].state != Pending {
 		return effects
@@ -203,7 +208,11 @@ func (c *Coordinator) uids(v job.VertexID) []string {
 }
 
 // metadataWritten handles the result of writing _metadata. If the file is durable, it commits the
-// checkpoint's pointer to the HA store. If the write failed, it aborts the checkpoint.
+// checkpoint's pointer to the HA store. The pointer must not be written earlier: after a crash it
+// could name a file that is missing or incomplete (I3).
+//
+// If the write has failed, or its result is unknown, the checkpoint is aborted. That is safe even
+// if the file exists, because no pointer names it.
 func (c *Coordinator) metadataWritten(now time.Time, e MetadataWritten, effects []Effect) []Effect {
 	if e.Outcome == Fenced {
 		return c.fenced(effects)
@@ -236,6 +245,8 @@ func (c *Coordinator) metadataWritten(now time.Time, e MetadataWritten, effects 
 		StateBytes: stateBytes(p.metadata), NewBytes: p.newBytes, Subtasks: uint32(len(p.parts)),
 		CompletedAtMs: now.UnixMilli(), DurationMs: now.Sub(p.triggeredAt).Milliseconds(),
 	}
+	// The pins are persisted together with the pointer. A new leader could otherwise subsume the
+	// checkpoint while it is still being copied to a savepoint.
 	for _, w := range p.requests {
 		if w.pins() {
 			p.pointer.Pins = append(p.pointer.Pins, w.trigger)
@@ -247,8 +258,12 @@ func (c *Coordinator) metadataWritten(now time.Time, e MetadataWritten, effects 
 }
 
 // pointerCommitted handles the result of the transaction that writes a checkpoint's pointer to the
-// HA store. The checkpoint is aborted only if the first try has definitely failed. After an unknown
-// result the transaction may still be applied, so the pointer is read back (I4).
+// HA store. The checkpoint is aborted only if the first try has definitely failed.
+//
+// After an unknown result the transaction may still be applied, so the pointer is read back (I4).
+// If the coordinator aborted the checkpoint instead, it would delete the files, and the next leader
+// could find a pointer to a checkpoint that can't be restored. For the same reason a repeated
+// transaction that fails decides nothing: the first one may still be applied.
 func (c *Coordinator) pointerCommitted(now time.Time, e PointerCommitted, effects []Effect) []Effect {
 	if e.Outcome == Fenced {
 		return c.fenced(effects)
@@ -272,7 +287,9 @@ func (c *Coordinator) pointerCommitted(now time.Time, e PointerCommitted, effect
 }
 
 // pointerRead completes the checkpoint if its pointer was found in the HA store, and otherwise
-// commits the pointer again.
+// commits the pointer again. A missing pointer does not prove that the first transaction has
+// failed, because that may be applied later. Repeating the transaction is harmless, since it writes
+// the same entry.
 func (c *Coordinator) pointerRead(now time.Time, e PointerRead, effects []Effect) []Effect {
 	if e.Outcome == Fenced {
 		return c.fenced(effects)
@@ -296,14 +313,17 @@ func (c *Coordinator) close(p *checkpoint) {
 	c.open = slices.DeleteFunc(c.open, func(o *checkpoint) bool { return o == p })
 }
 
-// complete marks checkpoint p complete, after its pointer has been persisted in the HA store. It
-// notifies the subtasks and the requesters, and subsumes older checkpoints.
+// complete marks checkpoint p as complete, after its pointer has been persisted in the HA store.
+// From now on every leader restores p or a newer checkpoint, so the job never again produces the
+// results before p's barrier. Sinks may therefore commit those results (I24), and older checkpoints
+// may be deleted. complete also responds to the requests that p satisfies.
 func (c *Coordinator) complete(now time.Time, p *checkpoint, effects []Effect) []Effect {
 	p.enter(Complete)
 	c.close(p)
 	if p.closes {
 		c.closeAt = now.Add(closingPause)
 	}
+	// A join with a backlog has not emitted all results of the old phase, so p can't close it.
 	if p.closes && len(p.backlogs) == 0 {
 		c.closed = cmp.Or(c.closed, p)
 	}
@@ -354,6 +374,7 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 	p.enter(Aborted)
 	c.close(p)
 	c.abortedAt = now
+	// A requested checkpoint does not count, because a failed savepoint must not restart the job.
 	if cause.counts() && len(p.requests) == 0 {
 		c.failures++
 	}
@@ -386,6 +407,8 @@ func (c *Coordinator) abort(now time.Time, p *checkpoint, cause Cause, reason st
 		c.triggerAt = now.Add(pause)
 	}
 	effects = c.verification.repairFailed(p, cause, reason, effects)
+	// A failover restores the newest checkpoint. While that is at risk, the running subtasks may have
+	// the only good state, so the job keeps running however many checkpoints fail (I53).
 	if cause.counts() && c.failures > c.config.TolerableFailures && !c.StateAtRisk() {
 		c.failures = 0
 		return c.checkFolder(now, CheckFolder{Fail: fmt.Sprintf("%d checkpoints failed one after the other, %d are tolerated; the last: %v: %s",
@@ -413,7 +436,8 @@ func (c *Coordinator) isCompleted(id stream.CheckpointID) bool {
 func (c *Coordinator) notify(executions []job.Execution, effects []Effect) []Effect {
 	newest := c.completed[len(c.completed)-1].Pointer
 	n := NotifyCompleted{ID: stream.CheckpointID(newest.CheckpointId), Terminal: newest.Terminal, Paused: c.toPause}
-	// Subsumed checkpoints count until their pointers are gone, because a new leader would find them.
+	// A subsumed checkpoint counts as restorable until its pointer is deleted, because a new leader
+	// would still find it. A source must not release its input from after that checkpoint yet.
 	n.Oldest = slices.Min(append(slices.Clone(c.subsumed), stream.CheckpointID(c.completed[0].Pointer.CheckpointId)))
 	if c.deferredDelete != nil {
 		n.Oldest = min(n.Oldest, stream.CheckpointID(c.deferredDelete.Pointer.CheckpointId))

@@ -66,7 +66,8 @@ type Config struct {
 	OrphansAfter time.Duration
 	// VerifyInterval is the time between two verifications of the newest checkpoint. 0 disables them.
 	VerifyInterval time.Duration
-	// CostlyWrites means that a transaction may be a paid request to an object store.
+	// CostlyWrites means that each transaction of the HA store may be a paid request to an object
+	// store. The coordinator then combines transactions; see maxDeferInterval.
 	CostlyWrites bool
 	// LocalFolder means that the checkpoint folder is on a file system, where it can go missing.
 	LocalFolder bool

@@ -1,12 +1,55 @@
 // Package coordinator is the checkpoint coordinator of a job. It decides when a checkpoint is
-// triggered, which acks it needs, when it is complete, when sinks commit, and which objects of the
-// checkpoint store may be deleted. A checkpoint is complete once its pointer is persisted. The
-// pointer is an entry in the HA store that names the checkpoint's _metadata file.
+// triggered, when it is complete, when sinks commit, which checkpoint a restart restores, and which
+// files of the checkpoint storage may be deleted.
 //
-// The coordinator is a pure step function. The loop of the JobMaster, which runs the job, passes
-// events to Step: a tick, an ack, a lost attempt, the result of a write. It executes the returned
-// effects in order, and feeds their results back as events. The package does no I/O, starts no
-// goroutine, reads no clock, and does not depend on map iteration order.
+// The coordinator is a pure step function. The JobMaster, which runs the job, passes events to
+// Step: a tick, an ack, a lost attempt, the result of a write. It executes the returned effects in
+// order, and passes their results back as events. The package does no I/O, starts no goroutine,
+// reads no clock, and does not depend on the order of maps.
+//
+// # When a checkpoint is complete
+//
+//  1. The coordinator takes the next id from a persisted range, and has the subtasks without inputs
+//     inject a barrier (Coordinator.trigger).
+//  2. Each subtask aligns the barrier, stores its snapshot, and acks (packages taskmanager/align
+//     and taskmanager/barriercore). The coordinator collects the acks (Coordinator.acked).
+//  3. After the last ack, the coordinator writes the file _metadata, which lists the files of all
+//     snapshots (Coordinator.store).
+//  4. When _metadata is durable, one transaction in the HA store writes the checkpoint's pointer,
+//     an entry that names that file (Coordinator.metadataWritten).
+//  5. The checkpoint is complete at the moment when that transaction is applied. When the
+//     coordinator learns of it, it tells the sinks to commit, and deletes older checkpoints
+//     (Coordinator.complete).
+//
+// The pointer decides, and not the last ack or the file, because the pointers are all that a new
+// leader reads. Suppose that sinks committed after step 3, and that the leader died before step 4.
+// The next leader would restore the checkpoint before, and the job would publish the same results
+// again (I24). A file could not take the pointer's place either: a deposed leader can still write
+// files, whereas the HA store rejects its transactions (I1).
+//
+// The transaction may time out and be applied all the same. The coordinator can then neither abort
+// the checkpoint, which would delete files that a pointer names, nor treat it as complete. It reads
+// the pointer back and repeats the transaction until it knows the result (I4). A restart waits for
+// that result (I5).
+//
+// # What a new leader does
+//
+// A new leader makes a new Coordinator, and passes it the persisted pointers
+// (Coordinator.tookOver). The checkpoints that were in progress are forgotten, and their ids are
+// never used again (I7). Package jobmanager/execgraph decides which subtasks keep running. The
+// coordinator tells those subtasks to abort the forgotten checkpoints, and notifies them of the
+// newest completed one again, because the old leader may have died before its notification
+// (Coordinator.adopted).
+//
+// # Terms
+//
+// An attempt is one deployment of a subtask, and an execution names a subtask together with its
+// attempt. A run is an immutable, sorted set of files with keyed state. A checkpoint is subsumed
+// when newer ones have made it unnecessary. The terminal checkpoint is the job's last one, after
+// the end of its input or for a stop. The source snapshot is the savepoint, or the checkpoint of
+// another job, that the job was started from.
+//
+// # Files
 //
 // There are two state machines:
 //
@@ -17,21 +60,23 @@
 //
 //	trigger.go     reserves checkpoint ids and triggers checkpoints
 //	complete.go    collects acks, persists _metadata and the pointer, or aborts
-//	requests.go    manual checkpoints, savepoints, stops and pins
-//	attempts.go    decides which of them goes next, and when a savepoint gives way
-//	closing.go     closes the phases of sources, and releases those that are held
-//	members.go     tracks the current attempt of each subtask
+//	requests.go    handles manual checkpoints, savepoints, stops and pins
+//	attempts.go    decides which request goes next, and when a slow savepoint gives way
+//	closing.go     tells waiting sources when all earlier records have been processed
+//	members.go     tracks the current attempt of each subtask, also across a change of leader
 //	recovery.go    chooses the checkpoint to restore
 //	cleanup.go     subsumes old checkpoints, and cleans up after the job has ended
-//	registry.go    counts the references of checkpoints to objects
-//	source.go      releases the snapshot that the job was started from, or replaces it after a takeover
-//	orphans.go     deletes objects that no checkpoint lists
-//	verify.go      reads the files of the newest checkpoint (files.go) once in an interval
-//	suspect.go     has the files read first that other readers have failed at
-//	repair.go      has damaged files written again, and protects the job until then
+//	registry.go    counts the references of checkpoints to files
+//	source.go      tracks whether the job still depends on its source snapshot
+//	orphans.go     deletes files that no checkpoint lists
+//	verify.go      periodically reads the files of the newest checkpoint, to find damage
+//	suspect.go     verifies a file first if another reader has failed to read it
+//	repair.go      has subtasks write damaged files again, and keeps the job running until then
 //	folder.go      keeps the job from restarting while its checkpoint folder is missing
 //
-// The package maintains these invariants:
+// # Invariants
+//
+// The numbers refer to docs/dev/invariants.md.
 //   - I4: a write with an unknown result is read back, and nothing is deleted until then.
 //   - I5: RestoreFrom names the newest completed checkpoint. If a checkpoint's pointer is being
 //     committed, RestoreFrom waits for the result.
@@ -43,13 +88,13 @@
 //   - I24: NotifyCompleted is sent only for checkpoints whose pointer is persisted.
 //   - I25: notifications may be lost or repeated.
 //   - I48: no request starves periodic checkpoints or another request, nor is starved by them.
-//   - I52: while the newest checkpoint is known to be damaged, no whole checkpoint is deleted.
-//   - I53: failed checkpoints, stops and rescales do not end subtasks that have the only good state,
-//     as far as any read has shown.
+//   - I52: while the newest checkpoint is known to be damaged, no intact checkpoint is deleted.
+//   - I53: failed checkpoints, stops and rescales do not end subtasks that have the only good
+//     state, as far as any read has shown.
 //   - I58: a source begins its next phase, or is released, only when all records that it waits for
 //     have been processed and committed.
 //
-// Read event.go and effect.go first, then step.go.
+// Read event.go and effect.go first, then step.go, trigger.go and complete.go.
 //
 // This package is not for import.
 package coordinator

@@ -26,16 +26,18 @@ type Trigger struct {
 	Roots   []job.Execution
 }
 
-// DeferTimers tells the subtasks that the barrier of checkpoint ID must not wait long for timers that
-// are due. A subtask can't tell from its channels, because its timers may keep that barrier in an
-// operator before it. If the message is lost, the barrier waits.
+// DeferTimers tells the subtasks that due timers must not delay the barrier of checkpoint ID for
+// long. The barrier itself can't carry this request: while a subtask fires timers, its back
+// pressure may keep the barrier from reaching it. If the message is lost, the barrier waits for the
+// timers.
 type DeferTimers struct {
 	ID stream.CheckpointID
 	To []job.Execution
 }
 
-// Abort tells the subtasks that checkpoints First to Last (both included) will not
-// complete. It rolls nothing back.
+// Abort tells the subtasks that checkpoints First to Last (both included) will not complete, so
+// that they stop waiting for those barriers. It rolls nothing back: results that sinks have
+// prepared are committed with the next checkpoint that completes.
 type Abort struct {
 	First, Last stream.CheckpointID
 	To          []job.Execution
@@ -69,22 +71,29 @@ type ReadPointer struct {
 // NotifyCompleted tells subtasks that checkpoint ID has completed, so that sinks commit everything
 // they prepared for checkpoints up to ID. If Terminal is set, the subtasks then report Committed
 // and finish.
+//
+// The message may be lost or repeated (I25). A lost notification does no harm, because the next one
+// covers all earlier checkpoints.
 type NotifyCompleted struct {
 	ID       stream.CheckpointID
 	Terminal bool
 	To       []job.Execution
 	// Oldest is the oldest checkpoint that the job may still be restored from.
 	Oldest stream.CheckpointID
-	// ClosesPhase marks a second notification, which asks for no commit: the checkpoint has closed a phase, and all
-	// subtasks have committed it. Released has the operators, by index in the plan, that hold their sources no longer.
+	// ClosesPhase marks a second notification for the same checkpoint, which asks for no commit. It
+	// says that the checkpoint has closed a phase and that all subtasks have committed it, so the
+	// waiting sources may continue. Released has the plan indexes of the operators that no longer make
+	// sources wait (job.SourceDependency).
 	ClosesPhase bool
 	Released    []int
-	// Paused has the sources, by index in the plan, that must pause until a checkpoint has closed a phase.
+	// Paused has the plan indexes of the sources that must pause until a checkpoint has closed a
+	// phase.
 	Paused []int
 }
 
 // DeletePointers deletes checkpoint pointers from the HA store. The result is PointersDeleted. The
-// checkpoints' files are deleted only after that.
+// checkpoints' files are deleted only after that. In the other order, a crash in between would
+// leave a pointer to missing files (I12).
 type DeletePointers struct {
 	IDs   []stream.CheckpointID
 	After time.Duration
@@ -120,9 +129,12 @@ type FailJob struct{ Reason string }
 type CheckFolder struct {
 	Newest      stream.CheckpointID // the checkpoint that a restart would restore, or 0
 	Incarnation job.Incarnation
-	Fail        string // the reason to fail the job if it can be restored, or ""
-	// Restart is the response to the checkpoint's request with CheckpointRequested.Restart, if it has
-	// one. If the job can't be restored, the request waits instead.
+	// Fail is set if too many checkpoints have failed. The job fails over with this reason, provided
+	// that the folder exists, so that the job can be restored.
+	Fail string
+	// Restart is set if the failed checkpoint had a request with CheckpointRequested.Restart. This
+	// refusal is sent if the job can be restored. Otherwise the request is queued again, because the
+	// refusal would make the job restart.
 	Restart Refused
 }
 
@@ -188,9 +200,11 @@ type VerifyFile struct {
 }
 
 // Repair tells subtasks that the sorted runs with these ids are damaged in the checkpoint storage,
-// so that their next snapshot writes the entries again. Without Runs it precedes a stop with a
-// savepoint, whose copy would find damage only when the subtasks are gone: those that have all state
-// in memory then write all of it.
+// so that their next snapshot writes those entries again.
+//
+// A Repair without Runs asks each subtask that has all its state in memory to write all of it. The
+// coordinator sends that before a stop with a savepoint: the copy to the savepoint would find a
+// damaged older file only after the subtasks, which could have repaired it, are gone.
 type Repair struct {
 	Runs []string
 	To   []job.Execution
@@ -199,7 +213,7 @@ type Repair struct {
 // Verdict passes a result of the verification to the job's events and the log.
 type Verdict struct {
 	Kind  VerdictKind
-	Files []*metapb.DamagedFile // of FoundDamaged and Repaired
+	Files []*metapb.DamagedFile // set for FoundDamaged and Repaired
 }
 
 // VerdictKind is the kind of a Verdict.

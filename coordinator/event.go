@@ -46,7 +46,8 @@ type TookOver struct {
 	// Coordinator.Integrity, or nil.
 	SubmittedAt time.Time
 	Integrity   *metapb.Integrity
-	// Ended is set if JobEnded follows. The job's newest checkpoint may then be deleted already.
+	// Ended is set if the job has already ended, so that JobEnded follows. An earlier leader may then
+	// have deleted files of the newest checkpoint, which must not be reported as damage.
 	Ended bool
 }
 
@@ -70,14 +71,15 @@ type Deployed struct {
 	NextStateID uint32
 	// Restored is the checkpoint that the executions start from, or 0 if there is none.
 	Restored stream.CheckpointID
-	// Diagnosing says that the cause of the job's failures is being sought. No checkpoint is taken early
-	// then, because it would count as a sign that the job has passed the place of the failure.
+	// Diagnosing is set while the JobMaster looks for the cause of repeated failures. The first
+	// checkpoint is then not taken early. An early checkpoint could complete before the job reaches
+	// the failing record, and would be mistaken for progress.
 	Diagnosing bool
 }
 
-// Kept keeps one completed checkpoint from being subsumed, because workers preload its files. It
-// replaces the previous one, and 0 keeps none. Unlike a pin it is not persisted, and it ends with the
-// job's last checkpoint.
+// Kept protects completed checkpoint ID from being subsumed, because workers are preloading its
+// files. Each Kept replaces the previous one, and ID 0 protects none. Unlike a pin, this protection
+// is not persisted, and it ends when the terminal checkpoint completes.
 type Kept struct{ ID stream.CheckpointID }
 
 // Adopted reports that attempts continue to run after they had lost contact with the leader. Either
@@ -131,18 +133,26 @@ type Tick struct{}
 type CheckpointRequested struct {
 	TriggerID string
 	Kind      stream.BarrierKind
-	Drain     bool // for a stop: end the sources, and respond with the terminal checkpoint
-	Last      bool // for a savepoint: trigger no further checkpoint until Unpinned
-	Restart   bool // the job restarts after the response, so wait while the newest checkpoint is damaged
-	// Once refuses the request if its checkpoint expires. It is for requests that nobody would
-	// withdraw.
+	// Drain makes a stop end the sources first. The response is then the terminal checkpoint.
+	Drain bool
+	// Last suspends all further checkpoints from this savepoint until Unpinned; see
+	// Coordinator.paused.
+	Last bool
+	// Restart says that the job restarts after the response, as for a rescale. The response therefore
+	// waits while the newest checkpoint can't be restored (I53).
+	Restart bool
+	// Once makes the coordinator refuse the request if its checkpoint expires, instead of trying
+	// again. It is for requests that no client would withdraw, which would otherwise be retried for
+	// ever.
 	Once bool
-	// Verify has all files of the newest checkpoint read, and takes one only if there is none. The
-	// response is the newest checkpoint when that is verified.
+	// Verify asks the coordinator to read and check all files of the newest checkpoint. A new
+	// checkpoint is taken only if the job has none. The response names the newest checkpoint once the
+	// check has passed.
 	Verify bool
-	// Copied says that a savepoint is made of the checkpoint of a stop; see Repair.
+	// Copied says that the checkpoint of this stop will be copied to a savepoint; see Repair.
 	Copied bool
-	// LeaveTimers says that the job which continues from a stop fires the timers that are due; see DeferTimers.
+	// LeaveTimers says that this stop need not wait for due timers, because the job that continues
+	// from it fires them; see DeferTimers.
 	LeaveTimers bool
 }
 
@@ -201,11 +211,14 @@ type Acked struct {
 	// Unverified reports that the ack lists restored state files that have not been read since the
 	// restore, and so may be damaged.
 	Unverified bool
-	// Unrepaired says why the ack still lists a run that Repair has named.
+	// Unrepaired is set if the ack still lists a run that Repair has named. It says why the subtask
+	// could not write that run again.
 	Unrepaired string
-	// Passed is the id of a suspected poison record that a source has read before the barrier, or "".
+	// Passed identifies a suspected poison record that this source has read before the barrier, or is
+	// "". If the checkpoint completes, the job has processed that record without failing.
 	Passed string
-	// Backlog reports that the subtask's head is a join that will emit results of records before the barrier.
+	// Backlog reports that the subtask's first operator is a join that has not yet emitted all results
+	// of the records before the barrier; see closing.go.
 	Backlog bool
 }
 
@@ -216,8 +229,8 @@ type Timings struct {
 	ProcessedBytes                                   uint64 // bytes processed between the first barrier and the last
 }
 
-// Declined reports that a subtask can't take part in a checkpoint. Suspects is handled as in
-// ReadFailed, and that is all if ID is 0.
+// Declined reports that a subtask can't take part in checkpoint ID. Suspects names the files that
+// the subtask has failed to read, as in ReadFailed. If ID is 0, the event only reports those files.
 type Declined struct {
 	ID        stream.CheckpointID
 	Execution job.Execution
@@ -288,16 +301,16 @@ type ObjectsListed struct {
 	Outcome Outcome
 }
 
-// FileVerified is the result of VerifyFile. Problem is "" if the file is whole. Otherwise Damaged
-// tells a damaged or missing file from a store that is unavailable.
+// FileVerified is the result of VerifyFile. Problem is "" if the file is intact. Otherwise Damaged
+// is true if the file is corrupt or missing, and false if the store was unavailable.
 type FileVerified struct {
 	Path    string
 	Damaged bool
 	Problem string
 }
 
-// ReadFailed reports the error of any reader of snapshots. It has an effect only if Suspects names
-// a run or a file of the newest checkpoint.
+// ReadFailed reports that some reader of snapshots, such as the copy of a savepoint, has failed to
+// read a file. It has an effect only if Suspects names a run or a file of the newest checkpoint.
 type ReadFailed struct{ Suspects *metapb.Suspects }
 
 // SourceFound reports that the snapshot that the job was started from is readable and has all its files.
@@ -307,7 +320,7 @@ type SourceFound struct{}
 type FolderChecked struct {
 	CheckFolder
 	Missing       bool // the folder does not exist
-	NewestMissing bool // the _metadata of Newest can't be found
+	NewestMissing bool // the _metadata of checkpoint CheckFolder.Newest can't be found
 }
 
 func (FolderChecked) coordinatorEvent()       {}

@@ -9,22 +9,25 @@ import (
 
 // StoredFile is an object in the checkpoint storage that a checkpoint lists.
 type StoredFile struct {
-	Base     string // the folder of another job's snapshot; "": the job's checkpoint folder
+	Base     string // the folder of another job's snapshot, or "" for the job's own checkpoint folder
 	Name     string
-	Operator string // uid of the first operator with a part in it; "" for _metadata
+	Operator string // uid of the first operator that has data in the file; "" for _metadata
 	Parts    []FilePart
 }
 
 // FilePart is a range of a StoredFile that has a digest. Packs and files of in-flight records have
 // several.
 type FilePart struct {
-	Run          string // id of the sorted run; "": the part is of no run, and Digest is a SHA-256
+	// Run is the id of the sorted run that the part belongs to. If it is "", the part has other data,
+	// and Digest is a SHA-256.
+	Run          string
 	Offset, Size uint64
 	FileSize     uint64 // size of the whole object; 0 if it is not known
 	Digest       []byte
 }
 
-// pathOf returns the key of a file: its name, or its absolute path if it is of another job.
+// pathOf returns the path by which the verification knows a file. That is the file's name, or its
+// absolute path if the file belongs to another job.
 func pathOf(base, name string) string {
 	if base == "" {
 		return name

@@ -6,11 +6,13 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. Checkpoints then
-// fail, and a restart would discard the only state (I53). So the folder is checked after each
-// failure, and the job is failed or rescaled only if it could be restored.
+// A checkpoint folder on a file system disappears if it is unmounted, moved or deleted. Checkpoints
+// then fail, and too many failures would normally restart the job. That restart would end the
+// subtasks that have the only state, and find nothing to restore (I53). So the coordinator checks
+// the folder after each failed checkpoint, and fails or rescales the job only if the folder exists.
 
-// checkFolder emits f after a checkpoint has failed, or acts on it immediately if the store has no folders.
+// checkFolder asks whether the checkpoint folder exists, after a checkpoint has failed. An object
+// store has no folder that could disappear, so for such a store the check succeeds immediately.
 func (c *Coordinator) checkFolder(now time.Time, f CheckFolder, effects []Effect) []Effect {
 	f.Newest, f.Incarnation = c.newestID(), c.incarnation
 	if c.config.LocalFolder && c.phase < PhaseFinished {
@@ -28,7 +30,8 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 	case c.phase >= PhaseFinished, e.Incarnation != c.incarnation, e.Newest != c.newestID():
 		// The job has ended, restarted or completed a checkpoint since the failure.
 	case c.folderMissing && e.NewestMissing:
-		// The folder may be back, but empty. The next checkpoint that completes begins the repair.
+		// The folder exists again, but lacks the newest checkpoint, so the job must still not restart.
+		// The next checkpoint that completes begins the repair (folderIsBack).
 	case e.Missing:
 		c.folderMissing = true
 		effects = append(effects, Verdict{Kind: FolderMissing})
@@ -45,8 +48,8 @@ func (c *Coordinator) folderChecked(now time.Time, e FolderChecked, effects []Ef
 	return effects
 }
 
-// folderIsBack is called when a checkpoint completes. If the folder was missing, the checkpoint may
-// list files that are gone.
+// folderIsBack is called when a checkpoint completes. If the folder was missing before, that
+// checkpoint may list older files that are gone, so all its files are verified.
 func (c *Coordinator) folderIsBack(now time.Time) {
 	if c.folderMissing {
 		c.folderMissing = false

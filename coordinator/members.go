@@ -12,8 +12,11 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// tookOver initializes the coordinator from the persisted state. If the terminal checkpoint has
-// already completed, all that remains is for the sinks to commit it.
+// tookOver initializes the coordinator from the persisted state. It rebuilds the reference counts
+// of files from the completed checkpoints. It skips all ids that the old leader had reserved,
+// because barriers with those ids may still be in the channels (I7).
+//
+// If the terminal checkpoint has already completed, all that remains is for the sinks to commit it.
 func (c *Coordinator) tookOver(e TookOver, effects []Effect) []Effect {
 	c.next = e.Reserved + 1
 	c.reserved = e.Reserved
@@ -67,8 +70,13 @@ func (c *Coordinator) newestUsable() *Completed {
 	return nil
 }
 
-// adopted handles Adopted: it makes the running attempts the current ones of their subtasks again.
-// It also repeats the Abort and NotifyCompleted messages that they may have missed.
+// adopted makes attempts that have kept running the current attempts of their subtasks, and repeats
+// the two messages that they may have missed while they had no leader.
+//
+// The Abort covers all ids that may have been triggered and can no longer complete. Without it, a
+// subtask that has acked a stop barrier would stay stopped for ever. NotifyCompleted names the
+// newest completed checkpoint, because the old leader may have died between its transaction and its
+// notification, and sinks would then not commit before the next checkpoint.
 func (c *Coordinator) adopted(now time.Time, e Adopted, effects []Effect) []Effect {
 	if c.phase >= PhaseFinished {
 		return effects
@@ -121,8 +129,8 @@ func (c *Coordinator) assign(
 		c.members = append(c.members, m)
 	}
 	if !slices.EqualFunc(old, c.members, func(a, b member) bool { return a.execution.Subtask == b.execution.Subtask }) {
-		// The job was rescaled, so the sinks' uncommitted transactions have moved to other
-		// subtasks.
+		// The job was rescaled, so the sinks' uncommitted transactions have moved to other subtasks. What
+		// a subtask with the same index has committed says nothing about them.
 		for i := range c.members {
 			c.members[i].committed, c.members[i].restored = 0, 0
 		}
@@ -185,8 +193,9 @@ func (c *Coordinator) subtaskRunning(e job.Execution, effects []Effect) []Effect
 	return effects
 }
 
-// CommittedBy returns, by uid, the newest checkpoint that all subtasks of an operator are known to
-// have committed. It has the operators that commit, if the job has been deployed or adopted.
+// CommittedBy returns, for the uid of each operator that commits, the newest checkpoint that all
+// its subtasks are known to have committed. The result is empty until the job has been deployed or
+// adopted.
 func (c *Coordinator) CommittedBy() map[string]uint64 {
 	all := map[string]uint64{}
 	for _, m := range c.members {
@@ -205,8 +214,9 @@ func (c *Coordinator) attemptsLost(now time.Time, e AttemptsLost, effects []Effe
 	return c.loseAll(now, e.Executions, e.Reason, effects)
 }
 
-// loseAll marks the subtasks of the given executions as lost, and aborts the checkpoints that
-// depend on them.
+// loseAll marks the subtasks of the given executions as lost, and aborts the checkpoints that they
+// take part in, so that the other subtasks stop waiting for those barriers (I11). A checkpoint
+// whose pointer is being committed is not aborted, because it may be complete already.
 func (c *Coordinator) loseAll(now time.Time, executions []job.Execution, reason string, effects []Effect) []Effect {
 	someLost := false
 	for _, e := range executions {

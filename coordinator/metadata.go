@@ -70,9 +70,9 @@ func (c *Coordinator) Newest() Completed {
 	return Completed{}
 }
 
-// markCurrentSchemas records in sub which schema op currently writes for each of its states. It
-// takes these schemas from the plan, and is needed for programs that don't report them in their
-// acks.
+// markCurrentSchemas records in sub which schema op currently writes for each of its states.
+// Programs of earlier releases don't report that in their acks, so the schemas are taken from the
+// plan.
 func (c *Coordinator) markCurrentSchemas(op *metapb.Operator, sub *metapb.SubtaskSnapshot) {
 	if len(sub.Schemas) < 2 {
 		return

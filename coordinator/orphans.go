@@ -62,6 +62,8 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 	if c.phase == PhaseCleaning {
 		c.swept = true
 	} else if c.quietAt.After(c.sweepAt) {
+		// The job was deployed again after this sweep had been scheduled. The replaced attempts may still
+		// have been writing during the listing, so another sweep follows.
 		c.sweep, c.sweepAt = sweepWaiting, c.quietAt
 	}
 	if slices.ContainsFunc(c.completed, func(d Completed) bool { return d.Metadata == nil }) {
@@ -87,6 +89,8 @@ func (c *Coordinator) objectsListed(now time.Time, e ObjectsListed, effects []Ef
 // writtenBy extracts the attempt from the name of an object in shared/.
 var writtenBy = regexp.MustCompile(`(?:^|[-/.])(e[0-9]+\.n[0-9]+)(?:[-/.]|$)`)
 
+// orphan reports whether the object with this name may be deleted. A name that the job did not make
+// is never an orphan, because the file may belong to somebody else (I26).
 func (c *Coordinator) orphan(name string) bool {
 	if c.registry.objects[name] != nil {
 		return false

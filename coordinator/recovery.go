@@ -23,7 +23,7 @@ func (c *Coordinator) markDamaged(effects []Effect) []Effect {
 			d := &c.completed[i]
 			if id := stream.CheckpointID(d.Pointer.CheckpointId); d.Metadata != nil &&
 				(id == bad.ID || bad.listedBy(d.Metadata)) {
-				if d.Pointer.Terminal { // its sinks may commit all the same, and its results are intact
+				if d.Pointer.Terminal { // running sinks may still commit it, and the job then needs its named results
 					c.terminal = d.Metadata
 				}
 				d.Metadata, d.Problem = nil, bad.Reason
@@ -73,6 +73,8 @@ func (c *Coordinator) resolveRestore(effects []Effect) []Effect {
 			break
 		}
 		response.Skipped = append(response.Skipped, d)
+		// The job never falls back past its terminal checkpoint. Its sinks may have committed the last
+		// results, and the job would publish them again.
 		if d.Pointer.Terminal {
 			response.Problem = fmt.Sprintf("the terminal checkpoint %d cannot be read, "+
 				"and what it committed must not be done again\n%s", d.Pointer.CheckpointId, d.Problem)

@@ -21,6 +21,11 @@ import (
 // The objects of the snapshot that the job was started from are not in the registry and are never
 // deleted here. Package retention decides about them. It also pins the checkpoints of this job that
 // other jobs need, which keeps their objects.
+//
+// A reference count of zero is not enough, because checkpoints are incremental. Suppose that a
+// subtask uploads a run for checkpoint 7, and that 7 is aborted. No checkpoint lists the run now,
+// but the subtask lists it again in its ack of 8. If the run had been deleted in between,
+// checkpoint 8 could not be restored.
 type registry struct {
 	objects   map[string]*object
 	snapshots map[stream.CheckpointID]map[string]bool // the object names that each checkpoint lists
@@ -29,7 +34,7 @@ type registry struct {
 type objectState uint8
 
 const (
-	listed   objectState = iota // an attempt may list the object again in an ack
+	listed   objectState = iota // the attempt may list the object again in a later ack
 	released                    // the attempt that wrote it has completed a checkpoint without it
 	deleting                    // DeleteObjects is in progress
 )

@@ -11,22 +11,24 @@ import (
 )
 
 // When the verification finds a damaged file, the coordinator triggers a checkpoint without delay.
-// Before each trigger it tells the subtasks which runs to write again. A file is repaired when the
-// newest checkpoint no longer lists it. Any checkpoint does that for _metadata and in-flight
-// records.
+// Before each trigger it tells the subtasks which runs they must write again. A file counts as
+// repaired when the newest checkpoint no longer lists it. A damaged _metadata or file of in-flight
+// records is repaired by any checkpoint, because each checkpoint writes its own.
 //
-// Until then the running subtasks have the only good state. Checkpoints continue, so that sinks
-// commit and a later one may still repair, but they subsume no checkpoint that is whole. Nothing
-// restarts or stops the job: failed checkpoints do not fail it, a stop is refused or withdrawn, and
-// a rescale waits. That holds for damage that can't be repaired too, because the file may yet be
-// put back. A cancel and a stop with drain remain possible.
+// Until the repair, the running subtasks have the only good state (I53). Checkpoints continue, so
+// that sinks commit, but they subsume no intact checkpoint (I52). Nothing restarts or stops the
+// job: failed checkpoints do not fail it, a stop is refused or withdrawn, and a rescale waits. The
+// same holds for damage that the job can't repair, because somebody may still restore the file from
+// a backup. A cancel and a stop with drain remain possible.
 
 const (
-	// repairTries is the number of checkpoints that may fail, and the number that may list a damaged
-	// file without a reason. The barrier of the first may have reached a subtask before the Repair.
+	// repairTries is the number of checkpoints that may fail, or that may complete and still list a
+	// damaged file, before the coordinator reports that the repair has not worked. One try is not
+	// enough, because its barrier may reach a subtask before the Repair message does.
 	repairTries = 2
-	// maxRelapses is how often a pass finds files damaged that were written during it, before each
-	// further repair waits for repairPause. A repair may write all state.
+	// maxRelapses is how often a pass may find newly written files damaged before each further repair
+	// waits for repairPause. A repair may write all state, so a storage that keeps corrupting files
+	// would otherwise keep the job busy with repairs.
 	maxRelapses = 3
 	repairPause = 10 * time.Minute
 )
@@ -39,13 +41,15 @@ func (c *Coordinator) StateAtRisk() bool {
 	return c.stateDamaged() || c.Suspected() || c.sourceAtRisk()
 }
 
-// stateDamaged is like Damaged, but ignores _metadata, because the coordinator has its content.
+// stateDamaged is like Damaged, but ignores a damaged _metadata. A restart under this leader does
+// not read that file, because the coordinator has its content in memory.
 func (c *Coordinator) stateDamaged() bool {
 	return slices.ContainsFunc(c.verification.state.Damaged, func(d *metapb.DamagedFile) bool { return d.Operator != "" })
 }
 
-// Repairing reports whether a restart would thwart a repair that can still succeed. It is false
-// while subtasks are down, because a job that fails again and again takes no checkpoint.
+// Repairing reports whether a repair is in progress that a restart would make impossible. It is
+// false while subtasks are down. A job that keeps failing takes no checkpoint, so the caller would
+// wait for ever.
 func (c *Coordinator) Repairing() bool {
 	return c.StateAtRisk() && c.verification.state.Unrepaired == "" && c.allRunning()
 }
@@ -77,7 +81,7 @@ func (c *Coordinator) damageFound(now time.Time, e FileVerified, operator string
 	return effects
 }
 
-// alert reports that the damage is not repaired, unless that is known.
+// alert reports that the damage can't be repaired, unless that has been reported already.
 func (v *verification) alert(reason string, effects []Effect) []Effect {
 	if v.state.Unrepaired != "" {
 		return effects
@@ -86,7 +90,8 @@ func (v *verification) alert(reason string, effects []Effect) []Effect {
 	return append(effects, Verdict{Kind: NotRepaired})
 }
 
-// repairFailed counts the failure of p if that was to repair. The tries continue after the alert.
+// repairFailed counts the failed checkpoint p, if p should have repaired the damage. After
+// repairTries failures it reports the problem, but the coordinator keeps trying.
 func (v *verification) repairFailed(p *checkpoint, cause Cause, reason string, effects []Effect) []Effect {
 	if v.repairFrom == 0 || p.id < v.repairFrom || !cause.counts() {
 		return effects
@@ -118,8 +123,8 @@ func (c *Coordinator) requestRepair(to []job.Execution, effects []Effect) []Effe
 	return append(effects, Repair{slices.Compact(runs), to})
 }
 
-// followNewest makes a pass continue with the newest checkpoint, and forgets the problems of files
-// that this no longer lists.
+// followNewest switches the pass to the newest checkpoint. The files that this checkpoint no longer
+// lists stop being suspect or unreadable, and damaged ones count as repaired.
 func (c *Coordinator) followNewest(now time.Time, effects []Effect) []Effect {
 	v, d := &c.verification, c.newestUsable()
 	if v.state.BeganAtMs == 0 || d == nil || d.Pointer.CheckpointId == v.newest {
@@ -131,8 +136,9 @@ func (c *Coordinator) followNewest(now time.Time, effects []Effect) []Effect {
 	return v.repaired(now, v.newest, func(d *metapb.DamagedFile) bool { return v.files[d.Path] == nil }, effects)
 }
 
-// repaired records that checkpoint by has repaired the damaged files for which is returns true. If
-// by is 0, they have been put back.
+// repaired records the repair of each damaged file that the predicate selects. The parameter by is
+// the id of the checkpoint that has replaced those files, or 0 if the files themselves are intact
+// again.
 func (v *verification) repaired(now time.Time, by uint64, is func(*metapb.DamagedFile) bool, effects []Effect) []Effect {
 	s := v.state
 	var files []*metapb.DamagedFile
@@ -181,8 +187,9 @@ func (c *Coordinator) checkRepair(now time.Time, p *checkpoint, effects []Effect
 // NotAsked is the reason in Integrity.Unrepaired if the subtasks have ignored Repair.
 const NotAsked = "its program was built with a release of Weir that does not repair files"
 
-// forgetVerification discards all results, because the job falls back to an older checkpoint, which
-// lists other files. A pass is due as soon as the first would be.
+// forgetVerification discards the results of the verification. It is called when the job falls back
+// to an older checkpoint, which lists other files. The next pass is due at the time of a job's
+// first pass, which has usually passed.
 func (c *Coordinator) forgetVerification() {
 	v := &c.verification
 	*v = verification{

@@ -44,11 +44,13 @@ const lastTaken = "the job has taken its last checkpoint"
 
 func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, effects []Effect) []Effect {
 	switch {
-	case c.phase == PhaseCommitting && e.Restart: // a refusal restarts the job from its last checkpoint
+	case c.phase == PhaseCommitting && e.Restart:
+		// After a refusal the job restarts from its newest checkpoint, so the refusal is sent only if
+		// that can be restored (I53). Otherwise the request stays queued until the job has ended.
 		if !c.Unrestorable() {
 			return c.checkFolder(now, CheckFolder{Restart: Refused{e.TriggerID, lastTaken}}, effects)
 		}
-		if !c.hasRequest(e.TriggerID) { // it is refused when the job has ended
+		if !c.hasRequest(e.TriggerID) {
 			c.requests = append(c.requests, request{trigger: e.TriggerID, kind: e.Kind, restart: true})
 		}
 		return effects
@@ -62,7 +64,8 @@ func (c *Coordinator) checkpointRequested(now time.Time, e CheckpointRequested, 
 		c.verifyNow(now, e.TriggerID)
 		return effects
 	case e.Kind == stream.StopBarrier && c.Suspected():
-		c.verification.againAt = now // the stop waits for the suspects, also for those that were unreadable
+		// The stop waits until all suspect files are verified, so unreadable ones are tried again now.
+		c.verification.againAt = now
 	}
 	if e.Last {
 		c.last = e.TriggerID
@@ -146,14 +149,19 @@ func (c *Coordinator) nextRequests() (stream.BarrierKind, []request) {
 	return kind, taken
 }
 
-// waits reports whether the next checkpoint can't satisfy r, whatever its kind.
+// waits reports whether r must stay queued, whichever kind of checkpoint comes next. A drain needs
+// the terminal checkpoint. A rescale or a stop would end subtasks that may have the only good state
+// (I53). A savepoint or a stop of an adopted job would list files of the source snapshot, which may
+// be gone (source.go).
 func (c *Coordinator) waits(r request) bool {
 	return r.drain || r.restart && c.Unrestorable() || r.stops() && c.Suspected() || r.pins() && c.adoptedWithoutCheckpoint()
 }
 
 // periodicKind returns the kind of the next periodic checkpoint. A job that was started from a
-// snapshot without claiming it (Flink's NO_CLAIM) takes full checkpoints, until one of them lists
-// no state file of that snapshot. So does a job whose snapshot may be gone.
+// snapshot without claiming it (Flink's NO_CLAIM) must become independent of that snapshot, because
+// its owner may delete it. Such a job takes full checkpoints until one lists no state file of the
+// snapshot. An adopted job without a checkpoint does the same, because its source snapshot may be
+// gone.
 func (c *Coordinator) periodicKind() stream.BarrierKind {
 	if c.source != SourceNoClaim && !c.adoptedWithoutCheckpoint() {
 		return stream.CheckpointBarrier
@@ -182,8 +190,8 @@ func (c *Coordinator) retryOrReject(now time.Time, p *checkpoint, cause Cause, r
 	return effects
 }
 
-// withdrawn rejects a request if that is still possible. It aborts the request's checkpoint, unless
-// another request needs one of that kind.
+// withdrawn refuses a request that its client has withdrawn, unless that is too late. It also
+// aborts the request's savepoint or stop, if no other request needs that checkpoint.
 func (c *Coordinator) withdrawn(now time.Time, e Withdrawn, effects []Effect) []Effect {
 	r, p := c.findRequest(e.TriggerID)
 	is := func(o request) bool { return o == r }
@@ -253,8 +261,9 @@ func (c *Coordinator) drainSources(effects []Effect) []Effect {
 	return append(effects, DrainSources{to})
 }
 
-// satisfyRequests emits CheckpointTaken for each request of the completed checkpoint p. If p is
-// damaged, a request that a restart would follow is queued again.
+// satisfyRequests emits CheckpointTaken for each request of the completed checkpoint p. A request
+// with CheckpointRequested.Restart is queued again if p can't be restored, because the response
+// would make the job restart from p (I53).
 func (c *Coordinator) satisfyRequests(now time.Time, p *checkpoint, effects []Effect) []Effect {
 	for _, r := range p.requests {
 		if r.restart && c.Unrestorable() {

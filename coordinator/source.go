@@ -25,28 +25,34 @@ const (
 	SourceShared
 )
 
-// A new leader that adopts subtasks before the job's first checkpoint does not know what has become of the
-// source snapshot, so these subtasks may have the only state. It takes a checkpoint without delay, even if
-// the job takes no periodic ones. That checkpoint is full, because an incremental one would list the files
-// of the snapshot, and the subtasks are asked to write it from memory, because a merge would read them.
-// Savepoints and stops, whose checkpoints are not full, wait for it.
+// A new leader may adopt subtasks before the job has completed its first checkpoint. That leader
+// does not know whether the source snapshot still exists, so the running subtasks may have the only
+// copy of the state.
+//
+// The coordinator therefore takes a checkpoint without delay, even if the job has no periodic ones.
+// That checkpoint is full, because an incremental one would list the files of the source snapshot.
+// The subtasks are asked to write it from memory, because a merge would read those files.
+// Savepoints and stops wait for it, since their own checkpoints are incremental.
 
-// adoptedWithoutCheckpoint reports whether the job has no checkpoint, and has subtasks that an earlier leader has
-// started from the source snapshot.
+// adoptedWithoutCheckpoint reports whether the job has no checkpoint, and has subtasks that an
+// earlier leader has started from the source snapshot.
 func (c *Coordinator) adoptedWithoutCheckpoint() bool {
 	return c.inherited && c.source != SourceNone && len(c.completed) == 0
 }
 
-// sourceAtRisk reports whether, in addition, a restart might not find the snapshot (I53).
+// sourceAtRisk reports whether a restart would need the source snapshot, and this leader has not
+// yet confirmed that the snapshot exists (I53).
 func (c *Coordinator) sourceAtRisk() bool { return c.adoptedWithoutCheckpoint() && !c.sourceFound }
 
-// firstCheckpointScheduled reports whether the checkpoint that ends the doubt will be triggered at triggerAt.
+// firstCheckpointScheduled reports whether the first checkpoint of a job that was adopted without
+// one will be triggered at triggerAt.
 func (c *Coordinator) firstCheckpointScheduled() bool {
 	return c.adoptedWithoutCheckpoint() && len(c.open) == 0 && c.canTrigger()
 }
 
 // releaseSource emits SourceReleased if no retained checkpoint refers any more to the snapshot that
-// the job was started from.
+// the job was started from. It also waits until the pointers of subsumed checkpoints are deleted. A
+// new leader could still fall back to one of those, and it may list files of the snapshot.
 func (c *Coordinator) releaseSource(effects []Effect) []Effect {
 	if c.source == SourceNone || len(c.completed) == 0 || len(c.subsumed) > 0 {
 		return effects

@@ -22,7 +22,7 @@ type Coordinator struct {
 	attempts    map[string]bool                // the members' attempts, formatted by Attempt.String
 	deferred    map[job.Execution]earlyReports // reports from executions that are not adopted yet
 	assigned    bool                           // this leader knows the current attempt of every subtask
-	inherited   bool                           // an earlier leader has deployed one of these attempts
+	inherited   bool                           // an earlier leader has deployed at least one current attempt
 	incarnation job.Incarnation
 	stateIDs    []*metapb.StateID
 	nextStateID uint32
@@ -36,39 +36,41 @@ type Coordinator struct {
 	completed []Completed // in id order; recovery uses the newest
 	// subsumed lists the checkpoints that are being removed from the HA store.
 	subsumed       []stream.CheckpointID
-	deferredDelete *Completed                 // a subsumed checkpoint that the next CommitPointer deletes, or nil
-	deferredUntil  time.Time                  // when it is deleted anyway; zero if deferredDelete is nil
-	kept           stream.CheckpointID        // see Kept
-	terminal       *metapb.CheckpointMetadata // of the terminal checkpoint, once that is marked as damaged
-	registry       *registry
-	writing        map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
-	failures       int                          // consecutive failures, see TolerableFailures
-	requests       []request                    // not triggered yet, in order of arrival
-	last           string                       // trigger id of the newest cancel with savepoint; see paused
-	drainSent      bool                         // DrainSources was sent to the current attempts
-	keep           bool                         // keep checkpoints even if the job is FINISHED
-	source         SourceState
-	sweep          sweepState
-	sweepAt        time.Time // when the next search for orphans is due, in sweepWaiting
-	quietAt        time.Time // when the attempts that the last deployment has replaced have stopped writing
-	swept          bool      // a search for orphans has succeeded since the job ended
+	deferredDelete *Completed          // a subsumed checkpoint whose pointer the next CommitPointer deletes, or nil
+	deferredUntil  time.Time           // when that pointer is deleted on its own; zero if there is none
+	kept           stream.CheckpointID // see Kept
+	// terminal is the _metadata of the terminal checkpoint after that was marked as damaged. The job's
+	// named results are still taken from it.
+	terminal  *metapb.CheckpointMetadata
+	registry  *registry
+	writing   map[stream.CheckpointID]bool // checkpoints whose _metadata is being written
+	failures  int                          // consecutive failures, see TolerableFailures
+	requests  []request                    // requests whose checkpoint is not triggered yet, in order of arrival
+	last      string                       // trigger id of the newest request with CheckpointRequested.Last; see paused
+	drainSent bool                         // DrainSources was sent to the current attempts
+	keep      bool                         // keep checkpoints even if the job is FINISHED
+	source    SourceState
+	sweep     sweepState
+	sweepAt   time.Time // when the next search for orphans is due, in sweepWaiting
+	quietAt   time.Time // when replaced attempts are assumed to have stopped writing files
+	swept     bool      // a search for orphans has succeeded since the job ended
 
 	periodicSuspended, allSuspended bool // see SuspendTriggers
 
-	// See attempts.go.
+	// The following fields schedule requests against periodic checkpoints; see attempts.go.
 	yield       bool                             // a periodic checkpoint goes before the next request
-	usual       time.Duration                    // how long the last plain checkpoint took
-	pausedUntil map[stream.BarrierKind]time.Time // when new requests of a kind may begin
+	usual       time.Duration                    // the duration of the last ordinary checkpoint
+	pausedUntil map[stream.BarrierKind]time.Time // by kind: the earliest start of a new request
 
-	// See closing.go.
+	// The following fields close the phases of sources; see closing.go.
 	phased  bool        // a member may be waiting for the end of a phase
-	closed  *checkpoint // it has closed a phase, and some subtask has not committed it yet; or nil
+	closed  *checkpoint // the checkpoint that has closed a phase, until all subtasks have committed it
 	toPause []int       // NotifyCompleted.Paused of the newest checkpoint
 	closeAt time.Time   // earliest time of the next checkpoint that only closes a phase
 
 	triggerAt time.Time // earliest time of the next periodic or terminal checkpoint
 	restarted bool      // subtasks are starting from one of the job's checkpoints; see firstTrigger
-	abortedAt time.Time // of the last checkpoint that has failed
+	abortedAt time.Time // when a checkpoint last failed
 	notifyAt  time.Time // when to repeat the terminal notification; zero = never
 	deleteAt  time.Time // when to retry failed deletions; zero = never
 	timer     time.Time // the time in the last SetTimer
@@ -108,8 +110,8 @@ const (
 	cleanedUp
 )
 
-// repeatInterval is the delay before a notification, a deletion, a listing or the checkpoint of
-// firstCheckpointScheduled is retried.
+// repeatInterval is the delay before a notification, a deletion, a listing, or the first checkpoint
+// after an adoption (source.go) is tried again.
 const repeatInterval = 10 * time.Second
 
 // unknownOutcomeDelay is the delay before the HA store is asked again after an unknown outcome.
@@ -122,9 +124,9 @@ type member struct {
 	role      role
 	committed stream.CheckpointID // highest checkpoint id that it has reported in Committed
 	// restores is the checkpoint that the execution was deployed with. An execution commits that
-	// checkpoint before it runs, and then it is restored.
+	// checkpoint before it reports that it runs, and restored is set to restores at that report.
 	restores, restored stream.CheckpointID
-	phase              PhaseReported // the last report of the execution
+	phase              PhaseReported // the execution's last report about the phases of its source
 }
 
 type memberStatus uint8
@@ -216,7 +218,9 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 	case Acked:
 		effects = c.acked(now, e, effects)
 	case Declined:
-		effects = c.suspectNamed(now, e.Suspects, effects) // first, so that a rescale waits
+		// The suspects are recorded before the abort. Otherwise a rescale that has requested this
+		// checkpoint would be refused, and would restart the job from files that may be damaged.
+		effects = c.suspectNamed(now, e.Suspects, effects)
 		if p := c.pendingPart(e.ID, e.Execution); p != nil {
 			effects = c.abort(now, c.find(e.ID), SubtaskRefused, c.name(e.Execution)+": "+e.Reason, effects)
 		}
@@ -258,7 +262,8 @@ func (c *Coordinator) Step(now time.Time, event Event, effects []Effect) []Effec
 }
 
 // ignoredBeforeTakeover reports whether event is dropped if it arrives before TookOver. Subtasks
-// that were deployed by an earlier leader may send such events at any time.
+// that an earlier leader has deployed may send such events at any time. Acks and declines belong to
+// checkpoints that this leader has forgotten, and the other reports are repeated.
 func ignoredBeforeTakeover(event Event) bool {
 	switch event.(type) {
 	case Acked, Declined, SubtaskRunning, Tick, ReadFailed, PhaseReported:
@@ -275,8 +280,9 @@ type earlyReports struct {
 }
 
 // deferReport saves an InputEnded or Committed from an execution that is not current, and reports
-// whether it did. After a leader change or a reconnect, these events can arrive before Adopted.
-// They are applied when Adopted arrives.
+// whether it did. After a leader change or a reconnect, these events can arrive before Adopted. A
+// subtask sends them only once, so a job whose report was dropped would never finish. They are
+// applied when Adopted arrives.
 func (c *Coordinator) deferReport(event Event) bool {
 	switch e := event.(type) {
 	case InputEnded:
@@ -298,7 +304,8 @@ func (c *Coordinator) deferReport(event Event) bool {
 }
 
 // settle runs after every event. It expires checkpoints, advances the phase, starts the work that
-// is due, and updates the timer.
+// is due, and updates the timer. All decisions that depend on more than one event are made here, so
+// they do not depend on the order in which those events have arrived.
 func (c *Coordinator) settle(now time.Time, effects []Effect) []Effect {
 	if c.phase == PhaseStopped {
 		return effects
@@ -426,7 +433,9 @@ func (c *Coordinator) allEnded(of func(role) bool) bool {
 
 // dead reports whether the given attempt can never ack again. This is the case if this leader knows
 // the current attempt of every subtask, and attempt is not among them. An attempt of a later leader
-// is never considered dead.
+// is never considered dead. The files of a dead attempt may be deleted. Before the adoption has
+// ended, a new leader must therefore assume that any attempt is alive: it would otherwise delete
+// files that a running subtask lists in its next ack (I12).
 func (c *Coordinator) dead(attempt string) bool {
 	if c.attempts[attempt] || !c.assigned {
 		return false

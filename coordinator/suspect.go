@@ -9,13 +9,17 @@ import (
 	"github.com/weirstream/weir/proto/metapb"
 )
 
-// Any reader may find damage: a savepoint, a merge, a standby, another job, a request for entries.
-// It may have read a local copy, or a file that the newest checkpoint has dropped, so its error only
-// makes files suspect. The verification reads these first, and alone decides whether they are
-// damaged. Until then the job is protected as if they were, except that stops and rescales wait
-// instead of being refused (I53).
+// Many readers can run into a damaged file: the copy of a savepoint, a merge, a preload, another
+// job, or a query of a snapshot. Such an error does not prove that the newest checkpoint is
+// damaged. The reader may have read a bad local copy, or a file that the newest checkpoint no
+// longer lists. So the error only makes the named files suspect.
+//
+// The verification reads suspect files before all others, and only its result counts. Until then
+// the job is protected as if the files were damaged, except that stops and rescales wait instead of
+// being refused (I53).
 
-// suspectNamed makes the files of the newest checkpoint suspect that s names. s may be nil.
+// suspectNamed marks the files that s names as suspect, if the newest checkpoint lists them. s may
+// be nil.
 func (c *Coordinator) suspectNamed(now time.Time, s *metapb.Suspects, effects []Effect) []Effect {
 	d := c.newestUsable()
 	if d == nil || !c.verifies() || s == nil {
@@ -49,7 +53,8 @@ func (c *Coordinator) suspectAll(now time.Time) {
 	c.suspect(storedFiles(c.newestUsable()))
 }
 
-// suspect has the pass in progress read files before all others, even if it has read them before.
+// suspect moves files to the front of the pass in progress. A file that the pass has already read
+// is read again, because it may have been damaged since.
 func (c *Coordinator) suspect(files map[string]*StoredFile) {
 	v := &c.verification
 	v.suspectedIn = uint64(c.newestID())
@@ -66,7 +71,8 @@ func (c *Coordinator) suspect(files map[string]*StoredFile) {
 // Suspected reports whether files of the newest checkpoint are suspect and have not been read yet.
 func (c *Coordinator) Suspected() bool { return len(c.verification.suspects) > 0 }
 
-// verifyNow begins a pass for the request with this trigger id.
+// verifyNow begins a pass for the request with this trigger id. The request gets its response when
+// the pass ends.
 func (c *Coordinator) verifyNow(now time.Time, trigger string) {
 	c.suspectAll(now)
 	c.verification.asked = append(c.verification.asked, trigger)

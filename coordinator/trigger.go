@@ -8,7 +8,10 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// reserve requests the next batch of checkpoint ids, unless a reservation is in progress.
+// reserve requests the next batch of checkpoint ids, unless a reservation is in progress. An id is
+// used only after its batch has been persisted, and a new leader continues after that batch.
+// Otherwise two leaders could trigger different checkpoints with one id, and subtasks would take
+// the second barrier for a repetition of the first (I7).
 func (c *Coordinator) reserve(after time.Duration, effects []Effect) []Effect {
 	if c.reservation == reserving {
 		return effects
@@ -33,22 +36,30 @@ func (c *Coordinator) idsReserved(e IDsReserved, effects []Effect) []Effect {
 	return c.reserve(unknownOutcomeDelay, effects)
 }
 
-// SuspendTriggers keeps the periodic checkpoints, or all, from being triggered. Requests wait. It
-// reports whether that is a change, which takes effect with the next Step.
+// SuspendTriggers suspends the periodic checkpoints, or all checkpoints. If all are suspended,
+// requests stay queued. The JobMaster uses this while it tests whether a record is to blame for the
+// job's failures (I54). The result says whether anything has changed. A change takes effect with
+// the next Step.
 func (c *Coordinator) SuspendTriggers(periodic, all bool) (changed bool) {
 	changed = periodic != c.periodicSuspended || all != c.allSuspended
 	c.periodicSuspended, c.allSuspended = periodic, all
 	return changed
 }
 
-// restartDelay is the time from a restart to the first periodic checkpoint. It lets the sources read
-// again what they had read before, so that the checkpoint commits those results.
+// restartDelay is the time from a restart to the first periodic checkpoint. In this time the
+// sources replay the records that they had read before the failure, so that the checkpoint commits
+// their results.
 const restartDelay = 500 * time.Millisecond
 
-// firstTrigger returns the time of the first periodic checkpoint of subtasks that run from now on. After
-// a restart, results have been waiting since before it. A job without a checkpoint of its own waits for
-// a whole interval, because its first checkpoint ends the time in which an upgrade can be rolled back,
-// unless its state may be nowhere else (source.go).
+// firstTrigger returns the time of the first periodic checkpoint after all subtasks have begun to
+// run.
+//   - After a restart the checkpoint comes early, because no result has been committed since before
+//     the failure.
+//   - A job without a checkpoint of its own waits for a whole interval. Its first checkpoint ends
+//     the time in which an upgrade can be rolled back, so an early one would leave the new program
+//     no time to fail.
+//   - A job that was adopted without a checkpoint takes one immediately, because its state may
+//     exist nowhere else (source.go).
 func (c *Coordinator) firstTrigger(now time.Time) time.Time {
 	if c.adoptedWithoutCheckpoint() {
 		return now
@@ -64,7 +75,10 @@ func (c *Coordinator) firstTrigger(now time.Time) time.Time {
 	return regular
 }
 
-// canTrigger reports whether another checkpoint may start now.
+// canTrigger reports whether another checkpoint may start now. No checkpoint starts after the
+// terminal one or after a stop, because sinks would commit results that the job's last snapshot
+// does not cover (I27). None starts while a stop waits for those in progress either, or a steady
+// overlap of checkpoints would starve the stop (I48).
 func (c *Coordinator) canTrigger() bool {
 	return len(c.open) < c.config.Concurrent && !slices.ContainsFunc(c.open, (*checkpoint).final) && !c.paused() &&
 		!c.allSuspended && (len(c.open) == 0 || !c.stopIsNext())
@@ -75,8 +89,10 @@ func (c *Coordinator) periodicScheduled() bool {
 	return c.config.Interval > 0 && c.canTrigger() && !c.periodicSuspended
 }
 
-// triggerDue triggers a requested checkpoint if there is one, or else the periodic checkpoint if it
-// is due, has damage to repair, state to rescue or a phase to close.
+// triggerDue triggers the next checkpoint, if one is due. A requested checkpoint goes first.
+// Without a request, a checkpoint is due at the end of the interval, when damaged files must be
+// written again, when an adopted job has no checkpoint yet, or when a source waits for the end of a
+// phase.
 func (c *Coordinator) triggerDue(now time.Time, effects []Effect) []Effect {
 	if !c.canTrigger() {
 		return effects
@@ -110,6 +126,8 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	c.yield = c.yield && len(requests) > 0
 	c.next++
 	var roots []job.Execution
+	// The checkpoint records the executions that it was triggered for. Only their acks count, so the
+	// snapshots of a replaced attempt and its successor are never mixed (I10).
 	for i := range c.members {
 		m := &c.members[i]
 		p.parts = append(p.parts, part{execution: m.execution})
@@ -136,10 +154,12 @@ func (c *Coordinator) trigger(now time.Time, kind stream.BarrierKind, requests [
 	return c.deferTimers(effects)
 }
 
-// deferTimers defers timers for the checkpoints in progress that somebody waits for: a request, or the
-// upgrade that ends with the job's first checkpoint. Other periodic checkpoints must not do that: each
-// would let a slow job take in more records than its timers can keep up with, so its state would grow
-// without limit.
+// deferTimers emits DeferTimers for each pending checkpoint that somebody waits for. That is a
+// client with a request, or an upgrade, which ends with the job's first checkpoint. A checkpoint
+// that must publish the results of the timers is exempt.
+//
+// Ordinary periodic checkpoints never defer timers. Each deferral lets a job take in records ahead
+// of its timers, so the state of a job whose timers can't keep up would grow without limit.
 func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	publishes := func(r request) bool { return r.kind == stream.StopBarrier && !r.leaves }
 	urgent := func(r request) bool { return !publishes(r) }
@@ -155,9 +175,11 @@ func (c *Coordinator) deferTimers(effects []Effect) []Effect {
 	return effects
 }
 
-// barrier returns the barrier of a checkpoint. The barrier is always aligned for a savepoint, which
-// must not contain in-flight records, at the end of a phase, and for a job that allows concurrent
-// checkpoints.
+// barrier returns the barrier of a checkpoint. The barrier is always aligned in three cases. A
+// savepoint must have no records in flight, because a changed program may be unable to process
+// them. A checkpoint that closes a phase must prove that all earlier records were processed. And
+// with concurrent checkpoints, a subtask would have to capture records for several of them, but it
+// captures for only one at a time.
 func (c *Coordinator) barrier(p *checkpoint) stream.Barrier {
 	b := stream.Barrier{ID: p.id, Kind: p.kind, ClosesPhase: p.closes}
 	if c.overtakes() && !p.closes && (p.kind == stream.CheckpointBarrier || p.kind == stream.FullBarrier) {

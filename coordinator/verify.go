@@ -12,45 +12,50 @@ import (
 	"github.com/weirstream/weir/stream"
 )
 
-// verification reads the files of the newest checkpoint, one at a time, in a pass that begins every
-// Config.VerifyInterval, or when files are suspect (suspect.go). repair.go handles the damage that it
-// finds.
+// verification finds damaged files before a restore needs them, while the running subtasks can
+// still write them again. It reads the files of the newest checkpoint one at a time, in a pass. A
+// pass begins every Config.VerifyInterval, and when files are suspect (suspect.go). repair.go
+// handles the damage that a pass finds.
 //
-// A pass may outlast many checkpoints, and pins none. It skips a file that the newest checkpoint no
-// longer lists, and ignores the result of reading one, because the file may have been deleted. The
-// pass ends when no file is damaged or unreadable. Each file of the newest checkpoint has then been
-// read whole, or been added, since the pass began.
+// A pass may outlast many checkpoints, and keeps none of them from being subsumed. It therefore
+// skips each file that the newest checkpoint no longer lists. It also ignores the result of reading
+// such a file, because a regular deletion would look like damage.
+//
+// The pass ends when no file is damaged or unreadable. Each file of the newest checkpoint has then
+// either been read intact, or been written since the pass began.
 //
 // The progress is persisted with each checkpoint, so that a new leader continues the pass.
 type verification struct {
 	state   *metapb.Integrity
 	firstAt time.Time // when the job's first pass is due
-	at      time.Time // when verifyDue has more to do; zero: after an event
+	at      time.Time // when verifyDue must run again; zero if only an event can advance the pass
 	ended   bool      // see TookOver.Ended
 
 	// The following fields are set only during a pass.
-	asked       []string               // the trigger ids of the requests that wait for its end
+	asked       []string               // trigger ids of the requests that wait for the end of the pass
 	suspects    map[string]bool        // see suspect.go
 	suspectedIn uint64                 // the newest checkpoint when the last suspect was added
-	stale       bool                   // reading has become suspect after its VerifyFile
-	newest      uint64                 // the checkpoint that files is of
-	files       map[string]*StoredFile // by path
-	read        map[string]bool        // the files that have been found whole
+	stale       bool                   // the file in reading became suspect after its read had begun
+	newest      uint64                 // the id of the newest checkpoint
+	files       map[string]*StoredFile // the files of that checkpoint, by path
+	read        map[string]bool        // the files that were found intact
 	rounds      int                    // how often queue has been filled
 	target      uint64                 // the checkpoint from which it was filled last
 	ofTarget    map[string]*StoredFile // the files of target
-	queue       []string               // sorted
+	queue       []string               // the files that this round has yet to read, sorted by path
 	again       []string               // suspect, damaged and unreadable files; they go before queue
 	reading     string                 // the file of the VerifyFile in progress, or ""
 	unreadable  map[string]string      // the error of each file that could not be read
-	againAt     time.Time              // when again is filled
+	againAt     time.Time              // when damaged and unreadable files are next put into again
 
-	// repairFrom is the first checkpoint that can repair all known damage; 0: none is awaited.
+	// repairFrom is the id of the first checkpoint that can repair all known damage, because it is
+	// triggered after the last finding. It is 0 if no repair is expected.
 	repairFrom stream.CheckpointID
-	repairs    int // how many checkpoints have completed without repairing it
-	failures   int // how many have failed
+	repairs    int // number of checkpoints that have completed without repairing the damage
+	failures   int // number of checkpoints that have failed during the repair
 	relapses   int // see maxRelapses
-	// pausedUntil is when the subtasks are asked to repair again; zero: with each checkpoint.
+	// pausedUntil is when the subtasks are next asked to repair files. If it is zero, they are asked
+	// before each checkpoint.
 	pausedUntil time.Time
 }
 
@@ -61,16 +66,17 @@ const (
 	// readAgainAfter is the delay before damaged and unreadable files are read again. Someone may
 	// have put them back from a backup.
 	readAgainAfter = time.Minute
-	// maxRounds limits how often a pass turns to the files that checkpoints have added meanwhile. A
-	// job may write faster than the pass reads.
+	// maxRounds limits how often a pass continues with the files that newer checkpoints have added.
+	// Without the limit, the pass of a job that writes faster than the pass reads would never end.
 	maxRounds = 3
-	// maxListed limits the damaged and the repaired files that are persisted and shown.
+	// maxListed limits how many damaged files, and how many repaired ones, are persisted and shown.
 	maxListed = 16
 	// afterAll is greater than any path.
 	afterAll = "\U0010FFFF"
 )
 
-// resumeVerification continues with what an earlier leader has persisted.
+// resumeVerification continues the pass that an earlier leader has persisted. A pass reads files in
+// the order of their paths, so the files before Integrity.NextFile count as read.
 func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 	v := &c.verification
 	v.ended = e.Ended
@@ -82,7 +88,8 @@ func (c *Coordinator) resumeVerification(now time.Time, e TookOver) {
 		return
 	}
 	if s := v.state; s.BeganAtMs != 0 {
-		// NextFile does not say which files have replaced damaged ones, so all are read again.
+		// A repair writes new files, whose paths may sort before NextFile. So if this pass has found
+		// damage, it begins again.
 		if len(s.Damaged) > 0 || len(s.Repaired) > 0 && s.Repaired[0].RepairedAtMs >= s.BeganAtMs {
 			v.begin(time.UnixMilli(s.BeganAtMs))
 		}
@@ -117,7 +124,8 @@ func (c *Coordinator) verifyDue(now time.Time, effects []Effect) []Effect {
 	}
 	switch {
 	case s.BeganAtMs != 0:
-	case len(v.asked) > 0: // the job has fallen back to an older checkpoint
+	case len(v.asked) > 0:
+		// Requests wait, but their pass was discarded when the job fell back to an older checkpoint.
 		c.suspectAll(now)
 	case c.config.VerifyInterval == 0:
 		return effects
@@ -207,12 +215,13 @@ func (v *verification) takeNext() bool {
 	return true
 }
 
-// readAgain queues the files that the pass waits for. If they have held it up for a whole interval,
-// the next pass begins, because other files may be damaged by now.
+// readAgain queues the damaged and unreadable files for another read. If these files have kept the
+// pass from ending for a whole interval, it begins the next pass instead, because other files may
+// have been damaged meanwhile.
 func (c *Coordinator) readAgain(now time.Time) {
 	v := &c.verification
 	v.againAt = now.Add(c.readAgainDelay())
-	if v.repairFrom != 0 && len(c.open) == 0 { // the checkpoint that was to repair has failed
+	if v.repairFrom != 0 && len(c.open) == 0 { // the last checkpoint has not repaired the files, so take another
 		v.repairFrom = c.next
 	}
 	if !v.pausedUntil.IsZero() && !now.Before(v.pausedUntil) {
@@ -267,8 +276,9 @@ func (c *Coordinator) fileVerified(now time.Time, e FileVerified, effects []Effe
 	return v.repaired(now, 0, func(d *metapb.DamagedFile) bool { return d.Path == e.Path }, effects)
 }
 
-// Integrity returns the state of the verification as it is persisted, or nil if no pass has begun
-// or is planned. A leader that continues from it reads the files again whose result it lacks.
+// Integrity returns the state of the verification for the HA store, or nil if no pass has begun or
+// is planned. It lowers NextFile to the first file whose result is not in that state, so that a new
+// leader reads the file again.
 func (c *Coordinator) Integrity() *metapb.Integrity {
 	v := &c.verification
 	if c.config.VerifyInterval == 0 && v.state.BeganAtMs == 0 && v.state.ProvedAtMs == 0 {
