@@ -9,16 +9,19 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file has the job's standby copies. The slot pool places them, the graph decides when a place takes
-// effect and keeps a worker there, and package preload has that worker preload the files. No region
+// This file manages the job's standby copies. A standby copy is a copy of the state files of one
+// slot on another TaskManager, where the subtasks can restart without a download if their host is
+// lost. The slot pool chooses a place for each copy. The graph decides when that place takes
+// effect, and keeps a worker there. Package preload has that worker download the files. No region
 // ever waits for a copy, or fails because of one (I63).
 
 const (
 	// copyStartRetry is the delay after a worker for copies has failed to start. It is long because the
 	// cause is likely to last, and nothing waits for that worker.
 	copyStartRetry = 30 * time.Second
-	// copyReportShare is the part of Config.CopiesPause for which a takeover waits for copies. That is 2 s by
-	// default, twice the longest pause of a TaskManager that looks for the leader.
+	// copyReportShare is the divisor of Config.CopiesPause that gives the time for which a takeover
+	// waits for reports of copies. The result is 2 s by default, which is twice the longest interval
+	// at which a TaskManager looks for the leader.
 	copyReportShare = 5
 	// avoidFor is how long new copies avoid a TaskManager that could not keep one.
 	avoidFor = 10 * time.Minute
@@ -26,33 +29,36 @@ const (
 
 // standbyCopies has the places of the copies. Each slice is indexed by slot.
 type standbyCopies struct {
-	// placed is what the pool has granted. While pending is set, it is what the graph asks for instead.
-	// It includes the slots without keyed subtasks, because the job needs room for those too after a loss.
+	// placed has the places that the pool has granted, or those that the graph has requested while
+	// pending is set. Slots without keyed subtasks have a place too, because their subtasks also need
+	// room after a loss.
 	placed  []Slot
 	noSlot  []bool
 	pending bool
-	changed bool // the pool has not been told of placed yet
+	changed bool // the graph has changed placed, and has not told the pool yet
 
-	// active are the copies that workers keep. They have the key groups of graph, which is nil before the
-	// job's first deployment.
+	// active has the places where workers actually keep copies. The copies are divided by the key
+	// groups of graph, which is nil before the job's first deployment.
 	active []Slot
 	graph  *job.Graph
 
-	pausedUntil  time.Time            // no new copy becomes active before
+	pausedUntil  time.Time            // no new copy becomes active before this time
 	idleUntil    time.Time            // see CopiesIdle
-	retryAt      map[string]time.Time // by TaskManager: the earliest start of its next worker
-	avoidedSince map[string]time.Time // by TaskManager: the last RelocateCopies
+	retryAt      map[string]time.Time // by TaskManager: when a worker may next be started there
+	avoidedSince map[string]time.Time // by TaskManager: when it last failed to keep a copy
 }
 
-// Copies returns the copies that the job's workers should keep: the keyed subtasks with index i of p.Graph
-// have theirs on p.Slots[i], which may be missing. The slots must not be changed.
+// Copies returns the standby copies that the job's workers should keep. The state of the subtasks
+// with index i in p.Graph is copied to p.Slots[i], which is empty if there is no such copy. The
+// caller must not change the slots.
 func (g *Graph) Copies() (p Plan) { return Plan{Graph: g.copies.graph, Slots: g.copies.active} }
 
 // CopiesIdle reports whether no copy should download anything, because the job is catching up after a failure.
 func (g *Graph) CopiesIdle(now time.Time) bool { return now.Before(g.copies.idleUntil) }
 
-// CopyPlace returns the TaskManager to which the subtasks of a slot would go if their host were lost, or "" if
-// there is none. It may not have their copy yet. hasSlot is false if no slot is free there for them.
+// CopyPlace returns the TaskManager to which the subtasks of a slot would move if their host were
+// lost, or "" if there is none. That TaskManager may not have downloaded their state yet. hasSlot
+// is false if it has no free slot for them.
 func (g *Graph) CopyPlace(slot int) (taskManager string, hasSlot bool) {
 	c := &g.copies
 	if slot >= len(c.placed) {
@@ -61,7 +67,7 @@ func (g *Graph) CopyPlace(slot int) (taskManager string, hasSlot bool) {
 	return c.placed[slot].TaskManager, slot >= len(c.noSlot) || !c.noSlot[slot]
 }
 
-// addCopies completes a request for slots.
+// addCopies adds the places of the standby copies to a request for slots.
 func (s *step) addCopies(r *RequestSlots) {
 	c := &s.copies
 	if !s.cfg.Copies {
@@ -76,7 +82,8 @@ func (s *step) addCopies(r *RequestSlots) {
 	c.pending, c.changed = true, false
 }
 
-// copiesGranted takes the places from the response to the current request.
+// copiesGranted records the places that the pool has granted. It ignores them if the graph has
+// changed its wishes since the request, because another request follows.
 func (s *step) copiesGranted(e SlotsGranted) {
 	c := &s.copies
 	if c.changed {
@@ -88,7 +95,8 @@ func (s *step) copiesGranted(e SlotsGranted) {
 	}
 }
 
-// relocateCopies asks the pool for other places.
+// relocateCopies gives up the places of copies that a TaskManager can't keep. advanceCopies then
+// asks the pool for other places.
 func (s *step) relocateCopies(e RelocateCopies) {
 	c := &s.copies
 	c.avoidedSince[e.TaskManager] = s.now
@@ -99,8 +107,9 @@ func (s *step) relocateCopies(e RelocateCopies) {
 	}
 }
 
-// adoptCopies continues the copies that a worker has kept under an earlier leader. If that worker
-// has registered after the takeover, it is stopped, and its successor finds the files in its cache.
+// adoptCopies takes over the copies that a worker has kept under an earlier leader, so that they
+// are not downloaded again elsewhere. If the TaskManager registers only after the takeover, that
+// worker is stopped, but the next worker there finds the files in its cache.
 func (s *step) adoptCopies(taskManager string, slots []int) {
 	c, n := &s.copies, s.graph.KeyedSlots()
 	if !s.cfg.Copies || c.graph != s.graph || !s.now.Before(c.pausedUntil) {
@@ -115,8 +124,10 @@ func (s *step) adoptCopies(taskManager string, slots []int) {
 	}
 }
 
-// awaitsCopyReports reports whether a takeover should wait, because a host was lost with the leader, and no
-// TaskManager has reported the copies of its subtasks yet. These would otherwise start on an empty host.
+// awaitsCopyReports reports whether the takeover should wait for more TaskManagers to register.
+// That is so if a host was lost together with the leader, and no TaskManager has reported the
+// copies of its subtasks yet. Without the wait, those subtasks would restart on a host that has
+// none of their files.
 func (s *step) awaitsCopyReports() bool {
 	t := s.takeover
 	if !s.cfg.Copies {
@@ -137,8 +148,8 @@ func (s *step) awaitsCopyReports() bool {
 	return false
 }
 
-// expectCopies gives the TaskManagers time to report the copies of an earlier leader. A takeover without a
-// lost host does not wait for them.
+// expectCopies is called at the end of a takeover. It postpones new copies, so that TaskManagers
+// which register late can still report the existing ones (adoptCopies).
 func (s *step) expectCopies() {
 	if s.cfg.Copies {
 		s.copies.graph, s.copies.active = s.graph, make([]Slot, s.graph.KeyedSlots())
@@ -146,9 +157,10 @@ func (s *step) expectCopies() {
 	}
 }
 
-// pauseCopies is called when a region restarts after a failure. The store and the disks then belong to the
-// job until it has caught up, and a host that has only been restarted may come back with its files. Two
-// pauses are a pause apart, so that a job that keeps failing still has copies.
+// pauseCopies suspends the downloads of copies when a region restarts after a failure. The job
+// needs the bandwidth of the store and the disks to catch up, and a host that was only restarted
+// may come back with its files. A new pause begins only if the last one ended at least
+// Config.CopiesPause ago, so a job that keeps failing still updates its copies.
 func (s *step) pauseCopies() {
 	if c := &s.copies; s.cfg.Copies && !s.now.Before(c.idleUntil.Add(s.cfg.CopiesPause)) {
 		c.pausedUntil = s.now.Add(s.cfg.CopiesPause)
@@ -169,7 +181,8 @@ func (s *step) loseCopies(taskManager string) {
 	}
 }
 
-// delayCopyWorker sets the time at which a worker that has ended is replaced, if only copies need it.
+// delayCopyWorker is called when worker w has ended. If w kept standby copies, it sets the earliest
+// time at which advanceCopies may start another worker there.
 func (s *step) delayCopyWorker(w *Worker) {
 	if !s.copies.keptBy(w.TaskManager) {
 		return
@@ -185,8 +198,9 @@ func (c *standbyCopies) keptBy(taskManager string) bool {
 	return slices.Contains(c.active, Slot{taskManager})
 }
 
-// proposeCopies chooses the places of the copies for target, which is going to run in slots. Each copy
-// goes where most of its key groups are now, as a copy or as a subtask that leaves.
+// proposeCopies chooses the places of the copies for target, which is going to run in slots. Each
+// copy goes to the TaskManager that has most of its files already, from an earlier copy or from a
+// subtask that is moving away.
 func (g *Graph) proposeCopies(target *job.Graph, slots []Slot, sizes []uint64) {
 	c := &g.copies
 	if !g.cfg.Copies {
@@ -223,8 +237,9 @@ func (s *step) advanceCopies() {
 	}
 }
 
-// activateCopies makes the placed copies the active ones. During a pause it only ends those whose subtasks
-// now run on the same TaskManager.
+// activateCopies makes the placed copies the active ones. During a pause it activates no new copy.
+// It then only drops each copy whose subtasks have moved to the copy's TaskManager, because that
+// copy would be lost together with them (I63).
 func (s *step) activateCopies() {
 	c := &s.copies
 	next := make([]Slot, s.graph.KeyedSlots())

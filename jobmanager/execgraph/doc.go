@@ -6,25 +6,61 @@
 // uses no network, file, clock or lock, so the effects depend only on the events. The JobMaster
 // executes the effects and feeds their results back as events.
 //
-// A region is a connected component of the job graph and consists of whole vertices. Its subtasks
-// start, fail and restart together while other regions keep running. A region is redeployed only
-// when every goroutine of its previous attempt has returned, or its process is gone (I2).
+// # Terms
 //
-// Invariants: I2 (a subtask has at most one live attempt), I6 (a terminal state is never left), I32
-// (the failure of a worker affects only the regions that ran in it).
+// A TaskManager is the daemon on a host, and a worker is the process that runs the job's subtasks
+// there. A region is a connected component of the job graph and consists of whole vertices. Its
+// subtasks exchange records, so they start, fail and restart together, while other regions keep
+// running.
+//
+// Each deployment of a region gets a new incarnation number and a new attempt, which consists of
+// the leader's epoch and a counter. An execution is a subtask together with both. All that a
+// subtask sends or writes carries its attempt, so the messages of a replaced attempt are recognized
+// and ignored.
+//
+// # Deployment and failover
+//
+// A region is deployed in three steps (step.go): the coordinator chooses the checkpoint to restore,
+// the deployment is persisted in the HA store, and only then do the workers get it. If the workers
+// got it first and the leader died, the next leader would find executions that it knows nothing of,
+// and would use their numbers again.
+//
+// After a failure, the region's remaining attempts are cancelled (fail.go). The region is deployed
+// again only when all of them have returned, or their process counts as lost (I2). Otherwise two
+// attempts of one subtask would read the same input and write to the same sink.
+//
+// # What a new leader does
+//
+// Subtasks keep running when the leader dies, and only their checkpoints stop. Package
+// coordinator/ha elects the next leader, whose epoch is higher. From then on the HA store rejects
+// the transactions of the old leader (I1), and so the new one can trust what it reads there.
+//
+//  1. The new leader makes a Graph from the persisted deployment (New). The job is RECONCILING.
+//  2. Each TaskManager connects to the new leader and reports its executions (Registered).
+//  3. The graph compares the reports with the persisted deployment (takeover.go). It adopts each
+//     region whose subtasks all still run, so that region does not restart. It restarts every other
+//     region from the newest checkpoint, without waiting any longer than Start.ReportDeadline.
+//  4. The workers of adopted regions confirm that they know the new leader (lost.go). The graph
+//     then emits Adopted, and package coordinator resumes the checkpoints.
+//
+// # Files
 //
 //	graph.go     states of jobs, regions and executions, and their transitions
 //	event.go     events
 //	effect.go    effects
 //	step.go      slots, workers and deployment
+//	fail.go      failover, cancellation and termination
 //	lost.go      lost workers, lost TaskManagers and broken connections
 //	takeover.go  adoption of running executions by a new leader
-//	fail.go      failover, cancellation and termination
 //	rescale.go   changes of parallelism
 //	move.go      moves to other TaskManagers
-//	preload.go   the wait for the state before either, and before the hand-over of an upgrade
-//	placement.go which slot a subtask gets afterwards
+//	preload.go   the wait while the next hosts download state, before a rescale, move or upgrade
+//	placement.go which slot each subtask gets after a rescale or a move
 //	copies.go    the places and workers of standby copies
+//
+// Read them in this order. The package maintains these invariants of docs/dev/invariants.md: I2 (a
+// subtask has at most one live attempt), I6 (a terminal state is never left), and I32 (the failure
+// of a worker affects only the regions that ran in it).
 //
 // This package is not for import.
 package execgraph

@@ -19,8 +19,9 @@ type RequestSlots struct {
 	// Wanted is the number of slots that the job could use. If it exceeds N, the job receives
 	// another SlotsGranted when more slots become free.
 	Wanted int
-	// Copies asks for a place for the standby copy of each slot, except for spare ones. It has the TaskManager on
-	// which each should stay, or "". Avoid lists the TaskManagers that could not keep a copy.
+	// Copies asks the pool to place a standby copy for each slot, except for the additional slots of a
+	// rescale. Each element is the TaskManager on which that copy should stay, or "". Avoid lists the
+	// TaskManagers that have failed to keep a copy.
 	Copies, Avoid []string
 }
 
@@ -35,7 +36,8 @@ type StartWorker struct {
 	Slots       int // 0 if the worker only keeps standby copies
 }
 
-// ShrinkWorker tells a TaskManager that the job's worker has no slots there, and only keeps standby copies.
+// ShrinkWorker tells a TaskManager that the job has no slots there any more, and that its worker
+// only keeps standby copies.
 type ShrinkWorker struct{ TaskManager string }
 
 // StopWorker stops a worker. If Grace is zero, the worker is killed immediately.
@@ -53,7 +55,8 @@ type RestoreSnapshot struct {
 }
 
 // PersistIncarnation persists a deployment in the HA store before its Deploy is sent. The response
-// is IncarnationPersisted.
+// is IncarnationPersisted. A new leader adopts only executions that match this entry, and continues
+// after its numbers.
 type PersistIncarnation struct {
 	Number   job.Incarnation
 	Attempt  job.Attempt
@@ -129,12 +132,14 @@ type WorkerKilled struct{ Failure Failure }
 // timer.
 type SetTimer struct{ At time.Time }
 
-// RescalePreloads reports that the job waits for its state to arrive where Graph.Preloading says.
-// It is repeated if a slot had to be replaced. Own is as in RescaleReady.
+// RescalePreloads asks the JobMaster to have the state downloaded to the slots that
+// Graph.Preloading returns. The response is Preloaded. The effect is repeated if one of those slots
+// had to be replaced. Own is as in RescaleReady.
 type RescalePreloads struct{ Own bool }
 
-// HandOverReady has the slots in which the job's successor finds most of its state, some of which may
-// be missing. They are nil if the job has no advice.
+// HandOverReady is the response to PrepareHandOver. Slots has, by subtask index, the slot in which
+// the successor finds most of its state. An element is empty if the job has no slot for that index,
+// and Slots is nil if the job recommends no placement.
 type HandOverReady struct{ Slots []Slot }
 
 // RescaleReady reports that the slots and workers for the new parallelism are ready. The JobMaster

@@ -33,7 +33,7 @@ type Registered struct {
 	Worker      *Worker        // the job's worker on the TaskManager, or nil
 	Executions  []Status       // the last status of each subtask of Worker
 	Exited      []WorkerExited // workers that exited since the previous connection
-	Copies      []int          // the slots of which Worker keeps standby copies
+	Copies      []int          // indexes of the slots whose standby copies Worker keeps
 }
 
 // WorkerPortClosed is sent while a new leader takes over the job. It reports that a TaskManager has
@@ -59,9 +59,11 @@ type SlotsGranted struct {
 	// slots on other TaskManagers.
 	Leave []string
 	Room  int
-	// LeaveBy has the deadlines of those in Leave that let the job preload its state first.
+	// LeaveBy has, for each TaskManager in Leave, the time until which the job may stay there to
+	// preload its state elsewhere. The job leaves a TaskManager without an entry immediately.
 	LeaveBy map[string]time.Time
-	// Copies has the TaskManager of each standby copy, or "". NoSlot marks those for which no slot is free there.
+	// Copies has, by slot, the TaskManager for the slot's standby copy, or "". NoSlot is true where
+	// that TaskManager has no free slot, so the subtasks could not run there at present.
 	Copies []string
 	NoSlot []bool
 }
@@ -93,10 +95,10 @@ type WorkerExited struct {
 	ID          uint64
 	Reason      string
 	UserError   bool // the program is at fault
-	Stalled     bool // its start has made no progress within the deadline
+	Stalled     bool // the worker's start has made no progress within the deadline
 	// Unresponsive is set if the worker was killed because it has not answered pings.
 	Unresponsive bool
-	Excused      bool // see Failure
+	Excused      bool // see Failure.Excused
 	// Stuck lists the subtasks that ignored their cancellation. It is set only if the worker was
 	// killed because of them.
 	Stuck []job.SubtaskID
@@ -105,8 +107,8 @@ type WorkerExited struct {
 	Records []*metapb.FailedRecord
 }
 
-// KillWorker kills the job's worker on a TaskManager, because it can't make progress there. Its exit
-// fails the regions that run in it.
+// KillWorker asks the graph to kill the job's worker on a TaskManager, because the worker can't
+// make progress there. The worker's exit then fails the regions that run in it.
 type KillWorker struct{ TaskManager, Reason string }
 
 // SnapshotReady is the response to RestoreSnapshot. A non-empty Problem means that no snapshot is
@@ -136,8 +138,8 @@ type Status struct {
 	Peer        uint64               // id of the worker to which a data connection has failed, or 0
 	PeerSilent  bool                 // that worker has not responded within the deadline
 	Fatal       bool                 // restarting will not help
-	Excused     bool                 // see Failure
-	Note        string               // see Failure
+	Excused     bool                 // see Failure.Excused
+	Note        string               // see Failure.Note
 	Record      *metapb.FailedRecord // the record that an operator failed at, for the diagnosis; or nil
 }
 
@@ -148,7 +150,7 @@ type CancelJob struct{}
 // checkpoints.
 type FailRegions struct {
 	Reason  string
-	Excused bool // see Failure
+	Excused bool // see Failure.Excused
 }
 
 // CheckpointCompleted reports that the job has completed a checkpoint, and that the next one is due at
@@ -174,17 +176,19 @@ type Rescale struct {
 	// Fewer, if true, lets the job run with fewer slots than Graph needs. The job scales up when
 	// more slots become free.
 	Fewer bool
-	// Deadline is the time by which the rescale should be complete. Zero asks for no preload.
+	// Deadline is the time by which the rescale should be complete. If it is zero, the job is rescaled
+	// without preloading its state.
 	Deadline time.Time
 }
 
-// Preloaded is the response to RescalePreloads. The state has arrived, or the job should wait no
-// longer.
+// Preloaded is the response to RescalePreloads. It reports that the next hosts have downloaded
+// enough of the state, or that the job should wait for them no longer.
 type Preloaded struct{}
 
-// PrepareHandOver makes the job get the slots that its successor in an upgrade needs, and preload
-// the state there. Graph is the job's own plan with the successor's parallelism. The response is
-// HandOverReady. The job holds these slots until it ends, or until AbandonChange.
+// PrepareHandOver prepares an upgrade, in which the job hands its state over to a successor. The
+// job gets the slots that the successor needs, and has the state preloaded there. Graph is the
+// job's own plan with the successor's parallelism. The response is HandOverReady. The job keeps
+// these slots until it ends, or until AbandonChange.
 type PrepareHandOver struct {
 	Graph    *job.Graph
 	Deadline time.Time // as in Rescale
@@ -193,7 +197,8 @@ type PrepareHandOver struct {
 // ShortenHandOver gives the hand-over in progress an earlier deadline.
 type ShortenHandOver struct{ Deadline time.Time }
 
-// AbandonChange gives up a hand-over, or else a rescale that has not got to RescaleReady.
+// AbandonChange gives up the hand-over in progress if HandOver is set. Otherwise it gives up the
+// rescale in progress, unless RescaleReady has been emitted.
 type AbandonChange struct{ HandOver bool }
 
 // RescaleNow is the response to RescaleReady. The job stops and restarts from its newest

@@ -31,7 +31,9 @@ func (s *step) failRegions(regions []*region, f Failure, fatal bool) {
 	}
 }
 
-// stopRegion cancels the live attempts of r.
+// stopRegion cancels the live attempts of r. It tells the coordinator immediately, without waiting
+// for the attempts to end, so that the other regions stop waiting for checkpoints that can't
+// complete.
 func (s *step) stopRegion(r *region, reason string) {
 	r.setPhase(regionStopping)
 	r.stopDeadline = s.now.Add(s.cfg.CancelGrace + stopMargin)
@@ -61,9 +63,12 @@ func (s *step) stopRegion(r *region, reason string) {
 	s.maybeStopped(r)
 }
 
-// endRun ends the time in which all subtasks have run, and tells the restart strategy for how much of it
-// the job has made progress. That time ends when a checkpoint is overdue, and a job without a checkpoint
-// since its restart has none: it would fail at the same place again.
+// endRun is called when a job stops running with all its subtasks. It tells the restart strategy
+// for how long the job has made progress, so that the strategy can forget old failures.
+//
+// Running time counts only until a checkpoint is overdue, and not at all if the job has completed
+// no checkpoint since its restart. Such a job restarts from the same state and may fail at the same
+// record, and a long replay would otherwise reset its failure count each time.
 func (s *step) endRun() {
 	if !s.checkpointDue.IsZero() {
 		s.cfg.Restart.Ran(&s.history, min(s.now.Sub(s.runningSince), s.checkpointDue.Sub(s.runningSince)))
@@ -92,7 +97,9 @@ func (s *step) stopStuck(r *region) {
 }
 
 // maybeStopped moves a stopping region to its next phase once none of its attempts is live. The
-// next phase is regionBackoff if the job is still active, and regionStopped otherwise.
+// next phase is regionBackoff if the job is still active, and regionStopped otherwise. A region
+// never skips this wait, because a new attempt would run beside an old one that still writes to a
+// sink (I2).
 func (s *step) maybeStopped(r *region) {
 	if r.phase != regionStopping || r.live > 0 {
 		return
@@ -121,11 +128,13 @@ func (s *step) maybeStopped(r *region) {
 }
 
 // incidentWindow is the time within which several lost processes, or failures of several regions on
-// one host, count as one failure for the restart strategy. A fault of a host hits them one after another.
+// one host, count as one failure for the restart strategy. The regions notice a fault of a host one
+// after another. If each counted, a single fault could use up all restarts of a job (I59).
 const incidentWindow = time.Second
 
-// linkWindow is that time for failures that a link has in common with another link or a process. Each
-// region has its own connections, whose deadlines expire one after another.
+// linkWindow replaces incidentWindow for a failed data connection that shares a TaskManager with
+// another failed connection, or with a lost process. It is longer because each region has its own
+// connections, whose deadlines expire at different times.
 const linkWindow = 10 * time.Second
 
 // scheduleRestart sets the end of the back-off for a region that has stopped. It fails the job if
@@ -171,8 +180,8 @@ func (s *step) restartNow(e RestartNow) {
 	}
 }
 
-// idleWorkerRestartDelay is the delay before a worker without subtasks is replaced: that of a
-// standby job, or of a rescale that is being prepared.
+// idleWorkerRestartDelay is the delay before a worker that runs no subtasks is replaced. Such a
+// worker belongs to a standby job, keeps standby copies, or was started for a rescale.
 const idleWorkerRestartDelay = time.Second
 
 // nextRestart returns the delay that the restart strategy sets for the next restart, or false if
@@ -203,8 +212,8 @@ func (s *step) joinsIncident(r *region) bool {
 		(endsAt(r.cause, in.cause, in.lost) || endsAt(in.cause, r.cause, r.lost)) && apart < linkWindow
 }
 
-// endsAt reports whether link is the failure of a link with an end at which other has happened, which
-// must be the failure of a link too, or the loss of a process.
+// endsAt reports whether link is a failed data connection that shares a TaskManager with the
+// failure other. other must be a failed connection too, or the loss of a process, which lost says.
 func endsAt(link, other Failure, lost bool) bool {
 	if link.Peer == "" || other.Peer == "" && !lost {
 		return false
@@ -264,6 +273,8 @@ func (s *step) maybeTerminal() {
 }
 
 // resultPersisted moves the job to its terminal state, stops its workers and releases its slots.
+// That must wait for the write. If the leader died with the workers stopped and the result not
+// persisted, its successor would restart a job that users have seen end (I6).
 func (s *step) resultPersisted(e ResultPersisted) {
 	if s.Graph.state.Terminal() {
 		return

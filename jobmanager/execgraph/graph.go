@@ -133,7 +133,7 @@ type Worker struct {
 	PID         uint32
 	HostPID     uint32 // pid of the TaskManager
 	Protocol    uint32 // protocol version of the worker; 0 if unknown
-	Replays     bool   // the worker and its TaskManager can name and skip records
+	Replays     bool   // the worker and its TaskManager can identify and skip poison records
 }
 
 // regionPhase is the lifecycle phase of a region.
@@ -259,16 +259,20 @@ type Failure struct {
 	Host        string // host of the TaskManager
 	Cause       string // one line
 	Detail      string // stack trace, or one line for each of several causes
-	Note        string // what is known about the record at which it happened
+	Note        string // what the diagnosis knows about the record that caused the failure
 	Peer        string // if a data connection has failed: the TaskManager at its other end
-	// Local is set if a link has failed, or a worker has not started or responded. Another TaskManager of
-	// the same host may then do better.
+	// Local is set if the fault may be limited to one process: a data connection has failed, or a
+	// worker has not started or not responded. Another TaskManager on the same host may then still
+	// work.
 	Local bool
-	// Stalled is set if the deadline of a link or of a worker's start has expired.
+	// Stalled is set if a data connection, or the start of a worker, has made no progress within its
+	// deadline.
 	Stalled bool
-	// Excused is set if the restart strategy does not apply, and the region restarts immediately.
+	// Excused is set if the failure must not count against the restart strategy, as while the
+	// diagnosis replays a suspected record. The region then restarts immediately.
 	Excused bool
-	// Repeated has the same effect, and is set by the graph; see Config.SameFault.
+	// Repeated is set by the graph if Config.SameFault says that the previous failure had the same
+	// cause. Like an excused failure, a repeated one does not count against the restart strategy.
 	Repeated bool
 	// Others lists subtask failures that resulted from this one, or occurred while the region was
 	// stopping.
@@ -283,16 +287,19 @@ type Config struct {
 	// SameFault, if set, reports whether a failure has the same cause as the previous one, so that the
 	// restart strategy does not count it.
 	SameFault func(previous, next Failure) bool
-	// StateAtRisk, if set, reports whether running subtasks may have state that no checkpoint has. A Tick
-	// must follow when that ends.
+	// StateAtRisk, if set, reports whether the running subtasks may have state that no restorable
+	// checkpoint has. The graph then stops no running region on its own initiative (I53). The caller
+	// must send a Tick when the risk has ended, so that a postponed move continues.
 	StateAtRisk func() bool
-	// StateBytes, if set, returns the size of the keyed state of each vertex. Subtasks are placed by it.
+	// StateBytes, if set, returns the size of the keyed state of each vertex. The graph uses the sizes
+	// to place subtasks where most of their state is.
 	StateBytes func() []uint64
-	// CanPreload says that the job's workers can preload state before the job moves.
+	// CanPreload says that the job's workers can download state while the job still runs elsewhere.
 	CanPreload bool
-	// Copies says that the job keeps standby copies. CopiesPause is how long it makes no new one after a
-	// takeover, and updates none after a failure. The default is 10 s.
-	Copies      bool
+	// Copies says that the job keeps standby copies of its state on other TaskManagers.
+	Copies bool
+	// CopiesPause is how long the job makes no new standby copy after a takeover, and updates none
+	// after a failure. The default is 10 s.
 	CopiesPause time.Duration
 	// ConfirmTimeout is how long workers have to confirm that they know this leader. The default is
 	// 5 s.
@@ -335,7 +342,8 @@ type Graph struct {
 	state        JobState
 	stateSince   time.Time
 	runningSince time.Time // when the last subtask reached RUNNING; zero unless all are running
-	// checkpointDue is the last CheckpointCompleted.NextDue since runningSince, or zero.
+	// checkpointDue is when the next checkpoint is expected, according to the last
+	// CheckpointCompleted. It is zero if no checkpoint has completed since runningSince.
 	checkpointDue time.Time
 	// wanted is the job graph at the desired parallelism. It is used if there are enough slots.
 	wanted       *job.Graph
@@ -526,9 +534,10 @@ type Location struct {
 	Subtasks []job.SubtaskID
 }
 
-// Locations returns the locations for a Deploy. They follow from the slots and not from the attempts,
-// because a worker needs them for the regions that are down, too: it divides its memory among all of its
-// subtasks, and the workers of earlier releases refuse a region that is located only in part.
+// Locations returns the worker of each subtask, for a Deploy. The result follows from the slots and
+// not from the current attempts, because it must include the regions that are down. A worker
+// divides its memory among all subtasks that it may run, and the workers of earlier releases refuse
+// a Deploy that locates only a part of a region.
 func (g *Graph) Locations() (all []Location) {
 	index := map[string]int{}
 	for _, id := range g.graph.Subtasks() {

@@ -20,9 +20,10 @@ import (
 // The loss of the leader is handled in takeover.go.
 //
 // After a reconnect or a change of leader, workers must confirm their executions before the
-// coordinator includes these executions in checkpoints. Without the confirmation, a worker might
-// not know of the new connection yet, and would assume that a new barrier came from the lost
-// leader.
+// coordinator includes these executions in checkpoints. A subtask that believes that it has no
+// leader cancels every barrier (taskmanager/barriercore). Barriers travel between workers, so the
+// first one could reach a worker before the news of the new leader does, and that checkpoint would
+// fail.
 
 // ---- lost workers ----
 
@@ -61,7 +62,9 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	var hit []*region
 	var gone []job.SubtaskID
 	for _, r := range s.regions {
-		// The kill of a stuck worker belongs to the stop of another region. An idle one waits for the next worker.
+		// An idle region fails too if it was waiting for this worker, so that the restart strategy sees a
+		// worker that never starts. That does not apply if the worker was killed because the subtasks of
+		// another region were stuck. The idle region then just waits for the next worker (I32).
 		touched := r.phase == regionIdle && len(exit.Stuck) == 0 && s.active() && s.hasSlotOn(r, w.TaskManager)
 		// Skip regions without live attempts: thousands of workers may exit one by one.
 		if r.live > 0 {
@@ -96,7 +99,7 @@ func (s *step) workerGone(w *Worker, exit WorkerExited, seen time.Time) {
 	for _, r := range hit {
 		if r.phase == regionStopping && r.cause.Peer != "" && len(exit.Stuck) == 0 {
 			noticed = append(noticed, r)
-			if r.cause.Time.Before(f.Time) { // clients tell from equal times that this is one failure
+			if r.cause.Time.Before(f.Time) { // clients recognize one failure by its time, so keep the first
 				f.Time = r.cause.Time
 			}
 		}
@@ -157,9 +160,10 @@ func (s *step) taskManagerLost(e TaskManagerLost) {
 	}
 }
 
-// taskManagerMissing handles a broken connection to a TaskManager. It tells the coordinator that
-// the running executions there are lost, so that the coordinator aborts their pending checkpoints.
-// The executions themselves keep running.
+// taskManagerMissing handles a broken connection to a TaskManager. Acks from there may be lost, so
+// it tells the coordinator to abort the pending checkpoints of those executions. The executions
+// themselves keep running, because the data path does not need the leader, and the connection may
+// come back.
 func (s *step) taskManagerMissing(e TaskManagerMissing) {
 	var away []Execution
 	for _, r := range s.regions {
@@ -213,7 +217,9 @@ const NotNeeded = "the job continues without this worker, or has ended"
 
 // confirmOrStopWorker decides about the worker w after its TaskManager has reconnected. If every
 // live execution that the graph expects in w is RUNNING and appears in reported, w is asked to
-// confirm these executions. Otherwise w is stopped.
+// confirm these executions. Otherwise a Deploy or a cancellation may have been lost with the
+// connection, and the graph would wait for its result for ever. It therefore stops w, and the exit
+// restarts the regions.
 func (s *step) confirmOrStopWorker(w *Worker, reported []Status) {
 	var run []Execution
 	for _, r := range s.regions {

@@ -7,9 +7,10 @@ import (
 	"github.com/weirstream/weir/internal/cluster/job"
 )
 
-// This file moves a job off the TaskManagers that are drained or blocked. A running job moves by a
-// rescale to the same parallelism, after a checkpoint. A job with a region that does not run can't take
-// that checkpoint, and moves immediately.
+// This file moves a job off the TaskManagers that are drained or blocked. A running job moves as in
+// a rescale to the same parallelism: it takes a checkpoint first, so that few records are processed
+// twice. If one of its regions is not running, the job can't complete a checkpoint, and so it moves
+// immediately.
 
 const moveReason = "tasks of the job are being moved to another TaskManager"
 
@@ -37,21 +38,23 @@ func (s *step) stopLosesState() bool {
 	return running && s.cfg.StateAtRisk != nil && s.cfg.StateAtRisk()
 }
 
-// maybeMove begins the move of a running job. It requests replacements for the slots to leave, but only
-// when other TaskManagers have room for all of them. Until then the subtasks keep running. It reports
-// whether the job has any slots to move.
+// maybeMove begins the move of a running job. It requests replacements for the slots that the job
+// must leave, but only when other TaskManagers have room for all of them. Until then the subtasks
+// keep running where they are. The result is true if the job has slots to leave, even if the move
+// has not begun.
 func (s *step) maybeMove() bool {
 	n := len(s.toLeave(s.slots))
 	if n == 0 || n > s.room || s.missingSlots() || !s.allRunning() {
 		return n > 0
 	}
-	// The TaskManagers to leave have the deadlines.
+	// The move has no deadline of its own. The deadlines are those of the TaskManagers to leave.
 	s.beginChange(rescaling{target: s.graph, own: true, deadline: job.PreloadDeadline(s.now, -1)}, n)
 	return true
 }
 
-// moveNow moves a job with a region that does not run. All regions share the slots, so it stops the
-// others first. It reports whether deployments must wait for the move.
+// moveNow moves a job in which some region is not running. All regions share the job's slots, so it
+// stops the running regions first, unless that could lose state (I53). The result is true if
+// deployments must wait for the move.
 func (s *step) moveNow() bool {
 	if s.change.phase != rescaleNone && s.change.phase != rescaleDeploying || s.now.Before(s.awaitsStartUntil()) {
 		return false
@@ -72,8 +75,9 @@ func (s *step) moveNow() bool {
 	return true
 }
 
-// replaceSpares requests other slots for a rescale if the job should leave those that it has got, as
-// after their worker has failed to start.
+// replaceSpares replaces those additional slots of a rescale that are on TaskManagers which the job
+// must leave. That happens, for example, when a TaskManager is blocked because the job's worker has
+// failed to start there.
 func (s *step) replaceSpares() {
 	c := &s.change
 	leaving := s.toLeave(c.spare)

@@ -10,7 +10,7 @@ import (
 
 // This file decides which slot each subtask gets after a change of parallelism or a move.
 
-// affinity is the keyed state that the subtasks with one index would find on one TaskManager.
+// affinity says how much keyed state the subtasks with one index would find on one TaskManager.
 type affinity struct {
 	index       int
 	taskManager string
@@ -25,8 +25,9 @@ func (g *Graph) stateBytes() []uint64 {
 	return g.cfg.StateBytes()
 }
 
-// affinities returns where the subtasks of target have their key groups in the plan now, the largest
-// amounts first. All vertices share the slots, so each counts with the size of its state.
+// affinities returns, for each subtask index of target, how much of its state is on which
+// TaskManager in the plan now. The largest amounts come first. All vertices share the slots, so
+// each vertex is weighted by the size of its state.
 func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	if now.Graph == nil {
 		return nil
@@ -56,12 +57,14 @@ func affinities(now Plan, target *job.Graph, sizes []uint64) []affinity {
 	return all
 }
 
-// arrange orders the job's slots and the spare ones for a deployment of target. The result has the slot
-// of each index of target, which may be missing, followed by the slots that are left over.
+// arrange assigns the job's slots and the spare ones to the subtask indexes of target. The result
+// has the slot of each index, which is empty if there are too few, followed by the slots that are
+// left over.
 //
-// An index goes to the TaskManager that has most of its state and a slot for it, or else to that of a
-// standby copy. Otherwise it keeps its slot, or takes one that is left. A TaskManager that the job
-// should leave is used only if the others have too few slots.
+// An index prefers the TaskManager that has most of its state, because less must then be
+// downloaded. Its next choices are the TaskManager of a standby copy, its current slot, and any
+// remaining slot. A TaskManager that the job should leave is used only if the others have too few
+// slots.
 func (g *Graph) arrange(target *job.Graph, spare []Slot, sizes []uint64) []Slot {
 	have, n := slices.Concat(g.slots, spare), target.Slots()
 	leaves := func(slot Slot) bool { return slices.Contains(g.leave, slot.TaskManager) }

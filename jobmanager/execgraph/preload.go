@@ -8,15 +8,17 @@ import (
 )
 
 // This file has the phases in which a job keeps running while the hosts of its next deployment
-// preload their state. The graph only says where the subtasks are going to run, and by when.
-// Package preload decides what the workers preload, and when that is enough.
+// download their state. Without them, the job's output would pause for the whole download. The
+// graph only says where the subtasks are going to run, and by when. Package preload decides what
+// the workers download, and when that is enough.
 
 const (
-	// maxSpareLosses is the number of lost spare slots or workers after which a job moves without
-	// its state.
+	// maxSpareLosses is how often a spare slot or its worker may be lost before the job gives up the
+	// preload. The job then moves, and downloads its state afterwards.
 	maxSpareLosses = 3
-	// maxStartWait is how long a job that has just been moved may take to run, before it leaves
-	// another TaskManager without a preload.
+	// maxStartWait is how long the graph waits for a job that has just been redeployed to run, if the
+	// job must leave another TaskManager. A running job can preload its state for that move, so the
+	// short wait is worthwhile.
 	maxStartWait = 5 * time.Second
 )
 
@@ -31,8 +33,8 @@ type Plan struct {
 // Plan returns the job's present graph and slots. The slots must not be changed.
 func (g *Graph) Plan() Plan { return Plan{Graph: g.graph, Slots: g.slots} }
 
-// Preloading returns the plan for which the job waits until it gets Preloaded. ok is false if there
-// is none.
+// Preloading returns the deployment for which state should be preloaded, until the graph gets
+// Preloaded. ok is false if no preload is in progress.
 func (g *Graph) Preloading() (p Plan, ok bool) {
 	c := &g.change
 	if c.phase != rescalePreloading || g.state.Terminal() {
@@ -47,12 +49,13 @@ func (g *Graph) Changing() bool { return g.change.phase != rescaleNone && !g.sta
 // HandsOver reports whether the job prepares or holds slots for its successor.
 func (g *Graph) HandsOver() bool { return g.Changing() && g.change.handOver }
 
-// Moving reports whether the job has the slots for a change, and has not been deployed in them yet.
+// Moving reports whether the job has got all slots for a rescale, a move or a hand-over, and has
+// not been deployed in them yet.
 func (g *Graph) Moving() bool {
 	return g.Changing() && g.change.phase != rescaleDeploying && !slices.Contains(g.change.spare, Slot{})
 }
 
-// StartDuration returns how long the subtasks of the last deployment took until they ran.
+// StartDuration returns the time from the last deployment of a region until all its subtasks ran.
 func (g *Graph) StartDuration() time.Duration { return g.startDuration }
 
 // planSlots records the slots in which the target of the change would be deployed now.
@@ -61,8 +64,8 @@ func (s *step) planSlots() {
 	c.slots = s.arrange(c.target, c.spare, c.sizes)[:c.target.Slots()]
 }
 
-// preloadDeadline returns the earliest deadline of the change and of the TaskManagers that wait for
-// it. It is zero if one of them can't wait.
+// preloadDeadline returns the earliest of the deadline of the change and the deadlines of the
+// TaskManagers that wait for the job to leave. The result is zero if any of them allows no preload.
 func (g *Graph) preloadDeadline() time.Time {
 	deadline := g.change.deadline
 	if len(g.leave) == 0 {
@@ -93,7 +96,8 @@ func (s *step) beginPreload() {
 	s.emit(RescalePreloads{Own: c.own})
 }
 
-// mayPreload reports whether nothing calls for an immediate move.
+// mayPreload reports whether the job can afford to wait for a preload: all its regions run, and the
+// deadline has not passed.
 func (s *step) mayPreload() bool { return s.allRunning() && s.now.Before(s.preloadDeadline()) }
 
 // supervisePreload ends or interrupts the preload if the cluster or the job has changed.
@@ -151,8 +155,10 @@ func (s *step) abandonChange() {
 	s.releaseWorkers()
 }
 
-// awaitsStartUntil returns the time until which a job that is being redeployed may still start in time to
-// preload its state before it leaves its TaskManagers. It returns zero if the job should not wait.
+// awaitsStartUntil applies to a job that is being redeployed and must leave a TaskManager again. It
+// returns the time until which the graph waits for the job to run, so that the next move can
+// preload the state. It returns zero if the graph should not wait, because a TaskManager's deadline
+// leaves no time for a preload.
 func (s *step) awaitsStartUntil() time.Time {
 	if !s.cfg.CanPreload || s.change.phase != rescaleDeploying || len(s.leave) == 0 {
 		return time.Time{}
@@ -185,7 +191,8 @@ func (s *step) prepareHandOver(e PrepareHandOver) {
 	}
 }
 
-// superviseHandOver gives up the slots for the job's successor if the job has to restart or to move.
+// superviseHandOver releases the slots that are reserved for the job's successor if the job itself
+// has to restart or to move, because it may need those slots.
 func (s *step) superviseHandOver() {
 	if !s.allRunning() || len(s.toLeave(s.slots)) > s.change.leaving {
 		s.abandonChange()

@@ -53,12 +53,14 @@ type rescaling struct {
 	// parallelism.
 	keepsOldSlots bool
 
-	sizes       []uint64  // Config.StateBytes at the beginning, so that the plan does not change with them
-	slots       []Slot    // while the state is preloaded: the slots of the target
-	deadline    time.Time // of the request; zero if it has not asked for a preload
+	// sizes is the result of Config.StateBytes when the change began. It is not updated, because the
+	// placement would then change while state is being downloaded for it.
+	sizes       []uint64
+	slots       []Slot    // during the preload: the slots in which the target will run
+	deadline    time.Time // of the request; zero if the request wants no preload
 	spareLosses int       // how often a spare slot or its worker was lost during the preload
-	handOver    bool      // the target is that of the job's successor, and is never deployed
-	leaving     int       // in rescaleReserved: the number of slots to leave at the end of the preload
+	handOver    bool      // the target is for the job's successor, so this job never deploys it
+	leaving     int       // in rescaleReserved: how many slots the job had to leave when that phase began
 }
 
 // interruptible reports whether the change can still be abandoned.
@@ -66,7 +68,7 @@ func (c rescaling) interruptible() bool {
 	return c.phase == rescalePreparing || c.phase == rescalePreloading || c.phase == rescaleReserved
 }
 
-// beginChange begins to prepare c, and requests that many spare slots.
+// beginChange begins to prepare the change c, and requests the given number of spare slots.
 func (s *step) beginChange(c rescaling, spare int) {
 	c.phase, c.since, c.before, c.sizes = rescalePreparing, s.now, s.wanted, s.stateBytes()
 	if s.change = c; !c.own {
@@ -130,7 +132,9 @@ func (s *step) advanceRescale() {
 	case rescaleReserved:
 		s.superviseHandOver()
 	case rescaleReady:
-		// A region is restarting anyway, or may never come up where it is.
+		// The checkpoint that should precede the stop can't complete if a region is down, or if a region
+		// is stuck in its start on a TaskManager that the job must leave. The job then stops without it,
+		// unless that could lose state (I53).
 		noCheckpoint := s.anyRegionDown() || !s.allRunning() && len(s.toLeave(s.slots)) > 0
 		if noCheckpoint && !s.stopLosesState() {
 			s.change.phase = rescaleStopping

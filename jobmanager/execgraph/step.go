@@ -65,7 +65,8 @@ func (g *Graph) Step(now time.Time, e Event, effects []Effect) []Effect {
 			return s.effects
 		}
 	case CancelJob:
-		// Once the job's result is being persisted, a cancellation comes too late.
+		// Once the job's result is being persisted, a cancellation comes too late: the write may already
+		// have been applied, and a terminal state never changes (I6).
 		if !g.state.Terminal() && g.state != Cancelling && g.state != Reconciling && !g.terminalRequested {
 			s.setState(Cancelling)
 			s.stopAll("the job is being cancelled")
@@ -141,6 +142,7 @@ func (s *step) schedule() {
 // takeover, the pool may have given some of the job's previous slots to another job. The first
 // response then also replaces every slot in which no subtask is running.
 func (s *step) slotsGranted(e SlotsGranted) {
+	// The response to an earlier request may name slots on a TaskManager that has been lost since.
 	if e.Number != s.currentRequest {
 		return
 	}
@@ -350,7 +352,8 @@ func (s *step) maybeShrink() {
 }
 
 // snapshotReady continues a deployment round: it assigns the next incarnation and attempt, and asks
-// for the deployment to be persisted.
+// for the deployment to be persisted. The numbers are used up even if the round is abandoned,
+// because the write may be applied all the same.
 func (s *step) snapshotReady(e SnapshotReady) {
 	if s.round != roundRestoring || e.Number != s.restores {
 		return
@@ -385,8 +388,9 @@ func (s *step) snapshotReady(e SnapshotReady) {
 
 func (s *step) currentAttempt() job.Attempt { return job.Attempt{Epoch: s.cfg.Epoch, N: s.attempt} }
 
-// checkRound reports whether the regions of the current round can still be deployed. If not, it
-// abandons the round, and advance starts a new one later.
+// checkRound reports whether the regions of the current round can still be deployed. A round waits
+// for two responses, and a slot or a worker may be lost meanwhile. checkRound then abandons the
+// round, and advance starts a new one later.
 func (s *step) checkRound() bool {
 	ok := s.active() && !s.missingSlots()
 	for _, r := range s.roundRegions {
@@ -453,7 +457,9 @@ func (s *step) setExecutionState(x *Execution, to ExecutionState) {
 func (s *step) applyStatus(e Status) bool {
 	x := s.executions[e.Subtask]
 	if x == nil || x.Execution != e.Execution || !x.State.Live() {
-		return false // a replaced or ended attempt (I2)
+		// The report is from a replaced or ended attempt. Its failure must not restart the successor
+		// (I2).
+		return false
 	}
 	r := s.regionOf(e.Subtask.Vertex)
 	before := r.phase
@@ -501,7 +507,8 @@ func (s *step) failureOf(x *Execution, e Status, cause string) Failure {
 	}
 }
 
-// taskManagerOf returns the TaskManager of the worker with this id, or "" if it has had no current attempt.
+// taskManagerOf returns the TaskManager of the worker with this id, or "" if no current execution
+// was deployed to that worker.
 func (s *step) taskManagerOf(worker uint64) string {
 	if worker == 0 {
 		return ""

@@ -18,9 +18,15 @@ import (
 // and incarnation, or has FINISHED after the job's final checkpoint. The whole region restarts as
 // soon as a report shows that it cannot be adopted, or when the deadline passes. The takeover ends
 // when this decision is made for every region.
+//
+// A region is never adopted in part. The records that were in flight to a lost subtask are gone, so
+// its neighbours must go back to the checkpoint as well.
 type takeover struct {
-	deadline        time.Time
-	checkpointsRead bool     // no region can restart before the checkpoints are read
+	deadline time.Time
+	// checkpointsRead is set once the leader has read the job's checkpoints. The takeover can't end
+	// earlier: a restart needs a checkpoint, and terminal decides whether FINISHED subtasks are
+	// adopted.
+	checkpointsRead bool
 	terminal        bool     // the newest checkpoint is the job's final one
 	regions         []Region // the persisted deployment of each region
 	slots           []string // TaskManager of each slot; "" or absent if unknown
@@ -31,7 +37,8 @@ type takeover struct {
 	// differs is set once a TaskManager's report deviates from the persisted deployment. In that
 	// case it may be clear that a region must restart before all TaskManagers have registered.
 	differs bool
-	// copiesBy ends the wait of awaitsCopyReports. It is zero until that wait begins.
+	// copiesBy is when the takeover stops waiting for reports of standby copies; see
+	// awaitsCopyReports. It is zero until that wait begins.
 	copiesBy time.Time
 }
 
@@ -118,7 +125,7 @@ func (s *step) reconcile(e Event) bool {
 		if r := t.registered[e.TaskManager]; r != nil && r.worker != nil {
 			s.emit(StopWorker{TaskManager: e.TaskManager, ID: r.worker.ID, Reason: e.Reason})
 		}
-	case TaskManagerMissing: // it may register again in time
+	case TaskManagerMissing: // the TaskManager may register again before the deadline
 		delete(t.registered, e.TaskManager)
 	case TaskManagerLost:
 		delete(t.registered, e.TaskManager)
@@ -194,6 +201,10 @@ type regionOutcome struct {
 
 // evaluateRegion decides from the reports so far whether a region can be adopted. The result open
 // is true if the region cannot be adopted now, but a later report may change that.
+//
+// A restart counts as a failure of the job only if a subtask has failed or a process is gone. If
+// the old leader merely died in the middle of a deployment or a cancellation, the restart strategy
+// does not apply.
 func (s *step) evaluateRegion(r Region) (f regionOutcome, open bool) {
 	if r.Incarnation == 0 {
 		return regionOutcome{reason: "it was not deployed when the leader was lost"}, false
@@ -353,7 +364,9 @@ func (t *takeover) fatalExit(r Region) string {
 	return ""
 }
 
-// rejectReason returns why the job cannot keep its worker on a TaskManager, or "" if it can.
+// rejectReason returns why the job cannot keep its worker on a TaskManager, or "" if it can. A
+// worker that runs any execution other than the persisted ones is rejected as a whole. That
+// execution belongs to a replaced attempt, which must not run beside its successor (I2).
 func (s *step) rejectReason(taskManager string) string {
 	t := s.takeover
 	r := t.registered[taskManager]
@@ -473,7 +486,8 @@ func (s *step) resume(regions []regionOutcome) {
 	if running > 0 {
 		s.confirm(adopted)
 	}
-	s.requestSlots() // ask the pool for the slots that the job already had
+	// The slot pool of the new leader starts empty, so the job must ask for the slots that it has.
+	s.requestSlots()
 	s.slotsUnconfirmed = running < len(s.regions)
 	for i, f := range regions {
 		if r := s.regions[i]; !f.running && s.active() {
